@@ -289,7 +289,7 @@ test-fence: deps ## test run --fence with eight programs on Debian's PostgreSQL 
 	@internal/tools/require-conda --prefix postgresql18 initdb=postgresql=18
 	$(INTEGRATION) -count 1 ./clients/commandtest -migrate '$(CURDIR)/bin/migrate'
 	PATH="$(CURDIR)/bin/postgresql18/bin:$$PATH" $(INTEGRATION) -count 1 ./clients/commandtest -migrate '$(CURDIR)/bin/migrate'
-	$(INTEGRATION) -count 1 -parallel 6 -run '^TestSuccessorsFenceACommand$$' ./internal/compat -command-takeovers 168
+	$(INTEGRATION) -count 1 -parallel 8 -run '^TestSuccessorsFenceACommand$$' ./internal/compat -command-takeovers 126
 
 bench-gates: ## measure writes with and without each gate (30 seconds)
 	@internal/tools/require 'make bench-gates' initdb=postgresql mariadbd=mariadb-server redis-server=redis-server

@@ -98,6 +98,22 @@ func (s *shop) url(scheme string) string {
 	return fmt.Sprintf("%s://%s:%s@%s", scheme, s.name, encodedPassword, place)
 }
 
+// install keeps the notice of the first run out of a command's output.
+func (s *shop) install() {
+	s.t.Helper()
+	s.start(binary, "gate", "sql", "install", "--dsn", s.url("postgres")).expect(0)
+}
+
+// withoutServer lets the database keep the lock.
+func (s *shop) withoutServer() { s.setenv("HOLDFAST_SERVER=", "HOLDFAST_ENGINE="+s.url("postgres")) }
+
+// signal creates a file that a script awaits with awaitFile.
+func (s *shop) signal(name string) { s.sh(`touch "$SCRATCH/` + name + `"`).expect(0) }
+
+func awaitFile(name string) string {
+	return `until [ -e "$SCRATCH/` + name + `" ]; do sleep 0.02; done;`
+}
+
 func (s *shop) setenv(entries ...string) { s.env = append(s.env, entries...) }
 
 func (s *shop) useLibpqVariables() {
@@ -185,6 +201,14 @@ func (c command) expect(code int, texts ...string) (output string) {
 		c.t.Fatalf("want exit code %d, %q and no password; got %d:\n%s", code, texts, got, output)
 	}
 	return output
+}
+
+// lacks is expect for output that must not have a text.
+func (c command) lacks(code int, text string) {
+	c.t.Helper()
+	if output := c.expect(code); strings.Contains(output, text) {
+		c.t.Errorf("want no %q:\n%s", text, output)
+	}
 }
 
 func (c command) awaitText(text string) {

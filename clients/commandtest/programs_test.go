@@ -48,6 +48,7 @@ psql -X -c 'SELECT sum(id) FROM a JOIN b USING (id)' -c '\d a'`},
 					s.useLibpqVariables()
 				}
 			}
+			fenced.install()
 			want := direct.sh(p.script).expect(0)
 			if got := fenced.run(p.script, "--fence", cmp.Or(p.variable, "DATABASE_URL")).expect(0); got != want {
 				t.Errorf("fenced:\n%s\ndirectly:\n%s", got, want)
@@ -68,7 +69,7 @@ func TestWaysToLogIn(t *testing.T) {
 	s.fenced(`psql "$DATABASE_URL&sslmode=verify-full&sslrootcert=`+caFile+`"`).expect(2, "if the command verifies certificates")
 	s.fenced(`psql "$DATABASE_URL&password=`+encodedPassword+`" `+joined).expect(0, "joined")
 	s.fenced(`psql "$DATABASE_URL&password=wrong"`).expect(2, "password authentication failed")
-	s.fenced(`psql "$DATABASE_URL&dbname=postgres"`).expect(2, `only database "`+s.name+`" is fenced`)
+	s.fenced(`psql "$DATABASE_URL&dbname=template0"`).expect(2, `only database "`+s.name+`" is fenced`)
 	s.fenced(`PGOPTIONS='-c work_mem=77kB -c default_transaction_read_only=on' `+psql+`-c 'SHOW work_mem'`).expect(0, "77kB")
 	s.fenced(`env`).expect(0, "the command was not fenced")
 	s.sh(`holdfast run "$NAME" --fence DATABASE_URL -- true "$DATABASE_URL"`).expect(0, "an argument has the database's direct address")
@@ -119,7 +120,7 @@ func TestLockModes(t *testing.T) {
 func TestWithoutAServer(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
-	s.setenv("HOLDFAST_SERVER=", "HOLDFAST_ENGINE="+s.url("postgres"))
+	s.withoutServer()
 	for range 2 {
 		s.fenced(psql+joined).expect(0, "joined")
 	}
@@ -145,6 +146,7 @@ func TestPages(t *testing.T) {
 		}
 		s := newShop(t)
 		s.useLibpqVariables()
+		s.install()
 		output := s.sh(`cd "$SCRATCH"; echo 'INSERT INTO item VALUES (1)' >billing.sql` + "\n" + strings.Join(lines, "\n")).expect(0)
 		if want := strings.Repeat("INSERT 0 1\n", len(lines)); output != want {
 			t.Errorf("%s: got %q, want %q", page, output, want)

@@ -32,29 +32,40 @@ wait
 sql -c 'INSERT INTO written VALUES (4)'`
 
 // Whichever release arms the gate, nothing of a command under --fence is written afterwards.
+// Every other round has a guard on the table.
 func TestSuccessorsFenceACommand(t *testing.T) {
 	current := testbin.Holdfast(t)
 	servers := startMembers(t, current, false).Endpoints()
-	race := func(t *testing.T, successor string) {
+	race := func(t *testing.T, predecessor, successor string) {
 		t.Parallel()
 		dsn := pgtest.Shared(t).Database(t)
 		db := must(sql.Open("pgx", dsn))(t)
 		defer db.Close()
 		for round := range *commandTakeovers {
+			lock, guarded := fmt.Sprint(t.Name(), "/", round), round%2 == 1
 			must(db.Exec(`DROP TABLE IF EXISTS written, made; CREATE TABLE written (writer int, at timestamptz DEFAULT clock_timestamp())`))(t)
+			if guarded {
+				run(t, nil, current, "gate", "sql", "install", "--dsn", dsn, "--table", "written", "--lock", lock)
+			}
 			holder := &proc.Program{
-				Args: []string{current, "run", fmt.Sprint(t.Name(), "/", round), "--server", servers, "--ttl", "5m", "--fence", "DATABASE_URL", "--", "sh", "-c", busyCommand},
+				Args: []string{predecessor, "run", lock, "--server", servers, "--ttl", "5m", "--fence", "DATABASE_URL", "--", "sh", "-c", busyCommand},
 				Env:  []string{"DATABASE_URL=" + dsn + "&sslmode=disable"},
 			}
 			takeOverCommand(t, db, holder, []string{"running", "paused", "killed"}[round%3], func(token fence.Token) {
+				if round == 0 { // upgrades the gate that an older holder has installed, under its traffic
+					run(t, nil, current, "gate", "sql", "install", "--dsn", dsn)
+					if !holder.Running() || strings.Contains(holder.Output(), "ERROR") {
+						t.Fatalf("the install disturbed the holder:\n%s", holder.Output())
+					}
+				}
 				run(t, nil, successor, dsn, token.String(), "INSERT INTO written VALUES (0)")
 			})
 		}
 	}
-	eachProgram(t, func(t *testing.T, r release) { race(t, r.programs(t).gateWriter) })
-	t.Run("current", func(t *testing.T) {
-		race(t, must(testbin.Build(t.TempDir(), "./internal/compat/testdata/gatewriter"))(t))
-	})
+	writer := must(testbin.Build(t.TempDir(), "./internal/compat/testdata/gatewriter"))(t)
+	eachProgram(t, func(t *testing.T, r release) { race(t, current, r.programs(t).gateWriter) })
+	t.Run("current", func(t *testing.T) { race(t, current, writer) })
+	t.Run("older holder", func(t *testing.T) { race(t, withSchedules.binary(t), writer) })
 }
 
 // takeOverCommand lets succeed arm the next token and write as writer 0. The lock service is not
@@ -66,7 +77,7 @@ func takeOverCommand(t *testing.T, db *sql.DB, holder *proc.Program, state strin
 	}
 	check(t, holder.Start())
 	defer holder.Kill()
-	token := must(fence.ParseToken(must(holder.AwaitOutput(regexp.MustCompile(`(?m)^\S+$`)))(t)))(t)
+	token := must(fence.ParseToken(must(holder.AwaitOutput(regexp.MustCompile(`(?m)^\d+@\S+$`)))(t)))(t)
 	check(t, holder.Await("every writer", func() bool { return count(`SELECT count(DISTINCT writer) FROM written`) == 3 }))
 	switch state {
 	case "paused":

@@ -1,6 +1,7 @@
 package foreign
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -16,6 +17,7 @@ func TestAddresses(t *testing.T) {
 		"rediss://h":                                      "rediss://h:6379",
 		"postgres://me:secret@a,b:5433/db":                "postgres://a:5432,b:5433/db",
 		"postgresql://me:secret@a/db?sslmode=verify-full": "postgres://a:5432/db",
+		"postgres://me:sec@ret@a/db":                      "postgres://a:5432/db",
 		"postgres://me:sec?r#et@a/db":                     "postgres://a:5432/db",
 		"postgres://a/db?user=me&password=sec@ret":        "postgres://a:5432/db",
 	} {
@@ -53,14 +55,13 @@ func TestBadAddresses(t *testing.T) {
 		"redlock://a":                           "odd number",
 		"redis://h?maxmemory-policy=lru":        "only option",
 		"redis://h/-1":                          "want its number",
-		"postgres://me:hun/ter@h/db":            "escaped",
-		"postgres://me:42/hunter@h":             "escaped", // a port, for all that can be seen
-		"postgres://me:hun@ter@h":               "escaped",
-		"postgres://me:4/2?hunter@h":            "escaped",
-		"postgres://h?user=me&password=hun@ter": "escaped",
-		"postgres://me:hun%ter@h/db":            "failed to parse",
+		"postgres://me:hun/ter@h/db":            "percent-encode",
+		"postgres://me:42/hunter@h":             "percent-encode", // a port, for all that can be seen
+		"postgres://me:4/2?hunter@h":            "percent-encode",
+		"postgres://h?user=me&password=hun@ter": "percent-encode",
+		"postgres://me:hun%ter@h/db":            "percent-encode",
 	} {
-		if s, err := Parse(text, nil); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "ter") || strings.Contains(err.Error(), "hun") {
+		if s, err := Parse(text, nil); err == nil || !strings.Contains(err.Error(), want) || regexp.MustCompile(`\bter`).MatchString(err.Error()) || strings.Contains(err.Error(), "hun") {
 			t.Errorf("%s: %v, %v; want %q", text, s, err, want)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 	"holdfast"
 	"holdfast/engine/pglock"
 	"holdfast/internal/client/endpoint"
-	"holdfast/internal/input"
+	"holdfast/internal/input/pgaddr"
 )
 
 // postgres is a database.
@@ -28,19 +28,19 @@ type postgres struct {
 	secure func() *tls.Config
 }
 
-// parsePostgres leaves the address to pgx, which also heeds the variables PGHOST,
-// PGPASSWORD and so on.
+// parsePostgres also heeds libpq's variables, such as PGHOST and PGPASSWORD.
 func parsePostgres(text string, secure func() *tls.Config) (*System, error) {
-	if cutByPassword(text) {
-		return nil, errEscape
+	a, _ := pgaddr.Parse(text) // Config reports the error
+	for name := range a.Settings {
+		if secure != nil && strings.HasPrefix(name, "ssl") {
+			return nil, errors.New("both --ca and the address configure TLS: omit --ca or the address's ssl parameters")
+		}
 	}
-	if _, query, _ := strings.Cut(text, "?"); secure != nil && strings.Contains(query, "ssl") {
-		return nil, errors.New("both --ca and the address configure TLS: omit --ca or the address's ssl parameters")
-	}
-	config, err := input.Postgres(text, pgx.ParseConfig)
+	config, err := pgaddr.Config(text)
 	if err != nil {
-		return nil, err // without the password
+		return nil, err
 	}
+	delete(config.RuntimeParams, pgaddr.SchemaKeyword)
 	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, holdfast.DefaultOpenTimeout)
 	if config.RuntimeParams["application_name"] == "" {
 		config.RuntimeParams["application_name"] = "holdfast"
@@ -65,27 +65,6 @@ func parsePostgres(text string, secure func() *tls.Config) (*System, error) {
 		Name: "PostgreSQL", Fenced: true, shown: "postgres://" + strings.Join(hosts, ",") + "/" + cmp.Or(config.Database, config.User),
 		kind: &postgres{config, secure}, dial: d,
 	}, nil
-}
-
-// cutByPassword reports whether an '@' stands where only a user or password that
-// is not escaped puts it. What pgx takes for user, host or database then has a part
-// of the password. Behind a slash the value of a parameter may have an '@'.
-func cutByPassword(text string) bool {
-	_, rest, _ := strings.Cut(text, "://")
-	if i := strings.IndexAny(rest, "@/"); i >= 0 && rest[i] == '@' {
-		// User and password end here for pgx, also if they began as parameters.
-		if _, query, _ := strings.Cut(rest[:i], "?"); strings.Contains(query, "=") {
-			return true
-		}
-		rest = rest[i+1:]
-	}
-	rest, query, _ := strings.Cut(rest, "?")
-	for parameter := range strings.SplitSeq(query, "&") {
-		if name, _, _ := strings.Cut(parameter, "="); strings.Contains(name, "@") {
-			return true
-		}
-	}
-	return strings.Contains(rest, "@")
 }
 
 // lookup is pgx's resolver. pgx asks it several times for each connection.

@@ -12,6 +12,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/internal/client/endpoint"
+	"holdfast/internal/input/pgaddr"
 )
 
 // A System is a lock system that an address names. Nothing is sent before Open.
@@ -63,6 +64,9 @@ func fenced(l *holdfast.FencedLocker, err error, free func() error) (*Line, erro
 func Parse(text string, secure func() *tls.Config) (*System, error) {
 	scheme, _, found := strings.Cut(text, "://")
 	parse := schemes[scheme]
+	if pgaddr.Matches(text) {
+		scheme, parse, found = "postgres", parsePostgres, true
+	}
 	if !found || parse == nil {
 		return nil, fmt.Errorf("want one of: %s", strings.Join(Forms, ", "))
 	}
@@ -74,7 +78,7 @@ func Parse(text string, secure func() *tls.Config) (*System, error) {
 }
 
 var schemes = map[string]func(text string, secure func() *tls.Config) (*System, error){
-	"etcd": parseEtcd, "zk": parseZooKeeper, "postgres": parsePostgres, "postgresql": parsePostgres, "redis": parseRedis, "rediss": parseRedis, "redlock": parseRedis,
+	"etcd": parseEtcd, "zk": parseZooKeeper, "redis": parseRedis, "rediss": parseRedis, "redlock": parseRedis,
 	sentinelScheme: parseRedis,
 }
 

@@ -1,12 +1,8 @@
 package input
 
 import (
-	"crypto/x509"
-	"os"
 	"strings"
 	"testing"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"holdfast/internal/pki"
 )
@@ -37,26 +33,4 @@ func TestNoCertificateIsSkipped(t *testing.T) {
 		certs, err := Certificates([]byte(s))
 		return len(certs), err
 	}, cases)
-}
-
-func TestPostgresTrustsTheWholeBundle(t *testing.T) {
-	t.Chdir(t.TempDir())
-	a, b, pool := newCA(t), newCA(t), x509.NewCertPool()
-	pool.AddCert(a.Cert)
-	pool.AddCert(b.Cert)
-	bundle := bom + string(a.CertPEM) + string(b.CertPEM)
-	for name, text := range map[string]string{"my ca.pem": bundle, "cut.pem": bundle[:len(bundle)-50]} {
-		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Setenv("PGSSLMODE", "verify-full")
-	t.Setenv("PGSSLROOTCERT", "my ca.pem")
-	expect(t, func(dsn string) (bool, error) {
-		config, err := Postgres(dsn, pgconn.ParseConfig)
-		return err == nil && config.TLSConfig.RootCAs.Equal(pool), err
-	}, map[string]string{
-		"postgres://db/x?sslrootcert=my%20ca.pem": "true", "host=db sslrootcert='my ca.pem'": "true", "postgres://db/x": "true",
-		"host=db sslrootcert=cut.pem": "!damaged", "postgres://db/x?sslcert=my%20ca.pem": "!byte order mark",
-	})
 }

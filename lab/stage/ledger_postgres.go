@@ -16,6 +16,8 @@ import (
 	"holdfast"
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/input/pgaddr"
+	"holdfast/internal/pgsetup"
 )
 
 // DSNVariable is the environment variable in which workers, and a sweeper, find
@@ -35,21 +37,20 @@ type postgresBook struct {
 	guarded *sqlgate.Postgres
 }
 
-// One statement a line.
 const postgresLedger = `
-CREATE TABLE IF NOT EXISTS ledger (seq bigint PRIMARY KEY, worker text NOT NULL, token bigint NOT NULL, value text NOT NULL, basis bigint NOT NULL)
+CREATE TABLE IF NOT EXISTS ledger (seq bigint PRIMARY KEY, worker text NOT NULL, token bigint NOT NULL, value text NOT NULL, basis bigint NOT NULL);
 CREATE TABLE IF NOT EXISTS invoice (id int PRIMARY KEY CHECK (id = 1), worker text NOT NULL, value text NOT NULL)`
 
 // CheckDSN refuses what is no address of a PostgreSQL.
 func CheckDSN(dsn string) error {
-	_, err := pgx.ParseConfig(dsn)
+	_, err := pgaddr.Config(dsn)
 	return err
 }
 
 // connectPostgres returns the database of DSNVariable, with schema, if not "",
 // as the place of its tables.
 func connectPostgres(schema string) (*sql.DB, error) {
-	config, err := pgx.ParseConfig(os.Getenv(DSNVariable))
+	config, err := pgaddr.Config(os.Getenv(DSNVariable))
 	if err != nil {
 		return nil, err
 	}
@@ -74,10 +75,8 @@ func MakeSchema(ctx context.Context, schema, owner string) error {
 	}
 	defer tx.Rollback() // ErrTxDone after a commit
 	texts := []string{`CREATE SCHEMA ` + pgx.Identifier{schema}.Sanitize(), `COMMENT ON SCHEMA ` + pgx.Identifier{schema}.Sanitize() + ` IS ` + quote(owner)}
-	for _, text := range append(texts, strings.Split(strings.TrimSpace(postgresLedger), "\n")...) {
-		if _, err := tx.ExecContext(ctx, text); err != nil {
-			return err
-		}
+	if err := pgsetup.Create(ctx, tx, strings.Join(append(texts, postgresLedger), ";")); err != nil {
+		return err
 	}
 	return tx.Commit()
 }

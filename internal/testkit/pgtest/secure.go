@@ -13,11 +13,17 @@ import (
 // the file of the authority that signed the server's certificate for "localhost". The
 // socket of [Cluster.DSN] stays open to everybody.
 func (c *Cluster) Secure() (caFile string, err error) {
+	return c.SecureAs(x509.Certificate{DNSNames: []string{"localhost"}})
+}
+
+// SecureAs is Secure with other names in the certificate.
+func (c *Cluster) SecureAs(names x509.Certificate) (caFile string, err error) {
 	ca, err := pki.NewCA("pgtest")
 	if err != nil {
 		return "", err
 	}
-	server, err := ca.Issue(x509.Certificate{DNSNames: []string{"localhost"}, NotAfter: ca.Cert.NotAfter})
+	names.NotAfter = ca.Cert.NotAfter
+	server, err := ca.Issue(names)
 	if err != nil {
 		return "", err
 	}

@@ -23,7 +23,7 @@ import (
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/gate/door"
-	"holdfast/internal/input"
+	"holdfast/internal/input/pgaddr"
 	"holdfast/internal/platform"
 )
 
@@ -50,7 +50,7 @@ func (m *gateMarks) check(cmd *cobra.Command) (err error) {
 	if m.at == "" {
 		return exit.Usagef("--marks is missing: want a file on persistent storage, or postgres://user@host/database")
 	}
-	if !strings.HasPrefix(m.at, "postgres://") && !strings.HasPrefix(m.at, "postgresql://") {
+	if !strings.Contains(m.at, "://") || !pgaddr.Matches(m.at) { // keyword=value could be a file's name
 		if m.standby || cmd.Flag("schema").Changed {
 			return exit.Usagef("--standby and --schema are for marks in PostgreSQL, and --marks is a file")
 		}
@@ -59,13 +59,11 @@ func (m *gateMarks) check(cmd *cobra.Command) (err error) {
 		}
 		return m.checkControl()
 	}
-	if m.database, err = input.Postgres(m.at, pgx.ParseConfig); err != nil {
+	if m.database, err = pgaddr.Config(m.at); err != nil {
 		return exit.Usagef("--marks: %w", err)
 	}
-	if u, err := url.Parse(m.at); err == nil && cmd.Flag("marks").Changed {
-		if _, secret := u.User.Password(); secret || u.Query().Has("password") {
-			return exit.Usagef("--marks has a password, which is visible in the process list: set $%s instead", flags.EnvName("marks"))
-		}
+	if a, _ := pgaddr.Parse(m.at); a.Settings["password"] != "" && cmd.Flag("marks").Changed {
+		return exit.Usagef("--marks has a password, which is visible in the process list: set $%s instead", flags.EnvName("marks"))
 	}
 	m.database.RuntimeParams["application_name"] = "holdfast gate http"
 	return m.checkControl()

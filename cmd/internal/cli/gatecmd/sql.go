@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/spf13/cobra"
@@ -19,7 +18,7 @@ import (
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/input"
+	"holdfast/internal/input/pgaddr"
 )
 
 func gateSQLCmd() *cobra.Command {
@@ -86,14 +85,14 @@ func (o *guardFlags) applyPostgres(cmd *cobra.Command, apply func(context.Contex
 	if dsn == "" {
 		return "", exit.Usagef("--dsn is missing: want postgres://user@host/database, mysql://user@host/database, or --print to see the migration only")
 	}
-	config, err := input.Postgres(dsn, pgx.ParseConfig)
+	config, err := pgaddr.Config(dsn)
 	if err != nil {
 		return "", exit.Usagef("--dsn: %w", err)
 	}
-	if schema, ok := config.RuntimeParams["holdfast_schema"]; ok && schema != o.schema {
+	if schema, ok := config.RuntimeParams[pgaddr.SchemaKeyword]; ok && schema != o.schema {
 		return "", exit.Usagef("the DSN names the schema %s: pass it as --schema", output.Quote(schema))
 	}
-	delete(config.RuntimeParams, "holdfast_schema")
+	delete(config.RuntimeParams, pgaddr.SchemaKeyword)
 	config.RuntimeParams["application_name"] = "holdfast gate sql"
 	// An upgrade reads whole tables, so only connecting and lock waits are limited.
 	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, remote.CallTimeout)

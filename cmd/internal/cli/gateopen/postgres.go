@@ -18,11 +18,8 @@ import (
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/input"
+	"holdfast/internal/input/pgaddr"
 )
-
-// schemaParameter names the gate's schema in a DSN, for commands without --schema.
-const schemaParameter = "holdfast_schema"
 
 // A Database is a PostgreSQL database and the schema of its gate.
 type Database struct {
@@ -33,20 +30,26 @@ type Database struct {
 // Name returns the quoted name of an object in the gate's schema.
 func (d Database) Name(object string) string { return pgx.Identifier{d.Schema, object}.Sanitize() }
 
+// OpenGate opens the gate of p.Lock, and installs it if the database has none.
+func (d Database) OpenGate(ctx context.Context, p Config) (*sqlgate.Postgres, error) {
+	return sqlgate.NewPostgres(ctx, d.DB, sqlgate.Config{Lock: p.Lock, Schema: d.Schema, Name: "postgres", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
+}
+
 // A PostgresGate is the Gate of the kind postgres.
 type PostgresGate struct {
 	*sqlgate.Postgres
 	Database Database
 }
 
-func openDatabase(ctx context.Context, p Config) (Database, error) {
-	config, err := input.Postgres(p.Place, pgx.ParseConfig)
+// ConnectPostgres opens the database at p.Place, and finds the schema of its gate.
+func ConnectPostgres(ctx context.Context, p Config) (Database, error) {
+	config, err := pgaddr.Config(p.Place)
 	if err != nil {
 		return Database{}, exit.Usagef("--dsn: %w", err)
 	}
 	config.RuntimeParams["application_name"] = "holdfast gate"
-	p.schema = cmp.Or(p.schema, config.RuntimeParams[schemaParameter])
-	delete(config.RuntimeParams, schemaParameter)
+	p.schema = cmp.Or(p.schema, config.RuntimeParams[pgaddr.SchemaKeyword])
+	delete(config.RuntimeParams, pgaddr.SchemaKeyword)
 	db := stdlib.OpenDB(*config)
 	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
 	defer cancel()
@@ -61,25 +64,15 @@ func openDatabase(ctx context.Context, p Config) (Database, error) {
 }
 
 func openPostgres(ctx context.Context, p Config) (Gate, func(), error) {
-	d, err := openDatabase(ctx, p)
+	d, err := ConnectPostgres(ctx, p)
 	if err != nil {
 		return nil, nil, err
 	}
-	g, err := sqlgate.NewPostgres(ctx, d.DB, sqlgate.Config{Lock: p.Lock, Schema: d.Schema, Name: "postgres", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
+	g, err := d.OpenGate(ctx, p)
 	if err != nil {
 		return nil, nil, errors.Join(err, d.DB.Close())
 	}
 	return PostgresGate{g, d}, func() { d.DB.Close() }, nil
-}
-
-// OpenPostgres opens the gate in the database at p.Place. The caller closes its Database.
-func OpenPostgres(ctx context.Context, p Config) (PostgresGate, error) {
-	k, _ := kindOf("postgres")
-	g, _, err := k.openAt(ctx, p)
-	if err != nil {
-		return PostgresGate{}, err
-	}
-	return g.(PostgresGate), nil
 }
 
 // IsPostgres reports whether the flags select the kind postgres.
@@ -96,7 +89,7 @@ func (o *Flags) OpenDatabase(cmd *cobra.Command) (Database, error) {
 	if p.Place == "" {
 		return Database{}, exit.Usagef("--dsn is missing: want postgres://user@host/database")
 	}
-	d, err := openDatabase(cmd.Context(), p)
+	d, err := ConnectPostgres(cmd.Context(), p)
 	if errors.Is(err, errNoGate) {
 		err = exit.WithCode(exit.Missing, fmt.Errorf("%w; run 'holdfast gate sql install'", err))
 	}
@@ -147,7 +140,7 @@ WHERE c.relname = 'holdfast_gate' AND c.relkind = 'r' AND $1::text IN ('', n.nsp
 	case !p.Create && !p.Unique && slices.Contains(found, sqlgate.DefaultSchema):
 		return sqlgate.DefaultSchema, nil
 	}
-	return "", exit.Usagef("the gate could be in any of the schemas %q: add %s=NAME to the DSN", found, schemaParameter)
+	return "", exit.Usagef("the gate could be in any of the schemas %q: add %s=NAME to the DSN", found, pgaddr.SchemaKeyword)
 }
 
 // hasGate reports whether a schema has a gate for lock or a lock template that fits it,

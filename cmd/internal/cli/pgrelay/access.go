@@ -10,6 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"holdfast/cmd/internal/cli/sockets"
 )
 
 // SQLSTATEs of the relay's own refusals.
@@ -18,6 +20,9 @@ const (
 	stateRejected          = "08004"
 	stateInvalidPassword   = "28P01"
 )
+
+// maintenanceDatabases are where programs connect to create or drop their own database.
+var maintenanceDatabases = []string{"postgres", "template1"}
 
 func refusal(state, format string, args ...any) error {
 	return &pgconn.PgError{Severity: "FATAL", Code: state, Message: "holdfast: " + fmt.Sprintf(format, args...)}
@@ -28,20 +33,22 @@ func (t *Target) authorize(l login, secret string, ownUser func() bool) (config 
 	asked := l.startup.Parameters
 	hasSecret := subtle.ConstantTimeCompare([]byte(l.password), []byte(secret)) == 1
 	sameRole := asked["user"] == t.config.User
-	secretSuffices := hasSecret && sameRole && !(knowsPeers && t.secretGivesMore())
+	secretSuffices := hasSecret && sameRole && !(sockets.Known && t.secretGivesMore())
 	if !secretSuffices && !ownUser() {
 		if hasSecret {
 			return nil, refusal(stateInvalidPassword, "the relay accepts this login only from the operating system user that runs holdfast")
 		}
 		return nil, refusal(stateInvalidPassword, "password authentication failed at the relay")
 	}
-	if database := cmp.Or(asked["database"], asked["user"]); database != t.config.Database {
+	database := cmp.Or(asked["database"], asked["user"])
+	if database != t.config.Database && !slices.Contains(maintenanceDatabases, database) {
 		return nil, refusal(stateRejected, "only database %q is fenced, and the command asked for %q; name that database in its own variable, or in PGDATABASE", t.config.Database, database)
 	}
 	config = t.config.Copy()
+	config.Database = database
 	if !sameRole {
 		// The password file may have an entry for this role.
-		if config, err = parseConfig(with(with(t.settings, "dbname", t.config.Database), "user", asked["user"])); err != nil {
+		if config, err = parseConfig(with(with(t.Settings, "dbname", database), "user", asked["user"])); err != nil {
 			return nil, err
 		}
 	}

@@ -1,9 +1,14 @@
 package pgrelay
 
 import (
-	"crypto/tls"
+	"bufio"
+	"encoding/binary"
 	"io"
 	"net"
+
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"holdfast/internal/input/pgaddr"
 )
 
 // bufferSize is the memory for each direction of a session.
@@ -11,31 +16,51 @@ const bufferSize = 64 << 10
 
 // copyBoth copies in both directions until the database closes its end, which it does when
 // the backend exits, or until the program no longer receives.
-func copyBoth(program, database net.Conn) {
+//
+// A pooler would give the backend to another client, still joined. With pooled, the relay
+// therefore ends the backend when the program leaves.
+func copyBoth(program, database net.Conn, pooled bool) {
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
-		copyBytes(database, program)
-		if half, ok := transport(database).(interface{ CloseWrite() error }); ok {
+		if !pooled {
+			copyBytes(database, program)
+		} else if copyMessages(database, program) {
+			program.Close() // it must not receive the error that follows
+			_ = send[pgproto3.Message](database, &pgproto3.Query{String: "ROLLBACK; SET LOCAL ROLE NONE; SELECT pg_terminate_backend(pg_backend_pid())"}, &pgproto3.Sync{})
+			return
+		}
+		if half, ok := pgaddr.Transport(database).(interface{ CloseWrite() error }); ok {
 			_ = half.CloseWrite() // the other direction notices a broken connection
 		}
 	}()
 	copyBytes(program, database)
 	program.Close()
-	transport(database).Close()
+	pgaddr.Transport(database).Close()
 	<-sent
+}
+
+// copyMessages copies a program's messages up to its Terminate, of which it reads only the types
+// and lengths. It reports whether the last one was complete.
+func copyMessages(to io.Writer, from io.Reader) bool {
+	const headerSize, terminate = 5, 'X'
+	in, out := bufio.NewReaderSize(from, bufferSize), bufio.NewWriterSize(struct{ io.Writer }{to}, bufferSize)
+	for {
+		if in.Buffered() < headerSize && out.Flush() != nil {
+			return false
+		}
+		header, err := in.Peek(headerSize)
+		if err != nil || header[0] == terminate {
+			return out.Flush() == nil
+		}
+		if _, err := io.CopyN(out, in, 1+int64(binary.BigEndian.Uint32(header[1:]))); err != nil {
+			return false
+		}
+	}
 }
 
 // copyBytes hides the connections' types from io.CopyBuffer. It would use splice, which
 // needs two more descriptors for each direction.
 func copyBytes(to io.Writer, from io.Reader) {
 	_, _ = io.CopyBuffer(struct{ io.Writer }{to}, struct{ io.Reader }{from}, make([]byte, bufferSize))
-}
-
-// transport returns the connection below TLS.
-func transport(conn net.Conn) net.Conn {
-	if secure, ok := conn.(*tls.Conn); ok {
-		return secure.NetConn()
-	}
-	return conn
 }

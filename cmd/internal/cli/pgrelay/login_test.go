@@ -6,12 +6,12 @@ import (
 	"io"
 	"net"
 	"os"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"holdfast/cmd/internal/cli/sockets"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -92,8 +92,8 @@ func TestAuthorize(t *testing.T) {
 		{withPassword, "u", "", false, false},
 		{withPassword, "admin", "S", false, false},
 		{withPassword, "admin", "S", true, true},
-		{withPassword + "?host=/run", "u", "S", false, !knowsPeers},
-		{without, "u", "S", false, !knowsPeers},
+		{withPassword + "?host=/run", "u", "S", false, !sockets.Known},
+		{without, "u", "S", false, !sockets.Known},
 		{without, "u", "S", true, true},
 		{without, "u", "", false, false},
 	} {
@@ -115,17 +115,6 @@ func FuzzLogin(f *testing.F) {
 		l, err := readLogin(recording{input: bytes.NewReader(data)}, true)
 		if err == nil && ((l.cancel == nil) == (l.startup == nil) || !bytes.Contains(data, []byte(l.password))) {
 			t.Errorf("accepted %+v", l)
-		}
-	})
-}
-
-func FuzzSocketOwner(f *testing.F) {
-	f.Add("0: A:1 B:2 01 0:0 0:0 0 1000 0 7")
-	f.Add("0: A:1 B:2 05 0:0 0:0 0 0 0 0")
-	f.Fuzz(func(t *testing.T, table string) {
-		uid := socketOwner(strings.NewReader(table), "A:1", "B:2")
-		if uid != "" && !strings.Contains(strings.Join(strings.Fields(table), " "), "A:1 B:2 01 ") {
-			t.Errorf("found user %s for a socket that is not open", uid)
 		}
 	})
 }

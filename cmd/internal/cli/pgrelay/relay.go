@@ -3,6 +3,7 @@ package pgrelay
 import (
 	"cmp"
 	"context"
+	"crypto/subtle"
 	"errors"
 	"fmt"
 	"net"
@@ -14,6 +15,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"holdfast/cmd/internal/cli/sockets"
+	"holdfast/internal/input/pgaddr"
 	"holdfast/internal/sleep"
 )
 
@@ -36,6 +39,11 @@ type Config struct {
 	Secret string
 	// Join prepares each session before the program can use it.
 	Join func(ctx context.Context, conn *pgconn.PgConn) error
+	// Lost returns why the lock is lost, or nil. It decides about sessions in a maintenance
+	// database, which has no gate to join.
+	Lost func() error
+	// Pooled says that a proxy may give a session to another client afterwards.
+	Pooled bool
 	// Report receives the reasons for refused connections, which a program may hide. It must not block.
 	Report func(problem string)
 
@@ -51,13 +59,8 @@ type Relay struct {
 	used     atomic.Bool
 
 	mu       sync.Mutex
-	sessions map[cancelKey]*pgconn.HijackedConn
+	sessions map[*pgconn.HijackedConn]bool
 	reported map[string]bool
-}
-
-type cancelKey struct {
-	pid    uint32
-	secret string
 }
 
 // Start listens on a free loopback port. The caller must call Close.
@@ -68,7 +71,7 @@ func Start(c Config) (*Relay, error) {
 	}
 	c.loginTimeout = cmp.Or(c.loginTimeout, loginTimeout)
 	ctx, abort := context.WithCancel(context.Background())
-	r := &Relay{config: c, listener: listener, abort: abort, sessions: map[cancelKey]*pgconn.HijackedConn{}, reported: map[string]bool{}}
+	r := &Relay{config: c, listener: listener, abort: abort, sessions: map[*pgconn.HijackedConn]bool{}, reported: map[string]bool{}}
 	r.running.Go(func() { r.accept(ctx) })
 	return r, nil
 }
@@ -78,7 +81,7 @@ func (r *Relay) Environ(env []string) []string {
 	return r.config.Target.environ(env, strconv.Itoa(r.listener.Addr().(*net.TCPAddr).Port), r.config.Secret)
 }
 
-// Used reports whether the relay has accepted a login.
+// Used reports whether the relay has accepted a login to the fenced database.
 func (r *Relay) Used() bool { return r.used.Load() }
 
 // Close closes every connection, and returns the number of sessions that had not ended. They
@@ -119,7 +122,7 @@ func (r *Relay) accept(ctx context.Context) {
 			defer conn.Close()
 			defer context.AfterFunc(ctx, func() { conn.Close() })()
 			_ = conn.SetDeadline(time.Now().Add(r.config.loginTimeout)) // fails only if conn is closed
-			l, err := readLogin(conn, !r.config.Target.declinedTLS.Load())
+			l, err := readLogin(conn, !r.config.Target.declinedTLS)
 			<-logins
 			switch {
 			case errors.Is(err, errHandshake):
@@ -149,27 +152,29 @@ func (r *Relay) serve(ctx context.Context, l login) {
 		return
 	}
 	defer session.Conn.Close()
-	defer context.AfterFunc(ctx, func() { transport(session.Conn).Close() })()
+	defer context.AfterFunc(ctx, func() { pgaddr.Transport(session.Conn).Close() })()
 
-	key := cancelKey{session.PID, string(session.SecretKey)}
 	r.mu.Lock()
-	r.sessions[key] = session
+	r.sessions[session] = true
 	r.mu.Unlock()
 	if send(l.conn, greeting(session, notices)...) == nil {
-		copyBoth(l.conn, session.Conn)
+		copyBoth(l.conn, session.Conn, r.config.Pooled)
 	}
 	r.mu.Lock()
-	delete(r.sessions, key)
+	delete(r.sessions, session)
 	r.mu.Unlock()
 }
 
 // open logs in to the database and joins the session. It also returns the notices of the login.
 func (r *Relay) open(ctx context.Context, l login) (*pgconn.HijackedConn, []*pgconn.Notice, error) {
-	config, err := r.config.Target.authorize(l, r.config.Secret, func() bool { return fromOwnUser(l.conn) })
+	config, err := r.config.Target.authorize(l, r.config.Secret, func() bool { return sockets.FromOwnUser(l.conn) })
 	if err != nil {
 		return nil, nil, err
 	}
-	r.used.Store(true)
+	fenced := config.Database == r.config.Target.config.Database
+	if fenced {
+		r.used.Store(true)
+	}
 	var notices []*pgconn.Notice
 	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { notices = append(notices, n) }
 	conn, err := connect(ctx, config)
@@ -180,7 +185,12 @@ func (r *Relay) open(ctx context.Context, l login) (*pgconn.HijackedConn, []*pgc
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 	defer conn.Close(ctx) // does nothing after Hijack
-	if err := r.config.Join(ctx, conn); err != nil {
+	if fenced {
+		err = r.config.Join(ctx, conn)
+	} else {
+		err = r.config.Lost()
+	}
+	if err != nil {
 		return nil, nil, err
 	}
 	if err := conn.SyncConn(ctx); err != nil {
@@ -196,12 +206,22 @@ func connect(ctx context.Context, config *pgconn.Config) (*pgconn.PgConn, error)
 	return pgconn.ConnectConfig(ctx, config)
 }
 
+// Session returns the open session with a process ID, or nil.
+func (r *Relay) Session(pid uint32) *pgconn.HijackedConn {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for session := range r.sessions {
+		if session.PID == pid {
+			return session
+		}
+	}
+	return nil
+}
+
 // forwardCancel passes on a cancel request for one of this relay's sessions.
 func (r *Relay) forwardCancel(ctx context.Context, request *pgproto3.CancelRequest) {
-	r.mu.Lock()
-	session := r.sessions[cancelKey{request.ProcessID, string(request.SecretKey)}]
-	r.mu.Unlock()
-	if session == nil {
+	session := r.Session(request.ProcessID)
+	if session == nil || subtle.ConstantTimeCompare(session.SecretKey, request.SecretKey) != 1 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)

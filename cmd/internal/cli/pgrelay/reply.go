@@ -20,9 +20,10 @@ func greeting(session *pgconn.HijackedConn, notices []*pgconn.Notice) []pgproto3
 	for name, value := range session.ParameterStatuses {
 		messages = append(messages, &pgproto3.ParameterStatus{Name: name, Value: value})
 	}
-	return append(messages,
-		&pgproto3.BackendKeyData{ProcessID: session.PID, SecretKey: session.SecretKey},
-		&pgproto3.ReadyForQuery{TxStatus: session.TxStatus})
+	if len(session.SecretKey) > 0 { // RDS Proxy sends none
+		messages = append(messages, &pgproto3.BackendKeyData{ProcessID: session.PID, SecretKey: session.SecretKey})
+	}
+	return append(messages, &pgproto3.ReadyForQuery{TxStatus: session.TxStatus})
 }
 
 // errorResponse keeps the database's SQLSTATE, by which programs decide whether to try again.
@@ -34,7 +35,7 @@ func errorResponse(err error) *pgproto3.ErrorResponse {
 	return &pgproto3.ErrorResponse{Severity: "FATAL", SeverityUnlocalized: "FATAL", Code: e.Code, Message: e.Message, Detail: e.Detail, Hint: e.Hint}
 }
 
-func send(w io.Writer, messages ...pgproto3.BackendMessage) (err error) {
+func send[M pgproto3.Message](w io.Writer, messages ...M) (err error) {
 	var data []byte
 	for _, m := range messages {
 		if data, err = m.Encode(data); err != nil {

@@ -5,15 +5,18 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"maps"
+	"net"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
-	"sync/atomic"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"holdfast/internal/input"
+	"holdfast/cmd/internal/cli/sockets"
+	"holdfast/internal/input/pgaddr"
 )
 
 // libpqVariable stands for all of libpq's environment variables.
@@ -21,27 +24,25 @@ const libpqVariable = "PGHOST"
 
 // A Target is the database that an environment variable names.
 type Target struct {
+	pgaddr.Address
 	variable string
-	address  address
-	settings map[string]string // of the relay's connections, by libpq's keywords
-	kept     []string          // the parameters that the program gets
 	config   *pgconn.Config
-	// declinedTLS says that the database was asked for TLS at the last Connect, and has none.
-	declinedTLS atomic.Bool
+	// declinedTLS says that the database was asked for TLS, and has none.
+	declinedTLS bool
 }
 
 // Lookup reads a variable of this process's environment. Its errors contain no password.
 func Lookup(variable string) (t *Target, err error) {
 	value := strings.TrimSpace(os.Getenv(variable))
 	if value == "" && (variable != libpqVariable || os.Getenv("PGSERVICE") == "") {
-		return nil, errors.New("the variable is not set, or is empty; export it with the database's address")
+		return nil, errors.New("the variable is not set, or is empty; export the database's address in it, and see that the command does not read it again from a file such as .env")
 	}
 	for _, name := range []string{"PGHOSTADDR", "PGSSLCRL", "PGSSLCRLDIR", "PGREQUIREPEER", "PGREQUIRESSL", "PGGSSENCMODE"} {
-		if err := checkTransport(name, strings.TrimPrefix(name, "PG"), os.Getenv(name)); err != nil {
+		if err := pgaddr.CheckTransport(name, strings.TrimPrefix(name, "PG"), os.Getenv(name)); err != nil {
 			return nil, err
 		}
 	}
-	if err := checkTransport("PGSSLMINPROTOCOLVERSION", "ssl_min_protocol_version", os.Getenv("PGSSLMINPROTOCOLVERSION")); err != nil {
+	if err := pgaddr.CheckTransport("PGSSLMINPROTOCOLVERSION", "ssl_min_protocol_version", os.Getenv("PGSSLMINPROTOCOLVERSION")); err != nil {
 		return nil, err
 	}
 	if variable == libpqVariable {
@@ -50,29 +51,16 @@ func Lookup(variable string) (t *Target, err error) {
 		}
 		value = ""
 	}
-	if t, err = newTarget(variable, value); err != nil {
+	t = &Target{variable: variable}
+	if t.Address, err = pgaddr.Parse(value); err != nil {
 		return nil, err
 	}
-	t.config, err = parseConfig(t.settings)
+	t.config, err = parseConfig(t.Settings)
 	return t, err
 }
 
-func newTarget(variable, value string) (*Target, error) {
-	a, err := parseAddress(value)
-	if err != nil {
-		return nil, err
-	}
-	t := &Target{variable: variable, address: a, settings: map[string]string{}}
-	maps.Copy(t.settings, a.location)
-	return t, t.divide()
-}
-
 func parseConfig(settings map[string]string) (*pgconn.Config, error) {
-	config, err := input.Postgres(keywords(settings), pgconn.ParseConfig)
-	if invalid, ok := errors.AsType[*pgconn.ParseConfigError](err); ok {
-		invalid.ConnString = "" // pgconn does not promise to hide every password in it
-		return nil, errors.New(strings.TrimPrefix(invalid.Error(), "cannot parse ``: "))
-	}
+	config, err := pgaddr.Config(pgaddr.Keywords(settings))
 	if err != nil {
 		return nil, err
 	}
@@ -80,8 +68,8 @@ func parseConfig(settings map[string]string) (*pgconn.Config, error) {
 		// The default is the user's name, and the password file is searched for it.
 		return parseConfig(with(settings, "dbname", config.User))
 	}
-	delete(config.RuntimeParams, schemaKeyword)
-	return config, nil
+	delete(config.RuntimeParams, pgaddr.SchemaKeyword)
+	return &config.Config, nil
 }
 
 func with(settings map[string]string, key, value string) map[string]string {
@@ -91,21 +79,53 @@ func with(settings map[string]string, key, value string) map[string]string {
 }
 
 // DSN returns the address at which to open the gate. It may contain a password.
-func (t *Target) DSN() string { return keywords(with(t.settings, "dbname", t.config.Database)) }
+func (t *Target) DSN() string { return pgaddr.Keywords(with(t.Settings, "dbname", t.config.Database)) }
 
-// Connect logs in as the relay does for a program. If the database declines TLS, the relay will
-// too: a program that requires it must not be misled, and one that prefers it runs faster.
-func (t *Target) Connect(ctx context.Context) (*pgconn.PgConn, error) {
+// Probe logs in as the relay will, and adapts the target to the server. Call it once, before Start.
+//
+// If the database declines TLS, the relay will too: a program that requires it must not be misled,
+// and one that prefers it runs faster. node-postgres verifies the server in some modes in which libpq
+// does not. The relay therefore does if it can, and otherwise Probe warns.
+func (t *Target) Probe(ctx context.Context, warn func(string)) (*pgconn.PgConn, error) {
 	conn, err := connect(ctx, t.config.Copy())
-	if err == nil {
-		_, encrypted := conn.Conn().(*tls.Conn)
-		t.declinedTLS.Store(t.config.TLSConfig != nil && !encrypted)
+	if err != nil {
+		return nil, err
 	}
+	secure, encrypted := conn.Conn().(*tls.Conn)
+	t.declinedTLS = t.config.TLSConfig != nil && !encrypted
+	mode := cmp.Or(t.Settings["sslmode"], os.Getenv("PGSSLMODE"))
+	if !encrypted || t.config.TLSConfig == nil || !slices.Contains([]string{"prefer", "require", "verify-ca"}, mode) {
+		return conn, nil
+	}
+	ip, _, _ := net.SplitHostPort(secure.RemoteAddr().String())
+	state := secure.ConnectionState()
+	if err := pgaddr.Verify(state, t.config.TLSConfig.RootCAs, cmp.Or(state.ServerName, ip)); err != nil {
+		warn(fmt.Sprintf("the connection to the database is encrypted, but the server is not verified (%v); set sslmode=verify-full and sslrootcert, or accept that with sslmode=no-verify", err))
+		return conn, nil
+	}
+	t.Settings["sslmode"] = "verify-full"
+	t.config, err = parseConfig(t.Settings)
 	return conn, err
 }
 
+// Leads reports whether a connection goes to the server of the target, by any of its names.
+func (t *Target) Leads(ctx context.Context, c sockets.Connection) bool {
+	return slices.ContainsFunc(append(slices.Clip(t.config.Fallbacks), &pgconn.FallbackConfig{Host: t.config.Host, Port: t.config.Port}), func(f *pgconn.FallbackConfig) bool {
+		ip := c.Remote.Addr()
+		onThisHost := ip.IsLoopback() || strings.HasSuffix(c.Path, fmt.Sprint("/.s.PGSQL.", f.Port))
+		if c.Remote.Port() != f.Port && (c.Path == "" || !onThisHost) {
+			return false
+		}
+		if network, _ := pgconn.NetworkAddress(f.Host, f.Port); network == "unix" {
+			return onThisHost
+		}
+		known, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", f.Host)
+		return slices.ContainsFunc(known, func(k netip.Addr) bool { return k.Unmap() == ip || k.IsLoopback() && onThisHost })
+	})
+}
+
 func (t *Target) usesService() bool {
-	return cmp.Or(t.settings["service"], os.Getenv("PGSERVICE")) != ""
+	return cmp.Or(t.Settings["service"], os.Getenv("PGSERVICE")) != ""
 }
 
 // secretGivesMore reports whether the rewritten address could give its reader access that
@@ -116,10 +136,7 @@ func (t *Target) secretGivesMore() bool {
 		return false
 	}
 	network, _ := pgconn.NetworkAddress(t.config.Host, t.config.Port)
-	home, _ := os.UserHomeDir()
-	_, noDefaultKey := os.Stat(home + "/.postgresql/postgresql.key")
-	hasKey := cmp.Or(t.settings["sslkey"], os.Getenv("PGSSLKEY")) != "" || noDefaultKey == nil
-	return t.settings["password"] == "" || network == "unix" || hasKey || t.usesService()
+	return t.Settings["password"] == "" || network == "unix" || pgaddr.HasClientKey(t.Settings) || t.usesService()
 }
 
 // overrides has the libpq variables that can make a program refuse the relay, each with the
@@ -137,30 +154,30 @@ func (t *Target) environ(env []string, port, secret string) []string {
 	if t.variable == libpqVariable {
 		return t.libpqEnviron(env, port, secret)
 	}
-	if t.secretGivesMore() && !knowsPeers {
+	if t.secretGivesMore() && !sockets.Known {
 		env, secret = setenv(env, "PGPASSWORD", secret), ""
 	}
 	// libpq's variables stay, because the program's other connections may depend on them.
-	parameters := slices.Clone(t.kept)
-	if !t.address.isJDBC() {
+	parameters := slices.Clone(t.Kept)
+	if !t.IsJDBC() {
 		parameters = append(parameters, t.overrideVariables()...)
 	}
-	return setenv(env, t.variable, t.address.at(port, t.config.User, secret, t.config.Database, parameters))
+	return setenv(env, t.variable, t.At(loopback, port, t.config.User, secret, t.config.Database, parameters))
 }
 
 // overrideVariables adds no parameter without need, because some drivers refuse libpq's.
 func (t *Target) overrideVariables() (parameters []string) {
-	plain := t.address.format("sslmode", "disable")
-	if strings.HasSuffix(t.address.scheme, "+asyncpg") {
+	plain := t.Format("sslmode", "disable")
+	if strings.HasSuffix(t.Scheme, "+asyncpg") {
 		plain = "ssl=disable"
 	}
 	inherited := cmp.Or(os.Getenv("PGSSLMODE"), os.Getenv("PGSSLROOTCERT"), os.Getenv("PGSERVICE"))
-	if inherited != "" && inherited != "disable" && !slices.Contains(t.kept, plain) {
+	if inherited != "" && inherited != "disable" && !slices.Contains(t.Kept, plain) {
 		parameters = append(parameters, plain)
 	}
 	for _, o := range overrides {
 		if value := os.Getenv(o.variable); value != "" && (o.harmful == "" || value == o.harmful) {
-			parameters = append(parameters, t.address.format(o.key, o.value))
+			parameters = append(parameters, t.Format(o.key, o.value))
 		}
 	}
 	return parameters

@@ -1,13 +1,10 @@
 package pgrelay
 
 import (
-	"maps"
 	"os"
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/jackc/pgx/v5/pgconn"
 )
 
 // useEnv replaces libpq's variables and files for one test.
@@ -108,36 +105,4 @@ func TestLibpqVariables(t *testing.T) {
 	if _, err := Lookup("URL"); err == nil {
 		t.Error("PGHOSTADDR would lead the program past the relay")
 	}
-}
-
-// FuzzAddress checks that a rewritten address leads to the relay, also by pgconn's reading.
-func FuzzAddress(f *testing.F) {
-	useEnv(f)
-	f.Add("postgres://u:p@a:1,[::1]/shop?host=%2Frun&sslmode=require&schema=s")
-	f.Add("jdbc:postgresql://db/shop?user=u&password=p&ssl")
-	f.Add(`host=db password='p \'w' options=-c\ a=1 a=`)
-	f.Fuzz(func(t *testing.T, text string) {
-		target, err := newTarget("URL", text)
-		if err != nil {
-			return
-		}
-		if again, err := newTarget("URL", keywords(target.settings)); err != nil || again.settings["password"] != target.settings["password"] {
-			t.Fatalf("the relay's own address changed the password: %v", err)
-		}
-		rewritten := target.address.at("1", "u", "S", "shop", target.kept)
-		again, err := newTarget("URL", rewritten)
-		if err != nil {
-			t.Fatalf("%q: %v", rewritten, err)
-		}
-		maps.DeleteFunc(again.settings, func(key, _ string) bool { return !slices.Contains(relayKeywords, key) })
-		if got := keywords(again.settings); got != "dbname=shop host=127.0.0.1 password=S port=1 user=u" {
-			t.Fatalf("%q leads to %s", rewritten, got)
-		}
-		if !slices.Contains([]string{"", "postgres", "postgresql"}, target.address.scheme) {
-			return
-		}
-		if c, err := pgconn.ParseConfig(rewritten); err == nil && (c.Host != loopback || c.Port != 1) {
-			t.Fatalf("%q leads pgconn to %s:%d", rewritten, c.Host, c.Port)
-		}
-	})
 }

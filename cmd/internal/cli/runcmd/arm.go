@@ -15,6 +15,7 @@ import (
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/gateopen"
 	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/pgfence"
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/sleep"
@@ -67,13 +68,8 @@ func (j *job) arm(ctx context.Context, lock heldLock, consequence string) error 
 		return fmt.Errorf("%s %s: %w; %s", flag, name, cmp.Or(exit.Explain(context.Cause(lock.Context())), err), consequence)
 	}
 	for _, d := range j.fenced {
-		token := lock.(*holdfast.Grant).Token()
-		err := j.armGate(ctx, d.gate, token)
-		if err == nil {
-			err = d.tryJoin(ctx, token)
-		}
-		if err != nil {
-			return failed("--fence", d.variable, err)
+		if err := j.armGate(ctx, d, lock.(*holdfast.Grant).Token()); err != nil {
+			return failed("--fence", d.Variable, err)
 		}
 	}
 	for _, g := range j.gates {
@@ -85,8 +81,8 @@ func (j *job) arm(ctx context.Context, lock heldLock, consequence string) error 
 }
 
 // armGate repeats an arming while an earlier holder's work blocks it. A concurrent index
-// build may rightly take hours, so only --wait limits the wait for one.
-func (j *job) armGate(ctx context.Context, g gateopen.Gate, token fence.Token) error {
+// build or a restore may rightly take hours, so only --wait limits the wait for one.
+func (j *job) armGate(ctx context.Context, g holdfast.Gate, token fence.Token) error {
 	start := time.Now()
 	deadline := start.Add(drainWait)
 	var announced, announcedBuild bool
@@ -95,7 +91,7 @@ func (j *job) armGate(ctx context.Context, g gateopen.Gate, token fence.Token) e
 		if !errors.Is(err, fence.ErrUndrained) || ctx.Err() != nil {
 			return err
 		}
-		now, building := time.Now(), errors.Is(err, sqlgate.ErrIndexBuild)
+		now, building := time.Now(), errors.Is(err, sqlgate.ErrIndexBuild) || errors.Is(err, pgfence.ErrRestore)
 		if building {
 			deadline = now.Add(drainWait)
 		}

@@ -21,6 +21,7 @@ import (
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/gateopen"
 	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/pgfence"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/engine/cluster"
@@ -47,7 +48,7 @@ type job struct {
 	label        string
 	shareSession bool
 	gates        []gateopen.Named
-	fenced       []*fencedDatabase
+	fenced       []*pgfence.Database
 	waitUntil    time.Time // the end of --wait; zero: no limit
 
 	stderr  *diag.AsyncWriter

@@ -1,4 +1,4 @@
-package pgrelay
+package pgaddr
 
 import (
 	"fmt"
@@ -8,17 +8,19 @@ import (
 	"holdfast/internal/lazyregexp"
 )
 
-// relayKeywords say where and how to log in. The relay uses them, and the program does not get them.
-var relayKeywords = []string{
+// loginKeywords say where and how to log in. A program behind a relay does not get them.
+var loginKeywords = []string{
 	"host", "port", "dbname", "user", "password", "passfile", "service", "servicefile", "require_auth", "channel_binding",
-	"sslrootcert", "sslcert", "sslkey", "sslpassword", "sslcertmode", "sslsni", "sslnegotiation", schemaKeyword,
+	"sslrootcert", "sslcert", "sslkey", "sslpassword", "sslcertmode", "sslsni", "sslnegotiation", SchemaKeyword,
 }
 
-// sharedKeywords are for both the relay and the program.
-var sharedKeywords = []string{"connect_timeout", "target_session_attrs", "options"}
+// sharedKeywords are for both a relay and its program.
+var sharedKeywords = append([]string{"connect_timeout", "target_session_attrs", "options"}, socketKeywords...)
 
-// schemaKeyword names the gate's schema, as in the address of --arm.
-const schemaKeyword = "holdfast_schema"
+var socketKeywords = []string{"keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count", "tcp_user_timeout"}
+
+// SchemaKeyword names the gate's schema.
+const SchemaKeyword = "holdfast_schema"
 
 // aliases has other drivers' names for libpq's keywords.
 var aliases = map[string]string{
@@ -26,23 +28,24 @@ var aliases = map[string]string{
 	"channelBinding": "channel_binding", "sslNegotiation": "sslnegotiation", "requireAuth": "require_auth",
 }
 
-// transportParameter matches the parameters that protect or redirect a connection. If the
-// relay left an unknown one to the program, it would apply to the wrong connection.
+// transportParameter matches the parameters that protect or redirect a connection. An unknown
+// one must not be ignored.
 var transportParameter = lazyregexp.New(`(?i)^(ssl|tls|gssenc|require(peer|ssl)|hostaddr|socket(factory|_dir|$)|unix_sock|pg(host|port|dbname)$)`)
 
-// satisfied matches the transport parameters that the relay's connection meets anyway.
+// satisfied matches the transport parameters that our connections meet anyway.
 var satisfied = lazyregexp.New(`(?i)^(\w+=|gssencmode=(disable|allow|prefer)|ssl_min_protocol_version=TLSv1(\.[12])?|sslcompression=.*|sslResponseTimeout=.*|requiressl=0)$`)
 
-func checkTransport(name, key, value string) error {
+// CheckTransport refuses a transport parameter that cannot be applied. name is for the message.
+func CheckTransport(name, key, value string) error {
 	if transportParameter().MatchString(key) && !satisfied().MatchString(key+"="+value) {
-		return fmt.Errorf("the relay cannot apply %q to its connection to the database; use host, sslmode, sslrootcert, sslcert and sslkey instead", name)
+		return fmt.Errorf("holdfast cannot apply %q to its connection to the database; use host, sslmode, sslrootcert, sslcert and sslkey instead", name)
 	}
 	return nil
 }
 
-// divide gives each parameter of the address to the relay, to the program, or to both.
-func (t *Target) divide() error {
-	a, dialect := t.address, map[string]string{}
+// divide gives each parameter of the address to Settings, to Kept, or to both.
+func (a *Address) divide() error {
+	dialect := map[string]string{}
 	for _, p := range a.parameters {
 		key := p.key
 		if alias, ok := aliases[key]; ok {
@@ -50,58 +53,58 @@ func (t *Target) divide() error {
 		}
 		switch {
 		case key == "sslmode":
-			t.settings[key] = strings.Replace(p.value, "no-verify", "require", 1) // node-postgres
-			t.kept = append(t.kept, a.format(p.key, "disable"))
+			a.Settings[key] = p.value
+			a.Kept = append(a.Kept, a.Format(p.key, "disable"))
 		case key == "ssl" || key == "sslaccept" || key == "sslfactory":
 			dialect[key] = p.value
-		case slices.Contains(relayKeywords, key):
-			t.settings[key] = p.value
+		case slices.Contains(loginKeywords, key):
+			a.Settings[key] = p.value
 		case slices.Contains(sharedKeywords, key):
-			t.settings[key] = p.value
-			t.kept = append(t.kept, p.text)
+			a.Settings[key] = p.value
+			a.Kept = append(a.Kept, p.text)
 		case key == "targetServerType" && (p.value == "primary" || p.value == "master"):
-			t.settings["target_session_attrs"] = "primary"
+			a.Settings["target_session_attrs"] = "primary"
 		default:
-			if err := checkTransport(p.key, key, p.value); err != nil {
+			if err := CheckTransport(p.key, key, p.value); err != nil {
 				return err
 			}
-			t.kept = append(t.kept, p.text)
+			a.Kept = append(a.Kept, p.text)
 		}
 	}
-	return t.translateTLS(dialect)
+	return a.translateTLS(dialect)
 }
 
 // translateTLS turns other drivers' TLS parameters into sslmode.
-func (t *Target) translateTLS(dialect map[string]string) error {
-	mode := t.settings["sslmode"]
+func (a *Address) translateTLS(dialect map[string]string) error {
+	mode := a.Settings["sslmode"]
 	if ssl, given := dialect["ssl"]; given && mode == "" {
 		switch mode = strings.ToLower(ssl); mode {
 		case "", "true", "1":
 			// JDBC and node-postgres verify the server for this. libpq does not, but the
 			// stricter reading fails with an error, and the other would fail silently.
-			mode = "verify-full"
+			mode, a.sslTrue = "verify-full", len(dialect) == 1
 		case "false", "0":
 			mode = "prefer"
-		case "no-verify":
-			mode = "require"
 		}
 	}
 	switch factory := dialect["sslfactory"]; factory {
 	case "", "org.postgresql.ssl.LibPQFactory":
 	case "org.postgresql.ssl.NonValidatingFactory":
 		if strings.HasPrefix(mode, "verify-") {
-			mode = "require"
+			mode = NoVerify
 		}
 	case "org.postgresql.ssl.DefaultJavaSSLFactory":
 		mode = "verify-full"
 	default:
-		return checkTransport("sslfactory", "sslfactory", factory)
+		return CheckTransport("sslfactory", "sslfactory", factory)
 	}
 	if dialect["sslaccept"] == "strict" && mode != "disable" { // Prisma
 		mode = "verify-full"
+	} else if dialect["sslaccept"] == "accept_invalid_certs" && mode == "require" {
+		mode = NoVerify
 	}
 	if mode != "" {
-		t.settings["sslmode"] = mode
+		a.Settings["sslmode"] = mode
 	}
 	return nil
 }

@@ -1,4 +1,6 @@
-package pgrelay
+// Package pgaddr reads PostgreSQL addresses for every command, in the forms that programs in any
+// language keep in DATABASE_URL.
+package pgaddr
 
 import (
 	"errors"
@@ -10,13 +12,16 @@ import (
 	"holdfast/internal/lazyregexp"
 )
 
-// An address is a connection string, split so that it can be written again with another
+// An Address is a connection string, split so that it can be written again with another
 // host. pgconn and net/url cannot do that: one forgets the program's own parameters, and the
 // other refuses host lists and socket directories.
-type address struct {
-	scheme     string            // without "://"; empty for keyword=value pairs
-	location   map[string]string // what precedes a URL's query, by libpq's keywords
+type Address struct {
+	Scheme   string            // without "://"; empty for keyword=value pairs
+	Settings map[string]string // where and how to connect, by libpq's keywords
+	Kept     []string          // the parameters that a program behind a relay still needs
+
 	parameters []parameter
+	sslTrue    bool // only ssl=true has asked for verification
 }
 
 type parameter struct {
@@ -37,37 +42,52 @@ var (
 // These errors quote nothing, because any part of a malformed address may be a password.
 var (
 	errNotPostgres = errors.New("the value is not a PostgreSQL address: want postgres://user@host/database")
-	errMySQL       = errors.New("the value is a MySQL address, and only PostgreSQL is supported; use the MySQL gate's fenced blocks")
+	errMySQL       = errors.New("the value is a MySQL address, and only PostgreSQL is supported here")
 	errMalformed   = errors.New("the URL is malformed; check its port, and percent-encode characters such as / ? @ % in its password and database name")
 )
 
-func parseAddress(text string) (address, error) {
+// Matches reports whether text is meant as a PostgreSQL address, although it may be malformed.
+func Matches(text string) bool {
+	a, err := split(text)
+	return errors.Is(err, errMalformed) || err == nil && len(a.Scheme)+len(a.parameters) > 0
+}
+
+// Parse reads an address. An empty one leaves everything to libpq's variables.
+func Parse(text string) (Address, error) {
+	a, err := split(text)
+	if err == nil {
+		err = a.divide()
+	}
+	return a, err
+}
+
+func split(text string) (Address, error) {
 	text = strings.TrimSpace(text)
 	m := schemePattern().FindStringSubmatch(text)
 	switch {
 	case m != nil && postgresSchemes().MatchString(m[1]):
 		return parseURL(m[1], text[len(m[0]):])
 	case m != nil && (strings.Contains(m[1], "mysql") || strings.Contains(m[1], "mariadb")), strings.Contains(text, "@tcp("):
-		return address{}, errMySQL
+		return Address{}, errMySQL
 	}
-	var a address
+	a := Address{Settings: map[string]string{}}
 	for text != "" {
 		pair := keywordPair().FindStringSubmatch(text)
 		if pair == nil {
-			return address{}, errNotPostgres
+			return Address{}, errNotPostgres
 		}
 		key, value := pair[1], backslashEscape().ReplaceAllString(pair[2]+pair[3], "$1")
 		if key != "password" && key != "sslpassword" && strings.Contains(pair[3], ";") {
-			return address{}, errNotPostgres // ADO.NET's form, whose password would become part of this value
+			return Address{}, errNotPostgres // ADO.NET's form, whose password would become part of this value
 		}
-		a.parameters = append(a.parameters, parameter{key, value, a.format(key, value)})
+		a.parameters = append(a.parameters, parameter{key, value, a.Format(key, value)})
 		text = strings.TrimSpace(text[len(pair[0]):])
 	}
 	return a, nil
 }
 
-func parseURL(scheme, rest string) (a address, err error) {
-	a = address{scheme: scheme, location: map[string]string{}}
+func parseURL(scheme, rest string) (a Address, err error) {
+	a = Address{Scheme: scheme, Settings: map[string]string{}}
 	encoded := map[string]string{}
 	authority, _, _ := strings.Cut(rest, "/")
 	if at := strings.LastIndexByte(authority, '@'); at >= 0 {
@@ -92,16 +112,16 @@ func parseURL(scheme, rest string) (a address, err error) {
 		if value == "" {
 			continue
 		}
-		if a.location[key], err = url.PathUnescape(value); err != nil {
+		if a.Settings[key], err = url.PathUnescape(value); err != nil {
 			return a, errMalformed
 		}
 	}
 	return a, a.parseQuery(query)
 }
 
-func (a *address) parseQuery(query string) error {
+func (a *Address) parseQuery(query string) error {
 	unescape := url.PathUnescape
-	if a.isJDBC() || strings.Contains(a.scheme, "+") {
+	if a.IsJDBC() || strings.Contains(a.Scheme, "+") {
 		unescape = url.QueryUnescape // unlike libpq, JDBC and SQLAlchemy read + as a space
 	}
 	for text := range strings.SplitSeq(query, "&") {
@@ -119,14 +139,15 @@ func (a *address) parseQuery(query string) error {
 	return nil
 }
 
-func (a address) isJDBC() bool { return strings.HasPrefix(a.scheme, "jdbc:") }
+// IsJDBC reports whether the address is a JDBC URL.
+func (a Address) IsJDBC() bool { return strings.HasPrefix(a.Scheme, "jdbc:") }
 
-// format writes one parameter in the address's syntax.
-func (a address) format(key, value string) string {
-	if a.scheme == "" && plainValue().MatchString(value) {
+// Format writes one parameter in the address's syntax.
+func (a Address) Format(key, value string) string {
+	if a.Scheme == "" && plainValue().MatchString(value) {
 		return key + "=" + value // some programs search for a setting, and do not expect quotes
 	}
-	if a.scheme == "" {
+	if a.Scheme == "" {
 		return key + "='" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(value) + "'"
 	}
 	return key + "=" + escape(value)
@@ -135,30 +156,30 @@ func (a address) format(key, value string) string {
 // escape encodes text for any part of a URL.
 func escape(text string) string { return strings.ReplaceAll(url.QueryEscape(text), "+", "%20") }
 
-// keywords writes settings as keyword=value pairs.
-func keywords(settings map[string]string) string {
+// Keywords writes settings as keyword=value pairs.
+func Keywords(settings map[string]string) string {
 	var pairs []string
 	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		pairs = append(pairs, address{}.format(key, settings[key]))
+		pairs = append(pairs, Address{}.Format(key, settings[key]))
 	}
 	return strings.Join(pairs, " ")
 }
 
-// at writes an address of the same form for a loopback port. An empty password is left out.
-func (a address) at(port, user, password, database string, parameters []string) string {
-	login, userinfo := []string{a.format("user", user)}, escape(user)
+// At writes an address of the same form for another host. An empty password is left out.
+func (a Address) At(host, port, user, password, database string, parameters []string) string {
+	login, userinfo := []string{a.Format("user", user)}, escape(user)
 	if password != "" {
-		login, userinfo = append(login, a.format("password", password)), userinfo+":"+escape(password)
+		login, userinfo = append(login, a.Format("password", password)), userinfo+":"+escape(password)
 	}
 	userinfo += "@"
 	switch {
-	case a.scheme == "":
-		place := keywords(map[string]string{"host": loopback, "port": port, "dbname": database})
+	case a.Scheme == "":
+		place := Keywords(map[string]string{"host": host, "port": port, "dbname": database})
 		return strings.Join(slices.Concat([]string{place}, login, parameters), " ")
-	case a.isJDBC():
+	case a.IsJDBC():
 		userinfo, parameters = "", slices.Concat(login, parameters)
 	}
-	text := a.scheme + "://" + userinfo + loopback + ":" + port + "/" + escape(database)
+	text := a.Scheme + "://" + userinfo + host + ":" + port + "/" + escape(database)
 	if len(parameters) > 0 {
 		text += "?" + strings.Join(parameters, "&")
 	}

@@ -1,0 +1,122 @@
+package pgfence
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/fence"
+	"holdfast/gate/sqlgate"
+	"holdfast/internal/pgsetup"
+)
+
+// gateObjects lists the OIDs of the gate's constraints in the schema $1. A restore drops them
+// first and creates them last, so the list shows whether the gate is whole, and the same one.
+const gateObjects = `SELECT coalesce(string_agg(c.oid::text, ' ' ORDER BY c.oid), '') FROM pg_constraint AS c JOIN pg_namespace AS n ON n.oid = c.connamespace
+WHERE n.nspname = $1::text AND c.conname ~ '^holdfast_(evict|gate|join)'`
+
+// damageStates are the SQLSTATEs for a missing schema, table, function, key or constraint.
+var damageStates = []string{"3F000", "42P01", "42883", "42P10", "ZHF32"}
+
+// Arm arms the gate, after it has repaired it if necessary. Repeat it after [fence.ErrUndrained].
+func (d *Database) Arm(ctx context.Context, token fence.Token) error {
+	if err := d.claimLock(ctx, token); err != nil {
+		return err
+	}
+	if d.gate != nil {
+		err := d.armAndJoin(ctx, token)
+		if !errors.Is(err, fence.ErrRecord) && !slices.Contains(damageStates, sqlState(err)) {
+			return err
+		}
+	}
+	var restoring bool
+	if err := d.query(ctx, pgsetup.Restoring, nil, &restoring); err != nil || restoring {
+		return cmp.Or[error](err, &fence.UndrainedError{Gate: "postgres", Offered: token, By: "a session that may be restoring the damaged gate"})
+	}
+	gate, err := d.repair(ctx)
+	if err != nil {
+		return err
+	}
+	d.gate = gate
+	d.Report("the gate was missing or damaged, so sessions of an earlier holder may not have been ended; repaired it")
+	return d.armAndJoin(ctx, token)
+}
+
+// query reads one row over a connection of its own.
+func (d *Database) query(ctx context.Context, text string, args []any, row ...any) error {
+	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	return d.db.DB.QueryRowContext(ctx, text, args...).Scan(row...)
+}
+
+func (d *Database) repair(ctx context.Context) (*sqlgate.Postgres, error) {
+	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	if err := sqlgate.Install(ctx, d.db.DB, sqlgate.Config{Schema: d.db.Schema}); err != nil {
+		return nil, err
+	}
+	return d.db.OpenGate(ctx, d.Gate)
+}
+
+// armAndJoin also checks that the command's connections will be able to join the token.
+func (d *Database) armAndJoin(ctx context.Context, token fence.Token) error {
+	// A pooler may hand us a session of a killed holder, and a session cannot evict itself.
+	endOwn := `SELECT count(pg_terminate_backend(pid)) FROM ` + d.db.Name("holdfast_join_session") + ` WHERE pid = pg_backend_pid() AND lock = $1 AND number < $2`
+	for d.TrustProxy && sqlState(d.query(ctx, endOwn, []any{token.Lock, token.Number}, new(int))) == stateTerminated {
+	}
+	if err := d.gate.Arm(ctx, token); err != nil {
+		return err
+	}
+	if err := d.query(ctx, `SELECT (`+gateObjects+`), array_agg(pid)::text FROM pg_stat_activity`, []any{d.db.Schema}, &d.objects, &d.sessions); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	conn, err := d.db.DB.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	d.db.DB.SetMaxIdleConns(0) // the role may have a connection limit, and the command may drop the database
+	return conn.Raw(func(inner any) error {
+		session := inner.(*stdlib.Conn).Conn().PgConn()
+		if err := d.join(ctx, session, token); err != nil {
+			return err
+		}
+		return d.gate.LeaveThrough(ctx, execOn(session), token)
+	})
+}
+
+// join leaves the connection open after an error.
+func (d *Database) join(ctx context.Context, conn *pgconn.PgConn, token fence.Token) error {
+	if d.TrustProxy {
+		// RDS Proxy keeps a session for a client only after a statement such as SET.
+		if err := execOn(conn)(ctx, "SET holdfast.pinned = on"); err != nil {
+			return err
+		}
+	}
+	return d.gate.JoinThrough(ctx, execOn(conn), conn.PID(), token, sqlgate.JoinOptions{TrustProxy: d.TrustProxy})
+}
+
+func execOn(conn *pgconn.PgConn) func(context.Context, string) error {
+	return func(ctx context.Context, text string) error { return conn.Exec(ctx, text).Close() }
+}
+
+// rearm arms a gate that has come from a dump, which has older marks or another domain.
+func (d *Database) rearm(ctx context.Context, gate *sqlgate.Postgres, token fence.Token) error {
+	state, err := gate.Show(ctx)
+	switch {
+	case err != nil:
+		return err
+	case state.Active != token.Domain && d.claim.replaced(ctx):
+		return nil // the next token will be of the dump's domain
+	case state.Active == token.Domain || state.Active == fence.Domain{}:
+		return gate.Arm(ctx, token)
+	}
+	return gate.Move(ctx, fence.Move{From: state.Active, Expected: state.Tokens(state.Active), To: token.Domain, Token: token})
+}

@@ -1,0 +1,151 @@
+// Package pgfence fences a command's PostgreSQL database, for "holdfast run --fence".
+//
+// It arms the gate, and joins each session of a relay to the token. It does not assume that the
+// command uses the relay, or that it leaves Holdfast's schema alone: a restore replaces all of it.
+package pgfence
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"holdfast"
+	"holdfast/cmd/internal/cli/gateopen"
+	"holdfast/cmd/internal/cli/pgrelay"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/fence"
+	"holdfast/gate/sqlgate"
+)
+
+// A Database is the database of one --fence. Call Open, then Arm and Serve for each grant, and Close.
+type Database struct {
+	Variable    string
+	Target      *pgrelay.Target
+	TrustProxy  bool
+	Gate        gateopen.Config
+	Timing      holdfast.Options
+	MayKeepLock bool // the engine is PostgreSQL, perhaps this database
+	Report      func(text string)
+
+	db         gateopen.Database
+	gate       *sqlgate.Postgres // nil while the gate is damaged
+	translated bool              // the server does not see a client's own port
+
+	// Arm sets these.
+	objects  string // the result of gateObjects
+	sessions string // the server's process IDs, as an array
+	claim    *claim // nil unless this database keeps the lock
+}
+
+// SQLSTATEs.
+const (
+	stateNoDatabase  = "3D000"
+	stateNoPrivilege = "42501"
+	stateTerminated  = "57P01"
+	stateUnarmed     = "ZHF19"
+)
+
+func sqlState(err error) string {
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return e.Code
+	}
+	return ""
+}
+
+const neededRights = "USAGE on the gate's schema, SELECT, INSERT, UPDATE and DELETE on all its tables, and EXECUTE on all its routines"
+
+// Open finds the mistakes that need no token, so that a standby candidate does not learn of
+// them at its first failover. The caller calls Close, also after an error.
+func (d *Database) Open(ctx context.Context) error {
+	firstUse, err := d.checkDirect(ctx)
+	if sqlState(err) == stateNoDatabase {
+		return fmt.Errorf("%w; create the database first, in a step without --fence, because the gate is kept in it", err)
+	} else if err != nil {
+		return err
+	}
+	d.Gate.Place = d.Target.DSN()
+	if d.db, err = gateopen.ConnectPostgres(ctx, d.Gate); err != nil {
+		return err
+	}
+	d.db.DB.SetConnMaxIdleTime(time.Second) // the wait for the lock may take days
+	d.gate, err = d.db.OpenGate(ctx, d.Gate)
+	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && refused.Code == stateNoPrivilege {
+		return fmt.Errorf("%s; the database's owner must run 'holdfast gate sql install', and grant this role %s", refused.Message, neededRights)
+	}
+	switch {
+	case errors.Is(err, fence.ErrRecord):
+		return nil // Arm repairs it. The present holder may be restoring it.
+	case err != nil:
+		return err
+	case firstUse:
+		d.Report(fmt.Sprintf("the database had no gate, so no session of an earlier holder can be ended; installed one, which backups should leave out: pg_dump --exclude-schema=%s", d.db.Schema))
+		d.warnAboutBackupRoles(ctx)
+	}
+	return d.checkInstalled(ctx)
+}
+
+// Close closes the connections.
+func (d *Database) Close() {
+	d.claim.close()
+	if d.db.DB != nil {
+		d.db.DB.Close()
+	}
+}
+
+// checkDirect comes before the gate is opened, which can fail behind a pooler in less clear ways.
+func (d *Database) checkDirect(ctx context.Context) (firstUse bool, err error) {
+	conn, err := d.Target.Probe(ctx, d.Report)
+	if err != nil {
+		return false, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	defer conn.Close(ctx)
+	results, err := conn.Exec(ctx, fmt.Sprintf("SELECT pg_backend_pid() = %d, EXISTS (SELECT FROM pg_class WHERE relname = 'holdfast_gate'), inet_client_port()", conn.PID())).ReadAll()
+	if err != nil {
+		return false, err
+	}
+	row := results[0].Rows[0]
+	d.translated = !strings.HasSuffix(conn.Conn().LocalAddr().String(), ":"+string(row[2]))
+	if !d.TrustProxy && string(row[0]) == "f" {
+		return false, errors.New("the address leads to a proxy or a pooler; add --trust-proxy if it keeps a session for each client, as RDS Proxy, Neon's direct addresses and session pooling do, and otherwise use an address without transaction pooling")
+	}
+	return string(row[1]) == "f", nil
+}
+
+func (d *Database) checkInstalled(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	var installed, allowed bool
+	err := d.db.DB.QueryRowContext(ctx, `SELECT to_regproc($1) IS NOT NULL,
+coalesce(has_function_privilege(to_regproc($1), 'EXECUTE') AND has_table_privilege(to_regclass($2), 'INSERT'), false)`,
+		d.db.Name("holdfast_join"), d.db.Name("holdfast_join_session")).Scan(&installed, &allowed)
+	schema := pgx.Identifier{d.db.Schema}.Sanitize()
+	switch {
+	case err != nil:
+		return err
+	case !installed:
+		return fmt.Errorf("the gate in schema %s is outdated; its owner must run 'holdfast gate sql install'", schema)
+	case !allowed:
+		return fmt.Errorf("permission denied for the gate in schema %s; grant this role %s", schema, neededRights)
+	}
+	return nil
+}
+
+// warnAboutBackupRoles names the roles that can read every table except those of a new gate.
+func (d *Database) warnAboutBackupRoles(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	var roles string
+	err := d.db.DB.QueryRowContext(ctx, `SELECT coalesce(string_agg(quote_ident(rolname), ', '), '') FROM pg_roles r
+WHERE rolcanlogin AND NOT has_schema_privilege(r.oid, $1::text, 'USAGE')
+AND (SELECT bool_and(has_table_privilege(r.oid, relid, 'SELECT')) FROM pg_stat_user_tables WHERE schemaname <> $1::text)`, d.db.Schema).Scan(&roles)
+	if err == nil && roles != "" {
+		d.Report("warning: without that option, pg_dump now fails for " + roles + ", unless they get USAGE on the schema and SELECT on its tables")
+	}
+}
