@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-import gc
+import os
 
 import asyncpg
 import psycopg
@@ -167,12 +167,53 @@ def test_raw_connections_of_other_engines(origin, engine, take, value):
 def test_raw_connections_leave_with_the_job(engine, take, value):
     elsewhere = sqlalchemy.create_engine(engine.url.set(database="postgres"))
     with PostgresGate(engine).job(engine, take()):
-        add_raw(sqlalchemy.create_engine(engine.url))
-        gc.collect()  # the job has dropped that engine
+        second = sqlalchemy.create_engine(engine.url)
+        with contextlib.closing(second.raw_connection()):
+            assert value(JOINED) == 2
         elsewhere.raw_connection().close()  # it has no gate, so joining would fail
-        assert value(JOINED) == 2
+        sqlalchemy.create_engine("sqlite://").raw_connection().close()
+        assert value(JOINED) == 1  # the scope could not reach the second pool later
     assert value(JOINED) == 0
     elsewhere.dispose()
+    second.dispose()
+
+
+def backend(engine):
+    with contextlib.closing(engine.raw_connection()) as connection:
+        return connection.driver_connection.info.backend_pid
+
+
+def test_a_dead_connection_is_replaced(engine, take, value):
+    """The scope uses a connection before the application's listener can ping it."""
+    second = sqlalchemy.create_engine(engine.url)
+    assert value(f"SELECT pg_terminate_backend({backend(second)}, 60000)")
+    with PostgresGate(engine).job(engine, take()):
+        add_raw(second)
+    assert value(WRITES) == 1
+    second.dispose()
+
+
+def test_an_inherited_connection_is_not_used(engine, take, value, monkeypatch):
+    """The scope's listener runs before the application's check for a fork."""
+    second, token = sqlalchemy.create_engine(engine.url), take()
+    with contextlib.closing(second.raw_connection()) as connection:
+        inherited = connection.driver_connection
+    with monkeypatch.context() as child, contextlib.closing(inherited):
+        child.setattr(os, "getpid", lambda: -1)
+        with PostgresGate(engine).job(engine, token):
+            assert backend(second) != inherited.info.backend_pid
+        assert not inherited.closed
+    second.dispose()
+
+
+def test_arming_does_not_join(engine, take, value):
+    second = sqlalchemy.create_engine(engine.url)
+    joined = []
+    sqlalchemy.event.listen(second, "checkout", lambda *_: joined.append(value(JOINED)))
+    with PostgresGate(engine).job(engine, token := take()):
+        PostgresGate(second).arm(token)
+    assert joined == [1]
+    second.dispose()
 
 
 @pytest.mark.parametrize("driver", ["asyncpg", "psycopg"])
@@ -202,6 +243,26 @@ def test_raw_connections_in_asyncio(driver, plain, take, value, pool):
 
     asyncio.run(main())
     assert value(WRITES) == 0
+
+
+@pytest.mark.parametrize("driver", ["asyncpg", "psycopg"])
+def test_an_async_engines_raw_connection(driver, plain, take, value):
+    url = plain.replace("://", f"+{driver}://")
+
+    async def main(token):
+        engine, second = create_async_engine(url), create_async_engine(url)
+        async with PostgresGate(engine).job(engine, token):
+            await PostgresGate(second).arm_async(token)
+            assert value(JOINED) == 1
+            raw = await second.raw_connection()
+            assert value(JOINED) == 2
+            await AsyncSession().run_sync(lambda _: raw.close())
+        async with second.connect():
+            assert value(JOINED) == 0
+        for each in (engine, second):
+            await each.dispose()
+
+    asyncio.run(main(take()))
 
 
 @pytest.mark.parametrize("open_", [Session, sqlalchemy.Engine.connect])

@@ -44,6 +44,11 @@ class MySQLJoiner:
         if isinstance(verdict, HoldfastError):
             raise verdict
 
+    async def destination(self, adapter: Adapter) -> object:
+        driver = await adapter.driver()
+        host = getattr(driver, "host", None) or driver.get_host_info().split()[0]
+        return host.lower(), driver.port, await adapter.query("SELECT DATABASE()")
+
 
 @dataclass
 class _Rejoin:

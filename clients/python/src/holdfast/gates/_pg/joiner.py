@@ -53,6 +53,15 @@ class PostgresJoiner:
             if not await self.schema.is_armed(adapter, token):
                 raise Refused("unarmed", verdicts.ARM_ADVICE)
 
+    async def destination(self, adapter: Adapter) -> object:
+        driver = await adapter.driver()
+        if hasattr(driver, "info"):
+            return driver.info.host, driver.info.port, driver.info.dbname
+        # asyncpg does not tell its address. A pooler reports a process ID of its own.
+        server = "inet_server_addr(), current_setting('port'), current_database()"
+        is_direct = f"pg_backend_pid() = {driver.get_server_pid()}"
+        return await adapter.query(f"SELECT {server}, {is_direct}")
+
     async def _call(self, adapter: Adapter, procedure: str, token: Token) -> None:
         async with adapter.autocommit():
             await adapter.call(f"CALL {self.quoted}.{procedure}", token.text)

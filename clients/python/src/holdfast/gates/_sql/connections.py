@@ -14,7 +14,7 @@ from ...errors import Invalid
 from . import blocking, pools
 from .adapter import Adapter
 from .django import Django
-from .sqlalchemy import SQLAlchemy, test_connections
+from .sqlalchemy import SQLAlchemy, job_scopes, test_connections
 from .watchdog import Deadline
 
 T = TypeVar("T")
@@ -190,6 +190,8 @@ class Source:
 
     async def _open(self, cleanup: contextlib.ExitStack, limited: bool) -> Any:
         """Return a blocking adapter, or else the asynchronous result of `connect`."""
+        if limited:  # the gate's own work is no part of a job
+            cleanup.callback(job_scopes.reset, job_scopes.set(()))
         if self._pool:
             taken = pools.take_from_psycopg(self._pool, self._wait if limited else None)
             cleanup.callback(self._pool.putconn, taken)
@@ -224,6 +226,7 @@ class Source:
         """Call `work` with an asynchronous connection, and close or return it."""
         started, must_close = now(), inspect.iscoroutine(opened)
         async with contextlib.AsyncExitStack() as cleanup:
+            cleanup.callback(job_scopes.reset, job_scopes.set(()))  # as in _open
             connection = await (opened if must_close else self._enter(opened, cleanup))
             adapter = self.dialect.adapt(connection, asynchronous=True)
             await _require_idle(adapter, started)

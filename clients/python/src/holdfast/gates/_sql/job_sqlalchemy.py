@@ -7,27 +7,21 @@ before the pool lends it to other code.
 
 import asyncio
 import contextlib
-import contextvars
 import functools
-import gc
 import importlib
+import os
 import threading
 import weakref
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar, cast
 
+from ...errors import HoldfastError
 from . import blocking, joins
+from .sqlalchemy import job_scopes
 
 T = TypeVar("T")
 
-_scopes: contextvars.ContextVar[tuple["SQLAlchemyScope", ...]]
-_scopes = contextvars.ContextVar("holdfast_jobs", default=())
-# Listeners stay, since SQLAlchemy cannot remove one while other threads run it.
-_watched: weakref.WeakSet[Any] = weakref.WeakSet()
-# The scopes of all threads and tasks.
-_open: set["SQLAlchemyScope"] = set()
-# It is replaced whenever a pool opens its first connection.
-_generation = object()
+_IMPORTER_PID = os.getpid()
 
 
 class SQLAlchemyScope:
@@ -35,38 +29,21 @@ class SQLAlchemyScope:
 
     def __init__(self, run: joins.Run, bind: Any, session: Any) -> None:
         self.run = run
-        self.address = _address(bind.engine.url)
+        self._address = _address(bind.engine.url)
         self._bind = bind
         self._session = session
-        # An engine that the job drops must live until its connections have left.
-        self.engines: set[Any] = set()
         self._connections: weakref.WeakSet[Any] = weakref.WeakSet()
         self._listeners = contextlib.ExitStack()
 
     async def enter(self) -> None:
         _watch_library()
-        _open.add(self)
-        self.watch_pools()
-        _scopes.set((*_running(), self))
-        # The given object is fenced in any context. FastAPI runs a blocking
-        # dependency and its handler in different ones.
-        if self._bind is not self._bind.engine:
-            self._listen(self._bind, "before_cursor_execute", 0)
-        elif self._session:
-            self._listen(self._session, "after_begin", 2)
         await self._call(self._join_first)
+        job_scopes.set((*_running(), self))
 
     async def exit(self) -> None:
-        _scopes.set(_running())
-        _open.discard(self)
+        job_scopes.set(_running())
         self._listeners.close()
         await self._call(self._leave)
-
-    def watch_pools(self) -> None:
-        """Catch raw connections, whose statements SQLAlchemy does not report."""
-        for engine in _all_engines(_generation):
-            if _address(engine.url) == self.address:
-                _watch_pool(engine)
 
     def join(self, connection: Any) -> None:
         """Join a `Connection` if it leads to the job's database."""
@@ -74,20 +51,22 @@ class SQLAlchemyScope:
         joined = joins.find(pooled.driver_connection)
         if joined and self.run in joined.runs and connection in self._connections:
             return
-        if _address(connection.engine.url) != self.address:
+        if _address(connection.engine.url) != self._address:
             return
-        _watch_pool(connection.engine)
-        self.engines.add(connection.engine)
         self._connections.add(connection)
-        _join(self.run, pooled)
+        _join(self.run, pooled).engine = connection.engine
+        self.run.destinations.add(_destination(self.run, pooled))
 
     def _join_first(self) -> None:
+        # The given object is fenced in any context. FastAPI runs a blocking
+        # dependency and its handler in different ones.
         if self._bind is not self._bind.engine:
+            self._listen(self._bind, "before_cursor_execute", 0)
             return self.join(self._bind)
-        if self._session and self._session.in_transaction():
-            bind = {"bind": self._bind}
-            return self.join(self._session.connection(bind_arguments=bind))
-        _watch_pool(self._bind)
+        if self._session:
+            self._listen(self._session, "after_begin", 2)
+            if self._session.in_transaction():
+                return self.join(self._session.connection({"bind": self._bind}))
         with self._bind.connect() as connection:
             self.join(connection)
 
@@ -98,7 +77,8 @@ class SQLAlchemyScope:
             joined = joins.find(connection.connection.driver_connection)
             if joined and (connection is self._bind or joined.user == _user()):
                 _leave_ended(connection, joined)
-        for engine in list(self.engines):
+        engines = {joined.engine for joined in self.run.connections() if joined.engine}
+        for engine in engines | {self._bind.engine}:
             with contextlib.suppress(Exception), contextlib.ExitStack() as taken:
                 # Taking a connection makes it leave.
                 available = getattr(engine.pool, "checkedin", None)
@@ -106,20 +86,16 @@ class SQLAlchemyScope:
                     idle = any(not joined.user for joined in self.run.connections())
                     if idle and (not available or available()):
                         taken.enter_context(engine.connect())
-        # The others stay fenced until their transactions end.
-        if self.run.connections():
-            self.run.lost_connection |= not self._are_alive()
-
-    def _are_alive(self) -> bool:
-        """Ask the remaining connections themselves, since the pool may be empty."""
+        # The others stay fenced until their transactions end. Ask them directly
+        # whether they are alive, since the pool may be empty.
         for joined in self.run.connections():
-            if joined.user != _user():
-                return False
             try:
-                _wait(joined.dbapi, joined.adapter.query("SELECT 1"))
+                if joined.user == _user():
+                    _wait(joined.dbapi, joined.adapter.query("SELECT 1"))
+                else:
+                    self.run.lost_connection = True
             except Exception:
-                return False
-        return True
+                self.run.lost_connection = True
 
     def _listen(self, target: Any, name: str, position: int) -> None:
         def listener(*arguments: Any) -> None:
@@ -140,7 +116,7 @@ def _library() -> Any:
 
 
 def _running() -> tuple[SQLAlchemyScope, ...]:
-    return tuple([scope for scope in _scopes.get() if not scope.run.ended])
+    return tuple([scope for scope in job_scopes.get() if not scope.run.ended])
 
 
 def _address(url: Any) -> tuple[object, ...]:
@@ -161,9 +137,18 @@ def _wait(dbapi: Any, coroutine: Coroutine[Any, Any, T]) -> T:
     return blocking.run(coroutine)
 
 
-def _join(run: joins.Run, pooled: Any) -> None:
+def _join(run: joins.Run, pooled: Any) -> joins.Joined:
     joined = _wait(pooled.dbapi_connection, run.join(pooled.driver_connection))
     joined.user, joined.dbapi = _user(), pooled.dbapi_connection
+    return joined
+
+
+def _destination(run: joins.Run, pooled: Any) -> object:
+    adapter = run.dialect.driver(pooled.driver_connection)
+    if adapter and "holdfast_destination" not in pooled.info:
+        found = _wait(pooled.dbapi_connection, run.joiner.destination(adapter))
+        pooled.info["holdfast_destination"] = found
+    return pooled.info["holdfast_destination"]
 
 
 def _leave_ended(connection: Any, joined: joins.Joined) -> None:
@@ -177,63 +162,52 @@ def _leave_ended(connection: Any, joined: joins.Joined) -> None:
 
 @functools.cache
 def _watch_library() -> None:
-    """Catch connections that were taken before the scope, and new engines."""
-    engines = _library().engine.Engine
-    _library().event.listen(engines, "before_cursor_execute", _on_statement)
-    _library().event.listen(engines, "first_connect", _on_first_connect)
+    """Listeners stay, since SQLAlchemy cannot remove one while threads run it."""
+    library = _library()
+    library.event.listen(library.Engine, "engine_connect", _on_use)
+    library.event.listen(library.Engine, "before_cursor_execute", _on_use)
+    library.event.listen(library.pool.Pool, "connect", _on_connect)
+    library.event.listen(library.pool.Pool, "checkout", _on_checkout)
+    library.event.listen(library.pool.Pool, "checkin", _on_checkin)
 
 
-@functools.lru_cache(maxsize=1)
-def _all_engines(generation: object) -> weakref.WeakSet[Any]:
-    """Search the heap, since SQLAlchemy has no list of engines.
-
-    A listener on all pools could not tell which engine a connection belongs to, and
-    would use the connection before the application's listeners have checked it.
-    """
-    kind = _library().engine.Engine
-    found = [item for item in gc.get_referrers(kind) if type(item) is kind]
-    # Another thread may still be constructing one.
-    return weakref.WeakSet(engine for engine in found if hasattr(engine, "dialect"))
-
-
-def _on_first_connect(*_: Any) -> None:
-    global _generation
-    _generation = object()
-    for scope in list(_open):
-        scope.watch_pools()
-
-
-def _on_statement(connection: Any, *_: Any) -> None:
-    for scope in _scopes.get():
-        if not scope.run.ended:
-            scope.join(connection)
+def _on_use(connection: Any, *_: Any) -> None:
+    for scope in _running():
+        scope.join(connection)
     joined = joins.find(connection.connection.driver_connection)
     if joined and joined.runs[-1].ended:
         _leave_ended(connection, joined)
 
 
-def _watch_pool(engine: Any) -> None:
-    # An engine shares its dialect and its pool with those of execution_options().
-    if engine.dialect not in _watched:
-        on_checkout = functools.partial(_on_checkout, engine)
-        _library().event.listen(engine, "checkout", on_checkout)
-        _library().event.listen(engine, "checkin", _on_checkin)
-        _watched.add(engine.dialect)
+def _on_connect(dbapi: Any, record: Any) -> None:
+    record.info["holdfast_pid"] = os.getpid()
 
 
-def _on_checkout(engine: Any, dbapi: Any, record: Any, pooled: Any) -> None:
+def _on_checkout(dbapi: Any, record: Any, pooled: Any) -> None:
+    replace = _library().exc.DisconnectionError  # the pool opens another connection
+    driver, info = pooled.driver_connection, record.info
+    joined = joins.find(driver)
+    runs = [scope.run for scope in _running() if scope.run.dialect.driver(driver)]
+    # This runs before the application's listeners, such as the fork check of
+    # SQLAlchemy's manual, which sets "pid". Closing would end the parent's session.
+    opener = info.get("holdfast_pid") or info.get("pid", _IMPORTER_PID)
+    if (joined or runs) and opener != os.getpid():
+        record.dbapi_connection = pooled.dbapi_connection = None
+        raise replace("the connection may belong to the parent process")
     # asyncpg notices an eviction by itself, and `joins` then forgets the connection.
-    if engine.driver == "asyncpg" and pooled.driver_connection.is_closed():
-        raise _library().exc.DisconnectionError("the connection is closed")
-    scopes = [scope for scope in _running() if scope.address == _address(engine.url)]
-    runs = [scope.run for scope in scopes]
-    joined = joins.find(pooled.driver_connection)
+    if "holdfast_destination" in info and hasattr(driver, "is_closed"):
+        if driver.is_closed():
+            raise replace("the connection is closed")
     if joined and not _wait(dbapi, joined.leave(lambda run: run not in runs)):
-        # The pool then opens another connection.
-        raise _library().exc.DisconnectionError("the connection could not leave a job")
-    for scope in scopes:
-        scope.engines.add(engine)
-        _join(scope.run, pooled)
+        raise replace("the connection could not leave a job")
+    try:
+        for run in runs:
+            if _destination(run, pooled) in run.destinations:
+                _join(run, pooled)
+    except HoldfastError:
+        raise
+    except Exception as error:
+        raise replace(f"the connection could not join a job: {error}") from error
 
 
 def _on_checkin(dbapi: Any, record: Any) -> None:
@@ -244,5 +218,5 @@ def _on_checkin(dbapi: Any, record: Any) -> None:
     # A task could be cancelled here, which would cost the pool one of its places.
     # So an asynchronous connection leaves at its next checkout.
     if not joined.adapter.asynchronous:
-        if not blocking.run(joined.leave(lambda run: run.ended)):
+        if not blocking.run(joined.leave(lambda run: run.ended or not joined.engine)):
             record.invalidate()

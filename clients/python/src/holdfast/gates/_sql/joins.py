@@ -23,6 +23,9 @@ class Joiner(Protocol):
     async def check(self, adapter: Adapter, token: Token) -> None:
         """Raise `Refused` unless the token is armed and current."""
 
+    async def destination(self, adapter: Adapter) -> object:
+        """Identify the server and the database of a driver's idle connection."""
+
 
 class Run:
     """One run of a job scope."""
@@ -35,6 +38,8 @@ class Run:
         self.tokens = tokens
         self.trust_proxy = trust_proxy
         self.ended = False
+        # Where its connections lead. SQLAlchemy's pool events name no engine.
+        self.destinations: set[object] = set()
         # Whether a connection has closed without leaving, perhaps by eviction.
         self.lost_connection = False
         # An error that the scope must raise, even if the job has caught it.
@@ -76,6 +81,8 @@ class Joined:
         # SQLAlchemy's wrapper, and the thread or task that has it from the pool.
         self.dbapi: Any = None
         self.user: object = None
+        # Without its engine, a scope cannot take it from the pool to make it leave.
+        self.engine: Any = None
 
     async def add(self, run: Run) -> None:
         """Join a run's tokens. If that may have half succeeded, close."""

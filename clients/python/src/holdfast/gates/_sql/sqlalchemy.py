@@ -2,6 +2,7 @@
 
 import abc
 import contextlib
+import contextvars
 import functools
 import importlib
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -16,6 +17,7 @@ _MAX_FLUSHES = 100  # as in Session.commit
 
 # The blocking connections that a gate's `in_test` is using.
 test_connections: list[Any] = []
+job_scopes = contextvars.ContextVar[tuple[Any, ...]]("holdfast_jobs", default=())
 
 
 class SQLAlchemy(Adapter):
