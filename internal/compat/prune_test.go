@@ -165,7 +165,11 @@ func testPruneBesideTheReleases(t *testing.T, kind string) {
 			d.install(r.binary(t), "--table", "invoice", "--lock", old.Lock)
 		}
 		d.wantStale("after the install of "+string(r), old)
-		if args := d.armingBy(r, old); args != nil {
+		if args := d.armingBy(r, old); d.mysql == nil && r.has(withSchedules) { // it knows floors, and reports the refusal
+			if got := string(run(t, nil, args...)); got != "stale\nstale\n" {
+				t.Errorf("the gate of %s printed %q", r, got)
+			}
+		} else if args != nil {
 			wantFailure(t, 1, "stale token", args...)
 		}
 		d.install(d.current, guard...)
