@@ -16,6 +16,7 @@ import (
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/fence"
+	"holdfast/internal/sleep"
 )
 
 // A Gate is a gate as an operator's command needs it.
@@ -152,9 +153,6 @@ func Arm(ctx context.Context, g Gate, t fence.Token, wait time.Duration) error {
 		if ctx.Err() != nil || !time.Now().Before(deadline) {
 			return exit.WithCode(exit.Conflict, err)
 		}
-		select {
-		case <-time.After(200 * time.Millisecond):
-		case <-ctx.Done():
-		}
+		sleep.For(ctx, 200*time.Millisecond)
 	}
 }

@@ -75,10 +75,27 @@ func (g *Base) ConnectForProbe(ctx context.Context) (*sql.Conn, error) {
 	return conn, err
 }
 
-// LogMove logs a move that was done.
-func (g *Base) LogMove(ctx context.Context, m fence.Move) {
-	g.Log.WarnContext(ctx, "gate moved to another domain", "gate", g.Guard.Gate, "lock", g.Guard.Lock,
-		"from", m.From.String(), "to", m.To.String(), "token", m.Token.String())
+// RunArm validates t, calls arm with a connection, and reports a refusal.
+func (g *Base) RunArm(ctx context.Context, t fence.Token, arm func(*sql.Conn) error) error {
+	err := t.Validate()
+	if err != nil {
+		err = fmt.Errorf("gate %s: %w", g.Guard.Gate, err)
+	} else {
+		err = g.WithConn(ctx, t, arm)
+	}
+	g.Report(ctx, fence.ToArm, t, err)
+	return err
+}
+
+// RunMove calls move with a connection, and reports a refusal or logs the move.
+func (g *Base) RunMove(ctx context.Context, m fence.Move, move func(*sql.Conn) error) error {
+	err := g.WithConn(ctx, m.Token, move)
+	g.Report(ctx, fence.ToMove, m.Token, err)
+	if err == nil {
+		g.Log.WarnContext(ctx, "gate moved to another domain", "gate", g.Guard.Gate, "lock", g.Guard.Lock,
+			"from", m.From.String(), "to", m.To.String(), "token", m.Token.String())
+	}
+	return err
 }
 
 // Damaged returns an error that wraps fence.ErrRecord.

@@ -42,14 +42,7 @@ func New(ctx context.Context, db *sql.DB, c core.Config) (*Gate, error) {
 
 // Arm implements sqlgate.MariaDB.Arm.
 func (g *Gate) Arm(ctx context.Context, t fence.Token) error {
-	err := t.Validate()
-	if err != nil {
-		err = fmt.Errorf("gate %s: %w", g.Guard.Gate, err)
-	} else {
-		err = g.WithConn(ctx, t, func(conn *sql.Conn) error { return g.armOn(ctx, conn, t, fence.ToArm) })
-	}
-	g.Report(ctx, fence.ToArm, t, err)
-	return err
+	return g.RunArm(ctx, t, func(conn *sql.Conn) error { return g.armOn(ctx, conn, t, fence.ToArm) })
 }
 
 // armOn judges t by what is committed, raises the mark if the verdict is to, and
@@ -218,7 +211,7 @@ func readState(ctx context.Context, g *core.Base, q core.Queryer, texts mariaSQL
 
 // Move implements sqlgate.MariaDB.Move.
 func (g *Gate) Move(ctx context.Context, m fence.Move) error {
-	err := g.WithConn(ctx, m.Token, func(conn *sql.Conn) error {
+	return g.RunMove(ctx, m, func(conn *sql.Conn) error {
 		bounded, cancel := context.WithTimeout(ctx, g.Bound)
 		defer cancel()
 		for {
@@ -242,11 +235,6 @@ func (g *Gate) Move(ctx context.Context, m fence.Move) error {
 			return nil
 		}
 	})
-	g.Report(ctx, fence.ToMove, m.Token, err)
-	if err == nil {
-		g.LogMove(ctx, m)
-	}
-	return err
 }
 
 // pin makes d the active domain of a gate that has none.

@@ -202,12 +202,7 @@ func (g *Gate) Show(ctx context.Context) (fence.State, error) {
 
 // Move implements sqlgate.MySQL.Move.
 func (g *Gate) Move(ctx context.Context, m fence.Move) error {
-	err := g.WithConn(ctx, m.Token, func(conn *sql.Conn) error { return g.move(ctx, conn, m) })
-	g.Report(ctx, fence.ToMove, m.Token, err)
-	if err == nil {
-		g.LogMove(ctx, m)
-	}
-	return err
+	return g.RunMove(ctx, m, func(conn *sql.Conn) error { return g.move(ctx, conn, m) })
 }
 
 func (g *Gate) move(ctx context.Context, conn *sql.Conn, m fence.Move) error {

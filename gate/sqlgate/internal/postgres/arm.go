@@ -16,14 +16,7 @@ const maxGrace = time.Second
 
 // Arm implements sqlgate.Postgres.Arm.
 func (g *Gate) Arm(ctx context.Context, t fence.Token) error {
-	err := t.Validate()
-	if err != nil {
-		err = fmt.Errorf("gate %s: %w", g.Guard.Gate, err)
-	} else {
-		err = g.WithConn(ctx, t, func(conn *sql.Conn) error { return g.armOn(ctx, conn, t, fence.ToArm) })
-	}
-	g.Report(ctx, fence.ToArm, t, err)
-	return err
+	return g.RunArm(ctx, t, func(conn *sql.Conn) error { return g.armOn(ctx, conn, t, fence.ToArm) })
 }
 
 // indexPoll is the pause between two attempts to arm during an index build.

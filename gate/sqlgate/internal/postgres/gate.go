@@ -134,7 +134,7 @@ func (g *Gate) state(ctx context.Context, q core.Queryer) (s fence.State, err er
 
 // Move implements sqlgate.Postgres.Move.
 func (g *Gate) Move(ctx context.Context, m fence.Move) error {
-	err := g.WithConn(ctx, m.Token, func(conn *sql.Conn) error {
+	return g.RunMove(ctx, m, func(conn *sql.Conn) error {
 		err := g.exclusively(ctx, conn, m.Token, func(ctx context.Context, tx *sql.Tx) error {
 			// Whoever raises or commits holds the gate's row shared.
 			if _, err := tx.ExecContext(ctx, g.sql.lockMove, g.Guard.Lock); err != nil {
@@ -161,11 +161,6 @@ func (g *Gate) Move(ctx context.Context, m fence.Move) error {
 		}
 		return err
 	})
-	g.Report(ctx, fence.ToMove, m.Token, err)
-	if err == nil {
-		g.LogMove(ctx, m)
-	}
-	return err
 }
 
 // pin makes d the active domain of a gate that has none.

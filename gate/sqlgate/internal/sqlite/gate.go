@@ -55,16 +55,7 @@ func (g *Gate) pin(ctx context.Context, d fence.Domain) error {
 
 // Arm implements sqlgate.Gate.Arm.
 func (g *Gate) Arm(ctx context.Context, t fence.Token) error {
-	err := g.arm(ctx, t, fence.ToArm)
-	g.Report(ctx, fence.ToArm, t, err)
-	return err
-}
-
-func (g *Gate) arm(ctx context.Context, t fence.Token, use fence.Use) error {
-	if err := t.Validate(); err != nil {
-		return fmt.Errorf("gate %s: %w", g.Guard.Gate, err)
-	}
-	return g.WithConn(ctx, t, func(conn *sql.Conn) error { return g.armOn(ctx, conn, t, use) })
+	return g.RunArm(ctx, t, func(conn *sql.Conn) error { return g.armOn(ctx, conn, t, fence.ToArm) })
 }
 
 // armOn judges t by what is committed, which is as good as under the write
@@ -111,7 +102,7 @@ func (g *Gate) Show(ctx context.Context) (s fence.State, err error) {
 
 // Move implements sqlgate.Gate.Move.
 func (g *Gate) Move(ctx context.Context, m fence.Move) error {
-	err := g.WithConn(ctx, m.Token, func(conn *sql.Conn) error {
+	return g.RunMove(ctx, m, func(conn *sql.Conn) error {
 		return g.step(ctx, conn, m.Token, true, func(ctx context.Context) error {
 			s, err := g.state(ctx, conn)
 			if err != nil {
@@ -123,9 +114,4 @@ func (g *Gate) Move(ctx context.Context, m fence.Move) error {
 			return g.raise(ctx, conn, m.Token)
 		})
 	})
-	g.Report(ctx, fence.ToMove, m.Token, err)
-	if err == nil {
-		g.LogMove(ctx, m)
-	}
-	return err
 }
