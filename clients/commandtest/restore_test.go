@@ -132,6 +132,28 @@ func TestLostHolderIsNotServedWithoutAGate(t *testing.T) {
 	s.want("SELECT string_agg(id::text, ' ') FROM item", "1")
 }
 
+func TestDroppedEngineLeavesNothingToRelease(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.withoutServer()
+	s.fenced(dropGate).lacks(0, "release")
+	s.fenced(psql+joined, "--no-wait").expect(0, "joined")
+}
+
+func TestWaiterThatSawARestoreFindsTheGateWhole(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.backUp("-Fc")
+	const section = `pg_restore --no-owner -n holdfast -d "$DATABASE_URL" "$DUMP" --section=`
+	first := s.fenced(dropGate + query + "-c 'CREATE SCHEMA holdfast';" + section + "pre-data;" + section + "data; echo half;" + awaitFile("go") + section + "post-data")
+	first.awaitText("half")
+	second := s.fenced(psql + joined)
+	second.awaitText("waiting")
+	s.signal("go")
+	first.expect(0)
+	second.lacks(0, "damaged")
+}
+
 func TestSuccessorSaysThatItFoundNoGate(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
@@ -181,6 +203,10 @@ func TestEveryHalfRestoredStateIsRepaired(t *testing.T) {
 	source.sh(`pg_dump --clean --if-exists --no-owner -n holdfast -f ` + file + ` "$DATABASE_URL"`).expect(0)
 	text, err := os.ReadFile(file)
 	check(t, err)
+	// A parallel restore loads the tables in any order. This is the state with only the domain missing.
+	source.exec("TRUNCATE holdfast.holdfast_lock_domain, holdfast.holdfast_lock")
+	source.fenced(psql+joined).expect(0, "joined")
+
 	steps := regexp.MustCompile(`(?m)^(DROP |ALTER TABLE IF EXISTS |-- (Data for )?Name: )`).FindAllIndex(text, -1)
 	if len(steps) < 100 {
 		t.Fatalf("found only %d steps", len(steps))
@@ -199,7 +225,8 @@ func TestEveryHalfRestoredStateIsRepaired(t *testing.T) {
 				if i%2 == 0 {
 					s.install()
 				}
-				c := s.fenced(psql+joined+` -c "BEGIN; SELECT holdfast.holdfast_carry('$HOLDFAST_TOKEN'); COMMIT"`, "--no-wait")
+				const script = psql + joined + ` -c "BEGIN; SELECT holdfast.holdfast_carry('$HOLDFAST_TOKEN'); COMMIT"`
+				c := s.start(binary, "run", source.name, "--ttl", "5m", "--fence", "DATABASE_URL", "--", "sh", "-ec", script)
 				if c.wait() != 0 {
 					t.Fatalf("before %.80q:\n%s", text[steps[i][0]:], c.Output())
 				}
@@ -216,11 +243,12 @@ func TestNothingIsRepairedDuringADirectRestore(t *testing.T) {
 	s.fenced("true").expect(0)
 	s.exec("ALTER TABLE holdfast.holdfast_gate DROP CONSTRAINT holdfast_gate_pkey; DROP INDEX holdfast.holdfast_lock_queue")
 	release := s.hold("SET application_name = pg_restore")
-	s.fenced("true").expect(69, "restoring")
+	t.Log(s.fenced("true", "--no-wait").expect(75, "may be restoring them"))
+	waiter := s.fenced(psql + joined)
+	waiter.awaitText("may be restoring them")
 	s.setenv("HOLDFAST_ENGINE=", "HOLDFAST_SERVER="+servers)
-	c := s.fenced("true")
-	c.awaitText("may be restoring")
+	t.Log(s.fenced("true", "--no-wait").expect(75, "may be restoring the damaged gate"))
 	s.want("SELECT num_nulls(to_regclass('holdfast.holdfast_gate_pkey'), to_regclass('holdfast.holdfast_lock_queue'))", "2")
-	c.Kill()
 	release()
+	waiter.expect(0, "repaired it", "joined")
 }

@@ -162,19 +162,18 @@ func (e *engine) install(ctx context.Context, db *sql.DB) error {
 		return err
 	}
 	defer tx.Rollback() // ErrTxDone after a commit
-	var objects int
-	var restoring bool
+	var objects, restorer int
 	// Without the idle limit, a paused client would keep the lock from all others.
 	if _, err := tx.ExecContext(ctx, `SELECT set_config('idle_in_transaction_session_timeout', '5s', true), pg_advisory_xact_lock(hashtext('holdfast_lock'))`); err != nil {
 		return err
 	}
-	if err := tx.QueryRowContext(ctx, `SELECT (`+countObjects+`), (`+pgsetup.Restoring+`)`, pgx.QueryExecModeExec, e.schema).Scan(&objects, &restoring); err != nil {
+	if err := tx.QueryRowContext(ctx, `SELECT (`+countObjects+`), (`+pgsetup.Restorer+`)`, pgx.QueryExecModeExec, e.schema).Scan(&objects, &restorer); err != nil {
 		return err
 	}
-	if objects > 0 && objects < schemaObjects && restoring {
-		return errors.New("they are incomplete, and another session may be restoring them")
+	if objects > 0 && objects < schemaObjects && restorer != 0 {
+		return fmt.Errorf("they are incomplete, and session %d may be restoring them: %w", restorer, pgsetup.ErrRestoring)
 	}
-	if err := pgsetup.Create(ctx, tx, inSchema(installScript(objects < schemaObjects), e.schema)); errors.Is(err, pgsetup.ErrPublished) {
+	if err := pgsetup.Create(ctx, tx, inSchema(installScript(objects), e.schema)); errors.Is(err, pgsetup.ErrPublished) {
 		return fmt.Errorf("%w: %w", holdfast.ErrInvalid, err)
 	} else if err != nil {
 		return err

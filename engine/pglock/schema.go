@@ -1,6 +1,7 @@
 package pglock
 
 import (
+	"strconv"
 	"strings"
 
 	"holdfast/internal/pgsetup"
@@ -249,10 +250,13 @@ $body$;
 // schemaObjects is the number of relations and functions in schema.
 const schemaObjects = 21
 
-// installScript creates whatever is missing. A dump of the schema alone has no domain.
-func installScript(withObjects bool) string {
+// installScript creates what is missing beside a number of existing objects.
+//
+// A restore that was cut short may have loaded the gate's rows, but not the domain. The gate then
+// shows the domain to continue, and the empty home makes the next number higher than its marks.
+func installScript(existing int) string {
 	objects := ""
-	if withObjects { // only their owner may even try
+	if existing < schemaObjects { // only their owner may even try
 		objects = pgsetup.SkipExisting(schema)
 	}
 	return `DO $do$ BEGIN
@@ -262,6 +266,10 @@ END IF;
 ` + objects + `
 INSERT INTO @.holdfast_lock_domain SELECT 2, replace(gen_random_uuid()::text, '-', ''), left(replace(gen_random_uuid()::text, '-', ''), 16), 0, @.holdfast_lock_home()
 WHERE NOT EXISTS (TABLE @.holdfast_lock_domain);
+IF FOUND AND ` + strconv.Itoa(existing) + ` > 0 AND has_table_privilege(to_regclass('@.holdfast_gate'), 'SELECT') THEN
+	UPDATE @.holdfast_lock_domain SET domain = g.active, home = ''
+	FROM (SELECT min(active) FROM @.holdfast_gate WHERE lock <> '' AND active <> '' HAVING count(DISTINCT active) = 1) AS g (active);
+END IF;
 END $do$`
 }
 

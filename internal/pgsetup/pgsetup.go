@@ -9,10 +9,13 @@ import (
 	"strings"
 )
 
-// Restoring asks whether another session may be restoring this database. A repair would then
+// Restorer selects a session that may be restoring this database, or 0. A repair would then
 // create objects before the restore does, and so make it fail.
-const Restoring = `SELECT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()
-AND (application_name = 'pg_restore' OR application_name = 'psql' AND (state = 'active' OR state_change > now() - interval '1 s')))`
+const Restorer = `SELECT coalesce(min(pid), 0) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()
+AND (application_name = 'pg_restore' OR application_name = 'psql' AND (state = 'active' OR state_change > now() - interval '1 s'))`
+
+// ErrRestoring is wrapped by errors that last until a restore has ended.
+var ErrRestoring = errors.New("a restore is never interrupted")
 
 // ErrPublished is wrapped by Create if it would stop logical replication.
 var ErrPublished = errors.New("a logical replica that lacks them would stop")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -28,15 +29,19 @@ func (d *Database) Arm(ctx context.Context, token fence.Token) error {
 	if err := d.claimLock(ctx, token); err != nil {
 		return err
 	}
+	if d.gate == nil && d.query(ctx, gateObjects, []any{d.db.Schema}, &d.objects) == nil && d.objects != "" {
+		d.gate, _ = d.db.OpenGate(ctx, d.Gate) // the previous holder may have finished its restore
+	}
 	if d.gate != nil {
 		err := d.armAndJoin(ctx, token)
 		if !errors.Is(err, fence.ErrRecord) && !slices.Contains(damageStates, sqlState(err)) {
 			return err
 		}
 	}
-	var restoring bool
-	if err := d.query(ctx, pgsetup.Restoring, nil, &restoring); err != nil || restoring {
-		return cmp.Or[error](err, &fence.UndrainedError{Gate: "postgres", Offered: token, By: "a session that may be restoring the damaged gate"})
+	var restorer int
+	if err := d.query(ctx, pgsetup.Restorer, nil, &restorer); err != nil || restorer != 0 {
+		by := fmt.Sprintf("session %d, which may be restoring the damaged gate", restorer)
+		return cmp.Or[error](err, &fence.UndrainedError{Gate: "postgres", Offered: token, By: by, Err: pgsetup.ErrRestoring})
 	}
 	gate, err := d.repair(ctx)
 	if err != nil {

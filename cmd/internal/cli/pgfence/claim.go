@@ -4,16 +4,13 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
-	"errors"
 	"time"
 
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/fence"
+	"holdfast/internal/pgsetup"
 	"holdfast/internal/sleep"
 )
-
-// ErrRestore is wrapped by Arm while an earlier holder finishes a restore of the lock's tables.
-var ErrRestore = errors.New("a restore is never interrupted")
 
 // A claim keeps the lock exclusive if the command replaces the engine's tables, which ends its
 // grant. It is a shared advisory lock whose key has the OID of the table that recorded the grant.
@@ -51,7 +48,7 @@ FROM `+grants+` AS r WHERE lock = $1 AND number = $2 AND state = 'held'`, token.
 		return conn.Close() // another database keeps the lock
 	}
 	if d.claim = c; blocker.Valid {
-		return &fence.UndrainedError{Gate: "postgres", Offered: token, By: "session " + blocker.String + ", whose command has replaced the lock's tables", Err: ErrRestore}
+		return &fence.UndrainedError{Gate: "postgres", Offered: token, By: "session " + blocker.String + ", whose command has replaced the lock's tables", Err: pgsetup.ErrRestoring}
 	}
 	return nil
 }

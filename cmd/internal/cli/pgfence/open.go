@@ -32,6 +32,9 @@ type Database struct {
 	MayKeepLock bool // the engine is PostgreSQL, perhaps this database
 	Report      func(text string)
 
+	// GrantGone is set once the command has replaced the engine's tables. Nothing is left to release.
+	GrantGone bool
+
 	db         gateopen.Database
 	gate       *sqlgate.Postgres // nil while the gate is damaged
 	translated bool              // the server does not see a client's own port

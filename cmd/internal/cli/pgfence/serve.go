@@ -164,7 +164,7 @@ func (r *run) restoreGate() {
 	if err != nil {
 		r.Report("cannot repair the gate: " + err.Error())
 	}
-	if r.claim.replaced(ctx) {
+	if r.GrantGone = r.claim.replaced(ctx); r.GrantGone {
 		// The dump may have the grant under which it was made. The engine repairs the rest.
 		_, _ = r.db.DB.ExecContext(ctx, `DELETE FROM `+grants+` WHERE lock = $1 AND since < $2`, r.token.Lock, r.claim.since)
 	}

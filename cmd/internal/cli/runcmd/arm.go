@@ -15,9 +15,9 @@ import (
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/gateopen"
 	"holdfast/cmd/internal/cli/output"
-	"holdfast/cmd/internal/cli/pgfence"
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/pgsetup"
 	"holdfast/internal/sleep"
 )
 
@@ -91,7 +91,7 @@ func (j *job) armGate(ctx context.Context, g holdfast.Gate, token fence.Token) e
 		if !errors.Is(err, fence.ErrUndrained) || ctx.Err() != nil {
 			return err
 		}
-		now, building := time.Now(), errors.Is(err, sqlgate.ErrIndexBuild) || errors.Is(err, pgfence.ErrRestore)
+		now, building := time.Now(), errors.Is(err, sqlgate.ErrIndexBuild) || errors.Is(err, pgsetup.ErrRestoring)
 		if building {
 			deadline = now.Add(drainWait)
 		}

@@ -26,7 +26,9 @@ import (
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/engine/cluster"
 	"holdfast/internal/foreign"
+	"holdfast/internal/pgsetup"
 	"holdfast/internal/platform/proctable"
+	"holdfast/internal/sleep"
 )
 
 // A job is a command to run under a lock: what run and elect have in common.
@@ -177,6 +179,15 @@ func (j *job) connectEngine(ctx context.Context, log slog.Handler) (*foreign.Lin
 	o := j.options
 	o.Label, o.Host, o.Logger, o.OnPulse = j.label, remote.HostName(), slog.New(log), j.onKeepalive
 	conn, err := j.system.Open(ctx, &o)
+	for announced := false; errors.Is(err, pgsetup.ErrRestoring); announced = true {
+		if !j.waitUntil.IsZero() && time.Now().After(j.waitUntil) || !sleep.For(ctx, redialPause) {
+			return nil, exit.WithCode(exit.Conflict, err)
+		}
+		if !announced {
+			j.stderr.Printf("waiting for lock %q: %s", j.name, exit.Message(err))
+		}
+		conn, err = j.system.Open(ctx, &o)
+	}
 	if err != nil {
 		return nil, remote.EngineError(j.system, err)
 	}

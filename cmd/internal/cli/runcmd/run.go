@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,9 +18,11 @@ import (
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/interrupt"
 	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/pgfence"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/engine/cluster"
+	"holdfast/internal/pgsetup"
 )
 
 // Limits of run's flags. The service enforces the same ones.
@@ -234,6 +237,9 @@ func (r *runRequest) runOnce(ctx context.Context) (again bool, _ error) {
 	if err == nil {
 		err = exit.WithCode(exit.Failure, r.arm(ctx, lock, notStarted))
 	}
+	if errors.Is(err, pgsetup.ErrRestoring) {
+		err = exit.WithCode(exit.Conflict, err)
+	}
 	// Later signals are for the command. The handlers overlap, so none is missed.
 	signals := supervise.Notify()
 	stop()
@@ -276,6 +282,9 @@ func (r *runRequest) releaseUnused(lock heldLock, signals <-chan os.Signal) {
 // release releases the lock. During an outage, that can take a job the rest of its lease, so
 // a stop signal limits the wait to the time of one more call.
 func (r *runRequest) release(lock heldLock, signals <-chan os.Signal, opts ...holdfast.ReleaseOption) error {
+	if r.abandoned = slices.ContainsFunc(r.fenced, func(d *pgfence.Database) bool { return d.GrantGone }); r.abandoned {
+		return nil
+	}
 	done := make(chan error, 1)
 	go func() { done <- lock.Release(context.Background(), opts...) }()
 	var limit <-chan time.Time
