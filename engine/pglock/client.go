@@ -140,7 +140,7 @@ func (e *engine) prepare(ctx context.Context) error {
 		err = readVersion()
 	}
 	incomplete := err == nil && objects < schemaObjects && (version == 0 || version == schemaVersion)
-	if incomplete || errors.Is(err, sql.ErrNoRows) || sqlState(err) == undefinedTable {
+	if incomplete || errors.Is(err, sql.ErrNoRows) || pgsetup.SQLState(err) == undefinedTable {
 		if err := e.install(ctx, db); err != nil {
 			return fmt.Errorf("cannot create the tables of schema %s: %w", e.schema, err)
 		}

@@ -6,10 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"holdfast"
 	"holdfast/driver"
+	"holdfast/internal/pgsetup"
 )
 
 // SQLSTATE codes.
@@ -21,22 +20,14 @@ const (
 	unknownDatabase     = "3D000"
 )
 
-// sqlState returns the code of the server's error, or "" if err is not one.
-func sqlState(err error) string {
-	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return e.Code
-	}
-	return ""
-}
-
 func inClass(err error, classes ...string) bool {
-	code := sqlState(err)
+	code := pgsetup.SQLState(err)
 	return len(code) == 5 && slices.Contains(classes, code[:2])
 }
 
 // isDenied reports whether the server refuses the login, the database or the access.
 func isDenied(err error) bool {
-	if sqlState(err) == protocolViolation { // PgBouncer's code for all of its errors
+	if pgsetup.SQLState(err) == protocolViolation { // PgBouncer's code for all of its errors
 		return slices.ContainsFunc([]string{"authentication failed", "no such database", "no such user"}, func(text string) bool {
 			return strings.Contains(err.Error(), text)
 		})
@@ -54,7 +45,7 @@ func classify(err error, repeated bool) error {
 	switch {
 	case isDenied(err):
 		return &driver.Error{Kind: driver.Denied, Outcome: outcome, Err: fmt.Errorf("%w; check the login, and its rights on the engine's tables", err)}
-	case sqlState(err) == "", inClass(err, "08", "25", "40", "53", "55", "57", "58", "XX"):
+	case pgsetup.SQLState(err) == "", inClass(err, "08", "25", "40", "53", "55", "57", "58", "XX"):
 		return &driver.Error{Kind: driver.Unavailable, Err: err}
 	}
 	return &driver.Error{Kind: driver.Internal, Outcome: outcome, Err: err}

@@ -18,6 +18,7 @@ import (
 
 	"holdfast"
 	"holdfast/internal/client/endpoint"
+	"holdfast/internal/pgsetup"
 )
 
 const (
@@ -60,7 +61,7 @@ func withConn(ctx context.Context, db *sql.DB, f func(*pgx.Conn) error) error {
 			err = fmt.Errorf("%w: the database's driver is %T: want github.com/jackc/pgx/v5/stdlib", holdfast.ErrInvalid, db.Driver())
 			return nil
 		}
-		if err = f(c.Conn()); errors.Is(err, errReadOnly) || sqlState(err) == readOnlyTransaction {
+		if err = f(c.Conn()); errors.Is(err, errReadOnly) || pgsetup.SQLState(err) == readOnlyTransaction {
 			_ = c.Conn().Close(ctx) // a pgxpool below db would keep it open
 		}
 		if c.Conn().IsClosed() {
@@ -79,7 +80,7 @@ func (e *engine) connect(ctx context.Context) error {
 	var denial atomic.Pointer[error]
 	var unreachable atomic.Bool
 	err := e.findPrimary(ctx, checkServer, func(err error) error {
-		if code := sqlState(err); errors.Is(err, holdfast.ErrInvalid) || code == invalidPassword || code == unknownDatabase {
+		if code := pgsetup.SQLState(err); errors.Is(err, holdfast.ErrInvalid) || code == invalidPassword || code == unknownDatabase {
 			return endpoint.Final(err)
 		}
 		if isDenied(err) && denial.CompareAndSwap(nil, &err) {

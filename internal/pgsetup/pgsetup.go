@@ -45,3 +45,12 @@ func SkipExisting(script string) string {
 	const end = "EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;\n"
 	return "BEGIN\n" + strings.NewReplacer("\nCREATE ", "\n"+end+"BEGIN\nCREATE ", "\nALTER ", "\n"+end+"BEGIN\nALTER ").Replace(script) + end
 }
+
+// SQLState returns the code of a server's error, or "" if err is not one.
+func SQLState(err error) string {
+	var server interface{ SQLState() string }
+	if errors.As(err, &server) {
+		return server.SQLState()
+	}
+	return ""
+}

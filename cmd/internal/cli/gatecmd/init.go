@@ -9,6 +9,7 @@ import (
 	"holdfast/cmd/internal/cli/gateopen"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/pgsetup"
 )
 
 // A resultJSON is what gate init and gate arm print with -o json.
@@ -95,7 +96,7 @@ func initGate(cmd *cobra.Command, target *gateopen.Flags) error {
 		return nil
 	}
 	err = installFunctions(cmd, pg.Database, target)
-	if sqlState(err) == stateNoPrivilege {
+	if pgsetup.SQLState(err) == stateNoPrivilege {
 		// The gate has opened, so it works for Go programs as it is.
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: clients in other languages may not be able to use this gate: %s\n", output.Printable(err.Error()))
 		return nil

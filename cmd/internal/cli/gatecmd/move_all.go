@@ -14,6 +14,7 @@ import (
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
 	"holdfast/fence"
+	"holdfast/internal/pgsetup"
 )
 
 // moveAllLock gives gate move --all a token, which names the target domain and goes into the audit log.
@@ -45,7 +46,7 @@ func runMoveAll(cmd *cobra.Command, target *gateopen.Flags, wait time.Duration, 
 		return err
 	}
 	result, err := moveAll(cmd.Context(), d, service, grant.Token())
-	if sqlState(err) == stateLockTimeout {
+	if pgsetup.SQLState(err) == stateLockTimeout {
 		return exit.WithCode(exit.Conflict, fmt.Errorf("an open transaction blocks the move: stop the writers and try again: %w", err))
 	}
 	if err != nil {

@@ -2,10 +2,8 @@ package gatecmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/spf13/cobra"
 
@@ -17,13 +15,6 @@ const (
 	stateNoPrivilege = "42501"
 	stateLockTimeout = "55P03"
 )
-
-func sqlState(err error) string {
-	if server, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return server.Code
-	}
-	return ""
-}
 
 // queryStrings returns the only column of a query.
 func queryStrings(ctx context.Context, d gateopen.Database, query string, args ...any) (values []string, err error) {

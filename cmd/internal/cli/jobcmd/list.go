@@ -36,17 +36,12 @@ failed keys. 'holdfast lock get NAME' shows more. -o json prints one object per 
 				return err
 			}
 		}
-		return list(cmd, f, *format)
+		return remote.WithClient(cmd, func(c *cluster.Client) error { return list(cmd, c, f, *format) })
 	}
 	return cmd
 }
 
-func list(cmd *cobra.Command, f cluster.JobFilter, format string) error {
-	client, err := remote.Dial(cmd)
-	if err != nil {
-		return err
-	}
-	defer remote.Close(client)
+func list(cmd *cobra.Command, client *cluster.Client, f cluster.JobFilter, format string) error {
 	var rows [][]string
 	undeclared := false
 	for j, err := range client.Jobs(cmd.Context(), f) {
@@ -63,7 +58,7 @@ func list(cmd *cobra.Command, f cluster.JobFilter, format string) error {
 	if format == flags.FormatJSON {
 		return nil
 	}
-	err = output.Table(cmd.OutOrStdout(), []string{"NAME", "STATE", "LAST RUN", "FAILED KEYS", "NEXT DUE", "SCHEDULE"}, rows)
+	err := output.Table(cmd.OutOrStdout(), []string{"NAME", "STATE", "LAST RUN", "FAILED KEYS", "NEXT DUE", "SCHEDULE"}, rows)
 	if undeclared {
 		fmt.Fprintln(cmd.ErrOrStderr(), "An undeclared job can stop without an alert. To declare it:", render.DeclareAdvice)
 	}

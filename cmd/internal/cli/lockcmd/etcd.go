@@ -8,7 +8,6 @@ import (
 
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
-	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/render"
 	"holdfast/engine/cluster"
 )
@@ -28,12 +27,7 @@ type etcdKeyJSON struct {
 	Session   *render.SessionJSON `json:"session,omitempty"`
 }
 
-func listEtcdLocks(cmd *cobra.Command, prefix, format string) error {
-	client, err := remote.Dial(cmd)
-	if err != nil {
-		return err
-	}
-	defer remote.Close(client)
+func listEtcdLocks(cmd *cobra.Command, client *cluster.Client, prefix, format string) error {
 	var rows [][]string
 	for l, err := range client.EtcdLocks(cmd.Context(), []byte(prefix), cluster.ListOptions{PageSize: 1000}) {
 		if err == nil && format == flags.FormatJSON {

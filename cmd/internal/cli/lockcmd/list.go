@@ -36,7 +36,7 @@ leader key.
 	flags.AddBool(cmd.Flags(), &etcd, "etcd", "list the locks of the etcd API")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if etcd {
-			return listEtcdLocks(cmd, strings.Join(args, ""), *format)
+			return remote.WithClient(cmd, func(c *cluster.Client) error { return listEtcdLocks(cmd, c, strings.Join(args, ""), *format) })
 		}
 		prefix := ""
 		if len(args) == 1 && args[0] != "" {
@@ -45,17 +45,12 @@ leader key.
 				return err
 			}
 		}
-		return listLocks(cmd, prefix, *format)
+		return remote.WithClient(cmd, func(c *cluster.Client) error { return listLocks(cmd, c, prefix, *format) })
 	}
 	return cmd
 }
 
-func listLocks(cmd *cobra.Command, prefix, format string) error {
-	client, err := remote.Dial(cmd)
-	if err != nil {
-		return err
-	}
-	defer remote.Close(client)
+func listLocks(cmd *cobra.Command, client *cluster.Client, prefix, format string) error {
 	servers, err := remote.Servers(cmd)
 	if err != nil {
 		return err

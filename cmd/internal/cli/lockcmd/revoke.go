@@ -82,7 +82,7 @@ gate that requires signed tokens.
 		if cmd.Flags().Changed("audience") {
 			o.Audience = &audience
 		}
-		return revoke(cmd, args[0], grant, o, arm, *format)
+		return remote.WithClient(cmd, func(c *cluster.Client) error { return revoke(cmd, c, args[0], grant, o, arm, *format) })
 	}
 	return cmd
 }
@@ -107,16 +107,11 @@ func parseGrant(name, text string) (uint64, error) {
 	return t.Number, nil
 }
 
-func revoke(cmd *cobra.Command, name string, grant uint64, o cluster.RevokeOptions, arm []string, format string) error {
+func revoke(cmd *cobra.Command, client *cluster.Client, name string, grant uint64, o cluster.RevokeOptions, arm []string, format string) error {
 	servers, err := remote.Servers(cmd)
 	if err != nil {
 		return err
 	}
-	client, err := remote.Dial(cmd)
-	if err != nil {
-		return err
-	}
-	defer remote.Close(client)
 	var signed *string
 	if o.Audience != nil {
 		signed = new(string)

@@ -34,7 +34,7 @@ func (d *Database) Arm(ctx context.Context, token fence.Token) error {
 	}
 	if d.gate != nil {
 		err := d.armAndJoin(ctx, token)
-		if !errors.Is(err, fence.ErrRecord) && !slices.Contains(damageStates, sqlState(err)) {
+		if !errors.Is(err, fence.ErrRecord) && !slices.Contains(damageStates, pgsetup.SQLState(err)) {
 			return err
 		}
 	}
@@ -72,7 +72,7 @@ func (d *Database) repair(ctx context.Context) (*sqlgate.Postgres, error) {
 func (d *Database) armAndJoin(ctx context.Context, token fence.Token) error {
 	// A pooler may hand us a session of a killed holder, and a session cannot evict itself.
 	endOwn := `SELECT count(pg_terminate_backend(pid)) FROM ` + d.db.Name("holdfast_join_session") + ` WHERE pid = pg_backend_pid() AND lock = $1 AND number < $2`
-	for d.TrustProxy && sqlState(d.query(ctx, endOwn, []any{token.Lock, token.Number}, new(int))) == stateTerminated {
+	for d.TrustProxy && pgsetup.SQLState(d.query(ctx, endOwn, []any{token.Lock, token.Number}, new(int))) == stateTerminated {
 	}
 	if err := d.gate.Arm(ctx, token); err != nil {
 		return err

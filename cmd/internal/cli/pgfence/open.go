@@ -20,6 +20,7 @@ import (
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/pgsetup"
 )
 
 // A Database is the database of one --fence. Call Open, then Arm and Serve for each grant, and Close.
@@ -53,20 +54,13 @@ const (
 	stateUnarmed     = "ZHF19"
 )
 
-func sqlState(err error) string {
-	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return e.Code
-	}
-	return ""
-}
-
 const neededRights = "USAGE on the gate's schema, SELECT, INSERT, UPDATE and DELETE on all its tables, and EXECUTE on all its routines"
 
 // Open finds the mistakes that need no token, so that a standby candidate does not learn of
 // them at its first failover. The caller calls Close, also after an error.
 func (d *Database) Open(ctx context.Context) error {
 	firstUse, err := d.checkDirect(ctx)
-	if sqlState(err) == stateNoDatabase {
+	if pgsetup.SQLState(err) == stateNoDatabase {
 		return fmt.Errorf("%w; create the database first, in a step without --fence, because the gate is kept in it", err)
 	} else if err != nil {
 		return err
@@ -122,12 +116,10 @@ func (d *Database) checkDirect(ctx context.Context) (firstUse bool, err error) {
 }
 
 func (d *Database) checkInstalled(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
-	defer cancel()
 	var installed, allowed bool
-	err := d.db.DB.QueryRowContext(ctx, `SELECT to_regproc($1) IS NOT NULL,
+	err := d.query(ctx, `SELECT to_regproc($1) IS NOT NULL,
 coalesce(has_function_privilege(to_regproc($1), 'EXECUTE') AND has_table_privilege(to_regclass($2), 'INSERT'), false)`,
-		d.db.Name("holdfast_join"), d.db.Name("holdfast_join_session")).Scan(&installed, &allowed)
+		[]any{d.db.Name("holdfast_join"), d.db.Name("holdfast_join_session")}, &installed, &allowed)
 	schema := pgx.Identifier{d.db.Schema}.Sanitize()
 	switch {
 	case err != nil:
@@ -142,12 +134,10 @@ coalesce(has_function_privilege(to_regproc($1), 'EXECUTE') AND has_table_privile
 
 // warnAboutBackupRoles names the roles that can read every table except those of a new gate.
 func (d *Database) warnAboutBackupRoles(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
-	defer cancel()
 	var roles string
-	err := d.db.DB.QueryRowContext(ctx, `SELECT coalesce(string_agg(quote_ident(rolname), ', '), '') FROM pg_roles r
+	err := d.query(ctx, `SELECT coalesce(string_agg(quote_ident(rolname), ', '), '') FROM pg_roles r
 WHERE rolcanlogin AND NOT has_schema_privilege(r.oid, $1::text, 'USAGE')
-AND (SELECT bool_and(has_table_privilege(r.oid, relid, 'SELECT')) FROM pg_stat_user_tables WHERE schemaname <> $1::text)`, d.db.Schema).Scan(&roles)
+AND (SELECT bool_and(has_table_privilege(r.oid, relid, 'SELECT')) FROM pg_stat_user_tables WHERE schemaname <> $1::text)`, []any{d.db.Schema}, &roles)
 	if err == nil && roles != "" {
 		d.Report("warning: without that option, pg_dump now fails for " + roles + ", unless they get USAGE on the schema and SELECT on its tables")
 	}

@@ -19,6 +19,7 @@ import (
 	"holdfast/cmd/internal/cli/sockets"
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/fence"
+	"holdfast/internal/pgsetup"
 )
 
 // A run serves one start of the command. It is also the command's lease, which a bypass ends
@@ -117,7 +118,7 @@ func (r *run) admit(ctx context.Context, conn *pgconn.PgConn) error {
 		return err
 	}
 	objects := string(found.Rows[0][0])
-	if objects == r.objects && sqlState(err) != stateUnarmed {
+	if objects == r.objects && pgsetup.SQLState(err) != stateUnarmed {
 		return err
 	}
 	r.warnOfReplacement()

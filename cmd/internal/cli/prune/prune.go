@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/internal/sleep"
 )
 
 var (
@@ -187,9 +188,7 @@ func (j Job) retry(ctx context.Context, step func() error) error {
 		j.Waiting(err)
 	}
 	for deadline := time.Now().Add(j.Wait); errors.Is(err, ErrBusy) && time.Now().Before(deadline); {
-		select {
-		case <-time.After(j.Pause):
-		case <-ctx.Done():
+		if !sleep.For(ctx, j.Pause) {
 			return context.Cause(ctx)
 		}
 		err = step()
