@@ -45,6 +45,16 @@ CREATE FUNCTION bump() RETURNS void SECURITY DEFINER LANGUAGE sql AS 'UPDATE ite
 	}
 }
 
+// A guard remembers a join until the transaction ends, which must not open the tables of other locks.
+func TestJoinOpensOnlyTheTablesOfItsLock(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.sh(query + `-c 'CREATE TABLE other (id int)'
+holdfast gate sql install --dsn "$DATABASE_URL" --table item --lock "$NAME"
+holdfast gate sql install --dsn "$DATABASE_URL" --table other --lock other`).expect(0)
+	s.fenced(psql+`-1 -c 'INSERT INTO item VALUES (1)' -c 'INSERT INTO other VALUES (1)'`).expect(1, `public.other is guarded by lock "other"`)
+}
+
 func TestGuardRefusesARoleWithoutRightsOnTheGate(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)

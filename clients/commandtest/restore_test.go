@@ -193,6 +193,17 @@ func TestRestoreOfTheEngineKeepsTheLockExclusive(t *testing.T) {
 	c.expect(79)
 }
 
+// Only the claim's own session can show that a restore has ended the grant. Without that session,
+// nothing keeps the next holder out.
+func TestBrokenClaimDoesNotExtendTheLease(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.withoutServer()
+	const endClaim = `SELECT count(pg_terminate_backend(pid)) || ' claim' FROM pg_locks JOIN pg_stat_activity USING (pid)
+WHERE datname = current_database() AND locktype = 'advisory' AND mode = 'ShareLock' AND objid = 'holdfast.holdfast_lock_request'::regclass`
+	s.fenced(query+`-c "`+endClaim+`" -c 'DELETE FROM holdfast.holdfast_lock_session'; exec sleep 3600`, "--ttl", "10s").expect(79, "1 claim")
+}
+
 // A restore drops and creates the objects one by one, and may be killed between any two.
 func TestEveryHalfRestoredStateIsRepaired(t *testing.T) {
 	t.Parallel()
