@@ -59,3 +59,18 @@ func TestOtherConnectionsAreLeftAlone(t *testing.T) {
 	t.Log(s.fenced(`psql "$OTHER_ROLE"` + pause + ` & psql "$SAME_ROLE"` + pause + " &" + query + pause + "; wait").expect(0))
 	s.lacksWarning(s.fenced(`holdfast run inner --engine '` + s.url("postgres") + `' -- sleep 1`))
 }
+
+// A replication connection, as of pg_basebackup, has no database. Another client must not be blamed for it.
+func TestReplicationConnectionIsLeftAlone(t *testing.T) {
+	s := newShop(t)
+	s.exec("ALTER ROLE " + s.name + " REPLICATION")
+	s.setenv("DATABASE_URL=" + postgres.DSN(s.name) + "&user=" + s.name)
+	s.setenv("DIRECT=" + postgres.DSN(s.name) + "&replication=true&user=" + s.name)
+	job := s.fenced(`echo started;` + awaitFile("go") + `psql "$DIRECT" -Xc IDENTIFY_SYSTEM -c '\! sleep 1.5'`)
+	job.awaitText("started")
+	s.sh(psql + "-c 'SELECT pg_sleep(3600)'")
+	s.awaitSession("wait_event = 'PgSleep'")
+	s.signal("go")
+	job.expect(0)
+	s.awaitSession("wait_event = 'PgSleep'")
+}

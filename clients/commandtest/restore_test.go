@@ -124,7 +124,7 @@ func TestLostHolderIsNotServedWithoutAGate(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
 	c := s.fenced(`trap 'touch "$SCRATCH/lost"' TERM;`+dropGate+query+`-c 'INSERT INTO item VALUES (1)'; echo "token $HOLDFAST_TOKEN_NUMBER"; set +e;`+awaitFile("lost")+
-		query+`-c 'INSERT INTO item VALUES (2)' -d "$DATABASE_URL&dbname=postgres" 2>&1 | grep -c revoked;`+query+`-c 'INSERT INTO item VALUES (3)'`, "--ttl", "30s", "--grace", "15s")
+		query+`-c 'INSERT INTO item VALUES (3)'`, "--ttl", "30s", "--grace", "15s")
 	number, err := c.AwaitOutput(regexp.MustCompile(`token \d+`))
 	check(t, err)
 	s.start(binary, "lock", "revoke", s.name, "--now", "--token", strings.Fields(number)[1]).expect(0)
@@ -253,7 +253,7 @@ func TestNothingIsRepairedDuringADirectRestore(t *testing.T) {
 	s.withoutServer()
 	s.fenced("true").expect(0)
 	s.exec("ALTER TABLE holdfast.holdfast_gate DROP CONSTRAINT holdfast_gate_pkey; DROP INDEX holdfast.holdfast_lock_queue")
-	release := s.hold("SET application_name = pg_restore")
+	release := s.hold("SET application_name = psql") // of another role
 	t.Log(s.fenced("true", "--no-wait").expect(75, "may be restoring them"))
 	waiter := s.fenced(psql + joined)
 	waiter.awaitText("may be restoring them")

@@ -10,9 +10,10 @@ import (
 )
 
 // Restorer selects a session that may be restoring this database, or 0. A repair would then
-// create objects before the restore does, and so make it fail.
+// create objects before the restore does, and so make it fail. The state of another role's
+// session is hidden, but its locks show that it is in a transaction.
 const Restorer = `SELECT coalesce(min(pid), 0) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()
-AND (application_name = 'pg_restore' OR application_name = 'psql' AND (state = 'active' OR state_change > now() - interval '1 s'))`
+AND (application_name = 'pg_restore' OR application_name = 'psql' AND (pid IN (SELECT pid FROM pg_locks) OR state_change > now() - interval '1 s'))`
 
 // ErrRestoring is wrapped by errors that last until a restore has ended.
 var ErrRestoring = errors.New("a restore is never interrupted")

@@ -29,7 +29,7 @@ func (c *Cluster) SecureAs(names x509.Certificate) (caFile string, err error) {
 	}
 	for name, content := range map[string][]byte{
 		"ca.crt": ca.CertPEM, "server.crt": server.CertPEM, "server.key": server.KeyPEM,
-		"pg_hba.conf": []byte("local all all trust\nhostssl all all 127.0.0.1/32 scram-sha-256\n"),
+		"pg_hba.conf": []byte("local all all trust\nlocal replication all trust\nhostssl all all 127.0.0.1/32 scram-sha-256\n"),
 	} {
 		path := filepath.Join(c.data(), name)
 		if err := errors.Join(os.WriteFile(path, content, 0o600), c.account.Own(path)); err != nil {

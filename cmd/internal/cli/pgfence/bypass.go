@@ -17,10 +17,10 @@ var errBypassed = errors.New("connected to the database past the relay, where it
 // candidates lists the sessions, in this database and in others, that may belong to a client with
 // the port $1, which is -1 on a Unix socket. They are not in $2, and so are newer than the command.
 // The server hides the ports of other roles, and sees other ports if $3 says that there is NAT.
-const candidates = `WITH clients AS (SELECT * FROM pg_stat_activity WHERE pid <> ALL ($2::text::int[]) AND datname IS NOT NULL AND usename IS NOT NULL
+const candidates = `WITH clients AS (SELECT * FROM pg_stat_activity WHERE pid <> ALL ($2::text::int[]) AND usename IS NOT NULL
 	AND application_name <> current_setting('application_name') AND (client_port IS NULL AND backend_type IS NULL OR client_port = $1 OR $3 AND client_port > 0 AND $1 > 0)),
 exact AS (SELECT * FROM clients WHERE client_port = $1 AND $1 > 0)
-SELECT coalesce(array_agg(pid) FILTER (WHERE datname = current_database()), '{}'), count(*) FILTER (WHERE datname <> current_database()), EXISTS (TABLE exact)
+SELECT coalesce(array_agg(pid) FILTER (WHERE datname = current_database()), '{}'), count(*) FILTER (WHERE datname IS DISTINCT FROM current_database()), EXISTS (TABLE exact)
 FROM (TABLE exact UNION ALL SELECT * FROM clients WHERE NOT EXISTS (TABLE exact)) AS found`
 
 // endBypass spares an index build, as eviction does.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"errors"
+	"slices"
 	"time"
 
 	"holdfast/cmd/internal/cli/remote"
@@ -44,8 +46,10 @@ func (d *Database) claimLock(ctx context.Context, token fence.Token) error {
 	err = conn.QueryRowContext(ctx, `SELECT r.tableoid, now(), pg_advisory_lock_shared(`+claimClass+`, r.tableoid::int)::text,
 (SELECT min(pid) FROM `+databaseLocks+` AND locktype = 'advisory' AND objsubid = 2 AND classid = `+claimClass+` AND objid <> r.tableoid)
 FROM `+grants+` AS r WHERE lock = $1 AND number = $2 AND state = 'held'`, token.Lock, token.Number).Scan(&c.table, &c.since, new(string), &blocker)
-	if err != nil {
+	if state := pgsetup.SQLState(err); errors.Is(err, sql.ErrNoRows) || state == stateNoPrivilege || slices.Contains(damageStates, state) {
 		return conn.Close() // another database keeps the lock
+	} else if err != nil {
+		return errors.Join(err, conn.Close())
 	}
 	if d.claim = c; blocker.Valid {
 		return &fence.UndrainedError{Gate: "postgres", Offered: token, By: "session " + blocker.String + ", whose command has replaced the lock's tables", Err: pgsetup.ErrRestoring}
