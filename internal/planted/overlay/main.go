@@ -53,11 +53,16 @@ func run() error {
 }
 
 func writeOverlay(dir string, copies map[string]string) error {
+	root, err := os.Getwd() // a test that builds a program runs go in another folder
+	if err != nil {
+		return err
+	}
 	replace := map[string]string{}
 	for path, text := range copies {
 		// The suffix keeps the copies out of ./... and away from the linters.
-		replace[path] = filepath.Join(dir, path+".planted")
-		if err := write(replace[path], []byte(text)); err != nil {
+		planted := filepath.Join(root, dir, path+".planted")
+		replace[filepath.Join(root, path)] = planted
+		if err := write(planted, []byte(text)); err != nil {
 			return err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -103,19 +104,26 @@ func catchBySimulation(t *testing.T, b table.Bug) {
 // catchByTest requires a bug's test to pass without it and fail with it. Only a text bug
 // can name an integration test.
 func catchByTest(t *testing.T, b table.Bug) {
+	root, err := filepath.Abs("../../..")
+	if err != nil {
+		t.Fatal(err)
+	}
 	run := func(bug string) ([]byte, error) {
 		args := []string{"test", "./" + b.TestDir, "-vet=off", "-count=1", "-failfast", "-run=^" + b.Test + "$"}
+		env := []string{planted.Env + "=" + bug}
 		switch {
 		case !b.IsText():
 			args = append(args, "-overlay=bin/planted/overlay.json")
 		case bug == "":
 			args = append(args, "-tags=integration")
 		default:
-			args = append(args, "-tags=integration", "-overlay=bin/planted/"+bug+"/overlay.json")
+			args = append(args, "-tags=integration")
+			// Unlike an argument, this also reaches the program that the test builds.
+			env = append(env, "GOFLAGS="+os.Getenv("GOFLAGS")+" '-overlay="+filepath.Join(root, "bin/planted", bug, "overlay.json")+"'")
 		}
 		cmd := exec.CommandContext(t.Context(), "go", args...)
-		cmd.Dir = "../../.."
-		cmd.Env = append(cmd.Environ(), planted.Env+"="+bug)
+		cmd.Dir = root
+		cmd.Env = append(cmd.Environ(), env...)
 		return cmd.CombinedOutput()
 	}
 	if out, err := run(""); err != nil {
