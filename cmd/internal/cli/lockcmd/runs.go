@@ -93,18 +93,13 @@ func lockCheckCmd() *cobra.Command {
 }
 
 // getJob reads a lock with its runs. A lock that does not exist has none.
-func getJob(cmd *cobra.Command, name string) (*cluster.Lock, error) {
-	client, err := remote.Dial(cmd)
-	if err != nil {
-		return nil, err
-	}
-	defer remote.Close(client)
-	ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
-	defer cancel()
-	if err := client.CheckJobs(ctx, cmd.CommandPath()); err != nil {
-		return nil, err
-	}
-	l, err := client.Get(ctx, name, cluster.GetOptions{QueueLimit: 1})
+func getJob(cmd *cobra.Command, name string) (l *cluster.Lock, err error) {
+	err = remote.Call(cmd, func(ctx context.Context, client *cluster.Client) (err error) {
+		if err = client.CheckJobs(ctx, cmd.CommandPath()); err == nil {
+			l, err = client.Get(ctx, name, cluster.GetOptions{QueueLimit: 1})
+		}
+		return err
+	})
 	if remote.IsNotFound(err) {
 		return &cluster.Lock{Name: name}, nil
 	}
