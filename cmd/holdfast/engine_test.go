@@ -179,8 +179,8 @@ func TestEngineUsage(t *testing.T) {
 		{"run a --engine mysql://h", "want one of: etcd://"},
 		{"run a --engine etcd://h:0", "want HOST or HOST:PORT"},
 		{"run a --engine redis://me:pa/ss@h", "must have them escaped"},
-		{"run a --engine postgres://me:pa/ss@h", "must have them escaped"},
-		{"run a --engine postgres://me:42/pa/ss@h/db", "must have them escaped"},
+		{"run a --engine postgres://me:pa/ss@h", "percent-encode"},
+		{"run a --engine postgres://me:42/pa/ss@h/db", "percent-encode"},
 	} {
 		code, _, stderr := execute(append(strings.Fields(c.args), "--", "true")...)
 		if code != exit.Usage || !strings.Contains(stderr, c.want) || strings.Contains(stderr, "pa/") || strings.Contains(stderr, "ss@") {
