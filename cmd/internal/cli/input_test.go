@@ -3,6 +3,9 @@ package cli
 import (
 	"strings"
 	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // A flag's kind follows from its help text, so rewording could change it unnoticed.
@@ -36,19 +39,91 @@ func TestEveryCommandNormalizesItsFlags(t *testing.T) {
 
 func TestHelpAndSuggestions(t *testing.T) {
 	for line, want := range map[string]string{
-		"--help":              "\nOperations:\n",
-		"help":                "\n  completion ",
-		"serve --help":        "after bootstrap, used only to find members whose addresses changed",
-		"status --server h:1": `unknown command "status" for holdfast; did you mean 'holdfast cluster status'?`,
-		"put --server h:1":    "did you mean 'holdfast value put'?",
-		"lock ls --help":      "did you mean 'holdfast lock list'?",
-		"sevre":               "did you mean 'holdfast serve'?",
-		"lock list --sever x": "did you mean --server?",
+		"--help":               "\nOperations:\n",
+		"help":                 "\n  completion ",
+		"serve --help":         "after bootstrap, used only to find members whose addresses changed",
+		"status --server h:1":  `unknown command "status" for holdfast; did you mean 'holdfast cluster status'?`,
+		"put --server h:1":     "did you mean 'holdfast value put'?",
+		"lock ls --help":       "did you mean 'holdfast lock list'?",
+		"job delete x":         "did you mean 'holdfast job retire'?",
+		"job rm x":             "did you mean 'holdfast job retire'?",
+		"session delete 7":     "did you mean 'holdfast session end'?",
+		"lock release x":       "use: holdfast lock revoke x",
+		"run x ls -l":          "put '--' before the command: holdfast run x -- ls …",
+		"run x df -h":          "put '--' before the command: holdfast run x -- df …",
+		"run x -h":             "Usage:",
+		"elect x sort --ttl=x": "put '--' before the command: holdfast elect x -- sort …",
+		"run x -- a&&b":        "use: -- sh -c 'a&&b'",
+		"run x -- TZ=UTC date": "use: -- sh -c 'TZ=UTC date'",
+		"sevre":                "did you mean 'holdfast serve'?",
+		"lock list --sever x":  "did you mean --server?",
 		"lock list --server http://ann:secret@h:1": `"http://…@h:1": the URL has`,
 	} {
 		var out strings.Builder
 		if Execute(strings.Fields(line), &out, &out); !strings.Contains(out.String(), want) {
 			t.Errorf("holdfast %s: got %q, want %q", line, &out, want)
 		}
+	}
+}
+
+// warnings returns what a command prints before it runs.
+func warnings(t *testing.T, path []string, args ...string) (text string, parsed bool) {
+	t.Helper()
+	var out strings.Builder
+	root := NewRoot()
+	root.SetErr(&out)
+	cmd, _, _ := root.Find(path)
+	if cmd.ParseFlags(args) != nil {
+		return "", false
+	}
+	_ = root.PersistentPreRunE(cmd, nil) // other flags may be missing
+	return out.String(), true
+}
+
+// A flag that takes one value kept the last one in silence.
+func TestRepeatedFlagWarnsOnce(t *testing.T) {
+	const repeated = " is repeated with different values, and only the last one is used"
+	for line, want := range map[string]string{
+		"run --ttl 1m --ttl 2m --ttl 3m":      "holdfast: warning: --ttl" + repeated + "\n",
+		"run --once-for a --once_for b":       "holdfast: warning: --once-for" + repeated + "\n",
+		"run --shared --shared=no":            "holdfast: warning: --shared" + repeated + "\n",
+		"run --server a:1 --server b:1":       "holdfast: warning: --server" + repeated + "; to use several, separate them with commas\n",
+		"serve --data a --data b":             "holdfast: warning: --data" + repeated + "\n",
+		"run --ttl 1m --ttl 60s":              "",
+		"run --ttl 1m --label a":              "",
+		"run --arm file=a --arm file=b":       "",
+		"run --fence DB_ONE --fence DB_OTHER": "",
+	} {
+		words := strings.Fields(line)
+		if got, parsed := warnings(t, words[:1], words[1:]...); !parsed || got != want {
+			t.Errorf("holdfast %s: got %q (parsed: %v), want %q", line, got, parsed, want)
+		}
+	}
+}
+
+func TestEveryTextFlagWarnsWhenRepeated(t *testing.T) {
+	checked := 0
+	var visit func(cmd *cobra.Command)
+	visit = func(cmd *cobra.Command) {
+		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			if f.Value.Type() != "string" {
+				return
+			}
+			got, parsed := warnings(t, strings.Fields(cmd.CommandPath())[1:], "--"+f.Name+"=a:1", "--"+f.Name+"=b:1")
+			if !parsed {
+				return
+			}
+			checked++
+			if !strings.Contains(got, "--"+f.Name+" is repeated") {
+				t.Errorf("%s --%s: got %q", cmd.CommandPath(), f.Name, got)
+			}
+		})
+		for _, sub := range cmd.Commands() {
+			visit(sub)
+		}
+	}
+	visit(NewRoot())
+	if checked < 100 {
+		t.Errorf("only %d flags were checked", checked)
 	}
 }

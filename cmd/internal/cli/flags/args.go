@@ -1,6 +1,7 @@
 package flags
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"strconv"
@@ -114,9 +115,19 @@ func RequireSubcommand(cmd *cobra.Command, args []string) error {
 // commandSynonyms maps the verbs of other tools to commands.
 var commandSynonyms = map[string]string{"ls": "list", "set": "put", "rm": "delete", "del": "delete", "unlock": "release", "start": "serve", "members": "status"}
 
+// groupSynonyms maps verbs to the command that they mean in one group.
+var groupSynonyms = map[string]string{
+	"job delete": "retire", "job remove": "retire", "job add": "set", "job create": "set",
+	"lock delete": "revoke", "lock remove": "revoke", "session delete": "end", "session remove": "end",
+	"cluster delete": "remove", "value remove": "delete",
+}
+
 // suggest prefers commands of that name in any group to similar names in cmd's group.
 func suggest(cmd *cobra.Command, typed string) []string {
 	name := input.Fold(typed)
+	if meant, ok := groupSynonyms[cmd.Name()+" "+cmp.Or(commandSynonyms[name], name)]; ok {
+		name = meant
+	}
 	exact := func(c *cobra.Command) bool { return c.Name() == name || c.Name() == commandSynonyms[name] }
 	for _, scope := range []*cobra.Command{cmd, cmd.Root()} {
 		if found := findCommands(scope, exact); len(found) > 0 {

@@ -10,6 +10,7 @@ import (
 
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/output"
 	"holdfast/internal/input"
 )
 
@@ -25,6 +26,7 @@ func Install(root *cobra.Command) {
 	})
 	root.SetFlagErrorFunc(flagError)
 	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
+		warnOfReplacedValues(cmd)
 		if _, ok := cmd.Annotations[Layered]; ok {
 			return nil
 		}
@@ -38,18 +40,54 @@ func Install(root *cobra.Command) {
 
 func wrapFlags(cmd *cobra.Command) {
 	wrap := func(f *pflag.Flag) {
-		if kindOf(f) != verbatim {
-			f.Value = normalized{rawValue(f), f}
-			if f.DefValue == "[]" {
-				f.DefValue = "" // the help recognizes an empty list by the value's type
-			}
+		f.Value = normalized{rawValue(f), f}
+		if f.DefValue == "[]" {
+			f.DefValue = "" // the help recognizes an empty list by the value's type
 		}
 	}
 	cmd.Flags().VisitAll(wrap)
 	cmd.PersistentFlags().VisitAll(wrap)
+	if runsCommand(cmd) {
+		cmd.InitDefaultHelpFlag()
+		help := cmd.Flags().Lookup("help")
+		help.Value = ownHelp{help.Value, cmd}
+	}
 	for _, sub := range cmd.Commands() {
 		wrapFlags(sub)
 	}
+}
+
+// warnOfReplacedValues only warns, because scripts override a flag by repeating it. It
+// prints no value, because one may contain a password.
+func warnOfReplacedValues(cmd *cobra.Command) {
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if _, replaced := f.Annotations[replacedAnnotation]; !replaced {
+			return
+		}
+		advice := ""
+		if IsList(f) || f.Name == "server" {
+			advice = "; to use several, separate them with commas"
+		}
+		diag.Printer(cmd)("warning: --%s is repeated with different values, and only the last one is used%s", f.Name, advice)
+	})
+}
+
+func runsCommand(cmd *cobra.Command) bool { return strings.Contains(cmd.Use, " -- CMD") }
+
+// lacksDash reports whether the arguments parsed so far have a command without "--" before it.
+func lacksDash(cmd *cobra.Command) bool { return runsCommand(cmd) && cmd.Flags().NArg() > 1 }
+
+// ownHelp keeps "run NAME df -h" from printing the help and succeeding.
+type ownHelp struct {
+	pflag.Value
+	cmd *cobra.Command
+}
+
+func (h ownHelp) Set(text string) error {
+	if lacksDash(h.cmd) {
+		return errors.New("the flag follows the command")
+	}
+	return h.Value.Set(text)
 }
 
 // normalizeArgs treats the first argument according to its name in the usage line.
@@ -96,6 +134,9 @@ func checkEnvPaths(fs *pflag.FlagSet) (err error) {
 }
 
 func flagError(cmd *cobra.Command, err error) error {
+	if args := cmd.Flags().Args(); lacksDash(cmd) {
+		return exit.Usagef("put '--' before the command: %s %s -- %s …", cmd.CommandPath(), output.Printable(args[0]), output.Printable(strings.Join(args[1:], " ")))
+	}
 	if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		return exit.Usagef("invalid value %s for --%s: %w", input.Quote(e.GetValue()), e.GetFlag().Name, e.Unwrap())
 	}

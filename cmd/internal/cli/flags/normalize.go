@@ -133,13 +133,25 @@ func normalizePaths(text string, lookup input.Lookup) (paths []string, err error
 	return paths, nil
 }
 
-// normalized passes command line values through Set.
+// normalized passes command line values through Set, and notes those that replace another.
 type normalized struct {
 	pflag.Value
 	flag *pflag.Flag
 }
 
-func (n normalized) Set(text string) error { return Set(n.flag, text, input.LookupEnv) }
+// replacedAnnotation marks a flag that has lost a value to a later one.
+const replacedAnnotation = "holdfast-replaced"
+
+func (n normalized) Set(text string) error {
+	before := n.String()
+	if err := Set(n.flag, text, input.LookupEnv); err != nil {
+		return err
+	}
+	if _, appends := n.Value.(pflag.SliceValue); n.flag.Changed && !appends && n.String() != before {
+		n.flag.Annotations[replacedAnnotation] = nil
+	}
+	return nil
+}
 
 func rawValue(f *pflag.Flag) pflag.Value {
 	if n, ok := f.Value.(normalized); ok {

@@ -216,10 +216,14 @@ func (j *job) findCommand() (err error) {
 	if err = supervise.Supported(); err == nil {
 		j.path, err = supervise.LookPath(j.argv[0])
 	}
-	if err != nil {
-		return startError(fmt.Errorf("%w; nothing was acquired", err))
+	if err == nil {
+		return nil
 	}
-	return nil
+	advice := ""
+	if _, missing := os.Stat(j.argv[0]); missing != nil && strings.ContainsAny(j.argv[0], " \t\n|&;<>$=") {
+		advice = "\nholdfast starts no shell; for shell syntax, use: -- sh -c " + output.ShellQuote(strings.Join(j.argv, " "))
+	}
+	return startError(fmt.Errorf("%w; nothing was acquired%s", err, advice))
 }
 
 // startError adds the exit code to the error of a command that never started.

@@ -13,6 +13,7 @@ import (
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
+	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
 	"holdfast/internal/sleep"
@@ -77,7 +78,12 @@ func withHandle(cmd *cobra.Command, call func(context.Context, *cluster.Client, 
 	path := cmd.Flags().String("handle", "", "the `file` that 'holdfast lock acquire' wrote")
 	var wait time.Duration
 	durationFlag(cmd, &wait, "wait", 0, 0, "keep trying for this long while the service is unreachable or has no quorum")
-	cmd.Args = flags.ExactArgs()
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 1 && *path == "" {
+			return exit.Usagef("%s takes no lock name: pass --handle with the file that 'holdfast lock acquire' wrote\nto take a lock from its holder, use: holdfast lock revoke %s", cmd.CommandPath(), output.ShellQuote(args[0]))
+		}
+		return flags.ExactArgs()(cmd, args)
+	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *path == "" {
 			return exit.Usagef("--handle is missing: name the file that 'holdfast lock acquire' wrote")
