@@ -155,3 +155,44 @@ for text in "abcd": holdfast.gates.FileGate("f").write(os.environ["HOLDFAST_TOKE
 	}
 	r.sh(armed).expect(exit.Failure).says("wrote it directly", "puts a header into its data")
 }
+
+// A cleanup of old files removed the gate's record, and the error named no cure.
+func TestRunOutputAfterItsRecordWasDeleted(t *testing.T) {
+	t.Parallel()
+	s, path := dev(t), oldFile(t)
+	state := filepath.Join(filepath.Dir(path), ".invoices.csv.holdfast")
+	export := []string{"run", "export", "--ttl=5m", "--output", path, "--", "echo", "new"}
+	run(t, 0, s.on(), export...)
+	noError(t, os.Remove(filepath.Join(state, "record")))
+	run(t, exit.Failure, s.on(), export...).says(state + "; to reset the gate, make sure that no earlier holder is still running, and remove that directory")
+	noError(t, os.RemoveAll(state))
+	run(t, 0, s.on(), export...)
+}
+
+// Dated file names left one hidden directory each.
+func TestPruneFilesRemovesOnlyUnusedGatesOfDeletedFiles(t *testing.T) {
+	t.Parallel()
+	s, dir := dev(t), t.TempDir()
+	for _, name := range []string{"deleted", "emptied", "kept", "recent"} {
+		run(t, 0, s.on(), "run", "export", "--ttl=5m", "--output", filepath.Join(dir, name), "--", "true")
+	}
+	for _, name := range []string{"deleted", "emptied", ".emptied.holdfast/record", "recent"} {
+		noError(t, os.Remove(filepath.Join(dir, name)))
+	}
+	noError(t, os.Mkdir(filepath.Join(dir, "other.holdfast"), 0o755))
+	// The command prunes while its own file does not exist yet.
+	const script = `cd "$1" && touch -d '8 days ago' .deleted.* .emptied.* .kept.* .running.* other.* && "$0" gate prune-files .`
+	run(t, 0, s.on(), "run", "export", "--ttl=5m", "--output", filepath.Join(dir, "running"), "--", "sh", "-c", script, binary(t), dir)
+	wantOutput(t, filepath.Join(dir, "running"), "gates removed: 2\n")
+	entries, err := os.ReadDir(dir)
+	noError(t, err)
+	var left []string
+	for _, e := range entries {
+		left = append(left, e.Name())
+	}
+	if got, want := strings.Join(left, " "), ".kept.holdfast .recent.holdfast .running.holdfast kept other.holdfast running"; got != want {
+		t.Errorf("left %q, want %q", got, want)
+	}
+	run(t, 0, nil, "gate", "prune-files", dir, "--unused-for=0s", "-o", "json").prints(`"removed"`)
+	run(t, exit.Missing, nil, "gate", "prune-files", filepath.Join(dir, "absent"))
+}

@@ -20,6 +20,10 @@ const recordVersion = "holdfast filegate 1"
 // mostRecord is the most bytes of a record that are read.
 const mostRecord = 16 << 20
 
+// resetAdvice is the cure for a lost record. The gate must not apply it itself, because a
+// new record would accept the token of a holder that is only paused.
+const resetAdvice = "to reset the gate, make sure that no earlier holder is still running, and remove that directory"
+
 // encode writes a record for people and programs: a line a field, and a sum of
 // all before it at the end.
 func encode(r marks.Record) []byte {
@@ -73,7 +77,7 @@ func shareRecord(f *os.File) {
 func (g *Gate) load(p *place) (v version, err error) {
 	v.file, err = p.room.Open(recordName)
 	if errors.Is(err, fs.ErrNotExist) {
-		return v, g.damaged("%s is missing from %s", recordName, p.roomPath())
+		return v, g.damaged("%s is missing from %s; %s", recordName, p.roomPath(), resetAdvice)
 	}
 	if err != nil {
 		return v, fmt.Errorf("gate %s: cannot read the marks: %w", g.guard.Gate, err)
@@ -91,7 +95,7 @@ func (g *Gate) load(p *place) (v version, err error) {
 		return v, fmt.Errorf("gate %s: cannot read the marks: %w", g.guard.Gate, err)
 	}
 	if v.Record, err = decode(text); err != nil {
-		return v, g.damaged("%s in %s: %w", recordName, p.roomPath(), err)
+		return v, g.damaged("%s in %s: %w; %s", recordName, p.roomPath(), err, resetAdvice)
 	}
 	if v.Lock != g.guard.Lock {
 		return v, fmt.Errorf("%w: gate %s: the file is guarded for lock %q, not for %q: a file can have only one lock", fence.ErrMalformed, g.guard.Gate, v.Lock, g.guard.Lock)

@@ -10,5 +10,5 @@ import (
 // New returns the gate command.
 func New() *cobra.Command {
 	return flags.Group("gate", "Create, arm, inspect, move and prune the gates of resources",
-		armCmd(), gateHTTPCmd(), initCmd(), gateMoveCmd(), pruneCmd(), gateShowCmd(), gateSQLCmd())
+		armCmd(), gateHTTPCmd(), initCmd(), gateMoveCmd(), pruneCmd(), pruneFilesCmd(), gateShowCmd(), gateSQLCmd())
 }

@@ -18,6 +18,10 @@ from ._fence import Holder, Policy, Token, content_bytes, token_of
 _HEADER = "holdfast filegate 1"
 _BOUND_SECONDS = 3.0
 _ACL = "system.posix_acl_access"
+_RESET = (
+    "to reset the gate, make sure that no earlier holder is still running, "
+    "remove that directory, and run holdfast gate init"
+)
 
 
 class FileGate:
@@ -42,8 +46,10 @@ class FileGate:
     def _step(self, token: Token, content: bytes | None) -> None:
         path = self._path.resolve()
         home = path.with_name(f".{path.name}.holdfast")
-        if not (home / "record").exists():
+        if not home.exists():
             raise Refused("bad-record", f"{path} has no gate: run holdfast gate init")
+        if not (home / "record").exists():
+            raise Refused("bad-record", f"record is missing from {home}; {_RESET}")
         with contextlib.ExitStack() as cleanup:
             new = None
             if content is not None:
@@ -142,7 +148,7 @@ def _read_record(home: Path, locked: int) -> list[str]:
     record = (home / "record").read_bytes()
     lines = record.decode(errors="replace").split("\n")[:-2]
     if lines[:1] != [_HEADER] or _encode(lines) != record:
-        raise Refused("bad-record", f"{home} is damaged")
+        raise Refused("bad-record", f"{home} is damaged; {_RESET}")
     if not os.path.samestat(os.fstat(locked), home.stat()):
         raise Refused("bad-record", f"{home} was replaced")
     return lines
