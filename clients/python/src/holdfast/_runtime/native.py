@@ -4,7 +4,6 @@ The client's own threads must be real ones, or busy greenlets would stop renewal
 """
 
 import _socket
-import _thread
 import importlib
 import os
 import sys
@@ -17,7 +16,9 @@ from typing import Any
 from ..errors import Invalid
 
 _forks = 0
-_own_threads: set[int] = set()
+# The client's threads, each with its process. A fork from C, as in uWSGI, runs no hook
+# that could clear this, and the child's threads then reuse the IDs.
+_own_threads: dict[int, tuple[int, int]] = {}
 
 
 def original(module: str, name: str) -> Any:
@@ -35,7 +36,6 @@ _start_new_thread = original("_thread", "start_new_thread")
 def _after_fork() -> None:
     global _forks
     _forks += 1
-    _own_threads.clear()
 
 
 if hasattr(os, "register_at_fork"):
@@ -70,11 +70,11 @@ def start_thread(function: Callable[[], object]) -> None:
     """Start a daemon thread, without the mutexes that `threading` would take."""
 
     def run() -> None:
-        _own_threads.add(thread_id())
+        _own_threads[thread_id()] = process_identity()
         try:
             function()
         finally:
-            _own_threads.discard(thread_id())
+            _own_threads.pop(thread_id(), None)
 
     _start_new_thread(run, ())
 
@@ -84,15 +84,17 @@ def on_own_thread() -> bool:
 
     The garbage collector can run an application's finalizers on any thread.
     """
-    return thread_id() in _own_threads
+    return _own_threads.get(thread_id()) == process_identity()
 
 
 def is_only_thread() -> bool:
     """Report whether the application has no other thread or greenlet."""
     if uses_gevent() or thread_id() != threading.main_thread().ident:
         return False
-    own = len(_own_threads)  # read twice, because one may start or end meanwhile
-    return _thread._count() <= min(own, len(_own_threads))
+    # Unlike the counts of `threading`, this has the threads that C code has started.
+    others = sys._current_exceptions().keys() - {thread_id()}
+    process = process_identity()
+    return all(_own_threads.get(thread) == process for thread in others)
 
 
 def take(queue: "SimpleQueue[Any]", timeout: float) -> Any:
