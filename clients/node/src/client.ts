@@ -17,6 +17,7 @@ import { Sessions } from "./session/sessions.js";
 import { processHold, within } from "./timers.js";
 import { customTransports } from "./transport.js";
 import { checkDuration, checkFunction, checkKeys, checkLockName } from "./validate.js";
+import { warn } from "./warning.js";
 
 const defaultGraceMs = 10_000;
 /** How long callbacks that have outlasted the grace keep their locks after they were told. */
@@ -99,14 +100,27 @@ export class Client implements AsyncDisposable {
     return this.#runOrSkip(plan, work, (error) => isTaken(error, name));
   }
 
-  /** Runs `work` once for a key, such as a date, among all clients. Resolves to false if the key has run or the lock is held. */
+  /**
+   * Runs `work` once for a key, such as a date, among all clients. It waits while another key has the lock, and resolves
+   * to false if its own key is running or has run. If `waitMs` ends first, it warns and resolves to false.
+   */
   runOnceFor(name: string, key: string, work: Work<Grant, unknown>): Promise<boolean>;
   runOnceFor(name: string, key: string, options: RunOnceForOptions, work: Work<Grant, unknown>): Promise<boolean>;
   async runOnceFor(name: string, key: string, ...args: [Work<Grant, unknown>] | [RunOnceForOptions, Work<Grant, unknown>]): Promise<boolean> {
     const [options, work] = optionsAndWork(args);
-    // A lock-delay or a period also refuses a key that nobody has run.
-    const isSkip = (error: unknown): boolean => isTaken(error, name) && !(error instanceof ClosedError && !error.run);
-    return this.#runOrSkip(planOnceFor(name, key, options), work, isSkip);
+    const plan = planOnceFor(name, key, options);
+    // With retryFailed, a job that calls itself would wait for its own outcome.
+    if (enclosingHoldings().some((held) => this.#sessions.owns(held) && held.terms.lock === name && held.terms.onceFor === key)) return false;
+    return this.#runOrSkip(plan, work, async (error) => {
+      if (!isTaken(error, name)) return false;
+      // A lock-delay or a period also refuses a key that nobody has run.
+      if (error instanceof ClosedError) return error.run !== undefined;
+      const { runs = [] } = (await processHold.during(this.#sessions.peek(name))) ?? {};
+      if (!runs.some((run) => run.key === key && (run.outcome === "running" || run.outcome === "succeeded"))) {
+        warn(`key ${JSON.stringify(key)} was skipped, and may never run: ${error.message}; omit waitMs to wait for the lock`);
+      }
+      return true;
+    });
   }
 
   /** Like {@link withLock}, for all of several locks or none. Sets cannot deadlock with each other. */
@@ -192,7 +206,7 @@ export class Client implements AsyncDisposable {
     await this.#sessions.close();
   }
 
-  async #runOrSkip(plan: Plan, work: Work<Grant, unknown>, isSkip: (error: unknown) => boolean): Promise<boolean> {
+  async #runOrSkip(plan: Plan, work: Work<Grant, unknown>, isSkip: (error: unknown) => boolean | Promise<boolean>): Promise<boolean> {
     let started = false;
     try {
       await this.#run(plan, toGrant, (grant) => {
@@ -200,7 +214,7 @@ export class Client implements AsyncDisposable {
         return work(grant);
       });
     } catch (error) {
-      if (started || !isSkip(error)) throw error;
+      if (started || !(await isSkip(error))) throw error;
     }
     return started;
   }
@@ -277,7 +291,7 @@ function toSet(holdings: Holding[]): LockSet {
 }
 
 /** Reports whether the service has refused the lock because others have it or have had it. */
-function isTaken(error: unknown, lock: string): boolean {
+function isTaken(error: unknown, lock: string): error is BusyError | ClosedError {
   return (error instanceof BusyError || error instanceof ClosedError) && error.lock === lock;
 }
 

@@ -44,7 +44,7 @@ export interface RunOnceOptions extends Omit<LockOptions, "oncePerMs" | "onceFor
   periodMs: number;
 }
 
-/** The options of `runOnceFor`. Here `waitMs` defaults to 0. */
+/** The options of `runOnceFor`. */
 export type RunOnceForOptions = Omit<LockOptions, "oncePerMs" | "onceFor" | "shared" | "limit">;
 
 /** The options of `acquire` and `tryAcquire`. */
@@ -129,8 +129,7 @@ export function planOnceFor(name: string, key: string, options: RunOnceForOption
     const run = `key ${JSON.stringify(key)} of lock ${JSON.stringify(name)}`;
     throw new InvalidError(`'holdfast run' started this process for ${run}, and locks are not reentrant: remove one of the two calls`);
   }
-  const { waitMs = 0, ...rest } = options;
-  return planLock(name, { ...rest, waitMs, onceFor: key });
+  return planLock(name, { ...options, onceFor: key });
 }
 
 /** Validates a lock set, merges its duplicates, and sorts it in the order that all clients share. */

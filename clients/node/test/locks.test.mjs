@@ -3,6 +3,7 @@ import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { after, test } from "node:test";
 import { BusyError, LockLostError } from "holdfast-client";
+import { TestService } from "holdfast-client/testing";
 import { packageDir, until } from "./support/processes.mjs";
 import { binary, Server } from "./support/server.mjs";
 
@@ -108,6 +109,39 @@ test("runOnce runs once per period, and again after a failure with retryFailed",
   await assert.rejects(client.acquire("once", { oncePerMs: 3_600_000 }), (error) => error.code === "closed" && error.opensInMs > 0);
 });
 
+for (const where of ["a server", "the test double"]) {
+  const connect = (t) => {
+    const service = new TestService();
+    return where === "a server" ? [server.client(t), server.client(t)] : [service.client(), service.client()];
+  };
+
+  // It did not wait by default, so queued dates were skipped and looked done.
+  test(`runOnceFor waits for other keys on ${where}`, async (t) => {
+    const [client, other] = connect(t);
+    const [days, done] = [["tuesday", "wednesday", "thursday"], []];
+    let calls;
+    let settled = false;
+    await other.runOnceFor("dates", "monday", async () => {
+      assert.equal(await client.runOnceFor("dates", "monday", assert.fail), false);
+      calls = Promise.all(days.map((day) => client.runOnceFor("dates", day, () => done.push(day)))).finally(() => (settled = true));
+      await until("three waiters", async () => settled || (await other.inspect("dates")).waiters === 3);
+    });
+    assert.deepEqual([await calls, done], [[true, true, true], days]);
+  });
+
+  test(`runOnceFor with a limited wait warns only of undone work on ${where}`, async (t) => {
+    const [client, other] = connect(t);
+    const warn = t.mock.method(process, "emitWarning", () => {});
+    await assert.rejects(other.runOnceFor("limited", "failed", () => Promise.reject(new RangeError())), RangeError);
+    await other.runOnceFor("limited", "running", async () => {
+      for (const [key, waitMs] of Object.entries({ running: 0, failed: 0, new: 10 })) {
+        assert.equal(await client.runOnceFor("limited", key, { waitMs, retryFailed: true }, assert.fail), false);
+      }
+    });
+    assert.deepEqual(warn.mock.calls.flatMap((call) => /^key "(\w+)" was skipped/.exec(call.arguments[0])?.[1] ?? []), ["failed", "new"]);
+  });
+}
+
 test("runOnceFor fails inside a command that runs the same key", () => {
   const code = `new (require("holdfast-client").Client)().runOnceFor("wrapped", "monday", () => {})`;
   const args = ["run", "wrapped", "--ttl=5m", "--once-for=monday", "--", process.execPath, "-e", code];
@@ -116,13 +150,13 @@ test("runOnceFor fails inside a command that runs the same key", () => {
   assert.equal(status, 1);
 });
 
-test("runOnceFor skips only a used key or a held lock", async (t) => {
+test("runOnceFor skips a used key, and fails on a closed lock", async (t) => {
   const client = server.client(t);
   await assert.rejects(client.runOnceFor("keys", undefined, assert.fail), { code: "invalid" });
   await assert.rejects(client.runOnceFor("keys", "monday", async function* () {}), /generator/);
   await assert.rejects(client.runOnceFor("keys", "monday", () => Promise.reject(new RangeError())), RangeError);
   assert.equal(await client.runOnceFor("keys", "monday", assert.fail), false);
-  const nested = async () => assert.equal(await client.runOnceFor("keys", "tuesday", assert.fail), false);
+  const nested = async () => assert.equal(await client.runOnceFor("keys", "monday", { retryFailed: true }, assert.fail), false);
   assert.equal(await client.runOnceFor("keys", "monday", { retryFailed: true }, nested), true);
   await client.runOnce("keys", { periodMs: 3_600_000 }, () => {});
   await assert.rejects(client.runOnceFor("keys", "tuesday", assert.fail), { code: "closed", run: undefined });

@@ -23,7 +23,7 @@ def take_away(server, name):
 
 def test_a_job_that_waits_for_itself_fails(client, name):
     def nest(grant):
-        client.run_once_for(name, "tuesday", print, wait=None)
+        client.run_once_for(name, "tuesday", print)
 
     with pytest.raises(holdfast.HeldByYou):
         client.run_once_for(name, "monday", nest)
@@ -38,9 +38,9 @@ def test_a_job_inside_its_own_command_fails(client, name, monkeypatch):
     assert last_run(client, name).outcome == "failed"
 
 
-def test_run_once_for_skips_only_a_used_key_or_a_held_lock(client, other, server, name):
+def test_run_once_for_that_does_not_wait(client, other, server, name):
     async def work(grant):
-        assert not await other.run_once_for_async(name, "tuesday", work)
+        assert not await other.run_once_for_async(name, "tuesday", work, wait=0)
 
     with pytest.raises(ZeroDivisionError):
         client.run_once_for(name, "monday", lambda grant: 1 / 0)
@@ -54,7 +54,7 @@ def test_run_once_for_skips_only_a_used_key_or_a_held_lock(client, other, server
     take_away(server, name)
     delayed.release()
     with pytest.raises(holdfast.Closed):
-        client.run_once_for(name, "tuesday", print)
+        client.run_once_for(name, "tuesday", print, wait=0)
 
 
 @pytest.mark.parametrize("key, work", [(None, print), ("a", lambda grant: (yield))])

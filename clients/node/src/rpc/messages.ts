@@ -75,6 +75,7 @@ export interface LockMessage {
   readonly value?: string;
   readonly waiters?: number;
   readonly queue?: readonly { readonly sessionId?: string }[];
+  readonly runs?: readonly RunMessage[];
   readonly opensInMs?: string;
 }
 

@@ -97,10 +97,12 @@ export class MemoryLock {
     this.#advance();
   }
 
+  /** Leaves out the runs that have ended. */
   describe(): LockMessage {
     const holders = Array.from(this.holds, ([claim, hold]) => describeHolder(claim, hold));
     const value = [...this.holds.keys()].findLast(({ terms }) => terms.value !== undefined)?.terms.value;
-    return { holders, value, waiters: this.#queue.size, opensInMs: this.#opensInMs() };
+    const runs = [...this.holds.keys()].flatMap(({ terms }) => this.#lastRun(terms.onceFor)?.message ?? []);
+    return { holders, value, runs, waiters: this.#queue.size, opensInMs: this.#opensInMs() };
   }
 
   #opensInMs(): string {

@@ -15,21 +15,20 @@ from ._config.input import StrPath
 from ._grant import Grant, LockSet
 from ._info import LockInfo, lock_info_of
 from ._network.network import Network
-from ._rpc.transport import Transport, members
+from ._rpc.transport import Result, Transport
 from ._runtime.callbacks import await_callbacks
 from ._runtime.native import process_identity, refuse_eventlet
 from ._runtime.scope import Stack
 from ._runtime.signals import Signal, TaskSignal, blocking_signal, can_wait
 from ._runtime.time import Duration, seconds
 from ._runtime.worker import Worker
-from ._session.process import ProcessState, Query
+from ._session.process import ProcessState
+from ._session.reads import get_lock, get_lock_async
 from ._want import Gate, Want, merge
 from ._work import run_or_skip, run_or_skip_async
 from .errors import HoldfastError, Invalid
 
 T = TypeVar("T")
-
-_INSPECT_SECONDS = 10.0
 
 
 class Client:
@@ -232,15 +231,16 @@ class Client:
         key: str,
         work: Callable[[Grant], object],
         *,
-        wait: Duration | None = 0,
+        wait: Duration | None = None,
         remember: Duration | None = None,
         retry_failed: bool = False,
         max_hold: Duration | None = None,
         arm: Iterable[Gate] = (),
     ) -> bool:
-        """Call `work(grant)` unless the key has run or the lock is held.
+        """Call `work(grant)` unless the key is running or has run.
 
-        Return whether it ran. The options are those of `lock`.
+        Return whether it ran. The options are those of `lock`, so it waits for other
+        keys. If a `wait` ends first, it logs a warning and returns False.
         """
         block = self._once_for(name, key, wait, remember, retry_failed, max_hold, arm)
         return run_or_skip(block, work)
@@ -251,7 +251,7 @@ class Client:
         key: str,
         work: Callable[[Grant], Awaitable[object]],
         *,
-        wait: Duration | None = 0,
+        wait: Duration | None = None,
         remember: Duration | None = None,
         retry_failed: bool = False,
         max_hold: Duration | None = None,
@@ -316,17 +316,13 @@ class Client:
 
     def inspect(self, name: str) -> LockInfo:
         """Return the lock's holders, value and number of waiters."""
-        signal = blocking_signal()
-        query = self._get_lock(name, signal)
-        signal.wait()
-        return _lock_info(name, query)
+        names.validate(name)
+        return _lock_info(name, get_lock(self._state(), name))
 
     async def inspect_async(self, name: str) -> LockInfo:
         """Like `inspect`, without blocking the event loop."""
-        signal = TaskSignal()
-        query = self._get_lock(name, signal)
-        await signal.future
-        return _lock_info(name, query)
+        names.validate(name)
+        return _lock_info(name, await get_lock_async(self._state(), name))
 
     def close(self, *, grace: Duration = 10) -> None:
         """Let running work finish, and then end the session, which frees its locks.
@@ -428,13 +424,6 @@ class Client:
             arm=arm,
         )
 
-    def _get_lock(self, name: str, signal: Signal) -> Query:
-        names.validate(name)
-        state = self._state()
-        query = Query("GetLock", members(lock=name, queueLimit=1), None, signal)
-        state.worker.post(state.query, query, _INSPECT_SECONDS)
-        return query
-
     def _begin_close(self, grace: Duration, signal: Signal) -> bool:
         """Return whether there is anything to wait for."""
         limit, state = seconds("grace", grace, 0, math.inf), self._state()
@@ -446,8 +435,7 @@ class Client:
         return True
 
 
-def _lock_info(name: str, query: Query) -> LockInfo:
-    result = query.result
+def _lock_info(name: str, result: Result) -> LockInfo:
     if not isinstance(result, HoldfastError):
         return lock_info_of(name, result.get("lock", {}))
     if result.kind == "not-found":

@@ -142,11 +142,16 @@ class Lock:
             del self.queue[claim]
 
     def describe(self) -> Message:
-        """Return the API's Lock."""
+        """Return the API's Lock, without the runs that have ended."""
         lock: Message = {
             "holders": [holder.describe() for holder in self.holders],
             "waiters": len(self.queue),
             "opensInMs": self._opens_in_ms(),
+            "runs": [
+                holder.describe_run("running")
+                for holder in self.holders
+                if "onceFor" in holder.request
+            ],
         }
         for holder in self.holders:
             if "value" in holder.request:

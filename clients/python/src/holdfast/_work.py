@@ -8,7 +8,10 @@ from typing import TypeVar, cast
 from ._block import Block
 from ._config.input import check_function
 from ._grant import Grant
-from .errors import Busy, Closed, Invalid
+from ._rpc.transport import Result
+from ._runtime.callbacks import warn
+from ._session.reads import get_lock, get_lock_async
+from .errors import Busy, Closed, HoldfastError, Invalid
 
 T = TypeVar("T")
 
@@ -54,6 +57,9 @@ def run_or_skip(block: Block[Grant], work: Callable[[Grant], object]) -> bool:
     except (Busy, Closed) as error:
         if started or not _is_skip(block, error):
             raise
+        if isinstance(error, Busy) and _key(block):
+            lookup = get_lock(block._state(), block._wants[0].name)
+            _report_skip(block, error, lookup)
     return started
 
 
@@ -70,13 +76,31 @@ async def run_or_skip_async(
     except (Busy, Closed) as error:
         if started or not _is_skip(block, error):
             raise
+        if isinstance(error, Busy) and _key(block):
+            lookup = await get_lock_async(block._state(), block._wants[0].name)
+            _report_skip(block, error, lookup)
     return started
 
 
 def _is_skip(block: Block[Grant], error: Busy | Closed) -> bool:
     """A lock-delay or a period also refuses a key that nobody has run."""
-    if "onceFor" not in block._wants[0].fields:
-        return True
-    if isinstance(error, Busy):
-        return block._wait != math.inf  # only nesting ends an endless wait
-    return error.run is not None
+    return isinstance(error, Busy) or not _key(block) or error.run is not None
+
+
+def _key(block: Block[Grant]) -> str | None:
+    return block._wants[0].fields.get("onceFor")
+
+
+def _report_skip(block: Block[Grant], error: Busy, lookup: Result) -> None:
+    """Warn if a busy lock has kept the caller from work that nobody else does."""
+    key = _key(block)
+    lock = {} if isinstance(lookup, HoldfastError) else lookup.get("lock", {})
+    runs = lock.get("runs", [])
+    if any(r["key"] == key and r["outcome"] in ("running", "succeeded") for r in runs):
+        return
+    if block._wait == math.inf:
+        raise error  # only nesting ends an endless wait
+    warn(
+        f"key {key!r} was skipped, and may never run: {error}; "
+        "omit the wait argument to wait for the lock"
+    )

@@ -119,7 +119,8 @@ public interface HoldfastClient extends AutoCloseable {
   }
 
   /**
-   * Runs the work unless some client is running it or has run it for this key, such as a date.
+   * Runs the work unless some client is running it or has run it for this key, such as a date. It
+   * waits while another key has the lock.
    *
    * @return whether the work ran
    */
@@ -129,8 +130,11 @@ public interface HoldfastClient extends AutoCloseable {
   }
 
   /**
-   * Like {@link #runWithLock}, but skips the work if the lock is busy or closed. It waits only if
-   * the options have an explicit wait. Use it for periodic jobs with gates or other options.
+   * Like {@link #runWithLock}, but skips the work if the lock is busy or closed. Use it for
+   * periodic jobs with gates or other options.
+   *
+   * <p>It waits only if the options have an explicit wait or a {@linkplain LockOptions#onceFor
+   * key}. If an explicit wait ends although that key is not running or done, it logs a warning.
    *
    * @return whether the work ran
    */

@@ -115,7 +115,9 @@ public final class DefaultClient implements HoldfastClient {
           work.run(held);
           return true;
         };
-    DefaultGrant grant = acquirer.acquireOrSkip(new Want(name, options), waitOf(options, 0));
+    // Another key's run does not do this key's work, so a busy lock is no reason to skip it.
+    long wait = waitOf(options, options.getOnceFor().isPresent() ? Clock.FOREVER : 0);
+    DefaultGrant grant = acquirer.acquireOrSkip(new Want(name, options), wait);
     return grant != null && runBlock(grant, block);
   }
 

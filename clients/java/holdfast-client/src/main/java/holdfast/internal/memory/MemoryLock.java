@@ -15,6 +15,7 @@ import java.util.Deque;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import org.jspecify.annotations.Nullable;
 
 /** The rules of one lock: its holders, its queue, its period and its keys. */
@@ -91,7 +92,10 @@ final class MemoryLock {
         lock = lock.with("value", holder.request.text("value"));
       }
     }
-    return lock.with("holders", holders.stream().map(Claim::asHolder).toList());
+    List<Json> running =
+        holders.stream().map(this::lastRun).filter(Objects::nonNull).map(KeyRun::message).toList();
+    return lock.with("runs", running)
+        .with("holders", holders.stream().map(Claim::asHolder).toList());
   }
 
   private boolean hasRoom(Claim claim) {

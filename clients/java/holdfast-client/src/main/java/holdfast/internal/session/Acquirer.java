@@ -5,11 +5,13 @@ import holdfast.ClosedException;
 import holdfast.Gate;
 import holdfast.Grant;
 import holdfast.HeldByYouException;
+import holdfast.HoldfastException;
 import holdfast.InvalidException;
 import holdfast.LockSet;
 import holdfast.internal.Checks;
 import holdfast.internal.Clock;
 import holdfast.internal.CurrentGrants;
+import holdfast.internal.rpc.RpcException;
 import java.util.ArrayList;
 import java.util.List;
 import org.jspecify.annotations.Nullable;
@@ -33,6 +35,9 @@ public final class Acquirer {
     try {
       return acquire(want, wait);
     } catch (BusyException | ClosedException e) {
+      if (leavesKeyUndone(want, e)) {
+        warnOfSkip(want, e);
+      }
       return null;
     }
   }
@@ -51,14 +56,40 @@ public final class Acquirer {
     }
     try {
       return acquire(want, wait);
-    } catch (BusyException e) {
-      return null;
-    } catch (ClosedException e) {
-      if (key != null && e.run().isEmpty()) {
-        throw e;
+    } catch (BusyException | ClosedException e) {
+      if (leavesKeyUndone(want, e)) {
+        // Only nesting ends an endless wait.
+        if (e instanceof ClosedException || wait == Clock.FOREVER) {
+          throw e;
+        }
+        warnOfSkip(want, e);
       }
       return null;
     }
+  }
+
+  /** Returns whether a refused request has a key that is not known to be running or done. */
+  private boolean leavesKeyUndone(Want want, HoldfastException refusal)
+      throws InterruptedException {
+    String key = want.options().getOnceFor().orElse(null);
+    if (key == null) {
+      return false;
+    }
+    if (refusal instanceof ClosedException closed) {
+      return closed.run().isEmpty();
+    }
+    try {
+      return sessions.getLock(want.name()).object("lock").objects("runs").stream()
+          .filter(run -> run.text("key").equals(key))
+          .noneMatch(run -> List.of("running", "succeeded").contains(run.text("outcome")));
+    } catch (RpcException | InvalidException e) {
+      return true; // the lookup has failed, or the client was closed meanwhile
+    }
+  }
+
+  private void warnOfSkip(Want want, HoldfastException refusal) {
+    String key = Checks.quote(want.options().getOnceFor().orElse(""));
+    sessions.warn("key " + key + " was skipped, and may never run: " + refusal.getMessage());
   }
 
   /** Acquires a set, whose members are in the order of acquisition. */

@@ -1,0 +1,76 @@
+package holdfast;
+
+import static holdfast.testsupport.TestServer.until;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import holdfast.testing.TestService;
+import java.time.Duration;
+import org.junit.jupiter.api.Test;
+
+class RunOnceForTest extends ClientFixture {
+  /** The calls did not wait by default, so queued dates were skipped and looked done. */
+  @Test
+  void waitsForOtherKeys() throws Exception {
+    Grant monday = other.acquire(name, DEFAULTS.onceFor("monday"));
+    assertFalse(client.runOnceFor(name, "monday", Grant::check));
+    var tuesday = new Background<>(() -> client.runOnceFor(name, "tuesday", Grant::check));
+    LockOptions retried = DEFAULTS.onceFor("wednesday").retryFailed();
+    var wednesday = new Background<>(() -> client.tryWithLock(name, retried, Grant::check));
+    until(
+        "two waiters",
+        () -> state(name).waiters() == 2 || tuesday.task.isDone() || wednesday.task.isDone());
+    monday.close();
+    assertTrue(tuesday.result());
+    assertTrue(wednesday.result());
+  }
+
+  @Test
+  void nestedCallIsSkippedOnlyForTheRunningKey() throws Exception {
+    LockedTask<InterruptedException> job =
+        grant -> {
+          assertFalse(client.runOnceFor(name, "monday", Grant::check));
+          assertThrows(
+              HeldByYouException.class, () -> client.runOnceFor(name, "tuesday", Grant::check));
+        };
+    assertTrue(client.runOnceFor(name, "monday", job));
+  }
+
+  @Test
+  void limitedWaitWarnsOnlyOfUndoneWork() throws Exception {
+    checkWarnings(client, other);
+  }
+
+  @Test
+  void limitedWaitWarnsOnlyOfUndoneWorkInMemory() throws Exception {
+    TestService service = new TestService();
+    try (HoldfastClient caller = service.client();
+        HoldfastClient holder = service.client("other")) {
+      checkWarnings(caller, holder);
+    }
+  }
+
+  private void checkWarnings(HoldfastClient caller, HoldfastClient holder) throws Exception {
+    LockedTask<RuntimeException> failing =
+        grant -> {
+          throw new IllegalStateException();
+        };
+    assertThrows(IllegalStateException.class, () -> holder.runOnceFor(name, "failed", failing));
+    LockOptions retry = LockOptions.noWait().retryFailed();
+    LockOptions brief = LockOptions.waitAtMost(Duration.ofMillis(10));
+    holder.runOnceFor(
+        name,
+        "running",
+        grant -> {
+          assertFalse(caller.tryWithLock(name, retry.onceFor("running"), failing));
+          assertFalse(caller.tryWithLock(name, retry.onceFor("failed"), failing));
+          assertFalse(caller.tryWithLock(name, brief.onceFor("new"), failing));
+          assertTrue(caller.tryAcquire(name, DEFAULTS.onceFor("tried")).isEmpty());
+        });
+    for (String key : new String[] {"failed", "new", "tried"}) {
+      until("a warning for " + key, () -> warned(name, "key \"" + key + "\" was skipped"));
+    }
+    assertFalse(warned(name, "key \"running\""));
+  }
+}
