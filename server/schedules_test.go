@@ -33,13 +33,39 @@ func (w *world) listJobs(m *pb.ListJobsRequest) []*pb.Job {
 	return must(w, res, err).Msg.Jobs
 }
 
+// A job that was moved to an earlier hour was overdue at once. One that has stopped must stay so.
+func TestMovedJobIsExpectedFromThenOn(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t)
+		// move declares a daily job at a minute that is so far from now.
+		move := func(offset time.Duration) (overdue bool) {
+			at := time.Now().UTC().Add(offset)
+			if e := w.setJob("job", &pb.Schedule{Cron: fmt.Sprintf("%d %d * * *", at.Minute(), at.Hour()), GraceMs: 1000}); e != nil {
+				t.Fatal(e)
+			}
+			return w.listJobs(&pb.ListJobsRequest{})[0].Overdue
+		}
+		move(time.Hour)
+		<-time.After(3 * time.Minute)
+		if move(-time.Minute) {
+			t.Error("the job is overdue for a time at which it was not yet expected")
+		}
+		move(time.Minute)
+		<-time.After(3 * time.Minute)
+		if !move(-time.Minute) {
+			t.Error("a new schedule hides that the job has stopped")
+		}
+	})
+}
+
 func TestSchedulesAreValidated(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		w := start(t)
 		for cron, cause := range map[string]string{
 			"0 0 30 2 *": "never occurs", "0 0 2 * * *": "five fields", "0 0 L * *": `"L" is not a valid day`, "@reboot": "@reboot", "@every -1h": "interval",
-			"TZ=Mars @daily": "time zone", "TZ=Local @daily": "time zone", "TZ=UTC": "either", ", * * * *": "schedule", "*/0 * * * *": "schedule",
+			"TZ=Mars @daily": "time zone", "TZ=Local @daily": "time zone", "TZ=UTC": "five fields", "": "either", "@daily;": "five fields", "@daily; 0 2 * * 6": "", ", * * * *": "schedule", "*/0 * * * *": "schedule",
 			"CRON_TZ=Asia/Tokyo  0\t2 * * sun": "", "@every 90m": "",
 		} {
 			e := w.setJob("job", &pb.Schedule{Cron: cron, GraceMs: 1000})

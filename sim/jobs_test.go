@@ -24,6 +24,7 @@ func (w *simulation) onEntry(fn func(replica.Applied)) {
 func runJobWorld(t *testing.T, seed uint64, met map[string]int) {
 	s := Draw(seed)
 	s.Jobs, s.Release, s.KeyClients, s.Clients = true, core.NewestVersion(), 0, min(s.Clients, 10)
+	s.Confirms = seed%4 != 0
 	cryptotest.SetGlobalRandom(t, seed)
 	w := newSimulation(s, nil)
 	w.onEntry(func(a replica.Applied) { countJobs(met, a) })
@@ -41,7 +42,7 @@ func runJobWorlds(t *testing.T, from, to uint64) {
 	}
 	for _, what := range []string{
 		"succeeded", "failed", "lost", "refused", "refunded", "cleared", "forgotten",
-		"Extend", "SetTime", "SetJob", "RetireJob", "DismissFailures", "StartFailed", "ClearRuns",
+		"Extend", "ConfirmRun", "SetTime", "SetJob", "RetireJob", "DismissFailures", "StartFailed", "ClearRuns",
 	} {
 		if met[what] == 0 {
 			t.Errorf("never happened: %s", what)

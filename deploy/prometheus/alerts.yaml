@@ -174,7 +174,16 @@ groups:
         keep_firing_for: 3m
         labels: {severity: warning}
         annotations:
-          summary: 'The next run of {{ or $labels.lock "a job" }} has not succeeded in time. Run holdfast job list --unhealthy, and check its scheduler. Only runs with --once-for count.'
+          summary: 'The next run of {{ or $labels.lock "a job" }} has not succeeded in time. Run holdfast job list --unhealthy, and check its scheduler. Only runs with --schedule or --once-for count.'
+      - alert: HoldfastJobMissed
+        expr: >
+          max by (job, namespace, lock) (holdfast_job_missed) == 1
+          or on (job, namespace) max by (job, namespace) (holdfast_jobs_with_missed_occurrences) > 0
+        for: 1m
+        keep_firing_for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: 'An occurrence of {{ or $labels.lock "a job" }} got no run. Check that its hosts are up, and that each run ends before the next is due.'
       - alert: HoldfastJobKeysForgotten
         expr: >
           max by (job, namespace, lock) (holdfast_job_forgotten_keys) > 0

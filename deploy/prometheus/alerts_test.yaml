@@ -344,6 +344,17 @@ tests:
         exp_samples:
           - {labels: '{lock="billing",alertname="HoldfastJobOverdue"}', value: 1}
           - {labels: '{namespace="totals",alertname="HoldfastJobOverdue"}', value: 1}
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_job_missed{job="holdfast",lock="sync"}', values: 0x30 1x9 0x20}
+      - {series: 'holdfast_jobs_with_missed_occurrences{job="holdfast",namespace="totals"}', values: 0x30 1x9 0x20}
+    promql_expr_test:
+      - expr: count by (alertname, namespace, lock) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{lock="sync",alertname="HoldfastJobMissed"}', value: 1}
+          - {labels: '{namespace="totals",alertname="HoldfastJobMissed"}', value: 1}
+      - {expr: ALERTS, eval_time: 60m, exp_samples: []}
   # A healthy job runs for an hour while its standby waits.
   - interval: 1m
     input_series:

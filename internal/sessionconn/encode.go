@@ -25,7 +25,7 @@ func (w *Writer) WriteResponse(m *pb.SessionResponse) error {
 }
 
 func appendClientFrame(b []byte, f *pb.ClientFrame) ([]byte, error) {
-	if m := f.GetAcquire(); m != nil {
+	if m := f.GetAcquire(); m != nil && !m.AwaitOutcome && m.Schedule == "" {
 		b, start := beginMessage(appendUint(b, 1, f.Id), 5)
 		return endMessage(appendAcquire(b, m), start), nil
 	}
@@ -61,7 +61,7 @@ func appendAcquire(b []byte, m *pb.AcquireRequest) []byte {
 	if m.OnceFor != nil {
 		b = protowire.AppendString(append(b, bytesTag(13)), *m.OnceFor)
 	}
-	return appendUint(b, 14, m.RememberMs)
+	return appendBool(appendUint(b, 14, m.RememberMs), 15, m.ConfirmRun)
 }
 
 func appendSession(b []byte, m *pb.SessionRef) []byte {
@@ -87,6 +87,7 @@ func appendServerFrame(b []byte, f *pb.ServerFrame) ([]byte, error) {
 		b = appendString(b, 8, g.OnceFor)
 		b = appendUint(b, 9, uint64(g.Attempt))
 		b = appendUint(b, 10, uint64(g.ForgottenEarly))
+		b = appendBool(b, 11, g.Unconfirmed)
 		b = appendBool(endMessage(b, grant), 2, f.GetAcquire().Ended)
 		return endMessage(b, response), nil
 	}

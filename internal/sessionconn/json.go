@@ -136,7 +136,7 @@ func appendServerLine(b []byte, f *pb.ServerFrame) ([]byte, error) {
 // isPlain reports whether g has just the fields of an ordinary grant, and needs no escapes.
 func isPlain(g *pb.Grant) bool {
 	return g != nil && g.Slot == 0 && !g.Shared && g.MaxHoldLeftMs == 0 && g.OnceFor == "" && g.Attempt == 0 && g.ForgottenEarly == 0 &&
-		isLiteral(g.Token) && isLiteral(g.Lock)
+		!g.Unconfirmed && isLiteral(g.Token) && isLiteral(g.Lock)
 }
 
 func appendNumber(b []byte, before string, v uint64) []byte {

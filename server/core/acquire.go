@@ -28,7 +28,7 @@ func (t *step) acquire(c Acquire) Result {
 		l = &lock{name: c.Lock, created: t.rev()}
 	}
 	t.setOccurrence(&a, c)
-	if r := t.usedKey(l, a.occurrence); r != nil {
+	if r := t.usedKey(l, a.occurrence, c.Try); r != nil {
 		return t.settleRefused(c.Session, c.Request, wanted, r)
 	}
 	next := *l

@@ -121,7 +121,9 @@ func (t *step) run(c Command) Result {
 		return t.forgetRuns(c)
 	case Extend:
 		return t.extend(c)
-	case SetTime, SetJob, RetireJob, DismissFailures, StartFailed, ClearRuns:
+	case ConfirmRun:
+		return t.confirmRun(c)
+	case SetTime, SetJob, DeclareJob, RetireJob, DismissFailures, StartFailed, ClearRuns:
 		return t.runScheduleCommand(c)
 	case KVTxn, KVCompact, OpenLease, RevokeLease, SetEtcdURL, BindLease, ExtendLogin:
 		return t.runKeys(c)
@@ -171,6 +173,8 @@ func VersionOf(c Command) uint32 {
 		return ArchiveVersion
 	case kindSetTime, kindSetJob, kindRetireJob, kindDismissFailures, kindStartFailed, kindClearRuns:
 		return SchedulesVersion
+	case kindTermsAcquire, kindConfirmRun, kindDeclareJob:
+		return ConfirmVersion
 	}
 	return 1
 }

@@ -64,8 +64,11 @@ const (
 	kindDismissFailures
 	kindStartFailed
 	kindClearRuns
+	kindTermsAcquire
+	kindConfirmRun
+	kindDeclareJob
 
-	lastKind = kindClearRuns
+	lastKind = kindDeclareJob
 )
 
 // kindOf returns the kind of a command; 0 for one that this code does not
@@ -81,10 +84,7 @@ func kindOf(c Command) uint64 {
 	case Expire:
 		return kindExpire
 	case Acquire:
-		if c.hasJobFields() {
-			return kindJobAcquire
-		}
-		return kindAcquire
+		return c.kind()
 	case Cancel:
 		return kindCancel
 	case Release:

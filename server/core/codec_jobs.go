@@ -1,5 +1,15 @@
 package core
 
+func (c *Acquire) kind() uint64 {
+	switch {
+	case c.Run != RunTerms{}:
+		return kindTermsAcquire
+	case c.hasJobFields():
+		return kindJobAcquire
+	}
+	return kindAcquire
+}
+
 // jobKind is kindOf for the commands of [JobsVersion], except acquires.
 func jobKind(c Command) uint64 {
 	switch c.(type) {
@@ -9,6 +19,8 @@ func jobKind(c Command) uint64 {
 		return kindForgetRuns
 	case Extend:
 		return kindExtend
+	case ConfirmRun:
+		return kindConfirmRun
 	}
 	return scheduleKind(c)
 }
@@ -16,10 +28,18 @@ func jobKind(c Command) uint64 {
 // jobCommand is command for the kinds of [JobsVersion] and [ArchiveVersion].
 func (x *codec) jobCommand(kind uint64, c *Command) bool {
 	switch kind {
-	case kindJobAcquire:
+	case kindJobAcquire, kindTermsAcquire:
 		pass(x, c, func(x *codec, c *Acquire) {
 			x.acquire(c)
 			x.jobFields(c)
+			if kind == kindTermsAcquire {
+				x.runTerms(&c.Run, x.rest())
+			}
+		})
+	case kindConfirmRun:
+		pass(x, c, func(x *codec, c *ConfirmRun) {
+			x.text(&c.Lock, x.rest(), "lock")
+			x.u64(&c.Grant)
 		})
 	case kindClearRun:
 		pass(x, c, func(x *codec, c *ClearRun) {
@@ -50,6 +70,13 @@ func (x *codec) jobFields(c *Acquire) {
 	x.text(&c.OnceFor, x.rest(), "key")
 	x.duration(&c.Remember)
 	x.signed(&c.UnixMilli)
+}
+
+func (x *codec) runTerms(t *RunTerms, maxText int) {
+	x.flag(&t.Confirm, "confirm")
+	x.flag(&t.AwaitOutcome, "await the outcome")
+	x.flag(&t.RememberGiven, "remember is given")
+	x.text(&t.Schedule, maxText, "schedule")
 }
 
 // run writes r, or reads a new one if r is nil. It has at most previous earlier attempts.
@@ -83,6 +110,11 @@ func (x *codec) run(stored *Run, previous int) *Run {
 		x.flag(&r.dismissed, "run is dismissed")
 		x.text(&r.Reason, MaxLabel, "run's reason")
 		r.Previous = x.optionalRun(r.Previous, previous-1)
+	}
+	if x.format >= ConfirmVersion {
+		x.flag(&r.unconfirmed, "run is unconfirmed")
+		x.flag(&r.rememberGiven, "run's retention is given")
+		x.text(&r.Schedule, MaxLabel, "run's schedule")
 	}
 	if x.writing {
 		return stored
@@ -134,6 +166,9 @@ func (x *codec) archiveOf(s *State, j *job) {
 	x.owner(&j.owner)
 	x.u32(&j.evicted, "evicted keys")
 	x.clock(&j.evictedUntil, "end of the evicted keys")
+	if x.format >= ConfirmVersion {
+		x.flag(&j.brokePromise, "an evicted key had a given retention")
+	}
 	n := x.count(j.archived, MaxArchived, "archived runs")
 	if x.writing {
 		s.archive.each(j.lock, func(a *archivedRun) { x.archivedRun(*a) })
@@ -202,5 +237,8 @@ func (x *codec) occurrence(a *ask) {
 	x.length(&o.remember, "waiter's retention")
 	x.flag(&o.retryFailed, "waiter's retry-failed")
 	x.signed(&o.clockZero)
+	if x.format >= ConfirmVersion {
+		x.runTerms(&o.RunTerms, MaxLabel)
+	}
 	a.occurrence = &o
 }

@@ -9,6 +9,8 @@ func scheduleKind(c Command) uint64 {
 		return kindSetTime
 	case SetJob:
 		return kindSetJob
+	case DeclareJob:
+		return kindDeclareJob
 	case RetireJob:
 		return kindRetireJob
 	case DismissFailures:
@@ -27,10 +29,13 @@ func (x *codec) scheduleCommand(kind uint64, c *Command) bool {
 	case kindSetTime:
 		pass(x, c, func(x *codec, c *SetTime) { x.signed(&c.UnixMilli) })
 	case kindSetJob:
-		pass(x, c, func(x *codec, c *SetJob) {
-			x.text(&c.Lock, x.rest(), "lock")
-			x.schedule(&c.Schedule, x.rest())
-			x.u64(&c.Owner)
+		pass(x, c, (*codec).setJob)
+	case kindDeclareJob:
+		pass(x, c, func(x *codec, c *DeclareJob) {
+			x.setJob(&c.SetJob)
+			x.u8((*uint8)(&c.Failures), math.MaxUint8, "rule for failures")
+			x.flag(&c.IfNew, "if new")
+			x.flag(&c.Restart, "restart")
 		})
 	case kindRetireJob:
 		pass(x, c, func(x *codec, c *RetireJob) { x.text(&c.Lock, x.rest(), "lock") })
@@ -63,6 +68,12 @@ func (x *codec) scheduleCommand(kind uint64, c *Command) bool {
 		return false
 	}
 	return true
+}
+
+func (x *codec) setJob(c *SetJob) {
+	x.text(&c.Lock, x.rest(), "lock")
+	x.schedule(&c.Schedule, x.rest())
+	x.u64(&c.Owner)
 }
 
 func (x *codec) schedule(c *Schedule, maxText int) {
@@ -111,12 +122,39 @@ func (x *codec) stateMonitors(s *State) {
 	}
 }
 
+func (x *codec) stateRetired(s *State) {
+	if x.format < ConfirmVersion {
+		return
+	}
+	x.what, x.nth = "retired jobs", 0
+	n := x.count(s.retired.Len(), maxSchedules, "jobs")
+	if x.writing {
+		s.retired.Ascend(func(name retiredJob) bool {
+			x.text((*string)(&name), MaxLockName, "job's name")
+			return x.err == nil
+		})
+		return
+	}
+	for i := 0; i < n && x.err == nil; i++ {
+		var name retiredJob
+		x.text((*string)(&name), MaxLockName, "job's name")
+		if last, _ := s.retired.Max(); name <= last {
+			x.corrupt("the names are not in order")
+		}
+		s.retired.ReplaceOrInsert(name)
+	}
+}
+
 func (x *codec) monitor(m *monitor) {
 	x.text(&m.lock, MaxLockName, "job's name")
 	x.schedule(&m.schedule, MaxLabel)
 	x.owner(&m.owner)
 	x.signed(&m.since)
 	x.flag(&m.succeeded, "has succeeded")
+	if x.format >= ConfirmVersion {
+		x.signed(&m.restarted)
+		x.u8((*uint8)(&m.failures), uint8(FailuresUntilSuccess), "rule for failures")
+	}
 	for i := range x.count(len(m.unstarted), MaxRuns, "failures to start") {
 		if x.writing {
 			x.run(m.unstarted[i], 0)

@@ -19,11 +19,12 @@ import (
 // Format 7 adds the runs of each lock, and the keys of waiters, refusals and events.
 // Format 8 adds the exit and cause of each run, each lock's archive, and the totals of runs.
 // Format 9 adds times of day, earlier attempts, dismissals, schedules and failures to start.
+// Format 10 adds the terms of runs and waiters, the rules for failures, and retired jobs.
 // Everything stands in the order of its tree. What can
 // be derived (indexes, counts) is not in it.
 const (
 	stateMagic  = "HS"
-	stateFormat = 9 // the newest; see stateFormatOf
+	stateFormat = 10 // the newest; see stateFormatOf
 )
 
 // Encode writes the canonical encoding of the state, D8's contents with the
@@ -163,6 +164,7 @@ func (x *codec) state(s *State) {
 	x.stateLogins(s)
 	x.runTotals(&s.runTotals)
 	x.stateMonitors(s)
+	x.stateRetired(s)
 }
 
 func (x *codec) stateSessions(s *State) {

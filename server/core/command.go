@@ -106,6 +106,8 @@ type Acquire struct {
 	OnceFor   string
 	Remember  time.Duration
 	UnixMilli int64
+	// Run may also differ between copies, because a cluster drops it until it has upgraded.
+	Run RunTerms
 }
 
 // Cancel settles a request of the session, seen or not yet seen (C2).

@@ -51,7 +51,7 @@ func (r *Run) withPrevious(n int) *Run {
 // storedBytes is what r and its earlier attempts count against the cluster's quota.
 func (r *Run) storedBytes(lock string) (bytes int64) {
 	for ; r != nil; r = r.Previous {
-		bytes += runBytes(lock, r.Key) + int64(len(r.Label)+len(r.Host)+len(r.Reason))
+		bytes += runBytes(lock, r.Key) + int64(len(r.Label)+len(r.Host)+len(r.Reason)+len(r.Schedule))
 	}
 	return bytes
 }
@@ -96,6 +96,7 @@ func (t *step) startFailed(c StartFailed) Result {
 	}
 	l, _ := t.lock(c.Lock)
 	if r := t.endedRun(l.job, c.Key); r == nil || r.Outcome != RunSucceeded { // another host may have done the work
+		t.changeJob(c.Lock, func(j *job) { j.retired = false })
 		t.addUnstarted(c.Lock, Run{Key: c.Key, Label: c.Label, Host: c.Host, Reason: c.Reason, Remember: c.Remember, owner: c.Owner})
 	}
 	return Result{Status: Done}
@@ -103,14 +104,13 @@ func (t *step) startFailed(c StartFailed) Result {
 
 // addUnstarted records that r has just failed to start. A job keeps the newest [MaxRuns].
 func (t *step) addUnstarted(lock string, r Run) {
-	r.Outcome, r.Attempts = RunFailed, 0
+	r.Outcome, r.Attempts, r.unconfirmed = RunFailed, 0, false
 	r.Started, r.Ended, r.StartedUnixMilli = t.clock, t.clock, t.UnixMilliAt(t.clock)
 	r.Previous = nil
 	m := t.monitor(lock)
 	m.dropKey(r.Key)
 	m.unstarted = append(m.unstarted[max(len(m.unstarted)+1-MaxRuns, 0):], &r)
 	t.putMonitor(m)
-	t.changeJob(lock, func(j *job) { j.retired = false })
 }
 
 // forgetUnstarted is [ForgetRuns] for failures to start. It returns their number.

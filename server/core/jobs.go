@@ -37,6 +37,7 @@ type occurrence struct {
 	// clockZero is the time of day, in Unix milliseconds, at which the log's clock was
 	// 0 as seen when the request arrived. The entry that grants a waiter has no time of day.
 	clockZero int64
+	RunTerms
 }
 
 // hasJobFields reports whether c needs the encoding of [JobsVersion].
@@ -45,7 +46,7 @@ func (c *Acquire) hasJobFields() bool { return c.OnceFor != "" || c.Remember != 
 // checkOccurrence returns the rule that the job fields of a request break, or 0.
 func (s *State) checkOccurrence(c Acquire) rule {
 	switch {
-	case !c.hasJobFields():
+	case c.kind() == kindAcquire:
 		return 0
 	case s.version < JobsVersion:
 		return ruleJobsVersion
@@ -55,6 +56,10 @@ func (s *State) checkOccurrence(c Acquire) rule {
 		return ruleOnceForAlone
 	case !rememberFits(c.Remember):
 		return ruleRemember
+	case c.Run != RunTerms{} && s.version < ConfirmVersion:
+		return ruleConfirmVersion
+	case !textFits(c.Run.Schedule):
+		return ruleSchedule
 	}
 	return 0
 }
@@ -62,18 +67,19 @@ func (s *State) checkOccurrence(c Acquire) rule {
 // setOccurrence moves the job fields of c into a.
 func (t *step) setOccurrence(a *ask, c Acquire) {
 	if c.OnceFor != "" {
-		a.occurrence = &occurrence{c.OnceFor, c.Remember, c.RetryFailed, c.UnixMilli - time.Duration(t.clock).Milliseconds()}
+		a.occurrence = &occurrence{c.OnceFor, c.Remember, c.RetryFailed, c.UnixMilli - time.Duration(t.clock).Milliseconds(), c.Run}
 		a.retryFailed = false // in terms it refers to once-per
 	}
 }
 
-// usedKey returns the refusal of a request whose key has run, or nil.
-func (s *State) usedKey(l *lock, o *occurrence) *refusal {
+// usedKey returns the refusal of a request whose key has run, or nil. One that cannot wait is
+// also told of a run that it would have waited for, unless it wants to retry that run.
+func (s *State) usedKey(l *lock, o *occurrence, try bool) *refusal {
 	if o == nil {
 		return nil
 	}
 	r := s.findRun(l.job, o.key)
-	if r == nil || !r.blocks(o.retryFailed) {
+	if r == nil || !r.blocks(o) && (!try || o.retryFailed) {
 		return nil
 	}
 	return &refusal{rule: ruleKeyUsed, lock: l.name, run: r.withPrevious(0)}
@@ -84,6 +90,7 @@ func (t *step) startRun(l *lock, g *grant, o *occurrence, who *identity) {
 	r := &Run{
 		Key: o.key, Outcome: RunRunning, Attempts: 1, Grant: g.Number, Session: g.Session, Label: who.label, Host: who.host,
 		Started: t.clock, StartedUnixMilli: cmp.Or(t.clockZero, o.clockZero) + time.Duration(t.clock).Milliseconds(), Remember: o.remember, owner: who.owner,
+		Schedule: o.Schedule, unconfirmed: o.Confirm, rememberGiven: o.RememberGiven,
 	}
 	if before := t.findRun(l.job, o.key); before != nil {
 		r.Attempts = max(before.Attempts, before.Attempts+1)
@@ -92,7 +99,7 @@ func (t *step) startRun(l *lock, g *grant, o *occurrence, who *identity) {
 		}
 	}
 	j := l.editJob()
-	j.runs, j.retired = slices.Concat(j.runs, []*Run{r}), false
+	j.runs, j.retired = slices.Concat(j.runs, []*Run{r}), t.staysRetired(l, r)
 	t.setJob(l, j)
 }
 
@@ -102,13 +109,19 @@ func (t *step) endRun(l *lock, g *grant, e end) (key string) {
 	if running == nil {
 		return ""
 	}
-	if e.cause == CauseCancelled {
+	if e.cause == CauseCancelled || running.neverBegan(e) {
 		// The client never acted on the grant, so the key is not used up (C2).
+		if e.cause != CauseCancelled {
+			t.emit(Event{Kind: EventForgotten, Cause: CauseCancelled, Lock: l.name, Grant: g.Number, OnceFor: running.Key})
+			if !l.job.retired {
+				t.addUnstarted(l.name, *running)
+			}
+		}
 		t.setRuns(l, l.job.without(func(r *Run) bool { return r == running }))
 		return running.Key
 	}
 	ended := *running
-	ended.Outcome, ended.dismissed = outcomeOf(g, e), l.job.retired
+	ended.Outcome, ended.dismissed, ended.unconfirmed = outcomeOf(g, e), l.job.retired, false
 	t.stampEnd(&ended)
 	t.monitorEnd(l.name, &ended)
 	if t.version >= ArchiveVersion {
@@ -119,6 +132,9 @@ func (t *step) endRun(l *lock, g *grant, e end) (key string) {
 		t.archive.remove(j, earlier)
 	}
 	j.runs = append(j.without(func(r *Run) bool { return r.Key == ended.Key }), &ended)
+	if t.monitor(l.name).endsFailures(&ended) && j.failures > 0 {
+		t.dismissRuns(j, "")
+	}
 	if len(j.runs) > MaxRuns {
 		oldest := 0
 		if j.runs[0] == j.lastSuccess() {
@@ -155,7 +171,7 @@ func (t *step) describeEnd(r *Run, g *grant, e end) {
 // withAttempt adds what the holder of a run is told to the result of its grant.
 func (s *State) withAttempt(r Result, j *job) Result {
 	if run := j.running(); run != nil && run.Grant == r.Grant.Number {
-		r.Attempt, r.ForgottenEarly = run.Attempts, j.forgottenEarly(s.clock)
+		r.Attempt, r.ForgottenEarly, r.Unconfirmed = run.Attempts, j.forgottenEarly(s.clock), run.unconfirmed
 	}
 	return r
 }
@@ -181,27 +197,24 @@ func (t *step) refuseWaiters(name, key string) {
 	l := t.mustLock(name)
 	var refused []*wait
 	ascendFrom(t.waitsByKey, &wait{ask: ask{lock: name, occurrence: &occurrence{key: key}}}, func(w *wait) bool {
-		more := w.lock == name && w.occurrence.key == key && t.usedKey(l, w.occurrence) != nil
+		more := w.lock == name && w.occurrence.key == key && t.usedKey(l, w.occurrence, false) != nil
 		if more {
 			refused = append(refused, w)
 		}
 		return more
 	})
 	for _, w := range refused {
-		t.leave(w, CauseClosed, outcome{status: Refused, refusal: t.usedKey(l, w.occurrence)})
+		t.leave(w, CauseClosed, outcome{status: Refused, refusal: t.usedKey(l, w.occurrence, false)})
 	}
 }
 
-// waitKeyLess puts the waiters without retry-failed first among those for a key, so
-// that the ones that a run refuses are always a prefix.
+// waitKeyLess puts the least patient waiters first among those for a key, so that the ones
+// that a run refuses are always a prefix.
 func waitKeyLess(a, b *wait) bool {
-	if c := cmp.Or(strings.Compare(a.lock, b.lock), strings.Compare(a.occurrence.key, b.occurrence.key)); c != 0 {
-		return c < 0
-	}
-	if a.occurrence.retryFailed != b.occurrence.retryFailed {
-		return b.occurrence.retryFailed
-	}
-	return a.ticket < b.ticket
+	return cmp.Or(
+		strings.Compare(a.lock, b.lock), strings.Compare(a.occurrence.key, b.occurrence.key),
+		cmp.Compare(a.occurrence.patience(), b.occurrence.patience()), cmp.Compare(a.ticket, b.ticket),
+	) < 0
 }
 
 // key returns the key of a request, or "".
@@ -235,9 +248,14 @@ func (t *step) clearRun(c ClearRun) Result {
 	if c.Grant != 0 {
 		cause = CauseCancelled
 	}
+	retired := l.job.retired
 	t.forget(l, cause, c.By, []*Run{r})
 	if c.Grant != 0 && t.version >= SchedulesVersion {
-		t.addUnstarted(c.Lock, *r)
+		t.refuseWaiters(c.Lock, c.Key) // an earlier attempt counts again
+		if !retired || r.Schedule == "" {
+			t.changeJob(c.Lock, func(j *job) { j.retired = false })
+			t.addUnstarted(c.Lock, *r)
+		}
 	}
 	return Result{Status: Done, Revision: t.rev(), Run: r}
 }

@@ -166,6 +166,9 @@ func (s *State) ReadableBy(version uint32) *State {
 
 // lowestVersion returns the oldest cluster version that can hold the state's content.
 func (s *State) lowestVersion() uint32 {
+	if s.hasNewerSchedule() || s.waitsForRunningKey() {
+		return ConfirmVersion
+	}
 	if s.schedules > 0 {
 		return SchedulesVersion
 	}

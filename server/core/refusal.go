@@ -93,6 +93,8 @@ const (
 	ruleNoJob
 	ruleNoFailure
 	ruleFailureText
+	ruleConfirmVersion
+	ruleNotRunning
 	ruleEnd // one above the last
 )
 
@@ -181,6 +183,9 @@ var rules = [ruleEnd]struct {
 	ruleNoJob:            {NotFound, "no job %q: it has no schedule and no runs"},
 	ruleNoFailure:        {NotFound, "key %q is not among the job's failed keys"},
 	ruleFailureText:      {Malformed, fmt.Sprintf("bad label, host or reason: want at most %d bytes of UTF-8 without control characters", MaxLabel)},
+
+	ruleConfirmVersion: {TooNew, fmt.Sprintf("this kind of run or schedule needs cluster version %d", ConfirmVersion)},
+	ruleNotRunning:     {NotHeld, "the grant has ended or is revoked, or it has no run: do not start the work"},
 }
 
 // refusal is what is remembered of a refused request.

@@ -50,6 +50,8 @@ type Result struct {
 	Run *Run
 	// Attempt and ForgottenEarly are, for a held grant with a key, as in [Run] and [LockView].
 	Attempt, ForgottenEarly uint32
+	// Unconfirmed says that such a grant still needs a [ConfirmRun].
+	Unconfirmed bool
 }
 
 // Grant is what a holder got. Its fencing token is (domain, incarnation, lock,

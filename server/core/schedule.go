@@ -1,6 +1,7 @@
 package core
 
 import (
+	"strings"
 	"time"
 
 	"holdfast/internal/node/policy"
@@ -33,12 +34,39 @@ type SetJob struct {
 	Owner    uint64
 }
 
-// RetireJob removes a job's schedule, dismisses its failures, and expects no further run
-// until one starts. The keys stay.
-type RetireJob struct{ Lock string }
+// DeclareJob is [SetJob] from [ConfirmVersion]. Its schedule may have several cron expressions,
+// separated by semicolons, or no grace, which stands for an automatic one.
+type DeclareJob struct {
+	SetJob
+	Failures FailureRule
+	IfNew    bool // do nothing if the job is declared or retired
+	Restart  bool // expect only the occurrences from now on
+}
 
-func (SetJob) command()    {}
-func (RetireJob) command() {}
+// A FailureRule says until when a job's failed keys need attention.
+type FailureRule uint8
+
+// The rules for failed keys.
+const (
+	FailuresByRun        FailureRule = iota // until a run with a schedule succeeds, or else per key
+	FailuresPerKey                          // until that key succeeds
+	FailuresUntilSuccess                    // until any key succeeds
+)
+
+// NeedsConfirmVersion reports whether an older release would misread the schedule.
+func (c Schedule) NeedsConfirmVersion() bool {
+	return strings.Contains(c.Cron, ";") || c.Cron != "" && c.Grace == 0
+}
+
+func (s *State) hasNewerSchedule() (found bool) {
+	s.monitors.Ascend(func(m monitor) bool {
+		found = m.schedule.NeedsConfirmVersion() || m.failures != FailuresByRun
+		return !found
+	})
+	return found
+}
+
+func (SetJob) command() {}
 
 // A monitor is what is stored about a job apart from its lock: it outlasts the runs, and
 // never affects a grant.
@@ -49,7 +77,9 @@ type monitor struct {
 	// since is the time of day from which a success is expected: that of the last success,
 	// or else of the declaration.
 	since     int64
-	succeeded bool   // since is a success
+	succeeded bool  // since is a success
+	restarted int64 // see [DeclareJob.Restart]
+	failures  FailureRule
 	unstarted []*Run // failures to start, one for each key, oldest first; shared
 	due       Clock  // when the first of them is to be forgotten; derived
 }
@@ -126,6 +156,11 @@ func (t *step) runScheduleCommand(c Command) Result {
 	}
 	switch c := c.(type) {
 	case SetJob:
+		return t.declareJob(DeclareJob{SetJob: c})
+	case DeclareJob:
+		if t.version < ConfirmVersion {
+			return refuse(ruleConfirmVersion)
+		}
 		return t.declareJob(c)
 	case RetireJob:
 		return t.retireJob(c)
@@ -139,10 +174,10 @@ func (t *step) runScheduleCommand(c Command) Result {
 	return t.setTime(c.(SetTime))
 }
 
-func (t *step) declareJob(c SetJob) Result {
+func (t *step) declareJob(c DeclareJob) Result {
 	old := t.monitor(c.Lock)
 	m := old
-	m.schedule, m.owner = c.Schedule, c.Owner
+	m.schedule, m.owner, m.failures = c.Schedule, c.Owner, c.Failures
 	added := m.scheduleBytes()
 	if old.owner == m.owner {
 		added -= old.scheduleBytes()
@@ -150,8 +185,10 @@ func (t *step) declareJob(c SetJob) Result {
 	switch {
 	case !nameFits(c.Lock):
 		return refuse(ruleName)
-	case !c.Schedule.fits():
+	case !c.Schedule.fits() || c.Failures > FailuresUntilSuccess:
 		return refuse(ruleSchedule)
+	case c.IfNew && (old.schedule.declared() || t.IsRetired(c.Lock)):
+		return Result{Status: Done}
 	case !old.schedule.declared() && t.schedules >= maxSchedules:
 		return refuse(ruleSchedules)
 	case !t.bytesFit(c.Owner, added):
@@ -165,20 +202,12 @@ func (t *step) declareJob(c SetJob) Result {
 			m.since, m.succeeded = r.EndedUnixMilli(), true
 		}
 		t.changeJob(c.Lock, func(j *job) { j.retired = false })
+		t.retired.Delete(retiredJob(c.Lock))
+	}
+	if c.Restart {
+		m.restarted = t.UnixMilliAt(t.clock)
 	}
 	t.putMonitor(m)
-	return Result{Status: Done}
-}
-
-func (t *step) retireJob(c RetireJob) Result {
-	if _, ok := t.Job(c.Lock); !ok {
-		return (&refusal{rule: ruleNoJob}).saying(clip(c.Lock))
-	}
-	t.putMonitor(monitor{lock: c.Lock})
-	t.changeJob(c.Lock, func(j *job) {
-		t.dismissRuns(j, "")
-		j.retired, j.evicted, j.evictedUntil = true, 0, 0
-	})
 	return Result{Status: Done}
 }
 
@@ -192,6 +221,11 @@ func (t *step) changeJob(name string, change func(*job)) {
 	}
 }
 
+// endsFailures reports whether r, which has just ended, settles the job's other failed keys.
+func (m monitor) endsFailures(r *Run) bool {
+	return r.Outcome == RunSucceeded && (m.failures == FailuresUntilSuccess || m.failures == FailuresByRun && r.Schedule != "")
+}
+
 // monitorEnd tells a job's monitor of a run that has ended.
 func (t *step) monitorEnd(lock string, r *Run) {
 	m := t.monitor(lock)
@@ -199,6 +233,9 @@ func (t *step) monitorEnd(lock string, r *Run) {
 		return
 	}
 	m.dropKey(r.Key)
+	if m.endsFailures(r) {
+		m.unstarted = nil
+	}
 	if r.Outcome == RunSucceeded && m.schedule.declared() {
 		m.since, m.succeeded = r.EndedUnixMilli(), true
 	}

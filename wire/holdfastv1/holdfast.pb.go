@@ -579,7 +579,17 @@ type AcquireRequest struct {
 	// With once_for: how long the run is remembered after its end, from 1000 ms to 400
 	// days; 0 is the default, 45 days. A lock remembers 10,064 keys, or 64 before cluster
 	// version 8. A key that has been forgotten runs again.
-	RememberMs    uint64 `protobuf:"varint,14,opt,name=remember_ms,json=rememberMs,proto3" json:"remember_ms,omitempty"`
+	RememberMs uint64 `protobuf:"varint,14,opt,name=remember_ms,json=rememberMs,proto3" json:"remember_ms,omitempty"`
+	// The next three fields need once_for, and are ignored before cluster version 10.
+	//
+	// With confirm_run the grant is unconfirmed, and the client calls ConfirmRun before it starts
+	// the work. Until then other requests for the key wait. If the grant ends first, by anything
+	// but a release that reports success, the key stays unused.
+	ConfirmRun   bool `protobuf:"varint,15,opt,name=confirm_run,json=confirmRun,proto3" json:"confirm_run,omitempty"`
+	AwaitOutcome bool `protobuf:"varint,16,opt,name=await_outcome,json=awaitOutcome,proto3" json:"await_outcome,omitempty"` // wait for a running key, and be refused only when it has ended
+	// The cron schedule of which the key is an occurrence, at most 256 bytes, such as
+	// "TZ=Europe/Berlin 0 2 * * *". The key is then that occurrence, RFC 3339 in UTC.
+	Schedule      string `protobuf:"bytes,17,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -712,6 +722,27 @@ func (x *AcquireRequest) GetRememberMs() uint64 {
 	return 0
 }
 
+func (x *AcquireRequest) GetConfirmRun() bool {
+	if x != nil {
+		return x.ConfirmRun
+	}
+	return false
+}
+
+func (x *AcquireRequest) GetAwaitOutcome() bool {
+	if x != nil {
+		return x.AwaitOutcome
+	}
+	return false
+}
+
+func (x *AcquireRequest) GetSchedule() string {
+	if x != nil {
+		return x.Schedule
+	}
+	return ""
+}
+
 type AcquireResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Grant *Grant                 `protobuf:"bytes,1,opt,name=grant,proto3" json:"grant,omitempty"`
@@ -779,6 +810,7 @@ type Grant struct {
 	OnceFor        string                 `protobuf:"bytes,8,opt,name=once_for,json=onceFor,proto3" json:"once_for,omitempty"`                        // the request's key, as proof that the service has honoured it
 	Attempt        uint32                 `protobuf:"varint,9,opt,name=attempt,proto3" json:"attempt,omitempty"`                                      // with once_for: 1 for the first run of the key; 0 from releases before 0.5
 	ForgottenEarly uint32                 `protobuf:"varint,10,opt,name=forgotten_early,json=forgottenEarly,proto3" json:"forgotten_early,omitempty"` // with once_for: as in Lock
+	Unconfirmed    bool                   `protobuf:"varint,11,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`                             // call ConfirmRun before starting the work
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -883,6 +915,13 @@ func (x *Grant) GetForgottenEarly() uint32 {
 	return 0
 }
 
+func (x *Grant) GetUnconfirmed() bool {
+	if x != nil {
+		return x.Unconfirmed
+	}
+	return false
+}
+
 // Run is the latest attempt at one once_for key of a lock. Only the newest 64 have a
 // session, label, host, exit code, signal and cause.
 type Run struct {
@@ -911,6 +950,7 @@ type Run struct {
 	// In a Job, the outcome can also be "not-started". This is the client's reason, if it gave one.
 	Reason        string `protobuf:"bytes,16,opt,name=reason,proto3" json:"reason,omitempty"`
 	Previous      *Run   `protobuf:"bytes,17,opt,name=previous,proto3" json:"previous,omitempty"` // the attempt before this one; a run keeps three, from cluster version 9
+	Schedule      string `protobuf:"bytes,18,opt,name=schedule,proto3" json:"schedule,omitempty"` // as in AcquireRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1062,6 +1102,13 @@ func (x *Run) GetPrevious() *Run {
 		return x.Previous
 	}
 	return nil
+}
+
+func (x *Run) GetSchedule() string {
+	if x != nil {
+		return x.Schedule
+	}
+	return ""
 }
 
 type CancelRequest struct {
@@ -7051,7 +7098,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x04gone\x18\x05 \x01(\bR\x04gone\"F\n" +
 	"\x11EndSessionRequest\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\"\x14\n" +
-	"\x12EndSessionResponse\"\xed\x03\n" +
+	"\x12EndSessionResponse\"\xcf\x04\n" +
 	"\x0eAcquireRequest\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\x120\n" +
 	"\arequest\x18\x02 \x01(\v2\x16.holdfast.v1.RequestIDR\arequest\x12\x12\n" +
@@ -7068,12 +7115,16 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\vmax_hold_ms\x18\f \x01(\x04R\tmaxHoldMs\x12\x1e\n" +
 	"\bonce_for\x18\r \x01(\tH\x01R\aonceFor\x88\x01\x01\x12\x1f\n" +
 	"\vremember_ms\x18\x0e \x01(\x04R\n" +
-	"rememberMsB\b\n" +
+	"rememberMs\x12\x1f\n" +
+	"\vconfirm_run\x18\x0f \x01(\bR\n" +
+	"confirmRun\x12#\n" +
+	"\rawait_outcome\x18\x10 \x01(\bR\fawaitOutcome\x12\x1a\n" +
+	"\bschedule\x18\x11 \x01(\tR\bscheduleB\b\n" +
 	"\x06_valueB\v\n" +
 	"\t_once_for\"Q\n" +
 	"\x0fAcquireResponse\x12(\n" +
 	"\x05grant\x18\x01 \x01(\v2\x12.holdfast.v1.GrantR\x05grant\x12\x14\n" +
-	"\x05ended\x18\x02 \x01(\bR\x05ended\"\x9f\x02\n" +
+	"\x05ended\x18\x02 \x01(\bR\x05ended\"\xc1\x02\n" +
 	"\x05Grant\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12!\n" +
@@ -7085,7 +7136,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\bonce_for\x18\b \x01(\tR\aonceFor\x12\x18\n" +
 	"\aattempt\x18\t \x01(\rR\aattempt\x12'\n" +
 	"\x0fforgotten_early\x18\n" +
-	" \x01(\rR\x0eforgottenEarly\"\xea\x03\n" +
+	" \x01(\rR\x0eforgottenEarly\x12 \n" +
+	"\vunconfirmed\x18\v \x01(\bR\vunconfirmed\"\x86\x04\n" +
 	"\x03Run\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
 	"\aoutcome\x18\x02 \x01(\tR\aoutcome\x12\x1a\n" +
@@ -7107,7 +7159,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x06signal\x18\x0e \x01(\tR\x06signal\x12\x14\n" +
 	"\x05cause\x18\x0f \x01(\tR\x05cause\x12\x16\n" +
 	"\x06reason\x18\x10 \x01(\tR\x06reason\x12,\n" +
-	"\bprevious\x18\x11 \x01(\v2\x10.holdfast.v1.RunR\bpreviousB\f\n" +
+	"\bprevious\x18\x11 \x01(\v2\x10.holdfast.v1.RunR\bprevious\x12\x1a\n" +
+	"\bschedule\x18\x12 \x01(\tR\bscheduleB\f\n" +
 	"\n" +
 	"_exit_code\"t\n" +
 	"\rCancelRequest\x121\n" +

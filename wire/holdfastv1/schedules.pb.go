@@ -25,11 +25,21 @@ const (
 
 // Schedule has either cron or every_ms.
 type Schedule struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cron          string                 `protobuf:"bytes,1,opt,name=cron,proto3" json:"cron,omitempty"`                         // five fields, or a name such as @daily
-	TimeZone      string                 `protobuf:"bytes,2,opt,name=time_zone,json=timeZone,proto3" json:"time_zone,omitempty"` // of cron, such as Europe/Berlin; default UTC
-	EveryMs       uint64                 `protobuf:"varint,3,opt,name=every_ms,json=everyMs,proto3" json:"every_ms,omitempty"`   // the longest time between two successes
-	GraceMs       uint64                 `protobuf:"varint,4,opt,name=grace_ms,json=graceMs,proto3" json:"grace_ms,omitempty"`   // how long after it is due a run may succeed; cron needs at least 1000
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Five fields, or a name such as @daily. From cluster version 10, several of them may be
+	// separated by semicolons.
+	Cron     string `protobuf:"bytes,1,opt,name=cron,proto3" json:"cron,omitempty"`
+	TimeZone string `protobuf:"bytes,2,opt,name=time_zone,json=timeZone,proto3" json:"time_zone,omitempty"` // of cron, such as Europe/Berlin; default UTC
+	EveryMs  uint64 `protobuf:"varint,3,opt,name=every_ms,json=everyMs,proto3" json:"every_ms,omitempty"`   // the longest time between two successes
+	GraceMs  uint64 `protobuf:"varint,4,opt,name=grace_ms,json=graceMs,proto3" json:"grace_ms,omitempty"`   // how long after it is due a run may succeed; cron needs at least 1000
+	// The remaining fields need cluster version 10.
+	//
+	// In place of grace_ms: a run must start within an hour, and succeed within an hour after the
+	// next occurrence. If the occurrences are less than an hour apart, their distance applies.
+	AutomaticGrace bool `protobuf:"varint,5,opt,name=automatic_grace,json=automaticGrace,proto3" json:"automatic_grace,omitempty"`
+	// "per-key": a failed key is reported until that key succeeds. "until-success": any success
+	// ends the report. By default, the success of a run with a schedule ends it.
+	Failures      string `protobuf:"bytes,6,opt,name=failures,proto3" json:"failures,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -92,6 +102,20 @@ func (x *Schedule) GetGraceMs() uint64 {
 	return 0
 }
 
+func (x *Schedule) GetAutomaticGrace() bool {
+	if x != nil {
+		return x.AutomaticGrace
+	}
+	return false
+}
+
+func (x *Schedule) GetFailures() string {
+	if x != nil {
+		return x.Failures
+	}
+	return ""
+}
+
 // Job is a lock that has runs, a schedule or a failure to start.
 type Job struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -107,6 +131,7 @@ type Job struct {
 	FailedKeyCount uint32                 `protobuf:"varint,10,opt,name=failed_key_count,json=failedKeyCount,proto3" json:"failed_key_count,omitempty"` // keys that failed, were lost or did not start
 	FailedKeys     []*Run                 `protobuf:"bytes,11,rep,name=failed_keys,json=failedKeys,proto3" json:"failed_keys,omitempty"`                // the newest 1000; in lists, 3
 	Succeeded      string                 `protobuf:"bytes,12,opt,name=succeeded,proto3" json:"succeeded,omitempty"`                                    // the end of the last success, RFC 3339; a declared job never forgets it
+	Missed         string                 `protobuf:"bytes,13,opt,name=missed,proto3" json:"missed,omitempty"`                                          // an occurrence that got no run, RFC 3339, for ten minutes after its deadline
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -221,6 +246,13 @@ func (x *Job) GetFailedKeys() []*Run {
 func (x *Job) GetSucceeded() string {
 	if x != nil {
 		return x.Succeeded
+	}
+	return ""
+}
+
+func (x *Job) GetMissed() string {
+	if x != nil {
+		return x.Missed
 	}
 	return ""
 }
@@ -654,7 +686,7 @@ type ListJobsRequest struct {
 	Lock          string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"` // only this job; excludes prefix
 	Prefix        string                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	Declared      bool                   `protobuf:"varint,3,opt,name=declared,proto3" json:"declared,omitempty"`   // only jobs with a schedule
-	Unhealthy     bool                   `protobuf:"varint,4,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"` // only jobs that are overdue or have failed keys
+	Unhealthy     bool                   `protobuf:"varint,4,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"` // only jobs that are overdue, or have a missed occurrence or failed keys
 	After         string                 `protobuf:"bytes,5,opt,name=after,proto3" json:"after,omitempty"`          // the last name of the previous page
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -901,12 +933,14 @@ var File_holdfast_v1_schedules_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_schedules_proto_rawDesc = "" +
 	"\n" +
-	"\x1bholdfast/v1/schedules.proto\x12\vholdfast.v1\x1a\x1aholdfast/v1/holdfast.proto\"q\n" +
+	"\x1bholdfast/v1/schedules.proto\x12\vholdfast.v1\x1a\x1aholdfast/v1/holdfast.proto\"\xb6\x01\n" +
 	"\bSchedule\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x1b\n" +
 	"\ttime_zone\x18\x02 \x01(\tR\btimeZone\x12\x19\n" +
 	"\bevery_ms\x18\x03 \x01(\x04R\aeveryMs\x12\x19\n" +
-	"\bgrace_ms\x18\x04 \x01(\x04R\agraceMs\"\xae\x03\n" +
+	"\bgrace_ms\x18\x04 \x01(\x04R\agraceMs\x12'\n" +
+	"\x0fautomatic_grace\x18\x05 \x01(\bR\x0eautomaticGrace\x12\x1a\n" +
+	"\bfailures\x18\x06 \x01(\tR\bfailures\"\xc6\x03\n" +
 	"\x03Job\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x121\n" +
 	"\bschedule\x18\x02 \x01(\v2\x15.holdfast.v1.ScheduleR\bschedule\x12\x18\n" +
@@ -921,7 +955,8 @@ const file_holdfast_v1_schedules_proto_rawDesc = "" +
 	" \x01(\rR\x0efailedKeyCount\x121\n" +
 	"\vfailed_keys\x18\v \x03(\v2\x10.holdfast.v1.RunR\n" +
 	"failedKeys\x12\x1c\n" +
-	"\tsucceeded\x18\f \x01(\tR\tsucceeded\"f\n" +
+	"\tsucceeded\x18\f \x01(\tR\tsucceeded\x12\x16\n" +
+	"\x06missed\x18\r \x01(\tR\x06missed\"f\n" +
 	"\rSetJobRequest\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x121\n" +
 	"\bschedule\x18\x02 \x01(\v2\x15.holdfast.v1.ScheduleR\bschedule\x12\x0e\n" +

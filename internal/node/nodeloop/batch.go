@@ -101,6 +101,8 @@ func endCost(st *core.State, cmd core.Command) int {
 		return st.EndCost(c.ID)
 	case core.Release:
 		return st.GrantEndCost(c.Grant, !c.Failed)
+	case core.ConfirmRun:
+		return st.GrantEndCost(c.Grant, true) // it can refuse as many waiters as a success
 	case core.Revoke:
 		return st.RevokeCost(c)
 	case core.Reopen:
@@ -122,10 +124,10 @@ func size(cmd core.Command) int {
 	case core.Open:
 		return fixed + len(c.Label) + len(c.Host)
 	case core.Acquire:
-		return fixed + len(c.Lock) + len(c.Value) + len(c.OnceFor)
+		return fixed + len(c.Lock) + len(c.Value) + len(c.OnceFor) + len(c.Run.Schedule)
 	case core.ClearRun:
 		return fixed + len(c.Lock) + len(c.Key) + len(c.By)
-	case core.SetJob, core.RetireJob, core.DismissFailures, core.StartFailed:
+	case core.SetJob, core.DeclareJob, core.RetireJob, core.DismissFailures, core.StartFailed, core.ConfirmRun:
 		return fixed + core.MaxLockName + core.MaxRunKey + 3*core.MaxLabel
 	case core.ClearRuns:
 		return fixed + len(c.By) + len(c.Locks)*(core.MaxLockName+2)

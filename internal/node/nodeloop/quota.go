@@ -87,6 +87,8 @@ func dataBytes(cmd core.Command) int64 {
 		return int64(core.RecordOverhead + len(c.Lock) + len(c.Value))
 	case core.SetJob:
 		return int64(core.RecordOverhead + len(c.Lock) + len(c.Schedule.Cron) + len(c.Schedule.TimeZone))
+	case core.DeclareJob:
+		return dataBytes(c.SetJob)
 	case core.StartFailed:
 		return int64(core.RecordOverhead + len(c.Lock) + len(c.Key) + len(c.Reason))
 	case core.Acquire:

@@ -54,6 +54,7 @@ var table = []row{
 	{"Cancel", everyone, `{"session":$SESSION,"request":{"n":1}}`, "", ""},
 	{"EndSession", everyone, `{"session":$SESSION}`, "", ""},
 	{"RefundPeriod", everyone, `{"session":$SESSION,"token":"$TOKEN"}`, "", ""},
+	{"ConfirmRun", everyone, `{"session":$SESSION,"token":"$TOKEN"}`, "it has no run", ""},
 	{"Acquire", lockers, `{"session":$SESSION,"request":{"n":2},"lock":"$NAME"}`, "", ""},
 	{"ExtendSession", users + ",neighbor", `{"session":$SESSION,"ttlMs":3600000}`, "", ""},
 	{"SignToken", lockers, `{"session":$SESSION,"token":"$TOKEN","audience":"db"}`, "", ""},
@@ -92,6 +93,7 @@ var table = []row{
 	{"ClearRuns", admins, `{"prefix":"team/a"}`, "", ""},
 	{"ListJobs", readers, `{"prefix":"team/a/"}`, "", ""},
 	{"ReportStartFailure", lockers, `{"lock":"$NAME","key":"k"}`, "", ""},
+	{"EnsureJob", operators, `{"lock":"$NAME","schedule":{"everyMs":1000}}`, "", ""},
 	{"ClearRun", operators, `{"lock":"team/a","key":"k"}`, "no run of key", ""},
 	{"RecordMove", operators, `{"lock":"team/a"}`, "from:", ""},
 	{"ExpelSession", admins, `{"sessionId":1}`, "no session", ""},
@@ -141,7 +143,7 @@ var table = []row{
 
 // leaderOnly are the calls that a follower authorizes and then redirects.
 var leaderOnly = []string{"ListAudit", "RevokeGrant", "ReopenLock", "ClearRun", "ExpelSession", "RemoveMember", "TransferLeadership", "GetPolicy", "ApplyPolicy",
-	"SetJob", "RetireJob", "DismissFailures", "ClearRuns"}
+	"SetJob", "EnsureJob", "RetireJob", "DismissFailures", "ClearRuns"}
 
 var names atomic.Int64
 

@@ -195,15 +195,18 @@ func (c *Call) operatorNow(lock string) (credential string, err error) {
 	if err := c.deny(a, n(a.Identity)); err != nil {
 		return unless(a.Identity == policy.Nobody, "identity "+a.Identity.Name), err
 	}
-	if a == withoutPolicy {
-		credential, err = c.s.cfg.Auth.Operator(c.caller)
-	} else {
-		credential, err = c.s.cfg.Auth.Confirm(c.caller, a.Subject)
-	}
-	if err != nil {
+	if credential, err = c.operatorCredential(); err != nil {
 		return "", Refuse(driver.Denied, "%v", err)
 	}
 	return credential, nil
+}
+
+// operatorCredential returns the credential with which the caller may act as an operator.
+func (c *Call) operatorCredential() (string, error) {
+	if a := c.access(); a != withoutPolicy {
+		return c.s.cfg.Auth.Confirm(c.caller, a.Subject)
+	}
+	return c.s.cfg.Auth.Operator(c.caller)
 }
 
 // AdmitProfiling returns an error if there is a policy and the caller is no operator.

@@ -1,25 +1,22 @@
 package service
 
 import (
-	"cmp"
-	"context"
 	"slices"
-	"strings"
 	"time"
 
-	"holdfast/internal/node/policy"
+	"holdfast/internal/calendar"
 	"holdfast/server/core"
-	"holdfast/server/internal/calendar"
 )
 
 const (
-	// clockSkew is how long before an occurrence a success counts for it. A short job on a
-	// host whose clock is ahead ends before it is due.
-	clockSkew = 5 * time.Second
-
-	maxJobsListed, maxJobsInPage = 100, 1000
-	// A single job comes with this many failed keys, and one in a list with this many.
-	failuresShown, failuresListed = 1000, 3
+	// maxSlack is the longest automatic grace.
+	maxSlack = time.Hour
+	// missedFor is how long after its deadline an occurrence without a run is reported. The next
+	// run of a frequent job ends its being overdue too soon for an alert.
+	missedFor = 10 * time.Minute
+	// maxKeyLead is how far a key may be ahead of the service's clock. A host whose clock is
+	// wrong by more must not vouch for the future.
+	maxKeyLead = 10 * time.Minute
 )
 
 // JobHealth says whether a job needs attention.
@@ -27,152 +24,101 @@ type JobHealth struct {
 	core.JobStatus
 	NextDue, Deadline time.Time // zero if unknown
 	Overdue           bool
+	Missed            time.Time // a recent occurrence that got no run, or zero
 	Failures          []*core.Run
 }
 
-// Unhealthy reports whether the job is overdue or has failed keys.
-func (j *JobHealth) Unhealthy() bool { return j.Overdue || j.FailedKeys > 0 }
+// Unhealthy reports whether the job is overdue, or has a missed occurrence or failed keys.
+func (j *JobHealth) Unhealthy() bool { return j.Overdue || j.FailedKeys > 0 || !j.Missed.IsZero() }
 
 func judgeJob(status core.JobStatus, now time.Time) JobHealth {
 	j := JobHealth{JobStatus: status}
-	since := time.UnixMilli(j.ExpectedSince).UTC()
 	switch {
 	case j.Schedule.Every > 0:
-		j.NextDue = since.Add(j.Schedule.Every)
+		j.NextDue = time.UnixMilli(j.ExpectedSince).UTC().Add(j.Schedule.Every)
+		j.Deadline = j.NextDue.Add(j.Schedule.Grace)
 	case j.Declared():
 		c, err := calendar.Parse(j.Schedule.Cron, j.Schedule.TimeZone)
 		if err != nil { // this member lacks the time zone, and must not call the job healthy
 			j.Overdue = true
 			return j
 		}
-		if j.SucceededAt == j.ExpectedSince {
-			since = since.Add(clockSkew)
+		if j.NextDue = j.firstDue(c, j.doneUntil()); !j.NextDue.IsZero() {
+			j.Deadline = j.deadline(c, j.NextDue, j.Running)
 		}
-		j.NextDue = c.Next(since)
+		j.Missed = j.findMissed(c, now)
 	case j.Estimate != 0:
 		j.Deadline = time.UnixMilli(j.Estimate).UTC()
-	}
-	if !j.NextDue.IsZero() {
-		j.Deadline = j.NextDue.Add(j.Schedule.Grace)
 	}
 	j.Overdue = !j.Deadline.IsZero() && now.After(j.Deadline)
 	return j
 }
 
-// addFailures fills in the failed keys, and returns the size of the job in a response.
-func (j *JobHealth) addFailures(s *core.State, limit int) int {
-	j.Failures = s.Failures(j.Lock, limit)
-	bytes := itemBytes + 2*core.MaxLabel + len(j.Lock) + runBytes(j.LastRun) + runBytes(j.LastSuccess)
-	for _, r := range j.Failures {
-		bytes += runBytes(r)
+// standsFor returns the time up to which a run stands for the occurrences. It does not stand for
+// one that came while it was running.
+func standsFor(r *core.Run) time.Time {
+	started := time.UnixMilli(r.StartedUnixMilli)
+	if at, err := time.Parse(time.RFC3339, r.Key); err == nil && r.Schedule != "" && at.Before(started.Add(maxKeyLead)) {
+		return at
 	}
-	return bytes
+	return started.Add(calendar.Skew)
 }
 
-// jobReport describes the jobs at one moment.
-type jobReport struct {
-	total, unhealthy                         int
-	healthy, failed, overdue, withFailedKeys int // the first three ignore all but the last run
-	declared                                 []JobHealth
-	undeclared                               []JobHealth // the first ones by [compareUrgency]
+// doneUntil returns the time up to which the occurrences need no further run.
+func (j *JobHealth) doneUntil() time.Time {
+	since := time.UnixMilli(j.ExpectedSince)
+	switch {
+	case j.SucceededAt != j.ExpectedSince:
+		return since // the declaration
+	case j.LastSuccess != nil && j.LastSuccess.EndedUnixMilli() == j.SucceededAt:
+		return standsFor(j.LastSuccess)
+	}
+	return since.Add(calendar.Skew) // only the end of that success is remembered
 }
 
-// compareUrgency puts the jobs that alert first. A recurring job goes before locks with
-// fewer keys, such as one for each order.
-func compareUrgency(a, b JobHealth) int {
-	alerts := func(j *JobHealth) float64 { return oneIf(j.Unhealthy() || j.ForgottenEarly > 0) }
-	return cmp.Or(cmp.Compare(alerts(&b), alerts(&a)), cmp.Compare(oneIf(b.Declared()), oneIf(a.Declared())), cmp.Compare(b.Keys, a.Keys))
+// firstDue returns the first expected occurrence after t.
+func (j *JobHealth) firstDue(c *calendar.Calendar, t time.Time) time.Time {
+	return c.Next(time.UnixMilli(max(t.UnixMilli(), j.RestartedAt)))
 }
 
-// surveyJobs counts the jobs that who may read, and keeps at most limit undeclared ones.
-// If who may read every lock, the other healthy ones cost nothing.
-func surveyJobs(s *core.State, now time.Time, who *policy.Identity, limit int) (r jobReport) {
-	var cutoff *JobHealth
-	trim := func() {
-		slices.SortStableFunc(r.undeclared, compareUrgency)
-		if len(r.undeclared) > limit {
-			r.undeclared, cutoff = r.undeclared[:limit], new(r.undeclared[limit-1])
+// deadline returns when the occurrence at due makes the job overdue. Without a grace nobody has
+// said how long the job takes, so a run in progress may last until the next one should start.
+func (j *JobHealth) deadline(c *calendar.Calendar, due time.Time, running bool) time.Time {
+	if j.Schedule.Grace > 0 {
+		return due.Add(j.Schedule.Grace)
+	}
+	next := c.Next(due)
+	slack := min(next.Sub(due).Abs(), maxSlack)
+	if running && !next.IsZero() {
+		due = next
+	}
+	return due.Add(slack)
+}
+
+// findMissed looks between the recent runs for an occurrence that none of them stands for.
+func (j *JobHealth) findMissed(c *calendar.Calendar, now time.Time) (missed time.Time) {
+	endOf := func(r *core.Run) time.Time {
+		if r.Outcome == core.RunRunning {
+			return now
+		}
+		return time.UnixMilli(r.EndedUnixMilli())
+	}
+	recent := slices.IndexFunc(j.Runs(), func(r *core.Run) bool { return now.Sub(endOf(r)) < missedFor+maxKeyLead })
+	if recent < 0 {
+		return missed
+	}
+	// Hosts with different clocks can run the occurrences out of order.
+	runs := slices.SortedFunc(slices.Values(j.Runs()[max(recent-1, 0):]), func(a, b *core.Run) int { return standsFor(a).Compare(standsFor(b)) })
+	for i, r := range runs[1:] {
+		due := j.firstDue(c, standsFor(runs[i]))
+		if next := c.Next(due); due.IsZero() || next.IsZero() || next.After(standsFor(r)) {
+			continue
+		}
+		deadline := j.deadline(c, due, false)
+		withinGrace := j.Schedule.Grace > 0 && !endOf(r).After(deadline)
+		if !withinGrace && now.Sub(deadline) < missedFor {
+			missed = due
 		}
 	}
-	visit := func(status core.JobStatus) {
-		j := judgeJob(status, now)
-		r.count(&j)
-		if j.Declared() {
-			r.declared = append(r.declared, j)
-		} else if cutoff == nil || compareUrgency(j, *cutoff) < 0 {
-			r.undeclared = append(r.undeclared, j)
-		}
-		if len(r.undeclared) > 2*limit {
-			trim()
-		}
-	}
-	if who.CanAll(policy.Read) {
-		omitted := s.SurveyJobs(now.UnixMilli(), limit, visit)
-		r.total, r.healthy = r.total+omitted, r.healthy+omitted
-	} else {
-		for _, readable := range who.Locks[policy.Read] {
-			for status := range s.Jobs(readable.From, readable.To) {
-				visit(status)
-			}
-		}
-	}
-	trim()
-	return r
-}
-
-func (r *jobReport) count(j *JobHealth) {
-	add := func(n *int, applies bool) {
-		if applies {
-			*n++
-		}
-	}
-	r.total++
-	add(&r.unhealthy, j.Unhealthy())
-	add(&r.healthy, !j.LastRun.Failing() && !j.Overdue)
-	add(&r.failed, j.LastRun.Failing())
-	add(&r.overdue, j.Overdue)
-	add(&r.withFailedKeys, j.FailedKeys > 0)
-}
-
-// overview returns the most urgent of the jobs that are unhealthy or declared.
-func (r *jobReport) overview() []JobHealth {
-	jobs := slices.DeleteFunc(slices.Concat(r.declared, r.undeclared), func(j JobHealth) bool { return !j.Unhealthy() && !j.Declared() })
-	slices.SortStableFunc(jobs, compareUrgency)
-	jobs = jobs[:min(len(jobs), maxJobsListed)]
-	slices.SortFunc(jobs, func(a, b JobHealth) int {
-		return cmp.Or(cmp.Compare(oneIf(b.Unhealthy()), oneIf(a.Unhealthy())), strings.Compare(a.Lock, b.Lock))
-	})
-	return jobs
-}
-
-// JobFilter selects jobs.
-type JobFilter struct {
-	Filter
-	Declared, Unhealthy bool
-	After               string
-}
-
-// ListJobs returns a page of the jobs that the caller may read.
-func (c *Call) ListJobs(ctx context.Context, f JobFilter) (p Page[JobHealth], err error) {
-	names, failures, pool := policy.Prefix(f.Prefix), failuresListed, c.s.pools.lists
-	if f.Lock != "" {
-		names, failures, pool = policy.Range{From: f.Lock, To: f.Lock + "\x00"}, failuresShown, c.s.pools.lookups
-	}
-	p.Info, err = c.queryAs(ctx, f.need, pool, false, f.Validate(), func(s *core.State, _ Moment) (bytes int) {
-		who, now := c.identity(), time.Now()
-		for status := range s.Jobs(max(names.From, f.After+"\x00"), names.To) {
-			j := judgeJob(status, now)
-			if f.Declared && !j.Declared() || f.Unhealthy && !j.Unhealthy() || !who.Can(policy.Read, j.Lock) {
-				continue
-			}
-			p.More = len(p.Items) == maxJobsInPage || bytes > MaxPageBytes/2
-			if p.More {
-				break
-			}
-			bytes += j.addFailures(s, failures)
-			p.Items = append(p.Items, j)
-		}
-		return bytes
-	})
-	return p, err
+	return missed
 }

@@ -12,7 +12,7 @@ import (
 	"holdfast/server/core"
 )
 
-// maxMetricJobs bounds the undeclared jobs that have series, five each. Keys are never labels.
+// maxMetricJobs bounds the undeclared jobs that have series, six each. Keys are never labels.
 const maxMetricJobs = 1000
 
 var (
@@ -20,7 +20,9 @@ var (
 	evictedDesc = prometheus.NewDesc("holdfast_job_keys_forgotten_early_total", "Keys that were forgotten before their time, in the whole cluster.", nil, nil)
 	jobsDesc    = prometheus.NewDesc("holdfast_jobs", "Jobs, by state: healthy, failed or overdue. A job can be both failed and overdue; 0 on followers.", []string{"state"}, nil)
 	failingDesc = prometheus.NewDesc("holdfast_jobs_with_failed_keys", "Jobs that have a failed key; 0 on followers.", nil, nil)
+	missingDesc = prometheus.NewDesc("holdfast_jobs_with_missed_occurrences", "Jobs with a recent occurrence that got no run; 0 on followers.", nil, nil)
 
+	jobMissedDesc     = prometheus.NewDesc("holdfast_job_missed", "1 for ten minutes after the deadline of an occurrence that got no run.", []string{"lock"}, nil)
 	jobFailedKeysDesc = prometheus.NewDesc("holdfast_job_failed_keys", "The job's failed keys.", []string{"lock"}, nil)
 	jobFailedDesc     = prometheus.NewDesc("holdfast_job_failed", "1 if the job's last run failed, was lost or did not start, unless dismissed.", []string{"lock"}, nil)
 	jobOverdueDesc    = prometheus.NewDesc("holdfast_job_overdue", "1 if the job has missed its declared or estimated deadline.", []string{"lock"}, nil)
@@ -58,7 +60,7 @@ func (m *jobMetrics) cached() (jobReport, *core.RunTotals) {
 
 // Describe implements [prometheus.Collector].
 func (*jobMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{runsDesc, evictedDesc, jobsDesc, failingDesc} {
+	for _, d := range []*prometheus.Desc{runsDesc, evictedDesc, jobsDesc, failingDesc, missingDesc} {
 		ch <- d
 	}
 }
@@ -70,6 +72,7 @@ func (m *jobMetrics) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(jobsDesc, prometheus.GaugeValue, float64(n), state)
 	}
 	ch <- prometheus.MustNewConstMetric(failingDesc, prometheus.GaugeValue, float64(r.withFailedKeys))
+	ch <- prometheus.MustNewConstMetric(missingDesc, prometheus.GaugeValue, float64(r.missed))
 	if totals == nil {
 		return
 	}
@@ -87,7 +90,7 @@ type namedJobMetrics struct{ source *jobMetrics }
 
 // Describe implements [prometheus.Collector].
 func (namedJobMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{jobFailedDesc, jobFailedKeysDesc, jobOverdueDesc, jobSuccessDesc, jobEvictedDesc} {
+	for _, d := range []*prometheus.Desc{jobFailedDesc, jobFailedKeysDesc, jobOverdueDesc, jobMissedDesc, jobSuccessDesc, jobEvictedDesc} {
 		ch <- d
 	}
 }
@@ -102,6 +105,7 @@ func (m namedJobMetrics) Collect(ch chan<- prometheus.Metric) {
 		gauge(jobFailedDesc, oneIf(j.LastRun.Failing()))
 		gauge(jobFailedKeysDesc, float64(j.FailedKeys))
 		gauge(jobOverdueDesc, oneIf(j.Overdue))
+		gauge(jobMissedDesc, oneIf(!j.Missed.IsZero()))
 		gauge(jobSuccessDesc, float64(j.SucceededAt/1000))
 		gauge(jobEvictedDesc, float64(j.ForgottenEarly))
 	}

@@ -83,6 +83,23 @@ func (s *Service) withoutNewerFields(cmd core.Command) core.Command {
 	return cmd
 }
 
+// dropNewerTerms lets a run go ahead during an upgrade, as it would on an older member. Its
+// grant tells the client that there is nothing to confirm.
+func (s *Service) dropNewerTerms(cmd *core.Acquire) {
+	if cmd.OnceFor != "" && s.node.Status().Version < core.ConfirmVersion {
+		cmd.Run = core.RunTerms{}
+	}
+}
+
+// ConfirmRun uses up the key of a grant that the caller's session holds.
+func (c *Call) ConfirmRun(ctx context.Context, id core.SessionID, secret Secret, token string) error {
+	_, t, err := c.checkHolder(ctx, id, secret, token)
+	if err == nil {
+		_, err = c.s.do(ctx, core.ConfirmRun{Lock: t.Lock, Grant: t.Number})
+	}
+	return err
+}
+
 func checkExit(e *core.Exit) error {
 	if e == nil {
 		return nil
@@ -98,11 +115,12 @@ func checkRunKey(field, key string) error {
 // completeOccurrence validates the fields for a run, and adds the defaults and the time.
 func (r *AcquireRequest) completeOccurrence() error {
 	if !r.HasOnceFor && r.OnceFor == "" {
-		return require(r.Remember == 0, "remember_ms needs once_for")
+		return cmp.Or(require(r.Remember == 0, "remember_ms needs once_for"), require(r.Run == core.RunTerms{}, "confirm_run, await_outcome and schedule need once_for"))
 	}
+	r.Run.RememberGiven = r.Remember != 0
 	r.Remember, r.UnixMilli = cmp.Or(r.Remember, core.DefaultRemember), time.Now().UnixMilli()
 	return cmp.Or(
-		checkRunKey("once_for", r.OnceFor),
+		checkRunKey("once_for", r.OnceFor), checkText("schedule", r.Run.Schedule),
 		require(r.OncePer == 0, "once_for and once_per_ms are mutually exclusive"),
 		require(!r.Shared && r.Limit <= 1, "once_for excludes shared and limit: a run holds its lock alone"),
 		require(r.Remember >= core.MinRemember && r.Remember <= core.MaxPeriod, "remember_ms is %d: want %d … %d, or 0 for the default %d",
@@ -156,5 +174,5 @@ func runBytes(r *core.Run) int {
 	if r == nil {
 		return 0
 	}
-	return 2*itemBytes + core.MaxSignal + len(r.Key) + len(r.Label) + len(r.Host) + len(r.Reason) + runBytes(r.Previous)
+	return 2*itemBytes + core.MaxSignal + len(r.Key) + len(r.Label) + len(r.Host) + len(r.Reason) + len(r.Schedule) + runBytes(r.Previous)
 }

@@ -45,8 +45,9 @@ type Grant struct {
 	MaxHoldLeft time.Duration // 0 without a maximum hold
 	Ended       bool          // the request is a retry, and its grant has ended
 	OnceFor     string
-	// Attempt and ForgottenEarly are as in [core.Result].
+	// The remaining fields are as in [core.Result].
 	Attempt, ForgottenEarly uint32
+	Unconfirmed             bool
 }
 
 // Acquire waits for a lock. If the call is interrupted, the request keeps its place
@@ -58,6 +59,7 @@ func (c *Call) Acquire(ctx context.Context, r AcquireRequest, secret Secret) (Gr
 	}
 	applied := c.s.node.Policy()
 	cmd, err := r.Command()
+	c.s.dropNewerTerms(&cmd)
 	if err == nil && cmd.OnceFor != "" {
 		err = c.s.checkJobsVersion()
 	}
@@ -106,7 +108,7 @@ func (s *Service) grant(a nodeloop.Answer, cmd core.Acquire) (Grant, error) {
 	}
 	g := a.Result.Grant
 	out := Grant{Number: g.Number, Token: Moment{Domain: a.Domain}.Token(g), Ended: a.Result.Ended, OnceFor: cmd.OnceFor}
-	out.Attempt, out.ForgottenEarly = a.Result.Attempt, a.Result.ForgottenEarly
+	out.Attempt, out.ForgottenEarly, out.Unconfirmed = a.Result.Attempt, a.Result.ForgottenEarly, a.Result.Unconfirmed
 	if g.EndsAt != 0 {
 		out.MaxHoldLeft = max(s.now().Until(g.EndsAt), 1)
 	}

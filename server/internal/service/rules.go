@@ -28,7 +28,7 @@ const (
 // rules has every call of every adapter, by its name in the metrics.
 var rules = map[string]rule{
 	"GetStatus": public, "WhoAmI": public, "Can": public,
-	"KeepAlive": byOwner, "Release": byOwner, "Cancel": byOwner, "EndSession": byOwner, "RefundPeriod": byOwner,
+	"KeepAlive": byOwner, "Release": byOwner, "Cancel": byOwner, "EndSession": byOwner, "RefundPeriod": byOwner, "ConfirmRun": byOwner,
 	"Session": byRequest, "OpenSession": byRequest, "Acquire": byRequest, "Put": byRequest, "Delete": byRequest,
 	"GetLock": identified, "ListLocks": identified, "ListSessions": identified, "Watch": identified, "Poll": identified,
 	"SignToken": identified, "CheckToken": identified, "KeyToken": identified, "ClusterStatus": identified,
@@ -38,6 +38,7 @@ var rules = map[string]rule{
 	"RevokeGrant": audited, "ReopenLock": audited, "RecordMove": audited, "ExpelSession": audited, "Backup": audited,
 	"AddMember": audited, "RemoveMember": audited, "TransferLeadership": audited, "ApplyPolicy": audited, "ClearRun": audited,
 	"SetJob": audited, "RetireJob": audited, "DismissFailures": audited, "ClearRuns": audited, "ListJobs": identified, "ReportStartFailure": identified,
+	"EnsureJob": identified,
 
 	"Record": public, "Report": public, // served to peers only
 

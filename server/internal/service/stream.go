@@ -232,6 +232,7 @@ func (st *Stream) Probe() error {
 // Acquire asks for a lock. The wait has no time limit here: the client cancels it.
 func (st *Stream) Acquire(id uint64, r AcquireRequest) error {
 	cmd, err := r.Command()
+	st.call.s.dropNewerTerms(&cmd)
 	if err := st.enterFor(cmd.Session, cmp.Or(err, checkSessionID(cmd.Session))); err != nil {
 		return err
 	}

@@ -23,9 +23,13 @@ func extendSession(ctx context.Context, c *call, m *pb.ExtendSessionRequest) (*p
 	return &pb.ExtendSessionResponse{Alive: keepAliveResponse(lease)}, err
 }
 
+func confirmRun(ctx context.Context, c *call, m *pb.ConfirmRunRequest) (*pb.ConfirmRunResponse, error) {
+	return &pb.ConfirmRunResponse{}, c.ConfirmRun(ctx, sessionID(m.Session), secretOf(m.Session), m.Token)
+}
+
 func runMessage(r service.Run) *pb.Run {
 	out := &pb.Run{
-		Key: r.Key, Outcome: service.RunNames[r.Outcome], Attempts: r.Attempts, Grant: r.Grant, SessionId: uint64(r.Session), Label: r.Label, Host: r.Host,
+		Key: r.Key, Outcome: service.RunNames[r.Outcome], Attempts: r.Attempts, Grant: r.Grant, SessionId: uint64(r.Session), Label: r.Label, Host: r.Host, Schedule: r.Schedule,
 		Started: r.StartedAt.Format(time.RFC3339), StartedAgoMs: wire.Millis(r.StartedAgo), EndedAgoMs: wire.Millis(r.EndedAgo), ForgetInMs: wire.MillisUp(r.ForgetIn),
 	}
 	if !r.EndedAt.IsZero() {

@@ -102,7 +102,7 @@ func (o *outbox) putGrant(id uint64, g service.Grant) bool {
 		s.grant = pb.Grant{
 			Number: g.Number, Token: text, TokenNumber: t.Number, Lock: t.Lock, Slot: t.Slot,
 			Shared: t.Mode == fence.Shared, MaxHoldLeftMs: wire.MillisUp(g.MaxHoldLeft), OnceFor: g.OnceFor,
-			Attempt: g.Attempt, ForgottenEarly: g.ForgottenEarly,
+			Attempt: g.Attempt, ForgottenEarly: g.ForgottenEarly, Unconfirmed: g.Unconfirmed,
 		}
 		s.frame.Body, s.body.Acquire, s.acquire.Grant, s.acquire.Ended = &s.body, &s.acquire, &s.grant, g.Ended
 	})

@@ -69,6 +69,8 @@ func routes() []route {
 		unary(rpc.ScheduleServiceClearRunsProcedure, local, clearRuns),
 		unary(rpc.ScheduleServiceListJobsProcedure, forwardable, listJobs),
 		unary(rpc.ScheduleServiceReportStartFailureProcedure, forwardable, reportStartFailure),
+		unary(rpc.RunServiceConfirmRunProcedure, forwardable, confirmRun),
+		unary(rpc.RunServiceEnsureJobProcedure, local, ensureJob),
 		unary(rpc.KeyServiceKeyTokenProcedure, forwardable, keyToken),
 		unary(rpc.DiagnosticsServiceDiagnoseProcedure, forwardable, diagnose),
 		unary(rpc.DiagnosticsServiceInspectLockProcedure, forwardable, inspectLock),

@@ -10,11 +10,19 @@ import (
 	pb "holdfast/wire/holdfastv1"
 )
 
-func setJob(ctx context.Context, c *call, m *pb.SetJobRequest) (*pb.SetJobResponse, error) {
-	s := m.GetSchedule()
-	d, err := c.SetJob(ctx, m.Lock, core.Schedule{
+func jobRequest(lock, by string, s *pb.Schedule) service.JobRequest {
+	return service.JobRequest{Lock: lock, By: by, AutomaticGrace: s.GetAutomaticGrace(), Failures: s.GetFailures(), Schedule: core.Schedule{
 		Cron: s.GetCron(), TimeZone: s.GetTimeZone(), Every: wire.FromMillis(s.GetEveryMs()), Grace: wire.FromMillis(s.GetGraceMs()),
-	}, m.By)
+	}}
+}
+
+func ensureJob(ctx context.Context, c *call, m *pb.EnsureJobRequest) (*pb.EnsureJobResponse, error) {
+	d, err := c.EnsureJob(ctx, jobRequest(m.Lock, m.By, m.Schedule))
+	return &pb.EnsureJobResponse{Job: jobMessage(d.Now, &d.Job)}, err
+}
+
+func setJob(ctx context.Context, c *call, m *pb.SetJobRequest) (*pb.SetJobResponse, error) {
+	d, err := c.SetJob(ctx, jobRequest(m.Lock, m.By, m.Schedule))
 	out := &pb.SetJobResponse{Job: jobMessage(d.Now, &d.Job)}
 	for _, t := range d.Occurrences {
 		out.Occurrences = append(out.Occurrences, timeText(t))
@@ -56,13 +64,16 @@ func jobMessage(now service.Moment, j *service.JobHealth) *pb.Job {
 	}
 	out := &pb.Job{
 		Lock: j.Lock, Retired: j.Retired, Running: j.Running, Overdue: j.Overdue, NextDue: timeText(j.NextDue), Deadline: timeText(j.Deadline),
-		LastRun: run(j.LastRun), LastSuccess: run(j.LastSuccess), FailedKeyCount: uint32(j.FailedKeys),
+		LastRun: run(j.LastRun), LastSuccess: run(j.LastSuccess), FailedKeyCount: uint32(j.FailedKeys), Missed: timeText(j.Missed),
 	}
 	if j.SucceededAt != 0 {
 		out.Succeeded = timeText(time.UnixMilli(j.SucceededAt).UTC())
 	}
 	if s := j.Schedule; j.Declared() {
-		out.Schedule = &pb.Schedule{Cron: s.Cron, TimeZone: s.TimeZone, EveryMs: wire.Millis(s.Every), GraceMs: wire.Millis(s.Grace)}
+		out.Schedule = &pb.Schedule{
+			Cron: s.Cron, TimeZone: s.TimeZone, EveryMs: wire.Millis(s.Every), GraceMs: wire.Millis(s.Grace),
+			AutomaticGrace: s.Cron != "" && s.Grace == 0, Failures: service.FailureRuleNames[j.FailureRule],
+		}
 	}
 	for _, r := range j.Failures {
 		out.FailedKeys = append(out.FailedKeys, run(r))

@@ -71,12 +71,13 @@ func acquireRequest(m *pb.AcquireRequest) service.AcquireRequest {
 		Session: sessionID(m.Session), Request: requestID(m.Request), Lock: m.Lock, Shared: m.Shared, Limit: m.Limit, Value: m.Value, RetryFailed: m.RetryFailed,
 		LockDelay: wire.FromMillis(m.LockDelayMs), OncePer: wire.FromMillis(m.OncePerMs), MaxHold: wire.FromMillis(m.MaxHoldMs),
 		OnceFor: m.GetOnceFor(), Remember: wire.FromMillis(m.RememberMs),
+		Run: core.RunTerms{Confirm: m.ConfirmRun, AwaitOutcome: m.AwaitOutcome, Schedule: m.Schedule},
 	}}
 }
 
 func acquireResponse(g service.Grant) *pb.AcquireResponse {
 	grant := wire.Grant(g.Number, g.Token, g.MaxHoldLeft)
-	grant.OnceFor, grant.Attempt, grant.ForgottenEarly = g.OnceFor, g.Attempt, g.ForgottenEarly
+	grant.OnceFor, grant.Attempt, grant.ForgottenEarly, grant.Unconfirmed = g.OnceFor, g.Attempt, g.ForgottenEarly, g.Unconfirmed
 	return &pb.AcquireResponse{Grant: grant, Ended: g.Ended}
 }
 

@@ -47,6 +47,8 @@ func keyWorkload(s *spec.Setup) {
 }
 
 // jobs makes clients run once-for keys and extend their sessions.
+func confirms(s *spec.Setup) { s.Confirms = true }
+
 func jobs(s *spec.Setup) { s.Jobs, s.Release, s.Clients = true, core.NewestVersion(), 10 }
 
 func multiServer(s *spec.Setup) {

@@ -161,7 +161,7 @@ func (a *audit) command(c core.Command, r core.Result) {
 		a.expire(c)
 	case core.Extend:
 		a.extend(c, r)
-	case core.SetJob, core.RetireJob, core.DismissFailures, core.StartFailed, core.ClearRuns, core.ForgetRuns:
+	case core.SetJob, core.ConfirmRun, core.RetireJob, core.DismissFailures, core.StartFailed, core.ClearRuns, core.ForgetRuns:
 		a.jobCommand(c, r)
 	case core.ClearRun:
 		a.entry.clears = append(a.entry.clears, c)

@@ -25,6 +25,14 @@ func (a *audit) jobCommand(c core.Command, r core.Result) {
 	switch c := c.(type) {
 	case core.SetJob:
 		a.runsOf(c.Lock).schedule = c.Schedule
+	case core.ConfirmRun:
+		m := a.runsOf(c.Lock)
+		if m.running == nil || m.running.grant != c.Grant {
+			a.ck.Violate(spec.KeyRunsOnce, "grant %d of %s was confirmed without its run", c.Grant, c.Lock)
+			return
+		}
+		m.terms.Confirm = false
+		a.changeKey(keyChange{lock: c.Lock, key: m.running.key, mayClear: true, optional: true})
 	case core.RetireJob:
 		m := a.runsOf(c.Lock)
 		m.schedule, m.retired = core.Schedule{}, a.entry.clock

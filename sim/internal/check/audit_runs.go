@@ -13,6 +13,7 @@ import (
 type runsModel struct {
 	ended   map[string]runModel // by key
 	running *runModel
+	terms   core.RunTerms // of the running one, without Confirm once it is confirmed
 
 	schedule         core.Schedule
 	failed           map[string]bool // keys, after the last entry
@@ -47,7 +48,9 @@ func (a *audit) runStarts(e core.Event, by requestID) {
 	if before, ran := m.ended[c.OnceFor]; ran && (!c.RetryFailed || before.outcome == core.RunSucceeded) {
 		a.ck.Violate(spec.KeyRunsOnce, "grant %d of %s runs key %q again after grant %d", e.Grant, e.Lock, c.OnceFor, before.grant)
 	}
-	m.started = e.Clock
+	if m.terms = c.Run; c.Run.Schedule == "" { // a run with a schedule leaves its job retired
+		m.started = e.Clock
+	}
 	m.running = &runModel{key: c.OnceFor, grant: e.Grant, outcome: core.RunRunning, remember: c.Remember}
 }
 
@@ -56,6 +59,9 @@ func (a *audit) runEnds(e core.Event, h holder, failed bool) {
 	r := m.running
 	if m.running = nil; r == nil || e.Cause == core.CauseCancelled {
 		return
+	}
+	if m.terms.Confirm && (e.Cause != core.CauseReleased || failed) {
+		a.ck.Violate(spec.RunsRemembered, "grant %d of %s has used key %q without a confirmation", e.Grant, e.Lock, r.key)
 	}
 	switch r.ended = e.Clock; {
 	case e.Cause != core.CauseReleased || h.revoked:
@@ -68,16 +74,19 @@ func (a *audit) runEnds(e core.Event, h holder, failed bool) {
 	m.ended[r.key] = *r
 	succeeded := r.outcome == core.RunSucceeded
 	a.changeKey(keyChange{lock: e.Lock, key: r.key, mayFail: !succeeded, mayClear: succeeded || m.retired >= m.started})
+	if succeeded && m.terms.Schedule != "" {
+		a.changeKey(keyChange{lock: e.Lock, mayClear: true})
+	}
 }
 
 // runForgotten checks that a run is forgotten by a command that names it, or when it is due.
 func (a *audit) runForgotten(e core.Event) {
 	m := a.runsOf(e.Lock)
 	r, known := m.ended[e.OnceFor]
-	a.changeKey(keyChange{lock: e.Lock, key: e.OnceFor, mayFail: true, mayClear: e.Cause != core.CauseCancelled})
+	a.changeKey(keyChange{lock: e.Lock, key: e.OnceFor, mayFail: true, mayClear: e.Cause != core.CauseCancelled, optional: m.retired >= m.started})
 	switch e.Cause {
 	case core.CauseCancelled:
-		known = m.running != nil && slices.Contains(a.entry.clears, core.ClearRun{Lock: e.Lock, Key: e.OnceFor, Grant: m.running.grant})
+		known = m.running != nil && (m.terms.Confirm || slices.Contains(a.entry.clears, core.ClearRun{Lock: e.Lock, Key: e.OnceFor, Grant: m.running.grant}))
 		m.running = nil
 	case core.CauseOperator:
 		known = known && (slices.Contains(a.entry.clears, core.ClearRun{Lock: e.Lock, Key: e.OnceFor, By: e.By}) || slices.Contains(a.entry.bulkClears, e.Lock))

@@ -42,6 +42,8 @@ type Setup struct {
 	// Jobs makes clients run once-for keys on their exclusive locks, and extend their
 	// sessions. It needs a Release of 7 or later. [Draw] never sets it.
 	Jobs bool
+	// Confirms makes most runs of a world with Jobs use the terms of cluster version 10.
+	Confirms bool
 }
 
 // Outside reports that clocks may differ by more than the margin. Two clients may then both

@@ -17,6 +17,7 @@ type occurrence struct {
 	key         string
 	retryFailed bool
 	remember    time.Duration
+	terms       core.RunTerms
 }
 
 // drawKey returns the key of the present period, or of one of the two before.
@@ -28,11 +29,15 @@ func (c *client) drawOccurrence(l *Lock) occurrence {
 	if !l.Job || c.rng.IntN(10) == 0 {
 		return occurrence{}
 	}
-	return occurrence{c.drawKey(), c.rng.IntN(4) > 0, random.Between(c.rng, core.MinRemember, 3*c.w.TTL)}
+	o := occurrence{key: c.drawKey(), retryFailed: c.rng.IntN(4) > 0, remember: random.Between(c.rng, core.MinRemember, 3*c.w.TTL)}
+	if c.w.Confirms {
+		o.terms = random.Pick(c.rng, core.RunTerms{}, core.RunTerms{Confirm: true}, core.RunTerms{Confirm: true, AwaitOutcome: true, Schedule: "TZ=UTC @daily"})
+	}
+	return o
 }
 
-// beginRun reports whether the holder of a job goes on to do its work.
-func (h *Grant) beginRun(key string) bool {
+// beginRun reports whether the holder of a job goes on to do its work now.
+func (h *Grant) beginRun(key string, unconfirmed bool) bool {
 	c := h.Session.Client
 	if h.Key = key; key == "" {
 		return true
@@ -51,7 +56,25 @@ func (h *Grant) beginRun(key string) bool {
 	case n <= 4 && !c.w.Scheduled:
 		c.sendOnce(world.Message{Call: world.CallCommand, Cmd: c.drawJobCommand(h.Lock.Name)}, func(world.Response) {})
 	}
-	return true
+	if unconfirmed {
+		h.confirm()
+	}
+	return !unconfirmed
+}
+
+// confirm starts the work once the service has used up its key.
+func (h *Grant) confirm() {
+	c, confirmed := h.Session.Client, false
+	c.sendOnce(world.Message{Call: world.CallCommand, Cmd: core.ConfirmRun{Lock: h.Lock.Name, Grant: h.Number}}, func(a world.Response) {
+		if confirmed = a.Result.Status == core.Done; confirmed {
+			h.arm()
+		}
+	})
+	c.After(c.w.TTL, func() {
+		if !confirmed {
+			h.release(true)
+		}
+	})
 }
 
 // drawJobCommand returns one of the commands that manage a job.
@@ -78,7 +101,7 @@ func (w *Workload) RunJob(host int, key string) {
 			c.After(w.TTL/10, try)
 			return
 		}
-		c.current.begin(&Request{Lock: w.Locks[0], occurrence: occurrence{key, true, core.DefaultRemember}})
+		c.current.begin(&Request{Lock: w.Locks[0], occurrence: occurrence{key: key, retryFailed: true, remember: core.DefaultRemember}})
 	}
 	if c.Up {
 		c.After(0, try)

@@ -107,7 +107,7 @@ func (q *Request) command(id core.SessionID, act watchdog.Action) core.Acquire {
 	return core.Acquire{
 		Session: id, Request: core.Request(act.Request), Lock: l.Name, Shared: q.shared, Try: act.Try, Limit: l.Limit,
 		LockDelay: l.Delay, Value: q.value, OncePer: l.OncePer, RetryFailed: l.RetryFailed || q.retryFailed, MaxHold: l.MaxHold,
-		OnceFor: q.key, Remember: q.remember,
+		OnceFor: q.key, Remember: q.remember, Run: q.terms,
 	}
 }
 
@@ -149,7 +149,7 @@ func (s *Session) granted(act watchdog.Action, a *world.Response) {
 	s.Client.Logf("holds %s with grant %d, token %d", h.Lock.Name, h.Number, h.Token.Number)
 	s.Client.w.highestGrant = max(s.Client.w.highestGrant, h.Number)
 	s.Client.w.Hooks.Granted(h, q)
-	if h.beginRun(q.key) {
+	if h.beginRun(q.key, a.Result.Unconfirmed) {
 		h.arm()
 	}
 }

@@ -58,8 +58,8 @@ const (
 type ScheduleServiceClient interface {
 	// SetJob declares when a job must succeed (operator). It is idempotent.
 	SetJob(context.Context, *connect.Request[holdfastv1.SetJobRequest]) (*connect.Response[holdfastv1.SetJobResponse], error)
-	// RetireJob removes a job's schedule and ends its alerts until it runs again (operator).
-	// Its keys stay used.
+	// RetireJob removes a job's schedule, and ends its alerts until it is declared again or has a
+	// run without a schedule (operator). Its keys stay used.
 	RetireJob(context.Context, *connect.Request[holdfastv1.RetireJobRequest]) (*connect.Response[holdfastv1.RetireJobResponse], error)
 	// DismissFailures stops reporting failed keys, without freeing them (operator).
 	DismissFailures(context.Context, *connect.Request[holdfastv1.DismissFailuresRequest]) (*connect.Response[holdfastv1.DismissFailuresResponse], error)
@@ -166,8 +166,8 @@ func (c *scheduleServiceClient) ReportStartFailure(ctx context.Context, req *con
 type ScheduleServiceHandler interface {
 	// SetJob declares when a job must succeed (operator). It is idempotent.
 	SetJob(context.Context, *connect.Request[holdfastv1.SetJobRequest]) (*connect.Response[holdfastv1.SetJobResponse], error)
-	// RetireJob removes a job's schedule and ends its alerts until it runs again (operator).
-	// Its keys stay used.
+	// RetireJob removes a job's schedule, and ends its alerts until it is declared again or has a
+	// run without a schedule (operator). Its keys stay used.
 	RetireJob(context.Context, *connect.Request[holdfastv1.RetireJobRequest]) (*connect.Response[holdfastv1.RetireJobResponse], error)
 	// DismissFailures stops reporting failed keys, without freeing them (operator).
 	DismissFailures(context.Context, *connect.Request[holdfastv1.DismissFailuresRequest]) (*connect.Response[holdfastv1.DismissFailuresResponse], error)

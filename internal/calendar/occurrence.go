@@ -1,0 +1,53 @@
+package calendar
+
+import (
+	"sort"
+	"time"
+)
+
+// Skew is how long before an occurrence a start already belongs to it, because the scheduler's
+// clock may be ahead.
+const Skew = 5 * time.Second
+
+// An Occurrence is one time at which a job is due.
+type Occurrence struct{ At, Next time.Time }
+
+// Occurrence returns the occurrence that a start at now belongs to: the latest one, or the next
+// if that is within [Skew]. It requires that [Calendar.Check] has passed.
+//
+// It includes a time that summer time skips. Cron starts that job late, and the start must not
+// be taken for a repetition of the day before.
+func (c *Calendar) Occurrence(now time.Time) Occurrence {
+	now = now.Add(Skew).Truncate(time.Second)
+	firstAfter := func(secondsAgo int) time.Time { return c.next(now.Add(-time.Duration(secondsAgo)*time.Second), true) }
+	passed := func(secondsAgo int) bool { return !firstAfter(secondsAgo).After(now) }
+	limit := 1
+	for !passed(limit) {
+		limit *= 2
+	}
+	return Occurrence{At: firstAfter(sort.Search(limit, passed)), Next: firstAfter(0)}
+}
+
+// Key returns the key of the occurrence's run, which is its time in UTC.
+func (o Occurrence) Key() string { return o.At.UTC().Format(time.RFC3339) }
+
+const (
+	// keysKept is about how many keys a frequent job leaves in the service.
+	keysKept = 3000
+	// The service's default and limit for the time to remember a run.
+	defaultRemember, maxRemember = 45 * 24 * time.Hour, 400 * 24 * time.Hour
+)
+
+// Remember returns for how long the occurrence's run should be remembered, or 0 if the service's
+// default suits it. It outlasts the next occurrence, because every start before that one has the
+// same key.
+func (o Occurrence) Remember() time.Duration {
+	gap := min(o.Next.Sub(o.At), maxRemember)
+	switch {
+	case gap < defaultRemember/keysKept:
+		return keysKept * gap
+	case gap+24*time.Hour > defaultRemember:
+		return min(gap+24*time.Hour, maxRemember)
+	}
+	return 0
+}
