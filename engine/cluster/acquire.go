@@ -5,10 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"holdfast"
 	"holdfast/engine/cluster/internal/mux"
+	"holdfast/internal/client/runs"
+	"holdfast/internal/runoption"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -43,7 +46,8 @@ type AcquireOptions struct {
 	// the characters of a lock name. A key that has run is refused with
 	// [holdfast.ErrClosed], and [RunOf] describes that run. The release records the
 	// outcome, which is a success unless it has [holdfast.Failed]. An acquire that fails,
-	// for example at a gate, leaves the key unused if it can still reach the service.
+	// for example at a gate, leaves the key unused, and so does a caller that dies before
+	// the acquire returns.
 	//
 	// It cannot be combined with OncePer, Shared or Limit. Until every member of the
 	// cluster supports it, the acquire fails with [holdfast.ErrUnsupported].
@@ -65,8 +69,15 @@ func (c *Client) Acquire(ctx context.Context, name string, o AcquireOptions, opt
 		return nil, &holdfast.Error{Op: op, Lock: name, Kind: holdfast.ErrInvalid, Err: err}
 	}
 	o.Value = bytes.Clone(o.Value) // the request may be sent again later
-	// A full slice expression, so that append never writes into the caller's.
-	opts = append(opts[:len(opts):len(opts)], holdfast.WithExtension(&extension{o}))
+	x := newExtension(o)
+	opts = slices.DeleteFunc(slices.Clone(opts), func(opt holdfast.AcquireOption) bool {
+		run, ok := opt.(runoption.Option)
+		if ok {
+			x.run = run.Request
+		}
+		return ok
+	})
+	opts = append(opts, holdfast.WithExtension(x))
 	if o.Try {
 		return c.locker.TryAcquire(ctx, name, opts...)
 	}
@@ -85,7 +96,7 @@ func (o AcquireOptions) Option() (holdfast.HoldOption, error) {
 		return nil, &holdfast.Error{Op: "acquire", Kind: holdfast.ErrInvalid, Err: err}
 	}
 	o.Value = bytes.Clone(o.Value)
-	return holdfast.WithExtension(&extension{o}), nil
+	return holdfast.WithExtension(newExtension(o)), nil
 }
 
 // maxValue is the longest value of a lock, in bytes (docs/reference/api.md).
@@ -116,7 +127,17 @@ func (o *AcquireOptions) check() error {
 }
 
 // extension carries AcquireOptions through the portable locker.
-type extension struct{ o AcquireOptions }
+type extension struct {
+	o   AcquireOptions
+	run *runs.Request // nil without a key
+}
+
+func newExtension(o AcquireOptions) *extension {
+	if o.OnceFor == "" {
+		return &extension{o: o}
+	}
+	return &extension{o, &runs.Request{Key: o.OnceFor, RetryFailed: o.RetryFailed, Remember: o.Remember}}
+}
 
 // Engine implements driver.Extension.
 func (*extension) Engine() string { return mux.EngineName }
@@ -126,8 +147,8 @@ func (x *extension) CheckSetMember() error {
 	if x.o.OncePer > 0 {
 		return errors.New("option OncePer in a lock set: a set that fails would use up the period; acquire this lock by itself")
 	}
-	if x.HasRunKey() {
-		return errors.New("option OnceFor in a lock set: a set that fails could use up the key; acquire this lock by itself")
+	if x.run != nil {
+		return x.run.CheckSetMember()
 	}
 	return nil
 }
@@ -139,12 +160,11 @@ func (x *extension) LockDelay() time.Duration { return x.o.LockDelay }
 // HasValue tells the locker not to try the lock ahead of its turn in a set.
 func (x *extension) HasValue() bool { return x.o.Value != nil }
 
-// HasRunKey tells the locker to check the service's version first, and to refund a grant
-// that it does not hand over.
-func (x *extension) HasRunKey() bool { return x.o.OnceFor != "" }
+// RunRequest implements [runs.Extension].
+func (x *extension) RunRequest() *runs.Request { return x.run }
 
 // RecordsOutcome tells the locker that the release decides whether the work runs again.
-func (x *extension) RecordsOutcome() bool { return x.HasRunKey() || x.o.RetryFailed }
+func (x *extension) RecordsOutcome() bool { return x.run != nil || x.o.RetryFailed }
 
 // Apply implements [mux.Extension]. Durations are rounded up to the wire's
 // milliseconds.
@@ -158,7 +178,7 @@ func (x *extension) Apply(m *holdfastv1.AcquireRequest) {
 	m.OncePerMs = wire.MillisUp(x.o.OncePer)
 	m.RetryFailed = x.o.RetryFailed
 	m.MaxHoldMs = wire.MillisUp(x.o.MaxHold)
-	if x.HasRunKey() {
-		m.OnceFor, m.RememberMs = &x.o.OnceFor, wire.MillisUp(x.o.Remember)
+	if r := x.run; r != nil {
+		m.OnceFor, m.RememberMs, m.AwaitOutcome, m.Schedule = &r.Key, wire.MillisUp(r.Remember), r.AwaitOutcome, r.Schedule
 	}
 }

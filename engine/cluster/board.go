@@ -24,7 +24,7 @@ func (b *Board) Value(value []byte) (holdfast.AcquireOption, error) {
 	if err := o.check(); err != nil {
 		return nil, &holdfast.Error{Op: "publish", Kind: holdfast.ErrInvalid, Err: err}
 	}
-	return holdfast.WithExtension(&extension{o}), nil
+	return holdfast.WithExtension(newExtension(o)), nil
 }
 
 // Put updates the value published with the token's grant. If the token is not

@@ -13,10 +13,22 @@ import (
 
 // A Schedule says when a job must succeed. It has either Cron or Every.
 type Schedule struct {
-	Cron     string        // five fields, or a name such as @daily
+	Cron     string        // five fields, or a name such as @daily; semicolons separate several
 	TimeZone string        // of Cron; default UTC
 	Every    time.Duration // the longest time between two successes
 	Grace    time.Duration // how long after it is due a run may succeed; Cron needs one
+	// AutomaticGrace replaces Grace. A run must then start within an hour, and succeed within an
+	// hour after the next occurrence. A job that runs more often has its own interval instead.
+	AutomaticGrace bool
+	// Failures is "per-key" to report a failed key until that key succeeds, or "until-success" to
+	// let any success end the report. By default, a success of "holdfast run --schedule" ends it.
+	Failures string
+}
+
+func (s Schedule) message() *holdfastv1.Schedule {
+	return &holdfastv1.Schedule{
+		Cron: s.Cron, TimeZone: s.TimeZone, EveryMs: wire.MillisUp(s.Every), GraceMs: wire.MillisUp(s.Grace), AutomaticGrace: s.AutomaticGrace, Failures: s.Failures,
+	}
 }
 
 // A Job is a lock that has runs, a schedule or a failure to start. Unknown times are zero.
@@ -29,14 +41,15 @@ type Job struct {
 	Succeeded                 time.Time // the end of the last success
 	LastRun                   *Run      // the newest that has ended or failed to start
 	FailedKeyCount            int
-	FailedKeys                []Run // the newest 3, or 1,000 with [JobFilter.Name]
+	FailedKeys                []Run     // the newest 3, or 1,000 with [JobFilter.Name]
+	Missed                    time.Time // an occurrence that got no run, for ten minutes after its deadline
 }
 
 // JobFilter selects jobs. The zero value selects all.
 type JobFilter struct {
 	Name, Prefix string // at most one of them
 	Declared     bool
-	Unhealthy    bool // overdue, or with failed keys
+	Unhealthy    bool // overdue, or with a missed occurrence or failed keys
 }
 
 const noSchedules = "cannot manage jobs"
@@ -47,10 +60,12 @@ func (c *Client) SetJob(ctx context.Context, name string, s Schedule, by string)
 	if s.Every < 0 || s.Grace < 0 {
 		return nil, nil, invalid(name, "set job: the interval or the grace is negative")
 	}
-	schedule := &holdfastv1.Schedule{Cron: s.Cron, TimeZone: s.TimeZone, EveryMs: wire.MillisUp(s.Every), GraceMs: wire.MillisUp(s.Grace)}
-	res, err := newerCall(ctx, c.mux, always, clients.SetJob, &holdfastv1.SetJobRequest{Lock: name, Schedule: schedule, By: by}, noSchedules)
+	res, err := newerCall(ctx, c.mux, always, clients.SetJob, &holdfastv1.SetJobRequest{Lock: name, Schedule: s.message(), By: by}, noSchedules)
 	if err != nil {
 		return nil, nil, err
+	}
+	if res.GetJob().GetSchedule().GetFailures() != s.Failures {
+		return nil, nil, &driver.Error{Kind: driver.Unsupported, Outcome: driver.Yes, Lock: name, Msg: "the job is declared, but the server ignored its rule for failures: upgrade every member"}
 	}
 	var occurrences []time.Time
 	for _, text := range res.GetOccurrences() {
@@ -59,8 +74,18 @@ func (c *Client) SetJob(ctx context.Context, name string, s Schedule, by string)
 	return jobOf(res.GetJob()), occurrences, nil
 }
 
-// RetireJob removes a job's schedule and ends its alerts until it runs again. Its keys stay
-// used. It is an audited operator call.
+// EnsureJob is [Client.SetJob] for a job that is neither declared nor retired. It returns
+// another job as it is. A refusal is not audited.
+func (c *Client) EnsureJob(ctx context.Context, name string, s Schedule, by string) (*Job, error) {
+	res, err := newerCall(ctx, c.mux, always, clients.EnsureJob, &holdfastv1.EnsureJobRequest{Lock: name, Schedule: s.message(), By: by}, "cannot declare a job for its run")
+	if err != nil {
+		return nil, err
+	}
+	return jobOf(res.GetJob()), nil
+}
+
+// RetireJob removes a job's schedule, and ends its alerts until it is declared again or has a run
+// without a schedule. Its keys stay used. It is an audited operator call.
 func (c *Client) RetireJob(ctx context.Context, name, by string) error {
 	_, err := newerCall(ctx, c.mux, ifNot, clients.RetireJob, &holdfastv1.RetireJobRequest{Lock: name, By: by}, noSchedules)
 	return err
@@ -130,10 +155,10 @@ func jobOf(m *holdfastv1.Job) *Job {
 	j := &Job{
 		Name: m.GetLock(), Retired: m.GetRetired(), Running: m.GetRunning(), Overdue: m.GetOverdue(),
 		NextDue: parseTime(m.GetNextDue()), Deadline: parseTime(m.GetDeadline()), Succeeded: parseTime(m.GetSucceeded()),
-		LastRun: runOf(m.GetLastRun()), FailedKeyCount: int(m.GetFailedKeyCount()),
+		LastRun: runOf(m.GetLastRun()), FailedKeyCount: int(m.GetFailedKeyCount()), Missed: parseTime(m.GetMissed()),
 	}
 	if s := m.GetSchedule(); s != nil {
-		j.Schedule = &Schedule{s.GetCron(), s.GetTimeZone(), wire.FromMillis(s.GetEveryMs()), wire.FromMillis(s.GetGraceMs())}
+		j.Schedule = &Schedule{s.GetCron(), s.GetTimeZone(), wire.FromMillis(s.GetEveryMs()), wire.FromMillis(s.GetGraceMs()), s.GetAutomaticGrace(), s.GetFailures()}
 	}
 	for _, r := range m.GetFailedKeys() {
 		j.FailedKeys = append(j.FailedKeys, *runOf(r))

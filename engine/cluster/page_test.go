@@ -48,7 +48,7 @@ func TestSessionPages(t *testing.T) {
 		c := newClient(t, s.addr, nil)
 		for range 3 {
 			own := newClient(t, s.addr, nil)
-			if _, err := own.Locker().Acquire(t.Context(), "shared", holdfast.WithExtension(&extension{AcquireOptions{Shared: true}})); err != nil {
+			if _, err := own.Locker().Acquire(t.Context(), "shared", holdfast.WithExtension(newExtension(AcquireOptions{Shared: true}))); err != nil {
 				t.Fatal(err)
 			}
 		}

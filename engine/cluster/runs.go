@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 	"unicode/utf8"
 
 	"holdfast"
 	"holdfast/driver"
-	"holdfast/fence"
+	"holdfast/internal/client/runs"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -29,34 +28,10 @@ const (
 
 // A Run is the latest attempt at one [AcquireOptions.OnceFor] key of a lock. Only the
 // newest 64 have a SessionID, Label, Host, Exit and Cause.
-type Run struct {
-	Key       string
-	Outcome   string // RunRunning, RunSucceeded, RunFailed or RunLost
-	Attempts  int    // runs of this key, including this one
-	Grant     uint64
-	SessionID uint64
-	Label     string
-	Host      string
-	// Started and Ended are times of day at the leader. Ended is zero while it is running.
-	Started, Ended time.Time
-	// StartedAgo and EndedAgo are ages at the time of the read. EndedAgo is 0 while it is
-	// running.
-	StartedAgo, EndedAgo time.Duration
-	// ForgetIn is the rest of [AcquireOptions.Remember]; 0 while it is running.
-	ForgetIn time.Duration
-	Exit     *Exit // nil unless the holder called [Client.SetExit]
-	// Cause says why a run was lost: its session "expired" or was "ended" by its client, an
-	// "operator" or "max-hold" took the grant, or the service was "restored". It may be empty.
-	Cause    string
-	Reason   string // why it did not start, if its client said so
-	Previous *Run   // the attempt before this one; a run keeps three
-}
+type Run = runs.Run
 
 // Exit says how the process of a run ended.
-type Exit struct {
-	Code   int
-	Signal string // that the process received, such as "SIGTERM", or ""
-}
+type Exit = runs.Exit
 
 // Attempt describes the run that a grant has started.
 type Attempt struct {
@@ -69,7 +44,7 @@ type Attempt struct {
 // returns the zero value.
 func (c *Client) AttemptOf(g *holdfast.Grant) (a Attempt) {
 	if s := c.mux.HolderOf(g.Token()); s != nil {
-		a.Number, a.ForgottenEarly = s.Attempt(g.Token().Number)
+		a.Number, a.ForgottenEarly = s.Attempt(g.Token())
 	}
 	return a
 }
@@ -82,7 +57,7 @@ func (c *Client) SetExit(g *holdfast.Grant, e Exit) error {
 		return invalid(g.Lock(), "set exit: signal %.64q: want at most %d bytes of UTF-8", e.Signal, wire.MaxSignal)
 	}
 	if s := c.mux.HolderOf(g.Token()); s != nil {
-		s.SetExit(g.Token().Number, int32(e.Code), e.Signal)
+		s.SetExit(g.Token(), int32(e.Code), e.Signal)
 	}
 	return nil
 }
@@ -93,7 +68,7 @@ func RunOf(err error) *Run {
 	if r := wire.RemoteOf(err); r != nil {
 		return runOf(r.Info.GetRun())
 	}
-	return nil
+	return runs.Of(err)
 }
 
 // parseTime returns the zero time for an absent one.
@@ -115,6 +90,7 @@ func runOf(m *holdfastv1.Run) *Run {
 		SessionID: m.GetSessionId(), Label: m.GetLabel(), Host: m.GetHost(), Started: parseTime(m.GetStarted()), Ended: parseTime(m.GetEnded()),
 		StartedAgo: wire.FromMillis(m.GetStartedAgoMs()), EndedAgo: wire.FromMillis(m.GetEndedAgoMs()),
 		ForgetIn: wire.FromMillis(m.GetForgetInMs()), Exit: exit, Cause: m.GetCause(), Reason: m.GetReason(), Previous: runOf(m.GetPrevious()),
+		Schedule: m.GetSchedule(),
 	}
 }
 
@@ -137,7 +113,7 @@ func (c *Client) CheckJobs(ctx context.Context, feature string) error {
 // while it is running. A call with an unknown outcome is not retried: it could clear a
 // later run.
 func (c *Client) ClearRun(ctx context.Context, name, key, by string) (*Run, error) {
-	if err := checkKey(key); err != nil {
+	if err := runs.CheckKey(key); err != nil {
 		return nil, invalid(name, "clear run: %v", err)
 	}
 	res, err := newerCall(ctx, c.mux, ifNot, clients.ClearRun, &holdfastv1.ClearRunRequest{Lock: name, Key: key, By: by}, "remembers no runs")
@@ -162,16 +138,5 @@ func (o *AcquireOptions) checkRun() error {
 	case o.Remember != 0 && o.Remember < time.Second:
 		return fmt.Errorf("option Remember %v: want 0, or at least 1s", o.Remember)
 	}
-	return checkKey(o.OnceFor)
-}
-
-// checkKey refuses a key that no message could carry. The service checks the rest.
-func checkKey(key string) error {
-	if key == "" || len(key) > wire.MaxRunKey {
-		return fmt.Errorf("key has %d bytes: want 1 to %d", len(key), wire.MaxRunKey)
-	}
-	if err := fence.ValidateLockName(key); err != nil {
-		return errors.New("key " + strings.TrimPrefix(err.Error(), fence.ErrMalformed.Error()+": lock name "))
-	}
-	return nil
+	return runs.CheckKey(o.OnceFor)
 }

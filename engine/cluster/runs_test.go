@@ -56,6 +56,35 @@ func TestOnceForRecordsOnlyRealSuccesses(t *testing.T) {
 	})
 }
 
+// expellingGate ends the session that arms it, as a pause beyond the lease would.
+type expellingGate struct{ operator *Client }
+
+func (g expellingGate) Arm(ctx context.Context, t fence.Token) error {
+	l, err := g.operator.Get(ctx, t.Lock, GetOptions{})
+	if err != nil {
+		return err
+	}
+	return g.operator.ExpelSession(ctx, l.Holders[0].SessionID, "tester")
+}
+
+// The key of a holder that lost its session while it armed a gate stayed used.
+func TestKeyIsUsedWhenTheAcquireReturns(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		addr, ctx, monday := startService(t).addr, t.Context(), AcquireOptions{OnceFor: "monday"}
+		c, operator := newClient(t, addr, nil), newClient(t, addr, nil)
+		if _, err := c.Acquire(ctx, "job", monday, holdfast.Arm(expellingGate{operator})); err == nil {
+			t.Fatal("the work began without a session")
+		}
+		// A locker without tokens must confirm too.
+		hold := must[*holdfast.Hold](t)(newClient(t, addr, nil).Locker().Efficiency().Acquire(ctx, "job", must[holdfast.HoldOption](t)(monday.Option())))
+		testutil.Check(t, expellingGate{operator}.Arm(ctx, fence.Token{Lock: hold.Lock()}))
+		if _, err := operator.Acquire(ctx, "job", monday); RunOf(err) == nil || RunOf(err).Outcome != RunLost || RunOf(err).Attempts != 1 {
+			t.Fatalf("got %v, want the first attempt's loss", err)
+		}
+	})
+}
+
 func TestOnceForRefusesBadOptions(t *testing.T) {
 	t.Parallel()
 	for want, o := range map[string]AcquireOptions{
@@ -93,7 +122,7 @@ func TestOnceForIsNotGrantedByAnOlderServer(t *testing.T) {
 
 		// A request that gets past that check is caught by its grant.
 		req := request("job", 0, 1)
-		req.Extension = &extension{o}
+		req.Extension = newExtension(o)
 		if _, err := openOne(t, startMux(t, f.Addr)).Acquire(t.Context(), req); driver.KindOf(err) != driver.Unsupported {
 			t.Fatalf("got %v, want unsupported", err)
 		}

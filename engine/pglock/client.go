@@ -1,6 +1,7 @@
 package pglock
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"database/sql"
@@ -16,6 +17,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/internal/lazyregexp"
+	"holdfast/internal/pgruns"
 	"holdfast/internal/pgsetup"
 )
 
@@ -73,16 +75,15 @@ type engine struct {
 	route     atomic.Pointer[route]
 	config    atomic.Pointer[pgconn.Config] // of db; nil until known
 	searching atomic.Bool
+	hasRuns   atomic.Bool // the table of runs exists
 }
 
 // Engine returns the driver used by [New], for [holdfast.NewFencedLocker] or
 // [holdfast.NewEfficiencyLocker]. An empty schema means DefaultSchema.
 func Engine(ctx context.Context, db *sql.DB, schema string) (driver.Fenced, error) {
-	if schema == "" {
-		schema = DefaultSchema
-	}
-	if !schemaName().MatchString(schema) || strings.HasPrefix(schema, "pg_") {
-		return nil, fmt.Errorf("%w: pglock: schema is %q: want 1–63 characters from a-z, 0-9 and _, not starting with a digit or pg_", holdfast.ErrInvalid, schema)
+	schema, err := checkSchema(schema)
+	if err != nil {
+		return nil, err
 	}
 	e := &engine{db: db, schema: schema}
 	e.open, e.end = context.WithCancel(context.Background())
@@ -97,10 +98,18 @@ func Engine(ctx context.Context, db *sql.DB, schema string) (driver.Fenced, erro
 
 var schemaName = lazyregexp.New(`^[a-z_][a-z0-9_]{0,62}$`)
 
+// checkSchema returns the schema that a setting selects.
+func checkSchema(schema string) (string, error) {
+	if schema != "" && !schemaName().MatchString(schema) || strings.HasPrefix(schema, "pg_") {
+		return "", fmt.Errorf("%w: pglock: schema is %q: want 1–63 characters from a-z, 0-9 and _, not starting with a digit or pg_", holdfast.ErrInvalid, schema)
+	}
+	return cmp.Or(schema, DefaultSchema), nil
+}
+
 // countObjects reads the catalogue itself: what answers by name may answer from
 // before somebody else's commit.
 const countObjects = `SELECT count(*) FROM (SELECT relname, relnamespace FROM pg_class UNION ALL SELECT proname, pronamespace FROM pg_proc) AS o
-WHERE relname >= 'holdfast_lock' AND relname < 'holdfast_locl' AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = $1::text)`
+WHERE relname >= $2::text::name AND relname < ($2::text || '~')::name AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = $1::text)`
 
 // checkServer is the probe for the first route.
 func checkServer(ctx context.Context, conn *pgx.Conn) error {
@@ -133,15 +142,15 @@ func (e *engine) prepare(ctx context.Context) error {
 	db := e.route.Load().db
 	var objects, version int
 	readVersion := func() error {
-		return db.QueryRowContext(ctx, inSchema(`SELECT version FROM @.holdfast_lock_domain`, e.schema), pgx.QueryExecModeExec).Scan(&version)
+		return db.QueryRowContext(ctx, pgruns.InSchema(`SELECT version FROM @.holdfast_lock_domain`, e.schema), pgx.QueryExecModeExec).Scan(&version)
 	}
-	err := db.QueryRowContext(ctx, countObjects, pgx.QueryExecModeExec, e.schema).Scan(&objects)
+	err := db.QueryRowContext(ctx, countObjects, pgx.QueryExecModeExec, e.schema, objectPrefix).Scan(&objects)
 	if err == nil && objects > 0 {
 		err = readVersion()
 	}
 	incomplete := err == nil && objects < schemaObjects && (version == 0 || version == schemaVersion)
 	if incomplete || errors.Is(err, sql.ErrNoRows) || pgsetup.SQLState(err) == undefinedTable {
-		if err := e.install(ctx, db); err != nil {
+		if err := e.install(ctx, db, objectPrefix, schemaObjects, installScript); err != nil {
 			return fmt.Errorf("cannot create the tables of schema %s: %w", e.schema, err)
 		}
 		err = readVersion()
@@ -155,8 +164,9 @@ func (e *engine) prepare(ctx context.Context) error {
 	return nil
 }
 
-// install creates the objects that are missing, which another client may have done meanwhile.
-func (e *engine) install(ctx context.Context, db *sql.DB) error {
+// install creates the objects with a prefix that are missing, which another client may have done
+// meanwhile. script gets the number of those that exist, of a total of want.
+func (e *engine) install(ctx context.Context, db *sql.DB, prefix string, want int, script func(existing int) string) error {
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
@@ -167,13 +177,13 @@ func (e *engine) install(ctx context.Context, db *sql.DB) error {
 	if _, err := tx.ExecContext(ctx, `SELECT set_config('idle_in_transaction_session_timeout', '5s', true), pg_advisory_xact_lock(hashtext('holdfast_lock'))`); err != nil {
 		return err
 	}
-	if err := tx.QueryRowContext(ctx, `SELECT (`+countObjects+`), (`+pgsetup.Restorer+`)`, pgx.QueryExecModeExec, e.schema).Scan(&objects, &restorer); err != nil {
+	if err := tx.QueryRowContext(ctx, `SELECT (`+countObjects+`), (`+pgsetup.Restorer+`)`, pgx.QueryExecModeExec, e.schema, prefix).Scan(&objects, &restorer); err != nil {
 		return err
 	}
-	if objects > 0 && objects < schemaObjects && restorer != 0 {
+	if objects > 0 && objects < want && restorer != 0 {
 		return fmt.Errorf("they are incomplete, and session %d may be restoring them: %w", restorer, pgsetup.ErrRestoring)
 	}
-	if err := pgsetup.Create(ctx, tx, inSchema(installScript(objects), e.schema)); errors.Is(err, pgsetup.ErrPublished) {
+	if err := pgsetup.Create(ctx, tx, pgruns.InSchema(script(objects), e.schema)); errors.Is(err, pgsetup.ErrPublished) {
 		return fmt.Errorf("%w: %w", holdfast.ErrInvalid, err)
 	} else if err != nil {
 		return err
@@ -195,8 +205,8 @@ func (e *engine) Close() error {
 // Open implements driver.Driver.
 func (e *engine) Open(ctx context.Context, req driver.OpenRequest) (driver.Session, error) {
 	s := &session{e: e, id: newID(), ttl: req.TTL}
-	s.mu.requests = make(map[string]bool)
-	_, err := e.call(ctx, "open", false, s.id, req.TTL.Milliseconds(), e.bell.channel, req.Label, req.Host)
+	s.mu.requests, s.mu.runs = make(map[string]bool), make(map[string]*heldRun)
+	_, err := e.call(ctx, "lock_open", false, s.id, req.TTL.Milliseconds(), e.bell.channel, req.Label, req.Host)
 	if err != nil {
 		return nil, err
 	}

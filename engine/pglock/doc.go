@@ -11,4 +11,6 @@
 //
 // Waiters are woken by NOTIFY on one dedicated connection. Behind a pooler, where
 // that is not possible, they poll ten times a second.
+//
+// [OnceFor] runs a job once for each key, and keeps the runs in a fifth table.
 package pglock

@@ -18,6 +18,7 @@ import (
 
 	"holdfast"
 	"holdfast/internal/client/endpoint"
+	"holdfast/internal/pgruns"
 	"holdfast/internal/pgsetup"
 )
 
@@ -112,7 +113,7 @@ func (e *engine) search() {
 		defer cancel()
 		// The row lock changes nothing but is logged, so this commit fails on a
 		// standby and hangs on a primary that has lost its synchronous standby.
-		write := inSchema(`SELECT @.holdfast_lock_durably() FROM @.holdfast_lock_domain FOR KEY SHARE`, e.schema)
+		write := pgruns.InSchema(`SELECT @.holdfast_lock_durably() FROM @.holdfast_lock_domain FOR KEY SHARE`, e.schema)
 		_ = e.findPrimary(ctx, func(ctx context.Context, c *pgx.Conn) error { // the next failed statement searches again
 			_, err := c.Exec(ctx, write)
 			return err

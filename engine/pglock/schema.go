@@ -2,7 +2,6 @@ package pglock
 
 import (
 	"strconv"
-	"strings"
 
 	"holdfast/internal/pgsetup"
 )
@@ -247,8 +246,11 @@ END
 $body$;
 `
 
-// schemaObjects is the number of relations and functions in schema.
-const schemaObjects = 21
+// The relations and functions of schema all begin with objectPrefix, and there are schemaObjects of them.
+const (
+	objectPrefix  = "holdfast_lock"
+	schemaObjects = 21
+)
 
 // installScript creates what is missing beside a number of existing objects.
 //
@@ -272,6 +274,3 @@ IF FOUND AND ` + strconv.Itoa(existing) + ` > 0 AND has_table_privilege(to_regcl
 END IF;
 END $do$`
 }
-
-// inSchema fills a schema in for the @ of a text; it may be a keyword.
-func inSchema(text, schema string) string { return strings.ReplaceAll(text, "@", `"`+schema+`"`) }

@@ -6,16 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"holdfast/driver"
 	"holdfast/engine/internal/plain"
-	"holdfast/fence"
+	"holdfast/internal/client/runs"
+	"holdfast/internal/pgruns"
 )
 
 // session implements [driver.Session]. All that counts is in the database.
@@ -24,11 +25,14 @@ type session struct {
 	id  string
 	ttl time.Duration
 
+	confirmsRuns atomic.Bool // see [session.CheckRunKeys]
+
 	mu struct {
 		sync.Mutex
 		// requests are those that were neither refused nor given back; true: what
 		// was granted has been handed out.
 		requests map[string]bool
+		runs     map[string]*heldRun // of those that are held with a key
 	}
 }
 
@@ -40,6 +44,8 @@ type answer struct {
 	Domain      string
 	Incarnation string
 	Waiters     int
+	Attempt     int
+	Run         runs.Run // that has used the key
 	Holder      *struct {
 		Session, Label, Host string
 		Number               uint64
@@ -67,7 +73,7 @@ func (e *engine) call(ctx context.Context, function string, repeated bool, args 
 		}
 		holes[i] = fmt.Sprintf("$%d::%s", i+1, kind)
 	}
-	query := inSchema(fmt.Sprintf("@.holdfast_lock_%s(%s)", function, strings.Join(holes, ", ")), e.schema)
+	query := pgruns.InSchema(fmt.Sprintf("@.holdfast_%s(%s)", function, strings.Join(holes, ", ")), e.schema)
 	leave, err := e.share.enter(ctx, function)
 	if err != nil {
 		return a, &driver.Error{Kind: driver.Unavailable, Err: fmt.Errorf("waiting for one of the pool's connections: %w", err)}
@@ -80,7 +86,7 @@ func (e *engine) call(ctx context.Context, function string, repeated bool, args 
 		return a, &driver.Error{Kind: driver.Unavailable, Msg: "the session ended during the call"}
 	}
 	if err := json.Unmarshal([]byte(*r.text), &a); err != nil {
-		return a, &driver.Error{Kind: driver.Internal, Err: fmt.Errorf("holdfast_lock_%s returned %q: %w", function, *r.text, err)}
+		return a, &driver.Error{Kind: driver.Internal, Err: fmt.Errorf("holdfast_%s returned %q: %w", function, *r.text, err)}
 	}
 	if a.State == "held" && !r.wrote {
 		// Another transaction made the grant during this look, and its wait for the
@@ -139,7 +145,7 @@ func (s *session) Keepalive(ctx context.Context) (p driver.Pulse, err error) {
 	s.mu.Lock()
 	missing := maps.Clone(s.mu.requests)
 	s.mu.Unlock()
-	a, err := s.e.call(ctx, "keepalive", true, s.id)
+	a, err := s.e.call(ctx, "lock_keepalive", true, s.id)
 	if err != nil {
 		return p, err
 	}
@@ -178,6 +184,10 @@ func (s *session) forget(ctx context.Context, ghosts []string) {
 // Acquire implements driver.Session. It looks at the request again when the
 // bell rings for it, and every so often.
 func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (driver.Grant, error) {
+	run, _ := req.Extension.(*runs.Request)
+	if run != nil {
+		req.Extension = nil
+	}
 	if err := plain.Check("pglock", req); err != nil {
 		return driver.Grant{}, err
 	}
@@ -188,11 +198,9 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 	rung, forget := s.e.bell.expect(s.id + "." + grantID(req.ID))
 	defer forget()
 	for ; ; repeated = true {
-		a, err := s.ask(ctx, req, repeated)
+		a, err := s.ask(ctx, req, run, repeated)
 		if driver.OutcomeOf(err) == driver.No {
-			s.mu.Lock()
-			delete(s.mu.requests, grantID(req.ID))
-			s.mu.Unlock()
+			s.forgetRequest(req.ID)
 		}
 		if err != nil {
 			return driver.Grant{}, about(err, req.Lock)
@@ -209,11 +217,26 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 	}
 }
 
-// ask is bounded, since a line may fall silent and its end never be told.
-func (s *session) ask(ctx context.Context, req driver.AcquireRequest, repeated bool) (answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, min(max(s.ttl/4, time.Second), 10*time.Second))
+func (s *session) forgetRequest(id driver.RequestID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.mu.requests, grantID(id))
+	delete(s.mu.runs, grantID(id))
+}
+
+// bounded limits one call, because a connection may fall silent without being closed.
+func (s *session) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, min(max(s.ttl/4, time.Second), 10*time.Second))
+}
+
+// ask sends a request, or looks at it again. run is nil unless it has a key.
+func (s *session) ask(ctx context.Context, req driver.AcquireRequest, run *runs.Request, repeated bool) (answer, error) {
+	ctx, cancel := s.bounded(ctx)
 	defer cancel()
-	return s.e.call(ctx, "acquire", repeated, s.id, int64(req.ID.Lane), int64(req.ID.N), req.Lock, req.Try)
+	if run != nil {
+		return s.askForRun(ctx, req, run, repeated)
+	}
+	return s.e.call(ctx, "lock_acquire", repeated, s.id, int64(req.ID.Lane), int64(req.ID.N), req.Lock, req.Try)
 }
 
 // about names the lock in an error.
@@ -229,7 +252,7 @@ func (s *session) final(a answer, req driver.AcquireRequest) (driver.Grant, erro
 	no := &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Lock: req.Lock}
 	switch {
 	case a.State == "held" && a.Lock == req.Lock:
-		t, err := a.token(a.Lock, a.Number, a.Incarnation)
+		t, err := pgruns.Token(a.Lock, a.Number, a.Domain, a.Incarnation)
 		if err != nil {
 			return driver.Grant{}, &driver.Error{Kind: driver.Internal, Lock: req.Lock, Err: err}
 		}
@@ -243,12 +266,14 @@ func (s *session) final(a answer, req driver.AcquireRequest) (driver.Grant, erro
 			if h.Session == s.id {
 				no.Kind = driver.HeldByYou
 			}
-			t, _ := a.token(req.Lock, h.Number, h.Incarnation) // for people
+			t, _ := pgruns.Token(req.Lock, h.Number, a.Domain, h.Incarnation) // for people
 			no.Holder = &driver.Holder{
 				Label: h.Label, Host: h.Host, Session: h.Session, GrantNumber: h.Number,
 				Token: t.String(), Held: time.Duration(h.Held) * time.Millisecond,
 			}
 		}
+	case a.State == "used":
+		no.Kind, no.Err = driver.Closed, &runs.UsedError{Run: a.Run}
 	case a.State == "over":
 		no.Kind, no.Msg = driver.Cancelled, "the request was cancelled, or its grant was released"
 	case a.State == "settled":
@@ -256,19 +281,8 @@ func (s *session) final(a answer, req driver.AcquireRequest) (driver.Grant, erro
 	default:
 		no.Msg = fmt.Sprintf("the request is known, with state %q for lock %q", a.State, a.Lock)
 	}
-	s.mu.Lock()
-	delete(s.mu.requests, grantID(req.ID))
-	s.mu.Unlock()
+	s.forgetRequest(req.ID)
 	return driver.Grant{}, no
-}
-
-func (a answer) token(lock string, number uint64, incarnation string) (fence.Token, error) {
-	d, err := fence.ParseDomain(a.Domain)
-	if err != nil {
-		return fence.Token{}, err
-	}
-	i, err := strconv.ParseUint(incarnation, 16, 64)
-	return fence.Token{Domain: d, Incarnation: fence.Incarnation(i), Lock: lock, Mode: fence.Exclusive, Number: number}, err
 }
 
 // grantID names a request, and what it got.
@@ -284,10 +298,8 @@ func requestOf(grant string) (id driver.RequestID, err error) {
 
 // Cancel implements driver.Session.
 func (s *session) Cancel(ctx context.Context, id driver.RequestID) error {
-	s.mu.Lock()
-	delete(s.mu.requests, grantID(id))
-	s.mu.Unlock()
-	_, err := s.e.call(ctx, "drop", true, s.id, int64(id.Lane), int64(id.N))
+	s.forgetRequest(id)
+	_, err := s.e.call(ctx, "lock_drop", true, s.id, int64(id.Lane), int64(id.N))
 	return err
 }
 
@@ -297,11 +309,21 @@ func (s *session) Release(ctx context.Context, req driver.ReleaseRequest) error 
 	if err != nil {
 		return err
 	}
+	s.mu.Lock()
+	run, hasRun := heldRun{}, s.mu.runs[req.Grant] != nil
+	if hasRun {
+		run = *s.mu.runs[req.Grant]
+		s.mu.requests[req.Grant] = false // a keepalive must not report it as revoked
+	}
+	s.mu.Unlock()
+	if hasRun {
+		return s.releaseRun(ctx, id, run, req.Failed)
+	}
 	return s.Cancel(ctx, id)
 }
 
 // End implements driver.Session.
 func (s *session) End(ctx context.Context) error {
-	_, err := s.e.call(ctx, "end", true, s.id)
+	_, err := s.e.call(ctx, "lock_end", true, s.id)
 	return err
 }

@@ -51,9 +51,9 @@ func shareOf(db *sql.DB) (s *share, leave func()) {
 func (s *share) enter(ctx context.Context, function string) (leave func(), err error) {
 	places := s.takes
 	switch function {
-	case "keepalive":
+	case "lock_keepalive":
 		places = nil
-	case "drop", "end":
+	case "lock_drop", "lock_end", "run_confirm", "run_release":
 		places = s.gives
 	}
 	if places == nil {

@@ -20,6 +20,7 @@ import (
 	"holdfast/engine/pglock"
 	"holdfast/internal/client/endpoint"
 	"holdfast/internal/input/pgaddr"
+	"holdfast/internal/pgruns"
 )
 
 // postgres is a database.
@@ -62,7 +63,7 @@ func parsePostgres(text string, secure func() *tls.Config) (*System, error) {
 		config.Fallbacks = others
 	}
 	return &System{
-		Name: "PostgreSQL", Fenced: true, shown: "postgres://" + strings.Join(hosts, ",") + "/" + cmp.Or(config.Database, config.User),
+		Name: "PostgreSQL", Fenced: true, KeepsRuns: true, shown: "postgres://" + strings.Join(hosts, ",") + "/" + cmp.Or(config.Database, config.User),
 		kind: &postgres{config, secure}, dial: d,
 	}, nil
 }
@@ -111,7 +112,31 @@ func (p *postgres) open(ctx context.Context, place string, o *holdfast.Options) 
 	defer cancel()
 	db := p.connect()
 	l, err := pglock.New(ctx, db, &pglock.Options{Options: *o, Schema: schema(place)})
-	return fenced(l, explained(err), db.Close)
+	line, err := fenced(l, explained(err), db.Close)
+	if err == nil {
+		line.Runs = &pgruns.Store{DB: db, Schema: cmp.Or(schema(place), pglock.DefaultSchema)}
+	}
+	return line, err
+}
+
+// WithRuns calls use with the runs of a system that keeps them. It opens no session, and creates
+// no table.
+func (s *System) WithRuns(use func(pgruns.Store) error) error {
+	db := s.kind.(*postgres).connectToPrimary()
+	defer db.Close()
+	err := use(pgruns.Store{DB: db, Schema: pglock.DefaultSchema})
+	if said, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return fmt.Errorf("%s (SQLSTATE %s)", said.Message, said.Code)
+	} else if err != nil {
+		return away(err)
+	}
+	return nil
+}
+
+func (p *postgres) connectToPrimary() *sql.DB {
+	primary := postgres{p.config.Copy(), p.secure}
+	primary.config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
+	return primary.connect()
 }
 
 // explained tells a database that does not let us in from one that is not there.
@@ -126,9 +151,7 @@ func explained(err error) error {
 }
 
 func (p *postgres) clear(ctx context.Context, place string) error {
-	primary := postgres{p.config.Copy(), p.secure}
-	primary.config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
-	db := primary.connect()
+	db := p.connectToPrimary()
 	_, err := db.ExecContext(ctx, `DROP SCHEMA IF EXISTS `+pgx.Identifier{schema(place)}.Sanitize()+` CASCADE`)
 	return errors.Join(err, db.Close())
 }

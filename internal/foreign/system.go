@@ -13,6 +13,7 @@ import (
 	"holdfast/driver"
 	"holdfast/internal/client/endpoint"
 	"holdfast/internal/input/pgaddr"
+	"holdfast/internal/pgruns"
 )
 
 // A System is a lock system that an address names. Nothing is sent before Open.
@@ -21,9 +22,11 @@ type System struct {
 	Name string
 	// Fenced says whether its locks have fencing tokens.
 	Fenced bool
-	shown  string
-	kind   kind
-	dial   *dialler
+	// KeepsRuns says whether it can run a job once for each key.
+	KeepsRuns bool
+	shown     string
+	kind      kind
+	dial      *dialler
 }
 
 // String returns the address without user and password.
@@ -43,7 +46,9 @@ type Line struct {
 	Fenced *holdfast.FencedLocker
 	// Efficiency has the same locks without tokens, on every system.
 	Efficiency *holdfast.EfficiencyLocker
-	free       func() error // what is below the locker
+	// Runs reads the runs of jobs; nil on a system that keeps none.
+	Runs *pgruns.Store
+	free func() error // what is below the locker
 }
 
 // Close gives everything back, and leaves no connection.

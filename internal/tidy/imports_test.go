@@ -36,8 +36,8 @@ var allowedImports = map[string][]string{
 	"elect":           {"", "fence"},
 	"shard":           {"", "fence", "engine/cluster"},
 	"idempotency":     nil,
-	"engine":          {"", "fence", "driver", "internal/client", "engine/internal"},
-	"engine/cluster":  {"", "fence", "driver", "internal/client", "wire", "internal/sessionconn", "internal/input", "server/tlsfiles"},
+	"engine":          {"", "fence", "driver", "internal/client", "engine/internal", "internal/pgruns"},
+	"engine/cluster":  {"", "fence", "driver", "internal/client", "wire", "internal/sessionconn", "internal/input", "internal/runoption", "server/tlsfiles"},
 	"engine/memlock":  {"", "fence", "driver", "server/core", "server/lease"},
 	"adaptor":         {"", "fence", "driver", "engine", "elect"},
 
@@ -45,7 +45,10 @@ var allowedImports = map[string][]string{
 	"internal/client/clientconfig": with(leaves, "server/tlsfiles"),
 	"internal/client/inflight":     nil,
 	"internal/client/watchdog":     {"internal/client/inflight"},
-	"internal/foreign":             with(leaves, "", "driver", "engine", "internal/client"),
+	"internal/foreign":             with(leaves, "", "driver", "engine", "internal/client", "internal/pgruns"),
+	"internal/pgruns":              {"fence", "internal/client/runs"},
+	"internal/runoption":           {"", "internal/client/runs"},
+	"internal/calendar":            {"internal/input"},
 	"internal/sessionconn":         {"wire"},
 
 	// The gates.
@@ -56,7 +59,7 @@ var allowedImports = map[string][]string{
 	"gate/connectgate": {"fence", "gate/door"},
 
 	// The server.
-	"server":          with(leaves, "wire", "fence", "driver", "internal/node", "internal/sessionconn", "internal/client/endpoint"),
+	"server":          with(leaves, "wire", "fence", "driver", "internal/node", "internal/sessionconn", "internal/client/endpoint", "internal/calendar"),
 	"server/backup":   {"server/core", "server/store", "internal/node/keyspace", "internal/platform"},
 	"server/core":     {"internal/node/keyspace", "internal/node/policy", "internal/node/tree"},
 	"server/lease":    {"server/core", "internal/node/tree"},
@@ -71,7 +74,7 @@ var allowedImports = map[string][]string{
 
 	// Programs.
 	"cmd/holdfast":         {"cmd/internal/cli"},
-	"cmd/internal/cli":     with(product, "lab", "internal/harness", "internal/client/clientconfig", "internal/node/policy"),
+	"cmd/internal/cli":     with(product, "lab", "internal/harness", "internal/client/clientconfig", "internal/client/runs", "internal/node/policy", "internal/calendar", "internal/pgruns", "internal/runoption"),
 	"cmd/internal/manuals": {"cmd/internal/cli"},
 	"internal/harness":     product,
 	"sim":                  with(stateMachines, "server/backup", "internal/node", "internal/client/watchdog", "fence", "gate/memgate"),

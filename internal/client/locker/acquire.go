@@ -145,7 +145,7 @@ func (c *Client) restartBackoff(ctx context.Context, restarts int) {
 	}
 }
 
-// prepare arms the gates and starts the liveness check. On failure it releases the grant.
+// prepare arms the gates, confirms a run and starts the liveness check. On failure it releases the grant.
 func (h *Handle) prepare(ctx context.Context, req *Request) error {
 	ready := false
 	defer func() {
@@ -154,6 +154,9 @@ func (h *Handle) prepare(ctx context.Context, req *Request) error {
 		}
 	}()
 	if err := h.armAndCheck(ctx, req); err != nil {
+		return err
+	}
+	if err := h.confirmRun(ctx, req.Op()); err != nil {
 		return err
 	}
 	h.activate(req)

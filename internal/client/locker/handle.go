@@ -26,8 +26,8 @@ type Handle struct {
 	untilClose  bool
 	hasLiveness bool
 	lockDelay   time.Duration
-	hasRunKey   bool
-	hasOutcome  bool // the service records the result that the release carries
+	run         *heldRun // nil without a key
+	hasOutcome  bool     // the service records the result that the release carries
 
 	// dropped is set when the LeaseContext is garbage collected. The session's next tick
 	// acts on it, because the runtime's cleanup goroutine must not touch the timers of a

@@ -5,37 +5,38 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/client/runs"
 )
 
-// runExtension is the [driver.Extension] of an engine that remembers runs by their key.
-type runExtension interface{ HasRunKey() bool }
-
-// runSession is the [driver.Session] of such an engine.
-type runSession interface {
-	// CheckRunKeys fails unless the service honours keys.
-	CheckRunKeys(ctx context.Context) error
-	// RefundRun leaves the key of a held grant unused.
-	RefundRun(ctx context.Context, t fence.Token) error
+// A heldRun is the part of a [Handle] whose request has a key.
+type heldRun struct {
+	*runs.Request
+	session runs.Session
+	token   fence.Token // also for a locker that hides tokens
 }
 
-func hasRunKey(x driver.Extension) bool {
-	r, ok := x.(runExtension)
-	return ok && r.HasRunKey()
-}
-
-// checkRunKey keeps a request with a key from a service that would ignore the key. Other
-// engines refuse the extension themselves.
-func (s *session) checkRunKey(ctx context.Context, req *Request) error {
-	if !hasRunKey(req.Extension) {
+// runOf returns nil unless x has a key, and the engine remembers runs. Other engines refuse the
+// extension themselves.
+func (s *session) runOf(x driver.Extension) *heldRun {
+	extension, ok := x.(runs.Extension)
+	if !ok || extension.RunRequest() == nil {
 		return nil
 	}
-	rs, ok := s.ds.(runSession)
-	if !ok {
+	if rs, ok := s.ds.(runs.Session); ok {
+		return &heldRun{Request: extension.RunRequest(), session: rs}
+	}
+	return nil
+}
+
+// checkRunKey keeps a request with a key from a service that would ignore the key.
+func (s *session) checkRunKey(ctx context.Context, req *Request) error {
+	run := s.runOf(req.Extension)
+	if run == nil {
 		return nil
 	}
 	call, cancel := context.WithTimeout(ctx, max(s.c.cfg.OpenTimeout, s.c.cfg.TTL))
 	defer cancel()
-	err := callError(rs.CheckRunKeys(call))
+	err := callError(run.session.CheckRunKeys(call))
 	if err == nil {
 		return nil
 	}
@@ -46,14 +47,38 @@ func (s *session) checkRunKey(ctx context.Context, req *Request) error {
 	return s.c.cfg.Errors.CallFailed(req.Op(), req.Lock, kind, err)
 }
 
+// confirmRun uses up the key of a grant that is about to be handed over.
+func (h *Handle) confirmRun(ctx context.Context, op string) error {
+	switch {
+	case h.run == nil:
+		return nil
+	case h.run.TakeOver != nil:
+		h.run.TakeOver(h.run.session)
+		return nil
+	}
+	call, cancel := context.WithCancel(h.context())
+	defer cancel()
+	defer context.AfterFunc(ctx, cancel)()
+	err := callError(h.run.session.ConfirmRun(call, h.run.token))
+	switch loss := h.Loss(); {
+	case loss != nil:
+		return h.wrap(op, nil, loss)
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return h.wrap(op, nil, contextError(ctx))
+	}
+	return h.wrap(op, kindOf(err), err)
+}
+
 // releaseUnused releases a grant that its caller never received. No work was done, so the
 // release must not report a success, and a key is refunded first. An unconfirmed release
 // continues in the background.
 func (h *Handle) releaseUnused(ctx context.Context) {
-	if rs, ok := h.s.ds.(runSession); ok && h.hasRunKey {
+	if h.run != nil {
 		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.s.c.releaseTimeout())
 		defer cancel()
-		if err := rs.RefundRun(call, h.token); err != nil {
+		if err := h.run.session.RefundRun(call, h.run.token); err != nil {
 			h.s.c.cfg.Logger.Warn("failed to refund the key of an unused grant", "lock", h.lock, "error", err)
 		}
 	}

@@ -190,7 +190,9 @@ func (s *session) grant(a *watchdog.Action, g *driver.Grant) {
 	if x, ok := w.extension.(delayExtension); ok {
 		w.h.lockDelay = x.LockDelay()
 	}
-	w.h.hasRunKey = hasRunKey(w.extension)
+	if w.h.run = s.runOf(w.extension); w.h.run != nil {
+		w.h.run.token = g.Token
+	}
 	if x, ok := w.extension.(outcomeExtension); ok {
 		w.h.hasOutcome = x.RecordsOutcome()
 	}

@@ -55,6 +55,7 @@ func (c *call) setAcquire(req driver.AcquireRequest) *driver.Error {
 		f := new(outFrame)
 		f.fill(c)
 		x.Apply(&f.acquire)
+		f.acquire.ConfirmRun = f.acquire.OnceFor != nil && c.sess.confirmsRuns.Load()
 		c.frame = &f.frame
 	default:
 		return &driver.Error{

@@ -2,6 +2,7 @@ package mux
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"holdfast/driver"
@@ -21,6 +22,8 @@ type Session struct {
 	ttl       time.Duration
 	streamRef *holdfastv1.SessionRef // names the session on an attached stream
 	lost      chan struct{}          // closed when lostErr is set
+
+	confirmsRuns atomic.Bool // see [Session.CheckRunKeys]
 
 	// The remaining fields are guarded by Mux.mu.
 

@@ -1,0 +1,54 @@
+package pglock
+
+import (
+	"context"
+	"database/sql"
+	"time"
+
+	"holdfast"
+	"holdfast/internal/client/runs"
+	"holdfast/internal/pgruns"
+)
+
+// RunOptions are the settings of [OnceFor]. Zero fields select the defaults.
+type RunOptions struct {
+	// RetryFailed lets a key run again unless it has succeeded. The acquire then waits for a key
+	// that is running.
+	RetryFailed bool
+	// Remember is how long the run is remembered after its end, from 1 s to 400 days. The default
+	// is 45 days. A forgotten key runs again.
+	Remember time.Duration
+}
+
+// OnceFor makes an acquire run one occurrence of a job, such as a date. The key has at most 128
+// bytes, with the characters of a lock name. A key that has run is refused with
+// [holdfast.ErrClosed], and [RunOf] describes that run.
+//
+// The release records the outcome, which is a success unless it has [holdfast.Failed]. A run
+// whose session ends is lost. An acquire that fails leaves the key unused.
+//
+// The first use creates the table holdfast_run, which requires CREATE on the engine's schema. A
+// nil o selects the defaults.
+func OnceFor(key string, o *RunOptions) holdfast.HoldOption {
+	if o == nil {
+		o = &RunOptions{}
+	}
+	return holdfast.WithExtension(&runs.Request{Key: key, RetryFailed: o.RetryFailed, Remember: o.Remember})
+}
+
+// A Run is the latest attempt at one key of a lock. It is the same type as in package cluster,
+// but has no SessionID or Cause here.
+type Run = runs.Run
+
+// RunOf returns the run because of which an acquire was refused with [holdfast.ErrClosed], or
+// nil if err has another cause.
+func RunOf(err error) *Run { return runs.Of(err) }
+
+// Runs returns the newest runs of a lock, at most limit. An empty schema means DefaultSchema.
+func Runs(ctx context.Context, db *sql.DB, schema, lock string, limit int) ([]Run, error) {
+	schema, err := checkSchema(schema)
+	if err != nil {
+		return nil, err
+	}
+	return pgruns.Store{DB: db, Schema: schema}.Newest(ctx, lock, max(limit, 0))
+}

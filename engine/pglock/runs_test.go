@@ -1,0 +1,163 @@
+//go:build integration
+
+package pglock_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"holdfast"
+	"holdfast/engine/pglock"
+	"holdfast/fence"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testutil"
+)
+
+func newJobLocker(t testing.TB, db *sql.DB, label string) *holdfast.FencedLocker {
+	l := testutil.Must(pglock.New(t.Context(), db, &pglock.Options{Options: holdfast.Options{TTL: time.Minute, Label: label}}))(t)
+	t.Cleanup(func() { _ = l.Close(context.Background()) })
+	return l
+}
+
+func succeed(context.Context, *holdfast.Grant) error { return nil }
+
+func TestEachKeyRunsOnce(t *testing.T) {
+	t.Parallel()
+	for name, world := range map[string]func(testing.TB) world{"direct": direct, "pooled": pooled} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := world(t)
+			var attempts [12]atomic.Int32
+			var hosts sync.WaitGroup
+			for range 4 {
+				l := newJobLocker(t, w.clients, "host")
+				hosts.Go(func() {
+					for key := range attempts {
+						errFirst := errors.New("the first attempt at an odd key fails")
+						err := l.Run(t.Context(), "job", func(context.Context, *holdfast.Grant) error {
+							if attempts[key].Add(1) == 1 && key%2 == 1 {
+								return errFirst
+							}
+							return nil
+						}, pglock.OnceFor(fmt.Sprint(key), &pglock.RunOptions{RetryFailed: true}))
+						if err != nil && !errors.Is(err, errFirst) && (!errors.Is(err, holdfast.ErrClosed) || pglock.RunOf(err).Outcome != "succeeded") {
+							t.Error(err)
+						}
+					}
+				})
+			}
+			hosts.Wait()
+			runs := testutil.Must(pglock.Runs(t.Context(), w.db, "", "job", 100))(t)
+			if len(runs) != len(attempts) {
+				t.Fatalf("got %+v", runs)
+			}
+			for _, r := range runs {
+				var key int
+				testutil.Must(fmt.Sscan(r.Key, &key))(t)
+				if want := 1 + key%2; r.Outcome != "succeeded" || r.Attempts != want || int(attempts[key].Load()) != want {
+					t.Errorf("key %d ran %d times: %+v", key, attempts[key].Load(), r)
+				}
+			}
+		})
+	}
+}
+
+type gateFunc func() error
+
+func (g gateFunc) Arm(context.Context, fence.Token) error { return g() }
+
+func TestKeyIsUsedWhenTheAcquireReturns(t *testing.T) {
+	t.Parallel()
+	w, ctx, key := direct(t), t.Context(), pglock.OnceFor("monday", nil)
+	for _, arm := range []gateFunc{
+		func() error { return errors.New("the gate is down") },
+		func() error { w.Expel(t, "host"); return nil },
+	} {
+		if _, err := newJobLocker(t, w.clients, "host").Acquire(ctx, "job", key, holdfast.Arm(arm)); err == nil || pglock.RunOf(err) != nil {
+			t.Fatalf("got %v, want a failure to begin", err)
+		}
+	}
+	hold := testutil.Must(newJobLocker(t, w.clients, "host").Efficiency().Acquire(ctx, "job", key))(t)
+	w.Expel(t, "host")
+	if err := hold.Release(ctx); err == nil && hold.Cause() == nil {
+		t.Error("the holder was not told that its outcome came too late")
+	}
+	_, err := newJobLocker(t, w.clients, "next").TryAcquire(ctx, "job", key)
+	if run := pglock.RunOf(err); run == nil || run.Outcome != "lost" || run.Attempts != 1 || run.Label != "host" {
+		t.Errorf("got %v with %+v", err, run)
+	}
+}
+
+func TestBadKeys(t *testing.T) {
+	t.Parallel()
+	l := newJobLocker(t, direct(t).clients, "host")
+	for _, option := range []holdfast.HoldOption{
+		pglock.OnceFor("", nil), pglock.OnceFor("a\x00", nil), pglock.OnceFor("e\u0301", nil), pglock.OnceFor(strings.Repeat("k", 129), nil),
+		pglock.OnceFor("k", &pglock.RunOptions{Remember: time.Millisecond}),
+	} {
+		if _, err := l.Acquire(t.Context(), "job", option); !errors.Is(err, holdfast.ErrInvalid) {
+			t.Errorf("got %v", err)
+		}
+	}
+}
+
+// insertRuns adds n ended runs of the lock "job", which are forgotten after an interval.
+func insertRuns(t testing.TB, db *sql.DB, n int, forgetIn string) {
+	testutil.Must(db.Exec(`INSERT INTO holdfast.holdfast_run SELECT 'job', 'old ' || i, 1, -i, 'succeeded', '', '', '', '1 day', now(), now(), now() + $2::interval
+FROM generate_series(1, $1::int) AS i`, n, forgetIn))(t)
+}
+
+func TestForgottenRunsAreDeleted(t *testing.T) {
+	t.Parallel()
+	w := direct(t)
+	l := newJobLocker(t, w.clients, "host")
+	testutil.Check(t, l.Run(t.Context(), "other", succeed, pglock.OnceFor("kept", nil)))
+	insertRuns(t, w.db, 30, "-1 s")
+	for _, key := range []string{"old 1", "new"} {
+		testutil.Check(t, l.Run(t.Context(), "job", succeed, pglock.OnceFor(key, nil)))
+	}
+	var keys string
+	testutil.Check(t, w.db.QueryRow(`SELECT string_agg(key, ',' ORDER BY key) FROM holdfast.holdfast_run`).Scan(&keys))
+	if keys != "kept,new,old 1" {
+		t.Errorf("the table has the keys %s", keys)
+	}
+}
+
+// The table is created long after an administrator has granted the rights on the others.
+func TestRolesKeepTheirRightsOnRuns(t *testing.T) {
+	t.Parallel()
+	w, ctx := direct(t), t.Context()
+	owner, role := newJobLocker(t, w.clients, "owner"), "jobs_"+database(t, w.db)
+	testutil.Must(w.db.Exec(`CREATE ROLE ` + role + ` LOGIN; ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC; GRANT USAGE ON SCHEMA holdfast TO ` + role +
+		`; GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO ` + role))(t)
+	user := newJobLocker(t, open(t, fmt.Sprintf("postgres://%s@127.0.0.1:%d/%s", role, pgtest.Shared(t).Port(), database(t, w.db))), "user")
+	if err := user.Run(ctx, "job", succeed, pglock.OnceFor("a", nil)); !errors.Is(err, holdfast.ErrDenied) || !strings.Contains(err.Error(), "CREATE on the schema") {
+		t.Fatalf("got %v", err)
+	}
+	testutil.Check(t, owner.Run(ctx, "job", succeed, pglock.OnceFor("a", nil)))
+	testutil.Check(t, user.Run(ctx, "job", succeed, pglock.OnceFor("b", nil)))
+}
+
+// BenchmarkRun measures one run of a lock that remembers so many keys.
+func BenchmarkRun(b *testing.B) {
+	for _, keys := range []int{1000, 1_000_000} {
+		w, n := direct(b), 0
+		l := newJobLocker(b, w.clients, "host")
+		testutil.Check(b, l.Run(b.Context(), "job", succeed, pglock.OnceFor("first", nil)))
+		insertRuns(b, w.db, keys, "1 day")
+		b.Run(fmt.Sprint(keys), func(b *testing.B) {
+			for b.Loop() {
+				n++
+				testutil.Check(b, l.Run(b.Context(), "job", succeed, pglock.OnceFor(fmt.Sprint(n), nil)))
+				testutil.Must(pglock.Runs(b.Context(), w.db, "", "job", 8))(b) // as "run --schedule" does
+			}
+		})
+	}
+}

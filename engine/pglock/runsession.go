@@ -1,0 +1,170 @@
+package pglock
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"golang.org/x/text/unicode/norm"
+
+	"holdfast/driver"
+	"holdfast/fence"
+	"holdfast/internal/client/runs"
+	"holdfast/internal/pgruns"
+	"holdfast/internal/pgsetup"
+	"holdfast/internal/sleep"
+)
+
+const (
+	defaultRemember, maxRemember = 45 * 24 * time.Hour, 400 * 24 * time.Hour
+	// confirmPause spaces the attempts to confirm or refund a run during an outage.
+	confirmPause = 200 * time.Millisecond
+)
+
+// A heldRun is a grant whose request has a key.
+type heldRun struct {
+	lock     string
+	number   uint64
+	attempt  int
+	used     bool   // the key may count as used
+	exitCode string // "" for none
+	signal   string
+}
+
+var _ runs.Session = (*session)(nil)
+
+// checkRun validates a request with a key, and prepares the database for it.
+func (s *session) checkRun(ctx context.Context, r *runs.Request) error {
+	err := runs.CheckKey(r.Key)
+	switch {
+	case err != nil:
+	case !norm.NFC.IsNormalString(r.Key):
+		err = fmt.Errorf("key %q is not in Unicode normal form C: normalise it first", r.Key)
+	case r.Remember != 0 && (r.Remember < time.Second || r.Remember > maxRemember):
+		err = fmt.Errorf("option Remember %v: want 0, or 1s to 400 days", r.Remember)
+	default:
+		return s.e.prepareRuns(ctx)
+	}
+	return &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Err: err}
+}
+
+// prepareRuns creates the table of runs when it is first needed. A database whose users have no
+// jobs keeps its objects, and so its dumps, rights and publications stay as they are.
+func (e *engine) prepareRuns(ctx context.Context) error {
+	if e.hasRuns.Load() {
+		return nil
+	}
+	db := e.route.Load().db
+	var objects int
+	err := db.QueryRowContext(ctx, countObjects, pgx.QueryExecModeExec, e.schema, pgruns.Prefix).Scan(&objects)
+	if err == nil && objects < pgruns.Objects {
+		err = e.install(ctx, db, pgruns.Prefix, pgruns.Objects, pgruns.InstallScript)
+	}
+	e.hasRuns.Store(err == nil)
+	switch {
+	case err == nil:
+		return nil
+	case isDenied(err):
+		err = fmt.Errorf("cannot create the table %s.holdfast_run: %w; run one job with a key as a role that has CREATE on the schema", e.schema, err)
+		return &driver.Error{Kind: driver.Denied, Outcome: driver.No, Err: err}
+	case errors.Is(err, pgsetup.ErrPublished):
+		return &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Err: err}
+	}
+	e.search()
+	return &driver.Error{Kind: driver.Unavailable, Err: err}
+}
+
+// askForRun is [session.ask] for a request with a key.
+func (s *session) askForRun(ctx context.Context, req driver.AcquireRequest, r *runs.Request, repeated bool) (answer, error) {
+	if err := s.checkRun(ctx, r); err != nil {
+		return answer{}, err
+	}
+	confirms := s.confirmsRuns.Load()
+	a, err := s.e.call(ctx, "run_acquire", repeated, s.id, int64(req.ID.Lane), int64(req.ID.N), req.Lock, req.Try,
+		r.Key, r.RetryFailed, r.AwaitOutcome, confirms, cmp.Or(r.Remember, defaultRemember).Milliseconds(), r.Schedule)
+	if isDenied(err) {
+		s.e.hasRuns.Store(false) // a restore may have removed the table
+	}
+	if err == nil && a.State == "held" {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.mu.runs[grantID(req.ID)] = &heldRun{lock: req.Lock, number: a.Number, attempt: a.Attempt, used: !confirms}
+	}
+	return a, err
+}
+
+// withRun calls fn for the held run with a token, if there is one.
+func (s *session) withRun(t fence.Token, fn func(*heldRun)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.mu.runs {
+		if r.number == t.Number && r.lock == t.Lock {
+			fn(r)
+		}
+	}
+}
+
+// CheckRunKeys implements [runs.Session].
+func (s *session) CheckRunKeys(context.Context) error {
+	s.confirmsRuns.Store(true)
+	return nil
+}
+
+// ConfirmRun implements [runs.Session].
+func (s *session) ConfirmRun(ctx context.Context, t fence.Token) error {
+	s.withRun(t, func(r *heldRun) { r.used = true })
+	return s.setUsed(ctx, t, true)
+}
+
+// RefundRun implements [runs.Session].
+func (s *session) RefundRun(ctx context.Context, t fence.Token) error {
+	used := true
+	s.withRun(t, func(r *heldRun) { used, r.used = r.used, false })
+	if !used {
+		return nil
+	}
+	return s.setUsed(ctx, t, false)
+}
+
+func (s *session) setUsed(ctx context.Context, t fence.Token, used bool) error {
+	for {
+		call, cancel := s.bounded(ctx)
+		a, err := s.e.call(call, "run_confirm", true, t.Lock, int64(t.Number), used)
+		cancel()
+		if err == nil && a.State != "recorded" {
+			return &driver.Error{Kind: driver.SessionLost, Outcome: driver.No, Lock: t.Lock, Msg: "the grant ended before its run began"}
+		}
+		if err == nil || driver.KindOf(err) != driver.Unavailable || !sleep.For(ctx, confirmPause) {
+			return err
+		}
+	}
+}
+
+// Attempt implements [runs.Session].
+func (s *session) Attempt(t fence.Token) (number, forgottenEarly int) {
+	s.withRun(t, func(r *heldRun) { number = r.attempt })
+	return number, 0
+}
+
+// SetExit implements [runs.Session].
+func (s *session) SetExit(t fence.Token, code int32, signal string) {
+	s.withRun(t, func(r *heldRun) { r.exitCode, r.signal = strconv.Itoa(int(code)), signal })
+}
+
+// releaseRun records the outcome of a run, and releases its grant in the same transaction.
+func (s *session) releaseRun(ctx context.Context, id driver.RequestID, r heldRun, failed bool) error {
+	a, err := s.e.call(ctx, "run_release", true, s.id, int64(id.Lane), int64(id.N), r.lock, int64(r.number), failed, r.exitCode, r.signal)
+	if err != nil {
+		return err
+	}
+	// Until now a keepalive must not take the grant for a forgotten one, and drop it without the outcome.
+	s.forgetRequest(id)
+	if r.used && a.State != "recorded" {
+		return &driver.Error{Kind: driver.NotHeld, Outcome: driver.No, Msg: "the grant had ended before its release"}
+	}
+	return nil
+}

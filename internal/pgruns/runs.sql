@@ -1,0 +1,11 @@
+-- The newest $2 runs of lock $1. With $3, also its last success and the number of its keys.
+SELECT json_build_object(
+	'Runs', (SELECT json_agg(run ORDER BY number DESC) FROM (
+		SELECT number, @.holdfast_run_describe(lock, key, attempt) AS run FROM (
+			SELECT * FROM @.holdfast_run AS r WHERE lock = $1::text
+			AND attempt = (SELECT max(attempt) FROM @.holdfast_run WHERE lock = r.lock AND key = r.key) ORDER BY number DESC LIMIT $2::bigint) AS newest
+		) AS described WHERE run IS NOT NULL),
+	'LastSuccess', (SELECT @.holdfast_run_describe(lock, key, attempt) FROM (
+		SELECT * FROM @.holdfast_run WHERE $3::boolean AND lock = $1::text AND outcome = 'succeeded' AND forget > now() ORDER BY number DESC LIMIT 1) AS success),
+	'RunCount', (SELECT count(DISTINCT key) FROM @.holdfast_run WHERE $3::boolean AND lock = $1::text
+		AND CASE WHEN outcome = 'starting' THEN @.holdfast_run_held(lock, number, true) ELSE forget IS NULL OR forget > now() END))::text
