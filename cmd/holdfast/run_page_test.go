@@ -29,7 +29,6 @@ func newRecipeShell(t *testing.T) *recipeShell {
 	for _, name := range []string{"make-report", "make-invoices", "migrate", "start-shop", "deploy"} {
 		noError(t, os.Symlink(standIn, filepath.Join(r.bin, name)))
 	}
-	noError(t, os.Symlink(writeExecutable(t, "#!/bin/sh\ncat today\n"), filepath.Join(r.bin, "date")))
 	return r
 }
 
@@ -64,32 +63,31 @@ func (r *recipeShell) logged(text string, want int) {
 	}
 }
 
-// With --once-per, the morning's repeat of a failed job cancelled the next night's run.
-func TestRecipeNightlyJob(t *testing.T) {
+func TestRecipesForJobs(t *testing.T) {
 	t.Parallel()
 	r := newRecipeShell(t)
-	r.sh(r.blocks("Running jobs under a lock", 1)[0]).expect(0)
+	r.sh(r.blocks("Any command", 1)[0]).expect(0)
 	r.logged("make-report", 1)
 
-	recipe := r.blocks("A nightly job on several hosts", 2)
-	job, check := recipe[0], recipe[1]
-	r.sh("echo 2027-03-13 >today; touch broken").expect(0)
-	r.sh(job).expect(1)
-	r.sh(check).expect(exit.Failure).says("no success is remembered", `"2027-03-13" failed`)
-	r.sh("rm broken").expect(0)
-	r.sh(job).expect(0).quiet()
-	r.sh(check).expect(0)
-	r.logged("make-invoices", 2)
-
-	r.sh("echo 2027-03-14 >today").expect(0)
-	for _, host := range []*program{r.sh(job), r.sh(job), r.sh(job)} {
+	check := r.blocks("Scheduled jobs", 1)[0]
+	r.sh(check).expect(exit.Failure)
+	// The hosts are a crontab, a timer and a CronJob. Their schedule moves away from the present.
+	daily, _ := farSchedule()
+	var hosts []*program
+	for _, pattern := range []string{`(?m)^0 2 \* \* \* (.*)`, `ExecStart=(.*)`, `command: \[(.*)\]`} {
+		line := regexp.MustCompile(pattern).FindStringSubmatch(readFile("../../docs/guides/jobs.md"))[1]
+		hosts = append(hosts, r.sh("TZ=UTC "+strings.NewReplacer("0 2 * * *", daily[1], ",", "").Replace(line)))
+	}
+	for _, host := range hosts {
 		host.expect(0).quiet()
 	}
-	r.logged("make-invoices", 3)
+	r.logged("make-invoices", 1)
+	r.sh(check).expect(0)
 
-	r.sh(r.blocks("Run once for each key", 1)[0]).expect(0)
-	r.sh(job).expect(0)
-	r.logged("make-invoices", 4)
+	for range 2 {
+		r.sh(r.blocks("Run once for each key", 1)[0]).expect(0)
+	}
+	r.logged("make-invoices", 3)
 }
 
 func TestRecipeMigration(t *testing.T) {

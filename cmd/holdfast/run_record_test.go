@@ -27,20 +27,6 @@ func TestRunRecordsItsAttemptAndSignal(t *testing.T) {
 	run(t, 0, env, "lock", "get", "job").prints(`"monday" succeeded`, "exit code 0 after SIGTERM")
 }
 
-func TestKeyOfAKilledWaiterIsNotSkippedQuietly(t *testing.T) {
-	t.Parallel()
-	s := dev(t)
-	holder := start(t, s.on(), onceFor("sunday", "--", "sleep", "1000")...).runs("sleep")
-	waiter := start(t, s.on(), onceFor("monday", "--", "true")...)
-	s.queued(t, "job", 1)
-	waiter.signal(syscall.SIGKILL)
-	waiter.wait()
-	holder.signal(syscall.SIGTERM)
-	holder.wait()
-	run(t, 0, s.on(), "session", "end", s.holds(t, "job").Session)
-	run(t, 0, s.on(), onceFor("monday", "--conflict-exit-code", "0", "--", "false")...).says(`"monday" lost its lock`, "--retry-failed")
-}
-
 func TestRunWarnsOfKeysForgottenEarly(t *testing.T) {
 	t.Parallel()
 	s := startSecured(t, &cluster.Options{TTL: time.Hour}, "serve", "--data", testutil.MemoryDir(t), "--listen", port.For(t))

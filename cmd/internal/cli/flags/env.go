@@ -47,12 +47,13 @@ func Changed(cmd *cobra.Command, name string) bool {
 }
 
 // EnvGrant lists the variables that describe a supervised command's lock.
-var EnvGrant = []string{"HOLDFAST_LOCK", "HOLDFAST_TOKEN", "HOLDFAST_TOKEN_NUMBER", EnvOnceFor, EnvAttempt}
+var EnvGrant = []string{"HOLDFAST_LOCK", "HOLDFAST_TOKEN", "HOLDFAST_TOKEN_NUMBER", EnvOnceFor, EnvAttempt, EnvOccurrence}
 
-// The variables that describe a run with --once-for.
+// The variables that describe a run with --once-for or --schedule.
 const (
-	EnvOnceFor = "HOLDFAST_ONCE_FOR"
-	EnvAttempt = "HOLDFAST_ATTEMPT"
+	EnvOnceFor    = "HOLDFAST_ONCE_FOR"
+	EnvAttempt    = "HOLDFAST_ATTEMPT"
+	EnvOccurrence = "HOLDFAST_OCCURRENCE"
 )
 
 // EnvSession holds the session ID and secret that are needed to have a token signed.

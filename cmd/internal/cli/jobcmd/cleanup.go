@@ -18,8 +18,9 @@ func retireCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "retire NAME",
 		Short: "End a job's alerts, and keep its keys",
-		Long: `Removes a job's schedule and dismisses its failed keys. Used keys stay used. If the
-job runs again, it is monitored as an undeclared job. Only operators may do this.
+		Long: `Removes a job's schedule and dismisses its failed keys. Used keys stay used. The
+job stays retired until 'job set', even if 'run --schedule' still starts it. After
+a run with --once-for it is monitored as an undeclared job. Only operators may do this.
 
 ` + exit.HelpFor("there is no such job"),
 		Args: flags.ExactArgs("NAME"),

@@ -19,7 +19,7 @@ func listCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list [PREFIX]",
 		Short: "List jobs with their last outcome, failed keys and next due time",
-		Long: `Lists the locks that have a schedule or use --once-for, each with its newest three
+		Long: `Lists the locks that have a schedule or runs, each with its newest three
 failed keys. 'holdfast lock get NAME' shows more. -o json prints one object per line.
 
 ` + exit.Help,
@@ -27,7 +27,7 @@ failed keys. 'holdfast lock get NAME' shows more. -o json prints one object per 
 	}
 	var f cluster.JobFilter
 	flags.AddBool(cmd.Flags(), &f.Declared, "declared", "list only jobs with a schedule")
-	flags.AddBool(cmd.Flags(), &f.Unhealthy, "unhealthy", "list only jobs that are overdue or have failed keys")
+	flags.AddBool(cmd.Flags(), &f.Unhealthy, "unhealthy", "list only jobs that are overdue, or have a missed occurrence or failed keys")
 	format := flags.AddOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 1 && args[0] != "" {
@@ -43,6 +43,8 @@ failed keys. 'holdfast lock get NAME' shows more. -o json prints one object per 
 
 func list(cmd *cobra.Command, client *cluster.Client, f cluster.JobFilter, format string) error {
 	var rows [][]string
+	var withoutKeys []string
+	overdue := false
 	undeclared := false
 	for j, err := range client.Jobs(cmd.Context(), f) {
 		if err != nil {
@@ -51,6 +53,10 @@ func list(cmd *cobra.Command, client *cluster.Client, f cluster.JobFilter, forma
 		if format != flags.FormatJSON {
 			rows = append(rows, row(j))
 			undeclared = undeclared || j.Schedule == nil && !j.Retired
+			overdue = overdue || j.Overdue
+			if j.Overdue && render.NeverRan(j) {
+				withoutKeys = append(withoutKeys, j.Name)
+			}
 		} else if err := output.JSON(cmd.OutOrStdout(), render.ToJobJSON(j)); err != nil {
 			return err
 		}
@@ -59,6 +65,11 @@ func list(cmd *cobra.Command, client *cluster.Client, f cluster.JobFilter, forma
 		return nil
 	}
 	err := output.Table(cmd.OutOrStdout(), []string{"NAME", "STATE", "LAST RUN", "FAILED KEYS", "NEXT DUE", "SCHEDULE"}, rows)
+	if len(withoutKeys) > 0 {
+		fmt.Fprintln(cmd.ErrOrStderr(), "These overdue jobs have never run with --schedule or --once-for, and other uses of their locks do not count:", render.LockNames(withoutKeys))
+	} else if overdue {
+		fmt.Fprintln(cmd.ErrOrStderr(), "Only runs with --schedule or --once-for count for an overdue job.")
+	}
 	if undeclared {
 		fmt.Fprintln(cmd.ErrOrStderr(), "An undeclared job can stop without an alert. To declare it:", render.DeclareAdvice)
 	}
@@ -67,6 +78,9 @@ func list(cmd *cobra.Command, client *cluster.Client, f cluster.JobFilter, forma
 
 func row(j *cluster.Job) []string {
 	last, failed, due := "-", "-", "-"
+	if render.NeverRan(j) {
+		last = "none with a key"
+	}
 	if r := j.LastRun; r != nil {
 		last = output.Printable(r.Outcome) + " " + output.Ago(&r.EndedAgo)
 	} else if !j.Succeeded.IsZero() {

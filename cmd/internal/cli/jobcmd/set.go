@@ -6,6 +6,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
@@ -13,20 +14,42 @@ import (
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/render"
 	"holdfast/engine/cluster"
+	"holdfast/internal/calendar"
+	"holdfast/internal/input"
 )
 
-const setHelp = `Declares when the job NAME must succeed. NAME is the lock of its --once-for runs.
-Holdfast does not start the job. It is overdue when no run has succeeded since an
-occurrence whose grace has passed, and stays so until a success or 'job retire'.
+const setHelp = `Declares when the job NAME must succeed. NAME is the lock of its runs, which need
+--schedule or --once-for. Holdfast does not start the job. It is overdue when an
+occurrence's grace has passed, and no run that began since then has succeeded.
+
+With --grace auto, a run must start within an hour, and succeed within an hour after
+the next occurrence. 'run --schedule' declares a job in that way, if it may.
+
+--failures per-key reports a failed key until that key succeeds, as billing dates
+need. With until-success, any later success ends the report. The default is
+until-success for runs with --schedule, and per-key for runs with --once-for.
 
 Where cron and Kubernetes differ, only the runs that both start are expected. So a
 time that summer time skips is left out, and '0 0 */2 * 1' means odd-dated Mondays.
 
-Occurrences count from the last success, or else from the first declaration.
-Setting a job again replaces all its settings, but not that time. Only operators
-may do this, and 'holdfast audit' shows it.
+Setting a job again replaces all its settings, and an overdue job stays overdue.
+Only operators may do this, and 'holdfast audit' shows it.
 
 `
+
+// graceFlag is a duration, or "auto".
+type graceFlag struct {
+	pflag.Value
+	automatic *bool
+}
+
+// Set implements [pflag.Value].
+func (f graceFlag) Set(text string) error {
+	if *f.automatic = strings.EqualFold(input.Clean(text), "auto"); *f.automatic {
+		text = "0s"
+	}
+	return f.Value.Set(text)
+}
 
 type setJSON struct {
 	render.JobJSON
@@ -44,11 +67,13 @@ func setCmd() *cobra.Command {
 	}
 	var s cluster.Schedule
 	fs := cmd.Flags()
-	fs.StringVar(&s.Cron, "schedule", "", "five `CRON` fields in quotes, or a name such as @daily")
+	expressions := fs.StringArray("schedule", nil, "five `CRON` fields in quotes, or a name such as @daily; may be repeated")
 	fs.StringVar(&s.TimeZone, "time-zone", "", "the scheduler's time `zone`, such as Europe/Berlin (default UTC)")
 	fs.Var(flags.Duration(&s.Every, time.Second, maxPeriod), "every", "the longest time between two successes, for a job without a calendar")
-	fs.Var(flags.Duration(&s.Grace, 0, maxPeriod), "grace", "how long after it is due a run may succeed (default 1h; with --every, 0)")
+	fs.Var(graceFlag{flags.Duration(&s.Grace, 0, maxPeriod), &s.AutomaticGrace}, "grace", "how long after it is due a run may succeed, or auto (default 1h; with --every, 0)")
+	fs.Var(flags.Choice(&s.Failures, "per-key", "until-success"), "failures", "for how long a failed key is reported")
 	check := func(args []string) error {
+		s.Cron, s.TimeZone = strings.Join(*expressions, calendar.Separator), input.Clean(s.TimeZone)
 		switch {
 		case fs.Changed("schedule") == fs.Changed("every"):
 			return exit.Usagef("give either --schedule, such as '0 2 * * *', or --every, such as 26h")

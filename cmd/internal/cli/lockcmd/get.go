@@ -26,17 +26,32 @@ func lockGetCmd() *cobra.Command {
 		Short: "Show a lock's holders, waiters, value and runs",
 		Long: `Shows each holder of a lock with its grant number, token, last renewal and the
 command that revokes it, followed by the queue. For a lock closed by --once-per
-it shows who closed it and the command that reopens it. For a job that uses
---once-for it shows the schedule, the failed keys and the runs, newest first. A lock
-that is free, open, and has no value, runs or schedule does not exist: exit code 66.
+it shows who closed it and the command that reopens it. For a job it shows the
+schedule, the failed keys and the runs, newest first. A lock that is free, open,
+and has no value, runs or schedule does not exist: exit code 66.
 
 ` + exit.Help,
 		Args: flags.ExactArgs("NAME"),
 	}
 	format := flags.AddOutput(cmd)
+	addEngineFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := flags.CheckLockName(args[0]); err != nil {
 			return err
+		}
+		system, err := selectedEngine(cmd)
+		if err != nil {
+			return err
+		}
+		if system != nil {
+			l, err := getFromEngine(cmd, system, args[0])
+			if err != nil {
+				return err
+			}
+			if len(l.Holders)+l.Waiters+l.RunCount == 0 {
+				return exit.WithCode(exit.Missing, fmt.Errorf("no lock %q: it has no holder, waiter or run", args[0]))
+			}
+			return showLock(cmd.OutOrStdout(), *format, l, nil, "")
 		}
 		servers, err := remote.Servers(cmd)
 		if err != nil {
@@ -53,17 +68,22 @@ that is free, open, and has no value, runs or schedule does not exist: exit code
 			if err != nil {
 				return err
 			}
-			if *format == flags.FormatJSON {
-				out := render.ToLockJSON(l, servers)
-				if job != nil {
-					out.Job = new(render.ToJobJSON(job))
-				}
-				return output.JSON(cmd.OutOrStdout(), out)
-			}
-			return printLock(cmd.OutOrStdout(), l, job, servers)
+			return showLock(cmd.OutOrStdout(), *format, l, job, servers)
 		})
 	}
 	return cmd
+}
+
+// showLock prints a lock in a format. job may be nil, and servers is empty on another engine.
+func showLock(w io.Writer, format string, l *cluster.Lock, job *cluster.Job, servers string) error {
+	if format != flags.FormatJSON {
+		return printLock(w, l, job, servers)
+	}
+	out := render.ToLockJSON(l, servers)
+	if job != nil {
+		out.Job = new(render.ToJobJSON(job))
+	}
+	return output.JSON(w, out)
 }
 
 // getWithJob reads a lock, and its job if it is one. A declared job is found even without runs.
@@ -127,7 +147,7 @@ func printLock(w io.Writer, l *cluster.Lock, job *cluster.Job, servers string) e
 		p.Line(fmt.Sprintf("  place %d", q.Place), fmt.Sprintf("%s, session %d, for %s%s",
 			render.WaiterName(q), q.SessionID, output.Duration(q.Waited), mode))
 	}
-	if rest := l.Waiters - len(l.Queue); rest > 0 {
+	if rest := l.Waiters - len(l.Queue); rest > 0 && len(l.Queue) > 0 {
 		p.Line("  …", fmt.Sprintf("and %d more", rest))
 	}
 	if job != nil {
@@ -148,13 +168,18 @@ func printHolder(p *output.Page, name string, h cluster.Holder, servers string) 
 	}
 	p.Line("  label", output.Printable(h.Label))
 	p.Line("  host", output.Printable(h.Host))
-	p.Line("  session", output.Number(h.SessionID))
+	if h.SessionID != 0 {
+		p.Line("  session", output.Number(h.SessionID))
+	}
 	p.Line("  grant", output.Number(h.Grant))
 	p.Line("  token", h.Token.String())
 	p.Line("  since", fmt.Sprintf("%s (%s)", render.Since(h.Held).Format(time.DateTime), output.Duration(h.Held)))
 	p.Line("  last renewal", fmt.Sprintf("%s; lease good for %s", output.Ago(h.LastHeard), output.Duration(h.TTLLeft)))
 	if h.Revoked {
 		p.Line("  revoked", fmt.Sprintf("%s, by %s: released when the holder stops or its lease expires", h.RevokeWhy, output.Printable(h.RevokeBy)))
+	}
+	if servers == "" {
+		return
 	}
 	p.Line("  to stop it", render.FreeCommand(name, h.Grant, servers))
 	p.Line("  to free it", render.FreeCommand(name, h.Grant, servers, "--now"))

@@ -13,7 +13,9 @@ func New(more ...*cobra.Command) *cobra.Command {
 	cmd := flags.Group("lock", "Inspect, hold, revoke and reopen locks", lockListCmd(), lockGetCmd(), lockQueuesCmd(), lockWatchCmd(), lockRevokeCmd(), lockReopenCmd(),
 		lockCheckCmd(), lockClearRunCmd())
 	for _, sub := range cmd.Commands() {
-		sub.PreRunE = remote.RefuseEngine
+		if flags.Lookup(sub, "engine") == nil {
+			sub.PreRunE = remote.RefuseEngine
+		}
 	}
 	cmd.AddCommand(more...)
 	remote.AddServerFlags(cmd)

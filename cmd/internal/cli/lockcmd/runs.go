@@ -41,8 +41,8 @@ func printRuns(p *output.Page, l *cluster.Lock) {
 	}
 }
 
-const checkHelp = `Tells monitoring whether a job that uses --once-for has succeeded recently. The
-time counts from the end of the last successful run, whatever its key.
+const checkHelp = `Tells monitoring whether a job that uses --schedule or --once-for has succeeded
+recently. The time counts from the end of the last successful run, whatever its key.
 
 Exit codes:
   0        the job has succeeded within that time
@@ -67,6 +67,7 @@ func lockCheckCmd() *cobra.Command {
 	var within time.Duration
 	cmd.Flags().Var(flags.Duration(&within, time.Millisecond, 0), "succeeded-within", "the greatest acceptable age of the last success")
 	format := flags.AddOutput(cmd)
+	addEngineFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := flags.CheckLockName(args[0]); err != nil {
 			return err
@@ -94,6 +95,11 @@ func lockCheckCmd() *cobra.Command {
 
 // getJob reads a lock with its runs. A lock that does not exist has none.
 func getJob(cmd *cobra.Command, name string) (l *cluster.Lock, err error) {
+	if system, err := selectedEngine(cmd); err != nil {
+		return nil, err
+	} else if system != nil {
+		return getFromEngine(cmd, system, name)
+	}
 	err = remote.Call(cmd, func(ctx context.Context, client *cluster.Client) (err error) {
 		if err = client.CheckJobs(ctx, cmd.CommandPath()); err == nil {
 			l, err = client.Get(ctx, name, cluster.GetOptions{QueueLimit: 1})
@@ -116,7 +122,7 @@ func judge(l *cluster.Lock, within time.Duration) error {
 		why = render.RunText(*l.LastSuccess)
 	}
 	if len(l.Runs) == 0 {
-		why = "no run with --once-for is remembered"
+		why = "no run with --once-for or --schedule is remembered"
 	} else if l.Runs[0].Outcome != cluster.RunSucceeded {
 		why += "; last run: " + render.RunText(l.Runs[0])
 	}
@@ -142,20 +148,32 @@ func lockClearRunCmd() *cobra.Command {
 		Args:  flags.ExactArgs("NAME", "KEY"),
 	}
 	format := flags.AddOutput(cmd)
+	addEngineFlag(cmd)
 	remote.AddOperatorFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name, key := args[0], args[1]
 		if err := cmp.Or(flags.CheckLockName(name), flags.CheckRunKey(key)); err != nil {
 			return err
 		}
-		return remote.Call(cmd, func(ctx context.Context, client *cluster.Client) error {
-			run, err := client.ClearRun(ctx, name, key, remote.OperatorName())
-			if err != nil {
-				return err
-			}
-			text := fmt.Sprintf("cleared from lock %s: %s", output.Quote(name), render.RunText(*run))
-			return flags.PrintResult(cmd, *format, clearedJSON{name, render.ToRunJSON(*run)}, text)
-		})
+		run, err := clearRun(cmd, name, key)
+		if err != nil {
+			return err
+		}
+		text := fmt.Sprintf("cleared from lock %s: %s", output.Quote(name), render.RunText(*run))
+		return flags.PrintResult(cmd, *format, clearedJSON{name, render.ToRunJSON(*run)}, text)
 	}
 	return cmd
+}
+
+func clearRun(cmd *cobra.Command, name, key string) (run *cluster.Run, err error) {
+	if system, err := selectedEngine(cmd); err != nil {
+		return nil, err
+	} else if system != nil {
+		return clearOnEngine(cmd, system, name, key)
+	}
+	err = remote.Call(cmd, func(ctx context.Context, client *cluster.Client) (err error) {
+		run, err = client.ClearRun(ctx, name, key, remote.OperatorName())
+		return err
+	})
+	return run, err
 }

@@ -44,14 +44,15 @@ var anyEngine = []string{
 	"kind", "path", "lock", "schema", "slots", "trust-locks", "all", // gate move
 }
 
+// runFlags lists the flags that also work with an engine that keeps runs.
+var runFlags = []string{"schedule", "time-zone", "once-for", "retry-failed", "remember", "succeeded-within"}
+
 // refusalReasons explains some of the refused flags.
 var refusalReasons = map[string]string{
-	"once-for":      "remembering runs requires a Holdfast server",
 	"server":        "it selects a Holdfast server",
 	"shared":        "shared locks require a Holdfast server",
 	"limit":         "permits require a Holdfast server",
 	"once-per":      "closing a lock for a period requires a Holdfast server",
-	"retry-failed":  "remembering runs requires a Holdfast server",
 	"max-hold":      "a maximum hold time requires a Holdfast server; use timeout(1) to end the command",
 	"value":         "publishing a value requires a Holdfast server",
 	"share-session": "signing tokens requires a Holdfast server",
@@ -82,8 +83,15 @@ func Engine(cmd *cobra.Command, secure func() *tls.Config) (*foreign.System, err
 		return nil, exit.Usagef("%s: %w", from, err)
 	}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
+		reason := cmp.Or(refusalReasons[f.Name], "it requires a Holdfast server")
+		if slices.Contains(runFlags, f.Name) {
+			if system.KeepsRuns {
+				return
+			}
+			reason = "remembering runs requires a Holdfast server or PostgreSQL"
+		}
 		if err == nil && !slices.Contains(anyEngine, f.Name) {
-			err = exit.Usagef("--%s cannot be used with %s: %s", f.Name, from, cmp.Or(refusalReasons[f.Name], "it requires a Holdfast server"))
+			err = exit.Usagef("--%s cannot be used with %s: %s", f.Name, from, reason)
 		}
 	})
 	if err != nil {

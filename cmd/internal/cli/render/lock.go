@@ -204,7 +204,11 @@ func Since(d time.Duration) time.Time { return time.Now().Add(-d).Truncate(time.
 
 // FreeCommand returns the shell command that revokes a grant, with more flags. Unless the
 // name begins with a dash, the user can append further ones.
+// It is empty without servers, as on another engine.
 func FreeCommand(name string, grant uint64, servers string, more ...string) string {
+	if servers == "" {
+		return ""
+	}
 	words := []string{"--token", output.Number(grant)}
 	if servers != remote.DefaultServer {
 		words = append(words, "--server", output.ShellQuote(servers))

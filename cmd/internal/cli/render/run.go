@@ -20,6 +20,7 @@ type RunJSON struct {
 	Host         string `json:"host"`
 	Started      string `json:"started"` // time of day at the leader, RFC 3339
 	StartedAgoMS int64  `json:"started_ago_ms"`
+	Schedule     string `json:"schedule,omitempty"`
 	// The remaining fields are absent while it is running.
 	Ended      string   `json:"ended,omitempty"`
 	EndedAgoMS *int64   `json:"ended_ago_ms,omitempty"`
@@ -36,6 +37,7 @@ func ToRunJSON(r cluster.Run) RunJSON {
 	out := RunJSON{
 		Key: r.Key, Outcome: r.Outcome, Attempts: r.Attempts, Grant: output.Number(r.Grant), Session: output.Number(r.SessionID),
 		Label: r.Label, Host: r.Host, Started: r.Started.Format(time.RFC3339Nano), StartedAgoMS: output.Millis(r.StartedAgo), Cause: r.Cause, Reason: r.Reason,
+		Schedule: r.Schedule,
 	}
 	if r.Previous != nil {
 		out.Previous = new(ToRunJSON(*r.Previous))

@@ -47,11 +47,11 @@ func (a *acquisition) attempt(ctx context.Context, try bool) (lock heldLock, err
 	defer stop()
 	switch {
 	case a.conn == nil:
-		lock, err = a.client.Acquire(ctx, a.name, a.acquire, queued)
+		lock, err = a.client.Acquire(ctx, a.name, a.acquire, a.withKey(queued)...)
 	case a.conn.Fenced != nil && try:
-		lock, err = a.conn.Fenced.TryAcquire(ctx, a.name)
+		lock, err = a.conn.Fenced.TryAcquire(ctx, a.name, a.withKey()...)
 	case a.conn.Fenced != nil:
-		lock, err = a.conn.Fenced.Acquire(ctx, a.name, queued)
+		lock, err = a.conn.Fenced.Acquire(ctx, a.name, a.withKey(queued)...)
 	case try:
 		lock, err = a.conn.Efficiency.TryAcquire(ctx, a.name)
 	default:
@@ -78,6 +78,7 @@ func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 		wait, cancel = context.WithTimeout(ctx, a.wait-a.spent)
 	}
 	defer cancel()
+	a.checkSchedule(ctx)
 	for {
 		a.last.take()
 		if a.client != nil {
@@ -89,12 +90,13 @@ func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 			return lock, nil
 		case ctx.Err() != nil:
 			return nil, err // a signal
+		case a.awaits(cluster.RunOf(err)) && sleep.For(wait, outcomePause):
 		case a.conn != nil && wait.Err() != nil:
 			return a.finalAttempt(ctx)
 		case errors.Is(err, holdfast.ErrSessionLost):
-			a.stderr.Printf("%s; retrying in a new session, at the end of the queue", exit.Message(err))
+			a.note("%s; retrying in a new session, at the end of the queue", exit.Message(err))
 		case errors.Is(err, holdfast.ErrLost):
-			a.stderr.Printf("%s; nothing was started, so retrying at the end of the queue", exit.Message(err))
+			a.note("%s; nothing was started, so retrying at the end of the queue", exit.Message(err))
 		case errors.Is(err, holdfast.ErrUnavailable) && a.wait > 0 && wait.Err() == nil:
 			a.reportOutage(a.refused(wait, err))
 		default:
@@ -104,13 +106,21 @@ func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 	}
 }
 
+// outcomePause spaces the requests for a running key on a server that cannot wait for its outcome.
+const outcomePause = 2 * time.Second
+
+// awaits reports whether a refusal names a run whose outcome this one should wait for.
+func (a *acquisition) awaits(run *cluster.Run) bool {
+	return a.schedule != nil && !a.acquire.Try && run != nil && run.Outcome == cluster.RunRunning
+}
+
 // refused adds the exit code to a final error.
 func (a *acquisition) refused(wait context.Context, err error) error {
 	switch run := cluster.RunOf(err); {
-	case run != nil && run.Outcome == cluster.RunLost:
-		return exit.WithCode(a.conflictCode, a.alreadyRun(run)) // never quiet: the work may not have begun
+	case run != nil:
+		return a.keyUsed(run)
 	case errors.Is(err, holdfast.ErrClosed):
-		return a.skipped(a.closed(err))
+		return a.lockBusy(a.closed(err))
 	case errors.Is(err, holdfast.ErrInvalid), errors.Is(err, holdfast.ErrUnsupported):
 		return exit.WithCode(exit.Usage, exit.Explain(err))
 	case wait.Err() != nil && a.client != nil:
@@ -120,20 +130,11 @@ func (a *acquisition) refused(wait context.Context, err error) error {
 	case errors.Is(err, holdfast.ErrUnavailable):
 		return remote.Unreachable(a.servers, err)
 	case errors.Is(err, holdfast.ErrBusy):
-		return a.skipped(exit.Explain(err))
+		return a.lockBusy(exit.Explain(err))
 	case errors.Is(err, holdfast.ErrHeldByYou), errors.Is(err, holdfast.ErrLimit), errors.Is(err, holdfast.ErrOverloaded):
 		return exit.WithCode(exit.Conflict, exit.Explain(err)) // not a skip: perhaps nobody runs the job
 	}
 	return exit.Explain(err)
-}
-
-// skipped is the error of a run that leaves the work to another. With exit code 0 it
-// prints nothing, because cron mails any output.
-func (a *acquisition) skipped(why error) error {
-	if a.conflictCode == exit.OK {
-		why = exit.ErrSilent
-	}
-	return exit.WithCode(a.conflictCode, why)
 }
 
 // finalAttempt ends an expired wait on another engine. Those name the holder only in
@@ -149,7 +150,7 @@ func (a *acquisition) finalAttempt(ctx context.Context) (heldLock, error) {
 		case errors.Is(err, holdfast.ErrHeldByYou): // what waited is not cancelled yet
 			sleep.For(ctx, requeuePause)
 		case errors.Is(err, holdfast.ErrBusy):
-			return nil, a.skipped(fmt.Errorf("lock %q was not granted within %v: %s", a.name, a.wait, describeHolder(err)))
+			return nil, a.lockBusy(fmt.Errorf("lock %q was not granted %s: %s", a.name, a.waitLimit(), describeHolder(err)))
 		default:
 			return nil, a.refused(ctx, err)
 		}
@@ -171,7 +172,7 @@ func describeHolder(err error) string {
 
 // timedOut explains why --wait expired with the error cause.
 func (a *acquisition) timedOut(cause error) error {
-	timeout := fmt.Sprintf("lock %q was not granted within %v", a.name, a.wait)
+	timeout := fmt.Sprintf("lock %q was not granted %s", a.name, a.waitLimit())
 	refusal := a.last.take()
 	if e, ok := errors.AsType[*driver.Error](cause); ok && errors.Is(cause, holdfast.ErrOverloaded) {
 		refusal = e
@@ -185,7 +186,7 @@ func (a *acquisition) timedOut(cause error) error {
 	// Without evidence of another holder, every host could skip the job.
 	code := exit.Conflict
 	if held || errors.Is(cause, holdfast.ErrBusy) {
-		code = a.conflictCode
+		code = a.notRunCode()
 	}
 	switch {
 	case refusal != nil:
@@ -199,14 +200,11 @@ func (a *acquisition) timedOut(cause error) error {
 	case !held:
 		return exit.WithCode(code, fmt.Errorf("%s; it is free now, so try a longer --wait", timeout))
 	}
-	return a.skipped(fmt.Errorf("%s: %s; see: %s", timeout, heldBy(l), a.lockCommand("get")))
+	return a.lockBusy(fmt.Errorf("%s: %s; see: %s", timeout, heldBy(l), a.lockCommand("get")))
 }
 
 // closed explains why the lock is closed and when it opens.
 func (a *acquisition) closed(err error) error {
-	if run := cluster.RunOf(err); run != nil {
-		return a.alreadyRun(run)
-	}
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	why := "an earlier run used --once-per, and the period set by that run has not ended"

@@ -24,17 +24,22 @@ func connectionFlags(cmd *cobra.Command) (words []string) {
 // lockCommand returns a subcommand of "holdfast lock" for the job's lock and service, ready
 // to be pasted into a shell.
 func (j *job) lockCommand(subcommand string, more ...string) string {
+	return j.command("lock "+subcommand, nil, more...)
+}
+
+// command is lockCommand for any command, with flags that are already quoted.
+func (j *job) command(path string, options []string, more ...string) string {
 	var args []string
 	dashed := false
 	for _, arg := range append([]string{j.name}, more...) {
 		args = append(args, output.ShellQuote(arg))
 		dashed = dashed || strings.HasPrefix(arg, "-")
 	}
-	words := slices.Concat(args, j.connection)
+	words := slices.Concat(args, options, j.connection)
 	if dashed {
-		words = slices.Concat(j.connection, []string{"--"}, args)
+		words = slices.Concat(options, j.connection, []string{"--"}, args)
 	}
-	return "holdfast lock " + subcommand + " " + strings.Join(words, " ")
+	return "holdfast " + path + " " + strings.Join(words, " ")
 }
 
 func (j *job) reopenAdvice() string {
@@ -42,5 +47,9 @@ func (j *job) reopenAdvice() string {
 }
 
 func (r *runRequest) clearAdvice() string {
-	return "an operator can allow another run with: " + r.lockCommand("clear-run", r.acquire.OnceFor)
+	advice := "an operator can allow another run with: " + r.lockCommand("clear-run", r.acquire.OnceFor)
+	if r.system != nil {
+		advice += " (with the same --engine or " + flags.EnvEngine + ")"
+	}
+	return advice
 }

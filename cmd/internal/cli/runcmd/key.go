@@ -1,21 +1,17 @@
 package runcmd
 
 import (
-	"errors"
 	"fmt"
-	"strconv"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
-	"holdfast"
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
-	"holdfast/cmd/internal/cli/output"
-	"holdfast/cmd/internal/cli/render"
-	"holdfast/cmd/internal/cli/supervise"
-	"holdfast/engine/cluster"
+	"holdfast/internal/calendar"
 	"holdfast/internal/input"
 	"holdfast/internal/lazyregexp"
 )
@@ -31,6 +27,17 @@ var unexpanded = lazyregexp.New(strings.Join([]string{
 	`^%[A-Za-z_]{3,}%$|%F$|%Y-?%m`,           // %DATE%, and formats of date(1)
 }, "|"))
 
+// periodic matches a key that plainly says how often the job should run.
+var periodic = lazyregexp.New(`(?i)^(@\w+( .*)?|(every|each|once (a|per)) .+|((minute|hour|night|week|month|quarter|year|annual|dai)ly)|minute|hour|day|week|month|year|today|now|yesterday)$`)
+
+// namesAPeriod reports whether a key is a duration, a cron schedule or a word such as "daily".
+func namesAPeriod(key string) bool {
+	_, notDuration := input.Duration(key)
+	_, notCron := calendar.Parse(key, "")
+	isNumber := strings.Trim(key, "0123456789") == ""
+	return notDuration == nil && !isNumber || notCron == nil || periodic().MatchString(key)
+}
+
 // isFlag reports whether text is a flag of cmd. --once-for takes the next flag as its value
 // if the variable between them is unset.
 func isFlag(cmd *cobra.Command, text string) bool {
@@ -43,8 +50,8 @@ func isFlag(cmd *cobra.Command, text string) bool {
 // from an unset variable, and would let the job run on every host.
 func (f *runFlags) checkKey(cmd *cobra.Command, stderr *diag.AsyncWriter) error {
 	switch given := cmd.Flags().Changed("once-for"); {
-	case !given && f.remember > 0:
-		return exit.Usagef("--remember needs --once-for KEY")
+	case !given && f.remember > 0 && len(f.schedule) == 0:
+		return exit.Usagef("--remember needs --once-for KEY or --schedule CRON")
 	case !given:
 		return nil
 	case f.oncePer > 0 || f.shared || f.limit > 1:
@@ -58,49 +65,24 @@ func (f *runFlags) checkKey(cmd *cobra.Command, stderr *diag.AsyncWriter) error 
 		return exit.Usagef("--once-for: the key %s is a flag; if a variable should supply the key, set it and quote it", key)
 	case unexpanded().MatchString(trimmed):
 		return exit.Usagef("--once-for: the key %s was not expanded, so it would never change; compute it in a shell, within double quotes", key)
+	case namesAPeriod(trimmed):
+		stderr.Printf("warning: --once-for takes a key, not a period: %s never changes, so the job runs once and is then skipped for as long as the key is remembered\n"+
+			"use --schedule for a job that recurs, or --once-per for a minimum interval", key)
 	case trimmed != f.onceFor:
 		stderr.Printf("warning: the key %s starts or ends with white space, so it is different from %s", key, input.Quote(trimmed))
 	}
 	return nil
 }
 
-// alreadyRun explains the refusal of a key.
-func (r *runRequest) alreadyRun(run *cluster.Run) error {
-	refusal := fmt.Sprintf("lock %q is closed for this key: %s", r.name, render.RunText(*run))
-	switch run.Outcome {
-	case cluster.RunFailed, cluster.RunLost:
-		return fmt.Errorf("%s; to repeat it, add --retry-failed", refusal)
-	case cluster.RunSucceeded:
-		return fmt.Errorf("%s; %s", refusal, r.clearAdvice())
-	}
-	return errors.New(refusal)
-}
-
-// describeRun returns the variables that tell the command about its run. It warns if the
-// lock cannot honour --remember.
-func (r *runRequest) describeRun(lock heldLock) []string {
-	if r.acquire.OnceFor == "" {
-		return nil
-	}
-	attempt := r.client.AttemptOf(lock.(*holdfast.Grant))
-	if attempt.ForgottenEarly > 0 && r.acquire.Remember > 0 {
-		r.stderr.Printf("warning: lock %q has forgotten %d keys early, because it has too many: they can run again", r.name, attempt.ForgottenEarly)
-	}
-	env := []string{flags.EnvOnceFor + "=" + r.acquire.OnceFor}
-	if attempt.Number > 0 { // older servers do not report it
-		env = append(env, flags.EnvAttempt+"="+strconv.Itoa(attempt.Number))
-	}
-	return env
-}
-
-// recordExit makes the release report how the command ended.
-func (r *runRequest) recordExit(lock heldLock, end supervise.Result) {
-	if r.acquire.OnceFor == "" {
-		return
-	}
-	status := cluster.Exit{Code: end.Code}
-	if end.Signal != 0 {
-		status.Signal = output.SignalName(end.Signal)
-	}
-	_ = r.client.SetExit(lock.(*holdfast.Grant), status) // the name of a signal is valid
+// warnOfVariables names the variables that look like settings of run, but are not. Without its
+// key, for example, the job would run on every host.
+func warnOfVariables(cmd *cobra.Command, stderr *diag.AsyncWriter) {
+	nested := input.Getenv("HOLDFAST_LOCK") != "" // an enclosing run has set the variables of its own grant
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		name := flags.EnvName(f.Name)
+		isRead := strings.Contains(f.Usage, "$"+name) || nested && slices.Contains(flags.EnvGrant, name)
+		if !f.Changed && !isRead && input.Getenv(name) != "" {
+			stderr.Printf("warning: %s is set, but run does not read it; use the flag --%s", name, f.Name)
+		}
+	})
 }

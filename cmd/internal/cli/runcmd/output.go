@@ -60,7 +60,7 @@ var errCommandFailed = errors.New("the command failed")
 // if any. The error is a failure of the run that the command's result does not show.
 func (r *runRequest) executeAndPublish(lock heldLock, c supervise.Command) (supervise.Result, error) {
 	if r.output == nil {
-		return r.execute(lock, c), nil
+		return r.confirmAndExecute(lock, c), nil
 	}
 	var end supervise.Result
 	executed := false
@@ -72,7 +72,7 @@ func (r *runRequest) executeAndPublish(lock heldLock, c supervise.Command) (supe
 			return err
 		}
 		c.Stdout = stdout.writeEnd
-		end, executed = r.execute(lock, c), true
+		end, executed = r.confirmAndExecute(lock, c), true
 		if err := checkComplete(end, stdout.finish(r.grace)); err != nil {
 			return err
 		}

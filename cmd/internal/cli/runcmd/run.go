@@ -22,6 +22,7 @@ import (
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/engine/cluster"
+	"holdfast/internal/client/runs"
 	"holdfast/internal/pgsetup"
 )
 
@@ -39,6 +40,10 @@ type runRequest struct {
 	wait    time.Duration // 0: without limit
 	output  *outputFile   // nil without --output
 
+	schedule      *schedule    // nil without --schedule
+	record        runs.Session // of the grant, if it has a key
+	rememberGiven bool
+
 	conflictCode int
 	abandoned    bool // a signal has ended the wait for the release
 }
@@ -47,76 +52,11 @@ type runFlags struct {
 	jobFlags
 	waitFlags
 	oncePer, remember, maxHold time.Duration
-	onceFor                    string
+	onceFor, timeZone          string
 	shared, retryFailed        bool
 	limit, conflictCode        int
-	output                     []string
+	output, schedule           []string
 }
-
-const runHelp = `Runs CMD while holding the lock NAME, and ends CMD before the lock can pass to
-another holder. Needs Linux or macOS.
-
-CMD gets HOLDFAST_LOCK, HOLDFAST_TOKEN (the fencing token, for a gate) and
-HOLDFAST_TOKEN_NUMBER in its environment. Its arguments are passed unchanged;
-no shell is involved unless you name one: -- sh -c '…'.
-
-If the lease cannot be renewed, CMD and all its descendants get SIGTERM --grace
-before the deadline and SIGKILL at the deadline, whatever process group or
-session they are in. If holdfast run is killed, they are killed too. Only when
-CMD exits by itself do its daemons (setsid) keep running; they are listed.
-
-SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2 and SIGWINCH are forwarded
-once. After one of the first four, holdfast run waits for CMD without a limit,
-ends its remaining descendants, and then releases the lock. On a terminal,
-Ctrl-C and Ctrl-Z reach CMD directly. In a systemd unit, set KillMode=mixed:
-otherwise CMD gets SIGTERM twice, from systemd and from holdfast run.
-
---fence VARIABLE fences what CMD sends to the PostgreSQL database whose URL is in
-that environment variable; PGHOST stands for libpq's variables. CMD finds a local
-relay's address there instead. The next holder ends CMD's database sessions before
-it starts, but waits for a concurrent index build, within --wait.
-
---output FILE replaces FILE with CMD's standard output, if CMD exits with 0 and
-its token is still current. Otherwise, and after a stop signal, FILE keeps its
-content and the run fails. Needs Linux and a local disk.
-
---arm KIND=PLACE arms a gate with the token before CMD starts, so that the
-gate refuses earlier holders. A missing gate is created. If arming fails,
-CMD is not started. 'holdfast gate arm --help' lists the kinds and places.
---arm alone does not fence what CMD writes directly, as with > or an S3 tool.
-
---once-for KEY runs CMD once for each key among all hosts. Use it for scheduled
-jobs, with the date as the key. 'holdfast lock get NAME' shows the runs. CMD also
-gets HOLDFAST_ONCE_FOR and HOLDFAST_ATTEMPT. If CMD ends during an outage, run
-tries to record the outcome for as long as the lease lasts, and says if it cannot.
-
---once-per is a minimum interval: it closes the lock, for all its users, for nine
-tenths of the period from the grant. 'holdfast lock reopen NAME' opens it early.
-A command that could not be started uses up no key and no period, but its key is
-reported as failed.
-
---engine uses a lock system that you already run, instead of 'holdfast serve':
-  etcd://HOST:2379,HOST:2379,…[/PREFIX]   zk://HOST:2181,HOST:2181,…[/ROOT]
-  postgres://HOST:5432/DATABASE           redis://HOST:6379[/DB]
-  redlock://HOST,HOST,HOST,HOST,HOST[/DB]
-USER:PASSWORD@ may precede the hosts; other users can read arguments, so put such
-an address in HOLDFAST_ENGINE. --ca, --cert and --key apply to engines too. The
-two Redis engines have no fencing tokens; --require-fencing refuses them.
-
-After waiting for 3 s, run names the holder on stderr. It gives up if the service
-refuses new work for 5 s or, without --wait, is unreachable for 5 s. If it loses
-its place in the queue, it queues again. Locks are not reentrant: a nested run
-that would wait forever for its own parent, or that has its key, is refused.
-
-Limits: nothing is ended while holdfast run and its guardian process are both
-paused (SIGSTOP, a frozen container, a sleeping machine). If both are killed at
-once, a process that has only just left CMD's group can survive. Unless it is
-root, holdfast cannot end another user's processes (sudo). Work handed to a daemon
-(docker, systemd-run, ssh) is not a descendant. On macOS, CMD survives if both
-processes are killed at once, and a daemon can escape. Where a late write would
-do harm, use a gate.
-
-`
 
 // NewRun returns the run command.
 func NewRun() *cobra.Command {
@@ -128,7 +68,7 @@ func NewRun() *cobra.Command {
 		Example: `  holdfast run nightly --no-wait -- /usr/local/bin/backup --full
   holdfast run migrations --fence DATABASE_URL -- ./manage.py migrate
   holdfast run export --output invoices.csv -- make-invoices
-  holdfast run billing --once-for "$(date +%F)" --retry-failed -- sh -c 'make-invoices && send-invoices'`,
+  holdfast run billing --schedule '0 2 * * *' --retry-failed -- sh -c 'make-invoices && send-invoices'`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			stderr := diag.NewAsyncWriter(cmd.ErrOrStderr())
 			defer stderr.Close()
@@ -162,33 +102,46 @@ func (f *runFlags) register(cmd *cobra.Command) {
 	fs.StringArrayVar(&f.output, "output", nil, "`file` to replace with the command's standard output, if it succeeds and its token is current")
 	flags.AddBool(fs, &f.shared, "shared", "acquire the lock in shared mode")
 	fs.Var(flags.Int(&f.limit, 1, maxLimit), "limit", "maximum number of concurrent holders, 1 to 10000; all clients must use the same value")
-	durationFlag(cmd, &f.oncePer, "once-per", time.Millisecond, maxPeriod, "minimum interval: close the lock for 0.9 of this time from the grant; for a schedule, use --once-for")
+	durationFlag(cmd, &f.oncePer, "once-per", time.Millisecond, maxPeriod, "minimum interval: close the lock for 0.9 of this time from the grant; for a recurring job, use --schedule")
+	fs.StringArrayVar(&f.schedule, "schedule", nil, "run once for each occurrence of five `CRON` fields in quotes, or of a name such as @daily; may be repeated")
+	fs.StringVar(&f.timeZone, "time-zone", "", "with --schedule: the scheduler's time `zone`, such as Europe/Berlin (default: this host's)")
 	fs.StringVar(&f.onceFor, "once-for", "", "run at most once for this `key` across all hosts, such as a date; at most 128 bytes")
-	durationFlag(cmd, &f.remember, "remember", time.Second, maxPeriod, "with --once-for: how long the service remembers this run (default 45d)")
-	flags.AddBool(fs, &f.retryFailed, "retry-failed", "with --once-for or --once-per: a run that failed may be repeated")
+	durationFlag(cmd, &f.remember, "remember", time.Second, maxPeriod, "with --schedule or --once-for: how long this run is remembered (default 45d, or what suits the schedule)")
+	flags.AddBool(fs, &f.retryFailed, "retry-failed", "with --schedule, --once-for or --once-per: a run that failed may be repeated")
 	durationFlag(cmd, &f.maxHold, "max-hold", time.Millisecond, maxPeriod, "end the command after this long; checked at each renewal, so up to ttl/6 late")
 	fs.Var(flags.Int(&f.conflictCode, 0, 255), "conflict-exit-code", "exit code to use instead of 75 if the lock is held or closed, 0 to 255; with 0, a skipped run prints nothing")
 }
 
 // request validates the command line without contacting a server.
 func (f *runFlags) request(cmd *cobra.Command, args []string, stderr *diag.AsyncWriter) (*runRequest, error) {
+	if len(f.schedule) > 0 && cmd.ArgsLenAtDash() > 1 {
+		return nil, exit.Usagef("--schedule takes one argument: put its five fields in quotes, as in --schedule '0 2 * * *'")
+	}
 	g, err := f.jobFlags.request(cmd, args, stderr)
 	if err != nil {
 		return nil, err
 	}
+	schedule, err := f.parseSchedule(cmd, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	warnOfVariables(cmd, stderr)
 	if err := cmp.Or(f.waitFlags.check(cmd), f.checkKey(cmd, stderr)); err != nil {
 		return nil, err
 	}
 	switch {
 	case f.shared && f.limit > 1:
 		return nil, exit.Usagef("--shared and --limit %d cannot be combined: a semaphore has no shared mode", f.limit)
-	case f.retryFailed && !cmd.Flags().Changed("once-per") && f.onceFor == "":
-		return nil, exit.Usagef("--retry-failed needs --once-per PERIOD or --once-for KEY")
+	case f.retryFailed && !cmd.Flags().Changed("once-per") && f.onceFor == "" && schedule == nil:
+		return nil, exit.Usagef("--retry-failed needs --once-per PERIOD, --once-for KEY or --schedule CRON")
 	}
-	r := &runRequest{job: g, wait: f.wait, conflictCode: f.conflictCode}
+	r := &runRequest{job: g, wait: f.wait, conflictCode: f.conflictCode, schedule: schedule, rememberGiven: f.remember > 0}
 	r.acquire = cluster.AcquireOptions{
 		Try: f.noWait, Shared: f.shared, OncePer: f.oncePer, RetryFailed: f.retryFailed, MaxHold: f.maxHold, Value: g.value,
 		OnceFor: f.onceFor, Remember: f.remember,
+	}
+	if schedule != nil {
+		r.acquire.OnceFor, r.acquire.Remember = schedule.occurrence.Key(), cmp.Or(f.remember, schedule.occurrence.Remember())
 	}
 	if f.limit > 1 {
 		r.acquire.Limit = uint32(f.limit)
@@ -202,21 +155,16 @@ func (r *runRequest) run(ctx context.Context) error {
 	defer stop()
 	for {
 		again, err := r.runOnce(ctx)
-		left := time.Until(r.waitUntil).Round(time.Millisecond)
-		if !again || stopped.Err() != nil || left <= 0 {
+		if r.wait > 0 {
+			r.wait = time.Until(r.waitUntil).Round(time.Millisecond)
+			again = again && r.wait > 0
+		}
+		if !again || stopped.Err() != nil {
 			return err
 		}
-		r.stderr.Printf("%s; retrying at the end of the queue", exit.Message(err))
-		ctx, r.wait = stopped, left
+		r.note("%s; retrying at the end of the queue", exit.Message(err))
+		ctx, r.record = stopped, nil
 	}
-}
-
-// mayRequeue reports whether a lock that was never used has expired, as on an overloaded host,
-// and --wait asks for another try. A lost grant has used up its key or period.
-func (r *runRequest) mayRequeue(lock heldLock) bool {
-	lost, ok := errors.AsType[*holdfast.Lost](context.Cause(lock.Context()))
-	expired := ok && (lost.Cause == holdfast.CauseExpired || lost.Cause == holdfast.CauseUnreachable)
-	return expired && r.wait > 0 && r.acquire.OnceFor == "" && r.acquire.OncePer == 0
 }
 
 // runOnce is one try of run. again is true if the command was not started, and may yet be.
@@ -256,27 +204,10 @@ func (r *runRequest) runOnce(ctx context.Context) (again bool, _ error) {
 		}
 	}
 	if lock != nil {
-		again = r.mayRequeue(lock)
+		again = r.mayRequeue(lock, err)
 		r.releaseUnused(lock, signals)
 	}
 	return again, err
-}
-
-// releaseUnused releases a lock whose command never started, and gives back the period
-// or the key that the grant used.
-func (r *runRequest) releaseUnused(lock heldLock, signals <-chan os.Signal) {
-	if grant, ok := lock.(*holdfast.Grant); ok && (r.acquire.OnceFor != "" || r.acquire.OncePer > 0 && !r.acquire.RetryFailed) {
-		ctx, cancel := context.WithTimeout(context.Background(), remote.CallTimeout)
-		defer cancel()
-		switch err := r.client.RefundPeriod(ctx, grant); {
-		case err == nil, r.acquire.RetryFailed:
-		case r.acquire.OnceFor != "":
-			r.stderr.Printf("key %q may count as used: %s; %s", r.acquire.OnceFor, exit.Message(err), r.clearAdvice())
-		default:
-			r.stderr.Printf("lock %q may stay closed for this period: %s; %s", r.name, exit.Message(err), r.reopenAdvice())
-		}
-	}
-	_ = r.release(lock, signals, holdfast.Failed()) // if not, the lease expires
 }
 
 // release releases the lock. During an outage, that can take a job the rest of its lease, so
@@ -337,20 +268,3 @@ func (r *runRequest) finish(lock heldLock, end supervise.Result, signals <-chan 
 	}
 	return nil
 }
-
-const runExitHelp = `Exit codes:
-  the command's own code, or 128+n if signal n ended it; except
-  64       bad usage; nothing was started
-  69       no server reachable, or no quorum; nothing was started
-  75       not acquired: busy, not granted in time, closed by --once-for or
-           --once-per, in use with another --limit, or a limit of the service is
-           reached; nothing was started (--conflict-exit-code N replaces 75 only
-           if the lock is held or closed)
-  79       the lock was lost while the command ran (lease expired, revoked,
-           session ended, maximum hold), or just before; the command was ended
-           or not started; the cause is on stderr
-  126      the command is not executable; nothing was started
-  127      the command was not found; nothing was started
-  128+n    holdfast itself was ended by signal n before the command started
-  1        arming or something else failed before the command started, or
-           the file of --output could not be replaced`

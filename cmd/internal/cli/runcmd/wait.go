@@ -14,6 +14,7 @@ import (
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/render"
+	"holdfast/cmd/internal/cli/tty"
 	"holdfast/engine/cluster"
 	"holdfast/internal/foreign"
 	"holdfast/internal/sleep"
@@ -54,6 +55,9 @@ func (f *waitFlags) check(cmd *cobra.Command) error {
 func (r *runRequest) dial(ctx context.Context) (*acquisition, error) {
 	a := &acquisition{runRequest: r, last: &lastRefusal{}}
 	start := time.Now()
+	if r.schedule != nil && !r.acquire.Try {
+		r.wait = r.schedule.limitWait(r.wait)
+	}
 	if r.wait > 0 || r.acquire.Try {
 		r.waitUntil = start.Add(r.wait)
 	}
@@ -92,16 +96,44 @@ func (a *acquisition) dialOnce(ctx context.Context) (retry bool, err error) {
 // reportOutage says once that the service is unreachable, and that the wait goes on.
 func (a *acquisition) reportOutage(err error) {
 	if a.outage == nil {
-		a.stderr.Printf("still trying, within --wait %v: %s", a.wait, output.Printable(err.Error()))
+		limit := "within --wait " + a.wait.String()
+		if a.waitsForNextOccurrence() {
+			limit = "until the next occurrence"
+		}
+		a.stderr.Printf("still trying, %s: %s", limit, output.Printable(err.Error()))
 	}
 	a.outage = err
+}
+
+// waitsForNextOccurrence reports whether the schedule ends the wait, rather than --wait.
+func (r *runRequest) waitsForNextOccurrence() bool {
+	return r.schedule != nil && r.schedule.occurrence.Next.Sub(r.waitUntil) < time.Second
+}
+
+// waitLimit completes "was not granted".
+func (r *runRequest) waitLimit() string {
+	if r.waitsForNextOccurrence() {
+		return "before the next occurrence"
+	}
+	return "within " + r.wait.String()
+}
+
+// isQuiet reports whether the wait may end in a success without output. Cron mails any output,
+// so only a person at a terminal is then told how the wait goes.
+func (r *runRequest) isQuiet() bool { return r.schedule != nil && !tty.IsTerminal(2) }
+
+// note reports a step of the wait that needs no action.
+func (r *runRequest) note(format string, args ...any) {
+	if !r.isQuiet() {
+		r.stderr.Printf(format, args...)
+	}
 }
 
 // announceWait returns an option for one acquire. If that stays in the queue for long,
 // the user is told what it waits for. stop must be called when the acquire has returned.
 func (a *acquisition) announceWait(ctx context.Context) (_ holdfast.HoldOption, stop func()) {
 	queued := make(chan struct{}, 1)
-	if a.conflictCode == exit.OK {
+	if a.conflictCode == exit.OK || a.isQuiet() {
 		return holdfast.Queued(queued), func() {} // the wait may end in a quiet skip
 	}
 	ctx, cancel := context.WithCancel(ctx)

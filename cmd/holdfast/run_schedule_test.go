@@ -1,0 +1,121 @@
+//go:build integration
+
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast/cmd/internal/cli/exit"
+)
+
+func TestScheduledRunDeclaresItsJob(t *testing.T) {
+	t.Parallel()
+	on := dev(t).on()
+	scheduled := func(code int, cron, command string) *program {
+		t.Helper()
+		return run(t, code, on, "run", "job", "--schedule", cron, "--time-zone", "Asia/Tokyo", "--", command)
+	}
+	list := func() *program { return run(t, 0, on, "job", "list") }
+	scheduled(exit.NotFound, "@yearly", "/no/such/command")
+	list().prints("failed", "@yearly in Asia/Tokyo, grace auto")
+	scheduled(0, "@yearly", "true").quiet()
+	list().prints(" ok ")
+
+	// The advice declares the new schedule, and the job is not overdue for its last occurrence.
+	_, advice, _ := strings.Cut(scheduled(1, "@hourly", "false").says("is declared as @yearly").stderr.String(), "holdfast job set")
+	run(t, 0, on, strings.Fields("job set"+strings.ReplaceAll(advice, "'", ""))...).prints("@hourly in Asia/Tokyo, grace auto", "failed")
+
+	// Two crontab lines of one job, whose next success ends the alert.
+	run(t, 0, on, "job", "set", "job", "--schedule", "0 0 2 1 *", "--schedule", "0 0 2 7 *", "--time-zone", " 'asia/tokyo'").prints("-01-02 00:00", "-07-02 00:00")
+	scheduled(0, "0 0 2 7 *", "true").quiet()
+	run(t, 0, on, "job", "list", "-o", "json").prints(`"failed_key_count":0`, `"overdue":false`)
+
+	run(t, 0, on, "job", "retire", "job")
+	scheduled(1, "0 0 3 1 *", "false")
+	scheduled(exit.NotFound, "0 0 4 1 *", "/no/such/command")
+	run(t, 0, on, "job", "list", "-o", "json").prints(`"declared":false`, `"retired":true`, `"failed_key_count":0`)
+}
+
+func TestScheduledRunWithoutTheRightToDeclare(t *testing.T) {
+	t.Parallel()
+	s, dir := dev(t), t.TempDir()
+	write := func(name, text string) string {
+		noError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+		return filepath.Join(dir, name)
+	}
+	as := func(name string) []string {
+		return append(s.on(), "HOLDFAST_AUTH_TOKEN_FILE="+write(name, name+"-0123456789abcdef"))
+	}
+	run(t, 0, s.on(), "auth", "apply", write("policy", `
+roles: {admin: [{allow: operate, locks: "*"}], team: [{allow: lock, locks: "*"}]}
+identities: {ops: {roles: admin, tokens: ops-0123456789abcdef}, cron: {roles: team, tokens: cron-0123456789abcdef}}
+`))
+	run(t, 0, as("cron"), "run", "job", "--schedule", "@yearly", "--", "true").quiet()
+	run(t, 0, as("cron"), "run", "job", "--schedule", "0 0 2 1 *", "--", "true").says("the previous run", "@yearly")
+	run(t, 0, as("ops"), "job", "list").prints("not declared")
+	if audit := run(t, 0, as("ops"), "audit").stdout.String(); strings.Contains(audit, "set-job") {
+		t.Errorf("each run leaves a refusal in the audit:\n%s", audit)
+	}
+}
+
+func TestJobListExplainsItsStates(t *testing.T) {
+	t.Parallel()
+	on := dev(t).on()
+	run(t, 0, on, "job", "set", "new", "--every", "1h", "--failures", "until-success").prints("never run", "failures until-success")
+	run(t, 0, on, "job", "set", "keyless", "--every", "1s")
+	run(t, 0, on, "run", "keyless", "--", "true")
+	eventually(t, "an overdue job", func() bool { return strings.Contains(run(t, 0, on, "job", "list").stdout.String(), "overdue") })
+	run(t, 0, on, "job", "list").says("never run with --schedule or --once-for", "keyless")
+	// A new schedule must not hide that a job has stopped.
+	run(t, 0, on, "job", "set", "keyless", "--every", "1s", "--grace", "1ms").prints("overdue")
+}
+
+func TestMistakenSchedulesAndKeys(t *testing.T) {
+	t.Parallel()
+	const noWarning = "no warning"
+	s := dev(t)
+	for want, lines := range map[string][]string{
+		"want five fields":     {"--schedule=24h", "--schedule=", "--schedule=@every_1h"},
+		"want @hourly":         {"--schedule=@reboot"},
+		"never occurs":         {"--schedule=@daily --schedule=0_0_30_2_*"},
+		"in quotes":            {"--schedule 0 2 a b c"},
+		"unknown time zone":    {"--schedule=@daily --time-zone=Mars"},
+		"two time zones":       {"--schedule=TZ=UTC_@daily --time-zone=Asia/Tokyo"},
+		"needs --schedule":     {"--time-zone=UTC", "--schedule=@daily --time-zone="},
+		"cannot be combined":   {"--schedule=@daily --once-for=k", "--schedule=@daily --shared", "--schedule=@daily --once-per=1h"},
+		"server or PostgreSQL": {"--schedule=@daily --engine=etcd://" + s.addr},
+		"a key, not a period":  {"--once-for=24h", "--once-for=P1D", "--once-for=1_day", "--once-for=Nightly", "--once-for=@daily", "--once-for=0_2_*_*_*", "--once-for=today"},
+		noWarning:              {"--once-for=0", "--once-for=20270314", "--once-for=2027-03-14T02", "--once-for=2027-W11", "--once-for=monday"},
+	} {
+		for _, line := range lines {
+			args := []string{"run", "job"}
+			for word := range strings.FieldsSeq(line) {
+				args = append(args, strings.ReplaceAll(word, "_", " "))
+			}
+			if !strings.Contains(line, "--engine") {
+				args = append(args, "--server", s.addr)
+			}
+			_, _, stderr := execute(append(args, "--", "/no/such/cmd")...)
+			if harmless := want == noWarning; harmless && strings.Contains(stderr, "warning") || !harmless && !strings.Contains(stderr, want) {
+				t.Errorf("%s: got %q, want %q", line, stderr, want)
+			}
+		}
+	}
+	run(t, 0, append(s.on(), "HOLDFAST_ONCE_FOR=monday", "HOLDFAST_SCHEDULE=@daily"), "run", "job", "--", "true").says("use the flag --once-for", "use the flag --schedule")
+	run(t, 0, s.on(), "run", "outer", "--once-for", "k", "--", binary(t), "run", "inner", "--", "true").quiet()
+}
+
+// It waits for a real minute to end.
+func TestWaitEndsAtTheNextOccurrence(t *testing.T) {
+	t.Parallel()
+	on := dev(t).on()
+	start(t, on, "run", "job", "--ttl", "10m", "--", "sleep", "1000").runs("sleep")
+	waiter := start(t, on, "run", "job", "--schedule", "* * * * *", "--wait", "1h", "--conflict-exit-code", "0", "--", "true")
+	<-time.After(time.Until(time.Now().Truncate(time.Minute).Add(time.Minute)))
+	waiter.expect(exit.Conflict).says("before the next occurrence", "was not run")
+	run(t, 0, on, "job", "list", "--unhealthy").prints("not-started")
+}

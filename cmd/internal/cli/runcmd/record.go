@@ -1,0 +1,116 @@
+package runcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+
+	"holdfast"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/flags"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/supervise"
+	"holdfast/driver"
+	"holdfast/internal/client/runs"
+	"holdfast/internal/runoption"
+)
+
+// withKey adds the option for the run's key, if it has one.
+func (r *runRequest) withKey(opts ...holdfast.AcquireOption) []holdfast.AcquireOption {
+	if r.acquire.OnceFor == "" {
+		return opts
+	}
+	request := &runs.Request{
+		Key: r.acquire.OnceFor, RetryFailed: r.acquire.RetryFailed, Remember: r.acquire.Remember,
+		TakeOver: func(s runs.Session) { r.record = s },
+	}
+	if r.schedule != nil {
+		request.AwaitOutcome, request.Schedule = true, r.schedule.calendar.String()
+	}
+	return append(opts, runoption.New(request))
+}
+
+// describeRun returns the variables that tell the command about its run. It warns if the
+// lock cannot honour --remember.
+func (r *runRequest) describeRun(lock heldLock) []string {
+	if r.record == nil {
+		return nil
+	}
+	attempt, forgottenEarly := r.record.Attempt(lock.(*holdfast.Grant).Token())
+	if forgottenEarly > 0 && r.rememberGiven {
+		r.stderr.Printf("warning: lock %q has forgotten %d keys early, because it has too many: they can run again", r.name, forgottenEarly)
+	}
+	env := []string{flags.EnvOnceFor + "=" + r.acquire.OnceFor}
+	if attempt > 0 { // older servers do not report it
+		env = append(env, flags.EnvAttempt+"="+strconv.Itoa(attempt))
+	}
+	if r.schedule != nil {
+		env = append(env, flags.EnvOccurrence+"="+r.acquire.OnceFor)
+	}
+	return env
+}
+
+// confirmAndExecute uses up the key, and then runs the command. That is the last step before the
+// start, so a host that is paused or killed any earlier leaves the key to another.
+func (r *runRequest) confirmAndExecute(lock heldLock, c supervise.Command) supervise.Result {
+	if r.record == nil {
+		return r.execute(lock, c)
+	}
+	err := lock.Context().Err()
+	if err == nil {
+		err = r.record.ConfirmRun(lock.Context(), lock.(*holdfast.Grant).Token())
+	}
+	if err == nil {
+		return r.execute(lock, c)
+	}
+	lost := context.Cause(lock.Context())
+	if kind := driver.KindOf(err); lost != nil {
+		err = exit.LossCause(lost)
+	} else if kind == driver.SessionLost || kind == driver.NotHeld {
+		lost = err
+	}
+	return supervise.Result{Err: fmt.Errorf("the run of lock %q could not begin: %w; %s", r.name, err, notStarted), Lost: lost}
+}
+
+// recordExit makes the release report how the command ended.
+func (r *runRequest) recordExit(lock heldLock, end supervise.Result) {
+	if r.record == nil {
+		return
+	}
+	signal := ""
+	if end.Signal != 0 {
+		signal = output.SignalName(end.Signal)
+	}
+	r.record.SetExit(lock.(*holdfast.Grant).Token(), int32(end.Code), signal)
+}
+
+// mayRequeue reports whether a lock that was never used has expired, as on an overloaded host, so
+// that run should wait for it again. err says why the command was not started.
+func (r *runRequest) mayRequeue(lock heldLock, err error) bool {
+	lost, ok := errors.AsType[*holdfast.Lost](context.Cause(lock.Context()))
+	expired := ok && (lost.Cause == holdfast.CauseExpired || lost.Cause == holdfast.CauseUnreachable) || !ok && driver.KindOf(err) == driver.SessionLost
+	// A grant has closed the lock for its period, and another try would look like a skip.
+	usedPeriod := r.acquire.OncePer > 0 && !r.acquire.RetryFailed
+	return expired && !r.acquire.Try && !usedPeriod
+}
+
+// releaseUnused releases a lock whose command never started, and gives back the period
+// or the key that the grant used.
+func (r *runRequest) releaseUnused(lock heldLock, signals <-chan os.Signal) {
+	ctx, cancel := context.WithTimeout(context.Background(), remote.CallTimeout)
+	defer cancel()
+	switch grant, _ := lock.(*holdfast.Grant); {
+	case r.record != nil:
+		if err := r.record.RefundRun(ctx, grant.Token()); err != nil && !r.acquire.RetryFailed {
+			r.stderr.Printf("key %q may count as used: %s; %s", r.acquire.OnceFor, exit.Message(err), r.clearAdvice())
+		}
+	case r.acquire.OncePer > 0 && !r.acquire.RetryFailed:
+		if err := r.client.RefundPeriod(ctx, grant); err != nil {
+			r.stderr.Printf("lock %q may stay closed for this period: %s; %s", r.name, exit.Message(err), r.reopenAdvice())
+		}
+	}
+	_ = r.release(lock, signals, holdfast.Failed()) // if not, the lease expires
+}

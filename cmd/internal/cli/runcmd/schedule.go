@@ -1,0 +1,148 @@
+package runcmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/render"
+	"holdfast/driver"
+	"holdfast/engine/cluster"
+	"holdfast/internal/calendar"
+	"holdfast/internal/input"
+)
+
+// A schedule is the calendar of --schedule, with the occurrence that this start belongs to.
+type schedule struct {
+	calendar   *calendar.Calendar
+	occurrence calendar.Occurrence
+	checked    bool // see [acquisition.checkSchedule]
+	retired    bool
+}
+
+// parseSchedule validates --schedule and --time-zone. It returns nil without them.
+func (f *runFlags) parseSchedule(cmd *cobra.Command, now time.Time) (*schedule, error) {
+	expressions, zone := strings.Join(f.schedule, calendar.Separator), input.Clean(f.timeZone)
+	switch hasZone := cmd.Flags().Changed("time-zone"); {
+	case hasZone && (len(f.schedule) == 0 || zone == ""):
+		return nil, exit.Usagef("--time-zone needs --schedule, and a name such as Europe/Berlin")
+	case len(f.schedule) == 0:
+		return nil, nil
+	case cmd.Flags().Changed("once-for") || f.oncePer > 0 || f.shared || f.limit > 1:
+		return nil, exit.Usagef("--schedule cannot be combined with --once-for, --once-per, --shared or --limit")
+	case !hasZone && !strings.Contains(expressions, "TZ="):
+		var err error
+		if zone, err = calendar.HostZone(); err != nil {
+			return nil, exit.Usagef("--schedule needs --time-zone on this host: %w", err)
+		}
+	}
+	c, err := calendar.Parse(expressions, zone)
+	if err == nil {
+		err = c.Check(now)
+	}
+	if err != nil {
+		return nil, exit.WithCode(exit.Usage, err)
+	}
+	if n := len(c.String()); n > holdfast.MaxLabel {
+		return nil, exit.Usagef("--schedule has %d bytes with its time zone; the limit is %d", n, holdfast.MaxLabel)
+	}
+	return &schedule{calendar: c, occurrence: c.Occurrence(now)}, nil
+}
+
+// limitWait returns wait, but no more than the time until the next occurrence. 0 is no limit.
+func (s *schedule) limitWait(wait time.Duration) time.Duration {
+	left := max(time.Until(s.occurrence.Next).Round(time.Millisecond), time.Second)
+	if wait == 0 {
+		return left
+	}
+	return min(wait, left)
+}
+
+// checkSchedule declares the job if it can, and warns if the schedule differs from the declared
+// one or else from that of the previous run. The job runs in any case.
+func (a *acquisition) checkSchedule(ctx context.Context) {
+	s := a.schedule
+	if s == nil || s.checked {
+		return
+	}
+	s.checked = true
+	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	declared, err := a.declare(ctx)
+	if err == nil && declared != nil {
+		a.compareDeclaration(declared)
+	} else if err == nil {
+		err = a.comparePreviousRun(ctx)
+	}
+	// The acquire reports an outage or a missing right itself.
+	if kind := driver.KindOf(err); err != nil && ctx.Err() == nil && kind != driver.Unavailable && kind != driver.Denied {
+		a.stderr.Printf("warning: the schedule of job %q could not be declared or compared: %s", a.name, exit.Message(err))
+	}
+}
+
+// declare returns the job's declaration, which it makes if possible. That is nil if there is none.
+func (a *acquisition) declare(ctx context.Context) (*cluster.Schedule, error) {
+	if a.client == nil {
+		return nil, nil
+	}
+	job, err := &cluster.Job{}, error(nil)
+	for job, err = range a.client.Jobs(ctx, cluster.JobFilter{Name: a.name}) {
+		break
+	}
+	if c := a.schedule.calendar; err == nil && job.Schedule == nil && !job.Retired {
+		job, err = a.client.EnsureJob(ctx, a.name, cluster.Schedule{Cron: c.Expressions(), TimeZone: c.Zone(), AutomaticGrace: true}, remote.OperatorName())
+	}
+	if kind := driver.KindOf(err); kind == driver.Unsupported || kind == driver.Denied {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	a.schedule.retired = job.Retired
+	return job.Schedule, nil
+}
+
+// compareDeclaration accepts a declaration with further expressions, which other crontab lines start.
+func (a *acquisition) compareDeclaration(declared *cluster.Schedule) {
+	own := a.schedule.calendar
+	if c, err := calendar.Parse(declared.Cron, declared.TimeZone); err == nil && c.Includes(own, time.Now()) {
+		return
+	}
+	flags := []string{"--time-zone", own.Zone(), "--grace", render.GraceFlag(declared)}
+	for expression := range strings.SplitSeq(own.Expressions(), calendar.Separator) {
+		flags = append(flags, "--schedule", output.ShellQuote(expression))
+	}
+	if declared.Failures != "" {
+		flags = append(flags, "--failures", output.ShellQuote(declared.Failures))
+	}
+	a.stderr.Printf("warning: job %q is declared as %s, but this run's schedule differs: %s\n"+
+		"give every host and crontab line all of the job's schedules; if this run's are right, an operator can declare them with: %s",
+		a.name, render.ScheduleText(declared), describeCalendar(own), a.command("job set", flags))
+}
+
+func (a *acquisition) comparePreviousRun(ctx context.Context) error {
+	runs, err := a.recentRuns(ctx)
+	for _, r := range runs {
+		previous, unreadable := calendar.Parse(r.Schedule, "")
+		if unreadable != nil {
+			continue // a run with --once-for
+		}
+		if own, now := a.schedule.calendar, time.Now(); !own.Includes(previous, now) || !previous.Includes(own, now) {
+			a.stderr.Printf("warning: the previous run of job %q, on %s, had the schedule %s, but this run's schedule differs: %s\n"+
+				"give every host and crontab line all of the job's schedules and the same --time-zone, or each runs the job at its own times",
+				a.name, output.Printable(r.Host), describeCalendar(previous), describeCalendar(own))
+		}
+		break
+	}
+	return err
+}
+
+func describeCalendar(c *calendar.Calendar) string {
+	return fmt.Sprintf("%s in %s", c.Expressions(), c.Zone())
+}
