@@ -253,7 +253,7 @@ export class Client implements AsyncDisposable {
     }
   }
 
-  /** Acquires the locks in order and arms their gates. After any failure, it releases them all. */
+  /** Acquires the locks in order, arms their gates and confirms a run. After any failure, it releases them all. */
   async #acquire({ wants, waitMs, signal }: Plan): Promise<Holding[]> {
     const armed = wants.some(({ gates }) => gates.length > 0);
     // A lock that is lost while the call goes on interrupts it.
@@ -271,6 +271,7 @@ export class Client implements AsyncDisposable {
       }
       if (armed) await arm(wants, holdings, cancellation);
       cancellation.throwIfCancelled();
+      if (holdings[0]?.unconfirmed) await cancellation.race(holdings[0].call("ConfirmRun", {}));
       for (const holding of holdings) holding.check();
       return holdings;
     } catch (error) {

@@ -3,10 +3,9 @@ import { createHash } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { InvalidError, type LockLostError } from "./errors.js";
 import { tokenNumberOf } from "./inspection.js";
-import { CallError, failedAs } from "./rpc/call-error.js";
 import { queueMicrotask } from "./runtime.js";
 import { type Holding, releaseHoldings } from "./session/holding.js";
-import { processHold, within } from "./timers.js";
+import { within } from "./timers.js";
 import { checkDuration, checkFlag, checkFunction, checkKeys, checkText, invalid } from "./validate.js";
 
 /** The options of a release. */
@@ -103,17 +102,7 @@ export class HeldLock {
 
   /** Returns a signed token for a gate that requires one. `audience` is the gate's configured name. */
   async sign(audience = ""): Promise<string> {
-    const { session, ended } = this.#holding;
-    const request = { session: session.ref, token: this.token, audience: checkText("audience", audience) };
-    this.check();
-    try {
-      return (await processHold.during(session.transport.call("SignToken", request, ended))).sequencer;
-    } catch (error) {
-      if (failedAs(error, "session-lost")) session.apply({ type: "ended" });
-      if (failedAs(error, "not-held")) this.#holding.lose({ reason: "revoked" });
-      this.check();
-      throw error instanceof CallError ? error.toPublic(this.lock) : error;
-    }
+    return (await this.#holding.call("SignToken", { audience: checkText("audience", audience) })).sequencer;
   }
 
   /**

@@ -65,6 +65,8 @@ export interface Link extends Channel {
 
 /** A client's access to the service. Nothing in it keeps the process alive. */
 export interface Transport {
+  /** The cluster version at the last contact, if it is known. */
+  readonly clusterVersion?: number | undefined;
   /** Opens a session, and returns when the answered attempt was sent. */
   open(cancellation: Cancellation): Promise<{ ref: SessionRef; sentAt: number }>;
   attach(ref: SessionRef, listener: SessionListener): Link;

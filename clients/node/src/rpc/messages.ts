@@ -33,6 +33,8 @@ export interface GrantMessage {
   readonly onceFor?: string;
   /** How many keys the lock has dropped before their time. */
   readonly forgottenEarly?: number;
+  /** The key stays unused until `ConfirmRun`. */
+  readonly unconfirmed?: boolean;
 }
 
 export interface RunMessage {
@@ -83,6 +85,7 @@ export interface Status {
   readonly domain?: string;
   readonly incarnation?: string;
   readonly epoch?: number;
+  readonly clusterVersion?: number;
   readonly appliedIndex?: string;
   readonly term?: string;
 }
@@ -92,7 +95,11 @@ export interface Methods {
   OpenSession: [{ secret: string; ttlMs: number; label: string; host: string }, { sessionId: string }];
   KeepAlive: [{ session: SessionRef }, { revoked?: Revocation[]; contended?: string[] }];
   EndSession: [{ session: SessionRef }, object];
-  Acquire: [{ session: SessionRef; request: RequestId; waitForever?: true | undefined } & LockTerms, { grant: GrantMessage; ended?: boolean }];
+  Acquire: [
+    { session: SessionRef; request: RequestId; waitForever?: true | undefined; confirmRun?: true | undefined } & LockTerms,
+    { grant: GrantMessage; ended?: boolean },
+  ];
+  ConfirmRun: [{ session: SessionRef; token: string }, object];
   Cancel: [{ session: SessionRef; request: RequestId }, object];
   Release: [{ session: SessionRef; grant: string; failed?: true | undefined }, { ended?: boolean }];
   RefundPeriod: [{ session: SessionRef; token: string }, object];
@@ -115,7 +122,9 @@ export const requiredFields: Partial<Record<Method, string>> = {
   GetStatus: "role",
 };
 
+const services: Partial<Record<Method, string>> = { RefundPeriod: "PeriodService", ConfirmRun: "RunService" };
+
 /** Returns the URL path of a method. */
 export function pathOf(method: Method): string {
-  return `/holdfast.v1.${method === "RefundPeriod" ? "PeriodService" : "LockService"}/${method}`;
+  return `/holdfast.v1.${services[method] ?? "LockService"}/${method}`;
 }

@@ -8,6 +8,7 @@ import type { Session } from "./session.js";
 
 /** How long a withdrawn once-per request waits for a grant that may be on its way. */
 const refundWaitMs = 750;
+const confirmVersion = 10;
 
 /** The caller on whose behalf an attempt is made. */
 export interface Caller {
@@ -57,7 +58,9 @@ export class Attempt implements Request<"Acquire">, Admissible {
 
   send(): void {
     this.#id = this.session.lanes.take();
-    this.body = { request: this.#id, ...this.terms, waitForever: this.waits || undefined };
+    // An older server refuses a field that it does not know.
+    const confirms = this.terms.onceFor !== undefined && (this.session.transport.clusterVersion ?? 0) >= confirmVersion;
+    this.body = { request: this.#id, ...this.terms, waitForever: this.waits || undefined, confirmRun: confirms || undefined };
     this.session.link.send(this);
   }
 

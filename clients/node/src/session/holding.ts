@@ -1,7 +1,8 @@
 import { Cancellation } from "../cancellation.js";
 import { LockLostError, type LossReason } from "../errors.js";
-import type { GrantMessage, LockTerms } from "../rpc/messages.js";
-import { startTimer } from "../timers.js";
+import { CallError, failedAs } from "../rpc/call-error.js";
+import type { GrantMessage, LockTerms, RequestOf, ResponseOf } from "../rpc/messages.js";
+import { processHold, startTimer } from "../timers.js";
 import { warn } from "../warning.js";
 import type { Session, Settlement } from "./session.js";
 
@@ -23,6 +24,8 @@ export class Holding {
   readonly ended = new Cancellation();
   readonly number: string;
   readonly token: string;
+  /** Whether the grant came with a key that stays unused until `ConfirmRun`. */
+  readonly unconfirmed: boolean;
   /** Whether a loss is certain to be reported in another way than by a warning. */
   reported = false;
   /** Whether a callback runs under it, whose call rejects after a loss. */
@@ -42,6 +45,7 @@ export class Holding {
   ) {
     this.number = grant.number;
     this.token = grant.token;
+    this.unconfirmed = grant.unconfirmed ?? false;
   }
 
   /** Reads the worker's reports and the clock, and returns how long the grant is certain to last. */
@@ -52,6 +56,21 @@ export class Holding {
 
   check(): void {
     if (this.remainingMs() === 0) throw this.error();
+  }
+
+  /** Makes a call about this grant, and repeats it for at most one TTL. It rejects with the loss, or with a public error. */
+  async call<M extends "SignToken" | "ConfirmRun">(method: M, fields: Omit<RequestOf<M>, "session" | "token">): Promise<ResponseOf<M>> {
+    const { session } = this;
+    const request = { session: session.ref, token: this.token, ...fields } as RequestOf<M>;
+    this.check();
+    try {
+      return await processHold.during(session.transport.call(method, request, this.ended));
+    } catch (error) {
+      if (failedAs(error, "session-lost")) session.apply({ type: "ended" });
+      if (failedAs(error, "not-held")) this.lose({ reason: "revoked" });
+      this.check();
+      throw error instanceof CallError ? error.toPublic(this.terms.lock) : error;
+    }
   }
 
   /** Whether the grant is known to have ended in another way than by its release. */

@@ -66,7 +66,7 @@ class Acquisition(Generic[H]):
             raise
 
     def run(self) -> H:
-        """Acquire and arm, blocking this thread or greenlet."""
+        """Acquire, arm and confirm a run, blocking this thread or greenlet."""
         if not can_wait():
             raise Unavailable("a lock cannot be acquired in a finalizer at this point")
         signal = blocking_signal()
@@ -81,11 +81,15 @@ class Acquisition(Generic[H]):
             for gate in want.gates:
                 with _Arming(held, want, gate) as member:
                     _arm(gate, member)
+        if isinstance(held, Grant) and request.holds[0].unconfirmed:
+            query = held._query("ConfirmRun", signal := blocking_signal())
+            signal.wait()
+            held._reply_to(query)
         held.check()
         return held
 
     async def run_async(self) -> H:
-        """Acquire and arm, without blocking the event loop."""
+        """Like `run`, without blocking the event loop."""
         signal = TaskSignal()
         requester = current_requester(signal.loop)
         request = self._start(signal, requester)
@@ -102,6 +106,10 @@ class Acquisition(Generic[H]):
                         await arm_async(member)
                     else:
                         await asyncio.to_thread(_arm, gate, member)
+        if isinstance(held, Grant) and request.holds[0].unconfirmed:
+            query = held._query("ConfirmRun", signal := TaskSignal())
+            await signal.future
+            held._reply_to(query)
         held.check()
         return held
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from . import names
 from ._config.input import check_function
 from ._config.settings import check_text
-from ._rpc.replies import SessionLost
+from ._rpc.replies import Message, SessionLost
 from ._rpc.transport import members
 from ._runtime.callbacks import run_in_background, warn
 from ._runtime.signals import Signal, TaskSignal, blocking_signal, can_wait, gevent_hub
@@ -257,20 +257,28 @@ class Member(Held):
     def sign(self, audience: str = "") -> str:
         """Return a signed token for the gate named `audience`. This call blocks."""
         check_text("audience", audience)
-        self.check()
-        state, signal = self._state, blocking_signal()
-        fields = members(token=self.token, audience=audience)
-        query = Query("SignToken", fields, self._session, signal)
-        state.worker.post(state.query, query, state.settings.ttl)
+        query = self._query("SignToken", signal := blocking_signal(), audience=audience)
         signal.wait()
+        return str(self._reply_to(query)["sequencer"])
+
+    def _query(self, method: str, signal: Signal, **fields: object) -> Query:
+        """Start a call about this grant, which is repeated for at most one TTL."""
+        self.check()
+        state, body = self._state, members(token=self.token, **fields)
+        query = Query(method, body, self._session, signal)
+        state.worker.post(state.query, query, state.settings.ttl)
+        return query
+
+    def _reply_to(self, query: Query) -> Message:
+        """Return the response of a finished call, or raise the loss or its error."""
         result = query.result
         if not isinstance(result, HoldfastError):
-            return str(result["sequencer"])
+            return result
         if isinstance(result, SessionLost):
             self._lease.end(SESSION_ENDED)
         elif result.kind == "not-held":
             self._holds[0].end(Loss("revoked"))
-            state.worker.post(self._session.announce, self._holds)
+            self._state.worker.post(self._session.announce, self._holds)
         self.check()
         raise result
 

@@ -31,6 +31,7 @@ _FORWARD_SECONDS = 2.0  # between two streams through a follower
 _LEADER_SECONDS = 0.5
 _UNREACHABLE_SECONDS = 60.0
 _SERVICE_REFUSALS = (b"unavailable", b"overloaded", b"denied")
+_SERVICES = {"RefundPeriod": "PeriodService", "ConfirmRun": "RunService"}
 
 
 class Upgraded(NamedTuple):
@@ -68,8 +69,7 @@ class NetworkCaller:
         self, method: str, body: str, timeout: float, waits: bool = False
     ) -> Message:
         """Make one attempt of a unary call. If it `waits`, silence is no fault."""
-        service = "PeriodService" if method == "RefundPeriod" else "LockService"
-        path = f"/holdfast.v1.{service}/{method}"
+        path = f"/holdfast.v1.{_SERVICES.get(method, 'LockService')}/{method}"
 
         def attempt(credentials: Credentials) -> Message:
             connection = self._connect(credentials)

@@ -142,6 +142,11 @@ class Identity:
         """The service's incarnation, or "" before the first contact."""
         return str(self._own.get("incarnation", ""))
 
+    @property
+    def cluster_version(self) -> int:
+        """The cluster version at the last contact, or 0."""
+        return int(self._own.get("clusterVersion", 0))
+
     def check(self, address: Address, status: Message) -> None:
         """Raise `Retry` if the server may belong to another service."""
         pinned, domain = self._settings.domain, status.get("domain", "")
@@ -149,6 +154,7 @@ class Identity:
         with self._mutex:
             if self._own and incarnation == self.incarnation:
                 self._missing_since = self._successor_since = None
+                self._own = status if has_state else self._own
                 return
             if not incarnation or not has_state:
                 raise Retry(f"{address} does not say which service it belongs to")

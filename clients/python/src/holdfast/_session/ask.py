@@ -12,6 +12,7 @@ from .shortcut import Shortcut
 if TYPE_CHECKING:
     from .session import Session
 
+_CONFIRM_VERSION = 10
 _NO_KEYS = "once_for needs cluster version 7: upgrade every member of the service"
 
 
@@ -53,7 +54,7 @@ class Ask:
         lane = shortcut.lane if shortcut else session.lanes.take()
         self._lane, self._request_id = lane
         session.waits += self.waits
-        fields = acquire_fields(self._request_id, want, self.waits)
+        fields = acquire_fields(session, self._request_id, want, self.waits)
         self._call = call = Call("Acquire", fields, self._answered)
         call.lock, call.waits = want.name, self.waits
         call.slot = shortcut.slot if shortcut else None
@@ -101,12 +102,17 @@ class Ask:
             session.without_lane.popitem(last=False)[0].start()
 
 
-def acquire_fields(request_id: str, want: Terms, waits: bool) -> str:
+def acquire_fields(
+    session: "Session", request_id: str, want: Terms, waits: bool
+) -> str:
     """Return the fields of an acquire."""
     if len(want.fields) == 1:
         fields = f'{request_id},"lock":{encode(want.name)}'
     else:
         fields = f"{request_id},{encode(want.fields)[1:-1]}"
+        # An older server refuses a field that it does not know.
+        if "onceFor" in want.fields and session.cluster_version >= _CONFIRM_VERSION:
+            fields += ',"confirmRun":true'
     # The server's own timer would die with the connection.
     return f'{fields},"waitForever":true' if waits else fields
 

@@ -123,6 +123,7 @@ class Hold:
         self.want = want
         self.number: str = grant["number"]
         self.token: str = grant["token"]
+        self.unconfirmed: bool = grant.get("unconfirmed", False)
         self.scope = scope  # None unless a block holds it
         self.requester: Requester | None = None  # set once it has received the grant
         self.given_up = False  # whether its work is known to have stopped

@@ -63,8 +63,8 @@ class Request:
         """Hand the request to the worker. Only this runs on the caller's thread."""
         state = self._state
         if state.settings.max_waits is None and (shortcut := state.shortcuts.take()):
-            waits = self._wants_to_wait()
-            fields = acquire_fields(shortcut.lane[1], self._want, waits)
+            session, waits = shortcut.session, self._wants_to_wait()
+            fields = acquire_fields(session, shortcut.lane[1], self._want, waits)
             shortcut.send("Acquire", fields, self._start, shortcut)
         else:
             state.worker.post_for(self._signal, self._start, None)

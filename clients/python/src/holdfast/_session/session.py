@@ -42,6 +42,7 @@ class Session:
         self.requests: "dict[Request, None]" = {}  # in the order of their arrival
         self.holds_by_name: dict[str, list[Hold]] = {}  # those not being released
         self.is_open = False
+        self.cluster_version = 0  # when it was opened
         self.has_ended = False  # whether the end of the lease has been handled
         self.finished = False  # whether nothing is left to tell the service
         self.failure: HoldfastError | None = None  # why it could not be opened
@@ -290,6 +291,7 @@ class Session:
         if self.has_ended:
             return
         self.is_open = self._transport.in_session = True
+        self.cluster_version = self._transport.cluster_version()
         self._channel = self._transport.channel(result, self._renewal.renew_now)
         for request in list(self.requests):
             request.ask()

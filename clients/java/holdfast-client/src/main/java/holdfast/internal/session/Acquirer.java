@@ -142,6 +142,7 @@ public final class Acquirer {
       }
     }
     for (DefaultGrant grant : grants) {
+      grant.confirmRun();
       grant.check();
     }
     return grants;

@@ -11,6 +11,7 @@ final class Attempt extends Retries.Step {
   private final Session session;
   private final Want want;
   private final boolean waits;
+  private final long clusterVersion;
   private final Lanes.Lane lane;
   private volatile @Nullable Call cancellation;
 
@@ -18,16 +19,17 @@ final class Attempt extends Retries.Step {
   private @Nullable Call call;
   private boolean settled;
 
-  Attempt(Session session, Want want, boolean waits) {
+  Attempt(Session session, Want want, boolean waits, long clusterVersion) {
     super(session.workers.retries());
     this.session = session;
     this.want = want;
     this.waits = waits;
+    this.clusterVersion = clusterVersion;
     lane = session.lanes.take();
   }
 
   Call submit() {
-    String fields = want.fields(lane, waits);
+    String fields = want.fields(lane, waits, clusterVersion);
     call = waits ? session.submitWait(want.name(), fields) : session.submit(Method.ACQUIRE, fields);
     return call;
   }

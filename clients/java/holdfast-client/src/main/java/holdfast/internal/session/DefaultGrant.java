@@ -76,17 +76,29 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
   @Override
   public String sign(String audience) throws InterruptedException {
     Checks.label("audience", audience);
+    String field = ",\"audience\":" + Json.quote(audience);
+    return call(Method.SIGN_TOKEN, field, "the token was not signed").text("sequencer");
+  }
+
+  /** Uses up the key of a run, if the service has left that until the work is about to start. */
+  void confirmRun() throws InterruptedException {
+    if (hold.unconfirmed) {
+      call(Method.CONFIRM_RUN, "", "the start of the run was not confirmed");
+    }
+  }
+
+  /** Makes a call about this grant, which is repeated for at most one TTL. */
+  private Json call(Method method, String moreFields, String failure) throws InterruptedException {
     check();
-    String fields = "\"token\":" + Json.quote(token()) + ",\"audience\":" + Json.quote(audience);
-    Call call = session.submit(Method.SIGN_TOKEN, fields);
+    Call call = session.submit(method, "\"token\":" + Json.quote(token()) + moreFields);
     try {
       Call.Reply reply = call.reply().await(session.settings.ttl());
       if (reply == null) {
-        throw new UnavailableException("the token was not signed: " + call.describeDelay());
+        throw new UnavailableException(failure + ": " + call.describeDelay());
       }
       RpcException error = reply.error();
       if (error == null) {
-        return reply.message().text("sequencer");
+        return reply.message();
       }
       if (error.kind().equals("not-held")) {
         session.lease.lose(hold, Loss.REVOKED);

@@ -16,6 +16,9 @@ final class Hold {
   final String token;
   final long tokenNumber;
 
+  /** Whether the grant came with a key that stays unused until ConfirmRun. */
+  final boolean unconfirmed;
+
   /** Set when the holder must stop, by a loss or by its own release. */
   final Outcome<Loss> ended = new Outcome<>();
 
@@ -54,6 +57,7 @@ final class Hold {
     number = grant.number("number");
     token = grant.text("token");
     tokenNumber = grant.number("tokenNumber");
+    unconfirmed = grant.flag("unconfirmed");
     release = new Release(session, this);
   }
 

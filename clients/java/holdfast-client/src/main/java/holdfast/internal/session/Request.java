@@ -152,7 +152,7 @@ final class Request {
   }
 
   private Hold tryOnce(Session session, long giveUpAt) throws InterruptedException, AskAgain {
-    Attempt attempt = new Attempt(session, want, false);
+    Attempt attempt = new Attempt(session, want, false, sessions.rpc.clusterVersion());
     try {
       Call call = attempt.submit();
       Call.Reply reply = await(call, giveUpAt);
@@ -166,7 +166,7 @@ final class Request {
   }
 
   private Hold waitInQueue(Session session) throws InterruptedException, AskAgain {
-    Attempt attempt = new Attempt(session, want, true);
+    Attempt attempt = new Attempt(session, want, true, sessions.rpc.clusterVersion());
     Call call;
     try {
       call = attempt.submit();

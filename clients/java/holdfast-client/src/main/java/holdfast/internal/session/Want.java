@@ -19,6 +19,7 @@ import java.util.Map;
  */
 public record Want(String name, LockOptions options) {
   private static final int MAX_SET_SIZE = 1000;
+  private static final int CONFIRM_VERSION = 10;
 
   /** Validates the request before anything is sent. */
   public Want {
@@ -78,9 +79,12 @@ public record Want(String name, LockOptions options) {
   }
 
   /** Returns the fields of an AcquireRequest, in the order that the server parses fastest. */
-  String fields(Lanes.Lane lane, boolean waits) {
+  String fields(Lanes.Lane lane, boolean waits, long clusterVersion) {
     String wait = waits ? ",\"waitForever\":true" : "";
-    return lane.field() + ",\"lock\":" + Json.quote(name) + wait + optionFields(options);
+    // An older server refuses a field that it does not know.
+    boolean confirms = clusterVersion >= CONFIRM_VERSION && options.getOnceFor().isPresent();
+    String confirm = confirms ? ",\"confirmRun\":true" : "";
+    return lane.field() + ",\"lock\":" + Json.quote(name) + wait + optionFields(options) + confirm;
   }
 
   private static String optionFields(LockOptions options) {

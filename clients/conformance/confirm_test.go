@@ -1,0 +1,112 @@
+//go:build integration && linux
+
+package conformance
+
+import (
+	"bytes"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"slices"
+	"sync"
+
+	"holdfast/engine/cluster"
+	"holdfast/gate/httpgate"
+)
+
+// awaitNewestVersion waits for the cluster version, which rises soon after a cluster's start.
+func (s *stage) awaitNewestVersion() {
+	s.until("the newest cluster version", func() bool {
+		status := must(s.rival.ClusterStatus(s.ctx, cluster.ClusterStatusOptions{}))(s)
+		return status.ClusterVersion == status.Supports
+	})
+}
+
+// killedWaiter: a waiter that has died is still granted its key, but does not use it up.
+func killedWaiter(s *stage) {
+	s.awaitNewestVersion()
+	dead, next, monday := s.start(longTTL), s.start(longTTL), command{OnceFor: "monday"}
+	holder := s.rivalHolds()
+	dead.queue(monday)
+	dead.process.Kill()
+	s.actors = s.actors[1:]
+	holder.release()
+	s.until("the dead waiter's grant", func() bool { return slices.Contains(s.holders(s.lock), dead.label) })
+
+	waiter := next.queue(monday)
+	s.revoke(true)
+	waiter.granted()
+
+	// Once the work has started, a loss uses up the key.
+	s.revoke(true)
+	waiter.leave()
+	next.begin(monday).fails("Closed")
+}
+
+// lossDuringArming: the grant ends while a gate is being armed, and the client has not heard
+// of that yet. The work must not start, and the key stays free.
+func lossDuringArming(s *stage) {
+	s.awaitNewestVersion()
+	a := s.start(longTTL)
+	a.anchor().release() // opens the session
+	door, _ := s.httpGate()
+	arming, proceed := make(chan struct{}), make(chan struct{})
+	arrived, resume := sync.OnceFunc(func() { close(arming) }), sync.OnceFunc(func() { close(proceed) })
+	gate := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			arrived()
+			<-proceed
+		}
+		httpgate.Endpoint(door).ServeHTTP(w, r)
+	}))
+	s.Cleanup(gate.Close)
+	s.Cleanup(resume)
+
+	first := a.begin(command{OnceFor: "monday", Arm: []string{gate.URL}})
+	s.await("the arming", arming)
+	s.revoke(true)
+	resume()
+	first.fails("LockLost")
+	a.hold(command{OnceFor: "monday"}).release()
+}
+
+// failedConfirmation: a confirmation is repeated after an unknown outcome. If it fails, the
+// work does not start, and the key is refunded even if the service had received the call.
+func failedConfirmation(s *stage) {
+	s.awaitNewestVersion()
+	a := s.start(longTTL)
+	anchor := a.anchor()
+	loseReply, lost := loseFirstReply()
+	a.proxy.on("ConfirmRun", loseReply)
+	a.hold(command{OnceFor: "monday"}).release()
+	if runs := s.get(s.lock).Runs; !lost.Load() || len(runs) != 1 || runs[0].Outcome != cluster.RunSucceeded {
+		s.Errorf("the runs are %+v, and a reply was lost: %v", runs, lost.Load())
+	}
+
+	a.proxy.on("ConfirmRun", func(c *call, _ int) *response {
+		c.forward()
+		return refusal(http.StatusBadRequest, "invalid_argument", "invalid", "no")
+	})
+	a.begin(command{OnceFor: "tuesday"}).fails("Invalid")
+	a.proxy.heal()
+	a.hold(command{OnceFor: "tuesday"}).release()
+	anchor.release()
+}
+
+// noConfirmationOnOlderServers: a server of an older release refuses JSON with the field.
+func noConfirmationOnOlderServers(s *stage) {
+	a, version := s.start(longTTL), regexp.MustCompile(`"clusterVersion":\s*\d+`)
+	a.proxy.on("GetStatus", func(c *call, _ int) *response {
+		res := c.forward()
+		if res != nil {
+			res.body = version.ReplaceAll(res.body, []byte(`"clusterVersion":9`))
+		}
+		return res
+	})
+	a.hold(command{OnceFor: "monday"}).release()
+	for _, c := range a.proxy.seen("Acquire") {
+		if bytes.Contains(c.body, []byte("confirmRun")) {
+			s.Errorf("the client sent %s", c.body)
+		}
+	}
+}
