@@ -217,7 +217,7 @@ func (s teams) team() {
 
 func (s teams) withoutRights() {
 	s.become("payroll")
-	s.shows("#nav", "OverviewLocksSessionsIdentitiesRefusals")
+	s.shows("#nav", "OverviewLocksJobsSessionsIdentitiesRefusals")
 	for _, view := range []string{"etcd", "leases"} {
 		s.visit("view", view)
 		s.shows("main", "Access denied", "any key")

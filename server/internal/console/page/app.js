@@ -9,6 +9,7 @@ import { byId, h, update } from "./dom.js";
 import { loadKeyLocks, loadLeases } from "./etcd.js";
 import { time } from "./format.js";
 import { loadIdentities } from "./identities.js";
+import { loadJobs } from "./jobs.js";
 import { loadLock } from "./lock.js";
 import { loadLocks } from "./locks.js";
 import { loadOverview } from "./overview.js";
@@ -24,6 +25,7 @@ const typingMs = 200;
 const tabs = [
   { id: "overview", title: "Overview", load: loadOverview },
   { id: "locks", title: "Locks", load: loadLocks, offered: (who) => who.readsLocks },
+  { id: "jobs", title: "Jobs", load: loadJobs, offered: (who) => who.readsLocks },
   { id: "sessions", title: "Sessions", load: loadSessions },
   { id: "etcd", title: "etcd", load: loadKeyLocks, offered: (who) => who.readsKeys },
   { id: "identities", title: "Identities", load: loadIdentities, offered: (who) => who.enforced },

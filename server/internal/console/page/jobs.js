@@ -1,20 +1,36 @@
-/** @import {Diagnosis, Job, Run} from "./types.js" */
+/** @import {Diagnosis, Job, Query, Run, View} from "./types.js" */
+import { call } from "./api.js";
 import { h } from "./dom.js";
 import { count, duration, printable, time } from "./format.js";
 import { keyCell, outcomeCell } from "./runs.js";
-import { badge, card, href, lockLink, owner, portion, shortList, stack, table } from "./widgets.js";
+import { badge, card, href, owner, portion, shortList, stack, table } from "./widgets.js";
+
+const jobsInSummary = 5;
+const jobsInTab = 500;
+const countedRuns = "Only runs with --schedule or --once-for count.";
+/** @type {Record<string, string>} */
+const failureRules = { "per-key": "each failed key must succeed", "until-success": "a success clears failures" };
 
 /** @param {Job} job */
-function unhealthy({ overdue, failedKeyCount }) {
-  return Boolean(overdue || failedKeyCount);
+function unhealthy({ overdue, missed, failedKeyCount }) {
+  return Boolean(overdue || missed || failedKeyCount);
 }
 
-/** Names a job's problems, and says if it is retired. @param {Job} [job] */
-export function jobBadges({ overdue, schedule, failedKeyCount, retired } = { lock: "" }) {
+/** @param {Job} job */
+function neverRan({ lastRun, succeeded, running, retired }) {
+  return !(lastRun || succeeded || running || retired);
+}
+
+/** Names a job's problems, and says if it is retired or has never run. @param {Job} [job] */
+export function jobBadges(job) {
+  if (!job) return [];
+  const { overdue, missed, schedule, failedKeyCount, retired } = job;
   return [
     overdue && badge("bad", schedule ? "Overdue" : "Overdue (estimate)"),
+    missed && badge("bad", "Missed a run"),
     Boolean(failedKeyCount) && badge("bad", `${count(failedKeyCount)} failed ${failedKeyCount === 1 ? "key" : "keys"}`),
     retired && badge("plain", "Retired"),
+    neverRan(job) && badge("plain", "Never run"),
   ].filter(Boolean);
 }
 
@@ -29,44 +45,96 @@ function timeCell(when) {
   return when ? stack(relative(when), time(when)) : "None";
 }
 
+/** Leaves the exact time to the tooltip. @param {string} [when] */
+function briefTimeCell(when) {
+  return when ? h("span", { title: time(when) }, relative(when)) : "None";
+}
+
 /** @param {Job} job */
-function dueCell({ nextDue, deadline }) {
-  if (nextDue) return timeCell(nextDue);
+function dueCell({ nextDue, deadline }, showTime = timeCell) {
+  if (nextDue) return showTime(nextDue);
   return deadline ? stack(relative(deadline), "Estimate") : "Unknown";
 }
 
 /** @param {Job} job */
 function scheduleCell({ schedule }) {
   if (!schedule) return "Not declared";
-  const { cron, timeZone, everyMs, graceMs } = schedule;
-  return stack(cron ? h("code", {}, printable(cron)) : `Every ${duration(everyMs)}`, [timeZone, graceMs && `grace ${duration(graceMs)}`].filter(Boolean).join(", "));
+  const { cron, timeZone, everyMs, graceMs, automaticGrace, failures = "" } = schedule;
+  const when = cron ? h("div", { class: "list" }, ...cron.split(";").map((line) => h("code", {}, printable(line.trim())))) : `Every ${duration(everyMs)}`;
+  const grace = automaticGrace ? "automatic grace" : graceMs && `grace ${duration(graceMs)}`;
+  return stack(when, [timeZone, grace, failureRules[failures]].filter(Boolean).join(", "));
 }
 
 /** @param {Run} [run] */
 function lastRunCell(run) {
-  return run ? stack(outcomeCell(run), `${printable(run.key)}, ${duration(run.endedAgoMs)} ago`) : "None";
+  return run ? stack(outcomeCell(run), h("span", {}, shortName(run.key), `, ${duration(run.endedAgoMs)} ago`)) : "None";
 }
 
-/** Lists the jobs that need attention, and the other declared ones. @param {Diagnosis} report */
-export function jobsCards({ jobCount = 0, unhealthyJobCount = 0, unhealthyJobs = [], jobs }) {
+/** Keeps both ends of a long name or key, so that it cannot fill the screen. @param {string} text */
+function shortName(text) {
+  const letters = [...printable(text)];
+  const shown = letters.length > 64 ? [...letters.slice(0, 36), "…", ...letters.slice(-20)] : letters;
+  return h("span", { class: "name", title: printable(text) }, shown.join(""));
+}
+
+/** @param {Job} job */
+function stateCell(job) {
+  const { lock, overdue, running, missed, failedKeys = [], failedKeyCount = 0 } = job;
+  const badges = [...jobBadges(job), ...(running ? [badge("info", "Running")] : [])];
+  return h("div", { class: "list" },
+    h("div", { class: "badges" }, ...(badges.length > 0 ? badges : [badge("good", "OK")])),
+    overdue && neverRan(job) && h("strong", { class: "warn" }, countedRuns),
+    missed && h("small", {}, `No run for ${time(missed)}`),
+    shortList(failedKeys.map((run) => shortName(run.key)), failedKeyCount, href({ lock })));
+}
+
+/** @param {string} title @param {Job[]} jobs @param {string} empty */
+function jobTable(title, jobs, empty) {
+  return h("div", { class: "jobs" }, table(title, ["Job", "State", "Last run", "Schedule", "Next due", "Last success"], jobs.map((job) => [
+    job.lock,
+    h("a", { href: href({ lock: job.lock }) }, shortName(job.lock)),
+    stateCell(job),
+    job.running && !job.lastRun ? "In progress" : lastRunCell(job.lastRun),
+    scheduleCell(job),
+    dueCell(job, briefTimeCell),
+    briefTimeCell(job.succeeded ?? job.lastSuccess?.ended),
+  ]), empty));
+}
+
+/** A leader of an older release reports only the unhealthy jobs. @param {Diagnosis} report */
+function worstJobs({ jobs, unhealthyJobs }) {
+  return jobs ?? unhealthyJobs ?? [];
+}
+
+/** Shows the first few jobs that need attention. @param {Diagnosis} report */
+export function jobsSummary(report) {
+  const { jobCount = 0, unhealthyJobCount = 0 } = report;
   const title = "Failed and overdue jobs";
-  const problems = jobs?.filter(unhealthy) ?? unhealthyJobs; // from a leader of an older release
-  const others = jobs?.filter((job) => !unhealthy(job)) ?? [];
-  const note = problems.length < unhealthyJobCount ? portion(problems, unhealthyJobCount) : `${count(unhealthyJobCount)} of ${count(jobCount)}`;
-  return [
-    jobCount > 0 && card(title, note, table(title, ["Job", "Problem", "Failed keys", "Last run", "Next due", "Last success"], problems.map((job) => [
-      job.lock,
-      lockLink(job.lock),
-      h("div", { class: "list" }, ...jobBadges(job)),
-      shortList((job.failedKeys ?? []).map((run) => keyCell(run.key)), job.failedKeyCount ?? 0, href({ lock: job.lock })),
-      lastRunCell(job.lastRun),
-      dueCell(job),
-      timeCell(job.succeeded ?? job.lastSuccess?.ended),
-    ]), "No job has a failed key or is overdue.")),
-    others.length > 0 && card("Jobs on schedule", jobs?.length === 100 && "holdfast job list shows all",
-      table("Jobs on schedule", ["Job", "Schedule", "Next due", "Last success"],
-        others.map((job) => [job.lock, lockLink(job.lock), scheduleCell(job), dueCell(job), timeCell(job.succeeded)]))),
-  ];
+  const shown = worstJobs(report).filter(unhealthy).slice(0, jobsInSummary);
+  const note = `${count(unhealthyJobCount)} of ${count(jobCount)}${shown.length < unhealthyJobCount ? `, with the worst ${shown.length} here` : ""}`;
+  return jobCount > 0 && card(title, h("a", { href: href({ view: "jobs" }) }, `${note} · All jobs`), jobTable(title, shown, "No job needs attention."));
+}
+
+/** Loads the jobs, the worst first. @param {Query} query @returns {Promise<View>} */
+export async function loadJobs({ allowStale, signal }) {
+  const report = await call("DiagnosticsService/Diagnose", { allowStale }, signal);
+  const { jobCount = 0, unhealthyJobCount = 0 } = report;
+  const worst = worstJobs(report);
+  // The report leaves out healthy jobs without a schedule. Listing those needs a quorum and a recent leader.
+  const listsRest = !allowStale && worst.length < Math.min(jobCount, jobsInTab);
+  const page = listsRest ? await call("ScheduleService/ListJobs", {}, signal).catch(() => undefined) : undefined;
+  const known = new Set(worst.map((job) => job.lock));
+  const jobs = [...worst, ...(page?.jobs ?? []).filter((job) => !known.has(job.lock))].slice(0, jobsInTab);
+  const total = jobs.length < jobCount ? `${portion(jobs, jobCount)}; holdfast job list shows all` : `${count(jobCount)} in total`;
+  return {
+    title: "Jobs",
+    render: () => [
+      h("h1", {}, "Jobs"),
+      jobs.some((job) => job.overdue) && h("p", { class: "notice info" }, `A job can be overdue although its lock is in use. ${countedRuns}`),
+      card("Worst first", `Needing attention: ${count(unhealthyJobCount)} · ${total}`,
+        jobTable("Jobs", jobs, "No jobs. A lock becomes a job when it is declared, or runs with --schedule or --once-for.")),
+    ],
+  };
 }
 
 /** Shows the schedule and the failed keys of one job. @param {Job} [job] */
@@ -74,8 +142,11 @@ export function jobCards(job) {
   if (!job || job.retired) return [];
   const { failedKeys = [] } = job;
   return [
+    job.overdue && neverRan(job) && h("p", { class: "notice warn" }, `This job has no run, even if its lock was granted. ${countedRuns}`),
+    job.missed && h("p", { class: "notice bad" }, `The occurrence of ${time(job.missed)} got no run.`),
     card("Schedule", "",
       table("Schedule", ["Schedule", "Next due", "Deadline", "Last success"], [[job.lock, scheduleCell(job), dueCell(job), timeCell(job.deadline), timeCell(job.succeeded)]]),
+      job.overdue && !neverRan(job) && h("p", { class: "notice info" }, countedRuns),
       !job.schedule && h("p", { class: "notice info" }, "An undeclared job can stop without an alert. To declare it:",
         h("code", {}, "holdfast job set NAME --schedule CRON"))),
     failedKeys.length > 0 && card("Failed keys", portion(failedKeys, job.failedKeyCount),

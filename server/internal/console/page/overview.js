@@ -2,7 +2,7 @@
 import { call } from "./api.js";
 import { h } from "./dom.js";
 import { count, duration, size } from "./format.js";
-import { jobsCards } from "./jobs.js";
+import { jobsSummary } from "./jobs.js";
 import { memberCard, unreachable, warnings } from "./members.js";
 import { card, href, identityLink, lockLink, owner, portion, table } from "./widgets.js";
 
@@ -38,7 +38,7 @@ export async function loadOverview({ allowStale, signal, who }) {
       deadlocks.length > 0 && card("Possible deadlocks", portion(deadlocks, report.deadlockCount),
         h("p", { class: "notice bad" }, "These sessions wait for each other. Holdfast will not break the cycle: stop one of the clients, or revoke its grant."),
         ...deadlocks.map(cycle)),
-      ...jobsCards(report),
+      jobsSummary(report),
       who.readsLocks && card("Queues", portion(queues, report.queueCount), table("Queues", ["Lock", "Waiters", "Oldest waiter", "Identity", "Waiting for"],
         queues.map((q) => [q.lock, lockLink(q.lock), count(q.waiters), owner(q.oldest), identityLink(q.oldest.identity), duration(q.oldest.waitedMs)]),
         "No client is waiting for a lock.")),

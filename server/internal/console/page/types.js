@@ -8,7 +8,8 @@
  * @typedef {Owner & {key: string, outcome: string, attempts?: number, started: string, ended?: string, startedAgoMs?: string, endedAgoMs?: string,
  *   grant: string, exitCode?: number, signal?: string, cause?: string, reason?: string, previous?: Run}} Run
  * @typedef {{lock: string, lastRun?: Run, lastSuccess?: Run, overdue?: boolean, retired?: boolean, nextDue?: string, deadline?: string, succeeded?: string,
- *   schedule?: {cron?: string, timeZone?: string, everyMs?: string, graceMs?: string}, failedKeyCount?: number, failedKeys?: Run[]}} Job
+ *   schedule?: {cron?: string, timeZone?: string, everyMs?: string, graceMs?: string, automaticGrace?: boolean, failures?: string},
+ *   running?: boolean, missed?: string, failedKeyCount?: number, failedKeys?: Run[]}} Job
  * @typedef {{name: string, used?: string, limit: string}} Capacity
  * @typedef {{name: string, holders?: Holder[], holderCount?: number, waiters?: number, queue?: Waiter[], limit?: number,
  *   value?: string, closedCause?: string, opensInMs?: string, closedBy?: Owner, runs?: Run[], runCount?: number, lastSuccess?: Run, forgottenEarly?: number}} Lock
@@ -52,6 +53,7 @@
  *   "InventoryService/SurveyMembers": {members: Cluster[]},
  *   "LockService/ClusterStatus": Cluster,
  *   "LockService/ListAudit": Read & {records?: {revision: string, call: AuditCall}[]},
+ *   "ScheduleService/ListJobs": {jobs?: Job[]},
  *   "LockService/ListLocks": Page & {locks?: Lock[]},
  *   "LockService/ListRefusals": Read & {records?: {revision: string, token: Refusal}[]},
  *   "LockService/ListSessions": Page & {sessions?: Session[]},
