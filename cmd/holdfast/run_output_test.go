@@ -173,15 +173,19 @@ func TestRunOutputAfterItsRecordWasDeleted(t *testing.T) {
 func TestPruneFilesRemovesOnlyUnusedGatesOfDeletedFiles(t *testing.T) {
 	t.Parallel()
 	s, dir := dev(t), t.TempDir()
-	for _, name := range []string{"deleted", "emptied", "kept", "recent"} {
+	for _, name := range []string{"deleted", "emptied", "kept", "locked", "recent"} {
 		run(t, 0, s.on(), "run", "export", "--ttl=5m", "--output", filepath.Join(dir, name), "--", "true")
 	}
-	for _, name := range []string{"deleted", "emptied", ".emptied.holdfast/record", "recent"} {
+	for _, name := range []string{"deleted", "emptied", ".emptied.holdfast/record", "locked", "recent"} {
 		noError(t, os.Remove(filepath.Join(dir, name)))
 	}
 	noError(t, os.Mkdir(filepath.Join(dir, "other.holdfast"), 0o755))
+	locked, err := os.Open(filepath.Join(dir, ".locked.holdfast"))
+	noError(t, err)
+	defer locked.Close()
+	noError(t, syscall.Flock(int(locked.Fd()), syscall.LOCK_EX)) // as a writer does for its last step
 	// The command prunes while its own file does not exist yet.
-	const script = `cd "$1" && touch -d '8 days ago' .deleted.* .emptied.* .kept.* .running.* other.* && "$0" gate prune-files .`
+	const script = `cd "$1" && touch -d '8 days ago' .deleted.* .emptied.* .kept.* .locked.* .running.* other.* && "$0" gate prune-files .`
 	run(t, 0, s.on(), "run", "export", "--ttl=5m", "--output", filepath.Join(dir, "running"), "--", "sh", "-c", script, binary(t), dir)
 	wantOutput(t, filepath.Join(dir, "running"), "gates removed: 2\n")
 	entries, err := os.ReadDir(dir)
@@ -190,7 +194,7 @@ func TestPruneFilesRemovesOnlyUnusedGatesOfDeletedFiles(t *testing.T) {
 	for _, e := range entries {
 		left = append(left, e.Name())
 	}
-	if got, want := strings.Join(left, " "), ".kept.holdfast .recent.holdfast .running.holdfast kept other.holdfast running"; got != want {
+	if got, want := strings.Join(left, " "), ".kept.holdfast .locked.holdfast .recent.holdfast .running.holdfast kept other.holdfast running"; got != want {
 		t.Errorf("left %q, want %q", got, want)
 	}
 	run(t, 0, nil, "gate", "prune-files", dir, "--unused-for=0s", "-o", "json").prints(`"removed"`)

@@ -250,3 +250,16 @@ def test_a_job_that_calls_itself_is_skipped(service, name):
 
     with service.client() as client:
         assert client.run_once_for(name, "monday", job)
+
+
+def test_a_skip_warns_if_the_lookup_fails(name, caplog, monkeypatch):
+    service = holdfast.testing.Service()
+    call = service._core.call
+
+    def fail_reads(method, *args):
+        return holdfast.Unavailable() if method == "GetLock" else call(method, *args)
+
+    monkeypatch.setattr(service._core, "call", fail_reads)
+    with service.client() as client, service.client() as other, other.lock(name):
+        assert not client.run_once_for(name, "monday", pytest.fail, wait=0)
+    until(lambda: any(name in line and "skipped" in line for line in caplog.messages))
