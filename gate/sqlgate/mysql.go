@@ -16,7 +16,7 @@ import (
 // between calls and does not need to be closed.
 type MySQL struct{ gate *mysql.Gate }
 
-// NewMySQL opens the gate for c.Lock in the database that the DSN names, and runs
+// NewMySQL opens the gate for c.Lock of the database that the DSN names, and runs
 // [InstallMySQL] if a procedure is missing. It logs a warning if the gate is outdated.
 //
 // The error wraps [ErrCannotFence] for a missing right, a replica, a cluster with several
@@ -107,7 +107,7 @@ func (g *MySQL) Carry(ctx context.Context, tx *sql.Tx, t fence.Token) error {
 // Join fences everything that conn does until [MySQL.Leave], in any number of transactions:
 // arming a newer token kills the connection first. What it committed before that stays.
 //
-// Arm the gate with t first. conn must use the gate's database, and not be in a transaction.
+// Arm the gate with t first. conn must not be in a transaction.
 // The lock's guards accept its writes. After an error, conn is closed.
 func (g *MySQL) Join(ctx context.Context, conn *sql.Conn, t fence.Token) error {
 	return g.gate.Join(ctx, conn, t)

@@ -8,7 +8,8 @@ import (
 )
 
 // InstallMySQL creates or upgrades the tables and procedures of the [MySQL] gate in the database that
-// the DSN names. Afterwards any client can fence its transactions with any lock. It keeps
+// the DSN names. If that has no gate, and a database with its name and "_holdfast" exists, the gate
+// is kept there instead. Afterwards any client can fence its transactions with any lock. It keeps
 // existing marks and a newer release's procedures, and may be repeated while holders write.
 // The error wraps [ErrCannotFence]
 // if the server cannot fence or a right is missing; see docs/gates/mysql.md.

@@ -103,6 +103,7 @@ var allowedImports = map[string][]string{
 	"internal/asynclog":   nil,
 	"internal/input":      nil,
 	"internal/lazyregexp": nil,
+	"internal/mysqlsetup": nil,
 	"internal/pgsetup":    nil,
 	"internal/pki":        nil,
 	"internal/platform":   nil,
@@ -150,7 +151,7 @@ func ruleFor(folder string) (rule string, found bool) {
 
 func mayImport(folder, target string, inTest bool) bool {
 	rule, _ := ruleFor(folder)
-	allowed := with(allowedImports[rule], rule, "internal/lazyregexp", "internal/pgsetup", "internal/sleep")
+	allowed := with(allowedImports[rule], rule, "internal/lazyregexp", "internal/mysqlsetup", "internal/pgsetup", "internal/sleep")
 	if inTest {
 		allowed = slices.Concat(allowed, testSupport, allowedInTests[rule])
 	}

@@ -15,7 +15,7 @@ BEGIN
   END IF;
 END//
 
-CALL holdfast_inspect(3)//
+CALL holdfast_inspect(4)//
 
 /*!80029 DROP PROCEDURE IF EXISTS holdfast_check */ /*M! DO 0 */ //
 
@@ -125,6 +125,14 @@ CREATE TABLE IF NOT EXISTS holdfast_gate_writer (
 -- The server cannot list named locks, so their names end with a seat number. This table has every
 -- number that a joined connection has used, and grows only with the peak number of them.
 CREATE TABLE IF NOT EXISTS holdfast_gate_seat (seat int unsigned NOT NULL PRIMARY KEY) ENGINE=InnoDB//
+
+-- The connections that have joined a token, or that a relay serves. Unlike a named lock, a row survives a
+-- reset of its connection. IDs are used again after a restart, so started identifies the start of the server.
+-- relayed is set if a relay has made the record. For its control connection, it is the newest ID.
+CREATE TABLE IF NOT EXISTS holdfast_gate_connection (
+  lock_name varbinary(512) NOT NULL, started varbinary(32) NOT NULL, conn bigint unsigned NOT NULL,
+  domain varbinary(64) NOT NULL, number bigint unsigned NOT NULL, relayed bigint unsigned, PRIMARY KEY (lock_name, started, conn)
+) ENGINE=InnoDB//
 
 -- Judges a token in the order of fence.Judge, and returns its number and domain. The share locks
 -- keep the mark from rising until the transaction ends. All safety rests on them.
@@ -246,19 +254,21 @@ END//
 
 -- The triggers of a guarded table call this for each row.
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_guard(guarded varbinary(512)) SQL SECURITY INVOKER
-COMMENT 'holdfast revision 3'
+COMMENT 'holdfast revision 4'
 guarding: BEGIN
   DECLARE n, seen bigint unsigned;
   DECLARE d varbinary(64);
+  DECLARE is_carried bool DEFAULT (LOCATE(CONCAT(x'00', guarded, x'00'), @holdfast_carried) AND @holdfast_writer IS NOT NULL) IS TRUE;
   DECLARE EXIT HANDLER FOR NOT FOUND SIGNAL SQLSTATE 'ZHF10' SET MESSAGE_TEXT = 'ZHF10: this transaction carries no current token for the row';
   -- A plain read would start the snapshot of the job. A locking read of a missing row would block other locks.
-  IF @holdfast_has_joined IS TRUE AND IS_USED_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'joined', CONNECTION_ID()), 256), 40)) THEN  -- so the rows exist
+  IF (@holdfast_has_joined IS TRUE OR NOT is_carried) AND IS_USED_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'joined', CONNECTION_ID()), 256), 40)) THEN  -- so the rows exist
     -- The share locks protect the write until its commit, even if the connection releases its named locks.
     SELECT domain, number INTO d, n FROM holdfast_gate JOIN holdfast_gate_mark USING (lock_name)
       WHERE lock_name = guarded AND domain = active AND slot = 0 LOCK IN SHARE MODE;
     IF IS_USED_LOCK(CONCAT(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, n), 256), 40), IFNULL(@holdfast_seat, 0))) = CONNECTION_ID() THEN LEAVE guarding; END IF;
+    IF IS_USED_LOCK(CONCAT(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, n), 256), 40), '/', CONNECTION_ID())) THEN LEAVE guarding; END IF;  -- see holdfast_admit
   END IF;
-  IF LOCATE(CONCAT(x'00', guarded, x'00'), @holdfast_carried) AND @holdfast_writer IS NOT NULL THEN
+  IF is_carried THEN
     SELECT domain, number INTO d, n FROM holdfast_gate_writer WHERE lock_name = guarded AND conn = CONNECTION_ID() AND step = @holdfast_writer LOCK IN SHARE MODE;
   ELSE  -- no token, or one that an older holdfast_carry has added
     SELECT domain, number INTO d, n FROM holdfast_gate_writer WHERE lock_name = guarded AND conn = CONNECTION_ID() AND step = @holdfast_writer;
@@ -271,7 +281,7 @@ END//
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_check_column(guarded_table varchar(64) CHARACTER SET utf8mb4, name varchar(64) CHARACTER SET utf8mb4) SQL SECURITY INVOKER
 BEGIN
   DECLARE why varchar(128) CHARACTER SET utf8mb4 DEFAULT CONCAT('ZHF30: column ', LEFT(name, 30), ' is binary: use a generated text column in the template, such as its HEX');
-  IF EXISTS (SELECT 1 FROM information_schema.COLUMNS WHERE table_schema = DATABASE() AND CAST(table_name AS BINARY) = CAST(guarded_table AS BINARY)
+  IF EXISTS (SELECT 1 FROM information_schema.COLUMNS WHERE table_schema = TRIM(TRAILING '_holdfast' FROM DATABASE()) AND CAST(table_name AS BINARY) = CAST(guarded_table AS BINARY)
       AND CAST(LOWER(column_name) AS BINARY) = CAST(LOWER(name) AS BINARY)
       -- Applications also keep text in varbinary, to compare it exactly. 16 bytes are a UUID.
       AND (data_type IN ('binary', 'bit', 'geometry', 'point') OR column_type = 'varbinary(16)')) THEN
@@ -279,53 +289,145 @@ BEGIN
   END IF;
 END//
 
+-- Sets @holdfast_started, which identifies this start of this server.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_identify() SQL SECURITY INVOKER
+BEGIN
+  IF @holdfast_started IS NULL THEN
+    -- The server computes Uptime from the time of the statement, so the difference is exact.
+    SET @holdfast_query = CONCAT('SELECT LEFT(SHA2(CONCAT_WS(''/'', HEX(@@hostname), @@port, FLOOR(UNIX_TIMESTAMP() - variable_value)), 256), 32)',
+      ' INTO @holdfast_started FROM ', IF(LOCATE('MariaDB', VERSION()), 'information', 'performance'), '_schema.global_status WHERE variable_name = ''Uptime''');
+    PREPARE holdfast_query FROM @holdfast_query; EXECUTE holdfast_query; DEALLOCATE PREPARE holdfast_query;
+  END IF;
+END//
+
+-- Kills a connection. outcome is gone, ending, denied or spared. Only KILL can tell that a connection
+-- is gone, because the process list hides other users and unfinished logins.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_kill(victim bigint unsigned, OUT outcome varbinary(8)) SQL SECURITY INVOKER
+BEGIN
+  DECLARE activity, its_database varchar(64) CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci;
+  DECLARE is_repair, may_write bool;
+  DECLARE EXIT HANDLER FOR 1095 SET outcome = 'denied';
+  DECLARE EXIT HANDLER FOR 1094 BEGIN
+    SET outcome = 'gone';
+    -- MySQL denies that a connection exists while it still rolls back, and its rows are still locked.
+    IF @@performance_schema AND NOT LOCATE('MariaDB', VERSION()) THEN
+      -- A stored statement would keep the first result of this function.
+      SET @holdfast_query = CONCAT('SET @holdfast_thread = PS_THREAD_ID(', victim, ')');
+      PREPARE holdfast_query FROM @holdfast_query; EXECUTE holdfast_query; DEALLOCATE PREPARE holdfast_query;
+      SET outcome = IF(@holdfast_thread IS NULL, 'gone', 'ending');
+    END IF;
+  END;
+  -- MyISAM, Aria and MEMORY cannot roll back, and a killed OPTIMIZE or REPAIR leaves the table crashed.
+  -- The server does not show which tables a statement uses, so any that is not blocked may use these.
+  SELECT MAX(IFNULL(state, '')), MAX(db) INTO activity, its_database FROM information_schema.PROCESSLIST
+    WHERE id = victim AND command IN ('Query', 'Execute', 'Bulk_execute');
+  SET is_repair = activity REGEXP 'repair|sorting index|saving state',
+    may_write = activity NOT REGEXP '^(waiting for .*lock|sending to client|writing to net)';
+  IF may_write AND NOT is_repair THEN
+    SELECT COUNT(*) > 0 INTO may_write FROM information_schema.TABLES
+      WHERE table_schema = IFNULL(its_database, DATABASE()) AND table_type <> 'SYSTEM VIEW' AND engine IN ('MyISAM', 'Aria', 'MEMORY', 'MRG_MyISAM', 'ARCHIVE', 'CSV');
+  END IF;
+  IF may_write THEN SET outcome = 'spared';
+  ELSE
+    KILL CONNECTION victim;
+    SET outcome = 'ending';
+  END IF;
+END//
+
+-- Finds a relay that serves connections without a record, because the tables of the gate were locked or
+-- replaced. A relay whose records are complete holds a named lock with the ID of its newest one.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_find_relay(guarded varbinary(512), d varbinary(64), n decimal(19), OUT relay bigint unsigned) SQL SECURITY INVOKER
+BEGIN
+  DECLARE relay_key varchar(64) CHARACTER SET ascii DEFAULT LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'relay', 0), 256), 40);
+  SELECT IF(COUNT(*), NULL, IS_USED_LOCK(relay_key)) INTO relay FROM holdfast_gate_connection
+    WHERE lock_name = guarded AND started = @holdfast_started AND conn = IS_USED_LOCK(relay_key) AND IS_USED_LOCK(CONCAT(relay_key, relayed));
+  IF IS_USED_LOCK(CONCAT(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, n), 256), 40), '/', IFNULL(relay, 0))) THEN SET relay = NULL; END IF;  -- it serves this very token
+END//
+
+-- Deletes the records of older tokens than n of domain d whose connections are gone. alive is a connection that
+-- is not. Call it while the row of the gate is locked, and roll back unless alive is NULL.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_sweep(guarded varbinary(512), d varbinary(64), n decimal(19), OUT alive bigint unsigned) SQL SECURITY INVOKER
+BEGIN
+  DECLARE its_start varbinary(32);
+  DECLARE victim bigint unsigned;
+  DECLARE outcome varbinary(8);
+  DECLARE older CURSOR FOR SELECT started, conn FROM holdfast_gate_connection WHERE lock_name = guarded AND (domain <> d OR number < n);
+  DECLARE EXIT HANDLER FOR NOT FOUND BEGIN END;
+  CALL holdfast_identify();
+  CALL holdfast_find_relay(guarded, d, n, alive);
+  OPEN older;
+  WHILE alive IS NULL DO
+    FETCH older INTO its_start, victim;
+    SET outcome = 'gone';
+    IF its_start = @holdfast_started AND victim <> CONNECTION_ID() THEN
+      -- A connection that can be seen has time to finish, until holdfast_evict.
+      IF EXISTS (SELECT 1 FROM information_schema.PROCESSLIST WHERE id = victim) THEN SET outcome = 'spared';
+      ELSE CALL holdfast_kill(victim, outcome);
+      END IF;
+    END IF;
+    IF outcome = 'gone' THEN DELETE FROM holdfast_gate_connection WHERE lock_name = guarded AND started = its_start AND conn = victim;
+    ELSE SET alive = victim;
+    END IF;
+  END WHILE;
+END//
+
 /*!80029 DROP PROCEDURE IF EXISTS holdfast_evict */ /*M! DO 0 */ //
 
 -- Kills the connections that have joined a token below n, or have an open transaction with one.
--- blocker is the last of them, and @holdfast_denied says whether the server refused to kill it.
+-- blocker is one that has not ended. @holdfast_obstacle says why, and is an outcome of holdfast_kill, or relay.
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_evict(guarded varbinary(512), d varbinary(64), n decimal(19), INOUT blocker bigint unsigned) SQL SECURITY INVOKER
-COMMENT 'holdfast revision 2'
+COMMENT 'holdfast revision 4'
 BEGIN
-  DECLARE id, seen bigint unsigned;
+  DECLARE id, seen, relay bigint unsigned;
   DECLARE token_key, held varchar(64) CHARACTER SET ascii;
   DECLARE settled, latest varbinary(36);
-  DECLARE denied, retries, is_open int DEFAULT 0;
+  DECLARE outcome varbinary(8);
+  DECLARE retries, is_open, is_recorded int DEFAULT 0;
   DECLARE older CURSOR FOR SELECT conn, MAX(name) FROM (
       SELECT IS_USED_LOCK(CONCAT(token_key, seat)) AS conn, CONCAT(token_key, seat) AS name FROM holdfast_gate_seat
       UNION ALL SELECT conn, NULL FROM holdfast_gate_writer WHERE lock_name = guarded AND domain = d AND number < n
+      UNION ALL SELECT conn, NULL FROM holdfast_gate_connection WHERE lock_name = guarded AND started = @holdfast_started
     ) AS candidates WHERE conn <> CONNECTION_ID() GROUP BY conn;
   DECLARE EXIT HANDLER FOR NOT FOUND BEGIN END;
-  DECLARE CONTINUE HANDLER FOR 1094 BEGIN END;  -- the connection is gone
-  DECLARE CONTINUE HANDLER FOR 1095 SET denied = TRUE;  -- it belongs to another user, or is running a routine of one
-  SET blocker = NULL, @holdfast_denied = FALSE;
+  CALL holdfast_identify();
   SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED; START TRANSACTION;
   SELECT IFNULL(MAX(number), 0) INTO seen FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0 AND number < n;
   SET token_key = LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, seen), 256), 40);
+  -- Only while it lives does such a relay keep the mark from rising past its connections.
+  CALL holdfast_find_relay(guarded, d, n, relay);
+  SET blocker = relay, @holdfast_obstacle = IF(relay, 'relay', 'ending'), @holdfast_denied = FALSE;
   OPEN older;
   COMMIT;
   LOOP  -- A transaction is open if its row is not committed.
-    IF denied AND retries < 100 THEN
+    IF outcome IN ('denied', 'spared') AND retries < 100 THEN  -- a routine of another user, or a statement, may be short
+      SET retries = retries + 1;
       DO SLEEP(0.001);
     ELSE
-      IF denied THEN SET blocker = id, @holdfast_denied = TRUE; END IF;
+      IF outcome <> 'gone' AND @holdfast_obstacle = 'ending' THEN
+        SET blocker = id, @holdfast_obstacle = outcome, @holdfast_denied = outcome = 'denied';
+      END IF;
       FETCH older INTO id, held;
     END IF;
-    SET retries = retries + denied, denied = FALSE;
+    SET outcome = NULL;
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED; START TRANSACTION;
     SELECT MAX(step) INTO settled FROM holdfast_gate_writer WHERE lock_name = guarded AND conn = id;
+    SELECT COUNT(*) INTO is_recorded FROM holdfast_gate_connection
+      WHERE lock_name = guarded AND started = @holdfast_started AND conn = id AND (domain <> d OR number < n);
+    CALL holdfast_find_relay(guarded, d, n, relay);
     COMMIT;
     SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED; START TRANSACTION;
     SELECT MAX(step) INTO latest FROM holdfast_gate_writer WHERE lock_name = guarded AND conn = id AND domain = d AND number < n;
     SET is_open = (latest <> IFNULL(settled, '')) IS TRUE;
-    IF is_open OR IF(held IS NULL, FALSE, IS_USED_LOCK(held) = id) THEN
+    IF NOT id <=> relay AND (is_open OR is_recorded OR IF(held IS NULL, FALSE, IS_USED_LOCK(held) = id)) THEN
       IF NOT is_open AND IS_USED_LOCK(CONCAT('holdfast block ', id)) THEN BEGIN
         -- The block has outlived its transaction, and may have committed others. See holdfast_outcome.
         DECLARE EXIT HANDLER FOR 1205, 1213 BEGIN END;  -- a backup may be waiting for this very connection
         INSERT IGNORE INTO holdfast_gate_step VALUES (token_key, UTC_TIMESTAMP());
         COMMIT;
       END; END IF;
-      IF NOT @holdfast_denied THEN SET blocker = id; END IF;
-      KILL CONNECTION id;
+      CALL holdfast_kill(id, outcome);
+      -- The named locks and the open transaction last as long as the rollback.
+      IF outcome = 'gone' AND (is_open OR held IS NOT NULL) THEN SET outcome = 'ending'; END IF;
     END IF;
     COMMIT;
   END LOOP;
@@ -337,7 +439,7 @@ END//
 -- judged. Marks only rise, so their sum shows every change.
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_move(guarded varbinary(512), former varbinary(64), total decimal(65), d varbinary(64), n decimal(19), offered blob)
 SQL SECURITY INVOKER
-COMMENT 'holdfast revision 2'
+COMMENT 'holdfast revision 4'
 BEGIN
   DECLARE serves varbinary(64);
   DECLARE marks, seen, joined decimal(65);
@@ -354,6 +456,7 @@ BEGIN
   SELECT IFNULL(MAX(number), 0) INTO seen FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = former AND slot = 0;
   draining: LOOP  -- After a timeout, the caller runs holdfast_evict.
     SELECT MAX(IS_USED_LOCK(CONCAT(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, former, seen), 256), 40), seat))) INTO joined FROM holdfast_gate_seat;
+    IF joined IS NULL THEN CALL holdfast_sweep(guarded, d, n, joined); END IF;
     IF joined IS NULL THEN LEAVE draining; END IF;
     IF UTC_TIMESTAMP(6) > deadline THEN SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = '55P03: a connection has joined an older token'; END IF;
     DO SLEEP(0.005);
@@ -367,10 +470,10 @@ END//
 
 /*!80029 DROP PROCEDURE IF EXISTS holdfast_raise */ /*M! DO 0 */ //
 
--- Raises the mark inside the open transaction, for tests that roll everything back. It ends no
--- connection. holdfast_arm does not call it, because its callers may lack that grant.
+-- Raises the mark inside the open transaction, for tests that roll everything back. It evicts
+-- nobody. holdfast_arm does not call it, because its callers may lack that grant.
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_raise(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
-COMMENT 'holdfast revision 2'
+COMMENT 'holdfast revision 4'
 BEGIN
   DECLARE n, seen, joined decimal(20);
   DECLARE d varbinary(64);
@@ -380,6 +483,7 @@ BEGIN
   SELECT IFNULL(MAX(number), 0) INTO seen FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0 FOR UPDATE;
   IF seen < n THEN
     SELECT MAX(IS_USED_LOCK(CONCAT(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, seen), 256), 40), seat))) INTO joined FROM holdfast_gate_seat;
+    IF joined IS NULL THEN CALL holdfast_sweep(guarded, d, n, joined); END IF;
     IF joined THEN SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = '55P03: a connection has joined an older token'; END IF;
     INSERT INTO holdfast_gate_mark VALUES (guarded, d, 0, n, offered, UTC_TIMESTAMP(6), USER())
     ON DUPLICATE KEY UPDATE number = n, token = offered, raised_at = UTC_TIMESTAMP(6), raised_by = USER();
@@ -392,7 +496,7 @@ END//
 -- older ones cannot be used again, waits one second, and then kills their connections. It gives up after
 -- about three seconds. The message ends with "try again" if the obstacle will go away by itself.
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_arm(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
-COMMENT 'holdfast revision 2'
+COMMENT 'holdfast revision 4'
 arming: BEGIN
   DECLARE n, seen, joined, blocker decimal(20);
   DECLARE d, predecessor varbinary(512);
@@ -407,6 +511,7 @@ arming: BEGIN
     DECLARE EXIT HANDLER FOR 1568 SIGNAL SQLSTATE '2D000' SET MESSAGE_TEXT = '2D000: arm before the transaction';
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED;  -- fails inside a transaction, and leaves it open
   END;
+  IF @holdfast_refused IS TRUE THEN SET SESSION TRANSACTION READ WRITE; SET @holdfast_refused = FALSE; END IF;  -- see holdfast_join
   START TRANSACTION;
   BEGIN
     DECLARE CONTINUE HANDLER FOR 1318 BEGIN END;  -- wrong number of arguments
@@ -451,8 +556,10 @@ arming: BEGIN
         SELECT MAX(IS_USED_LOCK(CONCAT(token_key, seat))) INTO joined FROM holdfast_gate_seat;
         IF joined = CONNECTION_ID() THEN
           SIGNAL SQLSTATE 'ZHF30' SET MESSAGE_TEXT = 'ZHF30: this connection has joined an older token of the lock: leave it before arming';
-        ELSEIF joined THEN LEAVE attempt;
+        ELSEIF joined IS NULL AND (IS_USED_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'relay', 0), 256), 40)) OR EXISTS (SELECT 1 FROM holdfast_gate_connection WHERE lock_name = guarded)) THEN
+          CALL holdfast_sweep(guarded, d, n, joined);
         END IF;
+        IF joined THEN LEAVE attempt; END IF;
         INSERT INTO holdfast_gate_mark VALUES (guarded, d, 0, n, offered, UTC_TIMESTAMP(6), USER())
     ON DUPLICATE KEY UPDATE number = n, token = offered, raised_at = UTC_TIMESTAMP(6), raised_by = USER();
         DELETE w FROM holdfast_gate_writer w FORCE INDEX (PRIMARY) WHERE lock_name = guarded;
@@ -466,8 +573,10 @@ arming: BEGIN
         WHEN may_not_evict THEN 'an older transaction has not ended: ending it needs EXECUTE on holdfast_evict'
         WHEN blocker IS NULL THEN 'a backup or another session has locked the tables of the gate: try again'
         ELSE CONCAT('an older transaction has not ended: connection ', blocker, CASE
+          WHEN @holdfast_obstacle = 'spared' THEN ' is running a statement that may not roll back: try again'
+          WHEN @holdfast_obstacle = 'relay' THEN ' relays for a command while the gate is replaced: try again'
           WHEN NOT @holdfast_denied THEN ' was killed and is rolling back: try again'
-          WHEN SUBSTRING_INDEX(predecessor, '@', 1) = CAST(SUBSTRING_INDEX(USER(), '@', 1) AS BINARY) THEN ' is running as another definer or user: try again'
+          WHEN SUBSTRING_INDEX(predecessor, '@', 1) = CAST(SUBSTRING_INDEX(USER(), '@', 1) AS BINARY) THEN ' is running as another definer or user, or logging in: try again'
           ELSE CONCAT(' (ending it needs the same user or CONNECTION', IF(LOCATE('MariaDB', VERSION()), ' ', '_'), 'ADMIN)')
         END)
       END), 128);
@@ -488,6 +597,7 @@ END//
 
 -- A connection joins a token by holding a named lock, which survives commits and rollbacks. It takes
 -- that lock while it has a share lock on the mark, and the mark rises only when nobody holds one.
+-- A reset of the connection releases named locks, so holdfast_join also records its ID.
 
 -- Fails if holdfast_arm would overlook joined connections. On MariaDB, an older install script replaces it.
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_require_current() SQL SECURITY INVOKER
@@ -522,27 +632,51 @@ BEGIN
   END;
 END//
 
+-- Judges a token, and records a connection under it. Call it in a transaction.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_record(guarded varbinary(512), offered blob, id bigint unsigned) SQL SECURITY INVOKER
+BEGIN
+  DECLARE n, announced decimal(19);
+  DECLARE d varbinary(64);
+  DECLARE why varchar(128) CHARACTER SET utf8mb4;
+  CALL holdfast_require_current();
+  CALL holdfast_check(FALSE);
+  CALL holdfast_identify();
+  CALL holdfast_judge(guarded, offered, TRUE, n, d);
+  SELECT MAX(number) INTO announced FROM holdfast_gate_intent WHERE lock_name = guarded AND domain = d AND slot = 0;
+  IF announced > n THEN
+    SET why = CONCAT('ZHF15: stale token ', n, ': the gate has seen ', announced);
+    SIGNAL SQLSTATE 'ZHF15' SET MESSAGE_TEXT = why;
+  END IF;
+  INSERT INTO holdfast_gate_connection VALUES (guarded, @holdfast_started, id, d, n, NULLIF(id, CONNECTION_ID()))
+    ON DUPLICATE KEY UPDATE domain = d, number = n, relayed = IFNULL(NULLIF(id, CONNECTION_ID()), relayed);
+END//
+
 /*!80029 DROP PROCEDURE IF EXISTS holdfast_leave */ /*M! DO 0 */ //
 
--- Ends the effect of one holdfast_join. It fails if the connection was not fenced all the time.
+-- Ends the effect of one holdfast_join. It fails if the connection has lost its named locks.
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_leave(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
-COMMENT 'holdfast revision 3'
+COMMENT 'holdfast revision 4'
 BEGIN
   DECLARE n decimal(19);
   DECLARE d varbinary(64);
+  DECLARE held varchar(64) CHARACTER SET ascii;
   BEGIN
     DECLARE EXIT HANDLER FOR 1568 SIGNAL SQLSTATE '2D000' SET MESSAGE_TEXT = '2D000: commit or roll back before leaving';
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
   END;
   BEGIN
     DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; RESIGNAL; END;
-    START TRANSACTION;
+    START TRANSACTION READ WRITE;
     CALL holdfast_judge(guarded, offered, TRUE, n, d);
+    SET held = CONCAT(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, n), 256), 40), IFNULL(@holdfast_seat, 0));
+    IF RELEASE_LOCK(held) IS NOT TRUE THEN
+      SIGNAL SQLSTATE 'ZHF31' SET MESSAGE_TEXT = 'ZHF31: the connection is not joined: it has reconnected, or released its named locks';
+    END IF;
+    IF IS_FREE_LOCK(held) THEN  -- or it has joined more than once
+      DELETE FROM holdfast_gate_connection WHERE lock_name = guarded AND started = @holdfast_started AND conn = CONNECTION_ID() AND relayed IS NULL;
+    END IF;
     COMMIT;
   END;
-  IF RELEASE_LOCK(CONCAT(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, n), 256), 40), IFNULL(@holdfast_seat, 0))) IS NOT TRUE THEN
-    SIGNAL SQLSTATE 'ZHF31' SET MESSAGE_TEXT = 'ZHF31: the connection is not joined: it has reconnected, or released its named locks';
-  END IF;
   DO RELEASE_LOCK(CONCAT('holdfast seat ', @holdfast_seat));
   DO RELEASE_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'joined', CONNECTION_ID()), 256), 40));
 END//
@@ -550,35 +684,77 @@ END//
 /*!80029 DROP PROCEDURE IF EXISTS holdfast_join */ /*M! DO 0 */ //
 
 -- Joins an armed token, outside a transaction. Arming a newer one then kills this connection.
+-- After a refusal the session is read-only, until it joins or arms.
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_join(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
-COMMENT 'holdfast revision 3'
+COMMENT 'holdfast revision 4'
 BEGIN
-  DECLARE n, announced decimal(19);
-  DECLARE d varbinary(64);
-  DECLARE why varchar(128) CHARACTER SET utf8mb4;
+  DECLARE token_key varchar(64) CHARACTER SET ascii DEFAULT LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, LEFT(SUBSTRING_INDEX(offered, '@', -1), 32), SUBSTRING_INDEX(offered, '@', 1)), 256), 40);
+  DECLARE this_call blob;
   DECLARE is_new bool;
   BEGIN
     DECLARE EXIT HANDLER FOR 1568 SIGNAL SQLSTATE '2D000' SET MESSAGE_TEXT = '2D000: join before the transaction';
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
   END;
   BEGIN
-    DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; RESIGNAL; END;
+    DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN
+      ROLLBACK;
+      -- Drivers lose the error of an init_command, or lend the connection all the same. The clients for Python and
+      -- Spring report it, and give the connection to other work. Their releases differ only in how they write the call.
+      SET this_call = (SELECT MAX(info) FROM information_schema.PROCESSLIST WHERE id = CONNECTION_ID());
+      IF (LOCATE('holdfast_join(UNHEX(', this_call) OR LOCATE('`.holdfast_join(', this_call)) IS NOT TRUE THEN
+        SET SESSION TRANSACTION READ ONLY;
+        SET @holdfast_refused = TRUE;
+      END IF;
+      RESIGNAL;
+    END;
     START TRANSACTION READ WRITE;
-    CALL holdfast_require_current();
-    CALL holdfast_check(FALSE);
-    CALL holdfast_judge(guarded, offered, TRUE, n, d);
-    SELECT MAX(number) INTO announced FROM holdfast_gate_intent WHERE lock_name = guarded AND domain = d AND slot = 0;
-    IF announced > n THEN
-      SET why = CONCAT('ZHF15: stale token ', n, ': the gate has seen ', announced);
-      SIGNAL SQLSTATE 'ZHF15' SET MESSAGE_TEXT = why;
-    END IF;
-    CALL holdfast_register(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, n), 256), 40), is_new);
+    CALL holdfast_record(guarded, offered, CONNECTION_ID());
+    CALL holdfast_register(token_key, is_new);
     COMMIT;
   END;
+  IF @holdfast_refused IS TRUE THEN SET SESSION TRANSACTION READ WRITE; SET @holdfast_refused = FALSE; END IF;
   -- holdfast_guard can find this name without reading a table. A block does not take it, so
   -- guards refuse a block whose transaction has ended.
   DO GET_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'joined', CONNECTION_ID()), 256), 40), 0);
-  SET @holdfast_has_joined = TRUE;  -- other connections need not compute that name for each row
+  SET @holdfast_has_joined = TRUE;  -- blocks need not compute that name for each row
+END//
+
+/*!80029 DROP PROCEDURE IF EXISTS holdfast_admit */ /*M! DO 0 */ //
+
+-- The relay of holdfast run --fence only copies bytes, so its connections cannot join. Its control
+-- connection joins, and records them. They are then ended like joined ones, and guards accept them.
+
+-- Records a connection. To begin, record the control connection. is_last says that the records are now complete,
+-- and takes the named lock @holdfast_complete. Release that before serving a connection without a record.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_admit(guarded varbinary(512), offered blob, id bigint unsigned, is_last bool) SQL SECURITY INVOKER
+COMMENT 'holdfast revision 4'
+BEGIN
+  DECLARE relay_key varchar(64) CHARACTER SET ascii DEFAULT LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'relay', 0), 256), 40);
+  DECLARE token_key varchar(64) CHARACTER SET ascii DEFAULT LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, LEFT(SUBSTRING_INDEX(offered, '@', -1), 32), SUBSTRING_INDEX(offered, '@', 1)), 256), 40);  -- MariaDB computes another inside CONCAT
+  DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; RESIGNAL; END;
+  SET TRANSACTION ISOLATION LEVEL READ COMMITTED; START TRANSACTION;
+  CALL holdfast_record(guarded, offered, id);
+  UPDATE holdfast_gate_connection SET relayed = id WHERE lock_name = guarded AND started = @holdfast_started AND conn = CONNECTION_ID()
+    AND (id = CONNECTION_ID() OR relayed = @holdfast_newest);
+  IF ROW_COUNT() = 0 AND id <> CONNECTION_ID() THEN SIGNAL SQLSTATE 'ZHF31' SET MESSAGE_TEXT = 'ZHF31: the records of the relay have been replaced'; END IF;
+  DO GET_LOCK(relay_key, 0), IF(is_last, GET_LOCK(CONCAT(relay_key, id), 0), 0);  -- see holdfast_find_relay
+  COMMIT;
+  DO RELEASE_LOCK(IFNULL(@holdfast_complete, 'holdfast none')), GET_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'joined', id), 256), 40), 0), GET_LOCK(CONCAT(token_key, '/', id), 0);
+  SET @holdfast_newest = id, @holdfast_complete = CONCAT(relay_key, id);
+END//
+
+/*!80029 DROP PROCEDURE IF EXISTS holdfast_dismiss */ /*M! DO 0 */ //
+
+-- Kills a connection that the relay has closed, and deletes its record. It fails until the connection is gone.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_dismiss(guarded varbinary(512), offered blob, id bigint unsigned) SQL SECURITY INVOKER
+COMMENT 'holdfast revision 4'
+BEGIN
+  DECLARE token_key varchar(64) CHARACTER SET ascii DEFAULT LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, LEFT(SUBSTRING_INDEX(offered, '@', -1), 32), SUBSTRING_INDEX(offered, '@', 1)), 256), 40);
+  DECLARE outcome varbinary(8);
+  IF id <> CONNECTION_ID() THEN CALL holdfast_kill(id, outcome); END IF;
+  IF outcome <> 'gone' THEN SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = '55P03: the connection has not ended'; END IF;
+  DO RELEASE_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'joined', id), 256), 40)), RELEASE_LOCK(CONCAT(token_key, '/', id));
+  DELETE FROM holdfast_gate_connection WHERE lock_name = guarded AND started = @holdfast_started AND conn = id;
 END//
 
 -- The fenced block of a client both carries and joins its tokens. Carrying shows that the block is one

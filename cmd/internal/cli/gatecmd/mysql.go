@@ -78,7 +78,7 @@ func (o *guardFlags) uninstallMySQL(cmd *cobra.Command) error {
 
 // applyMySQL changes the database of --dsn, and returns its name.
 func applyMySQL(cmd *cobra.Command, apply func(context.Context, *sql.DB) error) (string, error) {
-	db, name, err := gateopen.OpenMySQLDatabase(cmd)
+	db, name, err := gateopen.OpenMySQLDatabase(cmd, false)
 	if err != nil {
 		return "", err
 	}

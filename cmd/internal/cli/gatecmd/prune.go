@@ -109,7 +109,7 @@ func openPruneStore(cmd *cobra.Command, kind, schema string) (prune.Store, io.Cl
 	if err := checkMySQLFlags(cmd); err != nil {
 		return nil, nil, err
 	}
-	db, _, err := gateopen.OpenMySQLDatabase(cmd)
+	db, _, err := gateopen.OpenMySQLDatabase(cmd, true)
 	if err != nil {
 		return nil, nil, err
 	}

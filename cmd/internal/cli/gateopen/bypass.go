@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 
+	"holdfast/cmd/internal/cli/remote"
 	"holdfast/fence"
 	"holdfast/gate/filegate"
 	"holdfast/gate/s3gate"
@@ -58,4 +59,24 @@ func stat(path string) fs.FileInfo {
 
 func sameVersion(a, b fs.FileInfo) bool {
 	return os.SameFile(a, b) && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime())
+}
+
+// LacksGuard reports whether the gate is in PostgreSQL or MySQL, and no guarded table can be
+// seen there. Arming it then stops only programs that use the gate themselves.
+func (n Named) LacksGuard(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	var has bool
+	if g, ok := n.Gate.(PostgresGate); ok {
+		return g.Database.DB.QueryRowContext(ctx, `SELECT EXISTS (SELECT FROM pg_trigger WHERE tgname = 'holdfast_guard')`).Scan(&has) == nil && !has
+	}
+	if n.Name != "mysql" && n.Name != "mariadb" {
+		return false
+	}
+	db, _, err := connectMySQL(ctx, n.place, false)
+	if err != nil {
+		return false
+	}
+	defer db.Close()
+	return db.QueryRowContext(ctx, `SELECT COUNT(*) > 0 FROM information_schema.TRIGGERS WHERE event_object_schema = DATABASE() AND LOCATE('holdfast_guard_', trigger_name) = 1`).Scan(&has) == nil && !has
 }

@@ -17,25 +17,29 @@ import (
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/input/dsn"
+	"holdfast/internal/mysqlsetup"
 )
 
 const wantMySQL = "mysql://user:password@host:port/database"
+
+var errNoMySQLTable = &mysql.MySQLError{Number: 1146}
 
 // IsMySQL reports whether the flags select the kind mysql.
 func (o *Flags) IsMySQL() bool { return o.kind == "mysql" }
 
 // OpenMySQLDatabase connects to the database of --dsn, for a command that concerns all of its locks.
-func OpenMySQLDatabase(cmd *cobra.Command) (db *sql.DB, name string, err error) {
+// With ofGate, it connects to the database that has its gate.
+func OpenMySQLDatabase(cmd *cobra.Command, ofGate bool) (db *sql.DB, name string, err error) {
 	place := flags.ValueOrEnv(cmd, DSNFlag)
 	if place == "" {
 		return nil, "", exit.Usagef("--dsn is missing: want %s", wantMySQL)
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
 	defer cancel()
-	return connectMySQL(ctx, place)
+	return connectMySQL(ctx, place, ofGate)
 }
 
-func connectMySQL(ctx context.Context, place string) (db *sql.DB, name string, err error) {
+func connectMySQL(ctx context.Context, place string, ofGate bool) (db *sql.DB, name string, err error) {
 	config, err := dsn.ParseMariaDB(place)
 	if err != nil {
 		return nil, "", exit.Usagef("--dsn: %w", err)
@@ -43,16 +47,33 @@ func connectMySQL(ctx context.Context, place string) (db *sql.DB, name string, e
 	if config.DBName == "" {
 		return nil, "", exit.Usagef("--dsn names no database: want %s", wantMySQL)
 	}
-	config.Params = map[string]string{"autocommit": "1"} // the server's default may differ
-	connector, err := mysql.NewConnector(config)
-	if err != nil {
-		return nil, "", exit.Usagef("--dsn: %w", err)
+	return ConnectMySQL(ctx, config, ofGate)
+}
+
+// ConnectMySQL connects to the database of config, or with ofGate to the one that has its gate.
+func ConnectMySQL(ctx context.Context, config *mysql.Config, ofGate bool) (db *sql.DB, name string, err error) {
+	db, name = MySQLPool(config, ""), config.DBName
+	if ofGate {
+		name, err = mysqlsetup.Locate(ctx, db.QueryRowContext, name)
 	}
-	db = sql.OpenDB(connector)
-	if err := db.PingContext(ctx); err != nil {
+	if err == nil {
+		db.Close()
+		db = MySQLPool(config, name)
+		err = db.PingContext(ctx)
+	}
+	if err != nil {
 		return nil, "", errors.Join(fmt.Errorf("connect to the database at %s: %w", config.Addr, err), db.Close())
 	}
-	return db, config.DBName, nil
+	return db, name, nil
+}
+
+// MySQLPool returns a pool for a database of the server, or for none. It does not connect yet.
+func MySQLPool(server *mysql.Config, database string) *sql.DB {
+	config := server.Clone()
+	config.DBName = database
+	config.Params = map[string]string{"autocommit": "1"} // the server's default may differ
+	connector, _ := mysql.NewConnector(config)           // parsing the address has made the same checks
+	return sql.OpenDB(connector)
 }
 
 func openMySQL(ctx context.Context, p Config) (Gate, func(), error) {
@@ -61,7 +82,7 @@ func openMySQL(ctx context.Context, p Config) (Gate, func(), error) {
 	}
 	lookup, cancel := context.WithTimeout(ctx, remote.CallTimeout)
 	defer cancel()
-	db, name, err := connectMySQL(lookup, p.Place)
+	db, name, err := connectMySQL(lookup, p.Place, true)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -101,13 +122,30 @@ func findMySQLGate(ctx context.Context, db *sql.DB, name string, p Config) error
 	var known bool
 	// The MariaDB gate has no holdfast_gate_writer.
 	err := db.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM holdfast_gate LEFT JOIN holdfast_gate_writer USING (lock_name) WHERE lock_name = ?)`, p.Lock).Scan(&known)
-	const noSuchTable = 1146
-	refused, ok := errors.AsType[*mysql.MySQLError](err)
-	if ok && refused.Number == noSuchTable {
+	if errors.Is(err, errNoMySQLTable) {
 		return fmt.Errorf("%w in database %s", errNoGate, name)
 	}
 	if err == nil && !known && !p.Unique {
 		return fmt.Errorf("%w for this lock in database %s, because no holder has armed it yet", errNoGate, name)
 	}
 	return err
+}
+
+func openMariaDB(ctx context.Context, p Config) (Gate, func(), error) {
+	lookup, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	db, name, err := connectMySQL(lookup, p.Place, false)
+	if err != nil {
+		return nil, nil, err
+	}
+	// Opening the gate reports any other error.
+	err = db.QueryRowContext(lookup, `SELECT 1 FROM holdfast_gate WHERE lock_name = ?`, p.Lock).Scan(new(int))
+	if !p.Create && (errors.Is(err, errNoMySQLTable) || errors.Is(err, sql.ErrNoRows)) {
+		return nil, nil, errors.Join(fmt.Errorf("%w in database %s", errNoGate, name), db.Close())
+	}
+	g, err := sqlgate.NewMariaDB(ctx, db, sqlgate.Config{Lock: p.Lock, Name: "mariadb", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
+	if err != nil {
+		return nil, nil, errors.Join(err, db.Close())
+	}
+	return g, func() { db.Close() }, nil
 }

@@ -10,13 +10,9 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/go-sql-driver/mysql"
 	_ "modernc.org/sqlite" // registers the driver
 
-	"holdfast/cmd/internal/cli/exit"
-	"holdfast/cmd/internal/cli/remote"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/input/dsn"
 )
 
 func openSQLite(ctx context.Context, p Config) (Gate, func(), error) {
@@ -48,37 +44,6 @@ func openSQLite(ctx context.Context, p Config) (Gate, func(), error) {
 		return nil, nil, errors.Join(err, db.Close())
 	}
 	g, err := sqlgate.New(ctx, db, sqlgate.Config{Lock: p.Lock, Dialect: sqlgate.SQLite, Name: "sqlite", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
-	if err != nil {
-		return nil, nil, errors.Join(err, db.Close())
-	}
-	return g, func() { db.Close() }, nil
-}
-
-func openMariaDB(ctx context.Context, p Config) (Gate, func(), error) {
-	config, err := dsn.ParseMariaDB(p.Place)
-	if err != nil {
-		return nil, nil, exit.Usagef("--dsn: %w", err)
-	}
-	connector, err := mysql.NewConnector(config)
-	if err != nil {
-		return nil, nil, exit.Usagef("--dsn: %w", err)
-	}
-	db := sql.OpenDB(connector)
-	lookup, cancel := context.WithTimeout(ctx, remote.CallTimeout)
-	defer cancel()
-	var there bool
-	err = db.QueryRowContext(lookup, `SELECT EXISTS (SELECT 1 FROM holdfast_gate WHERE lock_name = ?)`, p.Lock).Scan(&there)
-	const noSuchTable = 1146
-	if refused, ok := errors.AsType[*mysql.MySQLError](err); ok && refused.Number == noSuchTable {
-		err = nil
-	}
-	if err == nil && !there && !p.Create {
-		err = fmt.Errorf("%w in database %s", errNoGate, config.DBName)
-	}
-	if err != nil {
-		return nil, nil, errors.Join(err, db.Close())
-	}
-	g, err := sqlgate.NewMariaDB(ctx, db, sqlgate.Config{Lock: p.Lock, Name: "mariadb", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
 	if err != nil {
 		return nil, nil, errors.Join(err, db.Close())
 	}

@@ -189,7 +189,7 @@ func (g *Gate) explain(ctx context.Context, t fence.Token, end ending) error {
 	defer cancel()
 	verdict, _, stale := g.judge(again, g.DB, t, fence.ToWrite)
 	if verdict == fence.Raise {
-		stale = BelowFloor(again, &g.Base, g.DB, t)
+		stale = BelowFloor(again, &g.Base, g.DB, "", t)
 	}
 	switch {
 	case fence.KindOf(stale) != fence.KindNone && (state == stateClosed || state == stateRefused):

@@ -58,7 +58,7 @@ func (g *Gate) armOn(ctx context.Context, conn *sql.Conn, t fence.Token, use fen
 		}
 		if err := g.alter(bounded, conn, g.sql.raise(t, g.Process, r.Active == fence.Domain{})); err != nil {
 			if _, state := mariaError(err); state == core.StateStale {
-				return cmp.Or(BelowFloor(bounded, &g.Base, conn, t), err)
+				return cmp.Or(BelowFloor(bounded, &g.Base, conn, "", t), err)
 			}
 			return g.hindered(ctx, t, err)
 		}

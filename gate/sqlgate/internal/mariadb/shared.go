@@ -29,14 +29,14 @@ func AddLock(ctx context.Context, conn *sql.Conn, lock string) error {
 	return ensureRow(ctx, conn, mariaSQL{}, hexText(lock))
 }
 
-// State reads the marks of g's lock from the connection's current database.
-func State(ctx context.Context, g *core.Base, q core.Queryer) (fence.State, error) {
-	return readState(ctx, g, q, mariaSQL{lock: hexText(g.Guard.Lock)})
+// State reads the marks of g's lock from the database whose quoted name and a dot are at.
+func State(ctx context.Context, g *core.Base, q core.Queryer, at string) (fence.State, error) {
+	return readState(ctx, g, q, mariaSQL{lock: hexText(g.Guard.Lock), at: at})
 }
 
-// BelowFloor returns a StaleError if t is below a floor of the connection's current database.
-func BelowFloor(ctx context.Context, g *core.Base, q core.Queryer, t fence.Token) error {
-	return g.BelowFloor(ctx, q, t, "SELECT MAX(number) FROM holdfast_prune_floor WHERE domain = "+hexText(t.Domain.String())+
+// BelowFloor returns a StaleError if t is below a floor. at is as for State.
+func BelowFloor(ctx context.Context, g *core.Base, q core.Queryer, at string, t fence.Token) error {
+	return g.BelowFloor(ctx, q, t, "SELECT MAX(number) FROM "+at+"holdfast_prune_floor WHERE domain = "+hexText(t.Domain.String())+
 		" AND prefix = LEFT("+hexText(t.Lock)+", LENGTH(prefix))")
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/internal/mysqlsetup"
 )
 
 // The errors of MariaDB that the gate knows by number. Its own are told by
@@ -74,13 +75,7 @@ type mariaSQL struct {
 }
 
 func newMariaSQL(database, lock string) mariaSQL {
-	quoted := "`"
-	for _, r := range database {
-		if quoted += string(r); r == '`' {
-			quoted += "`"
-		}
-	}
-	return mariaSQL{lock: hexText(lock), at: quoted + "`."}
+	return mariaSQL{lock: hexText(lock), at: mysqlsetup.Quote(database) + "."}
 }
 
 // ofToken is the condition for t's row in a table with a row a slot.
@@ -141,6 +136,10 @@ func (q mariaSQL) requireUnjoined(slot uint32) string {
 		SELECT MAX(seat) INTO joined FROM %[1]sholdfast_gate_seat WHERE FALSE;
 		`+atOnce+`SELECT MAX(number) INTO seen FROM %[1]sholdfast_gate_mark WHERE lock_name = %[2]s AND domain = serves AND slot = 0 FOR UPDATE;
 		SELECT MAX(IS_USED_LOCK(CONCAT(%[3]s, seat))) INTO joined FROM %[1]sholdfast_gate_seat;
+		IF joined IS NULL THEN BEGIN
+			DECLARE EXIT HANDLER FOR 1142, 1146 BEGIN END;
+			IF EXISTS (SELECT 1 FROM %[1]sholdfast_gate_connection WHERE lock_name = %[2]s) THEN CALL %[1]sholdfast_sweep(%[2]s, '', 0, joined); END IF;
+		END; END IF;
 		IF joined THEN SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = 'holdfast: a connection has joined an older token'; END IF;
 	END;
 	`, q.at, q.lock, JoinKey(q.lock, "serves", "seen"))

@@ -1,7 +1,7 @@
--- Raises the mark inside the open transaction, for tests that roll everything back. It ends no
--- connection. holdfast_arm does not call it, because its callers may lack that grant.
+-- Raises the mark inside the open transaction, for tests that roll everything back. It evicts
+-- nobody. holdfast_arm does not call it, because its callers may lack that grant.
 CREATE PROCEDURE holdfast_raise(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
-COMMENT 'holdfast revision 2'
+COMMENT 'holdfast revision 4'
 BEGIN
   DECLARE n, seen, joined decimal(20);
   DECLARE d varbinary(64);
@@ -11,6 +11,7 @@ BEGIN
   SELECT IFNULL(MAX(number), 0) INTO seen FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0 FOR UPDATE;
   IF seen < n THEN
     SELECT MAX(IS_USED_LOCK(CONCAT({{key d seen}}, seat))) INTO joined FROM holdfast_gate_seat;
+    IF joined IS NULL THEN CALL holdfast_sweep(guarded, d, n, joined); END IF;
     IF joined THEN SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = '55P03: a connection has joined an older token'; END IF;
     {{store}};
   END IF;
@@ -20,7 +21,7 @@ END//
 -- older ones cannot be used again, waits one second, and then kills their connections. It gives up after
 -- about three seconds. The message ends with "try again" if the obstacle will go away by itself.
 CREATE PROCEDURE holdfast_arm(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
-COMMENT 'holdfast revision 2'
+COMMENT 'holdfast revision 4'
 arming: BEGIN
   DECLARE n, seen, joined, blocker decimal(20);
   DECLARE d, predecessor varbinary(512);
@@ -35,6 +36,7 @@ arming: BEGIN
     DECLARE EXIT HANDLER FOR 1568 SIGNAL SQLSTATE '2D000' SET MESSAGE_TEXT = '2D000: arm before the transaction';
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED;  -- fails inside a transaction, and leaves it open
   END;
+  IF @holdfast_refused IS TRUE THEN SET SESSION TRANSACTION READ WRITE; SET @holdfast_refused = FALSE; END IF;  -- see holdfast_join
   START TRANSACTION;
   BEGIN
     DECLARE CONTINUE HANDLER FOR 1318 BEGIN END;  -- wrong number of arguments
@@ -79,8 +81,10 @@ arming: BEGIN
         SELECT MAX(IS_USED_LOCK(CONCAT(token_key, seat))) INTO joined FROM holdfast_gate_seat;
         IF joined = CONNECTION_ID() THEN
           SIGNAL SQLSTATE 'ZHF30' SET MESSAGE_TEXT = 'ZHF30: this connection has joined an older token of the lock: leave it before arming';
-        ELSEIF joined THEN LEAVE attempt;
+        ELSEIF joined IS NULL AND (IS_USED_LOCK({{key relay}}) OR EXISTS (SELECT 1 FROM holdfast_gate_connection WHERE lock_name = guarded)) THEN
+          CALL holdfast_sweep(guarded, d, n, joined);
         END IF;
+        IF joined THEN LEAVE attempt; END IF;
         {{store}};
         DELETE w FROM holdfast_gate_writer w FORCE INDEX (PRIMARY) WHERE lock_name = guarded;
       END IF;
@@ -93,8 +97,10 @@ arming: BEGIN
         WHEN may_not_evict THEN 'an older transaction has not ended: ending it needs EXECUTE on holdfast_evict'
         WHEN blocker IS NULL THEN 'a backup or another session has locked the tables of the gate: try again'
         ELSE CONCAT('an older transaction has not ended: connection ', blocker, CASE
+          WHEN @holdfast_obstacle = 'spared' THEN ' is running a statement that may not roll back: try again'
+          WHEN @holdfast_obstacle = 'relay' THEN ' relays for a command while the gate is replaced: try again'
           WHEN NOT @holdfast_denied THEN ' was killed and is rolling back: try again'
-          WHEN SUBSTRING_INDEX(predecessor, '@', 1) = CAST(SUBSTRING_INDEX(USER(), '@', 1) AS BINARY) THEN ' is running as another definer or user: try again'
+          WHEN SUBSTRING_INDEX(predecessor, '@', 1) = CAST(SUBSTRING_INDEX(USER(), '@', 1) AS BINARY) THEN ' is running as another definer or user, or logging in: try again'
           ELSE CONCAT(' (ending it needs the same user or CONNECTION', IF(LOCATE('MariaDB', VERSION()), ' ', '_'), 'ADMIN)')
         END)
       END), 128);

@@ -110,11 +110,11 @@ func (g *Gate) transact(ctx context.Context, conn *sql.Conn, b *block, opts *sql
 		return b.carryErr
 	}
 	b.at = sealing
-	finish := `CALL holdfast_finish()`
+	finish := `holdfast_finish()`
 	if b.id == "" {
-		finish = `CALL holdfast_seal()`
+		finish = `holdfast_seal()`
 	}
-	if _, err := tx.ExecContext(ctx, finish); err != nil {
+	if _, err := tx.ExecContext(ctx, "CALL "+g.at+finish); err != nil {
 		return err
 	}
 	g.Reached(ctx, core.PointUncommitted)
@@ -141,7 +141,7 @@ func (b *block) enter(ctx context.Context, tx *sql.Tx) error {
 
 // call returns the call of a procedure that also takes a block's ID.
 func (c claim) call(procedure, id string) string {
-	return fmt.Sprintf("CALL %s(x'%x', x'%x', NULLIF(x'%x', x''))", procedure, c.gate.Guard.Lock, c.token.String(), id)
+	return fmt.Sprintf("CALL %s(x'%x', x'%x', NULLIF(x'%x', x''))", c.gate.at+procedure, c.gate.Guard.Lock, c.token.String(), id)
 }
 
 // endedEarly reports whether a block that failed may have committed part of its work.

@@ -25,6 +25,8 @@ const temporary = ": try again"
 // A Gate implements sqlgate.MySQL.
 type Gate struct {
 	core.Base
+	// at is the quoted name of the gate's database, and a dot. A job may select another one.
+	at string
 	// armed saves Do from arming again. The server still judges every transaction.
 	armed atomic.Pointer[fence.Token]
 	// waitsPastBound lets arming outlast an obstacle that will go away by itself.
@@ -42,16 +44,19 @@ func New(ctx context.Context, db *sql.DB, c core.Config) (*Gate, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Bound+opening.Allowance)
 	defer cancel()
 	err = migrate(ctx, db, "gate "+c.Name, func(conn *sql.Conn) error {
-		if err := prepare(ctx, conn); err != nil {
-			return err
-		}
-		if isOutdated(core.Exec(ctx, conn, `CALL holdfast_require_current()`), "holdfast_require_current") {
-			g.warnOutdated(ctx)
-		}
-		if err := mariadb.AddLock(ctx, conn, c.Lock); err != nil {
-			return advise(err)
-		}
-		return advise(g.pin(ctx, conn, c.Domain))
+		return inGateDatabase(ctx, conn, func(at string, _ bool) error {
+			g.at = at
+			if err := prepare(ctx, conn); err != nil {
+				return err
+			}
+			if isOutdated(core.Exec(ctx, conn, `CALL holdfast_require_current()`), "holdfast_require_current") {
+				g.warnOutdated(ctx)
+			}
+			if err := mariadb.AddLock(ctx, conn, c.Lock); err != nil {
+				return advise(err)
+			}
+			return advise(g.pin(ctx, conn, c.Domain))
+		})
 	})
 	if err != nil {
 		return nil, err
@@ -72,7 +77,7 @@ func (g *Gate) pin(ctx context.Context, conn *sql.Conn, d fence.Domain) error {
 	}
 	for {
 		// Read first, because the update would wait for every open fenced transaction.
-		s, err := mariadb.State(ctx, &g.Base, conn)
+		s, err := mariadb.State(ctx, &g.Base, conn, g.at)
 		if err != nil || s.Active == d {
 			return err
 		}
@@ -87,7 +92,7 @@ func (g *Gate) pin(ctx context.Context, conn *sql.Conn, d fence.Domain) error {
 }
 
 func (g *Gate) call(procedure string, t fence.Token) string {
-	return fmt.Sprintf("CALL %s(x'%x', x'%x')", procedure, g.Guard.Lock, t.String())
+	return fmt.Sprintf("CALL %s(x'%x', x'%x')", g.at+procedure, g.Guard.Lock, t.String())
 }
 
 func (g *Gate) wrap(err error) error { return fmt.Errorf("gate %s: %w", g.Guard.Gate, err) }
@@ -168,10 +173,10 @@ func (g *Gate) judge(ctx context.Context, q core.Queryer, t fence.Token, use fen
 		active, token, intent sql.NullString
 	)
 	err := q.QueryRowContext(ctx, fmt.Sprintf(`SELECT g.active, m.number, m.token, i.token FROM (SELECT 1) AS one
-LEFT JOIN holdfast_gate AS g ON g.lock_name = x'%[1]x'
-LEFT JOIN holdfast_gate_mark AS m ON m.lock_name = x'%[1]x' AND m.domain = '%[2]s' AND m.slot = 0
-LEFT JOIN holdfast_gate_intent AS i ON i.lock_name = x'%[1]x' AND i.domain = '%[2]s' AND i.slot = 0`,
-		g.Guard.Lock, t.Domain)).Scan(&active, &number, &token, &intent)
+LEFT JOIN %[3]sholdfast_gate AS g ON g.lock_name = x'%[1]x'
+LEFT JOIN %[3]sholdfast_gate_mark AS m ON m.lock_name = x'%[1]x' AND m.domain = '%[2]s' AND m.slot = 0
+LEFT JOIN %[3]sholdfast_gate_intent AS i ON i.lock_name = x'%[1]x' AND i.domain = '%[2]s' AND i.slot = 0`,
+		g.Guard.Lock, t.Domain, g.at)).Scan(&active, &number, &token, &intent)
 	if err != nil {
 		return g.wrap(fmt.Errorf("read the mark: %w", advise(err)))
 	}
@@ -190,14 +195,14 @@ func (g *Gate) judgeFailed(ctx context.Context, q core.Queryer, t fence.Token, u
 	if err := g.judge(ctx, q, t, use); err != nil {
 		return err
 	}
-	return mariadb.BelowFloor(ctx, &g.Base, q, t)
+	return mariadb.BelowFloor(ctx, &g.Base, q, g.at, t)
 }
 
 // Show implements sqlgate.MySQL.Show.
 func (g *Gate) Show(ctx context.Context) (fence.State, error) {
 	ctx, cancel := context.WithTimeout(ctx, g.Bound+procedureTime)
 	defer cancel()
-	return mariadb.State(ctx, &g.Base, g.DB)
+	return mariadb.State(ctx, &g.Base, g.DB, g.at)
 }
 
 // Move implements sqlgate.MySQL.Move.
@@ -210,15 +215,15 @@ func (g *Gate) move(ctx context.Context, conn *sql.Conn, m fence.Move) error {
 	ctx, cancel := context.WithDeadline(ctx, deadline.Add(procedureTime))
 	defer cancel()
 	for {
-		s, err := mariadb.State(ctx, &g.Base, conn)
+		s, err := mariadb.State(ctx, &g.Base, conn, g.at)
 		if err != nil {
 			return err
 		}
 		if err := fence.JudgeMove(s, m); err != nil {
 			return err
 		}
-		err = core.Exec(ctx, conn, fmt.Sprintf(`CALL holdfast_move(x'%x', '%s', %s, '%s', %d, x'%x')`,
-			g.Guard.Lock, m.From, mariadb.SumOfMarks(s), m.To, m.Token.Number, m.Token.String()))
+		err = core.Exec(ctx, conn, fmt.Sprintf(`CALL %sholdfast_move(x'%x', '%s', %s, '%s', %d, x'%x')`,
+			g.at, g.Guard.Lock, m.From, mariadb.SumOfMarks(s), m.To, m.Token.Number, m.Token.String()))
 		switch {
 		case err == nil:
 			return nil
@@ -232,7 +237,7 @@ func (g *Gate) move(ctx context.Context, conn *sql.Conn, m fence.Move) error {
 			return g.undrained(m.Token, err)
 		}
 		// No successor in the old domain will come to end a paused holder.
-		err = core.Exec(ctx, conn, fmt.Sprintf(`CALL holdfast_evict(x'%x', '%s', %d, @holdfast_blocker)`, g.Guard.Lock, m.From, s.Mark(m.From, 0).Number+1))
+		err = core.Exec(ctx, conn, fmt.Sprintf(`CALL %sholdfast_evict(x'%x', '%s', %d, @holdfast_blocker)`, g.at, g.Guard.Lock, m.From, s.Mark(m.From, 0).Number+1))
 		if err != nil {
 			return &core.BrokenConnError{Err: g.wrap(advise(err))}
 		}

@@ -15,6 +15,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate/internal/core"
+	"holdfast/internal/mysqlsetup"
 )
 
 const (
@@ -37,6 +38,7 @@ var (
 // A Guard is the guard that a table should have. Its methods return the error of invalid names.
 type Guard struct {
 	table string
+	at    string // the quoted name of the gate's database and a dot, unless that is the table's
 	// A row's lock is texts[0], columns[0], texts[1] and so on. Without texts, the table has no guard.
 	texts, columns []string
 	err            error
@@ -72,8 +74,6 @@ func (g Guard) validate() error {
 	return g.err
 }
 
-func quote(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
-
 // lockOf returns the expression for the UTF-8 bytes of a row's lock name.
 func (g Guard) lockOf(row string) string {
 	var parts []string
@@ -84,7 +84,7 @@ func (g Guard) lockOf(row string) string {
 			parts = append(parts, fmt.Sprintf("UNHEX('%x')", text))
 		}
 		if i < len(g.columns) {
-			parts = append(parts, fmt.Sprintf("CAST(CONVERT(%s.%s USING utf8mb4) AS BINARY)", row, quote(g.columns[i])))
+			parts = append(parts, fmt.Sprintf("CAST(CONVERT(%s.%s USING utf8mb4) AS BINARY)", row, mysqlsetup.Quote(g.columns[i])))
 		}
 	}
 	return "CONCAT(" + strings.Join(parts, ", ") + ")"
@@ -109,11 +109,11 @@ func (g Guard) triggers() (s Script, bodies map[string]string) {
 		}
 		var calls []string
 		for _, row := range event.rows {
-			calls = append(calls, "  CALL holdfast_guard("+g.lockOf(row)+");\n")
+			calls = append(calls, "  CALL "+g.at+"holdfast_guard("+g.lockOf(row)+");\n")
 		}
 		bodies[name] = "BEGIN\n" + strings.Join(slices.Compact(calls), "") + "END"
 		create := func(as string) string {
-			return fmt.Sprintf("CREATE TRIGGER IF NOT EXISTS %s AFTER %s ON %s FOR EACH ROW %s", as, strings.ToUpper(event.name), quote(g.table), bodies[name])
+			return fmt.Sprintf("CREATE TRIGGER IF NOT EXISTS %s AFTER %s ON %s FOR EACH ROW %s", as, strings.ToUpper(event.name), mysqlsetup.Quote(g.table), bodies[name])
 		}
 		// MySQL cannot replace a trigger, so a second one guards the table meanwhile.
 		s = append(s, create(interim), dropTrigger(name), create(name), dropTrigger(interim))
@@ -124,12 +124,12 @@ func (g Guard) triggers() (s Script, bodies map[string]string) {
 // checkColumns returns statements that fail unless the template's columns can be part of a lock's name.
 func (g Guard) checkColumns() (s Script) {
 	for _, column := range g.columns {
-		s = append(s, fmt.Sprintf("CALL holdfast_check_column(CONVERT(x'%x' USING utf8mb4), CONVERT(x'%x' USING utf8mb4))", g.table, column))
+		s = append(s, fmt.Sprintf("CALL %sholdfast_check_column(CONVERT(x'%x' USING utf8mb4), CONVERT(x'%x' USING utf8mb4))", g.at, g.table, column))
 	}
 	return s
 }
 
-func dropTrigger(name string) string { return "DROP TRIGGER IF EXISTS " + quote(name) }
+func dropTrigger(name string) string { return "DROP TRIGGER IF EXISTS " + mysqlsetup.Quote(name) }
 
 // SQL returns the migration for the mysql client.
 func (g Guard) SQL() (string, error) {
@@ -150,8 +150,13 @@ func (g Guard) Apply(ctx context.Context, db *sql.DB) error {
 		return err
 	}
 	return migrate(ctx, db, "change the guard of table "+g.table, func(conn *sql.Conn) error {
-		if err := (Script{"SELECT 1 FROM " + quote(g.table) + " LIMIT 0"}).run(ctx, conn); err != nil {
+		if err := (Script{"SELECT 1 FROM " + mysqlsetup.Quote(g.table) + " LIMIT 0"}).run(ctx, conn); err != nil {
 			return err
+		}
+		if g.texts != nil {
+			if err := g.prepareGate(ctx, conn); err != nil {
+				return err
+			}
 		}
 		changes, want := g.triggers()
 		have, err := g.existing(ctx, conn)
@@ -168,12 +173,17 @@ func (g Guard) Apply(ctx context.Context, db *sql.DB) error {
 				changes = append(changes, dropTrigger(name))
 			}
 		}
-		if g.texts != nil {
-			if err := install(ctx, conn); err != nil {
-				return err
-			}
-		}
 		return withSettings(g.checkColumns(), changes).run(ctx, conn)
+	})
+}
+
+// prepareGate installs the gate, and makes the guard call it.
+func (g *Guard) prepareGate(ctx context.Context, conn *sql.Conn) error {
+	return inGateDatabase(ctx, conn, func(at string, isApart bool) error {
+		if isApart { // otherwise a copy of the database must use its own gate
+			g.at = at
+		}
+		return install(ctx, conn)
 	})
 }
 

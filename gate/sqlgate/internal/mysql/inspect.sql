@@ -10,4 +10,4 @@ BEGIN
   END IF;
 END//
 
-CALL holdfast_inspect(3)//
+CALL holdfast_inspect(4)//

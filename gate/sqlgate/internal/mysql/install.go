@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -12,11 +13,35 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate/internal/core"
+	"holdfast/internal/mysqlsetup"
 )
 
 // Install implements sqlgate.InstallMySQL.
 func Install(ctx context.Context, db *sql.DB) error {
-	return migrate(ctx, db, "install the gate", func(conn *sql.Conn) error { return install(ctx, conn) })
+	return migrate(ctx, db, "install the gate", func(conn *sql.Conn) error {
+		return inGateDatabase(ctx, conn, func(string, bool) error { return install(ctx, conn) })
+	})
+}
+
+// inGateDatabase calls change while the gate's database is the current one. at is its quoted name and a dot.
+func inGateDatabase(ctx context.Context, conn *sql.Conn, change func(at string, isApart bool) error) error {
+	var current string
+	err := conn.QueryRowContext(ctx, `SELECT IFNULL(DATABASE(), '')`).Scan(&current)
+	gate, locateErr := mysqlsetup.Locate(ctx, conn.QueryRowContext, current)
+	if err := cmp.Or(err, locateErr); err != nil {
+		return fmt.Errorf("not a MySQL database, or the query failed: %w", err)
+	}
+	at := mysqlsetup.Quote(gate) + "."
+	if gate == current {
+		return change(at, false)
+	}
+	if err := (Script{"USE " + mysqlsetup.Quote(gate)}).run(ctx, conn); err != nil {
+		return err
+	}
+	if err := change(at, true); err != nil {
+		return &core.BrokenConnError{Err: err}
+	}
+	return Script{"USE " + mysqlsetup.Quote(current)}.run(ctx, conn)
 }
 
 // migrate calls change with one connection of db.
@@ -109,19 +134,11 @@ func (s Script) run(ctx context.Context, conn *sql.Conn) error {
 	return nil
 }
 
-// hasProcedures reports whether the user can see all of the named procedures.
-func hasProcedures(ctx context.Context, conn *sql.Conn, names ...string) (bool, error) {
-	var found int
-	err := conn.QueryRowContext(ctx, `SELECT COUNT(*) FROM information_schema.ROUTINES
-WHERE routine_schema = DATABASE() AND routine_name IN ('`+strings.Join(names, "', '")+`')`).Scan(&found)
-	return found == len(names), err
-}
-
 // prepare checks the server, and installs the gate if a procedure is missing.
 func prepare(ctx context.Context, conn *sql.Conn) error {
 	var autocommit bool
 	if err := conn.QueryRowContext(ctx, `SELECT @@autocommit`).Scan(&autocommit); err != nil {
-		return fmt.Errorf("not a MySQL database, or the query failed: %w", err)
+		return err
 	}
 	if !autocommit {
 		return core.CannotFence("autocommit is off, so pooled connections can read old marks: add autocommit=1 to the DSN")
@@ -130,7 +147,9 @@ func prepare(ctx context.Context, conn *sql.Conn) error {
 	if err := core.Exec(ctx, conn, `CALL holdfast_check(TRUE)`); err != nil && errorNumber(err) != noProcedure {
 		return advise(err)
 	}
-	complete, err := hasProcedures(ctx, conn, "holdfast_check", "holdfast_judge", "holdfast_carry", "holdfast_seal", "holdfast_evict", "holdfast_arm", "holdfast_move")
+	var complete bool
+	err := conn.QueryRowContext(ctx, `SELECT COUNT(*) = 7 FROM information_schema.ROUTINES WHERE routine_schema = DATABASE()
+AND routine_name IN ('holdfast_check', 'holdfast_judge', 'holdfast_carry', 'holdfast_seal', 'holdfast_evict', 'holdfast_arm', 'holdfast_move')`).Scan(&complete)
 	if err != nil || complete {
 		return err
 	}

@@ -2,7 +2,7 @@
 -- judged. Marks only rise, so their sum shows every change.
 CREATE PROCEDURE holdfast_move(guarded varbinary(512), former varbinary(64), total decimal(65), d varbinary(64), n decimal(19), offered blob)
 SQL SECURITY INVOKER
-COMMENT 'holdfast revision 2'
+COMMENT 'holdfast revision 4'
 BEGIN
   DECLARE serves varbinary(64);
   DECLARE marks, seen, joined decimal(65);
@@ -19,6 +19,7 @@ BEGIN
   SELECT IFNULL(MAX(number), 0) INTO seen FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = former AND slot = 0;
   draining: LOOP  -- After a timeout, the caller runs holdfast_evict.
     SELECT MAX(IS_USED_LOCK(CONCAT({{key former seen}}, seat))) INTO joined FROM holdfast_gate_seat;
+    IF joined IS NULL THEN CALL holdfast_sweep(guarded, d, n, joined); END IF;
     IF joined IS NULL THEN LEAVE draining; END IF;
     IF UTC_TIMESTAMP(6) > deadline THEN SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = '55P03: a connection has joined an older token'; END IF;
     DO SLEEP(0.005);

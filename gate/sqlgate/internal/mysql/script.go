@@ -42,7 +42,7 @@ func InstallScript() Script {
 	return slices.Concat(
 		withSettings(read("inspect", "check")),
 		Script{"CALL holdfast_check(TRUE)"},
-		withSettings(mariadb.Tables(), read("tables", "judge", "carry", "guard", "evict", "move", "arm", "join", "block")),
+		withSettings(mariadb.Tables(), read("tables", "judge", "carry", "guard", "kill", "evict", "move", "arm", "join", "relay", "block")),
 	)
 }
 
@@ -82,6 +82,8 @@ var (
 		"{{key d seen}}", mariadb.JoinKey("guarded", "d", "seen"),
 		"{{key former seen}}", mariadb.JoinKey("guarded", "former", "seen"),
 		"{{key joined}}", mariadb.JoinKey("guarded", "'joined'", "CONNECTION_ID()"),
+		"{{key joined id}}", mariadb.JoinKey("guarded", "'joined'", "id"),
+		"{{key relay}}", mariadb.JoinKey("guarded", "'relay'", "0"),
 		"{{key offered}}", mariadb.JoinKey("guarded", "LEFT(SUBSTRING_INDEX(offered, '@', -1), 32)", "SUBSTRING_INDEX(offered, '@', 1)"),
 	)
 )
