@@ -12,9 +12,13 @@ from .._sql.adapter import Adapter, Row, Status, plain_row, pyformat
 from .._sql.watchdog import Deadline
 from . import errors
 
+_IN_TRANSACTION = 1  # a status flag of the protocol
+
 
 class Driver(Adapter):
     """A driver's own connection. Only the server knows its transaction's state."""
+
+    overlooks_writes = True
 
     def __init__(self, connection: Any) -> None:
         self._connection = connection
@@ -58,6 +62,12 @@ class Driver(Adapter):
         is_open = self._connection.open and not self._is_broken
         return Status.OPEN if is_open else Status.LOST
 
+    async def may_have_written(self) -> bool:
+        # PyMySQL updates these flags only after a statement that returns no rows.
+        # mysqlclient has none, and the server does not tell an ordinary user.
+        flags = getattr(self._connection, "server_status", _IN_TRANSACTION)
+        return bool(flags & _IN_TRANSACTION)
+
     async def commit(self) -> None:
         try:
             self._connection.commit()
@@ -93,11 +103,11 @@ def is_lost(connection: Any) -> bool:
     return False
 
 
-def release_block(connection: Any) -> None:
+def release_block(connection: Any, statement: str) -> None:
     """Leave the tokens of a block that is rolled back, or else end the connection."""
     with contextlib.suppress(Exception):  # the block's own error says more
         try:
-            connection.query("CALL holdfast_release(NULL)")
+            connection.query(statement)
         except BaseException as error:
             # Without a gate, or the right to use it, nothing has joined.
             if not errors.is_outdated(error, "holdfast_release"):

@@ -14,7 +14,8 @@ CONFLICTS = (1020, 1205, 1213, 3101)
 
 _ADVICE = {
     (1146, 1305): "the gate is not installed, or outdated: run "
-    "holdfast gate sql install, or MySQLGate.install_sql() in a migration",
+    "holdfast gate sql install, or MySQLGate.install_sql() in a migration; "
+    "if it is in another database than the current one, name that as schema",
     (1044, 1142, 1143, 1370): "the gate needs the rights SELECT, INSERT, UPDATE, "
     "DELETE and EXECUTE on the database",
     (1046,): "name the database in the connection's settings",

@@ -30,12 +30,18 @@ class MySQLGate(SQLGate):
             `connection`, or a blocking engine of SQLAlchemy. It may also be a
             function that returns a new connection, which the gate closes, or a
             context manager that lends one.
+        schema: The database that has the gate, if it is not the connections' own.
         pool_wait: Arming raises `Unavailable` if the pool lends no connection for
             this long.
     """
 
-    def __init__(self, connect: Any, *, pool_wait: Duration = 5) -> None:
+    def __init__(
+        self, connect: Any, *, schema: str | None = None, pool_wait: Duration = 5
+    ) -> None:
+        if schema is not None and not (isinstance(schema, str) and schema):
+            raise Invalid(f"schema is {schema!r:.80}: want the name of a database")
         super().__init__(MYSQL, connect, pool_wait)
+        self._procedures = procedures.Procedures(schema)
         if self._source.engine:
             check_engine(self._source.engine)
 
@@ -57,10 +63,11 @@ class MySQLGate(SQLGate):
         A successor ends the job's connections, and new ones are refused. The block
         then raises `Refused`. What the job has committed before stays.
 
-        The arguments are those of `PostgresGate.job`. `trust_proxy` has no effect:
-        as for GET_LOCK, a proxy must keep one server session for the connection.
+        The arguments are those of `PostgresGate.job`. `trust_proxy` is not needed:
+        each connection calls GET_LOCK, after which a proxy must keep its session.
         """
-        return Job(self._source, MySQLJoiner(), connection, grant, trust_proxy)
+        joiner = MySQLJoiner(self._procedures)
+        return Job(self._source, joiner, connection, grant, trust_proxy)
 
     def carry(self, cursor: Any, grant: Holder | LockSet) -> None:
         """Add the token, or all of a set's, to the transaction of a fenced block.
@@ -77,7 +84,7 @@ class MySQLGate(SQLGate):
 
     def _arming(self, grant: Holder) -> Work[None]:
         token_of(grant)  # fails without connecting
-        return functools.partial(procedures.arm, holder=grant)
+        return functools.partial(self._procedures.arm, holder=grant)
 
     def _new_transaction(self, grant: Holder | LockSet) -> Transaction:
-        return Transaction(self._source, grant)
+        return Transaction(self._source, self._procedures, grant)

@@ -7,8 +7,8 @@ from typing import Any
 from ...errors import HoldfastError
 from .._fence import Token
 from .._sql.adapter import Adapter
-from . import procedures
 from .driver import stop_reconnecting
+from .procedures import Procedures
 
 _REFUSE = (
     "SIGNAL SQLSTATE 'ZHF31' SET MESSAGE_TEXT = "
@@ -20,27 +20,29 @@ _REFUSE = (
 class MySQLJoiner:
     """Calls holdfast_join and holdfast_leave."""
 
+    procedures: Procedures
+
     async def join(self, adapter: Adapter, token: Token, trust_proxy: bool) -> None:
         driver = await adapter.driver()
         stop_reconnecting(driver)
-        await procedures.join(adapter, token)
-        if hasattr(driver, "init_command"):
-            rejoin = _rejoins.setdefault(driver, _Rejoin(driver.init_command))
-            rejoin.tokens.append(token)
-            driver.init_command = rejoin.command()
+        joined = await self.procedures.join(adapter, token)
+        new = _Session(getattr(driver, "init_command", None))
+        session = _sessions.setdefault(driver, new)
+        session.joins.append((token, joined))
+        session.prepare_reconnection(driver)
 
     async def leave(self, adapter: Adapter, token: Token) -> None:
         driver = await adapter.driver()
-        if hasattr(driver, "init_command"):
-            rejoin = _rejoins[driver]
-            rejoin.tokens.remove(token)
-            driver.init_command = rejoin.command()
-        await procedures.leave(adapter, token)
+        session = _sessions[driver]
+        joined = dict(session.joins)[token]  # the latest, as scopes nest
+        session.joins.remove((token, joined))
+        session.prepare_reconnection(driver)
+        await joined.leave(adapter, token)
 
     async def check(self, adapter: Adapter, token: Token) -> None:
         if adapter.in_test:
-            return await procedures.judge(adapter, token)
-        verdict = await procedures.try_tokens(adapter, [token])
+            return await self.procedures.judge(adapter, token)
+        verdict = await self.procedures.try_tokens(adapter, [token])
         if isinstance(verdict, HoldfastError):
             raise verdict
 
@@ -51,19 +53,23 @@ class MySQLJoiner:
 
 
 @dataclass
-class _Rejoin:
-    """PyMySQL's ping can reconnect, and runs only the init_command before the job."""
+class _Session:
+    """The tokens that a driver's connection has joined, and in which gates."""
 
-    original: str | None
-    tokens: list[Token] = field(default_factory=list)
+    init_command: str | None
+    joins: list[tuple[Token, Procedures]] = field(default_factory=list)
 
-    def command(self) -> str | None:
-        if not self.tokens:
-            return self.original
-        if self.original or len(self.tokens) > 1:  # there is room for one statement
-            return _REFUSE
-        lock, text = self.tokens[0].lock.encode(), self.tokens[0].text.encode()
-        return f"CALL holdfast_join(x'{lock.hex()}', x'{text.hex()}')"
+    def prepare_reconnection(self, driver: Any) -> None:
+        """PyMySQL's ping can reconnect, and runs only init_command before the job."""
+        if not hasattr(driver, "init_command"):
+            return
+        if not self.joins:
+            driver.init_command = self.init_command
+        elif self.init_command or len(self.joins) > 1:  # it is one statement
+            driver.init_command = _REFUSE
+        else:
+            token, procedures = self.joins[0]
+            driver.init_command = procedures.rejoin(token)
 
 
-_rejoins: weakref.WeakKeyDictionary[Any, _Rejoin] = weakref.WeakKeyDictionary()
+_sessions: weakref.WeakKeyDictionary[Any, _Session] = weakref.WeakKeyDictionary()

@@ -3,6 +3,7 @@
 import importlib.resources
 import re
 from collections.abc import Iterable
+from dataclasses import dataclass
 
 from ..._grant import Member
 from ..._runtime.callbacks import warn, warn_once
@@ -20,18 +21,20 @@ _ARM_SECONDS = 10.0
 _CALL_SECONDS = 10.0
 
 # The lock's name is sent in hexadecimal, as the connection's character set may lack it.
-_ARM = "CALL holdfast_arm(UNHEX($1), $2)"
-_CARRY = "CALL holdfast_carry(UNHEX($1), $2)"
-_SEAL = "CALL holdfast_seal()"
-_JOIN = "CALL holdfast_join(UNHEX($1), $2)"
-_LEAVE = "CALL holdfast_leave(UNHEX($1), $2)"
-_ENTER = "CALL holdfast_enter(UNHEX($1), $2, $3)"
-_ADD = "CALL holdfast_enter(UNHEX($1), $2, NULL)"
-_FINISH = "CALL holdfast_finish()"
-_OUTCOME = "CALL holdfast_outcome(UNHEX($1), $2, $3)"
+_ARM = "holdfast_arm(UNHEX($1), $2)"
+_CARRY = "holdfast_carry(UNHEX($1), $2)"
+_SEAL = "holdfast_seal()"
+_JOIN = "holdfast_join(UNHEX($1), $2)"
+_LEAVE = "holdfast_leave(UNHEX($1), $2)"
+_ENTER = "holdfast_enter(UNHEX($1), $2, $3)"
+_ADD = "holdfast_enter(UNHEX($1), $2, NULL)"
+_FINISH = "holdfast_finish()"
+_OUTCOME = "holdfast_outcome(UNHEX($1), $2, $3)"
 # These two never end a transaction, so they can run inside that of a test.
-_RAISE = "CALL holdfast_raise(UNHEX($1), $2)"
-_JUDGE = "CALL holdfast_judge(UNHEX($1), $2, TRUE, @holdfast_number, @holdfast_domain)"
+_RAISE = "holdfast_raise(UNHEX($1), $2)"
+_JUDGE = "holdfast_judge(UNHEX($1), $2, TRUE, @holdfast_number, @holdfast_domain)"
+# ProxySQL and RDS Proxy keep one session for a client that they see calling GET_LOCK.
+_PIN = "SELECT GET_LOCK(CONCAT('holdfast pin ', CONNECTION_ID()), 0)"
 
 # It ends the message about an obstacle to arming that will go away by itself.
 _TEMPORARY = ": try again"
@@ -48,120 +51,134 @@ def install_sql() -> list[str]:
     return [piece.strip() for piece in text.split("//\n") if piece.strip()]
 
 
-async def arm(adapter: Adapter, holder: Holder) -> None:
-    """Raise the mark to the token, and end the transactions of older holders."""
-    give_up_at, has_warned = now() + _ARM_SECONDS, False
-    while True:
+@dataclass(frozen=True)
+class Procedures:
+    """The procedures of one database, or else of a connection's current one."""
+
+    schema: str | None = None
+
+    async def arm(self, adapter: Adapter, holder: Holder) -> None:
+        """Raise the mark to the token, and end the transactions of older holders."""
+        give_up_at, has_warned = now() + _ARM_SECONDS, False
+        while True:
+            try:
+                return await self._arm(adapter, token_of(holder))  # checks the lease
+            except Refused as refused:
+                if refused.kind != "undrained":
+                    raise
+                if now() < give_up_at:
+                    continue
+                obstacle, is_temporary, _ = str(refused).partition(_TEMPORARY)
+                if not is_temporary or not isinstance(holder, Member):
+                    raise
+                if not has_warned:
+                    has_warned = True
+                    warn(f"arming the MySQL gate waits: {obstacle}")
+
+    async def _arm(self, adapter: Adapter, token: Token) -> None:
+        if adapter.in_test:
+            return await self._call(adapter, _RAISE, token)
+        started = now()
         try:
-            return await _arm_once(adapter, token_of(holder))  # checks the lease
-        except Refused as refused:
-            if refused.kind != "undrained":
+            async with adapter.autocommit():
+                with time_limit(await adapter.driver(), _CALL_SECONDS):
+                    await self._call(adapter, _ARM, token)
+        except Exception as error:
+            if not errors.from_database(error) or now() - started < _CALL_SECONDS:
                 raise
-            if now() < give_up_at:
-                continue
-            obstacle, is_temporary, _ = str(refused).partition(_TEMPORARY)
-            if not is_temporary or not isinstance(holder, Member):
+            cause = f"the database did not arm the gate within {_CALL_SECONDS:g} s"
+            raise Refused("undrained", cause) from error
+
+    async def join(self, adapter: Adapter, token: Token) -> "Procedures":
+        """Fence the connection until `leave`. No transaction may be open.
+
+        The result names its database, because the job may select another.
+        """
+        _, current = await adapter.query(f"{_PIN}, DATABASE()") or ()
+        named = Procedures(self.schema or current)
+        await named._call(adapter, _JOIN, token)
+        return named
+
+    def rejoin(self, token: Token) -> str:
+        """Return `join` as one statement."""
+        lock, text = token.lock.encode().hex(), token.text.encode().hex()
+        return self.statement(f"holdfast_join(IF(({_PIN}), x'{lock}', ''), x'{text}')")
+
+    async def leave(self, adapter: Adapter, token: Token) -> None:
+        """Undo `join`, or raise if the connection was not fenced all the time."""
+        await self._call(adapter, _LEAVE, token)
+
+    async def judge(self, adapter: Adapter, token: Token) -> None:
+        """Raise `Refused` unless the token may write. The transaction stays open."""
+        await self._call(adapter, _JUDGE, token)
+
+    async def enter(self, adapter: Adapter, tokens: Tokens, block_id: str) -> bool:
+        """Carry and join the tokens. Return False if the gate is too old to join."""
+        first, *others = tokens
+        try:
+            await self._call(adapter, _ENTER, first, block_id)
+        except Invalid as error:
+            if not errors.is_outdated(error.__cause__ or error, "holdfast_enter"):
                 raise
-            if not has_warned:
-                has_warned = True
-                warn(f"arming the MySQL gate waits: {obstacle}")
+        else:
+            await self.add(adapter, others)
+            return True
+        await self.carry(adapter, tokens)
+        warn_once(_OUTDATED)
+        return False
 
+    async def add(self, adapter: Adapter, tokens: Tokens) -> None:
+        """Carry and join further tokens after `enter`."""
+        for token in tokens:
+            await self._call(adapter, _ADD, token)
 
-async def _arm_once(adapter: Adapter, token: Token) -> None:
-    if adapter.in_test:
-        return await _call(adapter, _RAISE, token)
-    started = now()
-    try:
+    async def carry(self, adapter: Adapter, tokens: Tokens) -> None:
+        """Lock the tokens' marks until the transaction ends, or raise `Refused`."""
+        for token in tokens:
+            if adapter.in_test:  # a refusal by holdfast_carry would roll the test back
+                await self.judge(adapter, token)
+            await self._call(adapter, _CARRY, token)
+
+    async def carry_again(self, adapter: Adapter, tokens: Tokens) -> None:
+        """Carry all tokens of a running block, including new ones."""
+        # Without the seal, holdfast_carry would hide that the transaction has ended.
+        with errors.of_procedures():
+            await adapter.query(self.statement(_SEAL))
+        await self.carry(adapter, tokens)
+
+    async def seal(self, adapter: Adapter, leave: bool) -> None:
+        """Raise unless this is still the transaction that carried the tokens."""
+        with errors.of_procedures():
+            statement = self.statement(_FINISH if leave else _SEAL)
+            await adapter.before_commit([(statement,)])
+
+    async def try_tokens(
+        self, adapter: Adapter, tokens: Tokens, block_id: str = ""
+    ) -> HoldfastError | bool:
+        """Return the error that a new block would get, or True if it could begin.
+
+        First, it returns `Invalid` if the block with this ID may have partly committed.
+        """
         async with adapter.autocommit():
             with time_limit(await adapter.driver(), _CALL_SECONDS):
-                await _call(adapter, _ARM, token)
-    except Exception as error:
-        if not errors.from_database(error) or now() - started < _CALL_SECONDS:
-            raise
-        cause = f"the database did not arm the gate within {_CALL_SECONDS:g} s"
-        raise Refused("undrained", cause) from error
-
-
-async def join(adapter: Adapter, token: Token) -> None:
-    """Fence the connection until `leave`. No transaction may be open."""
-    await _call(adapter, _JOIN, token)
-
-
-async def leave(adapter: Adapter, token: Token) -> None:
-    """Undo `join`, or raise if the connection was not fenced all the time."""
-    await _call(adapter, _LEAVE, token)
-
-
-async def judge(adapter: Adapter, token: Token) -> None:
-    """Raise `Refused` unless the token may write. The transaction stays open."""
-    await _call(adapter, _JUDGE, token)
-
-
-async def enter(adapter: Adapter, tokens: Tokens, block_id: str) -> bool:
-    """Carry and join the tokens. Return False if the gate is too old for joining."""
-    first, *others = tokens
-    try:
-        await _call(adapter, _ENTER, first, block_id)
-    except Invalid as error:
-        if not errors.is_outdated(error.__cause__ or error, "holdfast_enter"):
-            raise
-    else:
-        await add(adapter, others)
+                try:
+                    for token in tokens if block_id else ():
+                        await self._call(adapter, _OUTCOME, token, block_id)
+                    await adapter.query("START TRANSACTION")
+                    await self.carry(adapter, tokens)
+                except HoldfastError as error:
+                    return error
+                finally:
+                    await adapter.query("ROLLBACK")
         return True
-    await carry(adapter, tokens)
-    warn_once(_OUTDATED)
-    return False
 
+    async def _call(self, adapter: Adapter, sql: str, token: Token, *more: str) -> None:
+        lock = token.lock.encode().hex()
+        with errors.of_procedures():
+            await adapter.query(self.statement(sql), lock, token.text, *more)
 
-async def add(adapter: Adapter, tokens: Tokens) -> None:
-    """Carry and join further tokens after `enter`."""
-    for token in tokens:
-        await _call(adapter, _ADD, token)
-
-
-async def carry(adapter: Adapter, tokens: Tokens) -> None:
-    """Lock the tokens' marks until the transaction ends, or raise `Refused`."""
-    for token in tokens:
-        if adapter.in_test:  # a refusal by holdfast_carry would roll the test back
-            await judge(adapter, token)
-        await _call(adapter, _CARRY, token)
-
-
-async def carry_again(adapter: Adapter, tokens: Tokens) -> None:
-    """Carry all tokens of a running block, including new ones."""
-    # Without the seal, holdfast_carry would hide that the transaction has ended.
-    with errors.of_procedures():
-        await adapter.query(_SEAL)
-    await carry(adapter, tokens)
-
-
-async def seal(adapter: Adapter, leave: bool) -> None:
-    """Raise unless this is still the transaction that carried the tokens."""
-    with errors.of_procedures():
-        await adapter.before_commit([(_FINISH if leave else _SEAL,)])
-
-
-async def try_tokens(
-    adapter: Adapter, tokens: Tokens, block_id: str = ""
-) -> HoldfastError | bool:
-    """Return the error that a new block would get, or True if it could begin.
-
-    First, it returns `Invalid` if the block with this ID may have committed in part.
-    """
-    async with adapter.autocommit():
-        with time_limit(await adapter.driver(), _CALL_SECONDS):
-            try:
-                for token in tokens if block_id else ():
-                    await _call(adapter, _OUTCOME, token, block_id)
-                await adapter.query("START TRANSACTION")
-                await carry(adapter, tokens)
-            except HoldfastError as error:
-                return error
-            finally:
-                await adapter.query("ROLLBACK")
-    return True
-
-
-async def _call(adapter: Adapter, sql: str, token: Token, *more: str) -> None:
-    with errors.of_procedures():
-        await adapter.query(sql, token.lock.encode().hex(), token.text, *more)
+    def statement(self, call: str) -> str:
+        """Return the CALL of a procedure with its arguments."""
+        if not self.schema:
+            return f"CALL {call}"
+        return f"CALL `{self.schema.replace('`', '``')}`.{call}"

@@ -11,15 +11,19 @@ from .._sql.adapter import Status
 from .._sql.block import ORM_OBJECTIONS, Block, holders_of, running_on
 from .._sql.connections import Source
 from .._sql.sqlalchemy import SQLAlchemy
-from . import errors, procedures
+from . import errors
 from .driver import is_lost, release_block, stop_reconnecting
+from .procedures import Procedures
 
 
 class Transaction(Block):
     """One run of a fenced block."""
 
-    def __init__(self, source: Source, grant: Holder | LockSet) -> None:
+    def __init__(
+        self, source: Source, procedures: Procedures, grant: Holder | LockSet
+    ) -> None:
         super().__init__(source)
+        self._procedures = procedures
         self._tokens = {token_of(holder): holder for holder in holders_of(grant)}
         self._id = ""  # set once the connection has joined
         self._must_leave = False
@@ -28,7 +32,8 @@ class Transaction(Block):
         """Keep a successor from ending the connection, which other code uses next."""
         if self._must_leave:
             self._must_leave = False
-            release_block(self._driver)
+            statement = self._procedures.statement("holdfast_release(NULL)")
+            release_block(self._driver, statement)
 
     async def carry(self, grant: Holder | LockSet) -> None:
         """Add tokens. After an error, the block can no longer commit."""
@@ -46,9 +51,9 @@ class Transaction(Block):
             self._tokens |= tokens
             await adapter.flush()
             if self._id:
-                await procedures.add(adapter, added)
+                await self._procedures.add(adapter, added)
             else:
-                await procedures.carry_again(adapter, self._tokens)
+                await self._procedures.carry_again(adapter, self._tokens)
             await adapter.refresh()  # the lock may be newer than the cached rows
         except Exception as error:
             self._carry_failure = self._carry_failure or error
@@ -60,16 +65,16 @@ class Transaction(Block):
     async def _enter(self) -> None:
         stop_reconnecting(self._driver)
         if self._adapter.in_test:  # joining may commit
-            return await procedures.carry(self._adapter, self._tokens)
+            return await self._procedures.carry(self._adapter, self._tokens)
         if isinstance(self._adapter, SQLAlchemy):
             _watch_pools()
         block_id, self._must_leave = secrets.token_hex(16), True
-        if await procedures.enter(self._adapter, self._tokens, block_id):
+        if await self._procedures.enter(self._adapter, self._tokens, block_id):
             self._id = block_id
 
     async def _seal(self) -> None:
         await self._adapter.flush()
-        await procedures.seal(self._adapter, leave=bool(self._id))
+        await self._procedures.seal(self._adapter, leave=bool(self._id))
         self._must_leave = False
 
     def _caught(self, detail: str) -> Refused:
@@ -109,7 +114,7 @@ class Transaction(Block):
         if self._adapter.in_test or not (refused or conflict):
             return failure
         work = functools.partial(
-            procedures.try_tokens, tokens=self._tokens, block_id=self._id
+            self._procedures.try_tokens, tokens=self._tokens, block_id=self._id
         )
         # The pool's next connection may have been killed too.
         answer = await self._ask(work) or await self._ask(work)

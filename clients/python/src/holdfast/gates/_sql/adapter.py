@@ -43,6 +43,8 @@ class Adapter(abc.ABC):
     committed = False
     # Set if a hook could make the transaction fail between its last check and COMMIT.
     has_late_hooks = False
+    # Set if `may_have_written` overlooks a write that returns rows.
+    overlooks_writes = False
 
     @abc.abstractmethod
     async def driver(self) -> Any:
@@ -147,7 +149,7 @@ def template(sql: str) -> str:
 
     escaped = sql.replace("{", "{{").replace("}", "}}")
     # The first alternative skips quoted names, which may contain anything.
-    return re.sub(r'"[^"]*"|\$([1-9])', convert, escaped)
+    return re.sub(r'"[^"]*"|`[^`]*`|\$([1-9])', convert, escaped)
 
 
 def plain_row(row: Any) -> Row | None:
