@@ -284,11 +284,12 @@ bench-relay: bench-runner ## measure psql with and without run --fence (6 minute
 	@internal/tools/require 'make bench-relay' initdb=postgresql
 	$(BENCH_GROUP) relay $(RELAYFLAGS)
 
-test-fence: deps ## test run --fence with eight programs on Debian's PostgreSQL and on 18, and in over 1,000 takeovers
+test-fence: deps ## test run --fence with eight programs on Debian's PostgreSQL and on 18, and in 1,000 takeovers on each database
 	GOBIN='$(CURDIR)/bin' $(GO) install -tags postgres github.com/golang-migrate/migrate/v4/cmd/migrate@v4.19.1
 	@internal/tools/require-conda --prefix postgresql18 initdb=postgresql=18
 	$(INTEGRATION) -count 1 ./clients/commandtest -migrate '$(CURDIR)/bin/migrate'
 	PATH="$(CURDIR)/bin/postgresql18/bin:$$PATH" $(INTEGRATION) -count 1 ./clients/commandtest -migrate '$(CURDIR)/bin/migrate'
+	$(INTEGRATION) -count 1 -timeout 1h -run '^TestMySQLRacingTakeovers$$' ./clients/commandtest -mysql-takeovers 1000
 	$(INTEGRATION) -count 1 -parallel 8 -run '^TestSuccessorsFenceACommand$$' ./internal/compat -command-takeovers 126
 
 bench-gates: ## measure writes with and without each gate (30 seconds)

@@ -64,12 +64,12 @@ func runTests(m *testing.M) error {
 	if caFile, err = postgres.Secure(); err == nil {
 		m.Run()
 	}
-	return errors.Join(err, postgres.Stop())
+	return errors.Join(err, postgres.Stop(), stopMySQL())
 }
 
 // A shop is a database with an ordinary role as its owner. Both, and the lock, have its name.
 type shop struct {
-	t    *testing.T
+	t    testing.TB
 	name string
 	db   *sql.DB // as a superuser
 	env  []string
@@ -179,7 +179,7 @@ func (s *shop) start(args ...string) command {
 }
 
 type command struct {
-	t *testing.T
+	t testing.TB
 	*proc.Program
 }
 
@@ -216,7 +216,7 @@ func (c command) awaitText(text string) {
 	check(c.t, c.Await(text, func() bool { return strings.Contains(c.Output(), text) }))
 }
 
-func check(t *testing.T, err error) {
+func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

@@ -57,9 +57,9 @@ func TestImportClosure(t *testing.T) {
 		}
 		for _, dep := range strings.Fields(string(out)) {
 			for _, ban := range c.banned {
-				// Package tlsfiles only reads certificates, for clients too. Package pgsetup
-				// has the rules for creating tables, and imports only the standard library.
-				if (dep == ban || strings.HasPrefix(dep, ban+"/")) && dep != "holdfast/server/tlsfiles" && dep != "holdfast/internal/pgsetup" {
+				// Package tlsfiles only reads certificates, for clients too. Packages pgsetup and
+				// mysqlsetup have the rules for creating tables, and import only the standard library.
+				if (dep == ban || strings.HasPrefix(dep, ban+"/")) && dep != "holdfast/server/tlsfiles" && dep != "holdfast/internal/pgsetup" && dep != "holdfast/internal/mysqlsetup" {
 					t.Errorf("%s compiles %s", c.pkg, dep)
 				}
 			}

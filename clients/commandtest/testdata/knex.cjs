@@ -1,4 +1,5 @@
-const knex = require("knex")({ client: "pg", connection: process.env.DATABASE_URL });
+const url = process.env.DATABASE_URL;
+const knex = require("knex")(url?.startsWith("mysql") ? { client: "mysql2", connection: { uri: url } } : { client: "pg", connection: url });
 
 const migrationSource = {
   getMigrations: async () => ["fill"],

@@ -1,9 +1,11 @@
 package dsn
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
+	"os"
 	"strings"
 
 	"github.com/go-sql-driver/mysql"
@@ -11,33 +13,80 @@ import (
 	"holdfast/internal/lazyregexp"
 )
 
-// SQLAlchemy puts the driver into the scheme, as in mysql+pymysql.
-var mysqlScheme = lazyregexp.New(`(?i)^(mysql2?|mariadb)(\+\w+)?:`)
+var (
+	// Both forms have three groups: what precedes the server's address, the address, and the rest.
+	// SQLAlchemy puts the driver into the scheme, as in mysql+pymysql.
+	mysqlURL = lazyregexp.New(`(?is)^((?:jdbc:)?(?:mysql2?|mariadb)(?:\+\w+)?:(?://)?(?:[^/?#]*@)?)([^/?#]*)(.*)$`)
+	// golang-migrate puts mysql:// before the form of Go's driver. The password must not be the rest of another URL.
+	mysqlGoForm = lazyregexp.New(`(?s)^((?:mysql://)?[^\s:=/]+(?::(?:[^/]*|[^/]*[^/:]/.*|/[^/].*))?@)((?:tcp|unix)\([^)]*\)|)(/.*)$`)
 
-// tlsBySSLMode translates MySQL's modes.
-var tlsBySSLMode = map[string]string{"DISABLED": "false", "PREFERRED": "preferred", "REQUIRED": "skip-verify", "VERIFY_CA": verifyCA, "VERIFY_IDENTITY": "true"}
+	// An unknown option with one of these words may be a driver's demand for TLS, or name another server.
+	transportOption = lazyregexp.New(`ssl|tls|cert|sock(et$|s)|factory|pipe(path)?$|^(host|port|protocol)$`)
+	// JDBC and mysql2 ask for TLS in these ways.
+	onlyEncrypts = lazyregexp.New(`(?i)(use|require)ssl=true|"rejectUnauthorized": ?false`)
+)
 
-// IsMySQL reports whether dsn is a URL of MySQL or MariaDB.
-func IsMySQL(dsn string) bool { return mysqlScheme().MatchString(dsn) }
+// tlsBySSLMode translates the modes of MySQL's clients, and those of MariaDB's JDBC driver and of Prisma.
+var tlsBySSLMode = map[string]string{
+	"DISABLED": "false", "PREFERRED": "preferred", "REQUIRED": "skip-verify", "VERIFY_CA": verifyCA, "VERIFY_IDENTITY": "true",
+	"DISABLE": "false", "TRUST": "skip-verify", "VERIFY-CA": verifyCA, "VERIFY-FULL": "true", "ACCEPT_INVALID_CERTS": "skip-verify", "STRICT": "true",
+}
+
+// IsMySQL reports whether dsn is an address of MySQL or MariaDB.
+func IsMySQL(dsn string) bool { return mysqlURL().MatchString(dsn) || mysqlGoForm().MatchString(dsn) }
+
+// MySQLAt returns a valid address with another host and port.
+func MySQLAt(dsn, hostPort string) string {
+	if mysqlGoForm().MatchString(dsn) {
+		return mysqlGoForm().ReplaceAllString(dsn, "${1}tcp("+hostPort+")${3}")
+	}
+	return mysqlURL().ReplaceAllString(dsn, "${1}"+hostPort+"${3}")
+}
+
+// asURL converts the forms of Go's driver and of JDBC.
+func asURL(dsn string) (*url.URL, error) {
+	m := mysqlGoForm().FindStringSubmatch(dsn)
+	if m == nil {
+		return url.Parse(strings.TrimPrefix(dsn, "jdbc:"))
+	}
+	login := m[1]
+	if !strings.HasPrefix(login, "mysql://") { // the password is not encoded
+		user, password, _ := strings.Cut(strings.TrimSuffix(login, "@"), ":")
+		login = "mysql://" + url.UserPassword(user, password).String() + "@"
+	}
+	network, address, _ := strings.Cut(strings.TrimSuffix(m[2], ")"), "(")
+	if path, query, _ := strings.Cut(m[3], "?"); network == "unix" {
+		return url.Parse(login + path + "?socket=" + url.QueryEscape(address) + "&" + query)
+	}
+	return url.Parse(login + address + m[3])
+}
 
 // ParseMariaDB parses mysql://user:password@host:port/database, with ?tls=true (or skip-verify)
-// for TLS, or ?socket=/path. It also accepts the usual options of applications' drivers.
+// for TLS, or ?socket=/path. It also accepts the forms and options of applications' drivers.
+// If the address has no user, as is usual for JDBC, MYSQL_USER and MYSQL_PWD supply the login.
 func ParseMariaDB(dsn string) (*mysql.Config, error) {
-	u, err := url.Parse(dsn)
-	if err != nil {
-		return nil, fmt.Errorf("want mysql://user:password@host:port/database: %w", errors.Unwrap(err))
-	}
-	if !IsMySQL(dsn) || u.User.Username() == "" {
-		return nil, errors.New("want mysql://user:password@host:port/database")
+	u, err := asURL(dsn)
+	// The error quotes nothing, because any part of a malformed address may be a password.
+	if err != nil || !IsMySQL(dsn) || u.Opaque != "" || strings.Contains(u.Host, ",") || u.User == nil && strings.Contains(u.Path+u.Fragment, "@") {
+		return nil, errors.New("want mysql://user:password@host:port/database with one host, and percent-encode characters such as / ? # % in the password")
 	}
 	c := mysql.NewConfig()
-	c.User, c.Net, c.Addr, c.DBName = u.User.Username(), "tcp", u.Host, strings.TrimPrefix(u.Path, "/")
+	c.User, c.Net, c.Addr, c.DBName = cmp.Or(u.User.Username(), u.Query().Get("user")), "tcp", u.Host, strings.TrimPrefix(u.Path, "/")
 	c.Passwd, _ = u.User.Password()
+	if c.Passwd = cmp.Or(c.Passwd, u.Query().Get("password")); c.User == "" {
+		c.User, c.Passwd = os.Getenv("MYSQL_USER"), os.Getenv("MYSQL_PWD")
+	}
+	if c.User == "" {
+		return nil, errors.New("want mysql://user:password@host:port/database, or the login in MYSQL_USER and MYSQL_PWD")
+	}
 	var caFile string
 	for name, values := range u.Query() {
 		if err := setOption(c, &caFile, name, values[0]); err != nil {
 			return nil, fmt.Errorf("mysql://…?%s: %w", name, err)
 		}
+	}
+	if query, _ := url.QueryUnescape(u.RawQuery); c.TLSConfig == "" && caFile == "" && onlyEncrypts().MatchString(query) {
+		c.TLSConfig = "skip-verify"
 	}
 	if err := trustAuthority(c, caFile); err != nil {
 		return nil, fmt.Errorf("mysql://…?ssl-ca: %w", err)
@@ -51,29 +100,34 @@ func ParseMariaDB(dsn string) (*mysql.Config, error) {
 	return parsed, nil
 }
 
-// setOption refuses an unknown option, because it may be another driver's demand for TLS.
+// setOption ignores the options that concern only the application's own connections.
 func setOption(c *mysql.Config, caFile *string, name, value string) error {
-	switch strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(name)) {
+	switch name = strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(name)); name {
 	case "tls":
 		return setTLS(c, value)
-	case "sslmode":
+	case "sslmode", "sslaccept":
 		tls, ok := tlsBySSLMode[strings.ToUpper(value)]
 		if !ok {
 			return errors.New("want DISABLED, PREFERRED, REQUIRED, VERIFY_CA or VERIFY_IDENTITY")
 		}
 		return setTLS(c, tls)
-	case "sslca":
+	case "sslca", "serversslcert":
 		if value == "" {
 			return errors.New("want the path of a PEM file")
 		}
 		*caFile = value
 	case "socket", "socketpath", "unixsocket":
 		c.Net, c.Addr = "unix", value
-	case "allowpublickeyretrieval", "characterencoding", "charset", "collation", "connectionlimit", "connecttimeout",
-		"encoding", "parsetime", "pool", "pooltimeout", "reconnect", "servertimezone", "timezone", "useunicode":
-		// These concern only the application's own connections.
+	case "ssl", "sslverifycert", "verifyservercertificate":
+		if value != "false" && !onlyEncrypts().MatchString(value) {
+			return setTLS(c, verifyCA)
+		}
+	case "usessl", "requiressl", "tlsversions", "trustcertificatekeystoreurl", "trustcertificatekeystoretype", "trustcertificatekeystorepassword":
+		// Another option decides whether to verify the server, which needs ssl-ca.
 	default:
-		return errors.New("remove this option: want only tls (true or skip-verify), ssl-mode, ssl-ca and socket (a path)")
+		if transportOption().MatchString(name) && !strings.EqualFold(value, "false") {
+			return errors.New("remove this option: for the connection, want only tls (true or skip-verify), ssl-mode, ssl-ca and socket (a path)")
+		}
 	}
 	return nil
 }

@@ -84,7 +84,7 @@ func (r *run) extendOverRestore(ctx context.Context) {
 		if r.claim.replaced(ctx) {
 			r.extendedTo.Store(new(asked.Add(r.Timing.TTL)))
 		} else if lost != nil {
-			r.stop(lost)
+			r.Stop(lost)
 			return
 		}
 		sleep.For(ctx, min(r.Timing.KeepaliveInterval, time.Second))

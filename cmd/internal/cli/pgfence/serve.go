@@ -1,9 +1,9 @@
 package pgfence
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -11,10 +11,11 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"holdfast"
-	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/pgrelay"
+	"holdfast/cmd/internal/cli/relay"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/sockets"
 	"holdfast/cmd/internal/cli/supervise"
@@ -26,21 +27,16 @@ import (
 // and a claim extends.
 type run struct {
 	*Database
+	*relay.BypassWatch
 	token fence.Token
 	relay *pgrelay.Relay
 
 	grant      supervise.Lease
-	lease      context.Context
-	stop       context.CancelCauseFunc
 	extendedTo atomic.Pointer[time.Time]
 
 	rearming sync.Mutex
 	warned   sync.Once
-	unsure   map[string]string // by inode, the owners of direct connections to an unknown database
 }
-
-// Context implements supervise.Lease.
-func (r *run) Context() context.Context { return r.lease }
 
 // Deadline implements supervise.Lease.
 func (r *run) Deadline() time.Duration {
@@ -49,43 +45,35 @@ func (r *run) Deadline() time.Duration {
 
 // lost returns why the command may no longer act, or nil.
 func (r *run) lost() error {
-	if r.lease.Err() == nil && r.Deadline() <= 0 {
+	if r.Context().Err() == nil && r.Deadline() <= 0 {
 		return holdfast.ErrLost // after a pause, the context may not be canceled yet
 	}
-	return context.Cause(r.lease)
+	return context.Cause(r.Context())
 }
 
 // Serve points c at a relay, whose password is secret. Call finish when the command has ended.
 func (d *Database) Serve(c *supervise.Command, token fence.Token, secret string) (finish func(*supervise.Result), err error) {
-	r := &run{Database: d, token: token, grant: c.Lease, unsure: map[string]string{}}
+	r := &run{Database: d, token: token, grant: c.Lease}
 	r.extendedTo.Store(new(time.Time))
-	extends := d.claim != nil && !c.Service // a service campaigns again instead
-	if extends {
-		r.lease, r.stop = context.WithCancelCause(context.Background())
-	} else {
-		r.lease, r.stop = context.WithCancelCause(r.grant.Context())
-	}
+	r.BypassWatch = &relay.BypassWatch{Variable: d.Variable, Proxied: d.TrustProxy, Warn: d.Report, Leads: d.Target.Leads, Find: r.findSessions, End: r.endSession}
 	r.relay, err = pgrelay.Start(pgrelay.Config{Target: d.Target, Secret: secret, Report: d.Report, Join: r.admit, Lost: r.lost, Pooled: d.TrustProxy})
 	if err != nil {
 		return nil, err
 	}
 	c.Env, c.Lease = r.relay.Environ(c.Env), r
-	ctx, cancel := context.WithCancel(context.Background())
-	var watchers sync.WaitGroup
-	watchers.Go(func() { sockets.Watch(ctx, r.judge) })
-	if extends {
-		watchers.Go(func() { r.extendOverRestore(ctx) })
+	grant, upkeep := r.grant.Context(), func(context.Context) {}
+	if d.claim != nil && !c.Service { // a service campaigns again instead
+		grant, upkeep = context.Background(), r.extendOverRestore
 	}
+	stop := r.Start(grant, upkeep)
 	return func(end *supervise.Result) {
-		cancel()
-		watchers.Wait()
+		stop()
 		r.finish(end)
 	}, nil
 }
 
 func (r *run) finish(end *supervise.Result) {
 	defer r.claim.close()
-	defer r.stop(nil)
 	unfinished := r.relay.Close()
 	if r.relay.Used() {
 		r.restoreGate()
@@ -93,17 +81,7 @@ func (r *run) finish(end *supervise.Result) {
 	if unfinished > 0 {
 		r.Report(r.endSessions())
 	}
-	switch cause := context.Cause(r.lease); {
-	case errors.Is(end.Lost, errBypassed): // the supervisor has printed it
-		end.Lost, end.Code = nil, exit.Failure
-	case errors.Is(cause, errBypassed):
-		r.Report(cause.Error())
-		end.Code = exit.Failure
-	case len(r.unsure) > 0:
-		r.Report("warning: " + slices.Min(slices.Collect(maps.Values(r.unsure))) + " connected to the server past the relay, to an unknown database; if that is this one, it was not fenced")
-	case end.Err == nil && !r.relay.Used():
-		r.Report("nothing connected through the relay, so the command was not fenced; it must read the database's address from this variable")
-	}
+	r.Conclude(end, r.relay.Used())
 }
 
 // admit joins a session to the token. If the command has replaced the gate, a refusal would
@@ -188,4 +166,26 @@ func (r *run) endSessions() string {
 		return left + ": " + err.Error()
 	}
 	return outlived + "was ended"
+}
+
+// candidates lists the sessions, in this database and in others, that may belong to a client with
+// the port $1, which is -1 on a Unix socket. They are not in $2, and so are newer than the command.
+// The server hides the ports of other roles, and sees other ports if $3 says that there is NAT.
+const candidates = `WITH clients AS (SELECT * FROM pg_stat_activity WHERE pid <> ALL ($2::text::int[]) AND usename IS NOT NULL
+	AND application_name <> current_setting('application_name') AND (client_port IS NULL AND backend_type IS NULL OR client_port = $1 OR $3 AND client_port > 0 AND $1 > 0)),
+exact AS (SELECT * FROM clients WHERE client_port = $1 AND $1 > 0)
+SELECT coalesce(array_agg(pid) FILTER (WHERE datname = current_database()), '{}'), count(*) FILTER (WHERE datname IS DISTINCT FROM current_database()), EXISTS (TABLE exact)
+FROM (TABLE exact UNION ALL SELECT * FROM clients WHERE NOT EXISTS (TABLE exact)) AS found`
+
+// endBypass spares an index build, as eviction does.
+const endBypass = `SELECT pg_terminate_backend($1) WHERE $1 NOT IN (SELECT pid FROM pg_stat_progress_create_index WHERE command LIKE '%CONCURRENTLY')`
+
+func (r *run) findSessions(ctx context.Context, c sockets.Connection) (found relay.Candidates, err error) {
+	err = r.query(ctx, candidates, []any{cmp.Or(int(c.Local.Port()), -1), r.sessions, r.translated}, pgtype.NewMap().SQLScanner(&found.Here), &found.Elsewhere, &found.Exact)
+	found.Here = slices.DeleteFunc(found.Here, func(pid uint32) bool { return r.relay.Session(pid) != nil })
+	return found, err
+}
+
+func (r *run) endSession(ctx context.Context, pid uint32) {
+	_ = r.query(ctx, endBypass, []any{pid}, new(bool)) // it may have ended
 }

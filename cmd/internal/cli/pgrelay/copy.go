@@ -8,11 +8,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"holdfast/cmd/internal/cli/relay"
 	"holdfast/internal/input/pgaddr"
 )
-
-// bufferSize is the memory for each direction of a session.
-const bufferSize = 64 << 10
 
 // copyBoth copies in both directions until the database closes its end, which it does when
 // the backend exits, or until the program no longer receives.
@@ -24,7 +22,7 @@ func copyBoth(program, database net.Conn, pooled bool) {
 	go func() {
 		defer close(sent)
 		if !pooled {
-			copyBytes(database, program)
+			relay.Copy(database, program)
 		} else if copyMessages(database, program) {
 			program.Close() // it must not receive the error that follows
 			_ = send[pgproto3.Message](database, &pgproto3.Query{String: "ROLLBACK; SET LOCAL ROLE NONE; SELECT pg_terminate_backend(pg_backend_pid())"}, &pgproto3.Sync{})
@@ -34,7 +32,7 @@ func copyBoth(program, database net.Conn, pooled bool) {
 			_ = half.CloseWrite() // the other direction notices a broken connection
 		}
 	}()
-	copyBytes(program, database)
+	relay.Copy(program, database)
 	program.Close()
 	pgaddr.Transport(database).Close()
 	<-sent
@@ -44,7 +42,7 @@ func copyBoth(program, database net.Conn, pooled bool) {
 // and lengths. It reports whether the last one was complete.
 func copyMessages(to io.Writer, from io.Reader) bool {
 	const headerSize, terminate = 5, 'X'
-	in, out := bufio.NewReaderSize(from, bufferSize), bufio.NewWriterSize(struct{ io.Writer }{to}, bufferSize)
+	in, out := bufio.NewReaderSize(from, relay.BufferSize), bufio.NewWriterSize(struct{ io.Writer }{to}, relay.BufferSize)
 	for {
 		if in.Buffered() < headerSize && out.Flush() != nil {
 			return false
@@ -57,10 +55,4 @@ func copyMessages(to io.Writer, from io.Reader) bool {
 			return false
 		}
 	}
-}
-
-// copyBytes hides the connections' types from io.CopyBuffer. It would use splice, which
-// needs two more descriptors for each direction.
-func copyBytes(to io.Writer, from io.Reader) {
-	_, _ = io.CopyBuffer(struct{ io.Writer }{to}, struct{ io.Reader }{from}, make([]byte, bufferSize))
 }

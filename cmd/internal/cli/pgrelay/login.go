@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"holdfast/cmd/internal/cli/relay"
 	"holdfast/internal/pki"
 )
 
@@ -112,7 +113,7 @@ var serverTLS = sync.OnceValues(func() (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	leaf, err := ca.Issue(x509.Certificate{IPAddresses: []net.IP{net.ParseIP(loopback)}, NotAfter: ca.Cert.NotAfter})
+	leaf, err := ca.Issue(x509.Certificate{IPAddresses: []net.IP{net.ParseIP(relay.Loopback)}, NotAfter: ca.Cert.NotAfter})
 	if err != nil {
 		return nil, err
 	}

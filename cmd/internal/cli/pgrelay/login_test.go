@@ -66,7 +66,7 @@ func TestLoginLimits(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer relay.Close()
-			conn, err := net.Dial("tcp", relay.listener.Addr().String())
+			conn, err := net.Dial("tcp", "127.0.0.1:"+relay.listener.Port())
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -5,9 +5,7 @@ import (
 	"context"
 	"crypto/subtle"
 	"errors"
-	"fmt"
 	"net"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,21 +13,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"holdfast/cmd/internal/cli/relay"
 	"holdfast/cmd/internal/cli/sockets"
 	"holdfast/internal/input/pgaddr"
-	"holdfast/internal/sleep"
-)
-
-const (
-	loopback = "127.0.0.1"
-	// loginTimeout limits a program's login at the relay, and then the relay's at the database.
-	loginTimeout = 20 * time.Second
-	// maxLogins limits the connections that have not sent a password. More wait to be accepted.
-	maxLogins = 128
-	// maxReports limits the distinct problems that a relay logs.
-	maxReports = 10
-	// closeWait is how long Close waits for the database to end the sessions.
-	closeWait = time.Second
 )
 
 // Config configures a relay.
@@ -53,32 +39,23 @@ type Config struct {
 // A Relay serves one run of one command.
 type Relay struct {
 	config   Config
-	listener net.Listener
-	abort    context.CancelFunc // closes every connection
-	running  sync.WaitGroup
+	listener relay.Listener
 	used     atomic.Bool
 
 	mu       sync.Mutex
 	sessions map[*pgconn.HijackedConn]bool
-	reported map[string]bool
 }
 
 // Start listens on a free loopback port. The caller must call Close.
 func Start(c Config) (*Relay, error) {
-	listener, err := net.Listen("tcp4", loopback+":0")
-	if err != nil {
-		return nil, fmt.Errorf("start the relay: %w", err)
-	}
-	c.loginTimeout = cmp.Or(c.loginTimeout, loginTimeout)
-	ctx, abort := context.WithCancel(context.Background())
-	r := &Relay{config: c, listener: listener, abort: abort, sessions: map[*pgconn.HijackedConn]bool{}, reported: map[string]bool{}}
-	r.running.Go(func() { r.accept(ctx) })
-	return r, nil
+	c.loginTimeout = cmp.Or(c.loginTimeout, relay.LoginTimeout)
+	r := &Relay{config: c, sessions: map[*pgconn.HijackedConn]bool{}}
+	return r, r.listener.Start(r.handle, c.Report)
 }
 
 // Environ returns env with the target's variable pointing at the relay.
 func (r *Relay) Environ(env []string) []string {
-	return r.config.Target.environ(env, strconv.Itoa(r.listener.Addr().(*net.TCPAddr).Port), r.config.Secret)
+	return r.config.Target.environ(env, r.listener.Port(), r.config.Secret)
 }
 
 // Used reports whether the relay has accepted a login to the fenced database.
@@ -87,55 +64,28 @@ func (r *Relay) Used() bool { return r.used.Load() }
 // Close closes every connection, and returns the number of sessions that had not ended. They
 // stay joined. It does not cancel their statements, because one may be a concurrent index build.
 func (r *Relay) Close() (unfinished int) {
-	r.listener.Close()
-	done := make(chan struct{})
-	go func() {
-		r.running.Wait()
-		close(done)
-	}()
-	select {
-	case <-done:
-	case <-time.After(closeWait):
-	}
-	r.mu.Lock()
-	unfinished = len(r.sessions)
-	r.mu.Unlock()
-	r.abort()
-	<-done
+	r.listener.Close(func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		unfinished = len(r.sessions)
+	})
 	return unfinished
 }
 
-func (r *Relay) accept(ctx context.Context) {
-	logins := make(chan struct{}, maxLogins)
-	for {
-		conn, err := r.listener.Accept()
-		if errors.Is(err, net.ErrClosed) {
-			return
-		}
-		if err != nil { // out of descriptors, for example
-			r.report(err.Error())
-			sleep.For(ctx, 100*time.Millisecond)
-			continue
-		}
-		logins <- struct{}{}
-		r.running.Go(func() {
-			defer conn.Close()
-			defer context.AfterFunc(ctx, func() { conn.Close() })()
-			_ = conn.SetDeadline(time.Now().Add(r.config.loginTimeout)) // fails only if conn is closed
-			l, err := readLogin(conn, !r.config.Target.declinedTLS)
-			<-logins
-			switch {
-			case errors.Is(err, errHandshake):
-				r.report(errHandshake.Error())
-			case err != nil: // a port probe, or a program that has no password
-			case l.cancel != nil:
-				r.forwardCancel(ctx, l.cancel)
-				l.conn.Close() // over TLS, libpq expects an orderly end
-			default:
-				_ = conn.SetDeadline(time.Time{})
-				r.serve(ctx, l)
-			}
-		})
+func (r *Relay) handle(ctx context.Context, conn net.Conn, admitted func()) {
+	_ = conn.SetDeadline(time.Now().Add(r.config.loginTimeout)) // fails only if conn is closed
+	l, err := readLogin(conn, !r.config.Target.declinedTLS)
+	admitted()
+	switch {
+	case errors.Is(err, errHandshake):
+		r.listener.Report(errHandshake.Error())
+	case err != nil: // a port probe, or a program that has no password
+	case l.cancel != nil:
+		r.forwardCancel(ctx, l.cancel)
+		l.conn.Close() // over TLS, libpq expects an orderly end
+	default:
+		_ = conn.SetDeadline(time.Time{})
+		r.serve(ctx, l)
 	}
 }
 
@@ -146,7 +96,7 @@ func (r *Relay) serve(ctx context.Context, l login) {
 	if err != nil {
 		response := errorResponse(err)
 		if ctx.Err() == nil {
-			r.report("refused a connection: " + response.Message)
+			r.listener.Report("refused a connection: " + response.Message)
 		}
 		_ = send(l.conn, response)
 		return
@@ -182,7 +132,7 @@ func (r *Relay) open(ctx context.Context, l login) (*pgconn.HijackedConn, []*pgc
 		return nil, nil, err
 	}
 	atLogin := notices
-	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
+	ctx, cancel := context.WithTimeout(ctx, relay.LoginTimeout)
 	defer cancel()
 	defer conn.Close(ctx) // does nothing after Hijack
 	if fenced {
@@ -202,7 +152,7 @@ func (r *Relay) open(ctx context.Context, l login) (*pgconn.HijackedConn, []*pgc
 
 // connect logs in, with a time limit for each of the address's hosts.
 func connect(ctx context.Context, config *pgconn.Config) (*pgconn.PgConn, error) {
-	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, loginTimeout)
+	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, relay.LoginTimeout)
 	return pgconn.ConnectConfig(ctx, config)
 }
 
@@ -224,7 +174,7 @@ func (r *Relay) forwardCancel(ctx context.Context, request *pgproto3.CancelReque
 	if session == nil || subtle.ConstantTimeCompare(session.SecretKey, request.SecretKey) != 1 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
+	ctx, cancel := context.WithTimeout(ctx, relay.LoginTimeout)
 	defer cancel()
 	// The request goes over a new connection. The session supplies only its address and key.
 	details := *session
@@ -233,15 +183,6 @@ func (r *Relay) forwardCancel(ctx context.Context, request *pgproto3.CancelReque
 		err = conn.CancelRequest(ctx)
 	}
 	if err != nil {
-		r.report("cancel a statement: " + err.Error())
-	}
-}
-
-func (r *Relay) report(problem string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.reported[problem] && len(r.reported) < maxReports {
-		r.reported[problem] = true
-		r.config.Report(problem)
+		r.listener.Report("cancel a statement: " + err.Error())
 	}
 }

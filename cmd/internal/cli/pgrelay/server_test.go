@@ -35,7 +35,7 @@ type server struct {
 }
 
 func startServer(t *testing.T) *server {
-	listener, err := net.Listen("tcp", loopback+":0")
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
 	t.Cleanup(func() { listener.Close() })
 	s := &server{url: fmt.Sprintf("postgres://u:p@%s/shop", listener.Addr())}
@@ -64,7 +64,7 @@ func (s *server) serve(conn net.Conn) {
 func (s *server) newCertificate(t *testing.T) (caFile string) {
 	ca, err := pki.NewCA("test")
 	check(t, err)
-	leaf, err := ca.Issue(x509.Certificate{IPAddresses: []net.IP{net.ParseIP(loopback)}, NotAfter: ca.Cert.NotAfter})
+	leaf, err := ca.Issue(x509.Certificate{IPAddresses: []net.IP{net.ParseIP("127.0.0.1")}, NotAfter: ca.Cert.NotAfter})
 	check(t, err)
 	s.certificate.Store(&tls.Certificate{Certificate: [][]byte{leaf.Cert.Raw}, PrivateKey: leaf.Key()})
 	caFile = filepath.Join(t.TempDir(), "ca.pem")
@@ -78,7 +78,7 @@ func logIn(t *testing.T, c Config, database string) error {
 	relay, err := Start(c)
 	check(t, err)
 	defer relay.Close()
-	conn, err := pgconn.Connect(t.Context(), fmt.Sprintf("postgres://u:S@%s/%s?sslmode=disable", relay.listener.Addr(), database))
+	conn, err := pgconn.Connect(t.Context(), fmt.Sprintf("postgres://u:S@127.0.0.1:%s/%s?sslmode=disable", relay.listener.Port(), database))
 	if err != nil {
 		return err
 	}

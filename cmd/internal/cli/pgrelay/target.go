@@ -15,6 +15,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"holdfast/cmd/internal/cli/relay"
 	"holdfast/cmd/internal/cli/sockets"
 	"holdfast/internal/input/pgaddr"
 )
@@ -119,8 +120,10 @@ func (t *Target) Leads(ctx context.Context, c sockets.Connection) bool {
 		if network, _ := pgconn.NetworkAddress(f.Host, f.Port); network == "unix" {
 			return onThisHost
 		}
-		known, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", f.Host)
-		return slices.ContainsFunc(known, func(k netip.Addr) bool { return k.Unmap() == ip || k.IsLoopback() && onThisHost })
+		if onThisHost {
+			ip = netip.IPv6Loopback()
+		}
+		return relay.Reaches(ctx, f.Host, ip)
 	})
 }
 
@@ -155,14 +158,14 @@ func (t *Target) environ(env []string, port, secret string) []string {
 		return t.libpqEnviron(env, port, secret)
 	}
 	if t.secretGivesMore() && !sockets.Known {
-		env, secret = setenv(env, "PGPASSWORD", secret), ""
+		env, secret = relay.Setenv(env, "PGPASSWORD", secret), ""
 	}
 	// libpq's variables stay, because the program's other connections may depend on them.
 	parameters := slices.Clone(t.Kept)
 	if !t.IsJDBC() {
 		parameters = append(parameters, t.overrideVariables()...)
 	}
-	return setenv(env, t.variable, t.At(loopback, port, t.config.User, secret, t.config.Database, parameters))
+	return relay.Setenv(env, t.variable, t.At(relay.Loopback, port, t.config.User, secret, t.config.Database, parameters))
 }
 
 // overrideVariables adds no parameter without need, because some drivers refuse libpq's.
@@ -184,24 +187,16 @@ func (t *Target) overrideVariables() (parameters []string) {
 }
 
 func (t *Target) libpqEnviron(env []string, port, secret string) []string {
-	env = unsetenv(env, "PGSERVICE") // a service's host would override PGHOST
+	env = relay.Unsetenv(env, "PGSERVICE") // a service's host would override PGHOST
 	for _, o := range overrides {
-		env = unsetenv(env, o.variable)
+		env = relay.Unsetenv(env, o.variable)
 	}
 	if os.Getenv("PGSSLMODE") != "" {
-		env = setenv(env, "PGSSLMODE", "disable")
+		env = relay.Setenv(env, "PGSSLMODE", "disable")
 	}
-	env = setenv(env, "PGHOST", loopback)
-	env = setenv(env, "PGPORT", port)
-	env = setenv(env, "PGDATABASE", t.config.Database)
-	env = setenv(env, "PGUSER", t.config.User)
-	return setenv(env, "PGPASSWORD", secret)
-}
-
-func unsetenv(env []string, name string) []string {
-	return slices.DeleteFunc(slices.Clone(env), func(entry string) bool { return strings.HasPrefix(entry, name+"=") })
-}
-
-func setenv(env []string, name, value string) []string {
-	return append(unsetenv(env, name), name+"="+value)
+	env = relay.Setenv(env, "PGHOST", relay.Loopback)
+	env = relay.Setenv(env, "PGPORT", port)
+	env = relay.Setenv(env, "PGDATABASE", t.config.Database)
+	env = relay.Setenv(env, "PGUSER", t.config.User)
+	return relay.Setenv(env, "PGPASSWORD", secret)
 }

@@ -55,6 +55,11 @@ func (j *job) openGates(cmd *cobra.Command, f *jobFlags, permits int) (closeGate
 		}
 		return nil, fmt.Errorf("%w; nothing was acquired", err)
 	}
+	for _, g := range j.gates {
+		if cmd.Flags().Lookup("fence") != nil && g.LacksGuard(cmd.Context()) {
+			j.stderr.Printf("warning: --arm %s does not fence an unedited program, because this user sees no guarded table in that database; --fence does", g.Name)
+		}
+	}
 	return func() { closeArmed(); j.closeFenced() }, nil
 }
 
@@ -69,7 +74,7 @@ func (j *job) arm(ctx context.Context, lock heldLock, consequence string) error 
 	}
 	for _, d := range j.fenced {
 		if err := j.armGate(ctx, d, lock.(*holdfast.Grant).Token()); err != nil {
-			return failed("--fence", d.Variable, err)
+			return failed("--fence", d.variable, err)
 		}
 	}
 	for _, g := range j.gates {
@@ -81,7 +86,7 @@ func (j *job) arm(ctx context.Context, lock heldLock, consequence string) error 
 }
 
 // armGate repeats an arming while an earlier holder's work blocks it. A concurrent index
-// build or a restore may rightly take hours, so only --wait limits the wait for one.
+// build, a table repair or a restore may rightly take hours, so only --wait limits the wait for one.
 func (j *job) armGate(ctx context.Context, g holdfast.Gate, token fence.Token) error {
 	start := time.Now()
 	deadline := start.Add(drainWait)
@@ -91,7 +96,8 @@ func (j *job) armGate(ctx context.Context, g holdfast.Gate, token fence.Token) e
 		if !errors.Is(err, fence.ErrUndrained) || ctx.Err() != nil {
 			return err
 		}
-		now, building := time.Now(), errors.Is(err, sqlgate.ErrIndexBuild) || errors.Is(err, pgsetup.ErrRestoring)
+		// The MySQL gate ends its message in this way if the obstacle will go away by itself.
+		now, building := time.Now(), errors.Is(err, sqlgate.ErrIndexBuild) || errors.Is(err, pgsetup.ErrRestoring) || strings.HasSuffix(err.Error(), ": try again")
 		if building {
 			deadline = now.Add(drainWait)
 		}

@@ -44,7 +44,7 @@ again; with --stop-on-success or --stop-on-failure it exits instead.
 
 --arm KIND=PLACE arms a gate at the start of each term. If that fails, CMD is not
 started, and the term counts as failed. --fence VARIABLE also fences CMD's
-PostgreSQL connections; see 'holdfast run --help'.
+database connections; see 'holdfast run --help'.
 
 --value, such as the primary's address, is published during the term.
 'holdfast elect NAME --show' prints the primary and its value, which may be out of

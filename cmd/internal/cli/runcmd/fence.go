@@ -11,14 +11,35 @@ import (
 	"holdfast"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/gateopen"
+	"holdfast/cmd/internal/cli/mysqlfence"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/pgfence"
 	"holdfast/cmd/internal/cli/pgrelay"
 	"holdfast/cmd/internal/cli/supervise"
+	"holdfast/fence"
 	"holdfast/internal/lazyregexp"
 )
 
 var variableName = lazyregexp.New(`^[A-Za-z_][\w.-]*$`)
+
+// A database is what --fence protects. Call Open, then Arm and Serve for each grant, and Close.
+type database interface {
+	holdfast.Gate
+	Open(context.Context) error
+	Serve(c *supervise.Command, token fence.Token, secret string) (finish func(*supervise.Result), err error)
+	Close()
+}
+
+type fencedDatabase struct {
+	variable string
+	database
+}
+
+// hasReplacedGrant reports whether the command has replaced the tables that recorded its grant.
+func (d fencedDatabase) hasReplacedGrant() bool {
+	postgres, ok := d.database.(*pgfence.Database)
+	return ok && postgres.GrantGone
+}
 
 // openFenced opens the gates of --fence. The caller calls closeFenced, also after an error.
 func (j *job) openFenced(ctx context.Context, f *jobFlags, c gateopen.Config) error {
@@ -33,29 +54,41 @@ func (j *job) openFenced(ctx context.Context, f *jobFlags, c gateopen.Config) er
 			// The argument is probably the URL itself, with its password.
 			return exit.Usagef("--fence takes the name of an environment variable, not its value: write --fence DATABASE_URL, without $")
 		}
-		target, err := pgrelay.Lookup(variable)
+		d, err := j.lookupDatabase(variable, f, c)
 		if err != nil {
 			return exit.Usagef("--fence %s: %w", variable, err)
 		}
 		j.warnIfExpanded(variable)
-		j.fenced = append(j.fenced, &pgfence.Database{
-			Variable: variable, Target: target, TrustProxy: f.trustProxy, Gate: c, Timing: j.options,
-			MayKeepLock: j.system != nil && j.system.Name == "PostgreSQL",
-			Report:      func(text string) { j.stderr.Printf("--fence %s: %s", variable, output.Printable(text)) },
-		})
+		j.fenced = append(j.fenced, fencedDatabase{variable, d})
 	}
 	for _, d := range j.fenced {
 		if err := d.Open(ctx); err != nil {
-			return fmt.Errorf("--fence %s: %w", d.Variable, err)
+			return fmt.Errorf("--fence %s: %w", d.variable, err)
 		}
 	}
 	return nil
 }
 
+func (j *job) lookupDatabase(variable string, f *jobFlags, c gateopen.Config) (database, error) {
+	report := func(text string) { j.stderr.Printf("--fence %s: %s", variable, output.Printable(text)) }
+	if mysqlfence.Address(variable) == "" {
+		target, err := pgrelay.Lookup(variable)
+		return &pgfence.Database{
+			Variable: variable, Target: target, TrustProxy: f.trustProxy, Gate: c, Timing: j.options,
+			MayKeepLock: j.system != nil && j.system.Name == "PostgreSQL", Report: report,
+		}, err
+	}
+	if c.Slots > 1 {
+		return nil, fmt.Errorf("the MySQL gate supports one exclusive holder, and the lock has %d permits", c.Slots)
+	}
+	d := &mysqlfence.Database{Variable: variable, Report: report}
+	return d, d.Lookup()
+}
+
 // warnIfExpanded reports an address that the caller's shell has put into the command line.
 func (j *job) warnIfExpanded(variable string) {
 	url := os.Getenv(variable)
-	if strings.Contains(url, "://") && slices.ContainsFunc(j.argv, func(arg string) bool { return strings.Contains(arg, url) }) {
+	if (strings.Contains(url, "://") || strings.Contains(url, "@")) && slices.ContainsFunc(j.argv, func(arg string) bool { return strings.Contains(arg, url) }) {
 		j.stderr.Printf(`warning: an argument has the database's direct address, which is not fenced; let the command expand it: sh -c 'PROGRAM "$%s"'`, variable)
 	}
 }
@@ -72,7 +105,7 @@ func (j *job) runFenced(lock heldLock, c supervise.Command) (end supervise.Resul
 	for _, d := range j.fenced {
 		finish, err := d.Serve(&c, lock.(*holdfast.Grant).Token(), secret)
 		if err != nil {
-			return supervise.Result{Err: fmt.Errorf("--fence %s: %w", d.Variable, err)}
+			return supervise.Result{Err: fmt.Errorf("--fence %s: %w", d.variable, err)}
 		}
 		defer finish(&end)
 	}

@@ -18,10 +18,10 @@ ends its remaining descendants, and then releases the lock. On a terminal,
 Ctrl-C and Ctrl-Z reach CMD directly. In a systemd unit, set KillMode=mixed:
 otherwise CMD gets SIGTERM twice, from systemd and from holdfast run.
 
---fence VARIABLE fences what CMD sends to the PostgreSQL database whose URL is in
-that environment variable; PGHOST stands for libpq's variables. CMD finds a local
-relay's address there instead. The next holder ends CMD's database sessions before
-it starts, but waits for a concurrent index build, within --wait.
+--fence VARIABLE fences what CMD sends to the PostgreSQL, MySQL or MariaDB
+database whose URL is in that environment variable, or in the variables of PGHOST
+or MYSQL_HOST. CMD finds a local relay's address there instead. The next holder
+first ends CMD's sessions, but waits within --wait for what cannot roll back.
 
 --output FILE replaces FILE with CMD's standard output, if CMD exits with 0 and
 its token is still current. Otherwise, and after a stop signal, FILE keeps its

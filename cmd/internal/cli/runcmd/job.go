@@ -21,7 +21,6 @@ import (
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/gateopen"
 	"holdfast/cmd/internal/cli/output"
-	"holdfast/cmd/internal/cli/pgfence"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/engine/cluster"
@@ -50,7 +49,7 @@ type job struct {
 	label        string
 	shareSession bool
 	gates        []gateopen.Named
-	fenced       []*pgfence.Database
+	fenced       []fencedDatabase
 	waitUntil    time.Time // the end of --wait; zero: no limit
 
 	stderr  *diag.AsyncWriter
@@ -84,8 +83,8 @@ func (f *jobFlags) register(cmd *cobra.Command) {
 	flags.AddBool(cmd.Flags(), &f.fencing, "require-fencing", "refuse to use an engine that has no fencing tokens")
 	cmd.Flags().StringArrayVar(&f.arm, "arm", nil, "`KIND=PLACE` of a gate to arm before the command starts, as in sqlite=/srv/shop.db; fences only writes through that gate; may be repeated")
 	cmd.Flags().StringVar(&f.audience, "audience", "", "with --arm: sign the token for the gate with this `name`")
-	cmd.Flags().StringArrayVar(&f.fence, "fence", nil, "fence the command's connections to the PostgreSQL database whose URL is in this environment `VARIABLE`; may be repeated")
-	flags.AddBool(cmd.Flags(), &f.trustProxy, "trust-proxy", "with --fence: accept a proxy that gives each client a database session of its own")
+	cmd.Flags().StringArrayVar(&f.fence, "fence", nil, "fence the command's connections to the PostgreSQL or MySQL database whose URL is in this environment `VARIABLE`; may be repeated")
+	flags.AddBool(cmd.Flags(), &f.trustProxy, "trust-proxy", "with --fence on PostgreSQL: accept a proxy that gives each client a database session of its own")
 	remote.AddEngineFlag(cmd)
 	remote.AddServerFlags(cmd)
 }

@@ -18,7 +18,6 @@ import (
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/interrupt"
 	"holdfast/cmd/internal/cli/output"
-	"holdfast/cmd/internal/cli/pgfence"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/engine/cluster"
@@ -213,7 +212,7 @@ func (r *runRequest) runOnce(ctx context.Context) (again bool, _ error) {
 // release releases the lock. During an outage, that can take a job the rest of its lease, so
 // a stop signal limits the wait to the time of one more call.
 func (r *runRequest) release(lock heldLock, signals <-chan os.Signal, opts ...holdfast.ReleaseOption) error {
-	if r.abandoned = slices.ContainsFunc(r.fenced, func(d *pgfence.Database) bool { return d.GrantGone }); r.abandoned {
+	if r.abandoned = slices.ContainsFunc(r.fenced, fencedDatabase.hasReplacedGrant); r.abandoned {
 		return nil
 	}
 	done := make(chan error, 1)

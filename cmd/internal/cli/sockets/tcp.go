@@ -65,14 +65,20 @@ func parseAddress(text string) netip.AddrPort {
 
 // FromOwnUser reports whether the other end of a loopback connection is known to belong to
 // this process's user.
-func FromOwnUser(conn net.Conn) bool {
+func FromOwnUser(conn net.Conn) bool { return peerOf(conn).UID == strconv.Itoa(os.Geteuid()) }
+
+// FromDescendant reports whether the other end of a loopback connection is known to belong to
+// a descendant of this process.
+func FromDescendant(conn net.Conn) bool { return Connection{TCP: peerOf(conn)}.IsOpen() }
+
+func peerOf(conn net.Conn) TCP {
 	peer, own := conn.RemoteAddr().String(), conn.LocalAddr().String()
 	for range 3 {
 		for s := range Established() {
 			if s.Local.String() == peer && s.Remote.String() == own {
-				return s.UID == strconv.Itoa(os.Geteuid())
+				return s
 			}
 		}
 	}
-	return false
+	return TCP{}
 }

@@ -1,0 +1,104 @@
+//go:build integration
+
+package commandtest
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"holdfast/internal/testkit/testwait"
+)
+
+const (
+	dumpFile    = `"$SCRATCH/dump"`
+	dropAndMake = `mysql` + mysqlLogin + `-e "DROP DATABASE $MYSQL_DATABASE; CREATE DATABASE $MYSQL_DATABASE";`
+	// isArmed prints "armed" if the gate has the command's token.
+	isArmed = mysql + `-e "SELECT 'armed' FROM holdfast_gate_mark WHERE token = '$HOLDFAST_TOKEN'"`
+)
+
+// A dump has the gate's tables, so its restore replaces them under the running holder.
+func TestMySQLRestores(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ dump, restore string }{
+		"plain":     {mysqldump + `>` + dumpFile, mysql + `<` + dumpFile},
+		"routines":  {mysqldump + `--routines --single-transaction >` + dumpFile, mysql + `<` + dumpFile},
+		"recreated": {mysqldump + `>` + dumpFile, dropAndMake + mysql + `<` + dumpFile},
+		"two-steps": {mysqldump + `-d >` + dumpFile + `1;` + mysqldump + `-t >` + dumpFile + `2`, mysql + `<` + dumpFile + `1;` + mysql + `<` + dumpFile + `2`},
+		"same-run":  {"true", mysqldump + `>` + dumpFile + `;` + mysql + `<` + dumpFile},
+		"foreign":   {mysqldump + `| sed -E "s/[0-9a-f]{32}([.'])/0123456789abcdef0123456789abcdef\1/g" >` + dumpFile, mysql + `<` + dumpFile},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBoth(t, func(s *mysqlShop) {
+				s.exec("INSERT INTO item VALUES (1)")
+				s.client(c.dump).expect(0)
+				s.t.Log(s.client(c.restore + ";" + mysql + `-e 'INSERT INTO item VALUES (2)'; echo "$HOLDFAST_TOKEN" >"$SCRATCH/token"`).expect(0))
+				s.want("SELECT SUM(id) FROM item", "3")
+				s.sh(`HOLDFAST_TOKEN=$(cat "$SCRATCH/token");`+isArmed).expect(0, "armed")
+				s.client(isArmed).lacks(0, "missing")
+			})
+		})
+	}
+}
+
+// A restore deletes the records of the holder's connections, even if the dump is of the same run.
+// The next holder must not succeed past them.
+func TestMySQLTakeoverAfterARestore(t *testing.T) {
+	onBoth(t, func(s *mysqlShop) {
+		old, revoke := s.stubborn(mysqldump+`>`+dumpFile+`; (cat `+dumpFile+`; echo "SELECT 'paused';";`+awaitFile("wake")+
+			`echo 'INSERT INTO item VALUES (1);') | `+mysql, "--fence=MYSQL_HOST")
+		old.awaitText("paused")
+		revoke()
+		next := s.client(mysql + `-e 'SELECT CONCAT(COUNT(*), " rows") FROM item'`)
+		next.awaitText("while the gate is replaced")
+		s.signal("wake")
+		next.expect(0, "1 rows")
+	})
+}
+
+// mysqldump locks the gate's tables too, so a connection that opens meanwhile cannot be recorded yet.
+func TestMySQLConnectionDuringABackup(t *testing.T) {
+	onBoth(t, func(s *mysqlShop) {
+		old, revoke := s.stubborn(`echo started;`+awaitFile("locked")+`(echo "SELECT 'paused';";`+awaitFile("wake")+
+			`echo 'INSERT INTO item VALUES (1);') | `+mysql, "--fence=MYSQL_HOST")
+		old.awaitText("started")
+		backup, err := s.db.Conn(s.t.Context())
+		check(s.t, err)
+		defer backup.Close()
+		_, err = backup.ExecContext(s.t.Context(), "LOCK TABLES holdfast_gate_connection READ")
+		check(s.t, err)
+		s.signal("locked")
+		old.awaitText("paused")
+
+		// The relay is paused before it can make the record, so the next holder must wait for it.
+		check(s.t, old.Process().Pause(s.t.Context()))
+		testwait.Until(s.t, "the end of its attempt", func() bool { return s.sessions("command = 'Query'") == "0" })
+		_, err = backup.ExecContext(s.t.Context(), "UNLOCK TABLES")
+		check(s.t, err)
+		isIncomplete := func() (is bool) {
+			_, err := backup.ExecContext(s.t.Context(), fmt.Sprintf("CALL holdfast_identify(); CALL holdfast_find_relay('%s', '', 0, @relay)", s.name))
+			check(s.t, errors.Join(err, backup.QueryRowContext(s.t.Context(), "SELECT @relay IS NOT NULL").Scan(&is)))
+			return is
+		}
+		if !isIncomplete() {
+			s.t.Error("the next holder would overlook the connection")
+		}
+		check(s.t, old.Process().Resume())
+		testwait.Until(s.t, "complete records", func() bool { return !isIncomplete() })
+
+		revoke()
+		s.client("true").expect(0)
+		s.signal("wake")
+		old.wait()
+		s.want("SELECT COUNT(*) FROM item", "0")
+	})
+}
+
+// With the gate apart, the command may create its database, and a restore leaves the gate alone.
+func TestMySQLCommandCreatesItsDatabase(t *testing.T) {
+	onBoth(t, func(s *mysqlShop) {
+		s.keepGateApart()
+		s.exec("DROP DATABASE " + s.database)
+		s.client(`mysql`+mysqlLogin+`-e "CREATE DATABASE $MYSQL_DATABASE";`+dropAndMake+mysql+`-e 'SHOW TABLES'`).lacks(0, "holdfast_gate")
+	})
+}

@@ -1,0 +1,2 @@
+CREATE TABLE item (id int);
+INSERT INTO item VALUES (1);

@@ -1,0 +1,167 @@
+package mysqlfence
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"holdfast/cmd/internal/cli/relay"
+	"holdfast/cmd/internal/cli/sockets"
+	"holdfast/cmd/internal/cli/supervise"
+	"holdfast/fence"
+	"holdfast/internal/sleep"
+)
+
+// A run serves one start of the command. It is also the command's lease, which a bypass ends.
+type run struct {
+	*Database
+	relay.BypassWatch
+	grant    supervise.Lease
+	listener relay.Listener
+	used     bool   // guarded by the recorder
+	firstID  uint32 // the command's connections have higher IDs, in this start of the server
+	started  string
+}
+
+// Deadline implements supervise.Lease.
+func (r *run) Deadline() time.Duration { return r.grant.Deadline() }
+
+// isHeld also reads the clock, because after a pause the context may not be canceled yet.
+func (r *run) isHeld() bool { return r.grant.Context().Err() == nil && r.Deadline() > 0 }
+
+// Serve points c at a relay. Call finish when the command has ended.
+func (d *Database) Serve(c *supervise.Command, _ fence.Token, _ string) (finish func(*supervise.Result), err error) {
+	r := &run{Database: d, grant: c.Lease, firstID: d.recorder.socket.id, started: d.recorder.started}
+	r.BypassWatch = relay.BypassWatch{Variable: d.Variable, Warn: d.Report, Leads: r.leads, Find: r.findSessions, End: r.endSession}
+	if err := r.listener.Start(r.handle, d.Report); err != nil {
+		return nil, err
+	}
+	c.Env, c.Lease = d.environ(c.Env, r.listener.Port()), r
+	stop := r.Start(r.grant.Context(), func(ctx context.Context) {
+		for sleep.For(ctx, time.Second) && r.isHeld() {
+			_ = r.recorder.do(nil) // the next connection reports a lasting error
+		}
+	})
+	return func(end *supervise.Result) {
+		stop()
+		r.listener.Close(nil)
+		r.Conclude(end, r.used)
+		if r.isHeld() { // otherwise the next holder ends the connections, and repairs the gate
+			if err := r.recorder.do(r.leave); err != nil {
+				r.Report("cannot leave the gate: " + err.Error())
+			}
+		}
+		d.Close()
+	}, nil
+}
+
+// leave repairs a gate that the command has replaced. Doing that earlier could cut off a restore.
+func (r *run) leave(ctx context.Context) error {
+	rec := &r.recorder
+	if rec.recordAll(ctx); rec.obstacle != nil && !mustWait(rec.obstacle) {
+		r.Report("the command has removed or replaced the gate; arming it again")
+		if _, err := r.armGate(ctx, rec.token, true); err != nil {
+			return err
+		}
+		rec.recordAll(ctx)
+	}
+	for id := range rec.open {
+		if err := rec.dismiss(ctx, id); err != nil {
+			r.Report(fmt.Sprintf("connection %d outlived the command, and is left to the next holder: %v", id, err))
+		}
+	}
+	_ = rec.dismiss(ctx, rec.socket.id) // or the next holder does
+	return nil
+}
+
+// handle gives the program no greeting, so that it can send nothing, before its connection is recorded.
+func (r *run) handle(ctx context.Context, program net.Conn, admitted func()) {
+	database, started, err := r.open(ctx, program)
+	admitted()
+	if err != nil {
+		r.listener.Report("refused a connection: " + err.Error())
+		if _, isNetwork := errors.AsType[*net.OpError](err); !isNetwork { // drivers retry a lost connection
+			text := "\xff\x51\x04holdfast: " + err.Error() // error 1105
+			_, _ = program.Write(append(binary.LittleEndian.AppendUint32(nil, uint32(len(text))), text...))
+		}
+		return
+	}
+	defer r.recorder.end(started, database.id)
+	defer database.Close()
+	defer context.AfterFunc(ctx, func() { database.Close() })()
+	go func() {
+		relay.Copy(database, program)
+		_ = database.Conn.(*net.TCPConn).CloseWrite() // the other direction notices a broken connection
+	}()
+	relay.Copy(program, database)
+	program.Close()
+}
+
+// open connects to the server of the control connection, and records the connection.
+func (r *run) open(ctx context.Context, program net.Conn) (database *greetedConn, started string, err error) {
+	// The server checks passwords, but a firewall may let only this user reach it.
+	if sockets.Known && !sockets.FromOwnUser(program) && !sockets.FromDescendant(program) {
+		return nil, "", errors.New("the relay accepts only the command, and the operating system user that runs holdfast")
+	}
+	rec := &r.recorder
+	err = rec.do(func(bounded context.Context) error {
+		r.used, started = true, rec.started
+		if database, err = dial(ctx, rec.socket.RemoteAddr().String()); err != nil || database.id == 0 {
+			return err // or the program gets the server's refusal
+		}
+		// If the server has restarted since the greeting, the control connection fails here.
+		if rec.obstacle == nil {
+			rec.obstacle = rec.call(bounded, "holdfast_admit", fmt.Sprintf(", %d, TRUE", database.id))
+		}
+		// A refusal would leave a restore half done, so only the lease decides about a locked or replaced gate.
+		if err = rec.obstacle; err != nil && r.isHeld() && !strings.Contains(err.Error(), "stale token") {
+			_, err = rec.control.ExecContext(bounded, "DO RELEASE_LOCK(@holdfast_complete)")
+		}
+		if err != nil {
+			return errors.Join(err, database.Close())
+		}
+		rec.open[database.id] = true
+		return nil
+	})
+	return database, started, err
+}
+
+// candidates lists the sessions that are newer than the command, and may belong to a client with
+// a given port, which is 0 on a Unix socket. Behind NAT, the server sees another port than the
+// control connection has. Without PROCESS, it shows only this user's sessions.
+const candidates = `SELECT p.id, p.db, p.host LIKE '%%:%[1]d' FROM information_schema.PROCESSLIST p, information_schema.PROCESSLIST own
+WHERE own.id = CONNECTION_ID() AND p.id > %[2]d AND p.db IS NOT NULL
+AND IF(%[1]d = 0, p.host NOT LIKE '%%:%%', p.host LIKE IF(own.host LIKE '%%:%[3]d', '%%:%[1]d', '%%:%%'))`
+
+func (r *run) leads(ctx context.Context, c sockets.Connection) bool {
+	host, port, _ := net.SplitHostPort(r.config.Addr)
+	return c.Path != "" && c.Path == r.socketPath || fmt.Sprint(c.Remote.Port()) == port && relay.Reaches(ctx, host, c.Remote.Addr())
+}
+
+func (r *run) findSessions(_ context.Context, c sockets.Connection) (found relay.Candidates, err error) {
+	rec := &r.recorder
+	err = rec.do(func(ctx context.Context) error {
+		rows, err := rec.control.QueryContext(ctx, fmt.Sprintf(candidates, c.Local.Port(), r.firstID, rec.socket.LocalAddr().(*net.TCPAddr).Port))
+		if err != nil {
+			return err
+		}
+		defer rows.Close()
+		var id uint32
+		var database string
+		for rows.Next() && rows.Scan(&id, &database, &found.Exact) == nil {
+			if database != r.config.DBName {
+				found.Elsewhere++
+			} else if !rec.open[id] {
+				found.Here = append(found.Here, id)
+			}
+		}
+		return rows.Err()
+	})
+	return found, err
+}
+
+func (r *run) endSession(_ context.Context, id uint32) { r.recorder.end(r.started, id) }
