@@ -181,7 +181,7 @@ func TestDrillChecksItsGate(t *testing.T) {
 		{[]string{"--gate", "http", "--endpoint", "http://127.0.0.1:1/x"}, "--gate s3"},
 		{[]string{"--gate", "postgres", "--dsn", "postgres://x:port/"}, "--dsn"},
 		{[]string{"--gate", "mariadb"}, "--dsn mysql://user:password@host:port/"},
-		{[]string{"--gate", "mariadb", "--dsn", "mysql://root@h/?x=1"}, "want only tls"},
+		{[]string{"--gate", "mariadb", "--dsn", "mysql://root@h/?tls_x=1"}, "want only tls"},
 		{[]string{"--gate", "redis"}, "--dsn redis://user:password@host:6379/0"},
 		{[]string{"--gate", "redis", "--dsn", "127.0.0.1:6379"}, "want redis://"},
 	} {
