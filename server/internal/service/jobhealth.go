@@ -71,7 +71,14 @@ func (j *JobHealth) doneUntil() time.Time {
 	case j.SucceededAt != j.ExpectedSince:
 		return since // the declaration
 	case j.LastSuccess != nil && j.LastSuccess.EndedUnixMilli() == j.SucceededAt:
-		return standsFor(j.LastSuccess)
+		// A late start can make up for an earlier occurrence than the success before it.
+		until := standsFor(j.LastSuccess)
+		for _, r := range j.Runs() {
+			if r.Outcome == core.RunSucceeded && r.Schedule != "" && standsFor(r).After(until) {
+				until = standsFor(r)
+			}
+		}
+		return until
 	}
 	return since.Add(calendar.Skew) // only the end of that success is remembered
 }

@@ -246,6 +246,30 @@ func TestEachOccurrenceRunsOnceOrAlerts(t *testing.T) {
 	}
 }
 
+func TestWhatAScheduledRunStandsFor(t *testing.T) {
+	for _, c := range []struct {
+		why  string
+		keys []string
+		due  string
+	}{
+		{"a late start of the other crontab line", []string{"2027-01-05T14:00:00Z", "2027-01-05T02:00:00Z"}, "2027-01-06T02:00:00Z"},
+		{"only the earlier line has run", []string{"2027-01-05T02:00:00Z"}, "2027-01-05T14:00:00Z"},
+		{"a host whose clock is a year ahead", []string{"2028-01-05T14:00:00Z"}, "2027-01-06T02:00:00Z"},
+	} {
+		l := newJobLog(t, time.Date(2027, 1, 5, 0, 0, 0, 0, time.UTC))
+		l.do(core.DeclareJob{SetJob: core.SetJob{Lock: "job", Schedule: core.Schedule{Cron: "0 2 * * *; 0 14 * * *", TimeZone: "UTC"}}})
+		l.now = l.now.Add(16 * time.Hour)
+		for _, key := range c.keys {
+			run := core.Acquire{Session: 1, Request: core.Request{N: l.Index()}, Lock: "job", OnceFor: key, Remember: time.Hour, Run: core.RunTerms{Schedule: "any"}}
+			l.do(core.Release{Session: 1, Grant: l.do(run).Grant.Number})
+		}
+		status, _ := l.Job("job")
+		if due := judgeJob(status, l.now).NextDue.Format(time.RFC3339); due != c.due {
+			t.Errorf("%s: it is next due at %s, want %s", c.why, due, c.due)
+		}
+	}
+}
+
 // A job that took 70 s skipped every other minute, and each success hid the occurrence before it.
 func TestRunDoesNotStandForAnOccurrenceDuringIt(t *testing.T) {
 	for _, c := range []struct {
