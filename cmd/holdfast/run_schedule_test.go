@@ -6,10 +6,12 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"holdfast/cmd/internal/cli/exit"
+	"holdfast/internal/testkit/testutil"
 )
 
 func TestScheduledRunDeclaresItsJob(t *testing.T) {
@@ -107,6 +109,26 @@ func TestMistakenSchedulesAndKeys(t *testing.T) {
 	}
 	run(t, 0, append(s.on(), "HOLDFAST_ONCE_FOR=monday", "HOLDFAST_SCHEDULE=@daily"), "run", "job", "--", "true").says("use the flag --once-for", "use the flag --schedule")
 	run(t, 0, s.on(), "run", "outer", "--once-for", "k", "--", binary(t), "run", "inner", "--", "true").quiet()
+}
+
+// As with run, a lease that ended during arming made the step fail.
+func TestPipelineQueuesAgainAfterAPauseInArming(t *testing.T) {
+	t.Parallel()
+	s, dir := dev(t), t.TempDir()
+	file := filepath.Join(dir, "shop.db")
+	create(t, file)
+	holder := start(t, s.on(), "run", "job", "--ttl", "5m", "--", "sleep", "1000").runs("sleep")
+	waiter := start(t, s.on(), "lock", "acquire", "job", "--for", "6s", "--label", "pipeline", "--handle", filepath.Join(dir, "handle"), "--arm", "sqlite="+file)
+	s.queued(t, "job", 1)
+	writer := testutil.Must(testutil.OpenDB(t, "sqlite", file).Conn(t.Context()))(t)
+	testutil.Must(writer.ExecContext(t.Context(), "BEGIN IMMEDIATE"))(t)
+	holder.signal(syscall.SIGTERM)
+	eventually(t, "the grant", func() bool { return s.holds(t, "job").Label == "pipeline" })
+	waiter.signal(syscall.SIGSTOP)
+	s.free(t, "job")
+	testutil.Must(writer.ExecContext(t.Context(), "ROLLBACK"))(t)
+	waiter.signal(syscall.SIGCONT)
+	waiter.expect(0).says("retrying")
 }
 
 // It waits for a real minute to end.

@@ -117,7 +117,10 @@ func (f *acquireFlags) run(cmd *cobra.Command, args []string) error {
 	defer closeGates()
 	ctx, interrupted, stop := interrupt.Notify(cmd.Context())
 	defer stop()
-	err = f.hold(ctx, r, old, cmd.OutOrStdout())
+	err = r.withRequeue(ctx, func(ctx context.Context) (again bool, err error) {
+		err = f.hold(ctx, r, old, cmd.OutOrStdout(), &again)
+		return again, err
+	})
 	if s := interrupted(); s != 0 && err != nil {
 		return exit.WithCode(exit.Signal+int(s), fmt.Errorf("ended by %s; the lock is not held", output.SignalName(s)))
 	}
@@ -125,8 +128,8 @@ func (f *acquireFlags) run(cmd *cobra.Command, args []string) error {
 }
 
 // hold acquires the lock and detaches its session. After any error, closing the client
-// ends the session.
-func (f *acquireFlags) hold(ctx context.Context, r *runRequest, old *handle, stdout io.Writer) error {
+// ends the session. It sets again if the lease ended while the gates were armed.
+func (f *acquireFlags) hold(ctx context.Context, r *runRequest, old *handle, stdout io.Writer, again *bool) error {
 	a, err := r.dial(ctx)
 	if err != nil {
 		return err
@@ -153,6 +156,7 @@ func (f *acquireFlags) hold(ctx context.Context, r *runRequest, old *handle, std
 		return err
 	}
 	if err := r.arm(ctx, lock, "the lock is not held"); err != nil {
+		*again = r.mayRequeue(lock, err)
 		return exit.WithCode(exit.Failure, err)
 	}
 	grant := lock.(*holdfast.Grant)

@@ -87,7 +87,7 @@ func NewRun() *cobra.Command {
 				return r.failedToStart(cmd.Context(), "the file of --output could not be opened", err)
 			}
 			supervise.ReapIfInit()
-			return r.run(cmd.Context())
+			return r.withRequeue(cmd.Context(), r.runOnce)
 		},
 	}
 	f.register(cmd)
@@ -148,12 +148,12 @@ func (f *runFlags) request(cmd *cobra.Command, args []string, stderr *diag.Async
 	return r, nil
 }
 
-// run acquires, runs the command under the lock, and releases.
-func (r *runRequest) run(ctx context.Context) error {
+// withRequeue repeats try within --wait, for as long as it reports that its grant ended unused.
+func (r *runRequest) withRequeue(ctx context.Context, try func(context.Context) (again bool, _ error)) error {
 	stopped, _, stop := interrupt.Notify(ctx) // also between the tries
 	defer stop()
 	for {
-		again, err := r.runOnce(ctx)
+		again, err := try(ctx)
 		if r.wait > 0 {
 			r.wait = time.Until(r.waitUntil).Round(time.Millisecond)
 			again = again && r.wait > 0
@@ -166,7 +166,8 @@ func (r *runRequest) run(ctx context.Context) error {
 	}
 }
 
-// runOnce is one try of run. again is true if the command was not started, and may yet be.
+// runOnce acquires, runs the command under the lock, and releases. again is true if the command
+// was not started, and may yet be.
 func (r *runRequest) runOnce(ctx context.Context) (again bool, _ error) {
 	ctx, interrupted, stop := interrupt.Notify(ctx)
 	defer stop()
