@@ -235,6 +235,12 @@ func Queued(c chan<- struct{}) HoldOption {
 	})
 }
 
+// Candidate marks the request of a candidate in an election, so that the service does not
+// report its wait as a stalled queue. Package elect sets it, and other engines ignore it.
+func Candidate() HoldOption {
+	return holdOptionFunc(func(o *acquireOptions) { o.Candidate = true })
+}
+
 // UntilClose keeps the lock even if the program discards its grant, as a daemon that
 // holds a lock for its whole life may do. The lock is held until the locker is closed,
 // unless it is released or lost earlier. Only the grant reports a loss, so work that

@@ -99,6 +99,8 @@ type AcquireRequest struct {
 	// If the session ends before Queued is called, the locker restarts the request in a
 	// new session. Otherwise it reports that the queue position was lost.
 	Queued func()
+	// Candidate says that a long wait is expected. An engine may ignore it.
+	Candidate bool
 }
 
 // An Extension is a set of engine-specific options.

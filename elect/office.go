@@ -77,7 +77,7 @@ func (e *Elector) stand(ctx context.Context, work func(context.Context, held) er
 	e.mu.move(Asking, nil)
 	value := e.mu.value
 	e.mu.Unlock()
-	opts := append([]holdfast.AcquireOption{holdfast.Queued(queued)}, e.o.Acquire...)
+	opts := append([]holdfast.AcquireOption{holdfast.Queued(queued), holdfast.Candidate()}, e.o.Acquire...)
 	publish, err := publishing(e.o.Board, value)
 	if err != nil {
 		return ending{err: err}
@@ -248,7 +248,7 @@ func (e *Elector) ask(ctx context.Context) {
 			e.o.Logger.Info("requesting a handover as the preferred candidate")
 			<-ctx.Done()
 			return nil
-		}, nil)
+		}, []holdfast.AcquireOption{holdfast.Candidate()})
 		if lost, ok := errors.AsType[*holdfast.Lost](err); ok && lost.Cause == holdfast.CauseRevoked {
 			return
 		}

@@ -3,6 +3,8 @@
 package conformance
 
 import (
+	"io"
+	"net/http"
 	"os/exec"
 	"slices"
 	"strings"
@@ -74,4 +76,47 @@ func (s *stage) wantPrimary(value string, candidates []*request) {
 			s.Errorf("%s sees %+v, want the value %q", c.label, e, value)
 		}
 	}
+}
+
+// A standby without a value counted as a stalled waiter. Its term must still have no value.
+func TestStandbyWithoutValueIsACandidate(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t) // the metric covers all locks
+	for _, l := range append(slices.Clone(languages), language{name: "elect"}) {
+		if l.name == "go" {
+			continue // holdfast elect uses package elect
+		}
+		t.Run(l.name, func(t *testing.T) {
+			s := newStage(t, l)
+			s.use(c, "")
+			s.awaitNewestVersion()
+			primary := s.rivalHolds()
+			if l.json {
+				s.start(longTTL).queue(command{Op: "campaign"})
+			} else {
+				cmd := exec.Command(*holdfastProgram, "elect", s.lock, "--", "sleep", "600")
+				cmd.Env = append(proc.Environ(), "HOLDFAST_SERVER="+c.Endpoints())
+				s.Cleanup(must(proc.Start(cmd))(s).Kill)
+			}
+			s.until("a candidate in the metrics", func() bool { return s.oldestWaiter("candidate") != "0" })
+			if plain := s.oldestWaiter("plain"); plain != "0" {
+				s.Errorf("a plain request has waited %s s", plain)
+			}
+			primary.release()
+			s.until("the next term", func() bool { return s.get(s.lock).Waiters == 0 && len(s.holders(s.lock)) == 1 })
+			if lock := s.get(s.lock); lock.HasValue {
+				s.Errorf("the term has the value %q", lock.Value)
+			}
+			s.until("the metric to fall", func() bool { return s.oldestWaiter("candidate") == "0" })
+		})
+	}
+}
+
+// oldestWaiter returns the leader's longest wait of a kind, in seconds.
+func (s *stage) oldestWaiter(kind string) string {
+	res := must(http.Get(s.cluster.URL(s.leader().Client) + "/metrics"))(s)
+	defer res.Body.Close()
+	_, rest, _ := strings.Cut(string(must(io.ReadAll(res.Body))(s)), `holdfast_oldest_waiter_seconds{kind="`+kind+`"} `)
+	seconds, _, _ := strings.Cut(rest, "\n")
+	return seconds
 }

@@ -240,6 +240,7 @@ func TestVersion10Formats(t *testing.T) {
 	commands := []Command{
 		DeclareJob{SetJob{Lock: "job", Schedule: Schedule{Cron: "@daily; @hourly", TimeZone: "UTC"}}, FailuresPerKey, false, true},
 		acquire(7, "confirmed"), ConfirmRun{"confirmed", s.LastNumber() + 1}, acquire(8, "job"), acquire(9, "job"),
+		Acquire{Session: 1, Request: Request{Lane: 10, N: 1}, Lock: "confirmed", Candidate: true},
 	}
 	entry, err := EncodeEntry(Header{}, commands)
 	if err != nil {
@@ -261,6 +262,11 @@ func TestVersion10Formats(t *testing.T) {
 	}
 	stored := reload(t, s)
 	wantFailed(t, stored, "archived", "unstarted")
+	for _, w := range stored.QueuedRequests(1) {
+		if !w.HasValue && w.Candidate != (w.Lock == "confirmed") {
+			t.Errorf("the fixture has the waiter %+v", w)
+		}
+	}
 	job, _ := stored.Job("job")
 	running := job.Runs()[len(job.Runs())-1]
 	if job.FailureRule != FailuresPerKey || job.RestartedAt == 0 || !running.unconfirmed || running.Schedule != terms.Schedule || !stored.IsRetired("retired") {

@@ -81,6 +81,7 @@ type ask struct {
 	value   []byte // nil for none
 
 	occurrence *occurrence // nil without a key
+	candidate  bool
 }
 
 // wait is one place in a queue. Its session is live (invariant 3), and its

@@ -46,7 +46,9 @@ func (c *Acquire) hasJobFields() bool { return c.OnceFor != "" || c.Remember != 
 // checkOccurrence returns the rule that the job fields of a request break, or 0.
 func (s *State) checkOccurrence(c Acquire) rule {
 	switch {
-	case c.kind() == kindAcquire:
+	case c.Candidate && s.version < ConfirmVersion:
+		return ruleConfirmVersion
+	case !c.hasJobFields() && c.Run == RunTerms{}:
 		return 0
 	case s.version < JobsVersion:
 		return ruleJobsVersion

@@ -589,7 +589,10 @@ type AcquireRequest struct {
 	AwaitOutcome bool `protobuf:"varint,16,opt,name=await_outcome,json=awaitOutcome,proto3" json:"await_outcome,omitempty"` // wait for a running key, and be refused only when it has ended
 	// The cron schedule of which the key is an occurrence, at most 256 bytes, such as
 	// "TZ=Europe/Berlin 0 2 * * *". The key is then that occurrence, RFC 3339 in UTC.
-	Schedule      string `protobuf:"bytes,17,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	Schedule string `protobuf:"bytes,17,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	// The caller is a candidate in an election, so a long wait is no stalled queue and no part of
+	// a deadlock. A value says the same. It is ignored before cluster version 10.
+	Candidate     bool `protobuf:"varint,18,opt,name=candidate,proto3" json:"candidate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -741,6 +744,13 @@ func (x *AcquireRequest) GetSchedule() string {
 		return x.Schedule
 	}
 	return ""
+}
+
+func (x *AcquireRequest) GetCandidate() bool {
+	if x != nil {
+		return x.Candidate
+	}
+	return false
 }
 
 type AcquireResponse struct {
@@ -7098,7 +7108,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x04gone\x18\x05 \x01(\bR\x04gone\"F\n" +
 	"\x11EndSessionRequest\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\"\x14\n" +
-	"\x12EndSessionResponse\"\xcf\x04\n" +
+	"\x12EndSessionResponse\"\xed\x04\n" +
 	"\x0eAcquireRequest\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\x120\n" +
 	"\arequest\x18\x02 \x01(\v2\x16.holdfast.v1.RequestIDR\arequest\x12\x12\n" +
@@ -7119,7 +7129,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\vconfirm_run\x18\x0f \x01(\bR\n" +
 	"confirmRun\x12#\n" +
 	"\rawait_outcome\x18\x10 \x01(\bR\fawaitOutcome\x12\x1a\n" +
-	"\bschedule\x18\x11 \x01(\tR\bscheduleB\b\n" +
+	"\bschedule\x18\x11 \x01(\tR\bschedule\x12\x1c\n" +
+	"\tcandidate\x18\x12 \x01(\bR\tcandidateB\b\n" +
 	"\x06_valueB\v\n" +
 	"\t_once_for\"Q\n" +
 	"\x0fAcquireResponse\x12(\n" +

@@ -108,7 +108,8 @@ export function planHandle(name: string, options: AcquireOptions): Plan {
 /** Validates the arguments of `lead`. */
 export function planLead(name: string, options: LeadOptions): Plan {
   checkKeys("options", options, ["signal", "arm", "value", "lockDelayMs", "maxHoldMs"]);
-  return planLock(name, options);
+  const { terms, gates } = parseWant(name, options);
+  return plan([{ terms: { ...terms, candidate: true }, gates }], options);
 }
 
 /** Validates the arguments of `runOnce`. */

@@ -21,6 +21,7 @@ type Request struct {
 	Gates      []Gate
 	Liveness   *Liveness
 	Extension  driver.Extension
+	Candidate  bool
 	Queued     chan<- struct{}
 }
 

@@ -113,7 +113,7 @@ func (c *engineCall) abort() {
 }
 
 func (c *engineCall) acquireRequest() driver.AcquireRequest {
-	return driver.AcquireRequest{ID: driver.RequestID(c.action.Request), Lock: c.w.lock, Try: c.action.Try, Extension: c.w.extension, Queued: c.w.onQueued}
+	return driver.AcquireRequest{ID: driver.RequestID(c.action.Request), Lock: c.w.lock, Try: c.action.Try, Extension: c.w.extension, Queued: c.w.onQueued, Candidate: c.w.candidate}
 }
 
 func (c *engineCall) releaseRequest() driver.ReleaseRequest {

@@ -16,6 +16,7 @@ type waiter struct {
 	id           watchdog.Request
 	lock         string
 	extension    driver.Extension
+	candidate    bool
 	notifyQueued chan<- struct{} // may be nil
 	values       context.Context // the caller's context; its cancellation does not count
 	begun        watchdog.Instant
@@ -70,6 +71,7 @@ func (s *session) begin(ctx context.Context, req *Request) (*waiter, error) {
 		w.done, w.onQueued = make(chan struct{}, 1), w.markQueued
 	}
 	w.lock, w.extension, w.notifyQueued, w.values, w.try = req.Lock, req.Extension, req.Queued, ctx, req.Try
+	w.candidate = req.Candidate
 	now := s.now()
 	w.begun = now.At
 	id, acts, err := s.mu.machine.Begin(now, req.Try)

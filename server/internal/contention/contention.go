@@ -24,9 +24,8 @@ const (
 // Report describes the queues at one moment.
 type Report struct {
 	Waiters, QueueCount, LongestQueue, DeadlockCount int
-	// The longest waits at the head of a queue. A request with a value counts as an
-	// election candidate, which is expected to wait indefinitely. A standby is expected to
-	// wait for as long as the run of its key takes.
+	// The longest waits at the head of a queue. An election candidate is expected to
+	// wait indefinitely, and a standby for as long as the run of its key takes.
 	OldestPlain, OldestCandidate, OldestStandby time.Duration
 
 	Queues     []Queue // those with the oldest waiters, oldest first
@@ -83,7 +82,7 @@ func (r *Report) add(head core.QueuedRequest, length int, waited time.Duration) 
 	r.QueueCount++
 	r.LongestQueue = max(r.LongestQueue, length)
 	switch {
-	case head.HasValue:
+	case head.Candidate:
 		r.OldestCandidate = max(r.OldestCandidate, waited)
 	case head.Standby:
 		r.OldestStandby = max(r.OldestStandby, waited)

@@ -23,7 +23,7 @@ type queueMetrics struct {
 var (
 	waitersDesc    = prometheus.NewDesc("holdfast_waiters", "Queued lock requests; 0 on followers.", nil, nil)
 	longestDesc    = prometheus.NewDesc("holdfast_longest_queue", "Requests in the longest queue; 0 on followers.", nil, nil)
-	oldestDesc     = prometheus.NewDesc("holdfast_oldest_waiter_seconds", "Longest wait at the head of a queue, by kind: candidate if the request publishes a value, standby if its key is running, else plain; 0 on followers.", []string{"kind"}, nil)
+	oldestDesc     = prometheus.NewDesc("holdfast_oldest_waiter_seconds", "Longest wait at the head of a queue, by kind: candidate if it is in an election or publishes a value, standby if its key is running, else plain; 0 on followers.", []string{"kind"}, nil)
 	deadlocksDesc  = prometheus.NewDesc("holdfast_possible_deadlocks", "Cycles of sessions that wait for each other; 0 on followers.", nil, nil)
 	incompleteDesc = prometheus.NewDesc("holdfast_queue_analysis_incomplete", "1 if the queue metrics are lower bounds, because the analysis reached a limit.", nil, nil)
 )

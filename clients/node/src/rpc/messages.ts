@@ -24,6 +24,7 @@ export interface LockTerms {
   readonly rememberMs?: number | undefined;
   readonly retryFailed?: true | undefined;
   readonly maxHoldMs?: number | undefined;
+  readonly candidate?: true | undefined;
 }
 
 export interface GrantMessage {

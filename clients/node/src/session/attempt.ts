@@ -59,8 +59,10 @@ export class Attempt implements Request<"Acquire">, Admissible {
   send(): void {
     this.#id = this.session.lanes.take();
     // An older server refuses a field that it does not know.
-    const confirms = this.terms.onceFor !== undefined && (this.session.transport.clusterVersion ?? 0) >= confirmVersion;
-    this.body = { request: this.#id, ...this.terms, waitForever: this.waits || undefined, confirmRun: confirms || undefined };
+    const { candidate, ...terms } = this.terms;
+    const isRecent = (candidate || terms.onceFor) && (this.session.transport.clusterVersion ?? 0) >= confirmVersion;
+    const newer = isRecent ? { candidate, confirmRun: terms.onceFor ? (true as const) : undefined } : undefined;
+    this.body = { request: this.#id, ...terms, waitForever: this.waits || undefined, ...newer };
     this.session.link.send(this);
   }
 

@@ -312,6 +312,7 @@ class Client:
         those of `lock`. Unlike `lead`, it does not survive a `LockLost` in the body.
         """
         want = Want(name, value=value, lock_delay=lock_delay, arm=arm)
+        want.is_candidate = True
         return Campaign(self._state, want)
 
     def inspect(self, name: str) -> LockInfo:

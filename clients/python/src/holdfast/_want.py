@@ -73,6 +73,7 @@ class Want:
         self.gates = _gates(arm)
         # Whether the service records how the work has ended.
         self.has_outcome = once_for is not None or retry_failed
+        self.is_candidate = False  # whether it is for an election
         # The name and the options as fields of an AcquireRequest.
         self.fields: dict[str, Any] = {k: v for k, v in fields.items() if v is not None}
 

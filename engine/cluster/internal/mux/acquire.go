@@ -48,7 +48,7 @@ func (s *Session) Release(ctx context.Context, req driver.ReleaseRequest) error 
 
 // setAcquire stores the request, and returns the error that c must fail with if it is invalid.
 func (c *call) setAcquire(req driver.AcquireRequest) *driver.Error {
-	c.id, c.lock, c.try, c.queued = req.ID, req.Lock, req.Try, req.Queued
+	c.id, c.lock, c.try, c.queued, c.candidate = req.ID, req.Lock, req.Try, req.Queued, req.Candidate
 	switch x := req.Extension.(type) {
 	case nil:
 	case Extension:

@@ -36,14 +36,15 @@ type call struct {
 	sess *Session // nil if the request belongs to no Session
 	// frame holds the request's body, which never changes. It is nil for a release and for
 	// an acquire without options, whose body is made from the next fields.
-	frame    *holdfastv1.ClientFrame
-	id       driver.RequestID // of an acquire
-	lock     string           // likewise
-	try      bool             // likewise
-	failed   bool             // of a release
-	grant    uint64           // likewise
-	queued   func()           // called when the server queues the acquire; may be nil
-	receiver asyncdriver.Receiver
+	frame     *holdfastv1.ClientFrame
+	id        driver.RequestID // of an acquire
+	lock      string           // likewise
+	try       bool             // likewise
+	candidate bool             // likewise
+	failed    bool             // of a release
+	grant     uint64           // likewise
+	queued    func()           // called when the server queues the acquire; may be nil
+	receiver  asyncdriver.Receiver
 
 	// The remaining fields are guarded by Mux.mu.
 

@@ -54,7 +54,7 @@ func (f *outFrame) fill(c *call) (size int) {
 	case c.kind == callAcquire:
 		f.id.Lane, f.id.N = c.id.Lane, c.id.N
 		m := &f.acquire
-		m.Session, m.Request, m.Lock, m.WaitForever = c.sess.streamRef, &f.id, c.lock, !c.try
+		m.Session, m.Request, m.Lock, m.WaitForever, m.Candidate = c.sess.streamRef, &f.id, c.lock, !c.try, c.candidate
 		f.frame.Body, f.acquireBody.Acquire = &f.acquireBody, m
 	default:
 		m := &f.release

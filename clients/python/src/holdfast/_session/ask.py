@@ -110,9 +110,10 @@ def acquire_fields(
         fields = f'{request_id},"lock":{encode(want.name)}'
     else:
         fields = f"{request_id},{encode(want.fields)[1:-1]}"
-        # An older server refuses a field that it does not know.
-        if "onceFor" in want.fields and session.cluster_version >= _CONFIRM_VERSION:
-            fields += ',"confirmRun":true'
+    # An older server refuses a field that it does not know.
+    if session.cluster_version >= _CONFIRM_VERSION:
+        fields += ',"confirmRun":true' if "onceFor" in want.fields else ""
+        fields += ',"candidate":true' if want.is_candidate else ""
     # The server's own timer would die with the connection.
     return f'{fields},"waitForever":true' if waits else fields
 

@@ -111,6 +111,7 @@ class Terms(Protocol):
     name: str
     fields: dict[str, Any]
     has_outcome: bool
+    is_candidate: bool
 
 
 class Hold:

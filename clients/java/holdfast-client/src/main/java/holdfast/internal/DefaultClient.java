@@ -124,7 +124,8 @@ public final class DefaultClient implements HoldfastClient {
   @Override
   public <E extends Exception> void campaign(String name, LockOptions options, LockedTask<E> work)
       throws E, InterruptedException {
-    new Campaign(sessions, acquirer, new Want(name, options)).run(requireNonNull(work, "work"));
+    Want want = new Want(name, options, /* candidate= */ true);
+    new Campaign(sessions, acquirer, want).run(requireNonNull(work, "work"));
   }
 
   @Override

@@ -16,8 +16,9 @@ import java.util.Map;
  *
  * @param name the lock's name
  * @param options its options, apart from the wait
+ * @param candidate whether it is for an election
  */
-public record Want(String name, LockOptions options) {
+public record Want(String name, LockOptions options, boolean candidate) {
   private static final int MAX_SET_SIZE = 1000;
   private static final int CONFIRM_VERSION = 10;
 
@@ -32,6 +33,11 @@ public record Want(String name, LockOptions options) {
     if (!options.getRemember().isZero() && options.getOnceFor().isEmpty()) {
       throw new InvalidException("remember requires onceFor");
     }
+  }
+
+  /** Asks for a lock outside an election. */
+  public Want(String name, LockOptions options) {
+    this(name, options, false);
   }
 
   /** Returns the members of a set in the order of acquisition. */
@@ -81,10 +87,13 @@ public record Want(String name, LockOptions options) {
   /** Returns the fields of an AcquireRequest, in the order that the server parses fastest. */
   String fields(Lanes.Lane lane, boolean waits, long clusterVersion) {
     String wait = waits ? ",\"waitForever\":true" : "";
+    StringBuilder newer = new StringBuilder();
     // An older server refuses a field that it does not know.
-    boolean confirms = clusterVersion >= CONFIRM_VERSION && options.getOnceFor().isPresent();
-    String confirm = confirms ? ",\"confirmRun\":true" : "";
-    return lane.field() + ",\"lock\":" + Json.quote(name) + wait + optionFields(options) + confirm;
+    if (clusterVersion >= CONFIRM_VERSION) {
+      flag(newer, "confirmRun", options.getOnceFor().isPresent());
+      flag(newer, "candidate", candidate);
+    }
+    return lane.field() + ",\"lock\":" + Json.quote(name) + wait + optionFields(options) + newer;
   }
 
   private static String optionFields(LockOptions options) {
