@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -129,11 +130,14 @@ func multiplex(client net.Conn, address string) {
 		defer session.Close()
 		sessions[i] = session
 	}
-	forward := func(session net.Conn) {
-		_, _ = io.Copy(client, session)
-		client.Close()
-	}
-	go forward(sessions[0])
+	// The client notices the loss of a session only if it is pinned to that.
+	var isPinned, isLost atomic.Bool
+	go func() {
+		_, _ = io.Copy(client, sessions[0])
+		if isLost.Store(true); isPinned.Load() {
+			client.Close()
+		}
+	}()
 	// The second session repeats the login, and any switch of its method with an empty password.
 	login := readPacket(client)
 	readPacket(sessions[1])
@@ -142,11 +146,10 @@ func multiplex(client net.Conn, address string) {
 		_, _ = sessions[1].Write([]byte{0, 0, 0, 3})
 		readPacket(sessions[1])
 	}
-	go forward(sessions[1])
-	isPinned := false
+	go func() { _, _ = io.Copy(client, sessions[1]) }()
 	for packet := login; packet != nil; packet = readPacket(client) {
-		isPinned = isPinned || bytes.Contains(packet, []byte("SELECT GET_LOCK("))
-		if !isPinned && bytes.Contains(packet, []byte("INSERT")) {
+		isPinned.CompareAndSwap(false, bytes.Contains(packet, []byte("SELECT GET_LOCK(")))
+		if !isPinned.Load() && (isLost.Load() || bytes.Contains(packet, []byte("INSERT"))) {
 			_, _ = sessions[1].Write(packet)
 		} else {
 			_, _ = sessions[0].Write(packet)

@@ -102,3 +102,22 @@ func TestMySQLCommandCreatesItsDatabase(t *testing.T) {
 		s.client(`mysql`+mysqlLogin+`-e "CREATE DATABASE $MYSQL_DATABASE";`+dropAndMake+mysql+`-e 'SHOW TABLES'`).lacks(0, "holdfast_gate")
 	})
 }
+
+// Guards know a relayed connection by named locks of the control connection, which a new one must take again.
+func TestMySQLLostControlConnection(t *testing.T) {
+	onBoth(t, func(s *mysqlShop) {
+		s.install("--table", "item", "--lock", s.name)
+		job := s.client(`(echo "SELECT 'paused';";` + awaitFile("wake") + `echo 'INSERT INTO item VALUES (1);') | ` + mysql)
+		job.awaitText("paused")
+		const control = "SELECT IFNULL(MAX(conn), 0) FROM holdfast_gate_connection WHERE relayed <> conn"
+		lost := s.query(control)
+		s.exec("KILL " + lost)
+		testwait.Until(s.t, "another control connection", func() bool {
+			id := s.query(control)
+			return id != lost && id != "0" && s.sessions("command = 'Sleep' AND id = "+id) == "1"
+		})
+		s.signal("wake")
+		job.expect(0)
+		s.want("SELECT COUNT(*) FROM item", "1")
+	})
+}
