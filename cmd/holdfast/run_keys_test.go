@@ -184,6 +184,7 @@ var keyCases = map[string]func(t *testing.T, k runKeeper){
 		k.queued(1)
 		end().expect(3)
 		watcher.expect(exit.Conflict).says("failed at", "exit code 3")
+		k.start(with(daily, "--conflict-exit-code", "0", "--", "true")...).expect(0).says("failed at")
 		k.start(with(daily, "--retry-failed", "--", "sh", "-c", "echo $HOLDFAST_OCCURRENCE $HOLDFAST_ATTEMPT")...).expect(0).prints(occurrence + " 2")
 	},
 	"another host's schedule differs": func(t *testing.T, k runKeeper) {

@@ -83,6 +83,7 @@ func TestMistakenSchedulesAndKeys(t *testing.T) {
 	for want, lines := range map[string][]string{
 		"want five fields":     {"--schedule=24h", "--schedule=", "--schedule=@every_1h"},
 		"want @hourly":         {"--schedule=@reboot"},
+		"could run twice":      {"--schedule=@daily --remember=23h"},
 		"never occurs":         {"--schedule=@daily --schedule=0_0_30_2_*"},
 		"in quotes":            {"--schedule 0 2 a b c"},
 		"unknown time zone":    {"--schedule=@daily --time-zone=Mars"},
@@ -107,6 +108,9 @@ func TestMistakenSchedulesAndKeys(t *testing.T) {
 			}
 		}
 	}
+	// Advice without the flags would run the job on every host.
+	run(t, exit.Usage, s.on(), "run", "job", "--schedule", "@daily", "echo", "a").says("run job [the same flags] -- echo a")
+	run(t, exit.Usage, s.on(), "run", "job", "--schedule", "--", "echo", "a").says("--schedule has no value")
 	run(t, 0, append(s.on(), "HOLDFAST_ONCE_FOR=monday", "HOLDFAST_SCHEDULE=@daily"), "run", "job", "--", "true").says("use the flag --once-for", "use the flag --schedule")
 	run(t, 0, s.on(), "run", "outer", "--once-for", "k", "--", binary(t), "run", "inner", "--", "true").quiet()
 }

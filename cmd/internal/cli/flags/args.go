@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"golang.org/x/text/unicode/norm"
 
 	"holdfast/cmd/internal/cli/exit"
@@ -74,6 +75,21 @@ func ExactArgs(names ...string) cobra.PositionalArgs {
 		}
 		return exit.Usagef("%s got %d %s, want %s; see '%s --help'", cmd.CommandPath(), len(args), noun, want, cmd.CommandPath())
 	}
+}
+
+// MissingDash is the error for a name and a command that have no "--" between them.
+func MissingDash(cmd *cobra.Command, args []string) error {
+	given, tookDash := "", ""
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		given = " [the same flags]" // their values may be secret, and advice without them would run unguarded
+		if strings.Trim(f.Value.String(), "[]") == "--" {
+			tookDash = f.Name
+		}
+	})
+	if tookDash != "" {
+		return exit.Usagef("--%s has no value; if a variable should supply it, set it and quote it", tookDash)
+	}
+	return exit.Usagef("put '--' before the command: %s %s%s -- %s", cmd.CommandPath(), output.Printable(args[0]), given, output.Printable(strings.Join(args[1:], " ")))
 }
 
 // OptionalArg accepts one argument or none.

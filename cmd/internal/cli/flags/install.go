@@ -10,7 +10,6 @@ import (
 
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
-	"holdfast/cmd/internal/cli/output"
 	"holdfast/internal/input"
 )
 
@@ -135,7 +134,7 @@ func checkEnvPaths(fs *pflag.FlagSet) (err error) {
 
 func flagError(cmd *cobra.Command, err error) error {
 	if args := cmd.Flags().Args(); lacksDash(cmd) {
-		return exit.Usagef("put '--' before the command: %s %s -- %s …", cmd.CommandPath(), output.Printable(args[0]), output.Printable(strings.Join(args[1:], " ")))
+		return MissingDash(cmd, append(args, "…"))
 	}
 	if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		return exit.Usagef("invalid value %s for --%s: %w", input.Quote(e.GetValue()), e.GetFlag().Name, e.Unwrap())

@@ -44,8 +44,8 @@ record the outcome for as long as the lease lasts, and says if it cannot.
 
 --once-per is a minimum interval: it closes the lock, for all its users, for nine
 tenths of the period from the grant. 'holdfast lock reopen NAME' opens it early.
-A command that could not be started uses up no key and no period, but its key is
-reported as failed.
+A command that could not be started uses up no key and no period, but a server
+reports its key as failed.
 
 --engine uses a lock system that you already run, instead of 'holdfast serve':
   etcd://HOST:2379,HOST:2379,…[/PREFIX]   zk://HOST:2181,HOST:2181,…[/ROOT]

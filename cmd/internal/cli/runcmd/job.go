@@ -95,7 +95,7 @@ func splitCommand(cmd *cobra.Command, args []string) (name string, argv []string
 	dash := cmd.ArgsLenAtDash()
 	switch {
 	case dash < 0 && len(args) > 1:
-		return "", nil, exit.Usagef("put '--' before the command: %s %s -- %s", this, output.Printable(args[0]), output.Printable(strings.Join(args[1:], " ")))
+		return "", nil, flags.MissingDash(cmd, args)
 	case dash < 0 || len(args) == dash:
 		return "", nil, exit.Usagef("no command; usage: %s NAME [flags] -- CMD [ARG…]", this)
 	case dash == 0:

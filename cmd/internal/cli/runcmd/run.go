@@ -120,7 +120,7 @@ func (f *runFlags) request(cmd *cobra.Command, args []string, stderr *diag.Async
 	if err != nil {
 		return nil, err
 	}
-	schedule, err := f.parseSchedule(cmd, time.Now())
+	schedule, err := f.parseSchedule(cmd, stderr, time.Now())
 	if err != nil {
 		return nil, err
 	}

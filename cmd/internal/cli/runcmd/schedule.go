@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast"
+	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
@@ -28,7 +29,7 @@ type schedule struct {
 }
 
 // parseSchedule validates --schedule and --time-zone. It returns nil without them.
-func (f *runFlags) parseSchedule(cmd *cobra.Command, now time.Time) (*schedule, error) {
+func (f *runFlags) parseSchedule(cmd *cobra.Command, stderr *diag.AsyncWriter, now time.Time) (*schedule, error) {
 	expressions, zone := strings.Join(f.schedule, calendar.Separator), input.Clean(f.timeZone)
 	switch hasZone := cmd.Flags().Changed("time-zone"); {
 	case hasZone && (len(f.schedule) == 0 || zone == ""):
@@ -53,7 +54,11 @@ func (f *runFlags) parseSchedule(cmd *cobra.Command, now time.Time) (*schedule, 
 	if n := len(c.String()); n > holdfast.MaxLabel {
 		return nil, exit.Usagef("--schedule has %d bytes with its time zone; the limit is %d", n, holdfast.MaxLabel)
 	}
-	return &schedule{calendar: c, occurrence: c.Occurrence(now)}, nil
+	o := c.Occurrence(now)
+	if gap := o.Next.Sub(o.At); f.remember > 0 && f.remember < min(gap, maxPeriod) {
+		stderr.Printf("warning: --remember %v ends before the next occurrence, so this one could run twice; omit it, or give at least %v", f.remember, gap)
+	}
+	return &schedule{calendar: c, occurrence: o}, nil
 }
 
 // limitWait returns wait, but no more than the time until the next occurrence. 0 is no limit.

@@ -41,18 +41,20 @@ func (a *acquisition) skipped(why error) error {
 // keyUsed is the error of a run whose key has run, or is running.
 func (a *acquisition) keyUsed(run *cluster.Run) error {
 	refusal := fmt.Sprintf("lock %q is closed for this key: %s", a.name, render.RunText(*run))
-	switch run.Outcome {
-	case cluster.RunSucceeded:
-		if a.schedule != nil {
-			return exit.WithCode(exit.OK, exit.ErrSilent)
-		}
+	switch {
+	case run.Outcome == cluster.RunRunning:
+		return a.skipped(errors.New(refusal))
+	case run.Outcome == cluster.RunSucceeded && a.schedule != nil:
+		return exit.WithCode(exit.OK, exit.ErrSilent)
+	case run.Outcome == cluster.RunSucceeded:
 		return a.skipped(fmt.Errorf("%s; %s", refusal, a.clearAdvice()))
-	case cluster.RunFailed:
-		return a.skipped(fmt.Errorf("%s; to repeat it, add --retry-failed", refusal))
-	case cluster.RunLost: // never quiet: the work may not have begun
-		return exit.WithCode(a.conflictCode, fmt.Errorf("%s; to repeat it, add --retry-failed", refusal))
 	}
-	return a.skipped(errors.New(refusal))
+	why := fmt.Errorf("%s; to repeat it, add --retry-failed", refusal)
+	if run.Outcome == cluster.RunFailed && a.schedule == nil {
+		return a.skipped(why)
+	}
+	// Silence means success under a schedule, and nobody else reports a lost run.
+	return exit.WithCode(a.conflictCode, why)
 }
 
 // lockBusy is the error of a run that did not get its lock. That is a skip only if it has no key,
