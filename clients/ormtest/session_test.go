@@ -48,6 +48,12 @@ var sessionCases = []testCase{
 		steps: []step{guarded("a"), pause}, want: committed("a b"),
 		meanwhile: func(t *trial) { must(t.db.admin.Exec(`INSERT INTO guarded VALUES ('b')`))(t) },
 	},
+	{
+		name: "table lock after another's write", databases: []string{serializable},
+		steps:     []step{guarded("a"), pause, statement("LOCK TABLE plain")},
+		meanwhile: func(t *trial) { must(t.db.admin.Exec(`INSERT INTO plain VALUES ('b')`))(t) },
+		want:      outcome{kinds: []string{"other"}, mentions: "LOCK TABLE", rows: "b"},
+	},
 	{name: "local role", steps: []step{guarded("a"), becomeTenant, plain("b")}, want: committed("a b")},
 	{
 		name:  "local role, then stopped",

@@ -44,6 +44,33 @@ func TestOneInstallFencesAnyLock(t *testing.T) {
 	}
 }
 
+// The gate's query fixed the snapshot, so a block missed the writes that its LOCK TABLE had waited for.
+func TestLockTableUnderAnOlderSnapshot(t *testing.T) {
+	a := newApp(t)
+	const lock, write = `LOCK TABLE ledger IN SHARE MODE`, `INSERT INTO ledger (token) VALUES ('')`
+	fenced := a.fence(token(33))
+	for _, level := range []string{"REPEATABLE READ", "SERIALIZABLE"} {
+		begin := `BEGIN ISOLATION LEVEL ` + level
+		writer := a.connect(`BEGIN`, write)
+		s := a.connect(begin, fenced)
+		writer.run(`COMMIT`)
+		s.run(lock, increment).fails("25000", `COMMIT`)
+
+		for _, harmless := range [][2]string{
+			{`BEGIN; ` + fenced, lock},
+			{begin + `; ` + lock + `; ` + fenced, `TABLE ledger`},
+			{begin + `; ` + fenced, `TRUNCATE ledger`},
+			{begin + `; ` + fenced, `CREATE INDEX ON ledger (token)`},
+			{begin + `; ` + fenced, write},
+		} {
+			s.run(harmless[0])
+			writer.run(`SELECT pg_current_xact_id()`)
+			s.run(harmless[1], `COMMIT`)
+		}
+	}
+	a.wantCounter(0)
+}
+
 func TestFenceKeepsEveryCheck(t *testing.T) {
 	a, other := newApp(t), newApp(t)
 	a.endNobody()

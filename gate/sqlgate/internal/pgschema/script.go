@@ -33,7 +33,7 @@ func Install(schema string) string { return strings.ReplaceAll(script(), Default
 func Tables(schema string) string { return strings.ReplaceAll(read("tables"), Default, schema) }
 
 var script = sync.OnceValue(func() string {
-	functions := read("settings", "options", "tokens", "arm", "fence", "carry", "guard", "template", "bypass", "move", "join", "evict")
+	functions := read("settings", "options", "tokens", "arm", "snapshot", "fence", "carry", "guard", "template", "bypass", "move", "join", "evict")
 	routine := regexp.MustCompile(`(?ms)^CREATE OR REPLACE \w+ "holdfast"\.(\w+)\(.*?\$body\$(.*?)\$body\$`)
 	var names, bodies []string
 	for _, m := range routine.FindAllStringSubmatch(functions, -1) {

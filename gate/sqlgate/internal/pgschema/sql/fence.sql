@@ -41,6 +41,9 @@ BEGIN
 		RETURN own;
 	ELSIF fenced[1] IS DISTINCT FROM own THEN
 		fenced := ARRAY[own];
+		IF current_setting('transaction_isolation') <> 'read committed' THEN
+			PERFORM "holdfast".holdfast_guard_snapshot_watch();
+		END IF;
 	END IF;
 	idle := nullif(idle, '0');
 	FOREACH token IN ARRAY tokens LOOP
@@ -88,6 +91,7 @@ LANGUAGE plpgsql AS $body$
 BEGIN
 	PERFORM pg_advisory_xact_lock_shared(hashtextextended('"holdfast" ' || its_lock, its_slot) # limited::int);
 	IF current_setting('transaction_isolation') <> 'read committed' THEN
+		PERFORM "holdfast".holdfast_guard_snapshot_watch();
 		INSERT INTO "holdfast".holdfast_gate_intent SELECT * FROM "holdfast".holdfast_gate_intent AS i
 		WHERE i.lock = its_lock AND i.domain = its_domain AND i.slot = its_slot ON CONFLICT DO NOTHING;
 	END IF;

@@ -32,6 +32,7 @@ END IF;
 evicts := (SELECT count(*) FROM pg_constraint WHERE conname = 'holdfast_evict' AND connamespace = to_regnamespace('"holdfast"')) = 3;
 -- Only their owner may replace the functions, and other roles install guards too. So compare them first.
 IF NOT evicts OR to_regclass('"holdfast".holdfast_join_lock') IS NULL OR to_regclass('"holdfast".holdfast_join_session') IS NULL OR to_regclass('"holdfast".holdfast_guard_lock') IS NULL
+OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('"holdfast".holdfast_guard_snapshot_queue'))
 OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('"holdfast".holdfast_guard_carried')) OR (
 	SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex')
 	FROM pg_proc, replace(replace(prosrc, '"holdfast"', ''), chr(13), '') AS body

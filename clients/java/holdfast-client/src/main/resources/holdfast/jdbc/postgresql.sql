@@ -7,7 +7,7 @@ DECLARE
 	advice text := CASE WHEN NOT pg_has_role(gate_owner, 'USAGE') THEN format(
 		' (the gate belongs to role %1$s, which installed or first armed it; GRANT %1$s TO %2$I lets this role install too)', gate_owner, current_user) ELSE '' END;
 	previous_messages text := current_setting('client_min_messages');
-	routines name[] := '{holdfast_guard_limit,holdfast_guard_durable,holdfast_guard_session,holdfast_guard_save_options,holdfast_guard_configure,holdfast_guard_name,holdfast_guard_parse,holdfast_guard_judge,holdfast_guard_store_intent,holdfast_guard_end,holdfast_guard_drain,holdfast_guard_end_stalled,holdfast_guard_store_mark,holdfast_guard_supersede,holdfast_guard_try_arm,holdfast_arm,holdfast_arm,holdfast_guard_announce,holdfast_guard_raise,holdfast_guard_try_admit,holdfast_fence,holdfast_guard_enter,holdfast_carry,holdfast_guard_commit,holdfast_guard_unpinned,holdfast_guard_admit,holdfast_guard_defer,holdfast_guard_fenced_earlier,holdfast_guard,holdfast_guard_family,holdfast_guard_triggers,holdfast_guard_install,holdfast_guard_replace,holdfast_guard_remove,holdfast_guard_row,holdfast_guard_verdict,holdfast_guard_group,holdfast_guard_pattern,holdfast_guard_templated,holdfast_guard_unique,holdfast_guard_rows,holdfast_guard_token_columns,holdfast_unguarded,holdfast_guard_bypassed,holdfast_guard_add_bypass,holdfast_guard_move,holdfast_join_activity,holdfast_join_started,holdfast_join_token,holdfast_join_register,holdfast_join,holdfast_leave,holdfast_evict_limit,holdfast_evict_signal,holdfast_evict_session,holdfast_evict_pause,holdfast_evict_sessions,holdfast_evict_transactions,holdfast_evict_check_snapshot,holdfast_evict_commit,holdfast_evict_defer,holdfast_evict_on_raise,holdfast_evict_on_move,holdfast_evict_own}';
+	routines name[] := '{holdfast_guard_limit,holdfast_guard_durable,holdfast_guard_session,holdfast_guard_save_options,holdfast_guard_configure,holdfast_guard_name,holdfast_guard_parse,holdfast_guard_judge,holdfast_guard_store_intent,holdfast_guard_end,holdfast_guard_drain,holdfast_guard_end_stalled,holdfast_guard_store_mark,holdfast_guard_supersede,holdfast_guard_try_arm,holdfast_arm,holdfast_arm,holdfast_guard_announce,holdfast_guard_raise,holdfast_guard_snapshot_locked,holdfast_guard_snapshot_outdated,holdfast_guard_snapshot_commit,holdfast_guard_snapshot_watch,holdfast_guard_try_admit,holdfast_fence,holdfast_guard_enter,holdfast_carry,holdfast_guard_commit,holdfast_guard_unpinned,holdfast_guard_admit,holdfast_guard_defer,holdfast_guard_fenced_earlier,holdfast_guard,holdfast_guard_family,holdfast_guard_triggers,holdfast_guard_install,holdfast_guard_replace,holdfast_guard_remove,holdfast_guard_row,holdfast_guard_verdict,holdfast_guard_group,holdfast_guard_pattern,holdfast_guard_templated,holdfast_guard_unique,holdfast_guard_rows,holdfast_guard_token_columns,holdfast_unguarded,holdfast_guard_bypassed,holdfast_guard_add_bypass,holdfast_guard_move,holdfast_join_activity,holdfast_join_started,holdfast_join_token,holdfast_join_register,holdfast_join,holdfast_leave,holdfast_evict_limit,holdfast_evict_signal,holdfast_evict_session,holdfast_evict_pause,holdfast_evict_sessions,holdfast_evict_transactions,holdfast_evict_check_snapshot,holdfast_evict_commit,holdfast_evict_defer,holdfast_evict_on_raise,holdfast_evict_on_move,holdfast_evict_own}';
 	existing oid[] := ARRAY(SELECT oid FROM pg_proc WHERE pronamespace = namespace);
 	evicts boolean;
 BEGIN
@@ -176,11 +176,12 @@ END;
 evicts := (SELECT count(*) FROM pg_constraint WHERE conname = 'holdfast_evict' AND connamespace = to_regnamespace('"holdfast"')) = 3;
 -- Only their owner may replace the functions, and other roles install guards too. So compare them first.
 IF NOT evicts OR to_regclass('"holdfast".holdfast_join_lock') IS NULL OR to_regclass('"holdfast".holdfast_join_session') IS NULL OR to_regclass('"holdfast".holdfast_guard_lock') IS NULL
+OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('"holdfast".holdfast_guard_snapshot_queue'))
 OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('"holdfast".holdfast_guard_carried')) OR (
 	SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex')
 	FROM pg_proc, replace(replace(prosrc, '"holdfast"', ''), chr(13), '') AS body
 	WHERE pronamespace = to_regnamespace('"holdfast"') AND proname = ANY (routines)
-) IS DISTINCT FROM 'f6b962d958ff0dc9522fa7343e9ccddd18ae0f4d79ac2169a0b744b778518b03' THEN
+) IS DISTINCT FROM 'c1f40c4b901d26661ddb7a00e54c93b47f97e960a5535756e6d19e75e83ad1be' THEN
 BEGIN
 IF gate_owner IS NOT NULL AND to_regproc('"holdfast".holdfast_fence') IS NULL THEN
 	RAISE WARNING 'holdfast: this upgrade removes the default time limits of fenced transactions in current clients. The next holder ends an older transaction instead, which needs the same login role or pg_signal_backend. Set an idle limit while older releases take the same locks.';
@@ -553,6 +554,77 @@ BEGIN
 END
 $body$;
 
+-- Refusing LOCK TABLE under a snapshot that the gate has started.
+--
+-- Above READ COMMITTED, a transaction that begins with LOCK TABLE sees every write to that table. In a
+-- fenced block, the gate's own query comes first and fixes the snapshot. No statement can avoid that,
+-- so the commit fails if the block may have missed such a write.
+
+-- A table that this transaction has locked against writers, or null.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_snapshot_locked() RETURNS oid LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off AS $body$
+BEGIN
+	RETURN (SELECT l.relation FROM pg_locks AS l WHERE l.pid = pg_backend_pid() AND l.locktype = 'relation'
+		AND l.mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
+		AND (SELECT c.relkind IN ('r', 'p') AND c.relpersistence <> 't' FROM pg_class AS c WHERE c.oid = l.relation) LIMIT 1);
+END
+$body$;
+
+-- Reports whether a transaction has committed that the snapshot hides.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_snapshot_outdated() RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+DECLARE
+	later bigint := pg_snapshot_xmax(pg_current_snapshot())::text;
+BEGIN
+	IF EXISTS (SELECT FROM pg_snapshot_xip(pg_current_snapshot()) AS id WHERE pg_xact_status(id) = 'committed') THEN
+		RETURN true;
+	END IF;
+	WHILE pg_xact_status(later::text::xid8) <> 'committed' LOOP
+		later := later + 1;
+	END LOOP;
+	RETURN true;
+EXCEPTION WHEN invalid_parameter_value THEN
+	RETURN false; -- the loop has passed the newest transaction
+END
+$body$;
+
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_snapshot_commit() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+DECLARE
+	locked oid := "holdfast".holdfast_guard_snapshot_locked();
+BEGIN
+	IF locked IS NULL THEN
+		RETURN NULL;
+	END IF;
+	-- DDL and TRUNCATE take the same locks. Visible rows that are no older than this transaction are its own.
+	IF NOT EXISTS (SELECT FROM (SELECT xmin FROM pg_class WHERE relpersistence <> 't' UNION ALL SELECT xmin FROM pg_attribute WHERE attrelid = locked
+		UNION ALL SELECT xmin FROM pg_trigger WHERE tgrelid = locked UNION ALL SELECT xmin FROM pg_constraint WHERE locked IN (conrelid, confrelid)) AS o (id)
+		WHERE age(o.id) BETWEEN -1000000 AND 0) AND "holdfast".holdfast_guard_snapshot_outdated() THEN
+		RAISE EXCEPTION 'holdfast: the snapshot of this fenced block is older than its LOCK TABLE %, so it may have missed writes: use READ COMMITTED, or fence the whole job', locked::regclass
+		USING ERRCODE = 'invalid_transaction_state';
+	END IF;
+	RETURN NULL;
+END
+$body$;
+
+-- Queues that trigger in the manner of holdfast_guard_admit, unless LOCK TABLE has come first.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_snapshot_watch() RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_tidscan = on SET jit = off AS $body$
+DECLARE
+	place tid;
+BEGIN
+	IF current_setting('transaction_isolation') <> 'read uncommitted' AND "holdfast".holdfast_guard_snapshot_locked() IS NULL THEN
+		INSERT INTO "holdfast".holdfast_guard_snapshot_queue AS q DEFAULT VALUES RETURNING q.ctid INTO place;
+		DELETE FROM "holdfast".holdfast_guard_snapshot_queue AS q WHERE q.ctid = place;
+	END IF;
+END
+$body$;
+
+IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('"holdfast".holdfast_guard_snapshot_queue')) THEN
+	CREATE UNLOGGED TABLE IF NOT EXISTS "holdfast".holdfast_guard_snapshot_queue (unused boolean);
+	GRANT SELECT, INSERT, DELETE ON "holdfast".holdfast_guard_snapshot_queue TO PUBLIC; -- it keeps no rows
+	CREATE CONSTRAINT TRIGGER holdfast_guard_snapshot_commit AFTER INSERT ON "holdfast".holdfast_guard_snapshot_queue
+	DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION "holdfast".holdfast_guard_snapshot_commit();
+	ALTER TABLE "holdfast".holdfast_guard_snapshot_queue ENABLE ALWAYS TRIGGER holdfast_guard_snapshot_commit;
+END IF;
+
 -- Fencing a transaction.
 --
 -- A shared advisory lock tags the transaction, so that a successor can find and end it. The tag is
@@ -596,6 +668,9 @@ BEGIN
 		RETURN own;
 	ELSIF fenced[1] IS DISTINCT FROM own THEN
 		fenced := ARRAY[own];
+		IF current_setting('transaction_isolation') <> 'read committed' THEN
+			PERFORM "holdfast".holdfast_guard_snapshot_watch();
+		END IF;
 	END IF;
 	idle := nullif(idle, '0');
 	FOREACH token IN ARRAY tokens LOOP
@@ -643,6 +718,7 @@ LANGUAGE plpgsql AS $body$
 BEGIN
 	PERFORM pg_advisory_xact_lock_shared(hashtextextended('"holdfast" ' || its_lock, its_slot) # limited::int);
 	IF current_setting('transaction_isolation') <> 'read committed' THEN
+		PERFORM "holdfast".holdfast_guard_snapshot_watch();
 		INSERT INTO "holdfast".holdfast_gate_intent SELECT * FROM "holdfast".holdfast_gate_intent AS i
 		WHERE i.lock = its_lock AND i.domain = its_domain AND i.slot = its_slot ON CONFLICT DO NOTHING;
 	END IF;
