@@ -22,6 +22,7 @@ import holdfast.internal.session.Acquirer;
 import holdfast.internal.session.DefaultGrant;
 import holdfast.internal.session.Sessions;
 import holdfast.internal.session.Want;
+import java.time.Duration;
 import java.util.Base64;
 import java.util.Collection;
 import java.util.HashMap;
@@ -69,6 +70,19 @@ public final class DefaultClient implements HoldfastClient {
   @Override
   public Optional<Grant> tryAcquire(String name, LockOptions options) throws InterruptedException {
     return Optional.ofNullable(acquirer.tryAcquire(new Want(name, options), waitOf(options, 0)));
+  }
+
+  /**
+   * Tries a lock whose lease lasts for the whole term, and is renewed only for a later {@link
+   * Grant#expireAfter}. If this process dies, the lock opens shortly after the term, however late
+   * in it that happens.
+   *
+   * @throws holdfast.LimitException if the client or the service allows no such session
+   */
+  public Optional<Grant> tryAcquireFor(Duration term, String name, LockOptions options)
+      throws InterruptedException {
+    Want want = new Want(name, options, /* candidate= */ false, term);
+    return Optional.ofNullable(acquirer.tryAcquire(want, 0));
   }
 
   @Override
@@ -124,7 +138,7 @@ public final class DefaultClient implements HoldfastClient {
   @Override
   public <E extends Exception> void campaign(String name, LockOptions options, LockedTask<E> work)
       throws E, InterruptedException {
-    Want want = new Want(name, options, /* candidate= */ true);
+    Want want = new Want(name, options, /* candidate= */ true, Duration.ZERO);
     new Campaign(sessions, acquirer, want).run(requireNonNull(work, "work"));
   }
 

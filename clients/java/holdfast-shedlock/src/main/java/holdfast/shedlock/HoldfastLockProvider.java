@@ -12,6 +12,7 @@ import holdfast.LimitException;
 import holdfast.LockOptions;
 import holdfast.UnavailableException;
 import holdfast.internal.Checks;
+import holdfast.internal.DefaultClient;
 import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
@@ -38,7 +39,7 @@ import org.jspecify.annotations.Nullable;
  *
  * <p>A job that outlasts {@code lockAtMostFor} loses its grant. If a job with a gate is paused or
  * dead, its lock is freed after the client's TTL, but not before {@code lockAtLeastFor} has passed.
- * A job without a gate has {@code lockAtMostFor} as its TTL: see {@link #withEarlyTakeover}.
+ * A job without a gate keeps its lock for {@code lockAtMostFor}: see {@link #withEarlyTakeover}.
  */
 public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoCloseable {
   private static final Duration MAX_TTL = Duration.ofDays(1);
@@ -94,8 +95,8 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
 
   /**
    * Returns a copy that lets another node take over exactly these locks after the client's TTL. The
-   * others outlive the last contact with their holder by {@code lockAtMostFor}. Leave out jobs with
-   * effects that no gate can refuse, such as sending mail.
+   * others stay held until their {@code lockAtMostFor} has passed. Leave out jobs with effects that
+   * no gate can refuse, such as sending mail.
    *
    * @param names tests a lock's name; by default, the locks that have a gate pass
    */
@@ -154,7 +155,7 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
       Optional<Grant> grant =
           early ? client.tryAcquire(name, options) : acquireFor(limit, name, options);
       if (grant.isPresent()) {
-        lock = JobLock.start(grant.get(), other, limit);
+        lock = JobLock.start(grant.get(), other, configuration);
       }
       return lock;
     } catch (InterruptedException e) {
@@ -170,6 +171,13 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
   /** Keeps others out for the limit if this process stops, as far as the service allows that. */
   private Optional<Grant> acquireFor(Duration limit, String name, LockOptions options)
       throws InterruptedException {
+    if (client instanceof DefaultClient own && !limit.isZero()) {
+      try {
+        return own.tryAcquireFor(limit, name, options);
+      } catch (LimitException e) {
+        // The other ways count the limit from the last contact, so a dead node costs more time.
+      }
+    }
     // A long TTL is better than a lock-delay: a job that continues after a pause or an outage
     // can still commit, and its unlock opens the lock at once.
     Duration ttl = shorter(limit, MAX_TTL);

@@ -2,6 +2,7 @@ package holdfast.shedlock;
 
 import holdfast.Grant;
 import holdfast.LockLostException;
+import holdfast.internal.session.DefaultGrant;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.Optional;
@@ -16,32 +17,35 @@ final class JobLock implements SimpleLock {
 
   private final Grant grant;
   private final @Nullable PreviousLock previous;
-  private final long createdNanos = System.nanoTime();
+  private final Instant periodEnd;
 
-  // A period cannot be made longer, so the minimum of an extension delays the release.
-  private final Duration minimumHold;
+  // A period cannot be changed, so the minimum of an extension delays the release.
+  private volatile long minimumNanos;
+  private volatile long extendedAt;
 
   private volatile Grant.Scope scope;
   private volatile boolean valid = true;
 
   private JobLock(
-      Grant grant, @Nullable PreviousLock previous, Grant.Scope scope, Duration minimumHold) {
+      Grant grant, @Nullable PreviousLock previous, Grant.Scope scope, Instant periodEnd) {
     this.grant = grant;
     this.previous = previous;
     this.scope = scope;
-    this.minimumHold = minimumHold;
+    this.periodEnd = periodEnd;
   }
 
   /** Makes the grant current. If that fails, the grant is released. */
-  static Optional<SimpleLock> start(Grant grant, @Nullable PreviousLock previous, Duration limit) {
+  static Optional<SimpleLock> start(
+      Grant grant, @Nullable PreviousLock previous, LockConfiguration limits) {
     Grant.Scope scope = null;
     try {
-      grant.expireAfter(limit);
+      grant.expireAfter(limits.getLockAtMostFor());
       scope = grant.makeCurrent();
       if (HAS_SPRING_WEB) {
         WebRequests.closeAfterRequest(scope);
       }
-      return Optional.of(new JobLock(grant, previous, scope, Duration.ZERO));
+      return Optional.of(
+          new JobLock(grant, previous, scope, Instant.now().plus(limits.getLockAtLeastFor())));
     } catch (RuntimeException | Error e) {
       if (scope != null) {
         scope.close();
@@ -69,14 +73,11 @@ final class JobLock implements SimpleLock {
     requireValid();
     valid = false;
     scope.close();
-    Duration remaining =
-        minimumHold.isZero() // nothing is allocated then, so a full heap cannot stop the release
-            ? minimumHold
-            : minimumHold.minusNanos(System.nanoTime() - createdNanos);
-    if (remaining.isNegative() || remaining.isZero()) {
-      grant.release();
+    long remaining = minimumNanos == 0 ? 0 : minimumNanos - (System.nanoTime() - extendedAt);
+    if (remaining <= 0) {
+      grant.release(); // nothing is allocated, so a full heap cannot stop it
     } else {
-      grant.releaseAfter(remaining);
+      grant.releaseAfter(Duration.ofNanos(remaining));
     }
     if (previous != null) {
       previous.unlock();
@@ -99,8 +100,14 @@ final class JobLock implements SimpleLock {
     } catch (LockLostException e) {
       return Optional.empty();
     }
+    if (limits.getLockAtLeastUntil().isBefore(periodEnd) && grant instanceof DefaultGrant own) {
+      own.endPeriod();
+    }
     valid = false;
-    return Optional.of(new JobLock(grant, previous, scope, limits.getLockAtLeastFor()));
+    JobLock extended = new JobLock(grant, previous, scope, periodEnd);
+    extended.minimumNanos = lockAtLeastFor.toNanos();
+    extended.extendedAt = System.nanoTime();
+    return Optional.of(extended);
   }
 
   private void requireValid() {

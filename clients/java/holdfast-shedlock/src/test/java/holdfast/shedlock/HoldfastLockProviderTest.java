@@ -31,6 +31,7 @@ import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.support.LockException;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.api.parallel.Execution;
@@ -231,6 +232,24 @@ class HoldfastLockProviderTest {
         assertEquals(freeAfterALoss, isFree(limited));
         lock.unlock();
       }
+    }
+  }
+
+  // Its lease is not renewed while it covers the limit, and only renewals reported a revocation.
+  @Test
+  @Tag("full")
+  void jobOutlivesItsFirstLimitOnlyIfExtendedAndHearsOfARevocation() throws InterruptedException {
+    try (HoldfastClient brief = connect(TestServer.shared(), Duration.ofSeconds(12))) {
+      SimpleLock lock =
+          new HoldfastLockProvider(brief).lock(limits(Duration.ofSeconds(12), ZERO)).orElseThrow();
+      lock = lock.extend(HOUR, ZERO).orElseThrow();
+      assertFalse(Grant.current(name).awaitLoss(Duration.ofSeconds(15)));
+      lock.unlock();
+
+      lock = new HoldfastLockProvider(brief).lock(limits(HOUR, ZERO)).orElseThrow();
+      TestServer.shared().cli("lock", "revoke", name, "--token", Grant.current(name).token());
+      assertTrue(Grant.current(name).awaitLoss(TestServer.PATIENCE));
+      lock.unlock();
     }
   }
 

@@ -22,6 +22,7 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
   final Hold hold;
   private final Sessions client;
   private final Session session;
+  private final GrantHistory history;
   private @Nullable RevocationLookup revocationLookup;
 
   DefaultGrant(Sessions client, Hold hold) {
@@ -29,6 +30,7 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
     this.client = client;
     this.hold = hold;
     session = hold.session;
+    history = new GrantHistory(client, hold);
   }
 
   /** Makes the grant current, and records that only this thread will release it. */
@@ -46,6 +48,21 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
   public boolean isRevoked() {
     revocationLookup().refresh();
     return hold.revoked;
+  }
+
+  /** Returns the means to ask about the lock's other grants. */
+  public GrantHistory history() {
+    return history;
+  }
+
+  /** Ends the period for which this grant has closed its lock. A failure is only logged. */
+  public void endPeriod() {
+    Call call = session.submit(Method.REFUND_PERIOD, "\"token\":" + Json.quote(token()));
+    Call.Reply reply = call.reply().awaitUninterruptibly(session.settings.patience());
+    if (reply == null || reply.error() != null) {
+      session.workers.warn(
+          "lock " + Checks.quote(name()) + " may stay closed for its first period");
+    }
   }
 
   @Override
@@ -125,6 +142,7 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
     check();
     hold.expiresAt = Clock.now() + nanos;
     scheduleExpiry(hold, nanos);
+    session.coverLimits();
   }
 
   @Override

@@ -89,6 +89,12 @@ final class Lease {
     }
   }
 
+  /** Returns whether there are holds, and each is given up well before the deadline. */
+  boolean outlastsHolds() {
+    long latest = term().deadline() - Clock.SECOND / 2;
+    return !holds.isEmpty() && holds.values().stream().allMatch(hold -> hold.expiresAt < latest);
+  }
+
   /** Records the cause to report if the deadline passes. */
   void renewalFailed(String cause) {
     if (remaining() > 0) {

@@ -3,6 +3,7 @@ package holdfast.internal.session;
 import holdfast.internal.Backoff;
 import holdfast.internal.Clock;
 import holdfast.internal.config.Settings;
+import holdfast.internal.rpc.Json;
 import holdfast.internal.rpc.Method;
 import holdfast.internal.rpc.Pool;
 import holdfast.internal.rpc.Rpc;
@@ -19,13 +20,22 @@ final class Renewer implements Runnable {
   private final Pool pool;
   private final Lease lease;
   private final String body;
+  private final boolean forTerm;
   private final AtomicBoolean hurried = new AtomicBoolean();
   private volatile @Nullable Thread thread;
   private long dueAt;
   private int failures;
   private int timeouts;
 
-  Renewer(Settings settings, Rpc rpc, Pool pool, Lease lease, SessionRef session, long openedAt) {
+  Renewer(
+      Settings settings,
+      Rpc rpc,
+      Pool pool,
+      Lease lease,
+      SessionRef session,
+      long openedAt,
+      boolean forTerm) {
+    this.forTerm = forTerm;
     this.settings = settings;
     this.rpc = rpc;
     this.pool = pool;
@@ -47,7 +57,11 @@ final class Renewer implements Runnable {
     while (!lease.ended.isSet()) {
       try {
         long pause = dueAt - Clock.now();
-        if (hurried.getAndSet(false) || pause <= 0) {
+        if (hurried.getAndSet(false)) {
+          renew();
+        } else if (pause <= 0 && forTerm && lease.outlastsHolds() && holdsAreIntact()) {
+          dueAt = Clock.now() + settings.interval();
+        } else if (pause <= 0) {
           renew();
         } else {
           Thread.interrupted(); // a stray interrupt would make every pause end at once
@@ -59,6 +73,24 @@ final class Renewer implements Runnable {
       }
     }
     pool.clear();
+  }
+
+  /** Looks for a revocation without a keepalive, which would prolong the lease. */
+  private boolean holdsAreIntact() {
+    try {
+      for (Hold hold : lease.holds()) {
+        String request = "{\"lock\":" + Json.quote(hold.want.name()) + ",\"queueLimit\":1}";
+        Json state =
+            rpc.call(Method.GET_LOCK, request, pool, rpc.callTimeout(1), lease.ended::isSet);
+        if (state.object("lock").objects("holders").stream()
+            .noneMatch(each -> each.number("grant") == hold.number && !each.flag("revoked"))) {
+          return false;
+        }
+      }
+      return true;
+    } catch (RpcException e) {
+      return false;
+    }
   }
 
   private void renew() {

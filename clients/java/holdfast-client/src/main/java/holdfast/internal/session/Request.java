@@ -65,7 +65,10 @@ final class Request {
   Hold run() throws InterruptedException {
     for (int attempt = 1; ; attempt++) {
       checkCaller();
-      Session session = sessions.retain(want.options().getMinTtl());
+      Session session =
+          want.term().isZero()
+              ? sessions.retain(want.options().getMinTtl())
+              : sessions.retainForTerm(want.term());
       try {
         awaitOpening(session);
         checkOnceForSupport();

@@ -54,10 +54,12 @@ final class Session {
 
   private final Rpc rpc;
   private final long ttl;
+  private final boolean forTerm;
   private final AtomicInteger users = new AtomicInteger();
   private final ReferenceQueue<Object> dropped = new ReferenceQueue<>();
   private volatile long lastUsedAt = Clock.now();
   private volatile @Nullable Channel channel;
+  private volatile @Nullable Renewer renewer;
   private volatile boolean closing;
   private volatile boolean aborted;
 
@@ -70,14 +72,47 @@ final class Session {
     }
   }
 
-  /** A longer TTL than the settings' changes only the deadline, and not the pace of any call. */
-  Session(Settings settings, long ttl, Rpc rpc, Workers workers, Statistics statistics) {
+  /**
+   * A longer TTL than the settings' changes only the deadline, and not the pace of any call.
+   *
+   * @param forTerm whether the lease is renewed only if its holder's limit needs that
+   */
+  Session(
+      Settings settings,
+      long ttl,
+      boolean forTerm,
+      Rpc rpc,
+      Workers workers,
+      Statistics statistics) {
+    this.forTerm = forTerm;
     this.ttl = ttl;
     this.settings = settings;
     this.rpc = rpc;
     this.workers = workers;
-    lease = new Lease(ttl - Settings.margin(ttl), workers::warn, statistics);
+    long margin = forTerm ? ttl / 100 : Settings.margin(ttl);
+    lease = new Lease(ttl - margin, workers::warn, statistics);
     lease.ended.onSet(() -> opened.set(false));
+  }
+
+  /**
+   * Returns a TTL whose lease outlasts a term by a second. Its margin is only 1%, because a dead
+   * holder's lock must open before the next period of a job whose term is nearly that period.
+   */
+  static long ttlForTerm(long term) {
+    return (term + Clock.SECOND) / 99 * 100;
+  }
+
+  /** Like {@link #retain}, if the session is idle and its lease is still nearly whole. */
+  boolean retainAlone() {
+    return lease.remaining() > ttl / 10 * 9 && users.compareAndSet(0, 1);
+  }
+
+  /** Renews at once if the lease for a term would end before its holder's new limit. */
+  void coverLimits() {
+    Renewer running = renewer;
+    if (forTerm && running != null && !lease.outlastsHolds()) {
+      running.hurry();
+    }
   }
 
   /** Keeps the session from ending as idle. Returns false if it can no longer be used. */
@@ -274,7 +309,8 @@ final class Session {
         SessionRef ref = new SessionRef(answer.message().number("sessionId"), secret);
         openFailure = null;
         lease.renew(answer.sentAt(), Json.EMPTY);
-        startThreads(ref, new Renewer(settings, rpc, reserved, lease, ref, answer.sentAt()));
+        renewer = new Renewer(settings, rpc, reserved, lease, ref, answer.sentAt(), forTerm);
+        startThreads(ref, renewer);
         return ref;
       } catch (RpcException e) {
         // If an earlier attempt's session has already expired, another secret is needed.

@@ -16,7 +16,7 @@ import holdfast.internal.rpc.Rpc;
 import holdfast.internal.rpc.RpcException;
 import java.time.Duration;
 import java.util.List;
-import java.util.Map;
+import java.util.NavigableMap;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
@@ -30,6 +30,8 @@ import org.jspecify.annotations.Nullable;
  */
 public final class Sessions {
   private static final int MAX_TTLS = 64;
+  private static final int MAX_TERMS = 32;
+  private static final long MAX_TTL = Clock.nanos(Duration.ofDays(1));
   private static final long POLL = 2 * Clock.MILLISECOND;
   // How long work that has outlasted the grace keeps its locks after it was told.
   private static final long STOP_TIME = Clock.SECOND;
@@ -43,7 +45,9 @@ public final class Sessions {
   final Settings settings;
   final Rpc rpc;
   private final Workers workers = new Workers();
-  private final Map<Long, Session> current = new ConcurrentSkipListMap<>();
+
+  // By TTL. The sessions for terms have negative keys.
+  private final NavigableMap<Long, Session> current = new ConcurrentSkipListMap<>();
   private volatile @Nullable Session latest;
   private final Set<Session> unfinished = ConcurrentHashMap.newKeySet();
   private final Outcome<Boolean> closing = new Outcome<>();
@@ -179,15 +183,35 @@ public final class Sessions {
         }
         current.remove(ttl, session);
       }
-      if (ttl != settings.ttl() && current.size() > MAX_TTLS) {
+      if (ttl != settings.ttl() && current.tailMap(0L).size() > MAX_TTLS) {
         throw new LimitException("the client already uses " + MAX_TTLS + " values of minTtl");
       }
-      Session next = new Session(settings, ttl, rpc, workers, statistics);
+      Session next = new Session(settings, ttl, /* forTerm= */ false, rpc, workers, statistics);
       if (next.retain() && current.putIfAbsent(ttl, next) == null) {
         start(next, ttl);
         return next;
       }
     }
+  }
+
+  /** Returns a session that no other hold uses, because that one's renewals would prolong this. */
+  Session retainForTerm(Duration term) {
+    long ttl = Math.max(settings.ttl(), Session.ttlForTerm(Clock.nanos(term)));
+    for (long key = -ttl; key < MAX_TERMS - ttl && ttl <= MAX_TTL; key++) {
+      checkOpen();
+      Session session = current.get(key);
+      if (session != null && session.retainAlone()) {
+        return session;
+      }
+      if (session == null && current.headMap(0L).size() < MAX_TERMS) {
+        Session next = new Session(settings, ttl, /* forTerm= */ true, rpc, workers, statistics);
+        if (next.retain() && current.putIfAbsent(key, next) == null) {
+          start(next, key);
+          return next;
+        }
+      }
+    }
+    throw new LimitException("the client has no session for a term of " + term);
   }
 
   /** Runs a blocking call on one of the client's threads, where no interrupt can reach it. */
@@ -223,16 +247,16 @@ public final class Sessions {
     }
   }
 
-  private void start(Session session, long ttl) {
+  private void start(Session session, long key) {
     latest = session;
     try {
-      session.finished.onSet(() -> current.remove(ttl, session));
+      session.finished.onSet(() -> current.remove(key, session));
       session.finished.onSet(() -> unfinished.remove(session));
       unfinished.add(session);
       checkOpen(); // closing may not have seen this session
       workers.start("session", session::run);
     } catch (Throwable t) {
-      current.remove(ttl, session);
+      current.remove(key, session);
       session.opened.set(false);
       session.finished.set(true);
       throw t;

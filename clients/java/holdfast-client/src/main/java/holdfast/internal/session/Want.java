@@ -17,8 +17,9 @@ import java.util.Map;
  * @param name the lock's name
  * @param options its options, apart from the wait
  * @param candidate whether it is for an election
+ * @param term how long the holder intends to keep the lock at most, or zero if it has not said
  */
-public record Want(String name, LockOptions options, boolean candidate) {
+public record Want(String name, LockOptions options, boolean candidate, Duration term) {
   private static final int MAX_SET_SIZE = 1000;
   private static final int CONFIRM_VERSION = 10;
 
@@ -35,9 +36,9 @@ public record Want(String name, LockOptions options, boolean candidate) {
     }
   }
 
-  /** Asks for a lock outside an election. */
+  /** Asks for a lock outside an election, and without a term. */
   public Want(String name, LockOptions options) {
-    this(name, options, false);
+    this(name, options, false, Duration.ZERO);
   }
 
   /** Returns the members of a set in the order of acquisition. */

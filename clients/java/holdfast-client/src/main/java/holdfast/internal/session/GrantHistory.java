@@ -1,0 +1,69 @@
+package holdfast.internal.session;
+
+import holdfast.internal.Clock;
+import holdfast.internal.Outcome;
+import holdfast.internal.rpc.Json;
+import holdfast.internal.rpc.Method;
+import holdfast.internal.rpc.RpcException;
+import java.util.Optional;
+import java.util.stream.Stream;
+
+/** Asks the service about the grants before and after one. Each answer takes a call. */
+public final class GrantHistory {
+  private static final int PAUSES_AFTER_FAILURE = 10;
+
+  private final Sessions client;
+  private final Hold hold;
+  private volatile long retryAt = Clock.now();
+
+  GrantHistory(Sessions client, Hold hold) {
+    this.client = client;
+    this.hold = hold;
+  }
+
+  /** Returns whether the lock was granted again, or nothing if the service does not tell. */
+  public Optional<Boolean> hasSuccessor() {
+    return inspect()
+        .map(
+            inspection ->
+                Stream.concat(
+                        inspection.object("lock").objects("holders").stream(), endings(inspection))
+                    .anyMatch(other -> other.number("tokenNumber") > hold.tokenNumber));
+  }
+
+  /** Returns whether the previous holder is known to have finished while it had the lock. */
+  public boolean followsRelease() {
+    return inspect()
+        .flatMap(inspection -> endings(inspection).findFirst())
+        .filter(latest -> latest.text("cause").equals("released") && !latest.flag("failed"))
+        .isPresent();
+  }
+
+  private static Stream<Json> endings(Json inspection) {
+    return inspection.objects("ended").stream().map(ended -> ended.object("event"));
+  }
+
+  private Optional<Json> inspect() {
+    // The permits of a semaphore do not succeed each other. An outage must not delay every call.
+    if (hold.want.options().getLimit() > 1 || Clock.now() < retryAt) {
+      return Optional.empty();
+    }
+    String request = "{\"lock\":" + Json.quote(hold.want.name()) + "}";
+    Outcome<Json> answer = new Outcome<>();
+    hold.session.workers.runShort(
+        () -> {
+          try {
+            answer.set(client.search(Method.INSPECT_LOCK, request, answer::isSet));
+          } catch (RpcException e) {
+            answer.set(Json.EMPTY);
+          }
+        });
+    Json inspection = answer.awaitUninterruptibly(client.settings.patience());
+    answer.set(Json.EMPTY);
+    if (inspection == null || !inspection.has("lock")) {
+      retryAt = Clock.now() + PAUSES_AFTER_FAILURE * client.settings.patience();
+      return Optional.empty();
+    }
+    return Optional.of(inspection);
+  }
+}
