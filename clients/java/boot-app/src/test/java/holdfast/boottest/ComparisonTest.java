@@ -244,6 +244,7 @@ class ComparisonTest {
     var executor = new DefaultLockingTaskExecutor(NEW.bean(LockProvider.class));
     Duration limit = Duration.ofMinutes(10);
     NEW.transact(
+        () -> NEW.jdbc.execute("TABLE posting"),
         () -> {
           for (int i = 0; i < 34; i++) {
             executor.executeWithLock(

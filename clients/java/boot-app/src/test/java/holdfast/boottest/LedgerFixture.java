@@ -33,7 +33,7 @@ import org.springframework.transaction.support.TransactionTemplate;
 /** A running ledger. Boot 3 uses MariaDB with its driver, and Boot 4 MySQL with Connector/J. */
 @TestInstance(TestInstance.Lifecycle.PER_CLASS)
 abstract class LedgerFixture {
-  private static final boolean MARIADB = SpringBootVersion.getVersion().startsWith("3.");
+  static final boolean MARIADB = SpringBootVersion.getVersion().startsWith("3.");
 
   final TestServer server = TestServer.start();
   final String database = createDatabase();
@@ -84,7 +84,7 @@ abstract class LedgerFixture {
     return new JdbcTemplate(new DriverManagerDataSource(url(database)));
   }
 
-  private static String url(String database) {
+  static String url(String database) {
     URI address = URI.create(TestServer.resource(MARIADB ? "MARIADB" : "MYSQL"));
     return "jdbc:%s://%s:%d/%s?user=%s"
         .formatted(

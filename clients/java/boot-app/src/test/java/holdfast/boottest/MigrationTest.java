@@ -113,7 +113,7 @@ class MigrationTest {
   void executorThatCannotBeFencedIsNamed(CapturedOutput log) {
     Bank.node()
         .withBean("importers", ExecutorService.class, Executors::newCachedThreadPool)
-        .run(context -> assertTrue(log.getAll().contains("the ExecutorService importers")));
+        .run(context -> assertTrue(log.getAll().contains("the executor importers")));
   }
 
   @Test

@@ -205,7 +205,7 @@ class MySqlTest extends LedgerFixture {
   }
 
   @Test
-  void caughtDeadlockCommitsNothing() {
+  void workAfterACaughtDeadlockCommitsAsWithThePlainDriver() {
     outside.batchUpdate(insert("a"), insert("b"), "CREATE TABLE ballast (i int)");
     var rival = new TransactionTemplate(new JdbcTransactionManager(outside.getDataSource()));
     String lock = "SELECT id FROM note WHERE body = ? FOR UPDATE";
@@ -218,20 +218,17 @@ class MySqlTest extends LedgerFixture {
           holding.complete(true);
           outside.queryForList(lock, "a");
         };
-    assertInvalid(
-        "ended early",
-        () ->
-            jobs.interestInTransaction(
-                () -> {
-                  jdbc.batchUpdate(insert("first half"));
-                  jdbc.queryForList(lock, "a");
-                  var other = CompletableFuture.runAsync(() -> transact(rival, larger));
-                  CompletableFuture.anyOf(holding, other).join();
-                  assertThrows(DataAccessException.class, () -> jdbc.queryForList(lock, "b"));
-                  other.join();
-                  write("second half");
-                }));
-    assertNotes("a", "b");
+    jobs.interestInTransaction(
+        () -> {
+          jdbc.batchUpdate(insert("first half"));
+          jdbc.queryForList(lock, "a");
+          var other = CompletableFuture.runAsync(() -> transact(rival, larger));
+          CompletableFuture.anyOf(holding, other).join();
+          assertThrows(DataAccessException.class, () -> jdbc.queryForList(lock, "b"));
+          other.join();
+          write("second half");
+        });
+    assertNotes("a", "b", "second half");
   }
 
   @Test

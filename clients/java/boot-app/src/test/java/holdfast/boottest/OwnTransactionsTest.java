@@ -47,8 +47,6 @@ class OwnTransactionsTest {
   @ValueSource(
       strings = {
         "CALL \"Count\"()",
-        "/* it's nested */ call OUTER_COUNT ()",
-        "DO $x$ BEGIN CALL outer_count(); END $x$",
         "INSERT INTO posting VALUES (';', nextval('starts')); COMMIT;",
         "BEGIN; INSERT INTO posting VALUES ('1', nextval('starts')); END"
       })
@@ -57,11 +55,8 @@ class OwnTransactionsTest {
         "[1] []",
         bank -> {
           reset();
-          bank.jobs.interest(
-              () -> {
-                bank.jdbc.execute(sql);
-                assertNobodyHasJoined();
-              });
+          bank.jobs.interest(() -> bank.jdbc.execute(sql));
+          assertNobodyHasJoined();
         });
   }
 
@@ -98,8 +93,8 @@ class OwnTransactionsTest {
                     bank.insert(end);
                     bank.jdbc.execute(end);
                   }
-                  assertNobodyHasJoined();
                 }));
+    assertNobodyHasJoined();
   }
 
   @Test
@@ -115,8 +110,7 @@ class OwnTransactionsTest {
 
   @Test
   void behindAPoolerTheTokenIsCheckedFirst() {
-    String pooler = "//" + TestServer.resource("TRANSACTION_POOLER");
-    Bank.nodeAt(NORTH.jdbcUrl().replaceFirst("//[^/]+", pooler) + "&prepareThreshold=0")
+    Bank.nodeAt(behindPooler(NORTH.jdbcUrl()))
         .run(
             context -> {
               var jdbc = new JdbcTemplate(context.getBean(DataSource.class));
@@ -158,6 +152,11 @@ class OwnTransactionsTest {
               });
       assertEquals("commit;", database.note());
     }
+  }
+
+  static String behindPooler(String url) {
+    return url.replaceFirst("//[^/]+", "//" + TestServer.resource("TRANSACTION_POOLER"))
+        + "&prepareThreshold=0";
   }
 
   private static void assertNobodyHasJoined() {

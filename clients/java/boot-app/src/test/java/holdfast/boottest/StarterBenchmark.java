@@ -49,6 +49,32 @@ class StarterBenchmark {
             bank.request("POST", "/postings");
           }
         });
+    compare(
+        "500 jobs that insert a row",
+        bank -> {
+          var jdbc = new JdbcTemplate(bank.pool("northPool"));
+          for (int i = 0; i < 500; i++) {
+            bank.jobs.interest(() -> Bank.insert(jdbc, "job"));
+          }
+        });
+    for (Bank bank : List.of(Bank.OLD, Bank.NEW)) {
+      bank.pool("northPool").setMaximumPoolSize(1);
+      bank.pool("northPool").getHikariPoolMXBean().softEvictConnections();
+    }
+    compare(
+        "1,000 inserts of a job, each followed by a request on the same connection",
+        StarterBenchmark::shareOneConnection);
+  }
+
+  private static void shareOneConnection(Bank bank) {
+    var jdbc = new JdbcTemplate(bank.pool("northPool"));
+    bank.jobs.interest(
+        () -> {
+          for (int i = 0; i < 1_000; i++) {
+            Bank.insert(jdbc, "job");
+            bank.request("POST", "/postings");
+          }
+        });
   }
 
   private static void compare(String name, Consumer<Bank> work) {

@@ -6,7 +6,9 @@ import holdfast.Grant;
 import holdfast.InvalidException;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.CopyOnWriteArraySet;
 import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
@@ -32,6 +34,15 @@ public final class CurrentGrants {
     Binding binding = new Binding(bindings, grant, role);
     bindings.add(binding);
     return binding;
+  }
+
+  /**
+   * Binds a grant unless it fences this thread in that role, as in a task that is wrapped twice.
+   */
+  public static void bindOnce(Grant grant, Object role) {
+    if (fencing().stream().noneMatch(each -> each.grant.equals(grant) && each.role == role)) {
+      bind(grant, role);
+    }
   }
 
   /** Returns this thread's current grants, outermost first. */
@@ -67,16 +78,21 @@ public final class CurrentGrants {
 
   /** Runs a task, and ends the bindings that it leaves on this thread. */
   public static void runTask(Runnable task) {
-    List<Binding> earlier = List.copyOf(BINDINGS.get());
-    try {
+    try (Grant.Scope scope = beginTask()) {
       task.run();
-    } finally {
+    }
+  }
+
+  /** Returns a scope whose end also ends the bindings that this thread has gained in it. */
+  public static Grant.Scope beginTask() {
+    List<Binding> earlier = List.copyOf(BINDINGS.get());
+    return () -> {
       for (Binding binding : BINDINGS.get()) {
         if (!earlier.contains(binding)) {
           binding.close();
         }
       }
-    }
+    };
   }
 
   /** Returns this thread's innermost grant of a lock. */
@@ -101,8 +117,7 @@ public final class CurrentGrants {
     private final Object role;
     private volatile boolean closed;
     private volatile boolean suspended;
-    private final Thread thread = Thread.currentThread();
-    private final List<Runnable> cleanups = new CopyOnWriteArrayList<>();
+    private final Set<Runnable> cleanups = new CopyOnWriteArraySet<>();
 
     private Binding(List<Binding> bindings, Grant grant, Object role) {
       this.bindings = bindings;
@@ -125,17 +140,16 @@ public final class CurrentGrants {
       return !closed && !suspended;
     }
 
-    /** Returns the actions that run if the grant's own thread closes this. */
-    public List<Runnable> cleanups() {
-      return cleanups;
+    /** Adds an action for the thread that closes this, unless it has an equal one. */
+    public void onClose(Runnable cleanup) {
+      cleanups.add(cleanup);
     }
 
     @Override
     public void close() {
       closed = true;
       try {
-        bindings.remove(this);
-        if (thread.equals(Thread.currentThread())) {
+        if (bindings.remove(this)) {
           for (Runnable cleanup : cleanups) {
             cleanup.run();
           }

@@ -9,7 +9,9 @@ import holdfast.HoldfastException;
 import holdfast.InvalidException;
 import holdfast.internal.Checks;
 import holdfast.internal.spring.DataSourceFencing;
+import holdfast.internal.spring.DataSourceFencing.Unfenced;
 import holdfast.internal.spring.Dialect;
+import holdfast.internal.spring.FencedSource;
 import holdfast.internal.spring.Jpa;
 import holdfast.internal.spring.LossPolicy;
 import holdfast.internal.spring.MySqlDialect;
@@ -40,8 +42,9 @@ import org.springframework.util.function.SingletonSupplier;
 final class DataSourceGate implements Gate, TransactionExecutionListener {
   private final HoldfastProperties.Databases settings;
   private final boolean inMemory;
+  private final ListableBeanFactory beans;
   private final DataSourceFencing fencing;
-  private final SingletonSupplier<Optional<DataSourceFencing.Source>> primary;
+  private final SingletonSupplier<Optional<FencedSource>> primary;
   private final Optional<PersistenceContexts> jpa = Jpa.contexts(dataSource -> true);
 
   private final Gate outsideTransactions =
@@ -60,7 +63,7 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
         }
 
         @Override
-        public void arm(Grant grant) {
+        public void arm(Grant grant) throws InterruptedException {
           DataSourceGate.this.arm(grant);
         }
       };
@@ -71,7 +74,8 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
       ListableBeanFactory beans) {
     this.settings = settings;
     inMemory = beans.getBeanNamesForType(TestService.class, false, false).length > 0;
-    boolean required = settings.mode() == HoldfastProperties.Mode.REQUIRED && !inMemory;
+    this.beans = beans;
+    Unfenced unfenced = inMemory ? Unfenced.IGNORE : isRequired() ? Unfenced.REFUSE : Unfenced.WARN;
     // Only ShedLock's jobs overrun. The client's own blocks report a loss when they end.
     boolean overruns = !legacy.contains(HoldfastProperties.Legacy.OVERRUN);
     var policy =
@@ -80,12 +84,12 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
             legacy.contains(HoldfastProperties.Legacy.EXCEPTIONS));
     fencing =
         new DataSourceFencing(
-            binding -> isArmedBy(binding.grant()), this::dialects, required, policy);
+            binding -> isArmedBy(binding.grant()), this::dialects, unfenced, policy);
     primary =
         SingletonSupplier.of(
             () ->
                 Optional.ofNullable(beans.getBeanProvider(DataSource.class).getIfUnique())
-                    .map(fencing::source));
+                    .map(dataSource -> new FencedSource(fencing, dataSource)));
   }
 
   /**
@@ -108,17 +112,17 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
     return fencing;
   }
 
-  /** Describes and logs the gates that exist, but that the application may not use. */
-  List<String> findDeniedGates() {
+  /** Describes and logs the gates that the application may not use, or requires and lacks. */
+  List<String> findProblems() {
     if (!isEnabled() || inMemory) {
       return List.of();
     }
     var sources = new ArrayList<>(fencing.unfencedSources());
     primary.obtain().ifPresent(sources::add);
     List<String> problems = new ArrayList<>();
-    for (DataSourceFencing.Source source : sources) {
+    for (FencedSource source : sources) {
       try {
-        source.findDeniedGate().ifPresent(problems::add);
+        source.findProblem(isRequired()).ifPresent(problems::add);
       } catch (SQLException | RuntimeException e) {
         // The database has its own health indicator, and a routing data source may need a tenant.
         System.getLogger("holdfast").log(DEBUG, "could not check the rights to a gate", e);
@@ -132,6 +136,10 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
     return settings.mode() != HoldfastProperties.Mode.OFF;
   }
 
+  boolean isRequired() {
+    return settings.mode() == HoldfastProperties.Mode.REQUIRED;
+  }
+
   /** Returns this gate for locks other than ShedLock's, whose release cannot wait for a commit. */
   Gate outsideTransactions() {
     return outsideTransactions;
@@ -139,12 +147,16 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
 
   /**
    * Arms the main database now, because the job may read its replica first. Others follow at their
-   * first use.
+   * first use, unless an earlier holder may still be writing to them.
    */
   @Override
-  public void arm(Grant grant) {
+  public void arm(Grant grant) throws InterruptedException {
     if (!isEnabled()) {
       return;
+    }
+    if (!inMemory) {
+      Takeovers.armAll(
+          grant, beans.getBeansOfType(DataSource.class, false, false).values(), fencing);
     }
     if (TransactionSynchronizationManager.isActualTransactionActive()) {
       if (jpa.isPresent()) {
@@ -153,7 +165,7 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
       return; // asking for a connection could fix the transaction's route
     }
     try {
-      Optional<DataSourceFencing.Source> source = primary.obtain();
+      Optional<FencedSource> source = primary.obtain();
       if (source.isPresent()) {
         source.get().armCurrentDatabase(grant);
       }
@@ -187,9 +199,10 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
     PostgresGate plain = new PostgresGate(dataSource, settings.schema());
     Duration idleLimit = settings.idleLimit();
     PostgresGate gate = idleLimit == null ? plain : plain.withIdleLimit(idleLimit);
-    MySqlGate mySql = new MySqlGate(dataSource);
     return inMemory
-        ? List.of(new UnguardedDialect(gate, settings.schema()), MySqlDialect.withoutTokens(mySql))
-        : List.of(new PostgresDialect(gate, settings.schema()), new MySqlDialect(mySql));
+        ? List.of(new UnguardedDialect(gate, settings.schema()))
+        : List.of(
+            new PostgresDialect(grant -> gate, settings.schema(), idleLimit != null),
+            new MySqlDialect(new MySqlGate(dataSource), /* mayJoin= */ true));
   }
 }

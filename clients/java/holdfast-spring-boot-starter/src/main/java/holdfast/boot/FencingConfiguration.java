@@ -10,7 +10,6 @@ import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.core.env.Environment;
-import org.springframework.core.task.TaskDecorator;
 
 /** Fences the application's data sources, unless it uses {@link FencedTransactions}. */
 @Configuration(proxyBeanMethods = false)
@@ -37,14 +36,5 @@ final class FencingConfiguration {
   @ConditionalOnMissingBean
   Gate holdfastGate(FencingPostProcessor processor) {
     return processor.gate().outsideTransactions();
-  }
-
-  /**
-   * The post-processor makes each decorator pass grants on, so Boot's executors need to have one.
-   */
-  @Bean
-  @ConditionalOnMissingBean
-  TaskDecorator holdfastTaskDecorator() {
-    return task -> task;
   }
 }

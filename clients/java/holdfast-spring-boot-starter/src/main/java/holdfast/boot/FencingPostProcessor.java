@@ -2,28 +2,29 @@ package holdfast.boot;
 
 import static java.util.Objects.requireNonNull;
 
-import holdfast.internal.spring.DataSourceFencing;
-import holdfast.internal.spring.Grants;
+import holdfast.InvalidException;
+import holdfast.internal.spring.FencedSource;
+import holdfast.internal.spring.Proxies;
 import java.lang.reflect.Modifier;
 import java.lang.reflect.Proxy;
 import java.util.ArrayList;
 import java.util.Collections;
+import java.util.List;
 import java.util.Set;
 import java.util.WeakHashMap;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executor;
 import javax.sql.DataSource;
-import org.aopalliance.intercept.MethodInterceptor;
 import org.jspecify.annotations.Nullable;
 import org.springframework.aop.framework.AopProxyUtils;
-import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.boot.context.event.ApplicationReadyEvent;
 import org.springframework.boot.jdbc.DataSourceUnwrapper;
+import org.springframework.context.ApplicationListener;
 import org.springframework.core.Ordered;
-import org.springframework.core.task.TaskDecorator;
-import org.springframework.core.task.TaskExecutor;
+import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 import org.springframework.jdbc.datasource.SmartDataSource;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.transaction.ConfigurableTransactionManager;
@@ -32,7 +33,11 @@ import org.springframework.util.ClassUtils;
 /**
  * Wraps each data source, and adapts the beans that run tasks, watch pools or record Batch jobs.
  */
-final class FencingPostProcessor implements BeanPostProcessor, SmartInitializingSingleton, Ordered {
+final class FencingPostProcessor
+    implements BeanPostProcessor,
+        SmartInitializingSingleton,
+        ApplicationListener<ApplicationReadyEvent>,
+        Ordered {
   private static final String JOB_REPOSITORY =
       "org.springframework.batch.core.repository.JobRepository";
 
@@ -44,13 +49,16 @@ final class FencingPostProcessor implements BeanPostProcessor, SmartInitializing
   private final @Nullable Class<?> jobRepository;
   private final @Nullable Class<?> poolMetadata;
   private final @Nullable Class<?> hikari;
-  private final boolean decoratesExecutors;
+  private final boolean advisesExecutors;
 
   FencingPostProcessor(
-      DataSourceGate gate, ConfigurableListableBeanFactory beans, boolean decoratesExecutors) {
+      DataSourceGate gate, ConfigurableListableBeanFactory beans, boolean advisesExecutors) {
     this.gate = gate;
     this.beans = beans;
-    this.decoratesExecutors = decoratesExecutors;
+    this.advisesExecutors = advisesExecutors;
+    if (advisesExecutors && gate.isEnabled()) {
+      ExecutorAdvice.applyToAsyncConfigurer(beans, gate);
+    }
     ClassLoader loader = beans.getBeanClassLoader();
     jobRepository = find(JOB_REPOSITORY, loader);
     poolMetadata =
@@ -79,9 +87,6 @@ final class FencingPostProcessor implements BeanPostProcessor, SmartInitializing
     if (bean instanceof DataSource dataSource) {
       return wrapBean(dataSource, name);
     }
-    if (bean instanceof TaskDecorator && canProxy(bean, name)) {
-      return inheriting(bean);
-    }
     if (bean instanceof ConfigurableTransactionManager manager) {
       var listeners = new ArrayList<>(manager.getTransactionExecutionListeners());
       listeners.add(gate);
@@ -89,20 +94,15 @@ final class FencingPostProcessor implements BeanPostProcessor, SmartInitializing
     } else if (jobRepository != null && jobRepository.isInstance(bean)) {
       var steps = new BatchSteps(bean, jobRepository.getClassLoader());
       gate.fencing().refusals().onLoss(steps::stopCurrent);
-      return proxy(bean, steps);
+      return Proxies.advise(bean, steps);
     } else if (hikari != null && poolMetadata != null && poolMetadata.isInstance(bean)) {
       return seeingPools(bean, hikari);
-    } else if (decoratesExecutors
-        && bean instanceof ExecutorService
-        && !(bean instanceof TaskExecutor)) {
-      gate.fencing()
-          .warn(
-              "cannot fence the tasks of the ExecutorService "
-                  + name
-                  + ": if a job writes through it, use a ThreadPoolTaskExecutor bean instead");
-    } else if (decoratesExecutors && !ExecutorBeans.decorate(bean)) {
-      gate.fencing()
-          .warn("cannot fence the tasks of the bean " + name + ": they cannot be decorated");
+    } else if (bean instanceof Executor
+        && (advisesExecutors || name.equals("applicationTaskExecutor"))) {
+      // Applications cast the JDK's executors to their classes, so those stay unless they must not.
+      boolean mayHideClass = gate.isRequired() || !bean.getClass().getName().startsWith("java.");
+      return ExecutorAdvice.apply(
+          bean, name, gate, isUnnamed(bean) || (mayHideClass && isDeclaredAsInterface(name)));
     }
     return bean;
   }
@@ -121,6 +121,15 @@ final class FencingPostProcessor implements BeanPostProcessor, SmartInitializing
     }
   }
 
+  /** Migrations and runners have had their chance to install the gate by now. */
+  @Override
+  public void onApplicationEvent(ApplicationReadyEvent event) {
+    List<String> problems = gate.isRequired() ? gate.findProblems() : List.of();
+    if (!problems.isEmpty()) {
+      throw new InvalidException(String.join("; ", problems));
+    }
+  }
+
   private DataSource wrapBean(DataSource bean, String name) {
     seen.add(name);
     if (bean instanceof TransactionAwareDataSourceProxy proxy) {
@@ -136,10 +145,7 @@ final class FencingPostProcessor implements BeanPostProcessor, SmartInitializing
   }
 
   private boolean canProxy(Object bean, String name) {
-    Class<?> type = bean.getClass();
-    boolean unnamed =
-        type.isSynthetic() || Proxy.isProxyClass(type) || Modifier.isPrivate(type.getModifiers());
-    if (unnamed || DataSourceFencing.canKeepClass(bean) || isDeclaredAsInterface(name)) {
+    if (isUnnamed(bean) || Proxies.canKeepClass(bean) || isDeclaredAsInterface(name)) {
       return true;
     }
     gate.fencing()
@@ -148,12 +154,26 @@ final class FencingPostProcessor implements BeanPostProcessor, SmartInitializing
     return false;
   }
 
+  /** Returns whether the application can know the bean only by its interfaces. */
+  private static boolean isUnnamed(Object bean) {
+    Class<?> type = bean.getClass();
+    return type.isSynthetic()
+        || Proxy.isProxyClass(type)
+        || Modifier.isPrivate(type.getModifiers())
+        || (type.getName().startsWith("java.") && !Modifier.isPublic(type.getModifiers()));
+  }
+
   /** A bean that is another one under a second name must remain the same object. */
   private DataSource wrap(DataSource dataSource) {
     if (wrapped.contains(dataSource)) {
       return dataSource;
     }
-    DataSource proxy = gate.fencing().wrap(dataSource);
+    // A dead connection can be replaced only when it is borrowed, which a lazy proxy postpones.
+    if (dataSource instanceof LazyConnectionDataSourceProxy lazy
+        && lazy.getTargetDataSource() != null) {
+      lazy.setTargetDataSource(wrap(lazy.getTargetDataSource()));
+    }
+    DataSource proxy = new FencedSource(gate.fencing(), dataSource).proxy();
     wrapped.add(proxy);
     return proxy;
   }
@@ -165,7 +185,7 @@ final class FencingPostProcessor implements BeanPostProcessor, SmartInitializing
 
   /** Boot's meters read a private field of Hikari's data source, which is not set in a proxy. */
   private Object seeingPools(Object provider, Class<?> poolClass) {
-    return proxy(
+    return Proxies.advise(
         provider,
         invocation -> {
           Object[] arguments = invocation.getArguments();
@@ -177,28 +197,5 @@ final class FencingPostProcessor implements BeanPostProcessor, SmartInitializing
           }
           return invocation.proceed();
         });
-  }
-
-  private static Object inheriting(Object decorator) {
-    return proxy(
-        decorator,
-        invocation -> {
-          Object[] arguments = invocation.getArguments();
-          if (invocation.getMethod().getName().equals("decorate")
-              && arguments.length == 1
-              && arguments[0] instanceof Runnable task) {
-            // The application's decorator still sees the original task.
-            return Grants.passTo(
-                task, (Runnable) requireNonNull(invocation.proceed()), role -> Grants.INHERITED);
-          }
-          return invocation.proceed();
-        });
-  }
-
-  private static Object proxy(Object target, MethodInterceptor advice) {
-    ProxyFactory factory = new ProxyFactory(target);
-    factory.setProxyTargetClass(DataSourceFencing.canKeepClass(target));
-    factory.addAdvice(advice);
-    return factory.getProxy();
   }
 }

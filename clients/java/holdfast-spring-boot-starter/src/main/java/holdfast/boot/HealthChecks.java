@@ -44,7 +44,7 @@ final class HealthChecks implements ApplicationListener<ApplicationStartedEvent>
         new Check(
             () -> {
               FencingPostProcessor processor = processors.getIfAvailable();
-              return processor == null ? "" : String.join("; ", processor.gate().findDeniedGates());
+              return processor == null ? "" : String.join("; ", processor.gate().findProblems());
             });
   }
 

@@ -5,7 +5,7 @@ import static java.lang.System.Logger.Level.WARNING;
 import holdfast.Gate;
 import holdfast.HoldfastClient;
 import holdfast.InvalidException;
-import holdfast.internal.spring.DataSourceFencing;
+import holdfast.internal.spring.Proxies;
 import holdfast.shedlock.HoldfastLockProvider;
 import java.util.List;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
@@ -14,7 +14,6 @@ import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.support.KeepAliveLockProvider;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.jspecify.annotations.Nullable;
-import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
@@ -88,11 +87,7 @@ final class ShedLockConfiguration {
           }
           return invocation.proceed();
         };
-    ProxyFactory factory = new ProxyFactory(old);
-    factory.setProxyTargetClass(DataSourceFencing.canKeepClass(old));
-    factory.addInterface(ExtensibleLockProvider.class);
-    factory.addAdvice(advice);
-    return factory.getProxy();
+    return Proxies.advise(old, advice, ExtensibleLockProvider.class);
   }
 
   private static ExtensibleLockProvider provider(BeanFactory beans, @Nullable LockProvider old) {

@@ -5,6 +5,7 @@ import holdfast.HoldfastException;
 import holdfast.InvalidException;
 import holdfast.OutcomeUnknownException;
 import holdfast.internal.spring.Dialect;
+import holdfast.internal.spring.MySqlDialect;
 import holdfast.internal.spring.Replicas;
 import holdfast.jdbc.JdbcGate;
 import holdfast.jdbc.TransactionFence;
@@ -65,11 +66,13 @@ final class FencedTransaction implements AutoCloseable {
     } catch (RuntimeException e) {
       fenced.failure = e;
     }
+    // The work runs despite the failure, and no rollback would undo its TRUNCATE on MySQL.
     if (fenced.failure != null
+        && dialect instanceof MySqlDialect
         && TransactionSynchronizationManager.getResource(dataSource)
             instanceof ConnectionHolder holder) {
       try {
-        dialect.disable(holder.getConnection());
+        holder.getConnection().abort(Runnable::run);
       } catch (SQLException | RuntimeException e) {
         fenced.failure.addSuppressed(e);
       }

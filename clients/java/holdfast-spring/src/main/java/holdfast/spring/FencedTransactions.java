@@ -12,13 +12,16 @@ import holdfast.RefusedException;
 import holdfast.internal.CurrentGrants;
 import holdfast.internal.spring.DataSourceFencing;
 import holdfast.internal.spring.Dialect;
+import holdfast.internal.spring.FencedSource;
 import holdfast.internal.spring.Jpa;
 import holdfast.internal.spring.LossPolicy;
+import holdfast.internal.spring.MySqlDialect;
 import holdfast.internal.spring.PersistenceContexts;
+import holdfast.internal.spring.PostgresDialect;
 import holdfast.internal.spring.ShutdownOrder;
 import holdfast.jdbc.JdbcGate;
+import holdfast.jdbc.MySqlGate;
 import holdfast.jdbc.PostgresGate;
-import java.lang.annotation.Annotation;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.Collections;
@@ -29,7 +32,6 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.WeakHashMap;
 import java.util.function.Supplier;
-import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.jspecify.annotations.Nullable;
 import org.springframework.beans.BeanWrapper;
@@ -40,7 +42,6 @@ import org.springframework.beans.factory.BeanFactoryUtils;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
-import org.springframework.core.annotation.AnnotationUtils;
 import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 import org.springframework.transaction.ConfigurableTransactionManager;
 import org.springframework.transaction.TransactionExecution;
@@ -48,7 +49,6 @@ import org.springframework.transaction.TransactionExecutionListener;
 import org.springframework.transaction.TransactionManager;
 import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
-import org.springframework.util.ClassUtils;
 
 /**
  * Makes Spring's transactions carry the tokens of the thread's {@linkplain Grant#current current}
@@ -76,9 +76,6 @@ import org.springframework.util.ClassUtils;
  */
 public final class FencedTransactions
     implements TransactionExecutionListener, BeanFactoryAware, SmartInitializingSingleton {
-  private static final String ENABLE_LOCKS =
-      "net.javacrumbs.shedlock.spring.annotation.EnableSchedulerLock";
-
   private final JdbcGate gate;
   private final Dialect dialect;
 
@@ -105,7 +102,11 @@ public final class FencedTransactions
   /** Creates the listener for the gate of any database. */
   public FencedTransactions(JdbcGate gate) {
     this.gate = requireNonNull(gate, "gate");
-    this.dialect = Dialect.of(gate, grant -> armedGate(grant).orElse(gate));
+    this.dialect =
+        gate instanceof MySqlGate mySql
+            ? new MySqlDialect(mySql, /* mayJoin= */ false)
+            : new PostgresDialect(
+                grant -> (PostgresGate) armedGate(grant).orElse(gate), null, false);
     this.dataSource = DataSources.resource(gate.dataSource());
     this.jpa = Jpa.contexts(other -> DataSources.resource(other).equals(dataSource));
     Optional<LazyConnectionDataSourceProxy> lazy = DataSources.lazyRouting(dataSource);
@@ -296,8 +297,12 @@ public final class FencedTransactions
   private void fenceConnections(LazyConnectionDataSourceProxy lazy) {
     var fencing =
         new DataSourceFencing(
-            this::isCarried, source -> List.of(dialect), /* required= */ false, LossPolicy.STRICT);
-    lazy.setTargetDataSource(fencing.wrap(requireNonNull(lazy.getTargetDataSource())));
+            this::isCarried,
+            source -> List.of(dialect),
+            DataSourceFencing.Unfenced.WARN,
+            LossPolicy.STRICT);
+    lazy.setTargetDataSource(
+        new FencedSource(fencing, requireNonNull(lazy.getTargetDataSource())).proxy());
   }
 
   private static void throwOwnCause(@Nullable Throwable error) {
@@ -351,20 +356,8 @@ public final class FencedTransactions
       throw new InvalidException(
           "a lock that is taken inside a transaction is released before the commit: take it "
               + "outside the transaction. "
-              + (hasLockOrder()
-                  ? "Call the job from code that is not @Transactional, or use holdfast-spring-boot-starter"
-                  : "If one method has both @SchedulerLock and @Transactional, use @EnableSchedulerLock(order = 0) to put the lock first"));
+              + "If one method has both @SchedulerLock and @Transactional, use @EnableSchedulerLock(order = 0). "
+              + "Otherwise call the job from code that is not @Transactional, or use holdfast-spring-boot-starter");
     }
-  }
-
-  private boolean hasLockOrder() {
-    ListableBeanFactory factory = beans;
-    if (factory == null || !ClassUtils.isPresent(ENABLE_LOCKS, null)) {
-      return false;
-    }
-    var type = ClassUtils.resolveClassName(ENABLE_LOCKS, null).asSubclass(Annotation.class);
-    return Stream.of(factory.getBeanNamesForAnnotation(type))
-        .map(name -> AnnotationUtils.getValue(factory.findAnnotationOnBean(name, type), "order"))
-        .anyMatch(order -> order instanceof Integer number && number <= 0);
   }
 }

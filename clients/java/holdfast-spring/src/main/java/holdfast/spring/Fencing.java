@@ -2,7 +2,9 @@ package holdfast.spring;
 
 import holdfast.Grant;
 import holdfast.internal.CurrentGrants;
-import holdfast.internal.spring.Grants;
+import java.util.List;
+import java.util.concurrent.RunnableScheduledFuture;
+import java.util.concurrent.TimeUnit;
 import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 import org.springframework.core.task.TaskDecorator;
@@ -49,6 +51,18 @@ public final class Fencing {
    * begin a write after its lock is released.
    */
   public static TaskDecorator taskDecorator() {
-    return task -> Grants.passTo(task, task, role -> role);
+    return task -> {
+      // A schedule outlives the job that has set it up.
+      boolean scheduled =
+          task instanceof RunnableScheduledFuture<?> future
+              && (future.isPeriodic() || future.getDelay(TimeUnit.NANOSECONDS) > 0);
+      List<CurrentGrants.Binding> bindings = scheduled ? List.of() : CurrentGrants.fencing();
+      return () ->
+          CurrentGrants.runTask(
+              () -> {
+                bindings.forEach(each -> CurrentGrants.bindOnce(each.grant(), each.role()));
+                task.run();
+              });
+    };
   }
 }

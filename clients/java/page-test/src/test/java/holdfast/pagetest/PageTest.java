@@ -145,18 +145,26 @@ class PageTest {
       }
     }
     if (hasStarter) {
-      runBesideANewNode(tree);
+      runBesideANewNode(tree, /* guarded= */ false, /* pooler= */ false);
+      runBesideANewNode(tree, /* guarded= */ true, /* pooler= */ false);
+      runBesideANewNode(tree, /* guarded= */ true, /* pooler= */ true);
     }
   }
 
   /** Both nodes run the released application, on the gate that the released starter installs. */
-  private void runBesideANewNode(Path tree) throws Exception {
+  private void runBesideANewNode(Path tree, boolean guarded, boolean pooler) throws Exception {
     try (TestServer server = TestServer.start();
         TestDatabase database = TestDatabase.create()) {
       use(server, database);
-      String nodes = "example.ReleasedNode \"examples:$WITH_STARTER\"";
+      if (pooler) {
+        String address = "//" + TestServer.resource("TRANSACTION_POOLER");
+        environment.put(
+            "SPRING_DATASOURCE_URL",
+            database.jdbcUrl().replaceFirst("//[^/]+", address) + "&prepareThreshold=0");
+      }
+      String nodes = "example.ReleasedNode \"examples:$WITH_STARTER\" " + guarded;
       java(tree, "examples:released:$LIBRARIES:$TOOLS", nodes);
-      assertEquals(List.of("new", "old"), database.takeAudit());
+      assertEquals(List.of("new", "old"), database.execute("TABLE audit ORDER BY 1"));
     }
   }
 

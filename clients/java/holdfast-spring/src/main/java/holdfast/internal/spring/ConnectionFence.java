@@ -1,183 +1,138 @@
 package holdfast.internal.spring;
 
+import static java.lang.System.Logger.Level.INFO;
+
 import holdfast.Grant;
 import holdfast.HoldfastException;
 import holdfast.RefusedException;
 import holdfast.internal.CurrentGrants.Binding;
+import holdfast.internal.PooledConnections;
 import holdfast.internal.SelfFencing;
+import holdfast.internal.spring.Dialect.Abilities;
+import holdfast.internal.spring.TokenCarrier.Token;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.ArrayList;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import org.jspecify.annotations.Nullable;
 
 /**
- * Adds the thread's tokens to the transactions of one connection.
+ * Joins a borrowed connection to the thread's tokens, and then sends the statements as they are. A
+ * {@link TokenCarrier} takes the tokens that cannot be joined.
  *
- * <p>It sends nothing before the application's first statement, so a lazy connection is routed as
- * it would be without it. Its refusals are {@link SQLException}s, after which frameworks clean up.
+ * <p>It joins at the first statement, so a lazy connection is routed as it would be without it. Its
+ * refusals are {@link SQLException}s, after which frameworks clean up.
  */
 final class ConnectionFence implements SelfFencing {
+  private static final int PING_SECONDS = 10;
 
-  private final Connection connection;
-  private final DataSourceFencing.Source source;
-  private @Nullable Dialect dialect;
-  private @Nullable Boolean readOnly;
+  final Connection connection;
+  private final DataSourceFencing fencing;
+  private final FencedSource source;
+  private @Nullable Connection driver;
+  private @Nullable JoinedConnection joined;
+  private boolean claimed;
   private boolean stopped;
-  private boolean inspected;
-  private boolean supported;
-  private final SessionFence session;
+  private boolean fenced;
+  private boolean lost;
 
-  // The state of the current transaction. The map says whether the database checks each grant.
-  private final Map<Grant, Boolean> carried = new HashMap<>();
+  // The state of the current transaction.
   private boolean begun;
-  private boolean onlySettings;
-  private boolean opaque;
-  private Dialect.@Nullable Transaction transaction;
+  private @Nullable Boolean readOnly;
+  private @Nullable TokenCarrier carrier;
   private @Nullable HoldfastException failure;
 
-  ConnectionFence(Connection connection, DataSourceFencing.Source source) {
+  ConnectionFence(Connection connection, FencedSource source) {
     this.connection = connection;
     this.source = source;
-    session = new SessionFence(connection, source);
+    fencing = source.fencing;
+  }
+
+  /** Leaves the tokens of earlier borrowers. Returns false if a successor has ended the session. */
+  boolean claim() throws SQLException {
+    if (claimed) {
+      return true;
+    }
+    claimed = true;
+    stopped = connection.isWrapperFor(SelfFencing.class); // the one next to the pool does the work
+    driver = stopped ? null : PooledConnections.driverOf(connection).orElse(null);
+    joined = driver == null ? null : JoinedConnection.claim(driver, this);
+    if (joined != null) {
+      List<Binding> bindings = fencing.bindings();
+      joined.keepOnly(bindings::contains);
+    }
+    // The thread may have left its lock to expire, and want only to read.
+    boolean inDoubt = joined != null && !joinedGrants().stream().allMatch(Grant::isHeld);
+    return driver == null || (inDoubt ? driver.isValid(PING_SECONDS) : !driver.isClosed());
   }
 
   @Override
   public void stopFencing() throws SQLException {
-    stopped = carried.isEmpty();
+    claim();
+    stopped = carrier == null;
     if (connection.isWrapperFor(SelfFencing.class)) {
       connection.unwrap(SelfFencing.class).stopFencing();
+    } else if (joined != null && !begun) {
+      joined.keepOnly(binding -> false);
     }
   }
 
-  @Nullable Object execute(Statement statement, String sql, JdbcCall call) throws SQLException {
-    session.resume();
-    if (isIdle() && !session.hasLockedTables()) {
-      begun = true;
-      onlySettings = false;
-      return call.run();
-    }
-    StatementKind kind = kindOf(sql);
-    try {
-      if (session.hasLockedTables()) {
-        return session.execute(kind, call);
-      }
-      JdbcCall marked =
-          kind == StatementKind.WRITE || kind == StatementKind.BEGIN ? asOpaque(call) : call;
-      return connection.getAutoCommit()
-          ? executeAlone(statement, kind, sql, marked)
-          : executeAs(kind, sql, marked);
-
-    } catch (HoldfastException e) {
-      throw source.refusal(e);
-
-    } finally {
-      if (kind == StatementKind.SESSION_SETTING) {
-        readOnly = null;
-      }
-    }
-  }
-
-  private @Nullable Object executeAs(StatementKind kind, String sql, JdbcCall call)
+  /** Runs a statement, or without one a call that may begin the transaction or lead to writes. */
+  @Nullable Object execute(@Nullable Statement statement, String sql, JdbcCall call)
       throws SQLException {
-    return switch (kind) {
-      case COMMIT -> {
-        commit(this::sendCommit);
-        yield call.run(); // only for its result
-      }
-      case ROLLBACK -> rollback(call);
-      case IMPLICIT_COMMIT, LOCK_TABLES -> {
-        commit(this::sendCommit); // which the server would do unchecked
-        session.joinOrReport(armAll(kind));
-        yield session.execute(kind, call);
-      }
-      case ENDS_TRANSACTION, LEAVES_TRANSACTION -> executeScript(kind, call);
-      case ROLE_SETTING ->
-          executeInTransaction(
-              /* carries= */ false,
-              () -> {
-                transaction().saveRole();
-                return call.run();
-              });
-      default -> {
-        if (!begun && kind == StatementKind.WRITE && dialect().mayCommitUnseen(sql)) {
-          session.join(armAll(kind));
-        }
-        // Carrying is a query, after which the isolation level is fixed.
-        yield executeInTransaction(!kind.isSetting(), call);
-      }
-    };
-  }
-
-  /**
-   * Runs statements that end the JDBC transaction. The database checks that commit as any other.
-   */
-  private @Nullable Object executeScript(StatementKind kind, JdbcCall call) throws SQLException {
-    if (kind == StatementKind.LEAVES_TRANSACTION && !begun) {
-      session.join(armAll(kind));
-    }
-    Object result =
-        executeInTransaction(
-            /* carries= */ true,
-            () -> {
-              for (Binding binding : notCarried()) {
-                carry(binding);
-              }
-              if (kind == StatementKind.LEAVES_TRANSACTION) {
-                reportUnlessJoined("a job's script continues after its COMMIT or ROLLBACK");
-              }
-              return call.run();
-            });
-    forgetTransaction();
-    begun = dialect().isInTransaction(connection);
-    return result;
-  }
-
-  /** Runs a call that is no statement, but may begin the transaction or lead to writes. */
-  @Nullable Object use(JdbcCall call) throws SQLException {
-    if (isIdle() || session.hasLockedTables()) {
+    claim();
+    if (isIdle()) {
       begun = true;
-      return asOpaque(call).run();
-    }
-    if (!connection.getAutoCommit()) {
-      return executeInTransaction(/* carries= */ true, asOpaque(call));
-    }
-    try {
-      session.resume();
-      session.joinOrWarn(armAll(StatementKind.WRITE));
-    } catch (HoldfastException e) {
-      throw source.refusal(e);
-    }
-    return call.run();
-  }
-
-  /** Runs a call, and replaces the error of a lost connection with the reason for that loss. */
-  @Nullable Object explaining(JdbcCall call) throws SQLException {
-    try {
       return call.run();
-    } catch (SQLException e) {
-      if (transaction == null || e.getCause() instanceof HoldfastException || !session.isLost(e)) {
-        throw session.explain(e);
-      }
-      throw failure == null ? explain(e) : source.refusal(failure);
     }
-  }
-
-  @Nullable Object setReadOnly(JdbcCall call) throws SQLException {
-    readOnly = null;
-    return call.run();
+    fenced = true;
+    boolean autoCommit = !lost && connection.getAutoCommit();
+    try {
+      List<Token> tokens = join(begun && !autoCommit, sql);
+      if (tokens.isEmpty()) {
+        return call.run();
+      }
+      return autoCommit
+          ? carrier(/* inTransaction= */ false).executeAlone(statement, sql, tokens, call)
+          : carrier(begun).executeInTransaction(statement, sql, tokens, call);
+    } catch (SQLException e) {
+      throw explain(e, /* committing= */ false);
+    } catch (HoldfastException e) {
+      failure = e; // the application may catch it, and must not commit the rest
+      if (autoCommit && joined != null) {
+        joined.abortTransaction(e);
+      }
+      throw refusal(e);
+    } finally {
+      if (autoCommit) {
+        forgetTransaction();
+      }
+      begun = true;
+    }
   }
 
   @Nullable Object commit(JdbcCall call) throws SQLException {
+    if (!begun || isIdle() || (!lost && connection.getAutoCommit())) {
+      forgetTransaction();
+      return explaining(call);
+    }
     try {
-      boolean unchecked = !begun || session.hasLockedTables() || isIdle();
-      return unchecked || (failure == null && connection.getAutoCommit())
-          ? call.run()
-          : commitFenced(call, /* oneWrite= */ false);
+      List<Token> tokens = join(/* inTransaction= */ true, /* sql= */ null);
+      // Spring Batch commits with the locks suspended, and an open transaction stays fenced.
+      joinedGrants().forEach(each -> fencing.policy.check(each, /* gated= */ true));
+      return tokens.isEmpty() && carrier == null ? call.run() : carrier(true).commit(tokens, call);
+    } catch (HoldfastException | SQLException e) {
+      SQLException error =
+          e instanceof SQLException sql ? explain(sql, true) : refusal((HoldfastException) e);
+      try {
+        connection.rollback(); // Spring may not, and restoring autocommit would commit
+      } catch (SQLException suppressed) {
+        error.addSuppressed(suppressed);
+      }
+      throw error;
     } finally {
       forgetTransaction();
     }
@@ -188,9 +143,8 @@ final class ConnectionFence implements SelfFencing {
     try {
       return call.run();
     } catch (SQLException e) {
-      // A successor has ended the session. This error would replace the refusal that says so.
-      if (inspected && connection.isClosed()) {
-        return false;
+      if (fenced && isLost(e)) {
+        return null; // this error would replace the refusal that explains it
       }
       throw e;
     }
@@ -199,7 +153,7 @@ final class ConnectionFence implements SelfFencing {
   @Nullable Object setAutoCommit(boolean enabled, JdbcCall call) throws SQLException {
     if (begun && enabled != connection.getAutoCommit()) {
       if (enabled && !isIdle()) {
-        commit(this::sendCommit); // which the driver would do unchecked
+        commit(JdbcCall.commit(connection)); // which the driver would do unchecked
       }
       forgetTransaction();
     }
@@ -207,36 +161,125 @@ final class ConnectionFence implements SelfFencing {
   }
 
   @Nullable Object close(JdbcCall call) throws SQLException {
+    JoinedConnection returned = joined;
+    joined = null;
     forgetTransaction();
-    return session.close(call);
+    try {
+      return call.run();
+    } finally {
+      if (returned != null) {
+        returned.tidy(this);
+      }
+    }
   }
 
-  private boolean isIdle() throws SQLException {
-    if (stopped || (carried.isEmpty() && failure == null && source.bindings().isEmpty())) {
+  /** Runs a call, and replaces the error of a lost connection with the reason for that loss. */
+  @Nullable Object explaining(JdbcCall call) throws SQLException {
+    try {
+      return call.run();
+    } catch (SQLException e) {
+      throw explain(e, /* committing= */ false);
+    }
+  }
+
+  private boolean isIdle() {
+    return stopped
+        || (joined == null && carrier == null && failure == null && fencing.bindings().isEmpty());
+  }
+
+  /** Arms and joins before a statement or the commit, and returns the tokens to be carried. */
+  private List<Token> join(boolean inTransaction, @Nullable String sql) throws SQLException {
+    if (failure != null) {
+      throw failure;
+    }
+    List<Binding> bindings = fencing.bindings();
+    if (joined != null && !inTransaction) {
+      joined.keepOnly(bindings::contains);
+    }
+    List<Token> tokens = new ArrayList<>();
+    for (Binding binding : bindings) {
+      prepare(binding, inTransaction, sql).ifPresent(tokens::add);
+    }
+    return tokens;
+  }
+
+  /** Returns the binding's token if it must be carried. The SQL is null before a commit. */
+  private Optional<Token> prepare(Binding binding, boolean inTransaction, @Nullable String sql)
+      throws SQLException {
+    Grant grant = binding.grant();
+    String location = source.dialect(connection).locate(connection);
+    boolean live =
+        fencing.policy.loss(grant, /* gated= */ true).isEmpty()
+            && (inTransaction || !Grants.isReleased(grant));
+    boolean member = live && joined != null && joined.covers(grant, location);
+    if (!member) {
+      boolean gated = source.arm(connection, isReadOnly(), grant, inTransaction);
+      // The client enforces a loss that it knows of, even in a database without a gate.
+      if (!(live && gated)
+          && (sql == null ? !connection.isReadOnly() : FirstWord.of(sql).mayWrite())) {
+        fencing.policy.check(grant, gated);
+      }
+      if (!gated || (sql != null && isReadOnly())) {
+        return Optional.empty();
+      }
+      member =
+          live
+              && !inTransaction
+              && binding.role() != Grants.INHERITED
+              && tryJoin(binding, location);
+    }
+    Abilities gate = source.visits(grant).abilities().getOrDefault(location, Abilities.UNKNOWN);
+    if (member && !gate.guarded() && (!gate.limitsIdleTime() || connection.getAutoCommit())) {
+      return Optional.empty();
+    }
+    if (live && !fencing.policy.equals(LossPolicy.STRICT)) {
+      String reason =
+          binding.role() == Grants.INHERITED
+              ? "in tasks that inherit a lock"
+              : inTransaction && gate.joins() && !member
+                  ? "when a lock is taken inside a transaction"
+                  : "behind a pooler, with an idle limit, or with an older gate";
+      fencing.log(INFO, "falling back to carrying the token in each transaction " + reason);
+    }
+    return Optional.of(new Token(binding, member, gate.guarded()));
+  }
+
+  private boolean tryJoin(Binding binding, String location) throws SQLException {
+    Dialect dialect = source.dialect(connection);
+    Connection own = driver;
+    Map<String, Abilities> known = source.visits(binding.grant()).abilities();
+    if (!known.containsKey(location)) {
+      JoinedConnection.withAutoCommit(
+          connection,
+          () -> known.put(location, own == null ? Abilities.CARRY_ONLY : dialect.inspect(own)));
+    }
+    if (own == null
+        || !known.getOrDefault(location, Abilities.UNKNOWN).joins()
+        || (own.getAutoCommit() && dialect.isInTransaction(own))) {
+      return false;
+    }
+    joined = joined == null ? new JoinedConnection(own, dialect, this) : joined;
+    try {
+      joined.join(binding, location);
       return true;
+    } catch (SQLException e) {
+      if (own.isClosed()) {
+        throw e;
+      }
+      // Carrying refuses a stale job's writes, and not its reads.
+      known.put(location, Abilities.CARRY_ONLY);
+      return false;
     }
-    if (!inspected) {
-      stopped =
-          connection.isWrapperFor(SelfFencing.class); // the one next to the pool does the work
-      inspected = true;
-    }
-    return stopped;
   }
 
-  private Dialect dialect() throws SQLException {
-    if (dialect == null) {
-      dialect = source.dialect(connection);
-      supported = dialect.supports(connection.getMetaData().getDatabaseProductName());
-    }
-    return dialect;
+  private List<Grant> joinedGrants() {
+    return joined == null ? List.of() : joined.grants();
   }
 
-  private StatementKind kindOf(String sql) throws SQLException {
-    Dialect known = dialect();
-    return supported ? known.kindOf(sql) : StatementKind.of(sql);
+  private SQLException refusal(HoldfastException cause) {
+    return fencing.refusals().of(cause, fencing.bindings());
   }
 
-  /** The answer is kept, because it takes a query on MySQL. */
   private boolean isReadOnly() throws SQLException {
     if (readOnly == null) {
       readOnly = source.isReadOnly(connection);
@@ -244,246 +287,50 @@ final class ConnectionFence implements SelfFencing {
     return readOnly;
   }
 
-  private boolean arm(Grant grant, boolean inTransaction) throws SQLException {
-    return source.arm(connection, isReadOnly(), grant, inTransaction);
+  private TokenCarrier carrier(boolean inTransaction) throws SQLException {
+    carrier = carrier == null ? new TokenCarrier(connection, source, inTransaction) : carrier;
+    return carrier;
   }
 
-  /** Marks a call that may set a savepoint or end the transaction. */
-  private JdbcCall asOpaque(JdbcCall call) {
-    return () -> {
-      opaque = true;
-      if (transaction != null) {
-        transaction.noteOpaqueWork();
-      }
-      return call.run();
-    };
+  private SQLException explain(SQLException error, boolean committing) throws SQLException {
+    if (error.getCause() instanceof HoldfastException
+        || (!fenced && carrier == null && joined == null)) {
+      return error;
+    }
+    List<Grant> grants = joinedGrants();
+    boolean gone = isLost(error);
+    // A guard refuses a stale token before the commit.
+    boolean stale = RefusedException.find(error).filter(e -> e.kind().equals("stale")).isPresent();
+    if (!gone && !stale && !committing) {
+      return error;
+    }
+    if (failure == null && carrier != null) {
+      failure = carrier.explain(error).orElse(null);
+    }
+    if (gone && !lost && joined != null) {
+      lost = true;
+      joined.abort(error); // a driver could reconnect
+      PooledConnections.discard(connection); // which makes room in the pool for the question
+      failure = failure == null ? source.findSuccessor(grants, error).orElse(null) : failure;
+    }
+    return failure == null ? error : refusal(failure);
   }
 
-  /** Arms outside a JDBC transaction, and returns the grants that the database must check. */
-  private List<Binding> armAll(StatementKind kind) throws SQLException {
-    List<Binding> gated = new ArrayList<>();
-    for (Binding binding : source.bindings()) {
-      boolean armed = arm(binding.grant(), session.isInSqlTransaction());
-      if (kind != StatementKind.QUERY) {
-        source.policy().check(binding.grant(), armed);
-      }
-      if (armed && !isReadOnly()) {
-        gated.add(binding);
-      }
-    }
-    return gated;
-  }
-
-  /**
-   * Gives a statement in autocommit mode a transaction of its own, which also works behind a pooler
-   * and in guarded tables. If it cannot run in one, the connection joins the tokens.
-   */
-  private @Nullable Object executeAlone(
-      Statement statement, StatementKind kind, String sql, JdbcCall call) throws SQLException {
-    if (session.isInSqlTransaction()) {
-      return session.execute(kind, call);
-    }
-    if (kind.isSetting() || kind == StatementKind.ROLLBACK) {
-      return call.run();
-    }
-    List<Binding> gated = armAll(kind);
-    if (gated.isEmpty() || kind == StatementKind.COMMIT) {
-      return call.run();
-    }
-    if (dialect().needsAutoCommit(connection, kind, sql)) {
-      session.joinOrReport(gated);
-      return session.execute(kind, call);
-    }
-    if (kind == StatementKind.QUERY) {
-      Optional<Object> rows = dialect().tryRead(connection, statement, call);
-      if (rows.isPresent()) {
-        return rows.get();
-      }
-    } else if (kind == StatementKind.WRITE && dialect().mayCommitUnseen(sql)) {
-      session.join(gated);
-    }
-    return executeAndCommit(statement, kind, call);
-  }
-
-  private @Nullable Object executeAndCommit(Statement statement, StatementKind kind, JdbcCall call)
-      throws SQLException {
-    int fetchSize = statement.getFetchSize();
-    statement.setFetchSize(0); // a cursor would not survive the commit
-    forgetTransaction();
-    connection.setAutoCommit(false);
-    try {
-      Object result = executeKeepingPartialWork(kind != StatementKind.QUERY, call);
-      commitFenced(this::sendCommit, kind == StatementKind.ROW_WRITE);
-      return result;
-    } catch (Throwable t) {
-      rollBackAfter(t);
-      throw t;
-    } finally {
-      forgetTransaction();
-      if (!connection.isClosed()) {
-        connection.setAutoCommit(true);
-        statement.setFetchSize(fetchSize);
-      }
-    }
-  }
-
-  private @Nullable Object executeKeepingPartialWork(boolean carries, JdbcCall call)
-      throws SQLException {
-    try {
-      return executeInTransaction(carries, call);
-    } catch (SQLException e) {
-      if (failure == null
-          && transaction != null
-          && transaction.keepsPartialWork()
-          && !connection.isClosed()) {
-        commitFenced(this::sendCommit, /* oneWrite= */ false);
-      }
-      throw e;
-    }
-  }
-
-  private @Nullable Object executeInTransaction(boolean carries, JdbcCall call)
-      throws SQLException {
-    try {
-      checkCarried();
-      List<Binding> armed = new ArrayList<>();
-      for (Binding binding : notCarried()) {
-        if (arm(binding.grant(), begun)) {
-          armed.add(binding);
-        }
-      }
-      // Carrying begins the transaction, so it follows all arming. Others follow at the commit.
-      for (Binding binding : armed) {
-        if (carries && binding.role() != Grants.INHERITED && !isReadOnly()) {
-          carry(binding);
-        }
-      }
-      return call.run();
-    } catch (HoldfastException e) {
-      failure = e; // the application may catch it, and must not commit the rest
-      throw source.refusal(e);
-    } catch (SQLException e) {
-      if (transaction != null) {
-        transaction.noteError(e);
-      }
-      // A guard refuses a stale token before the commit.
-      boolean stale =
-          RefusedException.find(e).filter(found -> found.kind().equals("stale")).isPresent();
-      throw stale || session.isLost(e) ? explain(e) : e;
-    } finally {
-      onlySettings = !carries && (onlySettings || !begun);
-      begun = true;
-    }
-  }
-
-  private @Nullable Object commitFenced(JdbcCall call, boolean oneWrite) throws SQLException {
-    try {
-      checkCarried();
-      for (Binding binding : notCarried()) {
-        boolean armed = arm(binding.grant(), /* inTransaction= */ true);
-        if (armed
-            ? dialect().hasWritten(connection)
-            : !binding.grant().isHeld() && !connection.isReadOnly()) {
-          carry(binding);
-        }
-      }
-      Dialect.Transaction fenced = transaction;
-      if (fenced == null) {
-        return call.run();
-      }
-      if (oneWrite) {
-        fenced.sealOneWrite();
-      } else {
-        fenced.seal();
-      }
-      Object result = call.run();
-      fenced.confirm();
-      return result;
-    } catch (HoldfastException | SQLException e) {
-      // Spring may not roll back after a failed commit, and restoring autocommit would commit.
-      rollBackAfter(e);
-      throw e instanceof SQLException sql ? explain(sql) : source.refusal((HoldfastException) e);
-    }
-  }
-
-  private List<Binding> notCarried() {
-    return source.bindings().stream().filter(each -> !carried.containsKey(each.grant())).toList();
-  }
-
-  private void carry(Binding binding) throws SQLException {
-    Grant grant = binding.grant();
-    if (Grants.isReleased(grant)) {
-      if (binding.role() != Grants.INHERITED && binding.isFencing()) {
-        grant.check();
-      }
-      return;
-    }
-    boolean armed = arm(grant, /* inTransaction= */ true);
-    source.policy().check(grant, armed);
-    if (armed && begun && !onlySettings && dialect().predates(connection, grant)) {
-      source.reportUnfenced(connection, DataSourceFencing.beganEarly(grant));
-      armed = false;
-    }
-    if (armed) {
-      transaction().carry(source.policy().view(grant));
-    }
-    carried.put(grant, armed);
-  }
-
-  private Dialect.Transaction transaction() throws SQLException {
-    if (transaction == null) {
-      transaction = dialect().begin(connection, this::reportUnlessJoined);
-      if (opaque) {
-        transaction.noteOpaqueWork();
-      }
-    }
-    return transaction;
-  }
-
-  private void reportUnlessJoined(String reason) {
-    carried.forEach(
-        (grant, armed) -> {
-          if (armed && !session.covers(grant)) {
-            source.reportUnfencedPart(reason);
-          }
-        });
-  }
-
-  private void checkCarried() {
-    if (failure != null) {
-      throw failure;
-    }
-    carried.forEach(source.policy()::check);
-  }
-
-  private SQLException explain(SQLException error) {
-    failure = transaction == null ? null : transaction.explain(error).orElse(null);
-    return failure == null ? error : source.refusal(failure);
-  }
-
-  private @Nullable Object sendCommit() throws SQLException {
-    connection.commit();
-    return null;
-  }
-
-  private void rollBackAfter(Throwable error) {
-    try {
-      if (!connection.isClosed()) {
-        connection.rollback();
-      }
-    } catch (SQLException e) {
-      error.addSuppressed(e);
-    }
+  private boolean isLost(SQLException error) throws SQLException {
+    // MySQL's drivers do not yet know that a killed statement's connection is gone.
+    return lost
+        || connection.isClosed()
+        || String.valueOf(error.getSQLState()).matches("08S01|08006|57P01")
+        || ("70100".equals(error.getSQLState()) && !connection.isValid(PING_SECONDS));
   }
 
   private void forgetTransaction() {
-    if (transaction != null) {
-      transaction.close();
+    if (carrier != null) {
+      carrier.close();
     }
-    transaction = null;
-    failure = null;
+    carrier = null;
+    failure = lost ? failure : null;
+    readOnly = null;
     begun = false;
-    opaque = false;
-    carried.clear();
   }
 }

@@ -10,10 +10,9 @@ import java.sql.DatabaseMetaData;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
-import java.util.ArrayList;
-import java.util.List;
 import java.util.Set;
 import org.jspecify.annotations.Nullable;
+import org.springframework.aop.ProxyMethodInvocation;
 
 /**
  * Shows a {@link ConnectionFence} the calls of a connection and its statements that matter to it.
@@ -29,14 +28,29 @@ final class ConnectionProxy implements InvocationHandler {
     this.fence = fence;
   }
 
-  static Connection wrap(Connection target, ConnectionFence fence) {
-    return Proxies.of(Connection.class, target, new ConnectionProxy(target, fence));
+  /** Returns a proxy of the type that the data source declares, which for Druid is a class. */
+  static Object wrap(Class<?> type, Connection target, ConnectionFence fence) {
+    ConnectionProxy handler = new ConnectionProxy(target, fence);
+    if (type.isAssignableFrom(Connection.class) || type.isInterface()) {
+      return Proxies.of(Connection.class, target, handler);
+    }
+    return Proxies.advise(
+        target,
+        /* keepClass= */ true,
+        call ->
+            handler.invoke(
+                ((ProxyMethodInvocation) call).getProxy(), call.getMethod(), call.getArguments()));
   }
 
-  static Connection targetOf(Connection connection) {
-    return Proxies.handlerOf(connection) instanceof ConnectionProxy own
-        ? targetOf(own.target)
-        : connection;
+  /**
+   * Returns the pool's own connection behind one of these proxies, and any other object as it is.
+   */
+  static @Nullable Object targetOf(@Nullable Object object) throws SQLException {
+    return object instanceof Connection connection
+            && !connection.isClosed()
+            && connection.isWrapperFor(SelfFencing.class)
+        ? targetOf(((ConnectionFence) connection.unwrap(SelfFencing.class)).connection)
+        : object;
   }
 
   @Override
@@ -52,19 +66,17 @@ final class ConnectionProxy implements InvocationHandler {
       case "rollback" -> arguments.length == 0 ? fence.rollback(call) : fence.explaining(call);
       case "releaseSavepoint" -> fence.explaining(call);
       case "setAutoCommit" -> fence.setAutoCommit((Boolean) arguments[0], call);
-      case "setReadOnly" -> fence.setReadOnly(call);
-      case "setSavepoint", "getCopyAPI" -> fence.explaining(() -> fence.use(call));
+      case "setSavepoint", "getCopyAPI" -> fence.execute(null, "", call);
       case "close" -> fence.close(call);
       case "isWrapperFor" ->
           arguments[0] == SelfFencing.class || target.isWrapperFor((Class<?>) arguments[0]);
-      case "unwrap" -> arguments[0] == SelfFencing.class ? fence : unwrap(arguments[0], call);
+      // A driver's own interface can write without a statement, as PostgreSQL's COPY does.
+      case "unwrap" ->
+          arguments[0] == SelfFencing.class
+              ? fence
+              : arguments[0] == Connection.class ? call.run() : fence.execute(null, "", call);
       default -> call.run();
     };
-  }
-
-  /** A driver's own interface can write without a statement, as PostgreSQL's COPY does. */
-  private @Nullable Object unwrap(Object type, JdbcCall call) throws SQLException {
-    return type == Connection.class ? call.run() : fence.use(call);
   }
 
   private static DatabaseMetaData wrapMetaData(Object connection, DatabaseMetaData metaData) {
@@ -90,42 +102,33 @@ final class ConnectionProxy implements InvocationHandler {
         (proxy, method, arguments) -> {
           JdbcCall call = () -> Proxies.forward(rows, method, arguments);
           return ROW_WRITES.contains(method.getName())
-              ? fence.execute(statement, "", call)
+              ? fence.execute(statement, "UPDATE", call)
               : call.run();
         });
   }
 
   private Statement wrapStatement(Object connection, @Nullable Object created, String prepared) {
     Statement statement = (Statement) requireNonNull(created);
-    List<String> batch = new ArrayList<>();
+    String[] batch = {prepared}; // a plain statement's batch counts as a script that begins so
     return Proxies.of(
         Statement.class,
         statement,
         (proxy, method, arguments) -> {
           String name = method.getName();
-          if (name.equals("addBatch") && arguments.length == 1) {
-            batch.add((String) arguments[0]);
-          } else if (name.equals("clearBatch")) {
-            batch.clear();
-          }
-          if (!name.startsWith("execute")) {
-            return name.equals("getConnection")
-                ? connection
-                : wrapIfUpdatable(statement, Proxies.forward(statement, method, arguments));
-          }
-          String sql =
-              name.endsWith("Batch") && !batch.isEmpty()
-                  ? take(batch)
-                  : arguments.length > 0 && arguments[0] instanceof String text ? text : prepared;
           JdbcCall call = () -> Proxies.forward(statement, method, arguments);
-          return wrapIfUpdatable(
-              statement, fence.explaining(() -> fence.execute(statement, sql, call)));
+          String given = arguments.length > 0 && arguments[0] instanceof String text ? text : null;
+          if (name.equals("addBatch") && given != null && batch[0].isEmpty()) {
+            batch[0] = given + "; ...";
+          }
+          String sql = given == null ? batch[0] : given;
+          if (name.endsWith("Batch") && !name.equals("addBatch")) {
+            batch[0] = prepared;
+          }
+          return name.equals("getConnection")
+              ? connection
+              : wrapIfUpdatable(
+                  statement,
+                  name.startsWith("execute") ? fence.execute(statement, sql, call) : call.run());
         });
-  }
-
-  private static String take(List<String> batch) {
-    String script = String.join("\n;", batch);
-    batch.clear();
-    return script;
   }
 }

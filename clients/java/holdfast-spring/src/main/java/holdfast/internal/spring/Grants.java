@@ -4,45 +4,63 @@ import holdfast.Grant;
 import holdfast.LockLostException;
 import holdfast.LossReason;
 import holdfast.internal.CurrentGrants;
+import holdfast.internal.CurrentGrants.Binding;
+import holdfast.internal.session.DefaultGrant;
+import java.util.Collections;
 import java.util.List;
 import java.util.Optional;
-import java.util.concurrent.RunnableScheduledFuture;
-import java.util.concurrent.TimeUnit;
-import java.util.function.UnaryOperator;
+import java.util.Set;
+import java.util.WeakHashMap;
+import org.springframework.aop.support.AopUtils;
 
 /** How long a grant covers work that has not ended with its job. */
 public final class Grants {
   /**
-   * The role of a grant in a task that its job may not wait for. The token is added only at the
-   * commit, and not after a release, so the job's next run does not end a healthy task.
+   * The role of a grant in a task that its job may not wait for. Its connections do not join, and
+   * it ends with the job, so the job's next run does not end a healthy task.
    */
-  public static final Object INHERITED = new Object();
+  static final Object INHERITED = new Object();
+
+  private static final Set<Grant> FINISHED_LATE =
+      Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
+
+  /** Notes whether a job that has outlasted its lock ends before anyone has taken over. */
+  private record EndOfJob(Grant grant, LossPolicy policy) implements Runnable {
+    @Override
+    public void run() {
+      if (loss(grant).isPresent()
+          && policy.loss(grant, /* gated= */ true).isEmpty()
+          && !hasSuccessor(grant).orElse(true)) {
+        FINISHED_LATE.add(grant);
+      }
+    }
+  }
 
   private Grants() {}
 
-  /** Returns a task that runs under this thread's grants, in roles that follow from their own. */
-  public static Runnable passTo(Runnable submitted, Runnable task, UnaryOperator<Object> role) {
-    // A schedule outlives the job that has set it up.
-    boolean scheduled =
-        submitted instanceof RunnableScheduledFuture<?> future
-            && (future.isPeriodic() || future.getDelay(TimeUnit.NANOSECONDS) > 0);
-    List<CurrentGrants.Binding> bindings = scheduled ? List.of() : CurrentGrants.fencing();
-    return () ->
-        CurrentGrants.runTask(
-            () -> {
-              bindings.forEach(each -> bindOnce(each.grant(), role.apply(each.role())));
-              task.run();
-            });
+  /** Returns a task with the same interfaces, which inherits this thread's locks and keeps none. */
+  public static Object inherit(Object task, DataSourceFencing fencing) {
+    List<Binding> bindings = fencing.bindings();
+    bindings.stream()
+        .filter(each -> each.role() != INHERITED)
+        .forEach(each -> each.onClose(new EndOfJob(each.grant(), fencing.policy)));
+    return Proxies.of(
+        Object.class,
+        task,
+        (proxy, method, arguments) -> {
+          try (Grant.Scope scope = CurrentGrants.beginTask()) {
+            bindings.forEach(each -> CurrentGrants.bindOnce(each.grant(), INHERITED));
+            return AopUtils.invokeJoinpointUsingReflection(task, method, arguments);
+          }
+        });
   }
 
-  /** An executor may have several decorators, and a task may submit itself without end. */
-  private static void bindOnce(Grant grant, Object role) {
-    boolean bound =
-        CurrentGrants.fencing().stream()
-            .anyMatch(each -> each.grant().equals(grant) && each.role() == role);
-    if (!bound && !(role == INHERITED && isReleased(grant))) {
-      CurrentGrants.bind(grant, role);
-    }
+  static Optional<Boolean> hasSuccessor(Grant grant) {
+    return grant instanceof DefaultGrant own ? own.history().hasSuccessor() : Optional.empty();
+  }
+
+  static boolean hasFinished(Grant grant) {
+    return isReleased(grant) || FINISHED_LATE.contains(grant);
   }
 
   static boolean isReleased(Grant grant) {

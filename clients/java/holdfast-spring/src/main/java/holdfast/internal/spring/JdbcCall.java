@@ -1,5 +1,6 @@
 package holdfast.internal.spring;
 
+import java.sql.Connection;
 import java.sql.SQLException;
 import org.jspecify.annotations.Nullable;
 
@@ -7,4 +8,12 @@ import org.jspecify.annotations.Nullable;
 public interface JdbcCall {
   /** Passes the call to the driver. */
   @Nullable Object run() throws SQLException;
+
+  /** Returns the call of a connection's {@code commit}. */
+  static JdbcCall commit(Connection connection) {
+    return () -> {
+      connection.commit();
+      return null;
+    };
+  }
 }

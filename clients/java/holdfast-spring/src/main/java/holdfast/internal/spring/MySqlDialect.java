@@ -1,58 +1,40 @@
 package holdfast.internal.spring;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import holdfast.DeniedException;
 import holdfast.Grant;
 import holdfast.InvalidException;
 import holdfast.internal.MySqlSession;
+import holdfast.internal.PooledConnections;
+import holdfast.jdbc.JdbcGate;
 import holdfast.jdbc.MySqlGate;
 import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.ResultSet;
 import java.sql.SQLException;
-import java.sql.Statement;
 import java.util.Optional;
-import java.util.function.Consumer;
-import java.util.regex.Pattern;
+import java.util.Set;
 
-/** Fences with the gate for MySQL and MariaDB. */
-public class MySqlDialect implements Dialect {
-  private static final Pattern UNSEEN_COMMIT =
-      Pattern.compile(
-          "\\b(call|execute|commit|begin|start|create|alter|drop|rename|truncate)\\b",
-          Pattern.CASE_INSENSITIVE);
-  private static final int NO_SUCH_PROCEDURE = 1305;
-  private static final int TABLE_DENIED = 1142;
-  private static final int PROCEDURE_DENIED = 1370;
+/**
+ * Fences with the gate for MySQL and MariaDB.
+ *
+ * @param mayJoin whether connections join if they can
+ */
+public record MySqlDialect(MySqlGate gate, boolean mayJoin) implements Dialect {
+  private static final int TABLE_NOT_LOCKED = 1100;
+  private static final int NO_SUCH_TABLE = 1146;
+  private static final Set<Integer> DENIED = Set.of(1142, 1370); // to a table or a procedure
+  private static final String OPEN_GATE = "SELECT 1 FROM holdfast_gate_mark WHERE FALSE";
 
-  private final MySqlGate gate;
+  // With several hosts, a driver replaces a killed session by one that has not joined.
+  private static final String ONE_HOST = "jdbc:\\w+://[^,/]*(/.*)?";
 
-  /** Creates the dialect. */
-  public MySqlDialect(MySqlGate gate) {
-    this.gate = gate;
-  }
-
-  /** Returns the dialect for the test double, whose tokens must not reach the database. */
-  public static Dialect withoutTokens(MySqlGate gate) {
-    return new MySqlDialect(gate) {
-      @Override
-      public Optional<String> arm(Connection connection, Grant grant) {
-        return Optional.empty();
-      }
-
-      @Override
-      public boolean predates(Connection connection, Grant grant) {
-        return false;
-      }
-
-      @Override
-      public Transaction begin(Connection connection, Consumer<String> unfenced) {
-        return grant -> {};
-      }
-
-      @Override
-      public Optional<JdbcCall> join(Connection connection, Grant grant) {
-        return Optional.of(() -> null);
-      }
-    };
-  }
+  // Guards accept joined connections from revision 3. A proxy invents the connection's ID.
+  private static final String JOIN_REVISION =
+      """
+      SELECT SUBSTRING_INDEX(CONCAT('0 ', routine_comment), ' ', -1) + 0 FROM information_schema.ROUTINES
+      WHERE routine_schema = DATABASE() AND routine_name = 'holdfast_join' AND CONNECTION_ID() = ?""";
 
   @Override
   public boolean supports(String product) {
@@ -81,20 +63,10 @@ public class MySqlDialect implements Dialect {
     }
   }
 
-  @Override
-  public Transaction begin(Connection connection, Consumer<String> unfenced) {
-    return new MySqlTransaction(gate, connection, unfenced);
-  }
-
   /** Tenants often share a URL, and select their database with {@code setCatalog}. */
   @Override
   public String locate(Connection connection) throws SQLException {
     return connection.getMetaData().getURL() + " " + MySqlSession.databasePrefix(connection);
-  }
-
-  @Override
-  public StatementKind kindOf(String sql) {
-    return StatementKind.ofMySql(sql);
   }
 
   /** A driver may keep JDBC's flag to itself, and let the connection write. */
@@ -115,50 +87,10 @@ public class MySqlDialect implements Dialect {
     return MySqlSession.isAnyOn(connection, "@@read_only", "@@innodb_read_only");
   }
 
-  @Override
-  public boolean predates(Connection connection, Grant grant) throws SQLException {
-    return gate.isBehind(connection, grant);
-  }
-
-  /** Carrying a token is a write, which would cost each query a synced commit. */
-  @Override
-  public Optional<Object> tryRead(Connection connection, Statement query, JdbcCall call)
-      throws SQLException {
-    if (query.getFetchSize() != 0) {
-      // A streamed result must be read before any other statement, and may not fit in memory.
-      return Optional.ofNullable(call.run());
-    }
-    MySqlSession.execute(connection, "START TRANSACTION READ ONLY");
-    try {
-      return Optional.ofNullable(call.run());
-    } catch (SQLException e) {
-      if (MySqlSession.isReadOnlyError(e)) {
-        return Optional.empty();
-      }
-      throw e;
-    } finally {
-      if (!connection.isClosed()) {
-        MySqlSession.execute(connection, "COMMIT");
-      }
-    }
-  }
-
   /** MySQL does not tell an ordinary user whether a transaction has written. */
   @Override
   public boolean hasWritten(Connection connection) throws SQLException {
     return !refusesWrites(connection);
-  }
-
-  @Override
-  public boolean needsAutoCommit(Connection connection, StatementKind kind, String sql) {
-    return kind == StatementKind.BEGIN
-        || kind == StatementKind.IMPLICIT_COMMIT
-        || kind == StatementKind.LOCK_TABLES;
-  }
-
-  @Override
-  public boolean mayCommitUnseen(String sql) {
-    return UNSEEN_COMMIT.matcher(sql).find();
   }
 
   @Override
@@ -167,43 +99,85 @@ public class MySqlDialect implements Dialect {
   }
 
   @Override
-  public Optional<JdbcCall> join(Connection connection, Grant grant) throws SQLException {
-    String database = MySqlSession.databasePrefix(connection); // the job may select another
+  public Abilities inspect(Connection driver) throws SQLException {
+    if (!mayJoin || !driver.getMetaData().getURL().matches(ONE_HOST)) {
+      return Abilities.CARRY_ONLY;
+    }
+    try (PreparedStatement query = driver.prepareStatement(JOIN_REVISION)) {
+      query.setLong(1, PooledConnections.mySqlLoginId(driver));
+      ResultSet row = query.executeQuery();
+      return row.next() ? new Abilities(true, row.getInt(1) < 3, false) : Abilities.CARRY_ONLY;
+    }
+  }
+
+  @Override
+  public JdbcCall join(Connection driver, Grant grant) throws SQLException {
+    String database = MySqlSession.databasePrefix(driver); // the job may select another
     try {
-      MySqlSession.call(connection, database + "holdfast_join", grant);
+      MySqlSession.call(driver, database + "holdfast_join", grant);
     } catch (SQLException e) {
-      if (e.getErrorCode() == NO_SUCH_PROCEDURE || isDenied(e) || "ZHF32".equals(e.getSQLState())) {
-        return Optional.empty();
-      }
+      // A refusal may leave the session read-only, and other work is going to use it.
+      MySqlSession.execute(driver, "SET SESSION TRANSACTION READ WRITE");
       throw e;
     }
-    return Optional.of(
-        () -> {
-          MySqlSession.call(connection, database + "holdfast_leave", grant);
-          return null;
-        });
+    return () -> leave(driver, database, grant);
+  }
+
+  /** A successor announces its token first, and may have decided to kill this connection since. */
+  private static boolean leave(Connection driver, String database, Grant grant)
+      throws SQLException {
+    MySqlSession.call(driver, database + "holdfast_leave", grant);
+    String sql =
+        "SELECT 1 FROM " + database + "holdfast_gate_intent WHERE lock_name = ? AND number > ?";
+    try (PreparedStatement query = driver.prepareStatement(sql)) {
+      query.setBytes(1, grant.name().getBytes(UTF_8));
+      query.setLong(2, grant.tokenNumber());
+      if (query.executeQuery().next()) {
+        throw new SQLException("a newer token is being armed");
+      }
+      return true;
+    }
+  }
+
+  @Override
+  public Optional<String> findObstacle(Connection connection, Grant grant, boolean begun)
+      throws SQLException {
+    if (errorOf(connection, OPEN_GATE) == TABLE_NOT_LOCKED) {
+      return Optional.of("LOCK TABLES keeps the transaction from carrying its token");
+    }
+    boolean behind = begun && gate.isBehind(connection, grant);
+    return behind ? Optional.of(FencedSource.beganEarly(grant)) : Optional.empty();
+  }
+
+  @Override
+  public JdbcGate gate(Grant grant, int position) {
+    return gate;
+  }
+
+  @Override
+  public boolean isStillFenced(Connection connection) throws SQLException {
+    return MySqlSession.isStillFenced(connection);
+  }
+
+  @Override
+  public boolean isInstalled(Connection connection) {
+    return errorOf(connection, OPEN_GATE) != NO_SUCH_TABLE;
   }
 
   @Override
   public Optional<String> missingRights(Connection connection) {
+    boolean denied =
+        DENIED.contains(errorOf(connection, OPEN_GATE))
+            || DENIED.contains(errorOf(connection, "CALL holdfast_arm(NULL, 'probe')"));
+    return denied ? Optional.of("SELECT, INSERT, UPDATE, DELETE and EXECUTE") : Optional.empty();
+  }
+
+  private static int errorOf(Connection connection, String sql) {
     try {
-      MySqlSession.execute(connection, "SELECT 1 FROM holdfast_gate_mark WHERE FALSE");
-      MySqlSession.execute(connection, "CALL holdfast_arm(NULL, 'probe')");
-      return Optional.empty();
+      MySqlSession.execute(connection, sql);
+      return 0;
     } catch (SQLException e) {
-      return isDenied(e)
-          ? Optional.of("SELECT, INSERT, UPDATE, DELETE and EXECUTE")
-          : Optional.empty();
+      return e.getErrorCode();
     }
-  }
-
-  private static boolean isDenied(SQLException error) {
-    return error.getErrorCode() == TABLE_DENIED || error.getErrorCode() == PROCEDURE_DENIED;
-  }
-
-  /** Even a read-only transaction would let TRUNCATE through, whose implicit commit ends it. */
-  @Override
-  public void disable(Connection connection) throws SQLException {
-    connection.abort(Runnable::run);
   }
 }

@@ -1,16 +1,12 @@
 package holdfast.internal.spring;
 
-import static java.lang.System.Logger.Level.WARNING;
-
 import holdfast.DeniedException;
 import holdfast.Grant;
-import holdfast.HoldfastException;
 import holdfast.InvalidException;
-import holdfast.RefusedException;
 import holdfast.UnavailableException;
 import holdfast.internal.PostgresDriver;
+import holdfast.jdbc.JdbcGate;
 import holdfast.jdbc.PostgresGate;
-import holdfast.jdbc.TransactionFence;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
@@ -18,35 +14,43 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
 import java.util.Optional;
-import java.util.function.Consumer;
 import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
 
 /** Fences with the PostgreSQL gate. */
 public class PostgresDialect implements Dialect {
-  private static final String TRANSACTION_FAILED = "25P02";
-  private static final int MAX_TOKENS_WITHOUT_LIMIT = 32;
+  static final String TRANSACTION_FAILED = "25P02";
   private static final String READ_ONLY = "25006";
+  private static final int MAX_TOKENS_WITHOUT_LIMIT = 32;
+
+  // Guards accept joined connections in a gate that has holdfast_join_token.
+  private static final String ABILITIES =
+      """
+      SELECT joins, CASE WHEN joins AND to_regproc('"%1$s".holdfast_join_token') IS NOT NULL THEN false
+        ELSE EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgname = 'holdfast_guard') END
+      FROM (SELECT pg_backend_pid() = ?::int AND NOT pg_is_in_recovery()
+        AND to_regproc('"%1$s".holdfast_join') IS NOT NULL) AS gate (joins)""";
+
+  private static final String IS_DENIED =
+      """
+      SELECT bool_or(NOT has_schema_privilege(n.oid, 'USAGE') OR NOT has_table_privilege(c.oid, needed)
+        OR EXISTS (SELECT FROM pg_catalog.pg_proc AS p WHERE p.pronamespace = n.oid
+          AND p.proname IN ('holdfast_arm', 'holdfast_fence') AND NOT has_function_privilege(p.oid, 'EXECUTE')))
+      FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace,
+        unnest(ARRAY['SELECT', 'INSERT', CASE c.relname WHEN 'holdfast_gate_step' THEN 'DELETE' ELSE 'UPDATE' END]) AS needed
+      WHERE n.nspname = '%s' AND NOT pg_is_in_recovery()
+        AND c.relname IN ('holdfast_gate', 'holdfast_gate_mark', 'holdfast_gate_intent', 'holdfast_gate_step')""";
 
   private final Function<Grant, PostgresGate> gates;
-  private final boolean allowsCaughtErrors;
-  private final @Nullable PostgresSchema schema;
+  private final @Nullable String schema;
+  private final boolean limitsIdleTime;
 
-  /** Creates the dialect. A grant's gate supplies the schema and the idle limit. */
-  public PostgresDialect(Function<Grant, PostgresGate> gates) {
+  /** Creates the dialect. Connections join only if it has the schema, which needs no escaping. */
+  public PostgresDialect(
+      Function<Grant, PostgresGate> gates, @Nullable String schema, boolean limitsIdleTime) {
     this.gates = gates;
-    allowsCaughtErrors = false;
-    schema = null;
-  }
-
-  /**
-   * Creates the dialect for code that was written without a gate. Connections can join, and a
-   * commit after an ordinary SQL error rolls back and returns normally, as the driver's does.
-   */
-  public PostgresDialect(PostgresGate gate, String schema) {
-    gates = grant -> gate;
-    allowsCaughtErrors = true;
-    this.schema = new PostgresSchema(schema);
+    this.schema = schema;
+    this.limitsIdleTime = limitsIdleTime;
   }
 
   @Override
@@ -70,21 +74,10 @@ public class PostgresDialect implements Dialect {
     }
   }
 
+  /** The driver applies JDBC's flag only to transactions. */
   @Override
-  public Transaction begin(Connection connection, Consumer<String> unfenced) {
-    return new FencedBlock(connection);
-  }
-
-  @Override
-  public boolean hasWritten(Connection connection) throws SQLException {
-    try {
-      return isTrue(connection, "SELECT pg_current_xact_id_if_assigned() IS NOT NULL");
-    } catch (SQLException e) {
-      if (TRANSACTION_FAILED.equals(e.getSQLState())) {
-        return false;
-      }
-      throw e;
-    }
+  public boolean isReadOnly(Connection connection) throws SQLException {
+    return connection.isReadOnly() && !connection.getAutoCommit();
   }
 
   @Override
@@ -98,16 +91,8 @@ public class PostgresDialect implements Dialect {
   }
 
   @Override
-  public StatementKind kindOf(String sql) {
-    return PostgresStatements.kindOf(sql);
-  }
-
-  @Override
-  public boolean needsAutoCommit(Connection connection, StatementKind kind, String sql)
-      throws SQLException {
-    return kind != StatementKind.QUERY
-        && kind != StatementKind.ROW_WRITE
-        && PostgresStatements.needAutoCommit(connection, sql);
+  public boolean hasWritten(Connection connection) throws SQLException {
+    return isTrue(connection, "SELECT pg_current_xact_id_if_assigned() IS NOT NULL");
   }
 
   @Override
@@ -120,119 +105,70 @@ public class PostgresDialect implements Dialect {
   }
 
   @Override
-  public Optional<JdbcCall> join(Connection connection, Grant grant) throws SQLException {
-    return schema == null ? Optional.empty() : schema.join(connection, grant);
+  public Abilities inspect(Connection driver) throws SQLException {
+    if (schema == null) {
+      return Abilities.CARRY_ONLY;
+    }
+    try (PreparedStatement query = driver.prepareStatement(ABILITIES.formatted(schema))) {
+      query.setString(1, PostgresDriver.loginProcess(driver));
+      ResultSet row = query.executeQuery();
+      row.next();
+      return new Abilities(row.getBoolean(1), row.getBoolean(2), limitsIdleTime);
+    }
+  }
+
+  @Override
+  public JdbcCall join(Connection driver, Grant grant) throws SQLException {
+    call(driver, "holdfast_join(?::text, " + PostgresDriver.loginProcess(driver) + ")", grant);
+    return () -> call(driver, "holdfast_leave(?::text)", grant);
+  }
+
+  /**
+   * The default limit for later tokens is 1.5 s. A shorter one of an earlier token still applies.
+   */
+  @Override
+  public JdbcGate gate(Grant grant, int position) {
+    PostgresGate gate = gates.apply(grant);
+    return position < MAX_TOKENS_WITHOUT_LIMIT ? gate : gate.withIdleLimit(Duration.ofDays(1));
+  }
+
+  @Override
+  public boolean isStillFenced(Connection connection) throws SQLException {
+    return isTrue(connection, "SELECT current_setting('holdfast.token', true) <> ''");
+  }
+
+  @Override
+  public boolean isInstalled(Connection connection) throws SQLException {
+    String sql =
+        "SELECT true FROM pg_tables WHERE (schemaname, tablename) = ('%s', 'holdfast_gate')";
+    return isTrue(connection, sql.formatted(schema));
   }
 
   @Override
   public Optional<String> missingRights(Connection connection) throws SQLException {
-    return schema == null ? Optional.empty() : schema.missingRights(connection);
+    String rights = "SELECT, INSERT, UPDATE and DELETE on its tables, and EXECUTE on its routines";
+    return isTrue(connection, IS_DENIED.formatted(schema))
+        ? Optional.of("USAGE on schema " + schema + ", " + rights)
+        : Optional.empty();
   }
 
-  /** Runs a query whose result is one Boolean. */
+  /** Runs a query whose result is one Boolean. It is false in a transaction that has failed. */
   static boolean isTrue(Connection connection, String sql) throws SQLException {
     try (Statement query = connection.createStatement();
         ResultSet row = query.executeQuery(sql)) {
       return row.next() && row.getBoolean(1);
+    } catch (SQLException e) {
+      if (TRANSACTION_FAILED.equals(e.getSQLState())) {
+        return false;
+      }
+      throw e;
     }
   }
 
-  private final class FencedBlock implements Transaction {
-    private final Connection connection;
-    private Optional<TransactionFence> fence = Optional.empty();
-    private int tokens;
-    private @Nullable String firstRole;
-
-    FencedBlock(Connection connection) {
-      this.connection = connection;
-    }
-
-    @Override
-    public void saveRole() throws SQLException {
-      if (firstRole == null) {
-        firstRole = role();
-      }
-    }
-
-    @Override
-    public void carry(Grant grant) throws SQLException {
-      if (firstRole == null) {
-        send(grant);
-        return;
-      }
-      // The job's role may have no access to the gate.
-      String selected = role();
-      setRole(firstRole);
-      send(grant);
-      setRole(selected);
-    }
-
-    /** Unlike a query, SHOW leaves the isolation level open. */
-    private String role() throws SQLException {
-      try (Statement query = connection.createStatement();
-          ResultSet row = query.executeQuery("SHOW role")) {
-        row.next();
-        return row.getString(1);
-      }
-    }
-
-    private void setRole(String role) throws SQLException {
-      try (PreparedStatement query =
-          connection.prepareStatement("SELECT set_config('role', ?, true)")) {
-        query.setString(1, role);
-        query.execute();
-      }
-    }
-
-    private void send(Grant grant) throws SQLException {
-      PostgresGate gate = gates.apply(grant);
-      tokens++;
-      if (tokens > MAX_TOKENS_WITHOUT_LIMIT) {
-        // The default would be 1.5 s. A shorter limit of an earlier token still applies.
-        gate = gate.withIdleLimit(Duration.ofDays(1));
-      }
-      if (fence.isEmpty()) {
-        fence = Optional.of(gate.fence(connection, grant));
-      } else {
-        gate.carry(connection, grant);
-      }
-    }
-
-    @Override
-    public void seal() {
-      try {
-        fence.ifPresent(TransactionFence::beforeCommit);
-      } catch (RefusedException e) {
-        boolean caughtError =
-            e.kind().equals("aborted")
-                && e.getCause() instanceof SQLException cause
-                && TRANSACTION_FAILED.equals(cause.getSQLState());
-        if (!caughtError || !allowsCaughtErrors) {
-          throw e;
-        }
-        System.getLogger("holdfast")
-            .log(WARNING, "a commit has written nothing, because the work had caught an SQL error");
-      }
-    }
-
-    @Override
-    public void sealOneWrite() {
-      fence.ifPresent(TransactionFence::beforeCommitOfOneWrite);
-    }
-
-    @Override
-    public void confirm() {
-      fence.ifPresent(TransactionFence::confirmStandbys);
-    }
-
-    @Override
-    public Optional<HoldfastException> explain(SQLException error) {
-      return fence.flatMap(open -> open.explain(error));
-    }
-
-    @Override
-    public void close() {
-      fence.ifPresent(TransactionFence::close);
+  private boolean call(Connection driver, String procedure, Grant grant) throws SQLException {
+    try (PreparedStatement call = driver.prepareStatement("CALL \"" + schema + "\"." + procedure)) {
+      call.setString(1, grant.token());
+      return call.execute();
     }
   }
 }

@@ -2,9 +2,11 @@ package holdfast.internal.spring;
 
 import holdfast.Grant;
 import holdfast.jdbc.PostgresGate;
+import holdfast.jdbc.TransactionFence;
 import java.sql.Connection;
+import java.sql.SQLException;
 import java.util.Optional;
-import java.util.function.Consumer;
+import org.jspecify.annotations.Nullable;
 
 /**
  * PostgreSQL under the test double. Its tokens would tie the database to a fence domain that ends
@@ -15,7 +17,7 @@ public final class UnguardedDialect extends PostgresDialect {
 
   /** Creates the dialect. The schema's name must need no escaping. */
   public UnguardedDialect(PostgresGate gate, String schema) {
-    super(grant -> gate);
+    super(grant -> gate, /* schema= */ null, /* limitsIdleTime= */ false);
     function = '"' + schema + "\".holdfast_unguarded";
   }
 
@@ -25,17 +27,13 @@ public final class UnguardedDialect extends PostgresDialect {
   }
 
   @Override
-  public Transaction begin(Connection connection, Consumer<String> unfenced) {
+  public @Nullable TransactionFence carry(
+      Connection connection, @Nullable TransactionFence fence, Grant grant, int position)
+      throws SQLException {
     String usable = "SELECT to_regproc('" + function + "') IS NOT NULL AND NOT pg_is_in_recovery()";
-    return grant -> {
-      if (isTrue(connection, usable)) {
-        isTrue(connection, "SELECT " + function + "()");
-      }
-    };
-  }
-
-  @Override
-  public Optional<JdbcCall> join(Connection connection, Grant grant) {
-    return Optional.of(() -> null);
+    if (isTrue(connection, usable)) {
+      isTrue(connection, "SELECT " + function + "()");
+    }
+    return null;
   }
 }

@@ -1,0 +1,101 @@
+package holdfast.boottest;
+
+import static holdfast.testsupport.TestServer.until;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import holdfast.Grant;
+import holdfast.HoldfastClient;
+import holdfast.boottest.Node.Database;
+import holdfast.shedlock.HoldfastLockProvider;
+import holdfast.testsupport.TestServer;
+import java.time.Duration;
+import java.util.List;
+import net.javacrumbs.shedlock.core.LockProvider;
+import net.javacrumbs.shedlock.core.SimpleLock;
+import org.junit.jupiter.api.Tag;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.EnumSource;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.boot.test.system.OutputCaptureExtension;
+
+/** When a lock opens under lockAtMostFor and lockAtLeastFor. */
+@Tag("full")
+@ExtendWith(OutputCaptureExtension.class)
+class LimitsTest {
+  private static final Duration HOUR = Duration.ofHours(1);
+
+  // Each renewal restarted the limit, so this lock opened after 38 seconds.
+  @Test
+  void lockOfADeadNodeOpensAtItsLimit() {
+    Duration limit = Duration.ofSeconds(20);
+    Node.onBoth(
+        Database.POSTGRES,
+        node -> {
+          var settings =
+              HoldfastClient.builder()
+                  .environment(TestServer.shared().environment())
+                  .closeTimeout(Duration.ZERO);
+          long start;
+          // A client that closes under a running job leaves its session to expire, as a dead one
+          // does.
+          try (var dying = new HoldfastLockProvider(settings, name -> List.of())) {
+            LockProvider provider = node.holdfast ? dying : node.provider();
+            Bank.onAnotherThread(() -> Node.leaveToExpire(provider, node.lock, limit));
+            start = System.nanoTime();
+            Thread.sleep(limit.minusSeconds(2).toMillis());
+            provider
+                .lock(Node.limits(node.lock + "/other", limit, Duration.ZERO))
+                .orElseThrow()
+                .unlock();
+          }
+          node.nextRun();
+          long seconds = Duration.ofNanos(System.nanoTime() - start).toSeconds();
+          assertTrue(seconds < 34, seconds + " s");
+        });
+  }
+
+  @ParameterizedTest
+  @EnumSource
+  void extensionShortensTheMinimum(Database database) {
+    Node.onBoth(
+        database,
+        node -> {
+          SimpleLock lock = node.provider().lock(Node.limits(node.lock, HOUR, HOUR)).orElseThrow();
+          lock.extend(HOUR, Duration.ZERO).orElseThrow().unlock();
+          node.job(() -> node.write("a"));
+          node.assertNotes("a");
+        });
+  }
+
+  // Each of its statements carried every token.
+  @ParameterizedTest
+  @EnumSource
+  void threadKeepsFewOfTheLocksThatItLeavesToExpire(Database database, CapturedOutput log) {
+    Node.onBoth(
+        database,
+        node ->
+            Bank.onAnotherThread(
+                () ->
+                    node.job(
+                        () -> {
+                          Node.overrun();
+                          for (int i = 0; i < 30; i++) {
+                            Node.leaveToExpire(
+                                node.provider(), node.lock + i, Duration.ofMillis(1));
+                          }
+                          until(
+                              "the expiry",
+                              () -> Grant.allCurrent().stream().noneMatch(Grant::isHeld));
+                          node.write("a");
+                          assertEquals(node.holdfast ? 8 : 0, Grant.allCurrent().size());
+                          assertEquals(node.holdfast, log.getAll().contains("call Fencing.detach"));
+                          node.nextRun();
+                          assertEquals(1, node.count());
+                          node.stale(() -> node.write("late"));
+                          node.assertNotesUnlessLate("a");
+                        })));
+  }
+}

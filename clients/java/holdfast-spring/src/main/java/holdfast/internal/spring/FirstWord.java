@@ -1,0 +1,41 @@
+package holdfast.internal.spring;
+
+import java.util.regex.Pattern;
+
+/** How a statement begins. It matters only on a connection that has not joined. */
+enum FirstWord {
+  /** It writes nothing, and may have to precede the snapshot. A role may lack the gate's rights. */
+  SETTING(
+      "(set(?!\\s+(\\w+\\s+)?(role|session.authorization)\\b)|reset|show|use|lock|unlock|discard"
+          + "|listen|unlisten|rollback|abort)\\b[^;(]*+[;\\s]*+$"),
+  QUERY("(select|set|values|table|explain|describe|desc)\\b"),
+  WITH("with\\b"),
+  ROW_WRITE("(insert|update|delete|merge|replace)\\b"),
+  PROCEDURE("(\\?\\s*=\\s*)?(call|do|execute)\\b"),
+  TRANSACTION("(begin|start|commit|end)\\b"),
+  OTHER("");
+
+  private final Pattern pattern;
+
+  FirstWord(String words) {
+    String comments = "(?:[\\s({]++|--[^\\n]*+|/\\*.*?\\*/)*+";
+    pattern = Pattern.compile(comments + words, Pattern.CASE_INSENSITIVE | Pattern.DOTALL);
+  }
+
+  static FirstWord of(String sql) {
+    for (FirstWord word : values()) {
+      if (word.pattern.matcher(sql).lookingAt()) {
+        return word;
+      }
+    }
+    return OTHER;
+  }
+
+  boolean mayWrite() {
+    return this != SETTING && this != QUERY;
+  }
+
+  boolean isRowStatement() {
+    return this == QUERY || this == WITH || this == ROW_WRITE;
+  }
+}

@@ -1,0 +1,29 @@
+package holdfast.internal.spring;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+
+class FirstWordTest {
+  @ParameterizedTest
+  @CsvSource(
+      delimiter = '|',
+      textBlock =
+          """
+          SET TRANSACTION ISOLATION LEVEL SERIALIZABLE; | SETTING
+          /* first */ lock table note                   | SETTING
+          SET @n = writes()                             | QUERY
+          SET LOCAL ROLE tenant                         | QUERY
+          (SELECT 1) UNION (SELECT 2)                   | QUERY
+          LOCK TABLE note; DELETE FROM note             | OTHER
+          WITH gone AS (DELETE FROM note) SELECT 1      | WITH
+          INSERT INTO note VALUES ('; COMMIT')          | ROW_WRITE
+          {? = call f()}                                | PROCEDURE
+          START TRANSACTION                             | TRANSACTION
+          selection                                     | OTHER
+          """)
+  void onlyTheBeginningCounts(String sql, FirstWord expected) {
+    assertEquals(expected, FirstWord.of(sql));
+  }
+}
