@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/net/netutil"
 
+	"holdfast/internal/sleep"
 	"holdfast/lab/stage"
 	"holdfast/server"
 )
@@ -209,13 +210,8 @@ func (l *Lab) hangUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	_ = l.listener.Close()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
 	for l.serving.Load() > 0 && ctx.Err() == nil {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-		}
+		sleep.For(ctx, 5*time.Millisecond)
 	}
 	_ = l.http.Close()
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/sleep"
 )
 
 // An Op names a call of a driver or a session.
@@ -213,12 +214,8 @@ func lost(ctx context.Context) error {
 func pass[R any](ctx context.Context, l *Link, c Call, call func(context.Context) (R, error)) (R, error) {
 	var none R
 	f := l.note(c)
-	if f.Before > 0 {
-		select {
-		case <-time.After(f.Before):
-		case <-ctx.Done():
-			return none, lost(ctx)
-		}
+	if f.Before > 0 && !sleep.For(ctx, f.Before) {
+		return none, lost(ctx)
 	}
 	l.frozen()
 	switch {

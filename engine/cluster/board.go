@@ -8,6 +8,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/sleep"
 )
 
 // A Board reports a lock's holder and published value. It implements elect.Board.
@@ -60,12 +61,7 @@ func (b *Board) Observe(ctx context.Context, lock string, see func(token fence.T
 		case ctx.Err() != nil:
 			return ctx.Err()
 		}
-		t := time.NewTimer(observePause)
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			t.Stop()
-		}
+		sleep.For(ctx, observePause)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"holdfast/internal/client/endpoint"
+	"holdfast/internal/sleep"
 )
 
 // errExpired says that the ensemble has ended the session.
@@ -130,10 +131,7 @@ func (k *link) dial(over chan<- struct{}) {
 		if !errors.Is(err, errExpired) {
 			err = fmt.Errorf("no ZooKeeper server accepts the session: %w", err)
 			k.pause = min(max(2*k.pause, k.delay/4), k.timeout/10, time.Second)
-			select {
-			case <-time.After(k.pause):
-			case <-ctx.Done():
-			}
+			sleep.For(ctx, k.pause)
 		}
 		k.dialed(over, nil, time.Time{}, err)
 		return
@@ -226,12 +224,7 @@ func (k *link) on(ctx context.Context, l *line, op int32, body func(message) mes
 	for {
 		r, err := l.do(ctx, k.stall(), op, body)
 		k.e.saw(l.seen())
-		if !errors.Is(err, codeThrottled) {
-			return r, err
-		}
-		select {
-		case <-time.After(k.delay / 4):
-		case <-ctx.Done():
+		if !errors.Is(err, codeThrottled) || !sleep.For(ctx, k.delay/4) {
 			return r, err
 		}
 	}

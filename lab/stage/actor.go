@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"holdfast/internal/sleep"
 )
 
 // A Worker is one worker, as whoever directs it sees it. Its methods may be
@@ -97,13 +99,9 @@ func (q *sayings) idle() bool {
 
 // poll asks every millisecond until ok says so; false if ctx ends before.
 func poll(ctx context.Context, ok func() bool) bool {
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
 	for !ok() {
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, time.Millisecond) {
 			return false
-		case <-tick.C:
 		}
 	}
 	return true

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/sleep"
 )
 
 // A Sweeper is a process that removes a directory once this program has ended,
@@ -119,8 +120,6 @@ func Sweep(ctx context.Context, dir string, in io.Reader) error {
 	_, _ = io.Copy(io.Discard, in) // an error ends it as well
 	ctx, cancel := context.WithTimeout(ctx, sweepTime)
 	defer cancel()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
 	for {
 		now, err := os.Lstat(dir)
 		switch {
@@ -133,10 +132,8 @@ func Sweep(ctx context.Context, dir string, in io.Reader) error {
 				continue // look whether it stays away
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, 20*time.Millisecond) {
 			return fmt.Errorf("%q is still there: %w", dir, err)
-		case <-tick.C:
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/sleep"
 )
 
 // Request describes one acquire. See the options of package holdfast.
@@ -138,12 +139,7 @@ func (c *Client) restartBackoff(ctx context.Context, restarts int) {
 		return
 	}
 	pause := min(c.cfg.Interval/4, 100*time.Millisecond) << restarts
-	timer := time.NewTimer(pause/2 + rand.N(pause/2+1))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
+	sleep.For(ctx, pause/2+rand.N(pause/2+1))
 }
 
 // prepare arms the gates, confirms a run and starts the liveness check. On failure it releases the grant.

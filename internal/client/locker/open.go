@@ -9,6 +9,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/internal/client/ctxerr"
+	"holdfast/internal/sleep"
 )
 
 // opening is an attempt to open a session, shared by all acquires that need one.
@@ -123,12 +124,10 @@ func (c *Client) open(ctx context.Context, op *opening) (*session, error) {
 			op.lastErr = ctxerr.Hide(err)
 		}
 		c.mu.Unlock()
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, pause/2+rand.N(pause/2+1)) {
 			return nil, op.lastErr
-		case <-time.After(pause/2 + rand.N(pause/2+1)):
-			pause = min(2*pause, time.Second)
 		}
+		pause = min(2*pause, time.Second)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"holdfast/internal/sleep"
 	"holdfast/server/peer"
 	"holdfast/server/replica"
 )
@@ -129,10 +130,7 @@ func (c *Checker) sharePositions(ctx context.Context) {
 			}
 		}
 		sent, saved = own, others
-		select {
-		case <-time.After(reportGap):
-		case <-ctx.Done():
-		}
+		sleep.For(ctx, reportGap)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"holdfast/internal/sleep"
 	"holdfast/server/peer"
 	"holdfast/server/store"
 )
@@ -64,12 +65,7 @@ func (n *Node) maySplit(members int) bool {
 // watchForSplit stops the node if another service turns up that it could not reach at its
 // start. It returns once the node has stopped or has been joined by another.
 func (n *Node) watchForSplit(ctx context.Context) {
-	for sightings := 0; ; {
-		select {
-		case <-time.After(splitCheckInterval):
-		case <-ctx.Done():
-			return
-		}
+	for sightings := 0; sleep.For(ctx, splitCheckInterval); {
 		if !n.maySplit(len(n.identity.answer(peer.Question{}).Members)) {
 			return
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/sleep"
 )
 
 // Reads must not take the CPU or memory that keepalives need. A read holds a worker
@@ -95,9 +96,7 @@ func (a *admission) takeWorker(ctx context.Context, workers chan struct{}, timeo
 // reserve waits until the budget has room for a response of n bytes.
 func (a *admission) reserve(ctx context.Context, n int) error {
 	for a.pool != nil && n > smallResponse && !a.tryReserve(min(n, poolBytes)) {
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-ctx.Done():
+		if !sleep.For(ctx, 10*time.Millisecond) {
 			return noEffect(context.Cause(ctx))
 		}
 	}

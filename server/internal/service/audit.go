@@ -10,6 +10,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/internal/node/nodeloop"
+	"holdfast/internal/sleep"
 	"holdfast/server/core"
 )
 
@@ -144,9 +145,7 @@ func (s *Service) commitAudit(ctx context.Context, record core.Audit, retry bool
 		if e := Classify(err); !retry || e.Kind != driver.Unavailable || e.Outcome != driver.No || errors.Is(err, nodeloop.ErrStopped) || errors.Is(err, nodeloop.ErrPoisoned) {
 			return err
 		}
-		select {
-		case <-time.After(recordRetry):
-		case <-ctx.Done():
+		if !sleep.For(ctx, recordRetry) {
 			return err
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"holdfast/driver"
 	"holdfast/engine/cluster"
 	"holdfast/internal/lazyregexp"
+	"holdfast/internal/sleep"
 )
 
 // New returns the cluster command.
@@ -168,8 +169,6 @@ func callAndPrint(cmd *cobra.Command, format string, call func(context.Context, 
 // afterOtherChange retries a membership change while another is pending, until ctx
 // ends.
 func afterOtherChange(ctx context.Context, change func() ([]cluster.Member, error)) ([]cluster.Member, error) {
-	again := time.NewTicker(200 * time.Millisecond)
-	defer again.Stop()
 	var busy error
 	for {
 		members, err := change()
@@ -181,9 +180,7 @@ func afterOtherChange(ctx context.Context, change func() ([]cluster.Member, erro
 		default:
 			return members, err
 		}
-		select {
-		case <-again.C:
-		case <-ctx.Done():
+		if !sleep.For(ctx, 200*time.Millisecond) {
 			return nil, busy
 		}
 	}
