@@ -60,9 +60,7 @@ type Options struct {
 // then returns 409 until an operator deletes its row in holdfast_idempotency or fills
 // in the response.
 func Once(keys *Keys, o Options) func(http.Handler) http.Handler {
-	if o.MaxBody == 0 {
-		o.MaxBody = DefaultMaxBody
-	}
+	o.MaxBody = cmp.Or(o.MaxBody, DefaultMaxBody)
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}

@@ -98,18 +98,14 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.Listen == "" {
-		c.Listen = DefaultListen
-	}
+	c.Listen = cmp.Or(c.Listen, DefaultListen)
 	c.Logger = asynclog.Wrap(cmp.Or(c.Logger, slog.Default()))
 	c.transport.Logger, c.transport.MaxConns = c.Logger, cmp.Or(c.transport.MaxConns, c.nodeHooks.MaxConns)
 	if c.Registry == nil {
 		c.Registry = prometheus.NewRegistry()
 		c.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	}
-	if c.Version == "" {
-		c.Version = "dev"
-	}
+	c.Version = cmp.Or(c.Version, "dev")
 	hosts := make([]string, 0, len(c.AllowedHosts))
 	for _, h := range c.AllowedHosts {
 		hosts = append(hosts, hostName(h))

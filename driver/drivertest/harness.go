@@ -1,6 +1,7 @@
 package drivertest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,16 +58,10 @@ func (m Timing) complete() Timing {
 	switch {
 	case m.Virtual:
 		m.Slack = 0
-		if m.TTL == 0 {
-			m.TTL = 10 * time.Second
-		}
+		m.TTL = cmp.Or(m.TTL, 10*time.Second)
 	default:
-		if m.TTL == 0 {
-			m.TTL = time.Second
-		}
-		if m.Slack == 0 {
-			m.Slack = 250 * time.Millisecond
-		}
+		m.TTL = cmp.Or(m.TTL, time.Second)
+		m.Slack = cmp.Or(m.Slack, 250*time.Millisecond)
 	}
 	return m
 }

@@ -1,6 +1,7 @@
 package fencetest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -40,9 +41,7 @@ func newWorld(t T, h Harness) *world {
 	if h.ArmBound <= 0 {
 		t.Fatalf("Harness.ArmBound is %v: want the longest time in which Arm answers", h.ArmBound)
 	}
-	if h.Rounds == 0 {
-		h.Rounds = 200
-	}
+	h.Rounds = cmp.Or(h.Rounds, 200)
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	t.Cleanup(cancel)
 	return &world{T: t, h: h, resource: h.New(t), ctx: ctx, reports: &reports{}}
@@ -57,9 +56,7 @@ func (w *world) gate() Gate {
 // open fills in what o leaves out.
 func (w *world) open(o Options) Gate {
 	w.Helper()
-	if o.Lock == "" {
-		o.Lock = lockName
-	}
+	o.Lock = cmp.Or(o.Lock, lockName)
 	o.Name = gateName
 	o.Reporter = w.reports
 	g, err := w.resource.Open(w, o)
@@ -183,20 +180,16 @@ func (w *world) refused(g Gate, u use, t fence.Token, kind fence.Kind) {
 func (w *world) checkFields(u use, t fence.Token, s fence.State, err error) {
 	w.Helper()
 	mark := s.Mark(t.Domain, t.Slot)
-	var stale *fence.StaleError
-	if errors.As(err, &stale) && (stale.Offered != t || stale.Seen != mark || stale.Gate != gateName) {
+	if stale, ok := errors.AsType[*fence.StaleError](err); ok && (stale.Offered != t || stale.Seen != mark || stale.Gate != gateName) {
 		w.Fatalf("%s: the error is %+v; want offered %s and seen %s at gate %s", u.name, *stale, t, mark, gateName)
 	}
-	var fork *fence.ForkError
-	if errors.As(err, &fork) && (fork.Offered != t || fork.Seen != mark || fork.Gate != gateName) {
+	if fork, ok := errors.AsType[*fence.ForkError](err); ok && (fork.Offered != t || fork.Seen != mark || fork.Gate != gateName) {
 		w.Fatalf("%s: the error is %+v; want offered %s and seen %s at gate %s", u.name, *fork, t, mark, gateName)
 	}
-	var expired *fence.ExpiredError
-	if errors.As(err, &expired) && (expired.Offered != t || expired.Seen != mark || expired.Gate != gateName) {
+	if expired, ok := errors.AsType[*fence.ExpiredError](err); ok && (expired.Offered != t || expired.Seen != mark || expired.Gate != gateName) {
 		w.Fatalf("%s: the error is %+v; want offered %s and seen %s at gate %s", u.name, *expired, t, mark, gateName)
 	}
-	var domain *fence.WrongDomainError
-	if errors.As(err, &domain) && (domain.Offered != t || domain.Active != s.Active) {
+	if domain, ok := errors.AsType[*fence.WrongDomainError](err); ok && (domain.Offered != t || domain.Active != s.Active) {
 		w.Fatalf("%s: the error is %+v; want offered %s and active domain %s", u.name, *domain, t, s.Active)
 	}
 }

@@ -169,8 +169,7 @@ func (g *Remote) Move(ctx context.Context, m fence.Move) error {
 		return err
 	}
 	resp, err := g.operate(ctx, http.MethodPost, text)
-	var refused *fence.MoveError
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*fence.MoveError](err); ok {
 		refused.Move = m
 	}
 	if err != nil {

@@ -79,9 +79,7 @@ func describe(d *door.Door, err error) Problem {
 		p.Kind = kindUnanswered
 	}
 	p.Status = statuses[p.Kind]
-	if p.Status == 0 {
-		p.Status = http.StatusForbidden
-	}
+	p.Status = cmp.Or(p.Status, http.StatusForbidden)
 	p.Type = ArmPath + "#" + p.Kind
 	p.Title = "Fencing token refused: " + p.Kind
 	if p.Kind == kindUnreachable || p.Kind == kindUnanswered {

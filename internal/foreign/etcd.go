@@ -118,8 +118,7 @@ func (e *etcd) connect(ctx context.Context, timeout time.Duration) (*clientv3.Cl
 	})
 	if err != nil {
 		end()
-		var said rpctypes.EtcdError
-		if errors.As(rpctypes.Error(err), &said) && said.Code() != codes.Unavailable {
+		if said, ok := errors.AsType[rpctypes.EtcdError](rpctypes.Error(err)); ok && said.Code() != codes.Unavailable {
 			return nil, nil, denied(err)
 		}
 		return nil, nil, away(err)

@@ -49,8 +49,7 @@ func (p *program) do(ctx context.Context, word string) {
 		}
 	case DoPoise:
 		if p.needsGrant(word) && p.look(ctx) {
-			n := p.line()
-			p.poised = &n
+			p.poised = new(p.line())
 		}
 	case DoInside:
 		if p.needsGrant(word) {

@@ -122,12 +122,7 @@ func textFits(s string) bool {
 // hasControl names the ranges itself, because a replica's verdict must not
 // depend on a Unicode version (these two never change).
 func hasControl(s string) bool {
-	for _, r := range s {
-		if r < 0x20 || (r >= 0x7f && r < 0xa0) {
-			return true
-		}
-	}
-	return false
+	return strings.ContainsFunc(s, func(r rune) bool { return r < 0x20 || (r >= 0x7f && r < 0xa0) })
 }
 
 // clip shortens what somebody else sent before it goes into an error text.

@@ -165,8 +165,7 @@ func (n *lane) run(self Self, events Events) {
 			return
 		}
 		events.Unreachable(n.l.member.ID)
-		var why *Refusal
-		if errors.As(err, &why) {
+		if why, ok := errors.AsType[*Refusal](err); ok {
 			events.Refused(n.l.member.ID, why)
 		}
 		if n.purpose == prompt {

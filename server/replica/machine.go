@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -145,12 +146,8 @@ func Bootstrap(state *core.State, voters []uint64) (*raftpb.Snapshot, error) {
 // applied by Advance as soon as it is known to be committed.
 func New(cfg Config) (m *Machine, err error) {
 	defer recovered(&err)
-	if cfg.ElectionTicks == 0 {
-		cfg.ElectionTicks = 10
-	}
-	if cfg.TrailingEntries == 0 {
-		cfg.TrailingEntries = 1000
-	}
+	cfg.ElectionTicks = cmp.Or(cfg.ElectionTicks, 10)
+	cfg.TrailingEntries = cmp.Or(cfg.TrailingEntries, 1000)
 	if cfg.Group == 0 || cfg.ID == 0 || cfg.ElectionTicks < 2 {
 		return nil, fmt.Errorf("replica: group %d, member %d and election timeout %d: want 1, 1 and 2 or more", cfg.Group, cfg.ID, cfg.ElectionTicks)
 	}

@@ -110,8 +110,7 @@ func answer(err error) error {
 		return err
 	}
 	code := ""
-	var said smithy.APIError
-	if errors.As(err, &said) {
+	if said, ok := errors.AsType[smithy.APIError](err); ok {
 		code = said.ErrorCode()
 	}
 	return &s3gate.AnswerError{Status: e.HTTPStatusCode(), Code: code, Err: err}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -141,10 +143,7 @@ func (s *session) Release(ctx context.Context, req driver.ReleaseRequest) error 
 func (s *session) End(ctx context.Context) error {
 	s.mu.Lock()
 	s.mu.ended = true
-	all := make([]*request, 0, len(s.mu.requests))
-	for _, r := range s.mu.requests {
-		all = append(all, r)
-	}
+	all := slices.Collect(maps.Values(s.mu.requests))
 	s.mu.Unlock()
 	return s.free(ctx, all...)
 }

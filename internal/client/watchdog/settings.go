@@ -1,6 +1,7 @@
 package watchdog
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -33,18 +34,10 @@ type Settings struct {
 // WithDefaults returns s with zero fields set: TTL 15 s, Margin TTL/10,
 // Interval TTL/6, CallTimeout as Interval.
 func (s Settings) WithDefaults() Settings {
-	if s.TTL == 0 {
-		s.TTL = DefaultTTL
-	}
-	if s.Margin == 0 {
-		s.Margin = s.TTL / 10
-	}
-	if s.Interval == 0 {
-		s.Interval = s.TTL / 6
-	}
-	if s.CallTimeout == 0 {
-		s.CallTimeout = s.Interval
-	}
+	s.TTL = cmp.Or(s.TTL, DefaultTTL)
+	s.Margin = cmp.Or(s.Margin, s.TTL/10)
+	s.Interval = cmp.Or(s.Interval, s.TTL/6)
+	s.CallTimeout = cmp.Or(s.CallTimeout, s.Interval)
 	return s
 }
 

@@ -90,12 +90,8 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Tick, c.ElectionTimeout, err = c.Timing(); err != nil {
 		return c, fmt.Errorf("server: %w", err)
 	}
-	if c.SnapshotEntries == 0 {
-		c.SnapshotEntries = 100_000
-	}
-	if c.SnapshotBytes == 0 {
-		c.SnapshotBytes = 64 << 20
-	}
+	c.SnapshotEntries = cmp.Or(c.SnapshotEntries, 100_000)
+	c.SnapshotBytes = cmp.Or(c.SnapshotBytes, 64<<20)
 	c.Logger = asynclog.Wrap(cmp.Or(c.Logger, slog.Default()))
 	if c.OnHang == nil {
 		log := c.Logger

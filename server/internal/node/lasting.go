@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"io/fs"
+	"slices"
 	"syscall"
 
 	"holdfast/internal/node/nodeloop"
@@ -33,15 +34,6 @@ var unusableDirectory = []error{fs.ErrPermission, syscall.EROFS, syscall.ENOTDIR
 // do so at each start, until a person changes its settings, its data, its
 // release or its cluster. Whoever starts servers anew should not start it.
 func Lasting(err error) bool {
-	for _, cause := range unusableDirectory {
-		if errors.Is(err, store.ErrUnusable) && errors.Is(err, cause) {
-			return true
-		}
-	}
-	for _, reason := range lasting {
-		if errors.Is(err, reason) {
-			return true
-		}
-	}
-	return false
+	is := func(target error) bool { return errors.Is(err, target) }
+	return is(store.ErrUnusable) && slices.ContainsFunc(unusableDirectory, is) || slices.ContainsFunc(lasting, is)
 }

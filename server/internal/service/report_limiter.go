@@ -1,6 +1,7 @@
 package service
 
 import (
+	"maps"
 	"sync"
 	"time"
 )
@@ -48,11 +49,7 @@ func (q *reportLimiter) take(from string, n int, now time.Time) bool {
 
 func (q *reportLimiter) add(from string, now time.Time) *bucket {
 	if len(q.clients) >= maxReporters {
-		for name, b := range q.clients {
-			if b.leak(now, reportsPerSecond) == 0 {
-				delete(q.clients, name)
-			}
-		}
+		maps.DeleteFunc(q.clients, func(_ string, b *bucket) bool { return b.leak(now, reportsPerSecond) == 0 })
 	}
 	if len(q.clients) >= maxReporters {
 		from = ""

@@ -2,7 +2,6 @@ package drillcmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -52,8 +51,7 @@ func (s *scenario) readLock(ctx context.Context) (v lockView, err error) {
 	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
 	defer cancel()
 	lock, err := s.watcher.Get(ctx, drillLock, cluster.GetOptions{})
-	var refused *driver.Error
-	if errors.As(err, &refused) && refused.Kind == driver.NotFound {
+	if driver.KindOf(err) == driver.NotFound {
 		return v, nil
 	}
 	if err != nil {

@@ -88,8 +88,7 @@ func OptionalMillis(d *time.Duration) *int64 {
 	if d == nil {
 		return nil
 	}
-	ms := d.Milliseconds()
-	return &ms
+	return new(d.Milliseconds())
 }
 
 // Time formats t in UTC, or as "-" if it is zero.

@@ -185,12 +185,10 @@ func ToEventJSON(e *cluster.Event) EventJSON {
 		OnceFor: e.OnceFor, Failed: e.Failed, Time: e.Time,
 	}
 	if e.Audit != nil {
-		audit := ToAuditJSON(&cluster.AuditRecord{Revision: e.Revision, Clock: e.Clock, AuditCall: *e.Audit})
-		out.Audit = &audit
+		out.Audit = new(ToAuditJSON(&cluster.AuditRecord{Revision: e.Revision, Clock: e.Clock, AuditCall: *e.Audit}))
 	}
 	if e.Refused != nil {
-		refused := ToRefusalJSON(&cluster.RefusalRecord{Revision: e.Revision, Clock: e.Clock, RefusedToken: *e.Refused})
-		out.Refused = &refused
+		out.Refused = new(ToRefusalJSON(&cluster.RefusalRecord{Revision: e.Revision, Clock: e.Clock, RefusedToken: *e.Refused}))
 	}
 	if !e.Token.IsZero() {
 		out.Token, out.TokenNumber = e.Token.String(), output.Number(e.Token.Number)

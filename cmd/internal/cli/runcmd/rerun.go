@@ -3,6 +3,7 @@ package runcmd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"holdfast"
@@ -24,27 +25,18 @@ func (r *runRequest) rerunNote(client *cluster.Client, grant *holdfast.Grant) st
 	if status.Revision > kept {
 		after = status.Revision - kept
 	}
+	isOwnOrLater := func(e cluster.Event) bool { return e.Kind == "granted" && e.Token.Number >= grant.Token().Number }
 	var events []cluster.Event
 	for batch, err := range client.Watch(ctx, cluster.WatchOptions{Lock: r.name, After: &after}) {
 		if err != nil {
 			return ""
 		}
 		events = append(events, batch.Events...)
-		if batch.Revision >= status.Revision || reached(batch.Events, grant.Token().Number) {
+		if batch.Revision >= status.Revision || slices.ContainsFunc(batch.Events, isOwnOrLater) {
 			break
 		}
 	}
 	return earlierRun(events, grant.Token().Number, r.acquire.OncePer)
-}
-
-// reached reports whether events include the grant.
-func reached(events []cluster.Event, token uint64) bool {
-	for _, e := range events {
-		if e.Kind == "granted" && e.Token.Number >= token {
-			return true
-		}
-	}
-	return false
 }
 
 // earlierRun describes the period's last run before the grant.

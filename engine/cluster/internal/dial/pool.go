@@ -3,6 +3,7 @@ package dial
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -114,11 +115,9 @@ func (p *pool) try(r route) *attempt {
 // slot returns the slot of r. It requires mu.
 func (p *pool) slot(r route) *slot {
 	if p.slots[r] == nil {
-		for old, s := range p.slots {
-			if s.link.closed() && len(s.pending) == 0 && time.Now().After(s.repaidAt) {
-				delete(p.slots, old)
-			}
-		}
+		maps.DeleteFunc(p.slots, func(_ route, s *slot) bool {
+			return s.link.closed() && len(s.pending) == 0 && time.Now().After(s.repaidAt)
+		})
 		p.slots[r] = new(slot)
 	}
 	return p.slots[r]

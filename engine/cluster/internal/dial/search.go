@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -201,11 +202,7 @@ func (s *Search) candidates(leader string) []string {
 // as it took to find out.
 func (s *Search) missed(addr string, took time.Duration) {
 	now := time.Now()
-	for a, until := range s.absent {
-		if !now.Before(until) {
-			delete(s.absent, a)
-		}
-	}
+	maps.DeleteFunc(s.absent, func(_ string, until time.Time) bool { return !now.Before(until) })
 	s.absent[addr] = now.Add(max(minAbsence, 2*took))
 }
 
