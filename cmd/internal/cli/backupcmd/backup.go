@@ -79,7 +79,6 @@ Use 'holdfast backup verify FILE' to check a backup offline, and
 			defer remote.Close(client)
 			return receiveBackup(ctx, client, w, cluster.BackupOptions{Stale: stale, By: remote.OperatorName()})
 		}
-		report := cmd.OutOrStdout()
 		if args[0] == dash {
 			h, s, err := take(cmd.OutOrStdout())
 			if err != nil {
@@ -91,7 +90,7 @@ Use 'holdfast backup verify FILE' to check a backup offline, and
 		if err != nil {
 			return err
 		}
-		return printBackup(report, args[0], h, s, *format)
+		return printBackup(cmd.OutOrStdout(), args[0], h, s, *format)
 	}
 	return cmd
 }

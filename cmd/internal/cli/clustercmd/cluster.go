@@ -68,16 +68,19 @@ a time.
 		if peer == "" {
 			return exit.Usagef("--peer HOST:PORT is missing: want the new node's peer address, as shown in its log")
 		}
-		return callAndPrint(cmd, *format, func(ctx context.Context, client *cluster.Client) (o outcome, err error) {
+		return remote.Call(cmd, func(ctx context.Context, client *cluster.Client) error {
 			members, err := afterOtherChange(ctx, func() ([]cluster.Member, error) {
 				return client.AddMember(ctx, cluster.Member{Name: args[0], PeerAddr: peer}, remote.OperatorName())
 			})
-			o.text = fmt.Sprintf("%s is added and becomes a voter when it has caught up; %s now", output.Printable(args[0]), plural(len(members), "member"))
-			o.json = struct {
+			if err != nil {
+				return err
+			}
+			text := fmt.Sprintf("%s is added and becomes a voter when it has caught up; %s now", output.Printable(args[0]), plural(len(members), "member"))
+			result := struct {
 				Added   string              `json:"added"`
 				Members []render.MemberJSON `json:"members"`
 			}{args[0], render.ToMembersJSON(members)}
-			return o, err
+			return flags.PrintResult(cmd, *format, result, text)
 		})
 	}
 	return cmd
@@ -101,16 +104,19 @@ leadership before it is removed.
 		if err != nil {
 			return err
 		}
-		return callAndPrint(cmd, *format, func(ctx context.Context, client *cluster.Client) (o outcome, err error) {
+		return remote.Call(cmd, func(ctx context.Context, client *cluster.Client) error {
 			left, err := afterOtherChange(ctx, func() ([]cluster.Member, error) {
 				return client.RemoveMember(ctx, name, id, remote.OperatorName())
 			})
-			o.text = fmt.Sprintf("%s is removed; %s left", output.Printable(args[0]), plural(len(left), "member"))
-			o.json = struct {
+			if err != nil {
+				return missingMember(err)
+			}
+			text := fmt.Sprintf("%s is removed; %s left", output.Printable(args[0]), plural(len(left), "member"))
+			result := struct {
 				Removed string              `json:"removed"`
 				Members []render.MemberJSON `json:"members"`
 			}{args[0], render.ToMembersJSON(left)}
-			return o, missingMember(err)
+			return flags.PrintResult(cmd, *format, result, text)
 		})
 	}
 	return cmd
@@ -136,34 +142,20 @@ date. Sessions and locks are kept.
 				return err
 			}
 		}
-		return callAndPrint(cmd, *format, func(ctx context.Context, client *cluster.Client) (o outcome, err error) {
+		return remote.Call(cmd, func(ctx context.Context, client *cluster.Client) error {
 			leader, err := client.TransferLeadership(ctx, name, id, remote.OperatorName())
-			o.text = render.MemberName(leader) + " leads"
-			o.json = struct {
+			if err != nil {
+				return missingMember(err)
+			}
+			text := render.MemberName(leader) + " leads"
+			result := struct {
 				Leader string `json:"leader"`
 				ID     string `json:"id"`
 			}{leader.Name, output.MemberID(leader.ID)}
-			return o, missingMember(err)
+			return flags.PrintResult(cmd, *format, result, text)
 		})
 	}
 	return cmd
-}
-
-// An outcome is a command's result, as text and as JSON.
-type outcome struct {
-	text string
-	json any
-}
-
-// callAndPrint makes one call and prints its result.
-func callAndPrint(cmd *cobra.Command, format string, call func(context.Context, *cluster.Client) (outcome, error)) error {
-	return remote.Call(cmd, func(ctx context.Context, client *cluster.Client) error {
-		o, err := call(ctx, client)
-		if err != nil {
-			return err
-		}
-		return flags.PrintResult(cmd, format, o.json, o.text)
-	})
 }
 
 // afterOtherChange retries a membership change while another is pending, until ctx

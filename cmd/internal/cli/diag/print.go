@@ -30,10 +30,9 @@ func (h Handler) Enabled(_ context.Context, level slog.Level) bool { return leve
 // Handle prints the record on one line.
 func (h Handler) Handle(_ context.Context, r slog.Record) error {
 	var more []string
-	r.Attrs(func(a slog.Attr) bool {
+	for a := range r.Attrs {
 		more = append(more, a.Key+" "+a.Value.String())
-		return true
-	})
+	}
 	h.Printf("%s (%s)", r.Message, strings.Join(more, ", "))
 	return nil
 }

@@ -241,15 +241,14 @@ func (r *lastRefusal) Enabled(context.Context, slog.Level) bool { return true }
 
 // Handle looks for an error that says that the service takes no new work.
 func (r *lastRefusal) Handle(_ context.Context, record slog.Record) error {
-	record.Attrs(func(a slog.Attr) bool {
+	for a := range record.Attrs {
 		err, ok := a.Value.Any().(error)
 		if ok && (driver.KindOf(err) == driver.Overloaded || driver.KindOf(err) == driver.Limit) {
 			r.mu.Lock()
-			defer r.mu.Unlock()
 			r.err = err
+			r.mu.Unlock()
 		}
-		return true
-	})
+	}
 	return nil
 }
 
