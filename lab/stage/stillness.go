@@ -31,24 +31,16 @@ func (s *stillness) enter() bool {
 	if s == nil {
 		return true
 	}
-	for {
+	for s.pass(context.Background()) {
 		s.mu.Lock()
-		on := s.on
-		if on == nil && !s.dead() {
+		if s.on == nil && !s.dead() {
 			s.active++
 			s.mu.Unlock()
 			return true
 		}
 		s.mu.Unlock()
-		if on == nil {
-			return false
-		}
-		select {
-		case <-on:
-		case <-s.killed:
-			return false
-		}
 	}
+	return false
 }
 
 // leave ends what enter began.

@@ -230,7 +230,7 @@ func (d *directory) committed(dir string) error {
 	d.done = true
 	err := d.step("sync")
 	if err == nil {
-		err = syncDir(dir)
+		err = platform.SyncDir(dir)
 	}
 	if err != nil {
 		return fmt.Errorf("%s is complete, but may not survive a power failure: %w", d.place, err)
@@ -275,16 +275,4 @@ func (d *directory) close() {
 		_ = d.discard()
 	}
 	d.lock.Close()
-}
-
-func syncDir(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	err = f.Sync()
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
-	return err
 }

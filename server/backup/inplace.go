@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"holdfast/internal/platform"
 )
 
 // A mount point, or a directory under a read-only parent, cannot be replaced by
@@ -70,7 +72,7 @@ func (d *directory) moveUp() error {
 	}
 	for _, name := range append(names, "META") {
 		// The earlier moves must be durable before META makes the directory valid.
-		if err := errors.Join(d.step("move "+name), syncDir(d.staging), syncDir(d.place)); err != nil {
+		if err := errors.Join(d.step("move "+name), platform.SyncDir(d.staging), platform.SyncDir(d.place)); err != nil {
 			return err
 		}
 		if err := os.Rename(filepath.Join(d.staging, name), filepath.Join(d.place, name)); err != nil {

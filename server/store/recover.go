@@ -274,13 +274,15 @@ func renewTail(sc *scan) error {
 }
 
 // removeUnfinished drops segments that were being prepared.
-func removeUnfinished(dir string) error {
+func removeUnfinished(dir string) error { return removeWithSuffix(dir, ".tmp") }
+
+func removeWithSuffix(dir, suffix string) error {
 	files, err := os.ReadDir(dir)
 	if err != nil {
 		return err
 	}
 	for _, f := range files {
-		if strings.HasSuffix(f.Name(), ".tmp") {
+		if strings.HasSuffix(f.Name(), suffix) {
 			if err := os.Remove(filepath.Join(dir, f.Name())); err != nil {
 				return err
 			}

@@ -5,7 +5,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -90,17 +89,4 @@ func (s *Store) placeSnapshot(sn *raftpb.Snapshot) error {
 
 // dropStaged removes what was staged, and never put in its place: its process
 // ended, or another member's snapshot overtook it.
-func (s *Store) dropStaged() error {
-	files, err := os.ReadDir(s.snapDir())
-	if err != nil {
-		return err
-	}
-	for _, f := range files {
-		if strings.HasSuffix(f.Name(), stagedSuffix) {
-			if err := os.Remove(filepath.Join(s.snapDir(), f.Name())); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
+func (s *Store) dropStaged() error { return removeWithSuffix(s.snapDir(), stagedSuffix) }

@@ -46,9 +46,9 @@ func keyWorkload(s *spec.Setup) {
 	s.TTL, s.Margin = 2*time.Second, 200*time.Millisecond
 }
 
-// jobs makes clients run once-for keys and extend their sessions.
 func confirms(s *spec.Setup) { s.Confirms = true }
 
+// jobs makes clients run once-for keys and extend their sessions.
 func jobs(s *spec.Setup) { s.Jobs, s.Release, s.Clients = true, core.NewestVersion(), 10 }
 
 func multiServer(s *spec.Setup) {
