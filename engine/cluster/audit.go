@@ -36,9 +36,7 @@ type AuditRecord struct {
 // of 0 means 100; the service retains 1,000. The result is current as of revision,
 // from which [Client.Watch] can continue.
 func (c *Client) Audit(ctx context.Context, limit uint32) (records []AuditRecord, revision uint64, err error) {
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
-	res, _, e := unary(ctx, c.mux, always, clients.ListAudit, &holdfastv1.ListAuditRequest{Limit: limit})
+	res, _, e := timedCall(ctx, c.mux, always, clients.ListAudit, &holdfastv1.ListAuditRequest{Limit: limit})
 	if e != nil {
 		return nil, 0, asRead(e)
 	}
@@ -49,9 +47,8 @@ func (c *Client) Audit(ctx context.Context, limit uint32) (records []AuditRecord
 }
 
 func auditCall(m *holdfastv1.AuditCall) *AuditCall {
-	told, _ := time.Parse(time.RFC3339, m.GetTold())
 	return &AuditCall{
 		Call: m.GetCall(), By: m.GetBy(), Credential: m.GetCredential(), Peer: m.GetPeer(), On: m.GetOn(),
-		Outcome: m.GetOutcome(), Kind: driver.ParseKind(m.GetKind()), Count: m.GetCount(), Told: told,
+		Outcome: m.GetOutcome(), Kind: driver.ParseKind(m.GetKind()), Count: m.GetCount(), Told: parseTime(m.GetTold()),
 	}
 }

@@ -54,9 +54,7 @@ func (c *Client) RenewDetached(ctx context.Context, proof string, t fence.Token)
 	if err != nil {
 		return 0, err
 	}
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
-	res, _, e := unary(ctx, c.mux, always, clients.KeepAlive, &holdfastv1.KeepAliveRequest{Session: ref})
+	res, _, e := timedCall(ctx, c.mux, always, clients.KeepAlive, &holdfastv1.KeepAliveRequest{Session: ref})
 	if e != nil {
 		return 0, e
 	}
@@ -73,9 +71,7 @@ func (c *Client) EndDetached(ctx context.Context, proof string) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
-	if _, _, e := unary(ctx, c.mux, always, clients.EndSession, &holdfastv1.EndSessionRequest{Session: ref}); e != nil && e.Kind != driver.SessionLost {
+	if _, _, e := timedCall(ctx, c.mux, always, clients.EndSession, &holdfastv1.EndSessionRequest{Session: ref}); e != nil && e.Kind != driver.SessionLost {
 		return e
 	}
 	return nil

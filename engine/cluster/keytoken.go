@@ -48,9 +48,7 @@ func (o KeyTokenOptions) request(key string) *holdfastv1.KeyTokenRequest {
 }
 
 func (c *Client) keyToken(ctx context.Context, req *holdfastv1.KeyTokenRequest) (*holdfastv1.KeyTokenResponse, error) {
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
-	res, _, e := unary(ctx, c.mux, always, clients.KeyToken, req)
+	res, _, e := timedCall(ctx, c.mux, always, clients.KeyToken, req)
 	if e == nil {
 		return res, nil
 	}

@@ -39,9 +39,7 @@ type Revoked struct {
 // and names the current holder. A call with an unknown outcome is not retried;
 // inspect the lock before repeating it.
 func (c *Client) Revoke(ctx context.Context, name string, grant uint64, o RevokeOptions) (*Revoked, error) {
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
-	res, _, e := unary(ctx, c.mux, ifNot, clients.RevokeGrant,
+	res, _, e := timedCall(ctx, c.mux, ifNot, clients.RevokeGrant,
 		&holdfastv1.RevokeGrantRequest{Lock: name, Grant: grant, Now: o.Now, By: o.By, Audience: o.Audience})
 	if e != nil {
 		return nil, e
@@ -56,9 +54,7 @@ func (c *Client) Revoke(ctx context.Context, name string, grant uint64, o Revoke
 // ExpelSession ends another client's session and frees its locks immediately. It is
 // an operator call; by names the operator in the audit log.
 func (c *Client) ExpelSession(ctx context.Context, id uint64, by string) error {
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
-	_, maybe, e := unary(ctx, c.mux, always, clients.ExpelSession,
+	_, maybe, e := timedCall(ctx, c.mux, always, clients.ExpelSession,
 		&holdfastv1.ExpelSessionRequest{SessionId: id, By: by})
 	switch {
 	case e == nil:
@@ -83,9 +79,7 @@ type GateMove struct {
 // [ErrNotRecorded] means that the gate was moved.
 func (c *Client) MoveGate(ctx context.Context, m GateMove, move func(context.Context) error) error {
 	record := func(ctx context.Context, outcome string) error {
-		ctx, cancel := withDeadline(ctx)
-		defer cancel()
-		_, _, e := unary(ctx, c.mux, always, clients.RecordMove, &holdfastv1.RecordMoveRequest{
+		_, _, e := timedCall(ctx, c.mux, always, clients.RecordMove, &holdfastv1.RecordMoveRequest{
 			Lock: m.Token.Lock, Gate: m.Gate, From: m.From.String(), Token: m.Token.String(), Outcome: outcome, By: m.By,
 		})
 		if e != nil {

@@ -20,9 +20,7 @@ type Page[T any] struct {
 // LockPage returns one page of the locks whose names begin with prefix, without their
 // queues. Pass "" for the first page, or the previous page's Next.
 func (c *Client) LockPage(ctx context.Context, prefix, page string, o ListOptions) (Page[*Lock], error) {
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
-	res, _, e := unary(ctx, c.mux, always, clients.ListLocks,
+	res, _, e := timedCall(ctx, c.mux, always, clients.ListLocks,
 		&holdfastv1.ListLocksRequest{Prefix: prefix, PageSize: o.PageSize, PageToken: page, AllowStale: o.AllowStale})
 	if e != nil {
 		return Page[*Lock]{}, asRead(e)
@@ -30,25 +28,21 @@ func (c *Client) LockPage(ctx context.Context, prefix, page string, o ListOption
 	out := Page[*Lock]{Next: res.GetNextPageToken(), Read: readInfo(res.GetRead())}
 	var d decoder
 	for _, m := range res.GetLocks() {
-		l := d.lock(m, res.GetRead())
-		out.Items = append(out.Items, &l)
+		out.Items = append(out.Items, new(d.lock(m, res.GetRead())))
 	}
 	return out, d.result()
 }
 
 // SessionPage returns one page of sessions in ID order; see [Client.LockPage].
 func (c *Client) SessionPage(ctx context.Context, page string, o ListOptions) (Page[*Session], error) {
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
-	res, _, e := unary(ctx, c.mux, always, clients.ListSessions,
+	res, _, e := timedCall(ctx, c.mux, always, clients.ListSessions,
 		&holdfastv1.ListSessionsRequest{PageSize: o.PageSize, PageToken: page, AllowStale: o.AllowStale})
 	if e != nil {
 		return Page[*Session]{}, asRead(e)
 	}
 	out := Page[*Session]{Next: res.GetNextPageToken(), Read: readInfo(res.GetRead())}
 	for _, m := range res.GetSessions() {
-		s := sessionInfo(m, res.GetRead())
-		out.Items = append(out.Items, &s)
+		out.Items = append(out.Items, new(sessionInfo(m, res.GetRead())))
 	}
 	return out, nil
 }

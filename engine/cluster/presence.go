@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -44,10 +45,7 @@ type opened struct {
 func newPresence(m *mux.Mux, o *Options) *presence {
 	p := &presence{mux: m, turn: make(chan struct{}, 1)}
 	p.ctx, p.stop = context.WithCancel(m.Context())
-	p.request = driver.OpenRequest{TTL: o.TTL, Label: o.Label, Host: o.host()}
-	if p.request.TTL == 0 {
-		p.request.TTL = holdfast.DefaultTTL
-	}
+	p.request = driver.OpenRequest{TTL: cmp.Or(o.TTL, holdfast.DefaultTTL), Label: o.Label, Host: o.host()}
 	return p
 }
 
@@ -85,9 +83,8 @@ func (p *presence) session(ctx context.Context) (*opened, *driver.Error) {
 	cur = &opened{s: s, stop: stop}
 	p.mu.Lock()
 	p.mu.cur = cur
-	p.loops.Add(1)
+	p.loops.Go(func() { cur.keepAlive(alive) })
 	p.mu.Unlock()
-	go func() { defer p.loops.Done(); cur.keepAlive(alive) }()
 	return cur, nil
 }
 

@@ -31,9 +31,7 @@ type ListOptions struct {
 // Get returns a lock's holders, queue, value and runs. If it has none of these, the
 // error has kind [driver.NotFound].
 func (c *Client) Get(ctx context.Context, name string, o GetOptions) (*Lock, error) {
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
-	res, _, err := unary(ctx, c.mux, always, clients.GetLock,
+	res, _, err := timedCall(ctx, c.mux, always, clients.GetLock,
 		&holdfastv1.GetLockRequest{Lock: name, QueueLimit: o.QueueLimit, AllowStale: o.AllowStale})
 	if err != nil {
 		return nil, asRead(err)
@@ -53,9 +51,7 @@ func (c *Client) List(ctx context.Context, prefix string, o ListOptions) iter.Se
 	return func(yield func(*Lock, error) bool) {
 		req := &holdfastv1.ListLocksRequest{Prefix: prefix, PageSize: o.PageSize, AllowStale: o.AllowStale}
 		for {
-			page, cancel := withDeadline(ctx)
-			res, _, err := unary(page, c.mux, always, clients.ListLocks, req)
-			cancel()
+			res, _, err := timedCall(ctx, c.mux, always, clients.ListLocks, req)
 			if err != nil {
 				yield(nil, asRead(err))
 				return
@@ -81,22 +77,18 @@ func (c *Client) List(ctx context.Context, prefix string, o ListOptions) iter.Se
 // Sessions iterates over all sessions in ID order; see [Client.List].
 func (c *Client) Sessions(ctx context.Context, o ListOptions) iter.Seq2[*Session, error] {
 	return func(yield func(*Session, error) bool) {
-		req := &holdfastv1.ListSessionsRequest{PageSize: o.PageSize, AllowStale: o.AllowStale}
-		for {
-			page, cancel := withDeadline(ctx)
-			res, _, err := unary(page, c.mux, always, clients.ListSessions, req)
-			cancel()
+		for next := ""; ; {
+			page, err := c.SessionPage(ctx, next, o)
 			if err != nil {
-				yield(nil, asRead(err))
+				yield(nil, err)
 				return
 			}
-			for _, m := range res.GetSessions() {
-				s := sessionInfo(m, res.GetRead())
-				if !yield(&s, nil) {
+			for _, s := range page.Items {
+				if !yield(s, nil) {
 					return
 				}
 			}
-			if req.PageToken = res.GetNextPageToken(); req.PageToken == "" {
+			if next = page.Next; next == "" {
 				return
 			}
 		}
@@ -107,10 +99,8 @@ func (c *Client) Sessions(ctx context.Context, o ListOptions) iter.Seq2[*Session
 // completed calls. To receive all future events, start a [Client.Watch] without
 // After.
 func (c *Client) Status(ctx context.Context) (*Status, error) {
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
 	var server string
-	r, _, e := unary(ctx, c.mux, always, telling(clients.GetStatus, &server), &holdfastv1.GetStatusRequest{})
+	r, _, e := timedCall(ctx, c.mux, always, telling(clients.GetStatus, &server), &holdfastv1.GetStatusRequest{})
 	if e != nil {
 		return nil, asRead(e)
 	}

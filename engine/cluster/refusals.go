@@ -324,9 +324,7 @@ type RefusalRecord struct {
 // limit of 0 means 100; the service retains 1,000. The result is current as of
 // revision, from which [Client.Watch] can continue.
 func (c *Client) Refusals(ctx context.Context, limit uint32) (records []RefusalRecord, revision uint64, err error) {
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
-	res, _, e := unary(ctx, c.mux, always, clients.ListRefusals, &holdfastv1.ListRefusalsRequest{Limit: limit})
+	res, _, e := timedCall(ctx, c.mux, always, clients.ListRefusals, &holdfastv1.ListRefusalsRequest{Limit: limit})
 	if e != nil {
 		return nil, 0, asRead(e)
 	}
@@ -339,12 +337,10 @@ func (c *Client) Refusals(ctx context.Context, limit uint32) (records []RefusalR
 func refusedToken(m *holdfastv1.RefusedToken) *RefusedToken {
 	t := &RefusedToken{
 		Lock: m.GetLock(), Gate: m.GetGate(), Use: m.GetUse(), Kind: fence.Kind(m.GetKind()), Place: m.GetPlace(), From: m.GetFrom(),
-		Count: m.GetCount(), New: m.GetNew(), Peer: m.GetPeer(), Ahead: m.GetAhead(),
+		Count: m.GetCount(), New: m.GetNew(), Peer: m.GetPeer(), Ahead: m.GetAhead(), First: parseTime(m.GetFirst()), Last: parseTime(m.GetLast()),
 	}
 	// What makes no sense stays zero.
 	t.Offered, _ = fence.ParseToken(m.GetOffered())
 	t.Seen, _ = fence.ParseToken(m.GetSeen())
-	t.First, _ = time.Parse(time.RFC3339, m.GetFirst())
-	t.Last, _ = time.Parse(time.RFC3339, m.GetLast())
 	return t
 }

@@ -68,9 +68,7 @@ func parseProof(proof string) (*holdfastv1.SessionRef, error) {
 }
 
 func (c *Client) sign(ctx context.Context, who *holdfastv1.SessionRef, t fence.Token, audience string) (string, error) {
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
-	res, _, err := unary(ctx, c.mux, always, clients.SignToken,
+	res, _, err := timedCall(ctx, c.mux, always, clients.SignToken,
 		&holdfastv1.SignTokenRequest{Session: who, Token: t.String(), Audience: audience})
 	if err != nil {
 		return "", asRead(err)
@@ -103,9 +101,7 @@ type TokenCheck struct {
 // result may be outdated on arrival, so it is no substitute for a gate. Gates do not
 // need it.
 func (c *Client) CheckToken(ctx context.Context, text string) (*TokenCheck, error) {
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
-	res, _, err := unary(ctx, c.mux, always, clients.CheckToken, &holdfastv1.CheckTokenRequest{Token: text})
+	res, _, err := timedCall(ctx, c.mux, always, clients.CheckToken, &holdfastv1.CheckTokenRequest{Token: text})
 	if err != nil {
 		return nil, asRead(err)
 	}
