@@ -268,6 +268,7 @@ class MySqlTest extends LedgerFixture {
         () ->
             jdbc.execute(
                 (Connection connection) -> {
+                  connection.createStatement().execute("DO 0"); // joins in the first database
                   connection.setCatalog(tenant);
                   try (Statement statement = connection.createStatement()) {
                     return statement.executeUpdate(insert("a"));

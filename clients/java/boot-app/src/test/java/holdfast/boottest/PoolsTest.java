@@ -1,6 +1,7 @@
 package holdfast.boottest;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
 
 import com.alibaba.druid.pool.DruidDataSource;
 import holdfast.boottest.Node.Database;
@@ -9,6 +10,7 @@ import holdfast.testsupport.TestDatabase;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
@@ -18,6 +20,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.Arguments;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.EnumSource;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -164,10 +167,34 @@ class PoolsTest {
                 }));
   }
 
+  // Once it has announced its token, a successor kills by IDs that it may have read earlier.
+  @Test
+  void connectionIsReplacedIfItLeavesWhileASuccessorIsArming() {
+    String url = Database.MYSQL.url();
+    String announce =
+        "INSERT INTO holdfast_gate_intent (lock_name, domain, slot, number, token)"
+            + " SELECT lock_name, domain, slot, number + 1, token FROM holdfast_gate_mark WHERE lock_name = ?";
+    Node.run(
+        true,
+        url,
+        () -> Node.hikari(url, 1),
+        UnaryOperator.identity(),
+        node -> {
+          Supplier<Long> session =
+              () -> node.jdbc.queryForObject("SELECT CONNECTION_ID()", Long.class);
+          node.job(
+              () -> {
+                Long joined = session.get();
+                node.outside.update(announce, node.lock);
+                assertNotEquals(joined, Fencing.callUnfenced(session));
+              });
+        });
+  }
+
   // The successor armed only the primary data source, and the others at their first use.
   @ParameterizedTest
-  @EnumSource
-  void successorStopsTheJobInDatabasesThatItDoesNotUse(Database database) {
+  @CsvSource({"POSTGRES, false", "POSTGRES, true", "MYSQL, true"})
+  void successorStopsTheJobInDatabasesThatItDoesNotUse(Database database, boolean expires) {
     String second = database.create();
     String tenant = database.create();
     Node.onBoth(
@@ -186,7 +213,12 @@ class PoolsTest {
           node.job(
               () -> {
                 others.forEach(jdbc -> jdbc.update("DELETE FROM note"));
-                node.takeOver();
+                if (expires) {
+                  Node.overrun();
+                  node.nextRun();
+                } else {
+                  node.takeOver();
+                }
                 others.forEach(jdbc -> node.stale(() -> jdbc.update(LedgerFixture.insert("late"))));
               });
           others.forEach(
