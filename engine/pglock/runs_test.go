@@ -110,8 +110,9 @@ func TestBadKeys(t *testing.T) {
 
 // insertRuns adds n ended runs of the lock "job", which are forgotten after an interval.
 func insertRuns(t testing.TB, db *sql.DB, n int, forgetIn string) {
-	testutil.Must(db.Exec(`INSERT INTO holdfast.holdfast_run SELECT 'job', 'old ' || i, 1, -i, 'succeeded', '', '', '', '1 day', now(), now(), now() + $2::interval
+	testutil.Must(db.Exec(`INSERT INTO holdfast.holdfast_run SELECT 'job', 'old ' || i, 1, 1 + i, 'succeeded', '', '', '', '1 day', now(), now(), now() + $2::interval
 FROM generate_series(1, $1::int) AS i`, n, forgetIn))(t)
+	testutil.Must(db.Exec(`INSERT INTO holdfast.holdfast_lock VALUES ('job', 1 + $1::int) ON CONFLICT (name) DO UPDATE SET number = excluded.number`, n))(t)
 }
 
 func TestForgottenRunsAreDeleted(t *testing.T) {
