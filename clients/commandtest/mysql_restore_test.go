@@ -121,3 +121,51 @@ func TestMySQLLostControlConnection(t *testing.T) {
 		s.want("SELECT COUNT(*) FROM item", "1")
 	})
 }
+
+// The relay serves a connection without a record only for the present holder. The next one could not end it.
+func TestMySQLStaleHolderCannotConnect(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		change, refusal string
+		losesLease      bool
+	}{
+		"lost lease":  {"DELETE FROM holdfast_gate_connection", "have been replaced", true},
+		"newer token": {"INSERT INTO holdfast_gate_intent SELECT lock_name, domain, slot, number + 1, token FROM holdfast_gate_mark", "stale token", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBoth(t, func(s *mysqlShop) {
+				// The holder learns of its loss from a keepalive, so the TTL is shorter than usual.
+				old, revoke := s.stubborn(`set +e; trap 'echo signaled' TERM; echo started;`+awaitFile("wake")+
+					mysql+`-e 'INSERT INTO item VALUES (1)'`, "--fence=MYSQL_HOST", "--ttl=40s", "--grace=20s")
+				old.awaitText("started")
+				s.exec(c.change)
+				if c.losesLease {
+					revoke()
+					old.awaitText("signaled")
+				}
+				s.signal("wake")
+				old.wait()
+				s.want("SELECT COUNT(*) FROM item", "0")
+				old.awaitText(c.refusal)
+			})
+		})
+	}
+}
+
+// After a failover, the control connection may still reach the former primary, which cannot
+// record a connection. The address may by then lead the command to the new one.
+func TestMySQLFormerPrimaryAdmitsNoConnection(t *testing.T) {
+	eachFlavor(t, func(t *testing.T, f *flavor) {
+		s := f.newPrivateShop(t)
+		job := s.client(`echo started;` + awaitFile("demoted") + mysql + `-e 'DO 0' || echo "exit code $?"; echo tried;` +
+			awaitFile("promoted") + mysql + `-e 'INSERT INTO item SELECT COUNT(*) FROM holdfast_gate_connection WHERE conn = CONNECTION_ID()'`)
+		job.awaitText("started")
+		s.exec("SET GLOBAL read_only = 1")
+		s.signal("demoted")
+		job.awaitText("tried")
+		s.exec("SET GLOBAL read_only = 0")
+		s.signal("promoted")
+		job.expect(0, "refused a connection", "read-only", "exit code 1")
+		s.want("SELECT SUM(id) FROM item", "1")
+	})
+}

@@ -156,7 +156,7 @@ func (s *mysqlShop) client(script string, flags ...string) command {
 
 // stubborn starts a script that outlives the loss of its lock, and returns a function that revokes that.
 func (s *mysqlShop) stubborn(script string, flags ...string) (c command, revoke func()) {
-	c = s.run(`trap '' TERM; echo "token $HOLDFAST_TOKEN_NUMBER";`+script, append(flags, "--grace", "2m")...)
+	c = s.run(`trap '' TERM; echo "token $HOLDFAST_TOKEN_NUMBER";`+script, append([]string{"--grace", "2m"}, flags...)...)
 	return c, func() {
 		token, err := c.AwaitOutput(regexp.MustCompile(`token \d+`))
 		check(s.t, err)
