@@ -183,7 +183,7 @@ func (e *engine) install(ctx context.Context, db *sql.DB, prefix string, want in
 	if objects > 0 && objects < want && restorer != 0 {
 		return fmt.Errorf("they are incomplete, and session %d may be restoring them: %w", restorer, pgsetup.ErrRestoring)
 	}
-	if err := pgsetup.Create(ctx, tx, pgruns.InSchema(script(objects), e.schema)); errors.Is(err, pgsetup.ErrPublished) {
+	if err := pgsetup.Create(ctx, tx, pgruns.InSchema(script(objects), e.schema), pgx.QueryExecModeExec); errors.Is(err, pgsetup.ErrPublished) {
 		return fmt.Errorf("%w: %w", holdfast.ErrInvalid, err)
 	} else if err != nil {
 		return err

@@ -3,6 +3,7 @@ package pglock
 import (
 	"context"
 	"database/sql"
+	"math"
 	"time"
 
 	"holdfast"
@@ -50,5 +51,5 @@ func Runs(ctx context.Context, db *sql.DB, schema, lock string, limit int) ([]Ru
 	if err != nil {
 		return nil, err
 	}
-	return pgruns.Store{DB: db, Schema: schema}.Newest(ctx, lock, max(limit, 0))
+	return pgruns.Store{DB: db, Schema: schema}.Newest(ctx, lock, min(max(limit, 0), math.MaxInt32))
 }

@@ -2,8 +2,9 @@
 SELECT json_build_object(
 	'Runs', (SELECT json_agg(run ORDER BY number DESC) FROM (
 		SELECT number, @.holdfast_run_describe(lock, key, attempt) AS run FROM (
-			SELECT * FROM @.holdfast_run AS r WHERE lock = $1::text
-			AND attempt = (SELECT max(attempt) FROM @.holdfast_run WHERE lock = r.lock AND key = r.key) ORDER BY number DESC LIMIT $2::bigint) AS newest
+			-- A key has at most four rows. Limiting them first gives an index scan even without statistics.
+			SELECT * FROM (SELECT * FROM @.holdfast_run WHERE lock = $1::text ORDER BY number DESC LIMIT 4 * $2::bigint) AS r
+			WHERE attempt = (SELECT max(attempt) FROM @.holdfast_run WHERE lock = r.lock AND key = r.key) ORDER BY number DESC LIMIT $2::bigint) AS newest
 		) AS described WHERE run IS NOT NULL),
 	'LastSuccess', (SELECT @.holdfast_run_describe(lock, key, attempt) FROM (
 		SELECT * FROM @.holdfast_run WHERE $3::boolean AND lock = $1::text AND outcome = 'succeeded' AND forget > now() ORDER BY number DESC LIMIT 1) AS success),

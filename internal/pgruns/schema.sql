@@ -128,8 +128,9 @@ BEGIN
 	IF NOT FOUND THEN
 		RETURN json_build_object('state', 'lost');
 	END IF;
-	-- Each run deletes more forgotten rows than it adds, and never so many that it becomes slow.
-	DELETE FROM @.holdfast_run WHERE ctid = ANY (ARRAY(SELECT ctid FROM @.holdfast_run WHERE forget <= now() ORDER BY forget LIMIT 20 FOR UPDATE SKIP LOCKED));
+	-- Each run deletes more forgotten rows than it adds, and never so many that it becomes slow. A plan
+	-- that was cached while the table was small would scan all of it.
+	EXECUTE 'DELETE FROM @.holdfast_run WHERE ctid = ANY (ARRAY(SELECT ctid FROM @.holdfast_run WHERE forget <= now() ORDER BY forget LIMIT 20 FOR UPDATE SKIP LOCKED))';
 	RETURN answer || jsonb_build_object('attempt', coalesce(latest.attempt, 0) + 1);
 END
 $body$;

@@ -23,18 +23,19 @@ var ErrPublished = errors.New("a logical replica that lacks them would stop")
 
 // Create runs a script that the user has not asked for. It fails if a publication includes the
 // new tables, by its definition or through an event trigger. Roll tx back after an error.
-func Create(ctx context.Context, tx *sql.Tx, script string) error {
+// queryOptions are for the driver, such as pgx's mode that prepares no statement.
+func Create(ctx context.Context, tx *sql.Tx, script string, queryOptions ...any) error {
 	const published = `SELECT count(*), coalesce(min(pubname::text), '') FROM pg_publication_tables
 WHERE (starts_with(tablename, 'holdfast') OR starts_with(schemaname, 'holdfast')) AND current_setting('holdfast.publish', true) IS DISTINCT FROM 'on'`
 	var before, after int
 	var publication string
-	if err := tx.QueryRowContext(ctx, published).Scan(&before, &publication); err != nil {
+	if err := tx.QueryRowContext(ctx, published, queryOptions...).Scan(&before, &publication); err != nil {
 		return err
 	}
 	if _, err := tx.ExecContext(ctx, script); err != nil {
 		return err
 	}
-	if err := tx.QueryRowContext(ctx, published).Scan(&after, &publication); err != nil || after <= before {
+	if err := tx.QueryRowContext(ctx, published, queryOptions...).Scan(&after, &publication); err != nil || after <= before {
 		return err
 	}
 	return fmt.Errorf("publication %q would include the new tables, and %w: create them on each subscriber first, in the same way, and then once here with PGOPTIONS='-c holdfast.publish=on'", publication, ErrPublished)
