@@ -100,7 +100,7 @@ func TestMySQLAddressForms(t *testing.T) {
 		login, place := s.name+":"+encodedPassword+"@", "/"+s.database
 		for _, form := range []string{
 			"mysql://" + login + "HOST" + place, "mysql2://" + login + "HOST" + place + "?pool=5&reconnect=true",
-			"mysql+pymysql://" + login + "HOST" + place + "?charset=utf8mb4", "mariadb://" + login + "HOST" + place,
+			"mysql+pymysql://" + login + "HOST" + place + "?charset=utf8mb4", "mariadb://" + login + "HOST" + place, "trilogy://" + login + "HOST" + place,
 			"jdbc:mysql://HOST" + place + "?useSSL=true&user=" + s.name + "&password=" + encodedPassword, "jdbc:mariadb://HOST" + place + "?sslMode=trust",
 			s.name + ":" + password + "@tcp(HOST)" + place + "?parseTime=true&tls=skip-verify", "mysql://" + login + "tcp(HOST)" + place + "?x-migrations-table=m",
 		} {
@@ -137,6 +137,9 @@ func TestMySQLMistakesAreFoundBeforeTheCommand(t *testing.T) {
 
 		s.exec("DROP PROCEDURE holdfast_admit; REVOKE CREATE ROUTINE ON " + s.database + ".* FROM " + s.name)
 		refused(url, 1, "CREATE ROUTINE")
+		s.exec("REVOKE EXECUTE, ALTER ROUTINE ON " + s.database + ".* FROM " + s.name + "; DELETE FROM mysql.procs_priv WHERE user = '" + s.name + "'; FLUSH PRIVILEGES")
+		refused(url, 1, "this user needs EXECUTE")
+		refused("Server=db;Uid=app;Pwd=hunter2", 64, "PostgreSQL or MySQL")
 	})
 }
 

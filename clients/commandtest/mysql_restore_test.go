@@ -50,7 +50,7 @@ func TestMySQLTakeoverAfterARestore(t *testing.T) {
 		old.awaitText("paused")
 		revoke()
 		next := s.client(mysql + `-e 'SELECT CONCAT(COUNT(*), " rows") FROM item'`)
-		next.awaitText("while the gate is replaced")
+		next.awaitText("resume or end that process")
 		s.signal("wake")
 		next.expect(0, "1 rows")
 	})

@@ -23,7 +23,7 @@ func TestMistakesAreFoundBeforeTheLock(t *testing.T) {
 	}
 	url := s.url("postgres")
 	refused("", 64, "not set")
-	refused("sqlserver://app:hunter2@localhost/shop", 64, "not a PostgreSQL address")
+	refused("sqlserver://app:hunter2@localhost/shop", 64, "not a PostgreSQL or MySQL address")
 	refused(url, 64, "not its value", "--fence", url)
 	refused(url, 64, "no fencing tokens", "--engine", fmt.Sprint("redis://127.0.0.1:", postgres.Port()))
 	refused(url+"&password=hunter22", 1, "password authentication failed")

@@ -16,7 +16,7 @@ import (
 var (
 	// Both forms have three groups: what precedes the server's address, the address, and the rest.
 	// SQLAlchemy puts the driver into the scheme, as in mysql+pymysql.
-	mysqlURL = lazyregexp.New(`(?is)^((?:jdbc:)?(?:mysql2?|mariadb)(?:\+\w+)?:(?://)?(?:[^/?#]*@)?)([^/?#]*)(.*)$`)
+	mysqlURL = lazyregexp.New(`(?is)^((?:jdbc:)?(?:mysql2?|mariadb|trilogy)(?:\+\w+)?:(?://)?(?:[^/?#]*@)?)([^/?#]*)(.*)$`)
 	// golang-migrate puts mysql:// before the form of Go's driver. The password must not be the rest of another URL.
 	mysqlGoForm = lazyregexp.New(`(?s)^((?:mysql://)?[^\s:=/]+(?::(?:[^/]*|[^/]*[^/:]/.*|/[^/].*))?@)((?:tcp|unix)\([^)]*\)|)(/.*)$`)
 

@@ -41,7 +41,7 @@ var (
 
 // These errors quote nothing, because any part of a malformed address may be a password.
 var (
-	errNotPostgres = errors.New("the value is not a PostgreSQL address: want postgres://user@host/database")
+	ErrNotPostgres = errors.New("the value is not a PostgreSQL address: want postgres://user@host/database")
 	errMySQL       = errors.New("the value is a MySQL address, and only PostgreSQL is supported here")
 	errMalformed   = errors.New("the URL is malformed; check its port, and percent-encode characters such as / ? @ % in its password and database name")
 )
@@ -74,11 +74,11 @@ func split(text string) (Address, error) {
 	for text != "" {
 		pair := keywordPair().FindStringSubmatch(text)
 		if pair == nil {
-			return Address{}, errNotPostgres
+			return Address{}, ErrNotPostgres
 		}
 		key, value := pair[1], backslashEscape().ReplaceAllString(pair[2]+pair[3], "$1")
 		if key != "password" && key != "sslpassword" && strings.Contains(pair[3], ";") {
-			return Address{}, errNotPostgres // ADO.NET's form, whose password would become part of this value
+			return Address{}, ErrNotPostgres // ADO.NET's form, whose password would become part of this value
 		}
 		a.parameters = append(a.parameters, parameter{key, value, a.Format(key, value)})
 		text = strings.TrimSpace(text[len(pair[0]):])

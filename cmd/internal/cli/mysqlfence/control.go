@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"time"
 
@@ -39,6 +40,9 @@ type recorder struct {
 
 // mustWait reports whether a table is locked, or a connection has not ended yet.
 func mustWait(err error) bool { return errors.Is(err, &mysql.MySQLError{Number: 1205}) }
+
+// isStale reports whether the gate has seen a newer token.
+func isStale(err error) bool { return err != nil && strings.Contains(err.Error(), "stale token") }
 
 // call calls a procedure with the lock, the token and further arguments.
 func (r *recorder) call(ctx context.Context, procedure, more string) error {

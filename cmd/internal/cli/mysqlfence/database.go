@@ -34,6 +34,7 @@ type Database struct {
 	config     *mysql.Config
 	socketPath string   // of the server
 	recorder   recorder // set by Arm
+	suspects   string   // the IDs of the connections for which checkRestored still waits
 }
 
 // Open checks the login. It installs nothing, because the present holder may be restoring the database.
@@ -60,6 +61,10 @@ func (d *Database) Close() { d.recorder.disconnect() }
 func (d *Database) Arm(ctx context.Context, token fence.Token) error {
 	d.Close()
 	gate, err := d.armGate(ctx, token, false)
+	// MySQL never ends a TLS handshake that has stalled, so this obstacle may not go away by itself.
+	if blocked, ok := errors.AsType[*fence.UndrainedError](err); ok && strings.HasSuffix(blocked.By, "logging in") {
+		blocked.By, blocked.Err = blocked.By+" (ending it needs CONNECTION_ADMIN, or the end of the earlier holdfast run)", nil
+	}
 	if err != nil {
 		return err
 	}
@@ -80,12 +85,21 @@ func (d *Database) armGate(ctx context.Context, token fence.Token, isRestored bo
 	defer db.Close()
 	var ok bool
 	if err := db.QueryRowContext(ctx, isCurrent).Scan(&ok); err != nil || !ok {
+		if _, err := db.ExecContext(ctx, "CALL holdfast_check(FALSE)"); errors.Is(err, &mysql.MySQLError{Number: 1370}) {
+			return "", fmt.Errorf("this user needs EXECUTE on database %q: %w", name, err)
+		}
 		if err := sqlgate.InstallMySQL(ctx, db); err != nil {
 			return "", fmt.Errorf("the gate in database %q is missing or outdated: %w", name, err)
 		}
-		d.Report(fmt.Sprintf("installed the missing or outdated gate in database %q, so an earlier holder's connections may remain; a tool that needs an empty database, such as Flyway, needs the gate in database %q", name, d.config.DBName+mysqlsetup.Suffix))
+		d.Report(fmt.Sprintf("installed the missing or outdated gate in database %q, so an earlier holder's connections may remain", name))
+		if name == d.config.DBName {
+			d.Report(fmt.Sprintf(`if the gate disturbs a tool such as Flyway, dbmate or Alembic, move it to database %q: see "A separate database" in docs/gates/mysql.md`, name+mysqlsetup.Suffix))
+		}
 	}
 	gate, err := sqlgate.NewMySQL(ctx, db, sqlgate.Config{Lock: token.Lock, Name: "mysql", Bound: sqlgate.DefaultBound, Logger: gateopen.DiscardLogger()})
+	if err == nil && !isRestored {
+		err = d.checkRestored(ctx, db, token)
+	}
 	if err != nil {
 		return "", err
 	}

@@ -1,12 +1,12 @@
 package mysqlfence
 
 import (
+	"bufio"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"time"
 
 	"holdfast/cmd/internal/cli/relay"
@@ -49,8 +49,8 @@ func (d *Database) Serve(c *supervise.Command, _ fence.Token, _ string) (finish 
 	return func(end *supervise.Result) {
 		stop()
 		r.listener.Close(nil)
-		r.Conclude(end, r.used)
-		if r.isHeld() { // otherwise the next holder ends the connections, and repairs the gate
+		r.Conclude(end, r.used || !r.isHeld()) // a paused relay may have missed a connection
+		if r.isHeld() {                        // otherwise the next holder ends the connections, and repairs the gate
 			if err := r.recorder.do(r.leave); err != nil {
 				r.Report("cannot leave the gate: " + err.Error())
 			}
@@ -62,7 +62,9 @@ func (d *Database) Serve(c *supervise.Command, _ fence.Token, _ string) (finish 
 // leave repairs a gate that the command has replaced. Doing that earlier could cut off a restore.
 func (r *run) leave(ctx context.Context) error {
 	rec := &r.recorder
-	if rec.recordAll(ctx); rec.obstacle != nil && !mustWait(rec.obstacle) {
+	if rec.recordAll(ctx); isStale(rec.obstacle) {
+		return rec.obstacle
+	} else if rec.obstacle != nil && !mustWait(rec.obstacle) {
 		r.Report("the command has removed or replaced the gate; arming it again")
 		if _, err := r.armGate(ctx, rec.token, true); err != nil {
 			return err
@@ -94,7 +96,14 @@ func (r *run) handle(ctx context.Context, program net.Conn, admitted func()) {
 	defer database.Close()
 	defer context.AfterFunc(ctx, func() { database.Close() })()
 	go func() {
-		relay.Copy(database, program)
+		// MySQL limits the wait for the first packet, but not for the TLS handshake that it requests,
+		// and the next holder may not kill a login. So that request waits for the handshake's first byte.
+		const tlsRequestHeader, tlsRequestSize = "\x20\x00\x00\x01", 36
+		in := bufio.NewReader(program)
+		if header, _ := in.Peek(len(tlsRequestHeader)); string(header) == tlsRequestHeader {
+			_, _ = in.Peek(tlsRequestSize + 1) // Copy meets any error again
+		}
+		relay.Copy(database, in)
 		_ = database.Conn.(*net.TCPConn).CloseWrite() // the other direction notices a broken connection
 	}()
 	relay.Copy(program, database)
@@ -105,7 +114,7 @@ func (r *run) handle(ctx context.Context, program net.Conn, admitted func()) {
 func (r *run) open(ctx context.Context, program net.Conn) (database *greetedConn, started string, err error) {
 	// The server checks passwords, but a firewall may let only this user reach it.
 	if sockets.Known && !sockets.FromOwnUser(program) && !sockets.FromDescendant(program) {
-		return nil, "", errors.New("the relay accepts only the command, and the operating system user that runs holdfast")
+		return nil, "", errors.New("it has closed already, or belongs neither to the command nor to the operating system user that runs holdfast")
 	}
 	rec := &r.recorder
 	err = rec.do(func(bounded context.Context) error {
@@ -118,7 +127,7 @@ func (r *run) open(ctx context.Context, program net.Conn) (database *greetedConn
 			rec.obstacle = rec.call(bounded, "holdfast_admit", fmt.Sprintf(", %d, TRUE", database.id))
 		}
 		// A refusal would leave a restore half done, so only the lease decides about a locked or replaced gate.
-		if err = rec.obstacle; err != nil && r.isHeld() && !strings.Contains(err.Error(), "stale token") {
+		if err = rec.obstacle; err != nil && r.isHeld() && !isStale(err) {
 			_, err = rec.control.ExecContext(bounded, "DO RELEASE_LOCK(@holdfast_complete)")
 		}
 		if err != nil {

@@ -101,7 +101,8 @@ func (j *job) armGate(ctx context.Context, g holdfast.Gate, token fence.Token) e
 		if building {
 			deadline = now.Add(drainWait)
 		}
-		if now.After(deadline) || building && !j.waitUntil.IsZero() && now.After(j.waitUntil) {
+		lacksPrivilege := strings.Contains(err.Error(), "(ending it needs") // from the MySQL gate
+		if now.After(deadline) || (building || lacksPrivilege) && !j.waitUntil.IsZero() && now.After(j.waitUntil) {
 			return err
 		}
 		blocked, ok := errors.AsType[*fence.UndrainedError](err)

@@ -3,6 +3,7 @@ package runcmd
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"holdfast/cmd/internal/cli/pgrelay"
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/fence"
+	"holdfast/internal/input/pgaddr"
 	"holdfast/internal/lazyregexp"
 )
 
@@ -73,6 +75,9 @@ func (j *job) lookupDatabase(variable string, f *jobFlags, c gateopen.Config) (d
 	report := func(text string) { j.stderr.Printf("--fence %s: %s", variable, output.Printable(text)) }
 	if mysqlfence.Address(variable) == "" {
 		target, err := pgrelay.Lookup(variable)
+		if errors.Is(err, pgaddr.ErrNotPostgres) {
+			err = errors.New("the value is not a PostgreSQL or MySQL address: want postgres://user@host/database or mysql://user@host/database")
+		}
 		return &pgfence.Database{
 			Variable: variable, Target: target, TrustProxy: f.trustProxy, Gate: c, Timing: j.options,
 			MayKeepLock: j.system != nil && j.system.Name == "PostgreSQL", Report: report,

@@ -574,7 +574,7 @@ arming: BEGIN
         WHEN blocker IS NULL THEN 'a backup or another session has locked the tables of the gate: try again'
         ELSE CONCAT('an older transaction has not ended: connection ', blocker, CASE
           WHEN @holdfast_obstacle = 'spared' THEN ' is running a statement that may not roll back: try again'
-          WHEN @holdfast_obstacle = 'relay' THEN ' relays for a command while the gate is replaced: try again'
+          WHEN @holdfast_obstacle = 'relay' THEN ' is a relay (end its holdfast run, do not KILL it): try again'
           WHEN NOT @holdfast_denied THEN ' was killed and is rolling back: try again'
           WHEN SUBSTRING_INDEX(predecessor, '@', 1) = CAST(SUBSTRING_INDEX(USER(), '@', 1) AS BINARY) THEN ' is running as another definer or user, or logging in: try again'
           ELSE CONCAT(' (ending it needs the same user or CONNECTION', IF(LOCATE('MariaDB', VERSION()), ' ', '_'), 'ADMIN)')

@@ -1,0 +1,116 @@
+//go:build integration
+
+package commandtest
+
+import (
+	"os"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// The restore has erased the record of the waiting INSERT, and the killed run cannot end it.
+func TestMySQLKilledAfterARestore(t *testing.T) {
+	eachFlavor(t, func(t *testing.T, f *flavor) {
+		for _, dumpingLock := range []string{"", "/another"} {
+			s := f.newShop(t)
+			dumper := *s.shop
+			dumper.name += dumpingLock
+			dumper.run(mysqldump+`>`+dumpFile, "--fence=MYSQL_HOST").expect(0)
+			insert, release := s.brake()
+			old, revoke := s.stubborn(`(cat `+dumpFile+`; echo "SET innodb_lock_wait_timeout = 600; `+insert+`;") | `+mysql, "--fence=MYSQL_HOST")
+			s.awaitSession("info LIKE 'INSERT INTO item%'")
+			check(t, old.Signal(syscall.SIGKILL))
+			revoke()
+			s.client("true", "--wait=1s").expect(1, "the command was not started")
+			next := s.client(mysql + `-e 'SELECT CONCAT(COUNT(*), " rows") FROM item'`)
+			next.awaitText("a run that restored the gate")
+			release()
+			next.expect(0, "1 rows")
+		}
+	})
+}
+
+// A new gate looks like a restored one. Waiting for the bystander would wait for the paused holder's rows.
+func TestMySQLNewGateEvictsPastABystander(t *testing.T) {
+	onBoth(t, func(s *mysqlShop) {
+		old, revoke := s.stubborn(`(echo "BEGIN; INSERT INTO item VALUES (9); SELECT 'paused';";`+awaitFile("wake")+`) | `+mysql, "--fence=MYSQL_HOST")
+		old.awaitText("paused")
+		s.exec("UPDATE holdfast_gate_mark SET raised_at = raised_at - INTERVAL 1 HOUR")
+		bystander := s.sh(mysql + `-e "SET innodb_lock_wait_timeout = 600; DELETE FROM item"`)
+		s.awaitSession("info LIKE 'DELETE FROM item%'")
+		revoke()
+		s.client("true").expect(0)
+		bystander.expect(0)
+	})
+}
+
+// stalledLogin requests TLS, sends the bytes of its argument, and then nothing more.
+const stalledLogin = `"$PYTHON" -c '
+import os, socket, struct, sys, time
+s = socket.create_connection((os.environ["MYSQL_HOST"], int(os.environ["MYSQL_TCP_PORT"])))
+s.recv(999)
+s.sendall(b"\x20\0\0\1" + struct.pack("<IIB23x", 0x88a00, 1 << 24, 45) + bytes.fromhex(sys.argv[1]))
+print("stalled", flush=True)
+time.sleep(600)' `
+
+// MySQL waits forever for a TLS handshake, and an ordinary user may not kill a login.
+func TestMySQLStalledLogin(t *testing.T) {
+	t.Parallel()
+	takeOver := func(t *testing.T, handshake string, flags ...string) command {
+		t.Parallel()
+		s := flavors[0].newShop(t)
+		old, revoke := s.stubborn(stalledLogin+handshake, "--fence=MYSQL_HOST")
+		old.awaitText("stalled")
+		revoke()
+		return s.client("true", flags...)
+	}
+	t.Run("before the handshake", func(t *testing.T) { takeOver(t, `""`).expect(0) })
+	t.Run("in the handshake", func(t *testing.T) {
+		output := takeOver(t, "16", "--wait=1s").expect(1, "logging in", "CONNECTION_ADMIN")
+		if strings.Contains(output, ": try again") {
+			t.Errorf("without --wait, run would wait forever:\n%s", output)
+		}
+	})
+}
+
+// The holder ends after the successor's first attempt, so only a successor that ignores --wait starts.
+func TestMySQLWaitLimitsASuccessorThatMayNotKill(t *testing.T) {
+	onBoth(t, func(s *mysqlShop) {
+		old, revoke := s.stubborn(`echo started;`+awaitFile("wake"), "--fence=MYSQL_HOST")
+		old.awaitText("started")
+		revoke()
+		s.exec("CREATE USER " + s.name + "b; GRANT ALL ON " + s.database + ".* TO " + s.name + "b")
+		s.setenv("MYSQL_USER="+s.name+"b", "MYSQL_PWD=")
+		next := s.client("true", "--wait=1s")
+		next.awaitText("ending it needs")
+		s.signal("wake")
+		next.expect(1, "ADMIN")
+	})
+}
+
+func TestMySQLLeavingNamesANewerToken(t *testing.T) {
+	onBoth(t, func(s *mysqlShop) {
+		job := s.client(mysql + `-e 'INSERT INTO holdfast_gate_intent SELECT lock_name, domain, slot, number + 1, token FROM holdfast_gate_mark'`)
+		job.expect(0, "stale token")
+		job.lacks(0, "replaced")
+	})
+}
+
+func TestMySQLPageMovesTheGate(t *testing.T) {
+	page, err := os.ReadFile("../../docs/gates/mysql.md")
+	check(t, err)
+	script := regexp.MustCompile(`(?s)mysql -N shop.*?\| mysql shop`).FindString(string(page))
+	onBoth(t, func(s *mysqlShop) {
+		s.client("true").expect(0, "A separate database", s.database+"_holdfast")
+		mark := s.query("SELECT token FROM holdfast_gate_mark")
+		s.keepGateApart()
+		s.sh(strings.NewReplacer("mysql ", "mysql"+mysqlLogin, "shop", s.database).Replace(script)).expect(0)
+		s.install()
+		s.want("SELECT token FROM "+s.database+"_holdfast.holdfast_gate_mark", mark)
+		s.client("true").lacks(0, "installed")
+		s.want("SELECT GROUP_CONCAT(table_name) FROM information_schema.TABLES WHERE table_schema = DATABASE()", "item")
+		s.want("SELECT COUNT(*) FROM information_schema.ROUTINES WHERE routine_schema = DATABASE()", "0")
+	})
+}
