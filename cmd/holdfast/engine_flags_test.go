@@ -23,7 +23,10 @@ import (
 // portableFlags take effect on other engines. The tests of foreignWorlds show that, except
 // for --health-listen, which uses no engine, and TLS, which package foreign implements.
 var portableFlags = strings.Fields(`engine ca cert key ttl grace label wait no-wait conflict-exit-code arm require-fencing
-	fence trust-proxy rest stop-on-success stop-on-failure health-listen`)
+	fence trust-proxy rest stop-on-success stop-on-failure health-listen help`)
+
+// keyFlags take effect on PostgreSQL, as TestKeysOnAServerAndOnPostgreSQL shows.
+var keyFlags = strings.Fields("schedule time-zone once-for remember retry-failed")
 
 // eachFlag calls f with every flag of cmd, as an argument with a valid value.
 func eachFlag(t *testing.T, cmd *cobra.Command, f func(name, arg string)) {
@@ -63,7 +66,8 @@ func TestEveryFlagIsPortableOrRefused(t *testing.T) {
 				// The missing command ends an accepted command line before it connects.
 				code, _, stderr := execute(command, "a", arg, "--engine", engine, "--", "/no/such/command")
 				refused := code == exit.Usage && (strings.Contains(stderr, name+" cannot be used with") || strings.Contains(stderr, name+" requires --show"))
-				portable := slices.Contains(portableFlags, name) || command == "run" && name == "output"
+				portable := slices.Contains(portableFlags, name) || command == "run" && name == "output" ||
+					scheme == "postgres://" && slices.Contains(keyFlags, name)
 				if refused == portable {
 					t.Errorf("%s %s on %s: code %d, %q", command, arg, scheme, code, stderr)
 				}
@@ -81,6 +85,10 @@ func lockRefusesEngine(t *testing.T, sub *cobra.Command, engine string) {
 	for len(line) < 4 && sub.ValidateArgs(line[2:]) != nil {
 		line = append(line, "a")
 	}
+	if sub.Flag("engine") != nil {
+		lockReadsOnlyPostgreSQL(t, sub, line, engine)
+		return
+	}
 	if code, _, stderr := execute(append(line, "--engine", engine)...); code != exit.Usage {
 		t.Errorf("%s --engine: code %d, %q", line, code, stderr)
 	}
@@ -95,6 +103,25 @@ func lockRefusesEngine(t *testing.T, sub *cobra.Command, engine string) {
 			return // it overrides the variable
 		}
 		if code, _, stderr := execute(append(line, arg)...); code != exit.Usage || !strings.Contains(stderr, "needs a Holdfast server") {
+			t.Errorf("%s %s with %s: code %d, %q", line, arg, engine, code, stderr)
+		}
+	})
+}
+
+// lockReadsOnlyPostgreSQL checks that a command asks the selected database, and never the default server.
+func lockReadsOnlyPostgreSQL(t *testing.T, sub *cobra.Command, line []string, engine string) {
+	if sub.Name() == "check" {
+		line = append(line, "--succeeded-within=2s")
+	}
+	eachFlag(t, sub, func(name, arg string) {
+		if name == "server" {
+			return // it overrides the variable
+		}
+		want := exit.Usage
+		if strings.HasPrefix(engine, "postgres://") && slices.Contains([]string{"output", "succeeded-within", "ca"}, name) {
+			want = exit.Unreachable
+		}
+		if code, _, stderr := execute(append(line, arg)...); code != want || code == exit.Unreachable && !strings.Contains(stderr, "PostgreSQL at") {
 			t.Errorf("%s %s with %s: code %d, %q", line, arg, engine, code, stderr)
 		}
 	})
