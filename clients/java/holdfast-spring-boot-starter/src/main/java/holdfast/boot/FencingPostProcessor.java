@@ -141,17 +141,13 @@ final class FencingPostProcessor
       gate.fencing().reportUnfenced("the bean " + name, "its users share one connection");
       return bean;
     }
-    return canProxy(bean, name) ? wrap(bean) : bean;
-  }
-
-  private boolean canProxy(Object bean, String name) {
     if (isUnnamed(bean) || Proxies.canKeepClass(bean) || isDeclaredAsInterface(name)) {
-      return true;
+      return wrap(bean);
     }
     gate.fencing()
         .reportUnfenced(
             "the bean " + name, "its class cannot be proxied: declare it by its interface");
-    return false;
+    return bean;
   }
 
   /** Returns whether the application can know the bean only by its interfaces. */

@@ -6,16 +6,13 @@ import holdfast.internal.DefaultClient;
 import java.time.Duration;
 import java.util.LinkedHashMap;
 import java.util.Map;
-import java.util.Optional;
 import java.util.concurrent.Callable;
-import java.util.concurrent.ExecutionException;
-import java.util.concurrent.FutureTask;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.TimeoutException;
-import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.boot.context.event.ApplicationStartedEvent;
 import org.springframework.context.ApplicationListener;
+import org.springframework.core.task.SimpleAsyncTaskExecutor;
 
 /** Checks the service and the gates on other threads, so that an outage cannot delay a probe. */
 final class HealthChecks implements ApplicationListener<ApplicationStartedEvent> {
@@ -34,6 +31,7 @@ final class HealthChecks implements ApplicationListener<ApplicationStartedEvent>
     legacy = properties.legacy().contains(HoldfastProperties.Legacy.HEALTH);
     service =
         new Check(
+            legacy ? Duration.ofMinutes(1) : PATIENCE,
             () -> {
               for (HoldfastClient client : clients) {
                 requireQuorum(client);
@@ -42,6 +40,7 @@ final class HealthChecks implements ApplicationListener<ApplicationStartedEvent>
             });
     gates =
         new Check(
+            PATIENCE,
             () -> {
               FencingPostProcessor processor = processors.getIfAvailable();
               return processor == null ? "" : String.join("; ", processor.gate().findProblems());
@@ -51,19 +50,15 @@ final class HealthChecks implements ApplicationListener<ApplicationStartedEvent>
   /** The migrations have run by now. The check logs what it finds. */
   @Override
   public void onApplicationEvent(ApplicationStartedEvent event) {
-    gates.start().await(PATIENCE);
+    gates.start("").join();
   }
 
   Report report() {
-    Attempt ofService = service.start();
-    Attempt ofGates = gates.start();
+    var ofService = service.start("the lock service has not answered in time");
+    var ofGates = gates.start(gates.latest());
     Map<String, String> details = new LinkedHashMap<>();
-    details.put(
-        "error",
-        ofService
-            .await(legacy ? Duration.ofMinutes(1) : PATIENCE)
-            .orElse("the lock service has not answered in time"));
-    details.put("fencing", ofGates.await(PATIENCE).orElse(gates.latest));
+    details.put("error", ofService.join());
+    details.put("fencing", ofGates.join());
     details.values().removeIf(String::isEmpty);
     if (legacy && details.containsKey("error")) {
       return new Report("DOWN", details);
@@ -85,45 +80,28 @@ final class HealthChecks implements ApplicationListener<ApplicationStartedEvent>
 
   /** Runs at most one attempt at a time. Its result is a problem, or "". */
   private static final class Check {
+    private final Duration patience;
     private final Callable<String> work;
-    private @Nullable Attempt attempt;
-    private volatile String latest = "";
+    private CompletableFuture<String> attempt = CompletableFuture.completedFuture("");
+    private CompletableFuture<String> answer = attempt;
 
-    Check(Callable<String> work) {
+    Check(Duration patience, Callable<String> work) {
+      this.patience = patience;
       this.work = work;
     }
 
-    synchronized Attempt start() {
-      if (attempt == null || attempt.task().isDone()) {
-        attempt =
-            new Attempt(
-                new FutureTask<>(
-                    () -> {
-                      latest = work.call();
-                      return latest;
-                    }),
-                System.nanoTime());
-        Thread thread = new Thread(attempt.task(), "holdfast-health");
-        thread.setDaemon(true);
-        thread.start();
+    synchronized CompletableFuture<String> start(String ifLate) {
+      if (attempt.isDone()) {
+        var threads = new SimpleAsyncTaskExecutor("holdfast-health-");
+        threads.setDaemon(true);
+        attempt = threads.submitCompletable(work).exceptionally(String::valueOf);
+        answer = attempt.copy().completeOnTimeout(ifLate, patience.toNanos(), TimeUnit.NANOSECONDS);
       }
-      return attempt;
+      return answer;
     }
-  }
 
-  private record Attempt(FutureTask<String> task, long startNanos) {
-    Optional<String> await(Duration sinceStart) {
-      try {
-        return Optional.of(
-            task.get(startNanos + sinceStart.toNanos() - System.nanoTime(), TimeUnit.NANOSECONDS));
-      } catch (ExecutionException e) {
-        return Optional.of(String.valueOf(e.getCause()));
-      } catch (TimeoutException e) {
-        return Optional.empty();
-      } catch (InterruptedException e) {
-        Thread.currentThread().interrupt();
-        return Optional.empty();
-      }
+    synchronized String latest() {
+      return attempt.getNow("");
     }
   }
 }
