@@ -155,8 +155,9 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
       return;
     }
     if (!inMemory) {
-      Takeovers.armAll(
-          grant, beans.getBeansOfType(DataSource.class, false, false).values(), fencing);
+      // Without eager initialization, Spring would look at every bean definition for each job.
+      var all = beans.getBeansOfType(DataSource.class, false, /* allowEagerInit= */ true);
+      Takeovers.armAll(grant, all.values(), fencing);
     }
     if (TransactionSynchronizationManager.isActualTransactionActive()) {
       if (jpa.isPresent()) {
