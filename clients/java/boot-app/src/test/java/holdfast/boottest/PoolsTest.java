@@ -303,4 +303,18 @@ class PoolsTest {
     routing.setTargetDataSources(Map.of("tenant", new DriverManagerDataSource(url)));
     return routing;
   }
+
+  // Only an arming that timed out was reported.
+  @Test
+  @ExtendWith(OutputCaptureExtension.class)
+  void databaseThatCannotBeArmedIsReported(CapturedOutput log) {
+    Node.onBoth(
+        Database.POSTGRES,
+        runner -> runner.withBean(DataSource.class, () -> new DriverManagerDataSource("jdbc:none")),
+        node -> {
+          node.job(() -> node.write("a"));
+          node.assertNotes("a");
+          assertEquals(node.holdfast, log.getAll().contains("a database could not be armed"));
+        });
+  }
 }

@@ -7,6 +7,8 @@ import holdfast.internal.spring.FencedSource;
 import java.util.Collection;
 import java.util.List;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
@@ -34,11 +36,12 @@ final class Takeovers {
             .toList();
     var executor = Executors.newFixedThreadPool(THREADS);
     try {
-      if (executor.invokeAll(tasks, MAX_WAIT_SECONDS, TimeUnit.SECONDS).stream()
-          .anyMatch(Future::isCancelled)) {
-        fencing.warn(
-            "a database was not armed in time, so an earlier holder can write to it until its first use");
+      for (Future<Boolean> arming : executor.invokeAll(tasks, MAX_WAIT_SECONDS, TimeUnit.SECONDS)) {
+        arming.get();
       }
+    } catch (ExecutionException | CancellationException e) {
+      fencing.warn(
+          "a database could not be armed, so an earlier holder can write to it until its first use");
     } finally {
       executor.shutdown();
     }
