@@ -18,7 +18,7 @@ enum FirstWord {
   private final Pattern pattern;
 
   FirstWord(String words) {
-    String comments = "(?:[\\s({]++|--[^\\n]*+|/\\*.*?\\*/)*+";
+    String comments = "(?:[\\s({]++|(?:--|#)[^\\n]*+|/\\*.*?\\*/)*+";
     pattern = Pattern.compile(comments + words, Pattern.CASE_INSENSITIVE | Pattern.DOTALL);
   }
 

@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
 
 class FirstWordTest {
   @ParameterizedTest
@@ -25,5 +26,11 @@ class FirstWordTest {
           """)
   void onlyTheBeginningCounts(String sql, FirstWord expected) {
     assertEquals(expected, FirstWord.of(sql));
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"-- select", "# select"})
+  void lineCommentIsSkipped(String comment) {
+    assertEquals(FirstWord.ROW_WRITE, FirstWord.of(comment + "\nDELETE FROM note"));
   }
 }
