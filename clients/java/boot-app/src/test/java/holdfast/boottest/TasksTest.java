@@ -16,6 +16,8 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.ScheduledExecutorService;
+import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Tag;
@@ -24,9 +26,14 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.core.task.AsyncTaskExecutor;
+import org.springframework.core.task.SimpleAsyncTaskExecutor;
+import org.springframework.scheduling.TaskScheduler;
 import org.springframework.scheduling.annotation.Async;
 import org.springframework.scheduling.annotation.AsyncConfigurer;
 import org.springframework.scheduling.annotation.EnableAsync;
+import org.springframework.scheduling.concurrent.ConcurrentTaskExecutor;
+import org.springframework.scheduling.concurrent.ConcurrentTaskScheduler;
+import org.springframework.scheduling.concurrent.SimpleAsyncTaskScheduler;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 
@@ -220,6 +227,70 @@ class TasksTest {
           node.job(() -> pool.execute(task));
           assertTrue(((Future<?>) rejected.get(1)).cancel(false));
           assertTrue(task.isCancelled());
+        });
+  }
+
+  // Their inherited final methods kept them from being wrapped, without a warning.
+  @Test
+  void tasksOfSchedulersWithFinalMethodsAreFenced() {
+    ScheduledExecutorService timer = Executors.newSingleThreadScheduledExecutor();
+    Node.onBoth(
+        Database.POSTGRES,
+        runner ->
+            runner
+                .withBean(SimpleAsyncTaskScheduler.class)
+                .withBean(ConcurrentTaskScheduler.class, () -> new ConcurrentTaskScheduler(timer)),
+        node -> {
+          for (TaskScheduler scheduler :
+              node.context.getBeansOfType(TaskScheduler.class).values()) {
+            var ran = new CompletableFuture<Boolean>();
+            var unused = scheduler.schedule(() -> ran.complete(true), Instant.now());
+            assertTrue(ran.get());
+            node.job(
+                () -> {
+                  node.takeOver();
+                  Runnable write = () -> node.write("late");
+                  node.stale(CompletableFuture.runAsync(write, (Executor) scheduler)::join);
+                });
+            node.assertNotesUnlessLate();
+          }
+        });
+    timer.shutdown();
+  }
+
+  // They read the state of the proxy, which had none.
+  @Test
+  void finalGettersOfExecutorsWork() {
+    ThreadFactory threads = Thread::new;
+    Executor inner = Bank::onAnotherThread;
+    Node.onBoth(
+        Database.POSTGRES,
+        runner ->
+            runner
+                .withBean(ConcurrentTaskExecutor.class, () -> new ConcurrentTaskExecutor(inner))
+                .withBean(
+                    SimpleAsyncTaskExecutor.class,
+                    () -> {
+                      var executor = new SimpleAsyncTaskExecutor(threads);
+                      executor.setConcurrencyLimit(3);
+                      return executor;
+                    }),
+        node -> {
+          var concurrent = node.context.getBean(ConcurrentTaskExecutor.class);
+          assertSame(inner, concurrent.getConcurrentExecutor());
+
+          var simple = node.context.getBean(SimpleAsyncTaskExecutor.class);
+          assertSame(threads, simple.getThreadFactory());
+          assertEquals(3, simple.getConcurrencyLimit());
+          assertTrue(simple.isThrottleActive());
+          assertTrue(List.of(simple).contains(simple));
+
+          simple.setThreadNamePrefix("mail-");
+          assertEquals("mail-", simple.getThreadNamePrefix());
+          simple.setConcurrencyLimit(5);
+          simple.setThreadFactory(task -> new Thread(task, "renamed"));
+          assertEquals(5, simple.getConcurrencyLimit());
+          assertEquals("renamed", simple.submit(() -> Thread.currentThread().getName()).get());
         });
   }
 

@@ -13,15 +13,20 @@ import java.util.concurrent.ThreadPoolExecutor;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
 import org.jspecify.annotations.Nullable;
+import org.springframework.aop.support.AopUtils;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.cglib.proxy.Enhancer;
 import org.springframework.core.task.SimpleAsyncTaskExecutor;
 import org.springframework.core.task.support.TaskExecutorAdapter;
 import org.springframework.scheduling.TaskScheduler;
 import org.springframework.scheduling.annotation.AsyncAnnotationBeanPostProcessor;
 import org.springframework.scheduling.annotation.AsyncConfigurer;
 import org.springframework.scheduling.concurrent.ConcurrentTaskExecutor;
+import org.springframework.scheduling.concurrent.ConcurrentTaskScheduler;
+import org.springframework.scheduling.concurrent.SimpleAsyncTaskScheduler;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
+import org.springframework.util.ClassUtils;
 import org.springframework.util.function.SingletonSupplier;
 
 /**
@@ -32,23 +37,24 @@ import org.springframework.util.function.SingletonSupplier;
 record ExecutorAdvice(DataSourceGate gate, boolean hidesTasks) implements MethodInterceptor {
   private static final Set<Class<?>> SPRING_POOLS =
       Set.of(ThreadPoolTaskExecutor.class, ThreadPoolTaskScheduler.class);
-  private static final Set<Class<?>> WITH_FINAL_GETTERS =
+  private static final Set<Class<?>> WITH_FINAL_METHODS =
       Set.of(
-          SimpleAsyncTaskExecutor.class, ConcurrentTaskExecutor.class, TaskExecutorAdapter.class);
+          SimpleAsyncTaskExecutor.class,
+          SimpleAsyncTaskScheduler.class,
+          ConcurrentTaskExecutor.class,
+          ConcurrentTaskScheduler.class,
+          TaskExecutorAdapter.class);
 
   /** Returns a proxy of the executor, or reports it and returns it as it is. */
   static Object apply(
       Object executor, String name, DataSourceGate gate, boolean interfacesSuffice) {
     boolean scheduler =
         executor instanceof TaskScheduler || executor instanceof ScheduledExecutorService;
-    // These have final getters, which do not work on the proxy. Their other methods do.
-    boolean keepClass =
-        Proxies.canKeepClass(executor) || WITH_FINAL_GETTERS.contains(executor.getClass());
+    Class<?> type = ClassUtils.getUserClass(executor);
+    boolean keepClass = Proxies.canKeepClass(executor) || WITH_FINAL_METHODS.contains(type);
     if ((keepClass || interfacesSuffice) && !comparesTasks(executor)) {
-      return Proxies.advise(
-          executor,
-          keepClass,
-          new ExecutorAdvice(gate, SPRING_POOLS.contains(executor.getClass())));
+      var advice = new ExecutorAdvice(gate, SPRING_POOLS.contains(executor.getClass()));
+      return withFinalGetters(executor, Proxies.advise(executor, keepClass, advice));
     }
     if (!scheduler) {
       gate.fencing()
@@ -57,6 +63,37 @@ record ExecutorAdvice(DataSourceGate gate, boolean hidesTasks) implements Method
               "use a ThreadPoolTaskExecutor without a priority queue");
     }
     return executor;
+  }
+
+  /** A final getter reads the proxy's own state, so the proxy needs the executor's settings. */
+  private static Object withFinalGetters(Object executor, Object proxy) {
+    if (executor instanceof ConcurrentTaskExecutor own
+        && proxy instanceof ConcurrentTaskExecutor copy) {
+      copy.setConcurrentExecutor(own.getConcurrentExecutor()); // final, so it is not passed on
+    } else if (executor instanceof SimpleAsyncTaskExecutor own
+        && proxy instanceof SimpleAsyncTaskExecutor) {
+      // Spring's own proxies run neither the constructor nor the setters.
+      Enhancer enhancer = new Enhancer();
+      enhancer.setSuperclass(ClassUtils.getUserClass(own));
+      enhancer.setInterceptDuringConstruction(false);
+      enhancer.setCallback(forwardingTo(proxy));
+      var copy = (SimpleAsyncTaskExecutor) enhancer.create();
+      copy.setConcurrencyLimit(own.getConcurrencyLimit());
+      copy.setThreadFactory(own.getThreadFactory());
+      return copy;
+    }
+    return proxy;
+  }
+
+  private static org.springframework.cglib.proxy.MethodInterceptor forwardingTo(Object target) {
+    return (self, method, arguments, inherited) -> {
+      if (method.getName().equals("equals")) {
+        return self == arguments[0];
+      } else if (method.getName().startsWith("set")) {
+        inherited.invokeSuper(self, arguments);
+      }
+      return AopUtils.invokeJoinpointUsingReflection(target, method, arguments);
+    };
   }
 
   /** The executor that an {@link AsyncConfigurer} returns need not be a bean. */
