@@ -7,6 +7,7 @@ import com.alibaba.druid.pool.DruidDataSource;
 import holdfast.boottest.Node.Database;
 import holdfast.spring.Fencing;
 import holdfast.testsupport.TestDatabase;
+import java.sql.Connection;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -24,6 +25,7 @@ import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.EnumSource;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.postgresql.PGConnection;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.context.event.ApplicationReadyEvent;
 import org.springframework.boot.test.system.CapturedOutput;
@@ -140,6 +142,25 @@ class PoolsTest {
                   node.write("c");
                   node.assertNotes("a", "b", "c");
                 }));
+  }
+
+  // The next borrower failed, and its connection never returned to the pool.
+  @ParameterizedTest
+  @EnumSource(names = {"HIKARI", "DRUID", "DBCP2", "TOMCAT"})
+  void connectionThatEndedUnseenByItsPoolIsReplaced(Pool pool) {
+    String url = Database.POSTGRES.url();
+    Node.run(
+        true,
+        url,
+        () -> pool.create(url, 1),
+        UnaryOperator.identity(),
+        node -> {
+          Connection driver =
+              node.jdbc.execute((Connection own) -> (Connection) own.unwrap(PGConnection.class));
+          driver.close();
+          node.write("a");
+          node.assertNotes("a");
+        });
   }
 
   @ParameterizedTest

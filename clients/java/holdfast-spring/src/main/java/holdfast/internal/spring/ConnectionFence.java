@@ -238,7 +238,7 @@ final class ConnectionFence implements SelfFencing {
               ? "in tasks that inherit a lock"
               : inTransaction && gate.joins() && !member
                   ? "when a lock is taken inside a transaction"
-                  : "behind a pooler, with an idle limit, or with an older gate";
+                  : "behind a pooler, with an idle limit or an older gate, or after a refused join";
       fencing.log(INFO, "falling back to carrying the token in each transaction " + reason);
     }
     return Optional.of(new Token(binding, member, gate.guarded()));

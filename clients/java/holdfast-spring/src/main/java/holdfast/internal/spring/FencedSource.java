@@ -66,10 +66,18 @@ public final class FencedSource {
         return result;
       }
       ConnectionFence fence = new ConnectionFence(connection, this);
-      boolean lazy =
-          connection.isWrapperFor(org.springframework.jdbc.datasource.ConnectionProxy.class);
-      if (lazy || fence.claim() || dead == MAX_DEAD_CONNECTIONS) {
-        return ConnectionProxy.wrap(type, connection, fence);
+      try {
+        boolean lazy =
+            connection.isWrapperFor(org.springframework.jdbc.datasource.ConnectionProxy.class);
+        if (lazy || fence.claim() || dead == MAX_DEAD_CONNECTIONS) {
+          return ConnectionProxy.wrap(type, connection, fence);
+        }
+      } catch (SQLException e) {
+        // A pool does not see the failure of a driver's own object, and lends its connection again.
+        if (dead == MAX_DEAD_CONNECTIONS || !String.valueOf(e.getSQLState()).startsWith("08")) {
+          PooledConnections.discard(connection);
+          throw e;
+        }
       }
       PooledConnections.discard(connection);
     }
