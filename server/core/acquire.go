@@ -20,7 +20,7 @@ func (t *step) acquire(c Acquire) Result {
 		return t.settleRefused(c.Session, c.Request, wanted, r)
 	}
 	a := ask{
-		session: c.Session, request: c.Request, asked: wanted, lock: c.Lock, shared: c.Shared, value: bytes.Clone(c.Value), candidate: c.Candidate,
+		session: c.Session, request: c.Request, asked: wanted, lock: c.Lock, shared: c.Shared, value: bytes.Clone(c.Value), candidate: c.InElection,
 		terms: terms{lockDelay: c.LockDelay, oncePer: c.OncePer, maxHold: c.MaxHold, retryFailed: c.RetryFailed},
 	}
 	l, ok := t.lock(c.Lock)

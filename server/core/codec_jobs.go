@@ -2,7 +2,7 @@ package core
 
 func (c *Acquire) kind() uint64 {
 	switch {
-	case c.Run != RunTerms{} || c.Candidate:
+	case c.Run != RunTerms{} || c.InElection:
 		return kindTermsAcquire
 	case c.hasJobFields():
 		return kindJobAcquire
@@ -34,7 +34,7 @@ func (x *codec) jobCommand(kind uint64, c *Command) bool {
 			x.jobFields(c)
 			if kind == kindTermsAcquire {
 				x.runTerms(&c.Run, x.rest())
-				x.flag(&c.Candidate, "candidate")
+				x.flag(&c.InElection, "candidate")
 			}
 		})
 	case kindConfirmRun:

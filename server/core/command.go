@@ -108,8 +108,8 @@ type Acquire struct {
 	UnixMilli int64
 	// Run may also differ between copies, because a cluster drops it until it has upgraded.
 	Run RunTerms
-	// Candidate marks a wait in an election, for monitoring. It may differ between copies too.
-	Candidate bool
+	// InElection marks the wait of a candidate, for monitoring. It may differ between copies too.
+	InElection bool
 }
 
 // Cancel settles a request of the session, seen or not yet seen (C2).

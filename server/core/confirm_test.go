@@ -240,7 +240,7 @@ func TestVersion10Formats(t *testing.T) {
 	commands := []Command{
 		DeclareJob{SetJob{Lock: "job", Schedule: Schedule{Cron: "@daily; @hourly", TimeZone: "UTC"}}, FailuresPerKey, false, true},
 		acquire(7, "confirmed"), ConfirmRun{"confirmed", s.LastNumber() + 1}, acquire(8, "job"), acquire(9, "job"),
-		Acquire{Session: 1, Request: Request{Lane: 10, N: 1}, Lock: "confirmed", Candidate: true},
+		Acquire{Session: 1, Request: Request{Lane: 10, N: 1}, Lock: "confirmed", InElection: true},
 	}
 	entry, err := EncodeEntry(Header{}, commands)
 	if err != nil {

@@ -46,7 +46,7 @@ func (c *Acquire) hasJobFields() bool { return c.OnceFor != "" || c.Remember != 
 // checkOccurrence returns the rule that the job fields of a request break, or 0.
 func (s *State) checkOccurrence(c Acquire) rule {
 	switch {
-	case c.Candidate && s.version < ConfirmVersion:
+	case c.InElection && s.version < ConfirmVersion:
 		return ruleConfirmVersion
 	case !c.hasJobFields() && c.Run == RunTerms{}:
 		return 0

@@ -86,8 +86,8 @@ func (s *Service) withoutNewerFields(cmd core.Command) core.Command {
 // dropNewerTerms lets a run go ahead during an upgrade, as it would on an older member. Its
 // grant tells the client that there is nothing to confirm.
 func (s *Service) dropNewerTerms(cmd *core.Acquire) {
-	if (cmd.OnceFor != "" || cmd.Candidate) && s.node.Status().Version < core.ConfirmVersion {
-		cmd.Run, cmd.Candidate = core.RunTerms{}, false
+	if (cmd.OnceFor != "" || cmd.InElection) && s.node.Status().Version < core.ConfirmVersion {
+		cmd.Run, cmd.InElection = core.RunTerms{}, false
 	}
 }
 

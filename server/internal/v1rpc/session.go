@@ -70,7 +70,7 @@ func acquireRequest(m *pb.AcquireRequest) service.AcquireRequest {
 	return service.AcquireRequest{Wait: wire.FromMillis(m.WaitMs), Forever: m.WaitForever, HasOnceFor: m.OnceFor != nil, Acquire: core.Acquire{
 		Session: sessionID(m.Session), Request: requestID(m.Request), Lock: m.Lock, Shared: m.Shared, Limit: m.Limit, Value: m.Value, RetryFailed: m.RetryFailed,
 		LockDelay: wire.FromMillis(m.LockDelayMs), OncePer: wire.FromMillis(m.OncePerMs), MaxHold: wire.FromMillis(m.MaxHoldMs),
-		OnceFor: m.GetOnceFor(), Remember: wire.FromMillis(m.RememberMs), Candidate: m.Candidate,
+		OnceFor: m.GetOnceFor(), Remember: wire.FromMillis(m.RememberMs), InElection: m.Candidate,
 		Run: core.RunTerms{Confirm: m.ConfirmRun, AwaitOutcome: m.AwaitOutcome, Schedule: m.Schedule},
 	}}
 }
