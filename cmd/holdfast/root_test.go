@@ -89,6 +89,17 @@ func TestHiddenSubcommandsRefusePeople(t *testing.T) {
 	}
 }
 
+func TestHelpBeginsWithUsageAndExamples(t *testing.T) {
+	t.Parallel()
+	for _, sub := range []string{"run", "elect"} {
+		_, stdout, _ := execute(sub, "--help")
+		start, _, _ := strings.Cut(stdout, "\nExit codes:")
+		if !strings.HasPrefix(start, "Usage:\n  holdfast "+sub+" NAME [flags] -- CMD [ARG…]\n\nExamples:\n") || !strings.Contains(start, "--fence") {
+			t.Errorf("%s --help begins with:\n%s", sub, start)
+		}
+	}
+}
+
 func TestHelpHasTheExitCodes(t *testing.T) {
 	t.Parallel()
 	code, stdout, _ := execute("run", "--help")

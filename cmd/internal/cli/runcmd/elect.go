@@ -32,7 +32,8 @@ type electFlags struct {
 const electHelp = `Joins the election NAME, and runs CMD whenever this candidate is the primary.
 When it stops being primary, CMD is ended before the next primary's starts, and
 the candidate campaigns again: after an outage, a revoke or the end of its
-session. Each term starts CMD again, with a new token.
+session. Each term starts CMD again, with a new token. With the default --ttl and
+--grace, an outage of 6s can end a term.
 On Windows, only --show is supported.
 
 CMD is supervised as by 'holdfast run', with the same environment and limits. At
@@ -42,9 +43,9 @@ and SIGKILL after --grace or when the lease ends, whichever is first.
 If CMD exits by itself, the candidate resigns, waits for --rest and campaigns
 again; with --stop-on-success or --stop-on-failure it exits instead.
 
---arm KIND=PLACE arms a gate at the start of each term. If that fails, CMD is not
-started, and the term counts as failed. --fence VARIABLE also fences CMD's
-database connections; see 'holdfast run --help'.
+A paused primary can overlap with the next. --fence VARIABLE protects a database
+from it, and --arm protects what CMD itself writes through a gate. If either
+fails, CMD is not started, and the term counts as failed.
 
 --value, such as the primary's address, is published during the term.
 'holdfast elect NAME --show' prints the primary and its value, which may be out of
@@ -54,10 +55,9 @@ date when you read it; --follow prints each change.
 the primary hands over. It loses the preference when its CMD exits or its grant
 is revoked, so that the role does not flap.
 
---engine holds the election on a lock system that you already run; see
-'holdfast run --help'. --value, --prefer and --show need 'holdfast serve'. The two
-Redis engines have no tokens and may have two primaries after a failover;
---require-fencing refuses them.
+--engine holds the election on a lock system that you already run. --value,
+--prefer and --show need 'holdfast serve'. The two Redis engines have no tokens
+and may have two primaries after a failover; --require-fencing refuses them.
 
 SIGHUP, SIGINT, SIGQUIT and SIGTERM end holdfast elect: the signal is forwarded,
 and whatever still runs after --grace is killed. A second SIGINT, SIGQUIT or

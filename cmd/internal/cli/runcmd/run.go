@@ -67,7 +67,7 @@ func NewRun() *cobra.Command {
 		Example: `  holdfast run nightly --no-wait -- /usr/local/bin/backup --full
   holdfast run migrations --fence DATABASE_URL -- ./manage.py migrate
   holdfast run export --output invoices.csv -- make-invoices
-  holdfast run billing --schedule '0 2 * * *' --retry-failed -- sh -c 'make-invoices && send-invoices'`,
+  holdfast run billing --schedule '0 2 * * *' -- sh -c 'make-invoices && send-invoices'`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			stderr := diag.NewAsyncWriter(cmd.ErrOrStderr())
 			defer stderr.Close()
@@ -102,7 +102,7 @@ func (f *runFlags) register(cmd *cobra.Command) {
 	flags.AddBool(fs, &f.shared, "shared", "acquire the lock in shared mode")
 	fs.Var(flags.Int(&f.limit, 1, maxLimit), "limit", "maximum number of concurrent holders, 1 to 10000; all clients must use the same value")
 	durationFlag(cmd, &f.oncePer, "once-per", time.Millisecond, maxPeriod, "minimum interval: close the lock for 0.9 of this time from the grant; for a recurring job, use --schedule")
-	fs.StringArrayVar(&f.schedule, "schedule", nil, "run once for each occurrence of five `CRON` fields in quotes, or of a name such as @daily; may be repeated")
+	fs.StringArrayVar(&f.schedule, "schedule", nil, "run once among all hosts for each occurrence of five `CRON` fields in quotes, or of a name such as @daily; may be repeated")
 	fs.StringVar(&f.timeZone, "time-zone", "", "with --schedule: the scheduler's time `zone`, such as Europe/Berlin (default: this host's)")
 	fs.StringVar(&f.onceFor, "once-for", "", "run at most once for this `key` across all hosts, such as a date; at most 128 bytes")
 	durationFlag(cmd, &f.remember, "remember", time.Second, maxPeriod, "with --schedule or --once-for: how long this run is remembered (default 45d, or what suits the schedule)")
