@@ -121,7 +121,7 @@ export const pausedHolder = {
 			return [
 				`A did check: ${between(look, stop)} before it was paused, it had ${span(look?.leftMs ?? 0)} left. `
 				+ 'A pause can always come right after the last check, so only the resource can stop the write.',
-				'In your own database, fencing is one column and one comparison, in the transaction that writes.',
+				'To fence a program of your own on PostgreSQL or MySQL, start it with “holdfast run NAME --fence DATABASE_URL -- COMMAND”.',
 			];
 		},
 		moment: (state) => factsOf(state).look?.seq ?? null,
