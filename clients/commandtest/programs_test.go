@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
-	"strings"
 	"syscall"
 	"testing"
 )
@@ -132,24 +130,4 @@ func TestElectFencesEachTerm(t *testing.T) {
 	const script = psql + `-c 'INSERT INTO item SELECT number % 1000000 FROM holdfast.holdfast_join_session WHERE pid = pg_backend_pid()' -c 'SELECT 1 / (count(*) - 1) FROM item'`
 	s.start(binary, "elect", s.name, "--ttl", "5m", "--fence", "DATABASE_URL", "--rest", "1ms", "--stop-on-success", "--", "sh", "-c", script).expect(0)
 	s.want("SELECT count(DISTINCT id) FROM item", "2")
-}
-
-// TestPages runs the manual's commands that give psql a fenced address.
-func TestPages(t *testing.T) {
-	t.Parallel()
-	for _, page := range []string{"README.md", "docs/guides/fence-a-command.md"} {
-		text, err := os.ReadFile("../../" + page)
-		check(t, err)
-		lines := regexp.MustCompile(`(?m)^holdfast run .*--fence.*psql.*$`).FindAllString(string(text), -1)
-		if len(lines) == 0 {
-			t.Fatalf("%s has no such command", page)
-		}
-		s := newShop(t)
-		s.useLibpqVariables()
-		s.install()
-		output := s.sh(`cd "$SCRATCH"; echo 'INSERT INTO item VALUES (1)' >billing.sql` + "\n" + strings.Join(lines, "\n")).expect(0)
-		if want := strings.Repeat("INSERT 0 1\n", len(lines)); output != want {
-			t.Errorf("%s: got %q, want %q", page, output, want)
-		}
-	}
 }

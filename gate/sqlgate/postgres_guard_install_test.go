@@ -44,7 +44,7 @@ func TestGuardTableSQL(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	recipe := codeBlocks(t, "postgresql", "Plain SQL", "sql")[0]
+	recipe := codeBlocks(t, "postgresql-reference", "Plain SQL", "sql")[0]
 	run := func(token fence.Token) error {
 		return psql(t, dsn, strings.ReplaceAll(recipe, "TOKEN", token.String()))
 	}

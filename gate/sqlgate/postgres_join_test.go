@@ -230,7 +230,7 @@ func TestJoinLeaveAndEvict(t *testing.T) {
 	}
 }
 
-// The recipe of docs/gates/postgresql-go.md.
+// The recipe of docs/guides/whole-job.md.
 func TestPoolsJoinInTheirConnectHook(t *testing.T) {
 	a, ctx := newApp(t), t.Context()
 	g := a.goGate(a.db, "invoices")

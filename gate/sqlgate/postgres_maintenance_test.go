@@ -82,7 +82,7 @@ func TestPartialRestores(t *testing.T) {
 	source.must(sqlgate.Install(t.Context(), source.db, sqlgate.Config{Lock: "pool's", Slots: 3, AllowShared: true}))
 	a := app{shopAt(t, pgtest.Shared(t).Database(t))}
 	a.must(psql(t, a.dsn, string(testutil.Must(exec.Command("pg_dump", "--schema-only", source.dsn).Output())(t))))
-	restore := codeBlocks(t, "postgresql", "Staging and development", "sh")[1]
+	restore := codeBlocks(t, "postgresql-reference", "Staging and development", "sh")[1]
 	a.must(feed(restore, "env", "SOURCE="+source.dsn, "TARGET="+a.dsn, "bash", "-eo", "pipefail"))
 	a.wantValue("1", `SELECT count(*) FROM by_table, by_group, by_row`)
 

@@ -20,7 +20,7 @@ func stateOfError(err error) string {
 }
 
 func TestGuardIsOffForOneTransaction(t *testing.T) {
-	script := codeBlocks(t, "postgresql", "Migrations, fixtures and manual edits", "sql")[0]
+	script := codeBlocks(t, "postgresql-reference", "Migrations, fixtures and manual edits", "sql")[0]
 	for name, create := range map[string]string{
 		"plain":       createInvoices,
 		"partitioned": createInvoices + ` PARTITION BY RANGE (id); CREATE TABLE rest PARTITION OF invoice DEFAULT`,
@@ -92,7 +92,7 @@ func TestRemovalRecipe(t *testing.T) {
 	a := installApp(shopAt(t, pgtest.Shared(t).Database(t)))
 	a.guardTable(a.config(), "counter")
 	a.guardByTemplate()
-	a.must(psql(t, a.dsn, codeBlocks(t, "postgresql", "Removing the gate", "sql")[0]))
+	a.must(psql(t, a.dsn, codeBlocks(t, "postgresql-reference", "Removing the gate", "sql")[0]))
 	a.wantValue("true", `SELECT to_regnamespace('holdfast') IS NULL`)
 	a.exec(increment + `; INSERT INTO named VALUES ('anybody')`)
 }

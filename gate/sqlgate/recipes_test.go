@@ -113,7 +113,7 @@ func (f flavour) recipe(t *testing.T, lock string) recipe {
 func psqlRecipe(s *pgShop, c sqlgate.Config, heading, undo string) recipe {
 	g, err := sqlgate.NewPostgres(s.Context(), s.db, c)
 	s.must(err)
-	script := codeBlocks(s.T, "postgresql", heading, "sql")[0]
+	script := codeBlocks(s.T, "postgresql-reference", heading, "sql")[0]
 	return recipe{s.tester, func(token string) error {
 		return feed(strings.ReplaceAll(script, "TOKEN", token), "psql", "-X", "-v", "ON_ERROR_STOP=1", "-v", "VERBOSITY=verbose", s.dsn)
 	}, g.Show, undo}

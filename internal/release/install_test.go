@@ -78,10 +78,10 @@ func serve(t *testing.T, binary string, args ...string) string {
 	return addr
 }
 
-// runExample runs the README's program in the module app, against the installed server.
+// runExample runs the Go guide's first program in the module app, against the installed server.
 func runExample(t *testing.T, app, modulePath string) {
 	addr := serve(t, os.Getenv("GOBIN")+"/holdfast")
-	program := strings.NewReplacer("127.0.0.1:7433", addr, "\t\"holdfast", "\t\""+modulePath).Replace(pageBlock(t, "README.md", "package main"))
+	program := strings.NewReplacer("127.0.0.1:7433", addr, "\t\"holdfast", "\t\""+modulePath).Replace(pageBlock(t, "docs/clients/go.md", "package main"))
 	contains(t, sh(t, app, `echo "$1" >main.go; go run .`, program), "token 1")
 	contains(t, sh(t, app, `"$GOBIN/holdfast" run next --server "$1" -- printenv HOLDFAST_TOKEN_NUMBER`, addr), "2")
 }
@@ -102,7 +102,7 @@ func TestInstallFromGitURL(t *testing.T) {
 		git add --force .
 		git -c user.name=test -c user.email=test@example.com commit --quiet -m snapshot`, repos, host)
 	url := strings.NewReplacer("HOST/PATH", host+"/holdfast")
-	sh(t, app, "go mod init myapp\n"+url.Replace(pageBlock(t, "README.md", "go mod edit -replace")))
+	sh(t, app, "go mod init myapp\n"+url.Replace(pageBlock(t, "docs/clients/go.md", "go mod edit -replace")))
 	if required := sh(t, app, "cat go.mod"); strings.Contains(required, "go.etcd.io") {
 		t.Errorf("the library brings the server's dependencies:\n%s", required)
 	}

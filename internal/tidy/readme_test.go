@@ -14,46 +14,23 @@ import (
 
 var codeBlock = regexp.MustCompile("(?ms)^```(\\w+)\\n(.*?)^```$")
 
-// TestReadmeExample holds the README's Go code to an example that compiles.
-func TestReadmeExample(t *testing.T) {
-	readme, err := os.ReadFile(filepath.Join(root, "README.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	example, err := os.ReadFile(filepath.Join(root, "engine", "cluster", "example_readme_test.go"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	compiled := strings.Join(strings.Fields(string(example)), " ")
-	shown := 0
-	for _, m := range codeBlock.FindAllStringSubmatch(string(readme), -1) {
-		if m[1] != "go" {
-			continue
-		}
-		shown++
-		code := strings.NewReplacer("package main", "package cluster_test", "func main(", "func Example_readme(").Replace(m[2])
-		if strings.Join(strings.Fields(code), " ") != compiled {
-			t.Errorf("the README's Go code differs from Example_readme:\n%s", m[2])
-		}
-	}
-	if shown != 1 {
-		t.Errorf("the README shows %d blocks of Go: want 1", shown)
-	}
-}
-
 // TestGoGuideExamples checks that the Go code of docs/clients/go.md is the code that package
-// examples tests.
+// examples tests, or the example of package cluster.
 func TestGoGuideExamples(t *testing.T) {
 	page := tracked(t, "docs/clients/go.md")["docs/clients/go.md"]
-	tested := strings.Join(strings.Fields(tracked(t, "examples/guide_test.go")["examples/guide_test.go"]), " ")
+	tested := ""
+	for _, name := range []string{"examples/guide_test.go", "engine/cluster/example_invoice_test.go"} {
+		tested += strings.Join(strings.Fields(tracked(t, name)[name]), " ")
+	}
+	asExample := strings.NewReplacer("package main", "package cluster_test", "func main(", "func Example_fencedFile(")
 	shown := 0
 	for _, m := range codeBlock.FindAllStringSubmatch(page, -1) {
 		if m[1] != "go" {
 			continue
 		}
 		shown++
-		if !strings.Contains(tested, strings.Join(strings.Fields(m[2]), " ")) {
-			t.Errorf("the guide's code is not in examples/guide_test.go:\n%s", m[2])
+		if !strings.Contains(tested, strings.Join(strings.Fields(asExample.Replace(m[2])), " ")) {
+			t.Errorf("the guide's code is in no test or example:\n%s", m[2])
 		}
 	}
 	if shown == 0 {

@@ -27,7 +27,7 @@ async function connect(t, url = postgres.url) {
 }
 
 test("a successor ends the connections of the page's pool, and refuses new ones", async (t) => {
-  const recipe = /const jobPool = .*?(?= {2}try)/s.exec(examplesOf("docs/clients/typescript-orms.md").join(""))[0];
+  const recipe = /const jobPool = .*?(?= {2}try)/s.exec(examplesOf("docs/guides/whole-job.md").join(""))[0];
   const createPool = new Function("pg", "gate", "grant", "process", `${recipe} return jobPool;`);
   const pool = createPool(pg, gate, await armed("pool", 1), { env: { DATABASE_URL: postgres.url } });
   t.after(() => pool.end());

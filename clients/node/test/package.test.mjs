@@ -15,7 +15,7 @@ after(() => Promise.all([server.stop(), postgres.stop()]));
 await createExampleTables(postgres);
 
 const env = { HOLDFAST_SERVER: server.address, DATABASE_URL: postgres.url };
-const pageExample = patient(examplesOf("docs/clients/typescript.md")[0]);
+const pageExample = examplesOf("docs/clients/typescript.md")[0];
 const readmeExample = patient(examplesOf("clients/node/README.md")[0]);
 
 /** An example with require in place of import. */
@@ -47,7 +47,7 @@ test("a git URL installs a package that runs the page's first example", async ()
   await git("commit", "--no-gpg-sign", "-m", "Test");
 
   const fromGit = await new Project().install(`git+file://${repository}`);
-  assert.equal(await fromGit.run("pay.mjs", pageExample, env), "1 paid\n");
+  assert.match(await fromGit.run("example.mjs", pageExample, env), /^holding \d+@/);
   await assertShipsScript(fromGit);
   await fromGit.run("testing.mjs", `import { TestService } from "holdfast-client/testing"; new TestService();`);
   assert.match(readFileSync(join(fromGit.dir, "node_modules/holdfast-client/clients/node/dist/index.d.ts"), "utf8"), /Client/);

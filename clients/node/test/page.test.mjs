@@ -1,4 +1,4 @@
-// Checks the types of every example in docs/clients/typescript.md and its subpage, and runs it. mysql-gate.test.mjs runs those for MySQL.
+// Checks the types of every example in the TypeScript pages, and runs it. mysql-gate.test.mjs runs those for MySQL.
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -33,10 +33,12 @@ const orms = {
   postgres: [`import postgres from "postgres"; const sql = postgres();`, "(tx) => tx`UPDATE invoice SET paid = true`"],
 };
 
-const [first, ...others] = ["", "-orms"].flatMap((topic) => examplesOf(`docs/clients/typescript${topic}.md`));
+const pages = ["clients/typescript", "clients/typescript-orms", "clients/typescript-mysql", "guides/whole-job"];
+const [first, ...others] = pages.flatMap((page) => examplesOf(`docs/${page}.md`));
+const prisma = others.find((code) => code.includes("new PrismaClient"));
 const titled = (title) => others.find((code) => code.toLowerCase().startsWith(`// ${title}`));
-/** The examples that begin with a title stand alone. The others continue the first. */
-const continuations = others.filter((code) => !code.startsWith("// "));
+/** The examples that begin with a title stand alone. The others continue Prisma's. */
+const continuations = others.filter((code) => code !== prisma && !code.startsWith("// "));
 
 const pgProgram = `
   import { Client, PostgresGate } from "holdfast-client";
@@ -57,10 +59,10 @@ const mysqlProgram = `
   // @ts-expect-error A connection is not a pool.
   new MySQLGate(await mysql.createConnection(""));`;
 
-/** The first example and its continuations, each in a block of its own. */
+/** Prisma's example and its continuations, each in a block of its own. */
 function program() {
   const imports = /^import .*\n/gm;
-  const [setup, ending] = patient(first).split(/^(?=await pool\.end)/m);
+  const [setup, ending] = patient(prisma).split(/^(?=await pool\.end)/m);
   const blocks = continuations.map((code) => `{\n${code.replace(imports, "")}}\n`);
   return [...new Set(continuations.flatMap((code) => code.match(imports) ?? [])), setup, ...blocks, ending].join("");
 }
@@ -69,6 +71,7 @@ const compiled = (code) => transformSync(code, { loader: "ts", target: "node20" 
 
 test("the examples have correct types, in both module systems", async () => {
   const files = {
+    "first.mts": first,
     "examples.mts": program(),
     "migration.mts": titled("migrations/"),
     "mysql.mts": mysqlProgram,
@@ -87,7 +90,7 @@ test("the examples have correct types, in both module systems", async () => {
 });
 
 test("the table of PostgreSQL cases builds each gate with the page's lines", () => {
-  for (const [row, example] of [["prisma", first], ...Object.keys(orms).map((name) => [name, titled(name)])]) {
+  for (const [row, example] of [["prisma", prisma], ...Object.keys(orms).map((name) => [name, titled(name)])]) {
     const options = /new OrmGate[^(]*(.*\n.*\n.*\n)\}\);/.exec(example)[1];
     const source = readFileSync(join(ormDir, `rows/${row}.mjs`), "utf8");
     assert.ok(source.replace(/^ +/gm, "").includes(options.replace(/^ +/gm, "")), `rows/${row}.mjs lacks:\n${options}`);

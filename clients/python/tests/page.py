@@ -7,8 +7,14 @@ from pathlib import Path
 
 from support import PATIENCE, REPOSITORY
 
-_PAGES = ("python.md", "python-django.md", "python-postgresql.md")
-TEXT = "".join((REPOSITORY / "docs/clients" / name).read_text() for name in _PAGES)
+_PAGES = (
+    "clients/python.md",
+    "clients/python-django.md",
+    "clients/python-postgresql.md",
+    "clients/python-mysql.md",
+    "guides/whole-job.md",
+)
+TEXT = "".join((REPOSITORY / "docs" / name).read_text() for name in _PAGES)
 _BLOCKS = re.findall(r"```python\n(.*?)```", TEXT, re.S)
 FILES = {m[1]: block for block in _BLOCKS if (m := re.match(r"# (\S+\.py)\n", block))}
 (MIGRATION_METHOD,) = (block for block in _BLOCKS if block.startswith("def apply("))

@@ -129,6 +129,12 @@ def test_a_django_shop_moves_from_postgresql(setup):
     assert "Ran 13 tests" in manage("test", "--noinput")
 
 
+def test_the_example_of_the_page(app, engine):
+    app["deposit"]()
+    app["client"].close()
+    assert balance(engine) == 1
+
+
 def test_a_session_is_reloaded_and_flushed(engine, gate, new_token):
     with Session(engine, expire_on_commit=False) as session:
         account = session.get(Account, 7)

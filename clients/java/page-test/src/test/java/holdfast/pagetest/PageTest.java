@@ -34,8 +34,8 @@ import org.junit.jupiter.params.provider.CsvSource;
 @TestInstance(TestInstance.Lifecycle.PER_CLASS)
 class PageTest {
   private static final Path CLIENT = Path.of("..").toAbsolutePath().normalize();
-  private static final Path PAGE = CLIENT.resolve("../../docs/clients/java.md");
-  private static final Path SPRING_PAGE = CLIENT.resolve("../../docs/clients/spring.md");
+  private static final String PAGES =
+      "clients/java.md clients/spring.md guides/whole-job.md guides/older-interfaces.md";
   private static final String QUICK_START = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC";
 
   private static final String JAVAC =
@@ -60,7 +60,7 @@ class PageTest {
   @Timeout(value = 10, unit = MINUTES)
   void buildProject(@TempDir Path temporary) throws Exception {
     directory = temporary;
-    page = Files.readString(PAGE) + Files.readString(SPRING_PAGE);
+    page = shell(CLIENT.resolve("../../docs"), "cat " + PAGES);
     prepareEnvironment();
     copyCheckout();
     // This builds the folder of make dist, whose own test checks the Javadoc.

@@ -11,7 +11,7 @@ import (
 	"holdfast/gate/filegate"
 )
 
-func Example_readme() {
+func Example_fencedFile() {
 	if err := writeInvoice(context.Background()); err != nil {
 		log.Fatal(err)
 	}
