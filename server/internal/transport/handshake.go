@@ -13,6 +13,8 @@ const (
 	abandonCheck = 3 * time.Second
 	// queueTimeout is long, because a client that is turned away only connects again.
 	queueTimeout = time.Minute
+	// maxOrderedWait is somewhat less than the 10 s after which most clients give up.
+	maxOrderedWait = 8 * time.Second
 	// turnsPerCPU limits the handshakes in progress, and maxTurn how long each one counts.
 	turnsPerCPU = 6
 	maxTurn     = 500 * time.Millisecond
@@ -42,7 +44,7 @@ func (t *Tracker) LimitHandshakes(config *tls.Config) *tls.Config {
 			time.AfterFunc(maxTurn, func() {
 				if c.inTurn.Load() {
 					c.pace(newWork)
-					c.endTurn()
+					c.endTurn(true)
 				}
 			})
 			_ = c.SetDeadline(time.Now().Add(greetingTimeout)) // the queue may have used up the first
@@ -58,26 +60,31 @@ func (t *Tracker) LimitHandshakes(config *tls.Config) *tls.Config {
 func (c *conn) abandoned() bool { return c.done.Load() || peerClosed(c.Conn) }
 
 // endTurn ends the connection's turn at a handshake, if it has one.
-func (c *conn) endTurn() {
+func (c *conn) endTurn(stalled bool) {
 	if c.inTurn.Swap(false) {
-		c.tracker.handshakes.leave()
+		c.tracker.handshakes.leave(stalled)
 	}
 }
 
-// handshakeQueue is a semaphore that serves the newest waiter first. In an overload the
-// oldest clients are about to give up, so serving in order would complete no handshake.
+// handshakeQueue is a semaphore that serves its waiters in order. Clients reconnect when their
+// keepalive is due, so the first to arrive have the least of their leases left.
 type handshakeQueue struct {
 	mu      sync.Mutex
 	free    int
-	waiting list.List // of chan struct{}, which is closed to pass a turn
+	waiting list.List // of waiter
+}
+
+type waiter struct {
+	since time.Time
+	turn  chan struct{} // closed to pass a turn
 }
 
 // enter waits for a turn. If it returns nil, the caller must call leave.
 func (q *handshakeQueue) enter(abandoned func() bool) error {
 	turn := make(chan struct{})
 	q.mu.Lock()
-	place := q.waiting.PushBack(turn)
-	q.dispatch()
+	place := q.waiting.PushBack(waiter{time.Now(), turn})
+	q.dispatch(false)
 	q.mu.Unlock()
 
 	err := awaitTurn(turn, abandoned)
@@ -87,7 +94,7 @@ func (q *handshakeQueue) enter(abandoned func() bool) error {
 		q.mu.Unlock()
 		select {
 		case <-turn:
-			q.leave()
+			q.leave(false)
 		default:
 		}
 	}
@@ -112,19 +119,27 @@ func awaitTurn(turn <-chan struct{}, abandoned func() bool) error {
 	return errQueueTimeout
 }
 
-func (q *handshakeQueue) leave() {
+// leave ends a turn. stalled is true if its client did not answer in time.
+func (q *handshakeQueue) leave(stalled bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.free++
-	q.dispatch()
+	q.dispatch(stalled)
 }
 
 // dispatch requires mu.
-func (q *handshakeQueue) dispatch() {
-	if newest := q.waiting.Back(); newest != nil && q.free > 0 {
-		q.free--
-		close(q.waiting.Remove(newest).(chan struct{}))
+func (q *handshakeQueue) dispatch(afterStall bool) {
+	next := q.waiting.Front()
+	if next == nil || q.free == 0 {
+		return
 	}
+	// Serving in order would complete no handshake if the oldest clients are stalled too, or
+	// are about to give up, as in a lasting overload.
+	if afterStall || time.Since(next.Value.(waiter).since) >= maxOrderedWait {
+		next = q.waiting.Back()
+	}
+	q.free--
+	close(q.waiting.Remove(next).(waiter).turn)
 }
 
 func (q *handshakeQueue) len() int {

@@ -60,24 +60,37 @@ type unreadConn struct{ net.Conn }
 
 func (unreadConn) Read([]byte) (int, error) { return 0, io.EOF }
 
-func TestHandshakesTakeTurnsNewestFirst(t *testing.T) {
-	virtual.Test(t, func(t *testing.T) {
-		addr, config := serveHandshakes(t, newTracker(), 100*time.Millisecond)
-		done := make(chan int)
-		for i := range 4 {
-			c := tls.Client(virtual.Dial(t, addr), config)
-			go func() {
-				if err := c.Handshake(); err != nil {
-					t.Error(err)
-				}
-				done <- i
-			}()
-			<-time.After(10 * time.Millisecond)
-		}
-		if order := []int{<-done, <-done, <-done, <-done}; !slices.Equal(order, []int{0, 3, 2, 1}) {
-			t.Errorf("served in the order %v", order)
-		}
-	})
+func TestOrderOfHandshakes(t *testing.T) {
+	const cost = 400 * time.Millisecond // less than a turn
+	for name, c := range map[string]struct {
+		clients int
+		want    []int // the last clients to be served
+	}{
+		"in order of arrival":                   {4, []int{0, 1, 2, 3}},
+		"newest first once the oldest is stale": {int(maxOrderedWait/cost) + 5, []int{20, 24, 23, 22, 21}},
+	} {
+		virtual.Run(t, name, func(t *testing.T) {
+			addr, config := serveHandshakes(t, newTracker(), cost)
+			done := make(chan int)
+			for i := range c.clients {
+				conn := tls.Client(virtual.Dial(t, addr), config)
+				go func() {
+					if err := conn.Handshake(); err != nil {
+						t.Error(err)
+					}
+					done <- i
+				}()
+				<-time.After(time.Millisecond)
+			}
+			var order []int
+			for range c.clients {
+				order = append(order, <-done)
+			}
+			if !slices.Equal(order[c.clients-len(c.want):], c.want) {
+				t.Errorf("served in the order %v", order)
+			}
+		})
+	}
 }
 
 func TestStalledClientsDoNotBlockOthers(t *testing.T) {
