@@ -4741,8 +4741,11 @@ type GetStatusResponse struct {
 	// The cluster version that this node has applied. It never falls. Releases that cannot
 	// apply version 7 leave it 0.
 	ClusterVersion uint32 `protobuf:"varint,18,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The address that the leader advertises to clients. It is empty if the node knows no
+	// leader, and before release 0.7.0.
+	LeaderAddress string `protobuf:"bytes,19,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
@@ -4899,6 +4902,13 @@ func (x *GetStatusResponse) GetClusterVersion() uint32 {
 		return x.ClusterVersion
 	}
 	return 0
+}
+
+func (x *GetStatusResponse) GetLeaderAddress() string {
+	if x != nil {
+		return x.LeaderAddress
+	}
+	return ""
 }
 
 // A Member is one node of a cluster.
@@ -7480,7 +7490,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x0eBackupResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"/\n" +
 	"\x10GetStatusRequest\x12\x1b\n" +
-	"\twith_hash\x18\x01 \x01(\bR\bwithHash\"\x92\x04\n" +
+	"\twith_hash\x18\x01 \x01(\bR\bwithHash\"\xb9\x04\n" +
 	"\x11GetStatusResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x16\n" +
 	"\x06domain\x18\x02 \x01(\tR\x06domain\x12 \n" +
@@ -7502,7 +7512,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x05locks\x18\x10 \x01(\x04R\x05locks\x12\x1d\n" +
 	"\n" +
 	"state_hash\x18\x11 \x01(\tR\tstateHash\x12'\n" +
-	"\x0fcluster_version\x18\x12 \x01(\rR\x0eclusterVersion\"\xaa\x02\n" +
+	"\x0fcluster_version\x18\x12 \x01(\rR\x0eclusterVersion\x12%\n" +
+	"\x0eleader_address\x18\x13 \x01(\tR\rleaderAddress\"\xaa\x02\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12%\n" +

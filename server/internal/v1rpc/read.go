@@ -67,7 +67,7 @@ func getStatus(ctx context.Context, c *call, m *pb.GetStatusRequest) (*pb.GetSta
 	st, hash, err := c.Status(ctx, m.WithHash)
 	return &pb.GetStatusResponse{
 		Version: c.api.Service.Version(), Domain: fence.Domain(st.Domain).String(), Incarnation: fence.Incarnation(st.Incarnation).String(),
-		Role: st.Role, Term: st.Term, AppliedIndex: st.Applied, NodeId: st.NodeID, LeaderId: st.LeaderID,
+		Role: st.Role, Term: st.Term, AppliedIndex: st.Applied, NodeId: st.NodeID, LeaderId: st.LeaderID, LeaderAddress: st.LeaderAddr,
 		Epoch: uint32(st.Epoch), LastNumber: st.LastNumber, Revision: uint64(st.Revision), ClockMs: clockMillis(st.Clock),
 		Ready: st.Ready, NotReadyReason: st.Reason, Sessions: uint64(st.Sessions), Locks: uint64(st.Locks), StateHash: hash, ClusterVersion: st.Version,
 	}, err

@@ -32,19 +32,6 @@ func attemptTurn(candidates int, minTTL time.Duration) time.Duration {
 	return min(max(minTTL/8, minTurn), limit)
 }
 
-// repeatAfter returns how long an attempt must go unanswered before its address gets another.
-// A kept connection has worked before, and so gets more time.
-func repeatAfter(minTTL time.Duration, kept bool) time.Duration {
-	limit := maxTurn
-	if minTTL == 0 {
-		return limit
-	}
-	if kept {
-		limit *= 2
-	}
-	return min(max(minTTL/4, minTurn), limit)
-}
-
 // attempts are overlapping connection attempts, of which the first to succeed wins.
 // A slow attempt goes on while the next one starts, so a silent server is passed
 // over quickly and a slow network still connects.

@@ -2,101 +2,51 @@ package dial
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 )
 
-// A server that accepts TCP but leaves the TLS handshake unanswered is frozen or busy. Either
-// way it answers when it can, and another attempt helps only if a proxy has lost the first.
 const (
 	// handshakeTimeout is as long as a server keeps a handshake in its queue.
 	handshakeTimeout = time.Minute
-	maxRepeatPause   = 30 * time.Second
 	// maxUnhurriedTurn limits how long an unhurried client awaits one handshake alone.
 	maxUnhurriedTurn = 4 * time.Second
 	// unhurriedKeptTurn is how long it awaits the first kept connection alone.
 	unhurriedKeptTurn = time.Second
 )
 
-// awaitGreeting notes that the attempt now waits for its server. It requires pool.mu.
-func (a *attempt) awaitGreeting() {
-	a.greeting = true
+// awaitServer notes that the attempt now waits for its server. It requires pool.mu.
+func (a *attempt) awaitServer() {
+	a.accepted = true
 	a.expiry.Reset(handshakeTimeout)
 }
 
-// greeting reports whether the route has an unanswered handshake.
-func (s *slot) greeting() bool { return len(s.pending) > 0 && s.pending[len(s.pending)-1].greeting }
+// awaitsServer reports whether the route's newest attempt has a TLS connection, new or kept,
+// on which no answer has come.
+func (s *slot) awaitsServer() bool { return len(s.pending) > 0 && s.newest().accepted }
 
-// mayRepeatHandshake reports whether a route with an unanswered handshake may get another.
-// Such routes take turns, and the pause between their attempts doubles. It requires mu.
-func (p *pool) mayRepeatHandshake(s *slot, minTTL time.Duration) bool {
-	pause := min(max(time.Since(s.pending[0].began)*2/3, repeatAfter(minTTL, false)), maxRepeatPause)
-	for _, other := range p.slots {
-		if !other.greeting() {
-			continue
-		}
-		age := time.Since(other.pending[len(other.pending)-1].began)
-		if age < pause || len(other.pending) < len(s.pending) && age < 2*pause {
-			return false
-		}
-	}
-	return true
+// handshaking reports whether the route's newest attempt is an unanswered TLS handshake.
+func (s *slot) handshaking() bool { return s.awaitsServer() && s.newest().kept == nil }
+
+// handshakeWithin reports whether an unanswered handshake is younger than d. If endpoint is
+// not empty, only its handshakes count.
+func (p *pool) handshakeWithin(d time.Duration, endpoint string) (found bool) {
+	p.each(func(r route, s *slot) {
+		found = found || (endpoint == "" || r.endpoint == endpoint) && s.handshaking() && time.Since(s.newest().began) < d
+	})
+	return found
 }
 
-// thirdHandshakeDelay returns how long a new connection should wait if two other routes have
-// just left their handshakes unanswered. One silent server is passed quickly, but two suggest
-// that all are busy. It requires mu.
-func (p *pool) thirdHandshakeDelay(minTTL time.Duration) (delay time.Duration) {
-	routes := 0
-	for _, s := range p.slots {
-		if s.greeting() && s.pending[0].kept == nil { // all kept connections may have died together
-			routes++
-			delay = max(delay, repeatAfter(minTTL, false)-time.Since(s.pending[0].began))
-		}
-	}
-	if routes < 2 {
-		return 0
-	}
-	return delay
-}
-
-// greetedWithin reports whether an unanswered handshake is younger than d. It requires mu.
-func (p *pool) greetedWithin(d time.Duration) bool {
-	for _, s := range p.slots {
-		for _, a := range s.pending {
-			if a.greeting && a.kept == nil && time.Since(a.began) < d {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// greeting reports whether any route has an unanswered handshake.
-func (p *pool) greeting() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.greetedWithin(handshakeTimeout)
-}
-
-// skipped returns an attempt that was not made.
-func skipped() *attempt {
-	a := &attempt{done: make(chan struct{}), err: errors.New("not tried while another handshake is in progress")}
-	close(a.done)
-	return a
-}
-
-// awaitGreetings replaces further rounds of a search while every endpoint has an unanswered
-// greeting. It returns when an attempt ends, or after limit.
-func (p *pool) awaitGreetings(ctx context.Context, endpoints []string, limit time.Duration) {
+// awaitAnswer replaces further rounds of a search while every endpoint has accepted a TLS
+// connection and not answered. It returns when an attempt ends, or after limit.
+func (p *pool) awaitAnswer(ctx context.Context, endpoints []string, limit time.Duration) {
 	select {
 	case <-p.settled:
 	default:
 	}
-	greeted := map[string]bool{}
-	p.each(func(r route, s *slot) { greeted[r.endpoint] = greeted[r.endpoint] || s.greeting() })
-	if slices.ContainsFunc(endpoints, func(e string) bool { return !greeted[e] }) {
+	awaited := map[string]bool{}
+	p.each(func(r route, s *slot) { awaited[r.endpoint] = awaited[r.endpoint] || s.awaitsServer() })
+	if slices.ContainsFunc(endpoints, func(e string) bool { return !awaited[e] }) {
 		return
 	}
 	select {
@@ -104,4 +54,31 @@ func (p *pool) awaitGreetings(ctx context.Context, endpoints []string, limit tim
 	case <-ctx.Done():
 	case <-time.After(limit):
 	}
+}
+
+// awaitsHandshake reports whether the client should open no further connection yet. One that
+// only renews long leases can give a busy server time, unless a silent one has already cost
+// it part of a lease.
+func (s *Search) awaitsHandshake() bool {
+	turn := min(s.backoff.MinTTL()/3, maxUnhurriedTurn)
+	return len(s.silent) == 0 && s.dialer.pool.handshakeWithin(turn, "") && s.dialer.Unhurried()
+}
+
+// judgeHandshake decides, after a search that took so long, whether handshakes are scarce. A
+// client with a lease to keep concludes that sooner.
+func (s *Search) judgeHandshake(c *Conn, took time.Duration) {
+	slowerThan := func(limit time.Duration) bool {
+		return c.fresh && took > limit && (c.latency > limit || s.dialer.pool.handshakeWithin(handshakeTimeout, "")) && s.dialer.TLS() != nil
+	}
+	scarce := slowerThan(maxTurn)
+	if scarce {
+		s.spareUntil = time.Now().Add(min(3*took, 2*handshakeTimeout))
+	}
+	s.spares = c.status.GetLeaderId() != 0 && (scarce || s.backoff.MinTTL() > 0 && slowerThan(slowHandshake))
+}
+
+// needsForwarding reports whether the client should ask its server to forward to the leader at
+// addr, because another handshake would cost more.
+func (s *Search) needsForwarding(addr string) bool {
+	return s.spares && CheckEndpoint(addr) == nil && !s.dialer.pool.connected(addr)
 }

@@ -12,9 +12,6 @@ import (
 	"holdfast/internal/sleep"
 )
 
-// budgetBurst is how many connections an address may get in quick succession.
-const budgetBurst = 4
-
 // A route is an endpoint and one of its resolved addresses.
 type route struct{ endpoint, addr string }
 
@@ -40,14 +37,17 @@ type slot struct {
 	repaidAt time.Time
 }
 
+// newest returns the latest of the pending attempts, of which there must be one.
+func (s *slot) newest() *attempt { return s.pending[len(s.pending)-1] }
+
 // An attempt is one try to get a server's status, on a kept connection or a new one.
 type attempt struct {
 	began  time.Time
 	kept   *link // the connection that it tries first, or nil
 	cancel context.CancelFunc
 	expiry *time.Timer
-	// greeting is set, under pool.mu, once an attempt with TLS has a TCP connection.
-	greeting bool
+	// accepted is set, under pool.mu, once an attempt with TLS has a TCP connection.
+	accepted bool
 	done     chan struct{} // closed when the other fields are set
 	link     *link
 	status   *status
@@ -57,39 +57,49 @@ type attempt struct {
 // try returns an attempt at r. It is an earlier one if a new one is not yet allowed.
 func (p *pool) try(r route) *attempt {
 	creds, minTTL := p.dialer.Credentials(), p.dialer.MinTTL()
-	unhurried := p.dialer.Unhurried() && !p.dialer.metSilence.Load()
 	balanced := !p.dialer.service.isMember(r.endpoint)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s := p.slot(r)
-	delay := max(time.Until(s.repaidAt), 0) - (budgetBurst-1)*retryInterval(minTTL)
-	awaitsHandshake := unhurried && p.greetedWithin(min(minTTL/3, maxUnhurriedTurn))
-	var kept *link
-	switch {
-	case len(s.pending) > 0:
-		latest := s.pending[len(s.pending)-1]
-		if delay > 0 || awaitsHandshake || time.Since(latest.began) < repeatAfter(minTTL, latest.kept != nil)*time.Duration(len(s.pending)) || latest.greeting && !p.mayRepeatHandshake(s, minTTL) {
-			return latest
-		}
-	case s.link.usable() && s.link.Identity == creds.Identity():
-		// Through a load balancer, only a new connection can reach another member.
-		if !balanced || !s.link.refused.Load() || delay > 0 {
-			kept, delay = s.link, 0
-		}
+	state := p.unanswered(s)
+	state.ttl, state.debt = minTTL, max(time.Until(s.repaidAt), 0)
+	state.kept = len(s.pending) == 0 && s.link.usable() && s.link.Identity == creds.Identity()
+	state.refused = state.kept && balanced && s.link.refused.Load()
+	switch reuse, delay := decide(state); {
+	case reuse:
+		return p.begin(r, s, s.link, creds, 0)
+	case delay > 0 && len(s.pending) > 0:
+		return s.newest()
 	case delay > 0 && s.failed != nil:
 		return s.failed
-	case awaitsHandshake:
-		return skipped()
 	default:
-		delay = max(delay, p.thirdHandshakeDelay(minTTL))
+		return p.begin(r, s, nil, creds, delay)
 	}
-	delay = max(delay, 0)
+}
+
+// unanswered describes the attempts in progress, as seen from s. It requires mu.
+func (p *pool) unanswered(s *slot) (state addressState) {
+	now := time.Now()
+	for _, a := range s.pending {
+		state.attempts = append(state.attempts, now.Sub(a.began))
+		state.onKept = a.kept != nil
+	}
+	for _, other := range p.slots {
+		if other != s && s.handshaking() && other.handshaking() {
+			state.rivals = append(state.rivals, now.Sub(other.newest().began))
+		}
+	}
+	return state
+}
+
+// begin starts an attempt after delay, on kept unless that is nil. It requires mu.
+func (p *pool) begin(r route, s *slot, kept *link, creds Credentials, delay time.Duration) *attempt {
 	ctx, cancelWith := context.WithCancelCause(p.ctx)
 	cancel := func() { cancelWith(nil) }
 	a := &attempt{began: time.Now().Add(delay), kept: kept, cancel: cancel, done: make(chan struct{})}
 	a.expiry = time.AfterFunc(delay+connectTimeout, func() { cancelWith(context.DeadlineExceeded) })
 	if kept != nil && creds.TLS != nil {
-		a.awaitGreeting()
+		a.awaitServer()
 	}
 	s.pending = append(s.pending, a)
 	p.running.Go(func() {
@@ -167,7 +177,7 @@ func (p *pool) charging(r route, a *attempt, secure bool) Func {
 		s := p.slot(r)
 		s.repaidAt = time.Now().Add(max(time.Until(s.repaidAt), 0) + interval)
 		if secure {
-			a.awaitGreeting()
+			a.awaitServer()
 		}
 		return c, nil
 	}

@@ -78,7 +78,7 @@ func (s *Search) Connect(ctx context.Context, failed func(err error, misconfigur
 	for s.round(a, leader, failed); a.ctx.Err() == nil; s.round(a, leader, failed) {
 		if leader = ""; !s.adoptReplacement(time.Since(began)) {
 			s.wait(a.ctx, false)
-			s.dialer.pool.awaitGreetings(a.ctx, s.dialer.servers(), min(time.Since(began)/4, maxRepeatPause))
+			s.dialer.pool.awaitAnswer(a.ctx, s.dialer.servers(), min(time.Since(began), handshakeTimeout)/4)
 		}
 	}
 	c := a.finish()
@@ -102,20 +102,10 @@ func (s *Search) Connect(ctx context.Context, failed func(err error, misconfigur
 	if c.Addr != leader {
 		c.Unreached = cmp.Or(leader, s.forward)
 	}
+	if addr := c.status.GetLeaderAddress(); !c.leads() && s.needsForwarding(addr) {
+		c.Unreached = addr // spares a stream that the follower would refuse
+	}
 	return c
-}
-
-// judgeHandshake decides, after a search that took so long, whether handshakes are scarce. A
-// client with a lease to keep concludes that sooner.
-func (s *Search) judgeHandshake(c *Conn, took time.Duration) {
-	slowerThan := func(limit time.Duration) bool {
-		return c.fresh && took > limit && (c.latency > limit || s.dialer.pool.greeting()) && s.dialer.TLS() != nil
-	}
-	scarce := slowerThan(maxTurn)
-	if scarce {
-		s.spareUntil = time.Now().Add(min(3*took, 2*handshakeTimeout))
-	}
-	s.spares = c.status.GetLeaderId() != 0 && (scarce || s.backoff.MinTTL() > 0 && slowerThan(slowHandshake))
 }
 
 // adoptReplacement reports whether the client has moved to another service, after its own
@@ -146,6 +136,9 @@ func (s *Search) round(a *attempts, leader string, failed func(error, bool)) {
 	turn := attemptTurn(len(candidates), s.backoff.MinTTL())
 	var failures []error
 	for i, endpoint := range candidates {
+		if !s.dialer.pool.connected(endpoint) && s.awaitsHandshake() {
+			continue
+		}
 		began, turn := time.Now(), turn
 		if endpoint != leader && !slices.Contains(s.dialer.Endpoints, endpoint) {
 			turn = memberTurn
@@ -165,16 +158,17 @@ func (s *Search) round(a *attempts, leader string, failed func(error, bool)) {
 			return
 		}
 		s.missed(endpoint, time.Since(began))
-		failed(errors.Join(failures...), i == len(candidates)-1 && allMisconfigured(failures))
+		failed(errors.Join(failures...), i == len(candidates)-1 && len(failures) > i && allMisconfigured(failures))
 	}
 }
 
 // candidates returns the leader, if known, and then every server from next on, except
-// that connected servers come first and absent ones last.
+// that connected servers come first. Last come the absent ones, and those that have not
+// answered a handshake.
 func (s *Search) candidates(leader string) []string {
 	var present, absent []string
 	add := func(addr string) {
-		if s.isAbsent(addr) {
+		if s.isAbsent(addr) || s.dialer.pool.handshakeWithin(handshakeTimeout, addr) {
 			absent = append(absent, addr)
 		} else {
 			present = append(present, addr)
@@ -258,8 +252,7 @@ func (s *Search) Disconnected(ctx context.Context, c *Conn, r Report) {
 	follow := s.leader
 	c.refused.Store(wire.RemoteOf(r.Err) != nil && (follow == "" || s.isAbsent(follow)))
 	s.updateSilent(c, r)
-	s.dialer.metSilence.Store(len(s.silent) > 0)
-	if follow != "" && !r.Useful() && s.spares && !s.dialer.pool.connected(follow) {
+	if !r.Useful() && s.needsForwarding(follow) { // a server before 0.7.0 names the leader only now
 		s.missed(follow, c.latency) // so this member is asked to forward
 	}
 	if follow != "" && !s.isAbsent(follow) {

@@ -64,6 +64,9 @@ func explainTLS(ctx context.Context, addr string, dial Func, own *tls.Config, er
 // readAlert connects again to learn why a server hung up. Its alert about a certificate
 // comes after the handshake, and the layers above TLS do not pass it on.
 func readAlert(ctx context.Context, addr string, dial Func, own *tls.Config) error {
+	if ctx.Err() != nil {
+		return nil // the client hung up
+	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	raw, err := dial(ctx, "tcp", addr)
