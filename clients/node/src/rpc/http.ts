@@ -140,10 +140,12 @@ export class HttpClient {
     if (known) return known.pool;
     const outdated = this.#pools.filter((entry) => entry.credentials !== credentials && !entry.pool.busy);
     for (const { pool } of outdated) pool.close();
-    const pool: Pool<Reply> = new Pool(formatAddress(endpoint), createAgent(credentials), this.timing, (greeting) => {
+    const greet = (greeting: Greeting): Promise<Reply> => {
       const attempt = { endpoint, incarnation: undefined, timeoutMs: greetingTimeoutMs, cancellation: greeting.cancellation };
       return this.#exchange(this.#request(getStatus, credentials, attempt, pool), pool, attempt, greeting);
-    });
+    };
+    const all = (): Pool<Reply>[] => this.#pools.map((entry) => entry.pool);
+    const pool: Pool<Reply> = new Pool(formatAddress(endpoint), createAgent(credentials), this.timing, greet, all);
     this.#pools = [...this.#pools.filter((entry) => !outdated.includes(entry)), { key, credentials, pool }];
     return pool;
   }

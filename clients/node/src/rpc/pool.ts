@@ -6,14 +6,16 @@ import { monotonicMs } from "../clock.js";
 import type { Timing } from "../config/settings.js";
 import { startTimeout } from "../timers.js";
 import { CallError, noAnswer } from "./call-error.js";
+import { type AddressState, budget, decide, refillMs, repeatMs } from "./reconnect.js";
 
-const budget = 4;
 /** For this long after an answer, every call may open a connection of its own. */
 const responsiveMs = 1000;
 
 /** A request that shows whether a connection works. */
 export interface Greeting {
   readonly startedAt: number;
+  /** Whether it uses a kept connection. */
+  readonly onKept: boolean;
   readonly cancellation: Cancellation;
   socket?: Socket;
 }
@@ -29,8 +31,9 @@ interface Waiter<Reply> {
  */
 export class Pool<Reply> {
   readonly #send: (greeting: Greeting) => Promise<Reply>;
+  readonly #all: () => readonly Pool<Reply>[];
+  readonly #ttlMs: number;
   readonly #refillMs: number;
-  readonly #repeatMs: number;
   readonly #greetings = new Set<Greeting>();
   readonly #waiters = new Set<Waiter<Reply>>();
   /** When the budget is full again. */
@@ -38,16 +41,21 @@ export class Pool<Reply> {
   #responsiveUntil = 0;
   #stopTimer = (): void => {};
 
-  /** @param send - Sends a greeting through `agent`. */
+  /**
+   * @param send - Sends a greeting through `agent`.
+   * @param all - Returns the client's pools.
+   */
   constructor(
     readonly name: string,
     readonly agent: Agent,
     { ttlMs }: Timing,
     send: (greeting: Greeting) => Promise<Reply>,
+    all: () => readonly Pool<Reply>[],
   ) {
     this.#send = send;
-    this.#refillMs = Math.min(1000, ttlMs / 8);
-    this.#repeatMs = Math.min(2000, Math.max(ttlMs / 4, 300));
+    this.#all = all;
+    this.#ttlMs = ttlMs;
+    this.#refillMs = refillMs(ttlMs);
   }
 
   /** Whether an idle connection has been kept. */
@@ -95,7 +103,9 @@ export class Pool<Reply> {
 
   /** Closes the idle connections, if the budget then allows a new one. */
   replace(): void {
-    if (monotonicMs() >= this.#affordsAt(2)) this.broke(false);
+    // The connection that is given up is charged too.
+    const debtMs = this.#refilledAt - monotonicMs() + this.#refillMs;
+    if (!decide({ ttlMs: this.#ttlMs, debtMs, kept: true, refused: true }).reuse) this.broke(false);
   }
 
   /** Records that a connection broke or fell silent, as the idle ones may have. It is free if it has `served`. */
@@ -119,22 +129,37 @@ export class Pool<Reply> {
     return Object.values(this.agent.freeSockets).flatMap((sockets = []) => sockets.filter((socket) => !socket.destroyed));
   }
 
-  #affordsAt(connections: number): number {
-    return this.#refilledAt - (budget - connections) * this.#refillMs;
+  /** Returns the newest greeting if it is an unanswered TLS handshake. */
+  #handshake(): Greeting | undefined {
+    const newest = [...this.#greetings].at(-1);
+    return newest?.socket instanceof TLSSocket && !newest.socket.connecting && !newest.onKept ? newest : undefined;
+  }
+
+  #state(): AddressState {
+    const now = monotonicMs();
+    const age = ({ startedAt }: Greeting): number => now - startedAt;
+    const greetings = [...this.#greetings];
+    const others = this.#handshake() ? this.#all().filter((pool) => pool !== this) : [];
+    return {
+      ttlMs: this.#ttlMs,
+      debtMs: this.#refilledAt - now,
+      kept: this.connected,
+      attemptsMs: greetings.map(age),
+      onKept: greetings.at(-1)?.onKept ?? false,
+      rivalsMs: others.flatMap((pool) => pool.#handshake() ?? []).map(age),
+    };
   }
 
   #greetWhenDue(): void {
-    // A TLS server that has accepted the connection is probably busy, so each repeat waits longer.
-    const handshakes = [...this.#greetings].filter(({ socket }) => socket instanceof TLSSocket && !socket.connecting).length;
-    const repeatAt = Array.from(this.#greetings, ({ startedAt }) => startedAt + this.#repeatMs * (1 + handshakes));
-    const delayMs = this.connected ? 0 : Math.max(this.#affordsAt(1), ...repeatAt) - monotonicMs();
-    if (delayMs <= 0) void this.#greet();
+    const { reuse, delayMs } = decide(this.#state());
+    if (delayMs === 0) void this.#greet(reuse);
     this.#stopTimer();
-    this.#stopTimer = startTimeout(delayMs > 0 ? delayMs : this.#repeatMs, () => this.#greetWhenDue());
+    // The delay may become shorter, when a handshake with another server ends.
+    this.#stopTimer = startTimeout(Math.min(delayMs || Infinity, repeatMs(this.#ttlMs)), () => this.#greetWhenDue());
   }
 
-  async #greet(): Promise<void> {
-    const greeting = { startedAt: monotonicMs(), cancellation: new Cancellation() };
+  async #greet(onKept: boolean): Promise<void> {
+    const greeting = { startedAt: monotonicMs(), onKept, cancellation: new Cancellation() };
     this.#greetings.add(greeting);
     try {
       const reply = await this.#send(greeting);

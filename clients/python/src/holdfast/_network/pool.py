@@ -8,11 +8,17 @@ from dataclasses import dataclass, field
 from .._rpc.http import Connection, Endpoint
 from .._runtime.native import new_mutex
 from .._runtime.time import now
+from .reconnect import BUDGET, AddressState, decide, refill_seconds
 
-_BUDGET = 4
 _MAX_IDLE = 32
 # For this long after an attempt was answered, every caller may make its own.
 _RESPONSIVE_SECONDS = 1.0
+
+
+@dataclass(frozen=True)
+class _Attempt:
+    started_at: float
+    on_kept: bool
 
 
 @dataclass
@@ -20,9 +26,17 @@ class _Server:
     """The connections to one endpoint that no caller owns."""
 
     idle: list[Connection] = field(default_factory=list)
-    attempts: dict[Connection, float] = field(default_factory=dict)  # start times
+    attempts: dict[Connection, _Attempt] = field(default_factory=dict)  # oldest first
     responsive_until: float = 0.0
     refilled_at: float = 0.0  # when the budget is full again
+
+    def handshake(self) -> _Attempt | None:
+        """Return the newest attempt if it is an unanswered TLS handshake."""
+        if not self.attempts:
+            return None
+        connection, attempt = next(reversed(self.attempts.items()))
+        accepted = connection.context is not None and connection.connected
+        return attempt if accepted and not attempt.on_kept else None
 
 
 class Pool:
@@ -33,8 +47,8 @@ class Pool:
     """
 
     def __init__(self, ttl: float) -> None:
-        self._refill_seconds = min(1.0, ttl / 8)
-        self._repeat_seconds = min(2.0, max(ttl / 4, 0.3))
+        self._ttl = ttl
+        self._refill_seconds = refill_seconds(ttl)
         self._mutex = new_mutex()
         self._servers: defaultdict[Endpoint, _Server] = defaultdict(_Server)
         self.watchers: set[Callable[[], None]] = set()  # told to try `take` again
@@ -53,16 +67,15 @@ class Pool:
         """
         with self._mutex:
             server = self._servers[endpoint]
-            while server.idle:
-                connection = server.idle.pop()
-                if connection.context is context and connection.is_reusable():
-                    break
-                connection.abort()
-            else:
-                if not self._may_dial(server, repeats):
-                    return None
-                connection = Connection(endpoint, context)
-            server.attempts[connection] = now()
+            while server.idle and not (
+                server.idle[-1].context is context and server.idle[-1].is_reusable()
+            ):
+                server.idle.pop().abort()
+            reuse, delay = decide(self._state(server, repeats))
+            if delay > 0:
+                return None
+            connection = server.idle.pop() if reuse else Connection(endpoint, context)
+            server.attempts[connection] = _Attempt(now(), reuse)
             return connection
 
     def claim(self, connection: Connection) -> None:
@@ -102,8 +115,10 @@ class Pool:
     def replace(self, endpoint: Endpoint) -> None:
         """Close the idle connections, if the budget then allows a new one."""
         with self._mutex:
-            allowed = self._budget(self._servers[endpoint]) >= 2
-        if allowed:
+            # The connection that is given up is charged too.
+            debt = self._debt(self._servers[endpoint]) + self._refill_seconds
+        reuse, _ = decide(AddressState(self._ttl, debt, kept=True, refused=True))
+        if not reuse:
             self.broke(endpoint)
 
     def clear(self) -> None:
@@ -115,22 +130,28 @@ class Pool:
                 server.idle.clear()
                 server.attempts.clear()
 
-    def _may_dial(self, server: _Server, repeats: bool) -> bool:
-        if self._budget(server) < 1:
-            return False
-        if not repeats and now() < server.responsive_until:
-            return True
-        # Each repeat of a TLS handshake waits longer: the server is probably busy.
-        handshakes = sum(bool(c.context and c.connected) for c in server.attempts)
-        overdue = now() - self._repeat_seconds * (1 + handshakes)
-        return all(started <= overdue for started in server.attempts.values())
+    def _state(self, server: _Server, repeats: bool) -> AddressState:
+        at, debt, kept = now(), self._debt(server), bool(server.idle)
+        attempts = list(server.attempts.values())
+        if not attempts or not repeats and at < server.responsive_until:
+            return AddressState(self._ttl, debt, kept)
+        others = [other for other in self._servers.values() if other is not server]
+        rivals = [other.handshake() for other in others] if server.handshake() else []
+        return AddressState(
+            self._ttl,
+            debt,
+            kept,
+            attempts=[at - attempt.started_at for attempt in attempts],
+            on_kept=attempts[-1].on_kept,
+            rivals=[at - rival.started_at for rival in rivals if rival],
+        )
 
-    def _budget(self, server: _Server) -> float:
-        return _BUDGET - max(server.refilled_at - now(), 0) / self._refill_seconds
+    def _debt(self, server: _Server) -> float:
+        return max(server.refilled_at - now(), 0.0)
 
     def _charge(self, server: _Server) -> None:
-        left = max(self._budget(server) - 1, 0)
-        server.refilled_at = now() + (_BUDGET - left) * self._refill_seconds
+        debt = self._debt(server) + self._refill_seconds
+        server.refilled_at = now() + min(debt, BUDGET * self._refill_seconds)
         server.responsive_until = 0.0
 
     def _notify(self) -> None:

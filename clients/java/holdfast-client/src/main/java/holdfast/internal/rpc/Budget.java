@@ -7,7 +7,7 @@ import holdfast.internal.Clock;
  * Those that work cost nothing, because each concurrent call needs one.
  */
 final class Budget {
-  private static final int CONNECTIONS = 4;
+  static final int CONNECTIONS = 4;
   private static final long RESPONSIVE_TIME = Clock.SECOND;
 
   private final long refillTime;
@@ -15,11 +15,17 @@ final class Budget {
   private long responsiveUntil;
 
   Budget(long ttl) {
-    refillTime = Math.min(Clock.SECOND, ttl / 8);
+    refillTime = refillTime(ttl);
   }
 
-  synchronized boolean allows(int connections) {
-    return Clock.now() >= refilledAt - (CONNECTIONS - connections) * refillTime;
+  /** Returns the time in which a budget gains one connection. */
+  static long refillTime(long ttl) {
+    return Math.min(Clock.SECOND, ttl / 8);
+  }
+
+  /** Returns the time until the budget is full again. */
+  synchronized long debt() {
+    return Math.max(refilledAt - Clock.now(), 0);
   }
 
   /** Returns whether an attempt was answered so recently that every caller may make its own. */

@@ -9,6 +9,7 @@ import java.io.IOException;
 import java.io.InterruptedIOException;
 import java.net.InetAddress;
 import java.net.SocketTimeoutException;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
@@ -38,7 +39,6 @@ final class Connections {
   private final Pool pool;
   private final Greeter greeter;
   private final long ttl;
-  private final long repeatAfter;
 
   Connections(long ttl, Workers workers, Resolver resolver, Pool pool, Greeter greeter) {
     this.ttl = ttl;
@@ -46,7 +46,6 @@ final class Connections {
     this.resolver = resolver;
     this.pool = pool;
     this.greeter = greeter;
-    repeatAfter = Math.min(2 * Clock.SECOND, Math.max(ttl / 4, 300 * Clock.MILLISECOND));
   }
 
   /** Returns a connection to the route's IP address, or to the first of its name's that answers. */
@@ -86,7 +85,9 @@ final class Connections {
 
   /** Gives up a connection that works, if the budget then allows a new one. */
   void replace(HttpConnection connection) {
-    if (target(connection.endpoint).budget.allows(2)) {
+    // The connection that is given up is charged too.
+    long debt = target(connection.endpoint).budget.debt() + Budget.refillTime(ttl);
+    if (!new AddressState(ttl, debt, true, true, List.of(), false, List.of()).decide().reuse()) {
       broke(connection);
     }
   }
@@ -108,7 +109,7 @@ final class Connections {
     final long startedAt = Clock.now();
     final WatchedSocket socket;
     final Credentials credentials;
-    boolean ended;
+    volatile boolean ended; // other targets read it too
     @Nullable RpcException failure;
 
     Attempt(WatchedSocket socket, Credentials credentials) {
@@ -121,14 +122,16 @@ final class Connections {
   private final class Target {
     final Budget budget = new Budget(ttl);
     private final Endpoint endpoint;
-    private @Nullable Attempt latest;
+    private final List<Attempt> unanswered = new ArrayList<>();
+    private volatile @Nullable Attempt latest;
 
     Target(Endpoint endpoint) {
       this.endpoint = endpoint;
     }
 
     synchronized boolean hasAccepted() {
-      return latest != null && latest.socket.isConnected();
+      Attempt attempt = latest;
+      return attempt != null && attempt.socket.isConnected();
     }
 
     synchronized HttpConnection await(
@@ -151,7 +154,7 @@ final class Connections {
         if (!pending && mayDial()) {
           awaited = start(route, credentials);
         } else if (!pending) {
-          awaited = latest == null || latest.ended ? null : latest;
+          awaited = unanswered.isEmpty() ? null : unanswered.get(unanswered.size() - 1);
         }
         long since = Clock.now();
         NANOSECONDS.timedWait(this, SLICE);
@@ -163,19 +166,39 @@ final class Connections {
       throw new IOException("the client is closed");
     }
 
-    private boolean mayDial() {
-      if (latest == null || latest.ended) {
-        return budget.allows(1);
+    /** Returns the latest attempt if it is an unanswered TLS handshake. It takes no monitor. */
+    private @Nullable Attempt handshake() {
+      Attempt attempt = latest;
+      if (attempt == null || attempt.ended || attempt.credentials.tls() == null) {
+        return null;
       }
-      // A TLS server that has accepted the connection is probably busy, or else this process is.
-      boolean handshaking = latest.credentials.tls() != null && latest.socket.isConnected();
-      boolean due = Clock.now() - latest.startedAt >= (handshaking ? 2 : 1) * repeatAfter;
-      return budget.allows(1) && (due || budget.isResponsive());
+      return attempt.socket.isConnected() ? attempt : null;
+    }
+
+    /** Returns whether a new connection is due, for a caller that has found no kept one. */
+    private boolean mayDial() {
+      long now = Clock.now();
+      List<Long> ages =
+          budget.isResponsive()
+              ? List.of()
+              : unanswered.stream().map(attempt -> now - attempt.startedAt).toList();
+      List<Long> rivals = new ArrayList<>();
+      if (handshake() != null) {
+        for (Target other : targets.values()) {
+          Attempt rival = other.handshake();
+          if (rival != null && !other.endpoint.equals(endpoint)) {
+            rivals.add(now - rival.startedAt);
+          }
+        }
+      }
+      var state = new AddressState(ttl, budget.debt(), false, false, ages, false, rivals);
+      return state.decide().delay() == 0;
     }
 
     private Attempt start(Route route, Credentials credentials) {
       Attempt attempt = new Attempt(dialer.newSocket(ATTEMPT_TIMEOUT), credentials);
       workers.start("dialer", () -> run(attempt, route));
+      unanswered.add(attempt);
       latest = attempt;
       return attempt;
     }
@@ -204,6 +227,7 @@ final class Connections {
 
     private synchronized void end(
         Attempt attempt, @Nullable HttpConnection connection, @Nullable RpcException failure) {
+      unanswered.remove(attempt);
       attempt.ended = true;
       attempt.failure = failure;
       notifyAll();
