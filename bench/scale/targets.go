@@ -66,14 +66,39 @@ func (t *trial) measureOpenLoop(result *report.Round) step {
 			return err
 		}
 		defer pool.Close()
+		before, err := t.backgroundWork(ctx)
+		if err != nil {
+			return err
+		}
 		*result, err = load.OpenLoop{
 			Rate: openLoopRate, Name: t.scatteredName, Warmup: t.duration / 16, Duration: t.duration, Servers: t.fleet.PIDs(),
 		}.Run(ctx, pool)
-		if result.Value = result.P99.Seconds() * 1000; err == nil {
-			t.tell(fmt.Sprintf("open loop with %d locks held", t.held), "p99 %s, %s, %v of server CPU per pair", seconds(result.P99), result.Note, result.ServerCPU)
+		if err != nil {
+			return err
+		}
+		result.Value = result.P99.Seconds() * 1000
+		t.tell(fmt.Sprintf("open loop with %d locks held", t.held), "p99 %s, %s, %v of server CPU per pair", seconds(result.P99), result.Note, result.ServerCPU)
+		after, err := t.backgroundWork(ctx)
+		if err == nil {
+			t.tell("  meanwhile, on all nodes", "%.0f garbage collections, %.0f snapshots", after.collections-before.collections, after.snapshots-before.snapshots)
 		}
 		return err
 	}
+}
+
+// background counts the work that delays requests when the state is large.
+type background struct{ collections, snapshots float64 }
+
+func (t *trial) backgroundWork(ctx context.Context) (total background, err error) {
+	for _, n := range t.fleet.Nodes {
+		m, err := n.Metrics(ctx)
+		if err != nil {
+			return total, err
+		}
+		total.collections += m["go_gc_duration_seconds_count"]
+		total.snapshots += m[snapshotsTaken]
+	}
+	return total, nil
 }
 
 // measurePairs runs 512 workers on the public client.
