@@ -45,7 +45,11 @@ func Dial(ctx context.Context, endpoints string, o *Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	locker, err := holdfast.NewFencedLocker(m.Engine(), o.locker())
+	engine := m.Engine()
+	if o.Margin == 0 && o.KeepaliveInterval == 0 && o.CallTimeout == 0 {
+		engine = m.DefaultEngine()
+	}
+	locker, err := holdfast.NewFencedLocker(engine, o.locker())
 	if err != nil {
 		return nil, err
 	}

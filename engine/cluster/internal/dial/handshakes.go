@@ -4,14 +4,16 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"holdfast/internal/sleep"
 )
 
 const (
 	// handshakeTimeout is as long as a server keeps a handshake in its queue.
 	handshakeTimeout = time.Minute
-	// maxUnhurriedTurn limits how long an unhurried client awaits one handshake alone.
-	maxUnhurriedTurn = 4 * time.Second
-	// unhurriedKeptTurn is how long it awaits the first kept connection alone.
+	// ShortPatience limits the wait for one handshake if the client may need several more.
+	ShortPatience = 4 * time.Second
+	// unhurriedKeptTurn is how long a client with patience awaits the first kept connection alone.
 	unhurriedKeptTurn = time.Second
 )
 
@@ -28,13 +30,16 @@ func (s *slot) awaitsServer() bool { return len(s.pending) > 0 && s.newest().acc
 // handshaking reports whether the route's newest attempt is an unanswered TLS handshake.
 func (s *slot) handshaking() bool { return s.awaitsServer() && s.newest().kept == nil }
 
-// handshakeWithin reports whether an unanswered handshake is younger than d. If endpoint is
-// not empty, only its handshakes count.
-func (p *pool) handshakeWithin(d time.Duration, endpoint string) (found bool) {
+// handshakes returns the endpoints with an unanswered handshake, and the age of their oldest
+// attempts.
+func (p *pool) handshakes() map[string]time.Duration {
+	ages := map[string]time.Duration{}
 	p.each(func(r route, s *slot) {
-		found = found || (endpoint == "" || r.endpoint == endpoint) && s.handshaking() && time.Since(s.newest().began) < d
+		if s.handshaking() {
+			ages[r.endpoint] = max(ages[r.endpoint], time.Since(s.pending[0].began))
+		}
 	})
-	return found
+	return ages
 }
 
 // awaitAnswer replaces further rounds of a search while every endpoint has accepted a TLS
@@ -56,19 +61,42 @@ func (p *pool) awaitAnswer(ctx context.Context, endpoints []string, limit time.D
 	}
 }
 
-// awaitsHandshake reports whether the client should open no further connection yet. One that
-// only renews long leases can give a busy server time, unless a silent one has already cost
-// it part of a lease.
-func (s *Search) awaitsHandshake() bool {
-	turn := min(s.backoff.MinTTL()/3, maxUnhurriedTurn)
-	return len(s.silent) == 0 && s.dialer.pool.handshakeWithin(turn, "") && s.dialer.Unhurried()
+// patienceLeft returns how long the client should still await its handshake instead of opening
+// another connection. It has no patience once a silent server has cost it part of a lease.
+func (s *Search) patienceLeft() time.Duration {
+	handshakes := s.dialer.pool.handshakes()
+	if len(handshakes) == 0 || len(s.silent) > 0 {
+		return 0
+	}
+	patience, oldest := s.dialer.Patience(), time.Duration(0)
+	for endpoint, age := range handshakes {
+		oldest = max(oldest, age)
+		if !s.dialer.service.isMember(endpoint) {
+			patience = min(patience, ShortPatience) // a balancer may choose a frozen member again
+		}
+	}
+	// An outage before this handshake has used up part of the lease.
+	return max(patience-time.Since(s.began), min(patience, ShortPatience)-oldest, 0)
+}
+
+// awaitHandshake waits while a round would try no server, and reports whether it has waited.
+func (s *Search) awaitHandshake(ctx context.Context) (waited bool) {
+	if slices.ContainsFunc(s.dialer.servers(), s.dialer.pool.connected) {
+		return false
+	}
+	for left := s.patienceLeft(); left > 0 && ctx.Err() == nil; left = s.patienceLeft() {
+		sleep.For(ctx, min(left, maxTurn/4)) // a caller may arrive, or the handshake fail
+		waited = true
+	}
+	return waited
 }
 
 // judgeHandshake decides, after a search that took so long, whether handshakes are scarce. A
 // client with a lease to keep concludes that sooner.
 func (s *Search) judgeHandshake(c *Conn, took time.Duration) {
+	othersPending := len(s.dialer.pool.handshakes()) > 0
 	slowerThan := func(limit time.Duration) bool {
-		return c.fresh && took > limit && (c.latency > limit || s.dialer.pool.handshakeWithin(handshakeTimeout, "")) && s.dialer.TLS() != nil
+		return c.fresh && took > limit && (c.latency > limit || othersPending) && s.dialer.TLS() != nil
 	}
 	scarce := slowerThan(maxTurn)
 	if scarce {

@@ -51,6 +51,7 @@ type Search struct {
 	declined int
 	// refusals counts the servers that could not serve since one last did.
 	refusals int
+	began    time.Time     // of the first search since then
 	latency  time.Duration // of the previous server
 	// spares is true if the current connection was hard to get, so that the client should make
 	// do with it instead of waiting for another handshake.
@@ -73,10 +74,13 @@ func (d *Dialer) NewSearch() *Search {
 // the client's settings ruled out every server.
 func (s *Search) Connect(ctx context.Context, failed func(err error, misconfigured bool)) *Conn {
 	leader, began := s.leader, time.Now()
+	if s.refusals == 0 {
+		s.began = began
+	}
 	s.dialer.service.beginSearch()
 	a := s.dialer.newAttempts(ctx)
 	for s.round(a, leader, failed); a.ctx.Err() == nil; s.round(a, leader, failed) {
-		if leader = ""; !s.adoptReplacement(time.Since(began)) {
+		if leader = ""; !s.adoptReplacement(time.Since(began)) && !s.awaitHandshake(a.ctx) {
 			s.wait(a.ctx, false)
 			s.dialer.pool.awaitAnswer(a.ctx, s.dialer.servers(), min(time.Since(began), handshakeTimeout)/4)
 		}
@@ -136,7 +140,7 @@ func (s *Search) round(a *attempts, leader string, failed func(error, bool)) {
 	turn := attemptTurn(len(candidates), s.backoff.MinTTL())
 	var failures []error
 	for i, endpoint := range candidates {
-		if !s.dialer.pool.connected(endpoint) && s.awaitsHandshake() {
+		if !s.dialer.pool.connected(endpoint) && s.patienceLeft() > 0 {
 			continue
 		}
 		began, turn := time.Now(), turn
@@ -148,7 +152,7 @@ func (s *Search) round(a *attempts, leader string, failed func(error, bool)) {
 			// forwarding would add to the load.
 			turn = max(turn, min(4*s.latency, repeatAfter(s.backoff.MinTTL(), false)))
 		}
-		if i == 0 && s.dialer.pool.connected(endpoint) && s.dialer.Unhurried() {
+		if i == 0 && s.dialer.pool.connected(endpoint) && s.dialer.Patience() > 0 {
 			turn = max(turn, unhurriedKeptTurn)
 		}
 		if a.ctx.Err() == nil {
@@ -167,8 +171,9 @@ func (s *Search) round(a *attempts, leader string, failed func(error, bool)) {
 // answered a handshake.
 func (s *Search) candidates(leader string) []string {
 	var present, absent []string
+	handshakes := s.dialer.pool.handshakes()
 	add := func(addr string) {
-		if s.isAbsent(addr) || s.dialer.pool.handshakeWithin(handshakeTimeout, addr) {
+		if _, unanswered := handshakes[addr]; unanswered || s.isAbsent(addr) {
 			absent = append(absent, addr)
 		} else {
 			present = append(present, addr)

@@ -3,6 +3,8 @@ package mux
 import (
 	"math/rand/v2"
 	"time"
+
+	"holdfast/engine/cluster/internal/dial"
 )
 
 const (
@@ -30,11 +32,23 @@ func (m *Mux) awaitDemand() {
 	}
 }
 
-// unhurried implements [dial.Config.Unhurried].
-func (m *Mux) unhurried() bool {
+// patience implements [dial.Config.Patience]. When all members have restarted, a busy one is
+// much more likely than a frozen one, and each further hello takes time from other clients.
+func (m *Mux) patience() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.mu.current == nil && m.awaiting.Load() == 0 && m.onlyRenews()
+	if m.mu.current != nil || m.awaiting.Load() > 0 || !m.onlyRenews() {
+		return 0
+	}
+	for _, s := range m.mu.sessions {
+		if !s.defaultTiming {
+			// Its owner may stop a grace period before the lease ends, as holdfast run does.
+			return min(m.mu.minTTL/3, dial.ShortPatience)
+		}
+	}
+	// The keepalive was due after a sixth of the lease, and the margin is a tenth. That leaves
+	// nearly a quarter for the other members.
+	return m.mu.minTTL / 2
 }
 
 // onlyRenews reports whether all leases are long, and all calls keepalives. It requires Mux.mu.

@@ -15,9 +15,15 @@ const EngineName = "cluster"
 
 // Engine returns a driver that opens sessions on m. Closing it leaves m open, because
 // several lockers may share m.
-func (m *Mux) Engine() driver.Fenced { return engine{m} }
+func (m *Mux) Engine() driver.Fenced { return engine{mux: m} }
 
-type engine struct{ mux *Mux }
+// DefaultEngine is like Engine, for a locker that sets no timing but the TTL.
+func (m *Mux) DefaultEngine() driver.Fenced { return engine{mux: m, defaultTiming: true} }
+
+type engine struct {
+	mux           *Mux
+	defaultTiming bool
+}
 
 func (engine) Fenced()      {}
 func (engine) Close() error { return nil }
@@ -27,6 +33,9 @@ func (e engine) Open(ctx context.Context, req driver.OpenRequest) (driver.Sessio
 	if err != nil {
 		return nil, err
 	}
+	e.mux.mu.Lock()
+	defer e.mux.mu.Unlock()
+	s.defaultTiming = e.defaultTiming
 	return s, nil
 }
 

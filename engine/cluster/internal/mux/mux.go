@@ -100,7 +100,7 @@ func New(c Config) *Mux {
 		m.loseSessions()
 		go m.log.Warn("the lock service was restored or replaced; continuing with the new one", "domain", domain, "incarnation", incarnation)
 	}
-	c.MinTTL, c.Unhurried = m.minTTL, m.unhurried
+	c.MinTTL, c.Patience = m.minTTL, m.patience
 	m.dialer = dial.New(m.ctx, c.Config)
 	_, _ = rand.Read(m.instance[:]) // never fails
 	m.mu.changed = make(chan struct{})

@@ -34,6 +34,8 @@ type Session struct {
 	lostErr *driver.Error          // set once: the session ended, or was taken over
 	ending  bool                   // its owner has called End
 
+	defaultTiming bool // its owner renews and gives up the lease at the default times
+
 	attached    *Stream // whose attachment the service has confirmed
 	attaching   *Stream // that has asked for an attachment
 	attachments uint64  // number of the latest attachment
