@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"holdfast/driver"
+	"holdfast/internal/sessionconn"
 	"holdfast/server/core"
 	"holdfast/server/internal/service"
 	"holdfast/wire"
@@ -78,7 +79,11 @@ func (p *Peers) Close() {
 // peerClient returns a client for one call, after which the caller must call done.
 func peerClient[Req, Res any](pool *peerPool, member uint64, procedure string) (_ *connect.Client[Req, Res], done func()) {
 	host := fmt.Sprintf("%016x%s", member, memberDomain)
-	client, done := pool.use(host)
+	var client sessionconn.Doer
+	client, done = pool.use(host)
+	if procedure == rpc.LockServiceSessionProcedure {
+		client = sessionconn.WholeMessages{Client: client}
+	}
 	return connect.NewClient[Req, Res](client, "http://"+host+procedure, peerOptions), done
 }
 
