@@ -67,11 +67,13 @@ func TestPatienceWithAHandshake(t *testing.T) {
 	for name, c := range map[string]struct {
 		options Options
 		waiting bool // a call is in progress
+		proxied bool // the client's address is no member's, and so may be a balancer's
 		outage  time.Duration
 		want    time.Duration
 	}{
 		"default timing":    {want: holdfast.DefaultTTL / 2},
 		"after an outage":   {outage: 5 * time.Second, want: 4 * time.Second},
+		"behind a balancer": {proxied: true, want: 4 * time.Second},
 		"shortest long TTL": {options: Options{TTL: 10 * time.Second}, want: 5 * time.Second},
 		"timing of run":     {options: Options{KeepaliveInterval: holdfast.DefaultTTL / 6}, want: 4 * time.Second},
 		"short TTL":         {options: Options{TTL: 8 * time.Second}, want: 500 * time.Millisecond},
@@ -84,7 +86,13 @@ func TestPatienceWithAHandshake(t *testing.T) {
 			if o.TTL == 0 {
 				o.TTL = holdfast.DefaultTTL
 			}
-			client := newClient(t, endpoints(all), &o)
+			addrs := endpoints(all)
+			if c.proxied {
+				scout := newClient(t, addrs, &Options{TLS: o.TLS})
+				must[*holdfast.Grant](t)(scout.Locker().Acquire(t.Context(), "scout"))
+				addrs = newCutter(t, currentStream(t, scout).Conn.Addr).Addr()
+			}
+			client := newClient(t, addrs, &o)
 			grant := must[*holdfast.Grant](t)(client.Locker().Acquire(t.Context(), "held"))
 			leader := currentStream(t, client).Conn.Addr
 			sleep.For(t.Context(), 2*time.Second) // too short for standby connections
