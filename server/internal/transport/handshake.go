@@ -44,7 +44,7 @@ func (t *Tracker) LimitHandshakes(config *tls.Config) *tls.Config {
 			time.AfterFunc(maxTurn, func() {
 				if c.inTurn.Load() {
 					c.pace(newWork)
-					c.endTurn(true)
+					c.endTurn()
 				}
 			})
 			_ = c.SetDeadline(time.Now().Add(greetingTimeout)) // the queue may have used up the first
@@ -60,9 +60,9 @@ func (t *Tracker) LimitHandshakes(config *tls.Config) *tls.Config {
 func (c *conn) abandoned() bool { return c.done.Load() || peerClosed(c.Conn) }
 
 // endTurn ends the connection's turn at a handshake, if it has one.
-func (c *conn) endTurn(stalled bool) {
+func (c *conn) endTurn() {
 	if c.inTurn.Swap(false) {
-		c.tracker.handshakes.leave(stalled)
+		c.tracker.handshakes.leave()
 	}
 }
 
@@ -71,6 +71,7 @@ func (c *conn) endTurn(stalled bool) {
 type handshakeQueue struct {
 	mu      sync.Mutex
 	free    int
+	served  uint
 	waiting list.List // of waiter
 }
 
@@ -84,7 +85,7 @@ func (q *handshakeQueue) enter(abandoned func() bool) error {
 	turn := make(chan struct{})
 	q.mu.Lock()
 	place := q.waiting.PushBack(waiter{time.Now(), turn})
-	q.dispatch(false)
+	q.dispatch()
 	q.mu.Unlock()
 
 	err := awaitTurn(turn, abandoned)
@@ -94,7 +95,7 @@ func (q *handshakeQueue) enter(abandoned func() bool) error {
 		q.mu.Unlock()
 		select {
 		case <-turn:
-			q.leave(false)
+			q.leave()
 		default:
 		}
 	}
@@ -119,23 +120,24 @@ func awaitTurn(turn <-chan struct{}, abandoned func() bool) error {
 	return errQueueTimeout
 }
 
-// leave ends a turn. stalled is true if its client did not answer in time.
-func (q *handshakeQueue) leave(stalled bool) {
+func (q *handshakeQueue) leave() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.free++
-	q.dispatch(stalled)
+	q.dispatch()
 }
 
 // dispatch requires mu.
-func (q *handshakeQueue) dispatch(afterStall bool) {
+func (q *handshakeQueue) dispatch() {
 	next := q.waiting.Front()
 	if next == nil || q.free == 0 {
 		return
 	}
-	// Serving in order would complete no handshake if the oldest clients are stalled too, or
-	// are about to give up, as in a lasting overload.
-	if afterStall || time.Since(next.Value.(waiter).since) >= maxOrderedWait {
+	// One turn in each round goes to the newest, so that a crowd or its stalled members cannot
+	// keep a later client with a short lease waiting. All turns do in a lasting overload, in which
+	// the oldest clients are about to give up.
+	q.served++
+	if q.served%turnsPerCPU == 0 || time.Since(next.Value.(waiter).since) >= maxOrderedWait {
 		next = q.waiting.Back()
 	}
 	q.free--

@@ -28,7 +28,7 @@ func TestAbandonedHandshakeIsSkipped(t *testing.T) {
 		}
 		return true
 	})
-	tracker.handshakes.leave(false)
+	tracker.handshakes.leave()
 	testwait.Until(t, "it is counted", func() bool { return metric(t, tracker, "holdfast_connection_errors_total") == 1 })
 	if err := tls.Client(virtual.Dial(t, addr), config).Handshake(); err != nil {
 		t.Fatal(err)

@@ -67,7 +67,8 @@ func TestOrderOfHandshakes(t *testing.T) {
 		want    []int // the last clients to be served
 	}{
 		"in order of arrival":                   {4, []int{0, 1, 2, 3}},
-		"newest first once the oldest is stale": {int(maxOrderedWait/cost) + 5, []int{20, 24, 23, 22, 21}},
+		"every sixth turn to the newest":        {9, []int{4, 8, 5, 6, 7}},
+		"newest first once the oldest is stale": {int(maxOrderedWait/cost) + 5, []int{17, 21, 20, 19, 18}},
 	} {
 		virtual.Run(t, name, func(t *testing.T) {
 			addr, config := serveHandshakes(t, newTracker(), cost)
@@ -108,7 +109,8 @@ func TestStalledClientsDoNotBlockOthers(t *testing.T) {
 		for range 100 { // these stop after their hello
 			_ = tls.Client(unreadConn{virtual.Dial(t, addr)}, config).Handshake()
 		}
-		connectWithin(maxTurn + 10*time.Millisecond)
+		// A server has at least turnsPerCPU turns at once. This one has them one after another.
+		connectWithin(turnsPerCPU*maxTurn + 10*time.Millisecond)
 		<-time.After(queueTimeout + greetingTimeout)
 	})
 }

@@ -111,7 +111,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.read(c.Conn, p)
 	if c.inTurn.Load() {
 		c.pace(newWork)
-		c.endTurn(false)
+		c.endTurn()
 	} else {
 		c.pace(established)
 	}
@@ -121,7 +121,7 @@ func (c *conn) Read(p []byte) (int, error) {
 // Close implements [net.Conn].
 func (c *conn) Close() error {
 	c.done.Store(true)
-	c.endTurn(false)
+	c.endTurn()
 	c.tracker.mu.Lock()
 	delete(c.tracker.conns, c)
 	c.tracker.crowded.Store(len(c.tracker.conns) > pacedConns)
