@@ -26,6 +26,9 @@ type dialRecorder struct {
 	open  []net.Conn
 	// Connections are refused before this time.
 	upAt time.Time
+	// If set, the silent server closes each connection after so long.
+	dropAfter time.Duration
+	silent    string
 }
 
 func (r *dialRecorder) dial(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -40,6 +43,9 @@ func (r *dialRecorder) dial(ctx context.Context, network, addr string) (net.Conn
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.addrs, r.times, r.open = append(r.addrs, addr), append(r.times, time.Now()), append(r.open, c)
+		if r.dropAfter > 0 && addr == r.silent {
+			time.AfterFunc(r.dropAfter, func() { _ = c.Close() })
+		}
 	}
 	return c, err
 }
@@ -49,7 +55,7 @@ func (r *dialRecorder) dial(ctx context.Context, network, addr string) (net.Conn
 func (r *dialRecorder) reset(silent string, outage time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.busyUntil[silent], r.upAt = time.Now().Add(time.Hour), time.Now().Add(outage)
+	r.silent, r.busyUntil[silent], r.upAt = silent, time.Now().Add(time.Hour), time.Now().Add(outage)
 	for _, c := range r.open {
 		_ = c.Close()
 	}
@@ -112,6 +118,36 @@ func TestPatienceWithAHandshake(t *testing.T) {
 			}
 			if got := network.times[1].Sub(network.times[0]); (got - c.want).Abs() > 100*time.Millisecond {
 				t.Errorf("the second connection came after %v, want %v", got, c.want)
+			}
+		})
+	}
+}
+
+// A proxy in front of a dead member may accept each connection and close it a little later. The
+// client awaited a new handshake with that member each time, and never tried the others.
+func TestMemberThatDropsEachHandshake(t *testing.T) {
+	t.Parallel()
+	for _, after := range []time.Duration{time.Second, 2 * time.Second, 3500 * time.Millisecond, 6 * time.Second} {
+		virtual.Run(t, after.String(), func(t *testing.T) {
+			ca, network := tlstest.NewCA(t, "ours"), newDialRecorder(t)
+			network.dropAfter = after
+			o := &Options{TTL: 10 * time.Second, TLS: showing(t, ca, ca, tlstest.Certificate{}), Dialer: network.dial}
+			client := newClient(t, endpoints(startSecureCluster(t, ca)), o)
+			grant := must[*holdfast.Grant](t)(client.Locker().Acquire(t.Context(), "held"))
+			leader := currentStream(t, client).Conn.Addr
+			sleep.For(t.Context(), 2*time.Second)
+
+			network.reset(leader, 0)
+			// The client may first connect once more, to learn why the member hung up.
+			sleep.For(t.Context(), min(after+2*time.Second, o.TTL/2+time.Second))
+			network.mu.Lock()
+			if !slices.ContainsFunc(network.addrs, func(addr string) bool { return addr != leader }) {
+				t.Errorf("dialed only %v", network.addrs)
+			}
+			network.mu.Unlock()
+			sleep.For(t.Context(), o.TTL)
+			if err := grant.Err(); err != nil {
+				t.Error(err)
 			}
 		})
 	}

@@ -68,15 +68,18 @@ func (s *Search) patienceLeft() time.Duration {
 	if len(handshakes) == 0 || len(s.silent) > 0 {
 		return 0
 	}
-	patience, oldest := s.dialer.Patience(), time.Duration(0)
+	patience := s.dialer.Patience()
 	for endpoint, age := range handshakes {
-		oldest = max(oldest, age)
+		if s.firstHandshake.IsZero() {
+			s.firstHandshake = time.Now().Add(-age)
+		}
 		if !s.dialer.service.isMember(endpoint) {
 			patience = min(patience, ShortPatience) // a balancer may choose a frozen member again
 		}
 	}
-	// An outage before this handshake has used up part of the lease.
-	return max(patience-time.Since(s.began), min(patience, ShortPatience)-oldest, 0)
+	// An outage has used up part of the lease, so only the short wait is left after it. That
+	// counts from the first handshake, or a server that drops each one would renew it.
+	return max(patience-time.Since(s.began), min(patience, ShortPatience)-time.Since(s.firstHandshake), 0)
 }
 
 // awaitHandshake waits while a round would try no server, and reports whether it has waited.
@@ -84,9 +87,15 @@ func (s *Search) awaitHandshake(ctx context.Context) (waited bool) {
 	if slices.ContainsFunc(s.dialer.servers(), s.dialer.pool.connected) {
 		return false
 	}
+	awaited, began := s.dialer.pool.handshakes(), time.Now()
 	for left := s.patienceLeft(); left > 0 && ctx.Err() == nil; left = s.patienceLeft() {
 		sleep.For(ctx, min(left, maxTurn/4)) // a caller may arrive, or the handshake fail
 		waited = true
+	}
+	for endpoint, age := range awaited {
+		if waited {
+			s.missed(endpoint, age+time.Since(began)) // so that others are first if it has failed
+		}
 	}
 	return waited
 }

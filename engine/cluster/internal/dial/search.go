@@ -51,8 +51,11 @@ type Search struct {
 	declined int
 	// refusals counts the servers that could not serve since one last did.
 	refusals int
-	began    time.Time     // of the first search since then
-	latency  time.Duration // of the previous server
+	// began is the start of the first search since then, and firstHandshake that of the first
+	// handshake that the client had to await.
+	began, firstHandshake time.Time
+
+	latency time.Duration // of the previous server
 	// spares is true if the current connection was hard to get, so that the client should make
 	// do with it instead of waiting for another handshake.
 	spares     bool
@@ -75,7 +78,7 @@ func (d *Dialer) NewSearch() *Search {
 func (s *Search) Connect(ctx context.Context, failed func(err error, misconfigured bool)) *Conn {
 	leader, began := s.leader, time.Now()
 	if s.refusals == 0 {
-		s.began = began
+		s.began, s.firstHandshake = began, time.Time{}
 	}
 	s.dialer.service.beginSearch()
 	a := s.dialer.newAttempts(ctx)
