@@ -43,7 +43,7 @@ function repeatDelayMs({ ttlMs, attemptsMs = [], onKept, rivalsMs = [] }: Addres
   const [oldest, newest] = [attemptsMs[0], attemptsMs.at(-1)];
   if (oldest === undefined || newest === undefined) return 0;
   const repeat = repeatMs(ttlMs, onKept);
-  let pause = Math.max(repeat, oldest / 2);
+  let pause = Math.max(repeat, oldest / 3);
   // Several silent servers are probably all busy, so they share one repeat per pause. The address that has waited longest is first.
   if (rivalsMs.some((age) => age > newest)) pause += repeat;
   return pause - Math.min(newest, ...rivalsMs);

@@ -44,7 +44,7 @@ func repeatDelay(a addressState) time.Duration {
 	}
 	oldest, newest := a.attempts[0], a.attempts[len(a.attempts)-1]
 	repeat := repeatAfter(a.ttl, a.onKept)
-	pause := max(repeat, oldest/2)
+	pause := max(repeat, oldest/3)
 	// Several silent servers are probably all busy, so they share one repeat per pause. The
 	// address that has waited longest is first; the others follow if no caller asks for it.
 	if slices.ContainsFunc(a.rivals, func(age time.Duration) bool { return age > newest }) {

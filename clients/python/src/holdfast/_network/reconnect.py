@@ -44,7 +44,7 @@ def _repeat_delay(state: AddressState) -> float:
         return 0.0
     oldest, newest = state.attempts[0], state.attempts[-1]
     repeat = min(max(state.ttl / 4, 0.3), 4.0 if state.on_kept else 2.0)
-    pause = max(repeat, oldest / 2)
+    pause = max(repeat, oldest / 3)
     # Several silent servers are probably all busy, so they share one repeat per
     # pause. The address that has waited longest is first.
     if any(age > newest for age in state.rivals):

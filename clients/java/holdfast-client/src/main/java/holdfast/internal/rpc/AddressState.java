@@ -45,7 +45,7 @@ record AddressState(
     long newest = attempts.get(attempts.size() - 1);
     long limit = (onKept ? 4 : 2) * Clock.SECOND;
     long repeat = Math.min(Math.max(ttl / 4, 300 * Clock.MILLISECOND), limit);
-    long pause = Math.max(repeat, attempts.get(0) / 2);
+    long pause = Math.max(repeat, attempts.get(0) / 3);
     // Several silent servers are probably all busy, so they share one repeat per pause. The address
     // that has waited longest is first.
     if (rivals.stream().anyMatch(age -> age > newest)) {
