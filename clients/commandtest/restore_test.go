@@ -169,7 +169,7 @@ func TestSuccessorSaysThatItFoundNoGate(t *testing.T) {
 	waiting.expect(0, "sessions of an earlier holder may not have been ended", "joined")
 
 	s.sh(dropGate).expect(0)
-	s.fenced(psql+joined).expect(0, "no session of an earlier holder can be ended", "joined")
+	s.fenced(psql+joined).expect(0, "it fences the sessions that begin from now on", "joined")
 }
 
 // The restore ends the holder's grant. The control, an advisory lock, would survive it.

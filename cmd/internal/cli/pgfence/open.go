@@ -80,7 +80,7 @@ func (d *Database) Open(ctx context.Context) error {
 	case err != nil:
 		return err
 	case firstUse:
-		d.Report(fmt.Sprintf("the database had no gate, so no session of an earlier holder can be ended; installed one, which backups should leave out: pg_dump --exclude-schema=%s", d.db.Schema))
+		d.Report(fmt.Sprintf("installed the gate in this database; it fences the sessions that begin from now on, and backups should leave it out: pg_dump --exclude-schema=%s", d.db.Schema))
 		d.warnAboutBackupRoles(ctx)
 	}
 	return d.checkInstalled(ctx)

@@ -283,8 +283,11 @@ func (w *wrapper) markTermed() {
 	w.termed = true
 	if w.result.Lost == nil {
 		w.result.Lost = errEndedEarly
-		w.cmd.Logf("the lease was not renewed and expires in %v: ending the command: SIGTERM now, SIGKILL at expiry",
-			max(0, w.deadline-bootNow()).Round(time.Millisecond))
+		if left := (w.deadline - bootNow()).Round(time.Millisecond); left > 0 {
+			w.cmd.Logf("the lease was not renewed and expires in %v: ending the command: SIGTERM now, SIGKILL at expiry", left)
+		} else {
+			w.cmd.Logf("the lease was not renewed and has expired: ending the command")
+		}
 	}
 }
 
