@@ -81,6 +81,7 @@ func TestPatienceWithAHandshake(t *testing.T) {
 		"after an outage":   {outage: 5 * time.Second, want: 4 * time.Second},
 		"behind a balancer": {proxied: true, want: 4 * time.Second},
 		"shortest long TTL": {options: Options{TTL: 10 * time.Second}, want: 5 * time.Second},
+		"one minute":        {options: Options{TTL: time.Minute}, want: 8 * time.Second},
 		"timing of run":     {options: Options{KeepaliveInterval: holdfast.DefaultTTL / 6}, want: 4 * time.Second},
 		"short TTL":         {options: Options{TTL: 8 * time.Second}, want: 500 * time.Millisecond},
 		"waiting caller":    {waiting: true, want: 500 * time.Millisecond},

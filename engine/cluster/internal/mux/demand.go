@@ -47,8 +47,9 @@ func (m *Mux) patience() time.Duration {
 		}
 	}
 	// The keepalive was due after a sixth of the lease, and the margin is a tenth. That leaves
-	// nearly a quarter for the other members.
-	return m.mu.minTTL / 2
+	// nearly a quarter for the other members. Whatever its TTL, a holder must find a restored
+	// service within 10 s (S11).
+	return min(m.mu.minTTL/2, 2*dial.ShortPatience)
 }
 
 // onlyRenews reports whether all leases are long, and all calls keepalives. It requires Mux.mu.
