@@ -320,7 +320,7 @@ final class ConnectionFence implements SelfFencing {
     // MySQL's drivers do not yet know that a killed statement's connection is gone.
     return lost
         || connection.isClosed()
-        || String.valueOf(error.getSQLState()).matches("08S01|08006|57P01")
+        || String.valueOf(error.getSQLState()).matches("08S01|08000|08006|57P01")
         || ("70100".equals(error.getSQLState()) && !connection.isValid(PING_SECONDS));
   }
 
