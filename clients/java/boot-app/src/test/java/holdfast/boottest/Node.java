@@ -23,6 +23,7 @@ import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockExtender;
 import net.javacrumbs.shedlock.core.LockProvider;
 import org.junit.jupiter.api.function.ThrowingConsumer;
+import org.slf4j.bridge.SLF4JBridgeHandler;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.context.ApplicationContext;
 import org.springframework.jdbc.core.JdbcTemplate;
@@ -103,6 +104,10 @@ final class Node {
       Supplier<DataSource> pool,
       UnaryOperator<ApplicationContextRunner> setUp,
       ThrowingConsumer<Node> scenario) {
+    // Tests read the log, and an application that an earlier test has closed removes this bridge.
+    if (!SLF4JBridgeHandler.isInstalled()) {
+      SLF4JBridgeHandler.install();
+    }
     direct(url).execute("DELETE FROM note");
     // With this TTL no renewal is due, so only the database can know of a successor.
     var runner =
