@@ -172,6 +172,7 @@ test-simulator: build planted-overlay
 	$(BIN) sim --seeds $(SIMWORLDS)
 	$(GO) test -vet=off -timeout 0 ./server/internal/progresstest -run TestSeeds -from 2 -seeds $(PROGRESS_SEEDS)
 	$(GO) test -vet=off -timeout 60m $(PLANTED) -run 'Planted' $(PLANTED_TESTS)
+	$(if $(filter required,$(HOLDFAST_TEST_TIER)),,$(INTEGRATION) -run Over400Days ./server/internal/service)
 
 race: ## run test-all with the race detector in the tests of whole programs and adaptors too (much slower)
 	@$(MAKE) --no-print-directory test-all TESTRUN_FLAGS=-race
