@@ -139,20 +139,9 @@ func TestLostLeader(t *testing.T) {
 			}
 			clear(r.cut)
 			r.cut[[2]uint64{1, 2}], r.cut[[2]uint64{1, 3}] = true, true
-			r.members[1].m.Tick()
-			for range 25 { // beyond the time in which 2 and 3 protect their leader
-				r.members[1].m.Tick()
-				r.members[2].m.Tick()
-				r.members[1].advance()
-				r.members[2].advance()
-				r.settle()
-			}
+			// Raft's election timeouts are random, and a split vote takes another round.
+			leader := r.leaderAmong(r.members[1:])
 			clear(r.cut)
-			leader := r.leader()
-			for leader == old {
-				r.tick(1)
-				leader = r.leader()
-			}
 			r.tick(3)
 			if !slices.Equal(old.unknown, []Handle{h1, h2}) {
 				t.Errorf("unknown are %v: want %v", old.unknown, []Handle{h1, h2})

@@ -258,17 +258,24 @@ func (r *rig) settle() {
 	r.t.Fatal("it never comes to rest")
 }
 
+// tick advances the time of all members by n ticks.
 func (r *rig) tick(n int) {
 	r.t.Helper()
 	for range n {
-		for _, mb := range r.members {
-			if mb.m != nil {
-				mb.m.Tick()
-				mb.advance()
-			}
-		}
-		r.settle()
+		r.tickOnly(r.members)
 	}
+}
+
+// tickOnly advances the time of the given members by one tick.
+func (r *rig) tickOnly(members []*member) {
+	r.t.Helper()
+	for _, mb := range members {
+		if mb.m != nil {
+			mb.m.Tick()
+			mb.advance()
+		}
+	}
+	r.settle()
 }
 
 // elect makes a member the leader.
@@ -287,9 +294,15 @@ func (r *rig) elect(id uint64) *member {
 // leader waits, by ticks, until somebody leads.
 func (r *rig) leader() *member {
 	r.t.Helper()
-	for range 100 {
+	return r.leaderAmong(r.members)
+}
+
+// leaderAmong advances the time of the given members until one of them leads.
+func (r *rig) leaderAmong(members []*member) *member {
+	r.t.Helper()
+	for range 1000 {
 		var found *member
-		for _, mb := range r.members {
+		for _, mb := range members {
 			if mb.m != nil && mb.role.Leads && (found == nil || mb.role.Term > found.role.Term) {
 				found = mb
 			}
@@ -297,7 +310,7 @@ func (r *rig) leader() *member {
 		if found != nil {
 			return found
 		}
-		r.tick(1)
+		r.tickOnly(members)
 	}
 	r.t.Fatal("nobody leads")
 	return nil
