@@ -3,11 +3,13 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -23,43 +25,70 @@ type dialRecorder struct {
 	costlyNetwork
 	addrs []string
 	times []time.Time
-	open  []net.Conn
+	open  []*lapsingConn
 	// Connections are refused before this time.
 	upAt time.Time
-	// If set, the silent server closes each connection after so long.
+	// The next toSilence servers that are dialed accept connections, but never answer.
+	toSilence int
+	silent    []string
+	// If set, a silent server closes each connection after so long.
 	dropAfter time.Duration
-	silent    string
+}
+
+// A lapsingConn can break without notice: its client finds out at the next write.
+type lapsingConn struct {
+	net.Conn
+	lapsed atomic.Bool
+}
+
+func (c *lapsingConn) Write(p []byte) (int, error) {
+	if c.lapsed.Load() {
+		_ = c.Close()
+	}
+	return c.Conn.Write(p)
 }
 
 func (r *dialRecorder) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	r.mu.Lock()
 	down := time.Now().Before(r.upAt)
+	if !down && len(r.silent) < r.toSilence && !slices.Contains(r.silent, addr) {
+		r.silent, r.busyUntil[addr] = append(r.silent, addr), time.Now().Add(time.Hour)
+	}
 	r.mu.Unlock()
 	if down {
 		return nil, errors.New("connection refused")
 	}
-	c, err := r.costlyNetwork.dial(ctx, network, addr)
-	if err == nil {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.addrs, r.times, r.open = append(r.addrs, addr), append(r.times, time.Now()), append(r.open, c)
-		if r.dropAfter > 0 && addr == r.silent {
-			time.AfterFunc(r.dropAfter, func() { _ = c.Close() })
-		}
+	raw, err := r.costlyNetwork.dial(ctx, network, addr)
+	if err != nil {
+		return nil, err
 	}
-	return c, err
-}
-
-// reset breaks all connections and forgets them. After an outage, the server at silent accepts
-// new ones but does not answer.
-func (r *dialRecorder) reset(silent string, outage time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.silent, r.busyUntil[silent], r.upAt = silent, time.Now().Add(time.Hour), time.Now().Add(outage)
+	c := &lapsingConn{Conn: raw}
+	r.addrs, r.times, r.open = append(r.addrs, addr), append(r.times, time.Now()), append(r.open, c)
+	if r.dropAfter > 0 && slices.Contains(r.silent, addr) {
+		time.AfterFunc(r.dropAfter, func() { _ = c.Close() })
+	}
+	return c, nil
+}
+
+// reset breaks all connections and forgets them. After an outage, the first toSilence servers
+// that the client dials are silent.
+func (r *dialRecorder) reset(toSilence int, outage time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.toSilence, r.upAt = toSilence, time.Now().Add(outage)
 	for _, c := range r.open {
 		_ = c.Close()
 	}
 	r.addrs, r.times, r.open = nil, nil, nil
+}
+
+// dialed returns the addresses and times of the connections since the last reset.
+func (r *dialRecorder) dialed() ([]string, []time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.addrs), slices.Clone(r.times)
 }
 
 func newDialRecorder(t *testing.T) *dialRecorder {
@@ -101,10 +130,9 @@ func TestPatienceWithAHandshake(t *testing.T) {
 			}
 			client := newClient(t, addrs, &o)
 			grant := must[*holdfast.Grant](t)(client.Locker().Acquire(t.Context(), "held"))
-			leader := currentStream(t, client).Conn.Addr
 			sleep.For(t.Context(), 2*time.Second) // too short for standby connections
 
-			network.reset(leader, c.outage)
+			network.reset(1, c.outage)
 			if c.waiting {
 				must[*holdfast.Grant](t)(client.Locker().Acquire(t.Context(), "other"))
 			}
@@ -112,16 +140,99 @@ func TestPatienceWithAHandshake(t *testing.T) {
 			if err := grant.Err(); err != nil {
 				t.Error(err)
 			}
-			network.mu.Lock()
-			defer network.mu.Unlock()
-			if len(network.addrs) < 2 || network.addrs[0] != leader || network.addrs[1] == leader {
-				t.Fatalf("dialed %v, want %s and then another member", network.addrs, leader)
+			dialed, times := network.dialed()
+			if len(dialed) < 2 || dialed[0] == dialed[1] {
+				t.Fatalf("dialed %v, want one member and then another", dialed)
 			}
-			if got := network.times[1].Sub(network.times[0]); (got - c.want).Abs() > 100*time.Millisecond {
+			if got := times[1].Sub(times[0]); (got - c.want).Abs() > 100*time.Millisecond {
 				t.Errorf("the second connection came after %v, want %v", got, c.want)
 			}
 		})
 	}
+}
+
+// holdThrough takes a lock with a new client that has the default TTL and dials through network.
+func holdThrough(t *testing.T, network *dialRecorder, ca *tlstest.CA, all []*servertest.Server, lock string) *holdfast.Grant {
+	t.Helper()
+	client := newClient(t, endpoints(all), &Options{TTL: holdfast.DefaultTTL, TLS: showing(t, ca, ca, tlstest.Certificate{}), Dialer: network.dial})
+	return must[*holdfast.Grant](t)(client.Locker().Acquire(t.Context(), lock, holdfast.UntilClose()))
+}
+
+// Every client began with its last server, so after a restart of all members the former leader
+// had to do all the handshakes.
+func TestClientsSpreadWhenAllConnectionsBreak(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		ca := tlstest.NewCA(t, "ours")
+		all := startSecureCluster(t, ca)
+		var networks []*dialRecorder
+		for i := range 20 {
+			networks = append(networks, newDialRecorder(t))
+			holdThrough(t, networks[i], ca, all, fmt.Sprint("lock/", i))
+		}
+		sleep.For(t.Context(), 2*time.Second)
+		for _, network := range networks {
+			network.reset(0, 0)
+		}
+		sleep.For(t.Context(), holdfast.DefaultTTL/3)
+		first := map[string]int{}
+		for _, network := range networks {
+			dialed, _ := network.dialed()
+			if len(dialed) == 0 {
+				t.Fatal("a client has not reconnected")
+			}
+			first[dialed[0]]++
+		}
+		if len(first) < 2 {
+			t.Errorf("all clients began with one member: %v", first)
+		}
+	})
+}
+
+// The second member is probably busy too, so it gets more than the usual turn. The third must
+// still be reached in time.
+func TestTwoSilentMembers(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		ca, network := tlstest.NewCA(t, "ours"), newDialRecorder(t)
+		grant := holdThrough(t, network, ca, startSecureCluster(t, ca), "held")
+		sleep.For(t.Context(), 2*time.Second)
+
+		network.reset(2, 0)
+		sleep.For(t.Context(), 2*holdfast.DefaultTTL)
+		if err := grant.Err(); err != nil {
+			t.Error(err)
+		}
+		if dialed, times := network.dialed(); len(dialed) < 3 || times[2].Sub(times[1]) < time.Second {
+			t.Errorf("dialed %v at %v, want the third a second after the second", dialed, times)
+		}
+	})
+}
+
+// A busy client may learn only from a call that its standby connection has ended. The handshake
+// that replaced it counted as that call, so the client did not await it and dialed everywhere.
+func TestHandshakeAfterABrokenStandbyIsAwaited(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		ca, network := tlstest.NewCA(t, "ours"), newDialRecorder(t)
+		// The next keepalive must come before a ping reveals that the connections have ended.
+		o := &Options{TTL: holdfast.DefaultTTL, KeepaliveInterval: 100 * time.Millisecond, TLS: showing(t, ca, ca, tlstest.Certificate{}), Dialer: network.dial}
+		client := newClient(t, endpoints(startSecureCluster(t, ca)), o)
+		must[*holdfast.Grant](t)(client.Locker().Acquire(t.Context(), "held", holdfast.UntilClose()))
+		sleep.For(t.Context(), 20*time.Second) // until it has standby connections
+
+		network.mu.Lock()
+		for _, c := range network.open {
+			c.lapsed.Store(true)
+		}
+		network.open = nil
+		network.mu.Unlock()
+		network.reset(3, 0)
+		sleep.For(t.Context(), 3*time.Second)
+		if dialed, _ := network.dialed(); len(dialed) == 0 || len(dialed) > 2 {
+			t.Errorf("dialed %v, want no more than replacements for the two standbys", dialed)
+		}
+	})
 }
 
 // A proxy in front of a dead member may accept each connection and close it a little later. The
@@ -135,17 +246,14 @@ func TestMemberThatDropsEachHandshake(t *testing.T) {
 			o := &Options{TTL: 10 * time.Second, TLS: showing(t, ca, ca, tlstest.Certificate{}), Dialer: network.dial}
 			client := newClient(t, endpoints(startSecureCluster(t, ca)), o)
 			grant := must[*holdfast.Grant](t)(client.Locker().Acquire(t.Context(), "held"))
-			leader := currentStream(t, client).Conn.Addr
 			sleep.For(t.Context(), 2*time.Second)
 
-			network.reset(leader, 0)
+			network.reset(1, 0)
 			// The client may first connect once more, to learn why the member hung up.
 			sleep.For(t.Context(), min(after+2*time.Second, o.TTL/2+time.Second))
-			network.mu.Lock()
-			if !slices.ContainsFunc(network.addrs, func(addr string) bool { return addr != leader }) {
-				t.Errorf("dialed only %v", network.addrs)
+			if dialed, _ := network.dialed(); len(slices.Compact(dialed)) < 2 {
+				t.Errorf("dialed only %q", dialed)
 			}
-			network.mu.Unlock()
 			sleep.For(t.Context(), o.TTL)
 			if err := grant.Err(); err != nil {
 				t.Error(err)

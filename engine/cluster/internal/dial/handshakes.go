@@ -13,8 +13,8 @@ const (
 	handshakeTimeout = time.Minute
 	// ShortPatience limits the wait for one handshake if the client may need several more.
 	ShortPatience = 4 * time.Second
-	// unhurriedKeptTurn is how long a client with patience awaits the first kept connection alone.
-	unhurriedKeptTurn = time.Second
+	// unhurriedTurn is how long a client with patience awaits the first server of a round alone.
+	unhurriedTurn = time.Second
 )
 
 // awaitServer notes that the attempt now waits for its server. It requires pool.mu.
@@ -28,7 +28,7 @@ func (a *attempt) awaitServer() {
 func (s *slot) awaitsServer() bool { return len(s.pending) > 0 && s.newest().accepted }
 
 // handshaking reports whether the route's newest attempt is an unanswered TLS handshake.
-func (s *slot) handshaking() bool { return s.awaitsServer() && s.newest().kept == nil }
+func (s *slot) handshaking() bool { return s.awaitsServer() && s.newest().dialed }
 
 // handshakes returns the endpoints with an unanswered handshake, and the age of their oldest
 // attempts.

@@ -48,10 +48,12 @@ type attempt struct {
 	expiry *time.Timer
 	// accepted is set, under pool.mu, once an attempt with TLS has a TCP connection.
 	accepted bool
-	done     chan struct{} // closed when the other fields are set
-	link     *link
-	status   *status
-	err      error
+	// dialed is set, under pool.mu, once it has a new connection. It also needs one if kept is broken.
+	dialed bool
+	done   chan struct{} // closed when the other fields are set
+	link   *link
+	status *status
+	err    error
 }
 
 // try returns an attempt at r. It is an earlier one if a new one is not yet allowed.
@@ -82,7 +84,7 @@ func (p *pool) unanswered(s *slot) (state addressState) {
 	now := time.Now()
 	for _, a := range s.pending {
 		state.attempts = append(state.attempts, now.Sub(a.began))
-		state.onKept = a.kept != nil
+		state.onKept = a.kept != nil && !a.dialed
 	}
 	for _, other := range p.slots {
 		if other != s && s.handshaking() && other.handshaking() {
@@ -176,6 +178,7 @@ func (p *pool) charging(r route, a *attempt, secure bool) Func {
 		defer p.mu.Unlock()
 		s := p.slot(r)
 		s.repaidAt = time.Now().Add(max(time.Until(s.repaidAt), 0) + interval)
+		a.dialed = true
 		if secure {
 			a.awaitServer()
 		}

@@ -79,6 +79,10 @@ func (s *Search) Connect(ctx context.Context, failed func(err error, misconfigur
 	leader, began := s.leader, time.Now()
 	if s.refusals == 0 {
 		s.began, s.firstHandshake = began, time.Time{}
+		if s.served && s.dialer.TLS() != nil && s.dialer.Patience() > 0 {
+			// Otherwise all clients would queue for a handshake at the former leader.
+			s.next = rand.IntN(len(s.dialer.Endpoints))
+		}
 	}
 	s.dialer.service.beginSearch()
 	a := s.dialer.newAttempts(ctx)
@@ -147,7 +151,8 @@ func (s *Search) round(a *attempts, leader string, failed func(error, bool)) {
 			continue
 		}
 		began, turn := time.Now(), turn
-		if endpoint != leader && !slices.Contains(s.dialer.Endpoints, endpoint) {
+		configured := slices.Contains(s.dialer.Endpoints, endpoint)
+		if endpoint != leader && !configured {
 			turn = memberTurn
 		}
 		if endpoint == leader && s.refusals > 0 && !s.isAbsent(leader) {
@@ -155,8 +160,8 @@ func (s *Search) round(a *attempts, leader string, failed func(error, bool)) {
 			// forwarding would add to the load.
 			turn = max(turn, min(4*s.latency, repeatAfter(s.backoff.MinTTL(), false)))
 		}
-		if i == 0 && s.dialer.pool.connected(endpoint) && s.dialer.Patience() > 0 {
-			turn = max(turn, unhurriedKeptTurn)
+		if i == 0 && (configured || s.dialer.pool.connected(endpoint)) && s.dialer.Patience() > 0 {
+			turn = max(turn, unhurriedTurn)
 		}
 		if a.ctx.Err() == nil {
 			failures = append(failures, a.try(endpoint, turn)...)
