@@ -13,8 +13,9 @@ const (
 	abandonCheck = 3 * time.Second
 	// queueTimeout is long, because a client that is turned away only connects again.
 	queueTimeout = time.Minute
-	// maxOrderedWait is somewhat less than the 10 s after which most clients give up.
-	maxOrderedWait = 8 * time.Second
+	// maxOrderedWait leaves a second for the handshake before most clients give up. It should be
+	// no shorter, because the oldest in the queue are the first to lose their leases.
+	maxOrderedWait = 9 * time.Second
 	// turnsPerCPU limits the handshakes in progress, and maxTurn how long each one counts.
 	turnsPerCPU = 6
 	maxTurn     = 500 * time.Millisecond

@@ -68,7 +68,7 @@ func TestOrderOfHandshakes(t *testing.T) {
 	}{
 		"in order of arrival":                   {4, []int{0, 1, 2, 3}},
 		"every sixth turn to the newest":        {9, []int{4, 8, 5, 6, 7}},
-		"newest first once the oldest is stale": {int(maxOrderedWait/cost) + 5, []int{17, 21, 20, 19, 18}},
+		"newest first once the oldest is stale": {int(maxOrderedWait/cost) + 5, []int{19, 23, 22, 21, 20}},
 	} {
 		virtual.Run(t, name, func(t *testing.T) {
 			addr, config := serveHandshakes(t, newTracker(), cost)
