@@ -28,6 +28,8 @@ type dialRecorder struct {
 	open  []*lapsingConn
 	// Connections are refused before this time.
 	upAt time.Time
+	// lastFailure is when a server that is down was last dialed.
+	lastFailure time.Time
 	// The next toSilence servers that are dialed accept connections, but never answer.
 	toSilence int
 	silent    []string
@@ -59,11 +61,12 @@ func (r *dialRecorder) dial(ctx context.Context, network, addr string) (net.Conn
 		return nil, errors.New("connection refused")
 	}
 	raw, err := r.costlyNetwork.dial(ctx, network, addr)
-	if err != nil {
-		return nil, err
-	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if err != nil {
+		r.lastFailure = time.Now()
+		return nil, err
+	}
 	c := &lapsingConn{Conn: raw}
 	r.addrs, r.times, r.open = append(r.addrs, addr), append(r.times, time.Now()), append(r.open, c)
 	if r.dropAfter > 0 && slices.Contains(r.silent, addr) {
@@ -233,6 +236,43 @@ func TestHandshakeAfterABrokenStandbyIsAwaited(t *testing.T) {
 			t.Errorf("dialed %v, want no more than replacements for the two standbys", dialed)
 		}
 	})
+}
+
+// The client took a starting member's refusal for a broken connection. It made a second handshake
+// to find the cause, and then queued for a third, although its lease was among the oldest.
+func TestConnectionToAStartingMemberIsKept(t *testing.T) {
+	t.Parallel()
+	for name, ttl := range map[string]time.Duration{"with patience": holdfast.DefaultTTL, "without patience": 9 * time.Second} {
+		virtual.Run(t, name, func(t *testing.T) {
+			ca, network := tlstest.NewCA(t, "ours"), newDialRecorder(t)
+			all := startSecureCluster(t, ca)
+			client := newClient(t, endpoints(all), &Options{TTL: ttl, TLS: showing(t, ca, ca, tlstest.Certificate{}), Dialer: network.dial})
+			must[*holdfast.Grant](t)(client.Locker().Acquire(t.Context(), "held", holdfast.UntilClose()))
+			sleep.For(t.Context(), 2*time.Second)
+
+			network.reset(0, time.Hour)
+			for _, s := range all {
+				s.Shutdown(t)
+			}
+			// Without a quorum, a member is starting for five seconds.
+			var starting sync.WaitGroup
+			defer starting.Wait()
+			starting.Go(func() { all[0].Restart(t) })
+			network.reset(0, 0)
+			sleep.For(t.Context(), 3900*time.Millisecond)
+			dialed, times := network.dialed()
+			if len(dialed) != 1 {
+				t.Fatalf("dialed %v, want one connection", dialed)
+			}
+			network.mu.Lock()
+			if triedOthers := network.lastFailure.After(times[0]); triedOthers != (ttl < holdfast.DefaultTTL) {
+				t.Errorf("the client went on to other members: %v", triedOthers)
+			}
+			network.mu.Unlock()
+			all[1].Restart(t)
+			must[*holdfast.Grant](t)(client.Locker().Acquire(t.Context(), "other", holdfast.UntilClose()))
+		})
+	}
 }
 
 // A proxy in front of a dead member may accept each connection and close it a little later. The

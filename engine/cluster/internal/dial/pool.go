@@ -143,21 +143,28 @@ func (p *pool) reach(ctx context.Context, r route, a *attempt, creds Credentials
 		switch {
 		case context.Cause(ctx) == context.Canceled:
 			return nil, nil, ctx.Err()
-		case err == nil, kept.incarnation.Load() == nil && Answered(err): // or still starting
+		case err == nil, kept.incarnation.Load() == nil && (Answered(err) || isStarting(err)):
 			l = kept
 		default:
 			kept.Drain(p.ctx)
 		}
 	}
 	if l == nil {
-		c, err := Connect(ctx, r.endpoint, p.charging(r, a, creds.TLS != nil), creds)
-		if err != nil {
+		var c *Conn
+		if c, err = open(ctx, r.endpoint, p.charging(r, a, creds.TLS != nil), creds); c == nil {
 			return nil, nil, err
 		}
 		c.resolved = r.addr
 		l, got = c.link, c.status
 	}
-	err = p.dialer.service.check(r.endpoint, got)
+	// After a restart of all members the others are starting too, and each would cost a handshake.
+	for creds.TLS != nil && isStarting(err) && time.Since(a.began) < min(p.dialer.Patience(), ShortPatience) {
+		sleep.For(ctx, maxTurn/4)
+		got, err = l.getStatus(ctx)
+	}
+	if err == nil || Answered(err) {
+		err = p.dialer.service.check(r.endpoint, got)
+	}
 	l.refused.Store(err != nil)
 	if err != nil && got != nil {
 		l.Close() // a server without a status is starting, and may yet be of use
