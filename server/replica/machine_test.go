@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/cryptotest"
 
 	"github.com/cockroachdb/datadriven"
 	"go.etcd.io/raft/v3/raftpb"
@@ -346,6 +347,7 @@ func TestRandomWorlds(t *testing.T) {
 		seed := rand.Uint64()
 		t.Run(fmt.Sprint(world), func(t *testing.T) {
 			t.Logf("seed %d", seed)
+			cryptotest.SetGlobalRandom(t, seed) // Raft's election timeouts
 			a, u := runWorld(t, rand.New(rand.NewPCG(seed, 0)))
 			acked, unknown = acked+a, unknown+u
 		})

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/cryptotest"
 
 	"holdfast/server/core"
 )
@@ -15,21 +16,27 @@ import (
 // that was acknowledged is missing.
 func TestRandomMembership(t *testing.T) {
 	var sum tally
-	for world := range 30 {
+	// Some events are rare, so 30 random worlds do not always have enough of them.
+	for world := 0; world < 30 || sum.tooQuiet() && world < 300; world++ {
 		seed := rand.Uint64()
 		t.Run(fmt.Sprint(world), func(t *testing.T) {
 			t.Logf("seed %d", seed)
+			cryptotest.SetGlobalRandom(t, seed) // Raft's election timeouts
 			memberWorld(t, rand.New(rand.NewPCG(seed, 0)), &sum)
 		})
 	}
 	t.Logf("%+v", sum)
-	if sum.acked < 500 || sum.joined < 10 || sum.promoted < 2 || sum.removed < 10 || sum.leaders < 2 || sum.lagging < 5 || sum.pending < 5 {
+	if sum.tooQuiet() {
 		t.Errorf("%+v: the worlds are too quiet", sum)
 	}
 }
 
 // tally counts what happened in worlds.
 type tally struct{ acked, joined, promoted, removed, leaders, lagging, pending int }
+
+func (t tally) tooQuiet() bool {
+	return t.acked < 500 || t.joined < 10 || t.promoted < 2 || t.removed < 10 || t.leaders < 2 || t.lagging < 5 || t.pending < 5
+}
 
 func memberWorld(t *testing.T, rng *rand.Rand, sum *tally) {
 	r := newRig(t, 3)
