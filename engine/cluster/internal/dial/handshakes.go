@@ -82,9 +82,12 @@ func (s *Search) patienceLeft() time.Duration {
 	return max(patience-time.Since(s.began), min(patience, ShortPatience)-time.Since(s.firstHandshake), 0)
 }
 
+// connectedToAny reports whether the client has kept a connection to one of its servers.
+func (d *Dialer) connectedToAny() bool { return slices.ContainsFunc(d.servers(), d.pool.connected) }
+
 // awaitHandshake waits while a round would try no server, and reports whether it has waited.
 func (s *Search) awaitHandshake(ctx context.Context) (waited bool) {
-	if slices.ContainsFunc(s.dialer.servers(), s.dialer.pool.connected) {
+	if s.dialer.connectedToAny() {
 		return false
 	}
 	awaited, began := s.dialer.pool.handshakes(), time.Now()

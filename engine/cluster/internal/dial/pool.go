@@ -217,7 +217,9 @@ func (p *pool) settle(ctx context.Context, s *slot, a *attempt) {
 		s.link.Drain(p.ctx)
 	}
 	s.link = a.link
-	s.cancelPending()
+	if a.err == nil { // behind a balancer, another attempt may reach a member that can serve
+		s.cancelPending()
+	}
 }
 
 func (s *slot) cancelPending() {

@@ -79,7 +79,7 @@ func (s *Search) Connect(ctx context.Context, failed func(err error, misconfigur
 	leader, began := s.leader, time.Now()
 	if s.refusals == 0 {
 		s.began, s.firstHandshake = began, time.Time{}
-		if s.served && s.dialer.TLS() != nil && s.dialer.Patience() > 0 {
+		if s.served && s.dialer.TLS() != nil && s.dialer.Patience() > 0 && !s.dialer.connectedToAny() {
 			// Otherwise all clients would queue for a handshake at the former leader.
 			s.next = rand.IntN(len(s.dialer.Endpoints))
 		}
