@@ -52,7 +52,7 @@ import os, socket, struct, sys, time
 s = socket.create_connection((os.environ["MYSQL_HOST"], int(os.environ["MYSQL_TCP_PORT"])))
 s.recv(999)
 s.sendall(b"\x20\0\0\1" + struct.pack("<IIB23x", 0x88a00, 1 << 24, 45) + bytes.fromhex(sys.argv[1]))
-print("stalled", flush=True)
+print("request sent", flush=True)
 time.sleep(600)' `
 
 // MySQL waits forever for a TLS handshake, and an ordinary user may not kill a login.
@@ -62,7 +62,7 @@ func TestMySQLStalledLogin(t *testing.T) {
 		t.Parallel()
 		s := flavors[0].newShop(t)
 		old, revoke := s.stubborn(stalledLogin+handshake, "--fence=MYSQL_HOST")
-		old.awaitText("stalled")
+		old.awaitText("request sent")
 		revoke()
 		return s.client("true", flags...)
 	}
