@@ -1,0 +1,132 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"holdfast"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/driver"
+	"holdfast/engine/cluster"
+	"holdfast/internal/foreign"
+	"holdfast/internal/pgsetup"
+	"holdfast/internal/sleep"
+)
+
+const (
+	// runsSearched is how many of a lock's newest runs an engine is asked for.
+	runsSearched = 8
+	// cancelPause spaces the attempts that wait for a cancellation to take effect.
+	cancelPause = 100 * time.Millisecond
+)
+
+// engineService is another lock system.
+type engineService struct{ system *foreign.System }
+
+func (s engineService) Traits() Traits {
+	return Traits{Name: s.system.Name, Fenced: s.system.Fenced, InDatabase: s.system.KeepsRuns}
+}
+
+func (s engineService) Unreachable(err error) error { return remote.EngineError(s.system, err) }
+
+func (s engineService) Connect(ctx context.Context, settings Settings) (_ *Conn, retry bool, _ error) {
+	o := settings.Session
+	o.Logger = slog.New(slog.DiscardHandler)
+	if settings.Warn != nil {
+		o.Logger = slog.New(foreign.SettingsWarnings(settings.Warn))
+	}
+	line, err := s.system.Open(ctx, &o)
+	if errors.Is(err, pgsetup.ErrRestoring) {
+		return nil, false, exit.WithCode(exit.Conflict, err)
+	} else if err != nil {
+		err = s.Unreachable(err)
+		return nil, exit.Code(err) == exit.Unreachable, err
+	}
+	c := engineConn{line}
+	conn := &Conn{Locks: c, Fenced: line.Fenced, Efficiency: line.Efficiency}
+	if line.Runs != nil {
+		conn.Runs = c
+	}
+	return conn, false, nil
+}
+
+type engineConn struct{ line *foreign.Line }
+
+func (c engineConn) Close() { _ = c.line.Close(context.Background()) }
+
+func (c engineConn) Acquire(ctx context.Context, r Request) (Lock, error) {
+	wait, cancel := r.limit(ctx)
+	defer cancel()
+	lock, err := c.attempt(wait, r)
+	if err != nil && expired(wait) {
+		return c.finalAttempt(ctx, r)
+	}
+	return lock, err
+}
+
+func (c engineConn) attempt(ctx context.Context, r Request) (lock Lock, err error) {
+	switch {
+	case c.line.Fenced != nil && r.Try:
+		lock, err = c.line.Fenced.TryAcquire(ctx, r.Name, r.options()...)
+	case c.line.Fenced != nil:
+		lock, err = c.line.Fenced.Acquire(ctx, r.Name, r.options()...)
+	case r.Try:
+		lock, err = c.line.Efficiency.TryAcquire(ctx, r.Name)
+	default:
+		lock, err = c.line.Efficiency.Acquire(ctx, r.Name, holdfast.Queued(r.Queued))
+	}
+	if err != nil {
+		return nil, err // no nil pointer in the interface
+	}
+	return lock, nil
+}
+
+// finalAttempt ends an expired wait. An engine names the holder only in reply to an attempt,
+// which may also succeed.
+func (c engineConn) finalAttempt(ctx context.Context, r Request) (Lock, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*holdfast.DefaultOpenTimeout)
+	defer cancel()
+	r.Try = true
+	for {
+		lock, err := c.attempt(ctx, r)
+		switch {
+		case errors.Is(err, holdfast.ErrHeldByYou): // the request that waited is not canceled yet
+			sleep.For(ctx, cancelPause)
+		case errors.Is(err, holdfast.ErrBusy):
+			return nil, &Timeout{Cause: err, Holder: describeHolder(err)}
+		default:
+			return lock, err
+		}
+	}
+}
+
+// describeHolder describes the holder that an engine's error names.
+func describeHolder(err error) string {
+	e, ok := errors.AsType[*driver.Error](err)
+	switch {
+	case !ok:
+		return exit.Message(err)
+	case e.Holder == nil:
+		return e.Error()
+	}
+	h := e.Holder
+	return holderText(output.HolderText(h.Label, h.Host, "session "+h.Session), h.Held, h.GrantNumber, e.Waiters)
+}
+
+func (engineConn) Inspect(context.Context, string) (*cluster.Lock, error) { return nil, errNeedsServer }
+
+func (c engineConn) Newest(ctx context.Context, name string) ([]cluster.Run, error) {
+	return c.line.Runs.Newest(ctx, name, runsSearched)
+}
+
+func (engineConn) Declare(context.Context, string, cluster.Schedule) (*cluster.Job, error) {
+	return nil, errNeedsServer
+}
+
+func (engineConn) ReportStartFailure(context.Context, string, cluster.StartFailure) error {
+	return errNeedsServer
+}

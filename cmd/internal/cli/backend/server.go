@@ -1,0 +1,111 @@
+package backend
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"time"
+
+	"holdfast"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/render"
+	"holdfast/engine/cluster"
+)
+
+// LookupTimeout bounds a call whose answer only improves a message.
+const LookupTimeout = 2 * time.Second
+
+// serverService is a cluster of Holdfast servers.
+type serverService struct{ target Target }
+
+func (serverService) Traits() Traits { return Traits{Name: "Holdfast", Fenced: true, Signs: true} }
+
+func (s serverService) Unreachable(err error) error { return remote.Unreachable(s.target.Servers, err) }
+
+func (s serverService) Connect(ctx context.Context, settings Settings) (_ *Conn, retry bool, _ error) {
+	o := settings.Session
+	start := time.Now()
+	client, err := cluster.Dial(ctx, s.target.Servers, &cluster.Options{
+		TTL: o.TTL, Margin: o.Margin, KeepaliveInterval: o.KeepaliveInterval, CallTimeout: o.CallTimeout,
+		Label: o.Label, Host: o.Host, OnPulse: o.OnPulse,
+		AuthTokenNow: s.target.AuthToken, ServiceDomain: s.target.Domain, TLSNow: s.target.TLS,
+		OpenTimeout: settings.DialTimeout, Dialer: settings.Dial, Resolver: net.DefaultResolver,
+	})
+	if err != nil {
+		// Dial fails before its timeout only if the settings rule out every server.
+		return nil, time.Since(start) >= holdfast.DefaultOpenTimeout, s.Unreachable(err)
+	}
+	c := serverConn{client}
+	return &Conn{Locks: c, Runs: c, Fenced: client.Locker(), Efficiency: client.Locker().Efficiency(), Server: client}, false, nil
+}
+
+type serverConn struct{ client *cluster.Client }
+
+func (c serverConn) Close() { remote.Close(c.client) }
+
+func (c serverConn) Acquire(ctx context.Context, r Request) (Lock, error) {
+	wait, cancel := r.limit(ctx)
+	defer cancel()
+	grant, err := c.client.Acquire(wait, r.Name, r.AcquireOptions, r.options()...)
+	switch {
+	case err == nil:
+		return grant, nil
+	case expired(wait):
+		return nil, c.timeout(ctx, r.Name, err)
+	}
+	return nil, err
+}
+
+func (c serverConn) timeout(ctx context.Context, name string, cause error) *Timeout {
+	ctx, cancel := context.WithTimeout(ctx, LookupTimeout)
+	defer cancel()
+	t := &Timeout{Cause: cause}
+	l, err := c.Inspect(ctx, name)
+	if err == nil {
+		t.Holder = HeldBy(l)
+	} else if !remote.IsNotFound(err) {
+		t.Lookup = err
+	}
+	return t
+}
+
+// HeldBy describes the first holder of a lock, or returns "" if it has none.
+func HeldBy(l *cluster.Lock) string {
+	if len(l.Holders) == 0 {
+		return ""
+	}
+	h := l.Holders[0]
+	return holderText(render.HolderName(h), h.Held, h.Grant, l.Waiters)
+}
+
+func holderText(name string, held time.Duration, grant uint64, waiters int) string {
+	return fmt.Sprintf("it is held by %s for %v (grant %d), %d waiting", name, held.Round(time.Millisecond), grant, waiters)
+}
+
+func (c serverConn) Inspect(ctx context.Context, name string) (*cluster.Lock, error) {
+	return c.client.Get(ctx, name, cluster.GetOptions{QueueLimit: 1})
+}
+
+func (c serverConn) Newest(ctx context.Context, name string) ([]cluster.Run, error) {
+	l, err := c.Inspect(ctx, name)
+	if remote.IsNotFound(err) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return l.Runs, nil
+}
+
+func (c serverConn) Declare(ctx context.Context, name string, s cluster.Schedule) (*cluster.Job, error) {
+	// Reading comes first, because it needs fewer rights and writes nothing to the log.
+	for job, err := range c.client.Jobs(ctx, cluster.JobFilter{Name: name}) {
+		if err != nil || job.Schedule != nil || job.Retired {
+			return job, err
+		}
+	}
+	return c.client.EnsureJob(ctx, name, s, remote.OperatorName())
+}
+
+func (c serverConn) ReportStartFailure(ctx context.Context, name string, f cluster.StartFailure) error {
+	return c.client.ReportStartFailure(ctx, name, f)
+}
