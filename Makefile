@@ -216,11 +216,11 @@ check-sources:
 	@internal/tools/require 'make check (scripts)' shellcheck=shellcheck
 	shellcheck .ci/run internal/tools/api-docs deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/release/packagetest/{run,guest,arm64} internal/testkit/mariatest/mysqld internal/tools/require-* $(CLIENT_SCRIPTS)
 	cd clients/python && '$(VENV)/mypy' --strict --cache-dir /dev/null && '$(VENV)/flake8' && PYTHONPATH=src '$(VENV)/lint-imports' --no-cache
-	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null examples/python clients/conformance/adapters clients/commandtest/testdata clients/ormtest/python bench/clients internal/compat/clients
+	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null examples/python clients/conformance/adapters cmd/internal/commandtest/testdata clients/ormtest/python bench/clients internal/compat/clients
 	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null bench/fleet
 	'$(VENV)/flake8' --max-line-length 88 clients/conformance clients/ormtest/python clients/recipetest/dynamodb.py bench/clients bench/fleet examples/python internal/compat/clients
 	'$(VENV)/mypy' --strict --ignore-missing-imports --cache-dir /dev/null clients/recipetest/dynamodb.py
-	'$(VENV)/flake8' --max-line-length 88 clients/commandtest
+	'$(VENV)/flake8' --max-line-length 88 cmd/internal/commandtest
 	'$(VENV)/mypy' --strict --cache-dir /dev/null $(ETCD_CLIENTS)/client.py
 	'$(VENV)/flake8' --max-line-length 88 $(ETCD_CLIENTS)/client.py
 	@internal/tools/require 'make check (Java)' $(JAVA_NEEDS)
@@ -288,9 +288,9 @@ bench-relay: bench-runner ## measure psql with and without run --fence (6 minute
 test-fence: deps ## test run --fence with eight programs on Debian's PostgreSQL and on 18, and in 1,000 takeovers on each database
 	GOBIN='$(CURDIR)/bin' $(GO) install -tags postgres github.com/golang-migrate/migrate/v4/cmd/migrate@v4.19.1
 	@internal/tools/require-conda --prefix postgresql18 initdb=postgresql=18
-	$(INTEGRATION) -count 1 ./clients/commandtest -migrate '$(CURDIR)/bin/migrate'
-	PATH="$(CURDIR)/bin/postgresql18/bin:$$PATH" $(INTEGRATION) -count 1 ./clients/commandtest -migrate '$(CURDIR)/bin/migrate'
-	$(INTEGRATION) -count 1 -timeout 1h -run '^TestMySQLRacingTakeovers$$' ./clients/commandtest -mysql-takeovers 1000
+	$(INTEGRATION) -count 1 ./cmd/internal/commandtest -migrate '$(CURDIR)/bin/migrate'
+	PATH="$(CURDIR)/bin/postgresql18/bin:$$PATH" $(INTEGRATION) -count 1 ./cmd/internal/commandtest -migrate '$(CURDIR)/bin/migrate'
+	$(INTEGRATION) -count 1 -timeout 1h -run '^TestMySQLRacingTakeovers$$' ./cmd/internal/commandtest -mysql-takeovers 1000
 	$(INTEGRATION) -count 1 -parallel 8 -run '^TestSuccessorsFenceACommand$$' ./internal/compat -command-takeovers 126
 
 bench-gates: ## measure writes with and without each gate (30 seconds)

@@ -31,13 +31,13 @@ var (
 	// The race detector makes a test about five times slower. It is left out for the state
 	// machines, and by default for the tests that drive whole programs and for the adaptors.
 	programs = group{
-		"adaptor", "bench", "chaos", "clients", "cmd/holdfast", "cmd/internal/cli/prune", "cmd/internal/cli/remote", "deploy", "examples", "internal/compat",
+		"adaptor", "bench", "chaos", "clients", "cmd/holdfast", "cmd/internal/cli/prune", "cmd/internal/cli/remote", "cmd/internal/commandtest", "deploy", "examples", "internal/compat",
 		"internal/foreign", "internal/release", "lab", "server/internal/progresstest",
 	}
 	// make check runs these.
 	checks = group{"internal/tidy", "internal/tools/sourcecheck"}
 	// startFirst has the slowest packages, so that a phase does not end with one of them alone.
-	startFirst = group{"cmd/holdfast", "internal/release", "clients", "internal/compat", "sim", "lab", "gate/sqlgate", "engine", "server"}
+	startFirst = group{"cmd/holdfast", "cmd/internal/commandtest", "internal/release", "clients", "internal/compat", "sim", "lab", "gate/sqlgate", "engine", "server"}
 )
 
 // plan sorts work into phases.

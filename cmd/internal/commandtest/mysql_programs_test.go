@@ -18,7 +18,7 @@ import (
 
 // installDrivers provides the Python drivers that only these tests use.
 var installDrivers = sync.OnceValue(func() error {
-	out, err := exec.Command(python, "-m", "pip", "install", "--quiet", "--no-deps", "--target", "../../bin/mysql-drivers", "--requirement", "testdata/mysql-drivers.txt").CombinedOutput()
+	out, err := exec.Command(python, "-m", "pip", "install", "--quiet", "--no-deps", "--target", "../../../bin/mysql-drivers", "--requirement", "testdata/mysql-drivers.txt").CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("pip: %w\n%s", err, out)
 	}
@@ -28,7 +28,7 @@ var installDrivers = sync.OnceValue(func() error {
 func (s *mysqlShop) useDriver(driver string) {
 	if driver != "mysqlclient" {
 		check(s.t, installDrivers())
-		s.setenv("PYTHONPATH=../../../bin/mysql-drivers")
+		s.setenv("PYTHONPATH=../../../../bin/mysql-drivers")
 	}
 }
 
@@ -57,7 +57,7 @@ func TestMySQLProgramsBehaveAsDirectly(t *testing.T) {
 			s.useFlyway()
 			s.keepGateApart()
 		}},
-		{name: "Knex", rows: "1", variable: "DATABASE_URL", script: `NODE_PATH=../../ormtest/node/node_modules node knex.cjs`, prepare: func(s *mysqlShop) {
+		{name: "Knex", rows: "1", variable: "DATABASE_URL", script: `NODE_PATH=../../../../clients/ormtest/node/node_modules node knex.cjs`, prepare: func(s *mysqlShop) {
 			address, _, _ := strings.Cut(s.url("mysql"), "?")
 			s.setenv("DATABASE_URL=" + address + `?ssl={"rejectUnauthorized":false}`)
 		}},
@@ -192,7 +192,7 @@ func TestArmWarnsOfADatabaseWithoutGuards(t *testing.T) {
 }
 
 func TestMySQLPage(t *testing.T) {
-	page, err := os.ReadFile("../../docs/guides/fence-a-command.md")
+	page, err := os.ReadFile("../../../docs/guides/fence-a-command.md")
 	check(t, err)
 	line := regexp.MustCompile(`(?m)^holdfast run billing --fence MYSQL_HOST.*`).FindString(string(page))
 	onBoth(t, func(s *mysqlShop) {

@@ -27,9 +27,9 @@ psql -X -c 'SELECT sum(id) FROM a JOIN b USING (id)' -c '\d a'`},
 		{name: "Django", variable: "PGHOST", script: djangoMigrate, rows: "1"},
 		{name: "Alembic", scheme: "postgresql+psycopg", script: `"$PYTHON" -m alembic upgrade head; "$PYTHON" -m alembic current`, rows: "1"},
 		{name: "asyncpg", scheme: "postgresql", script: `"$PYTHON" pool.py`, rows: "1000"},
-		{name: "Knex", script: `NODE_PATH=../../ormtest/node/node_modules node knex.cjs`, rows: "1"},
+		{name: "Knex", script: `NODE_PATH=../../../../clients/ormtest/node/node_modules node knex.cjs`, rows: "1"},
 		{name: "JDBC", scheme: "jdbc:postgresql", rows: "100",
-			script: `java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -cp ../../java/ormtest/target/runner/postgresql*.jar Batch.java`},
+			script: `java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -cp ../../../../clients/java/ormtest/target/runner/postgresql*.jar Batch.java`},
 	}
 	if *migrate != "" {
 		programs = append(programs, program{name: "golang-migrate", rows: "1", script: `

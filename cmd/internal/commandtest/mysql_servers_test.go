@@ -115,7 +115,7 @@ func newMySQLShop(t testing.TB, server *mariatest.Server) *mysqlShop {
 	s.exec(fmt.Sprintf(`CREATE USER %[1]s IDENTIFIED BY "%[2]s" REQUIRE SSL; GRANT ALL ON %[3]s.* TO %[1]s; CREATE TABLE item (id int)`, s.name, password, s.database))
 	s.env = []string{
 		"HOLDFAST_SERVER=" + servers, "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH"), "DATABASE_URL=" + s.url("mysql"), "HOLDFAST_DSN=" + s.url("mysql"),
-		"PYTHON=" + python, "PYTHONPATH=../../python/src", "PYTHONDONTWRITEBYTECODE=1", "SCRATCH=" + t.TempDir(), "CA=" + mysqlCertificates + "/ca.pem",
+		"PYTHON=" + python, "PYTHONPATH=../../../../clients/python/src", "PYTHONDONTWRITEBYTECODE=1", "SCRATCH=" + t.TempDir(), "CA=" + mysqlCertificates + "/ca.pem",
 		"MYSQL_HOST=127.0.0.1", fmt.Sprint("MYSQL_TCP_PORT=", server.Port()), "MYSQL_USER=" + s.name, "MYSQL_PWD=" + password, "MYSQL_DATABASE=" + s.database,
 	}
 	return s

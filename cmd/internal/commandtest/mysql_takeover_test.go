@@ -99,7 +99,7 @@ func TestMySQLLeavingNamesANewerToken(t *testing.T) {
 }
 
 func TestMySQLPageMovesTheGate(t *testing.T) {
-	page, err := os.ReadFile("../../docs/gates/mysql.md")
+	page, err := os.ReadFile("../../../docs/gates/mysql.md")
 	check(t, err)
 	script := regexp.MustCompile(`(?s)mysql -N shop.*?\| mysql shop`).FindString(string(page))
 	onBoth(t, func(s *mysqlShop) {

@@ -18,7 +18,7 @@ const exampleURL = "postgres://app:secret@db.example.com/shop"
 // pageBlock returns the first code block of a page that contains marker.
 func pageBlock(t *testing.T, page, marker string) string {
 	t.Helper()
-	text, err := os.ReadFile("../../" + page)
+	text, err := os.ReadFile("../../../" + page)
 	check(t, err)
 	for _, m := range regexp.MustCompile("(?ms)^```\\w*\n(.*?)^```$").FindAllStringSubmatch(string(text), -1) {
 		if strings.Contains(m[1], marker) {

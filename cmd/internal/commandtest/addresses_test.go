@@ -50,7 +50,7 @@ holdfast run x --ttl 5m --fence URL --arm "postgres=$URL" -- sh -c 'holdfast gat
 }
 
 // node connects with node-postgres, which verifies the server for sslmode=require.
-const node = `NODE_PATH=../../ormtest/node/node_modules node --no-warnings -e '
+const node = `NODE_PATH=../../../../clients/ormtest/node/node_modules node --no-warnings -e '
 const client = new (require("pg").Client)(process.env.DATABASE_URL);
 client.connect().then(() => client.end()).catch(e => { console.error(e.code); process.exit(3) })'`
 
@@ -96,7 +96,7 @@ func TestCertificateWithOnlyACommonName(t *testing.T) {
 
 func TestPageHasARecipeForSeparateVariables(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/guides/fence-a-command.md")
+	page, err := os.ReadFile("../../../docs/guides/fence-a-command.md")
 	check(t, err)
 	recipe := regexp.MustCompile(`(?s)PGHOST=\$DB_HOST.*?\./migrate'`).Find(page)
 	s := newShop(t)
