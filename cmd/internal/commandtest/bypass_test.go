@@ -13,23 +13,28 @@ import (
 
 const pastTheRelay = "past the relay"
 
+// routes are the ways to a shop. Only over plain TCP does the server name a client's port.
+var routes = map[string]func(*shop) string{
+	"TCP":    func(s *shop) string { return s.url("postgres") },
+	"socket": func(s *shop) string { return postgres.DSN(s.name) + "&user=" + s.name },
+	"NAT": func(s *shop) string {
+		u, _ := url.Parse(s.url("postgres"))
+		proxy, _ := url.Parse("//" + drivertest.NewProxy(s.t, fmt.Sprint("127.0.0.1:", postgres.Port())).Addr())
+		u.Host = "localhost:" + proxy.Port()
+		return u.String()
+	},
+}
+
+// slowLogin is the start of a script that connects to a port, and sends nothing for a while.
+const slowLogin = `"$PYTHON" -c 'import socket, sys, time; s = socket.create_connection(("127.0.0.1", sys.argv[1])); time.sleep(2)' `
+
 // The Makefile's include overrides the variable. Directly, as in the control, the backfill completes.
 func TestMakefileThatReloadsTheAddress(t *testing.T) {
+	t.Parallel()
 	const backfill = "INSERT INTO item SELECT 1 FROM pg_advisory_xact_lock_shared(1)"
-	for name, address := range map[string]func(*shop) string{
-		"TCP":    func(s *shop) string { return s.url("postgres") },
-		"socket": func(s *shop) string { return postgres.DSN(s.name) + "&user=" + s.name },
-		"NAT": func(s *shop) string {
-			u, _ := url.Parse(s.url("postgres"))
-			proxy, _ := url.Parse("//" + drivertest.NewProxy(s.t, fmt.Sprint("127.0.0.1:", postgres.Port())).Addr())
-			u.Host = "localhost:" + proxy.Port()
-			return u.String()
-		},
-	} {
+	for name, address := range routes {
 		t.Run(name, func(t *testing.T) {
-			if name == "TCP" { // in the others, sessions of parallel tests would leave the database uncertain
-				t.Parallel()
-			}
+			t.Parallel()
 			s := newShop(t)
 			s.setenv("DATABASE_URL=" + address(s))
 			s.sh(`cd "$SCRATCH"; echo "DATABASE_URL=$DATABASE_URL" >.env; printf 'include .env\nall:\n\t@psql "$(DATABASE_URL)" -Xqc "` + backfill + `"\n' >Makefile`).expect(0)
@@ -37,6 +42,10 @@ func TestMakefileThatReloadsTheAddress(t *testing.T) {
 			s.sh(build).expect(0)
 			s.lacksWarning(s.fenced(build + " -e"))
 
+			if name != "TCP" {
+				s.fenced(`psql "$(cut -d= -f2- "$SCRATCH/.env")" -Xc 'SELECT pg_sleep(3)'`).expect(0, pastTheRelay, "nothing connected through the relay")
+				return
+			}
 			release := s.hold("SELECT pg_advisory_xact_lock(1)")
 			t.Log(s.fenced(query+"-c SELECT;"+build).expect(1, pastTheRelay, ".env", `"psql"`))
 			testwait.Until(t, "the end of the statement", func() bool {
@@ -73,4 +82,45 @@ func TestReplicationConnectionIsLeftAlone(t *testing.T) {
 	s.signal("go")
 	job.expect(0)
 	s.awaitSession("wait_event = 'PgSleep'")
+}
+
+// The watch took the only new session of the fenced database for the job's, and ended it.
+func TestAnotherClientIsNotBlamed(t *testing.T) {
+	t.Parallel()
+	for name, address := range routes {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, other := newShop(t), newShop(t)
+			fenced := address(s)
+			s.setenv("DATABASE_URL="+fenced, "WEB="+fenced)
+			if name == "TCP" { // the server hides the port of another role
+				s.setenv("WEB=" + other.url("postgres") + "&dbname=" + s.name)
+			}
+			u, _ := url.Parse(fenced)
+			script := slowLogin + u.Port()
+			if name == "socket" {
+				script = `"$PYTHON" -c 'import socket, sys, time; s = socket.socket(socket.AF_UNIX); s.connect(sys.argv[1]); time.sleep(2)' ` +
+					s.query("SELECT current_setting('unix_socket_directories') || '/.s.PGSQL.' || current_setting('port')")
+			}
+			job := s.fenced(`echo started;` + awaitFile("go") + script)
+			job.awaitText("started")
+			s.sh(`exec psql "$WEB" -Xc 'SELECT pg_sleep(3600)'`)
+			s.awaitSession("wait_event = 'PgSleep'")
+			s.signal("go")
+			job.expect(0)
+			s.awaitSession("wait_event = 'PgSleep'")
+		})
+	}
+}
+
+// The watch stopped a command for a report that it read with a read-only role.
+func TestAnotherRoleIsStoppedOnlyIfItWrites(t *testing.T) {
+	t.Parallel()
+	s, other := newShop(t), newShop(t)
+	s.exec("GRANT pg_read_all_stats TO " + s.name + "; GRANT SELECT, INSERT ON item TO " + other.name)
+	s.setenv("REPORTS=" + other.url("postgres") + "&dbname=" + s.name)
+	const direct = query + `-c 'INSERT INTO item VALUES (1)'; psql "$REPORTS" -Xc `
+	s.fenced(direct+`'CREATE TEMP TABLE report AS TABLE item; SELECT pg_sleep(3)'`).expect(0, pastTheRelay)
+	s.fenced(direct+`'SELECT pg_sleep(1); INSERT INTO item VALUES (9); SELECT pg_sleep(3600)'`).expect(1, pastTheRelay)
+	s.want("SELECT sum(id) FROM item", "2")
 }

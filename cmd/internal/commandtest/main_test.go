@@ -26,6 +26,8 @@ import (
 
 var migrate = flag.String("migrate", "", "also test this executable of golang-migrate")
 
+var release = flag.String("holdfast", "", "test this executable, such as a release, instead of building one; its name must be holdfast")
+
 const password, encodedPassword = "hunter2 /@'", "hunter2%20%2F%40%27"
 
 // What all tests share.
@@ -35,6 +37,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
+	flag.Parse()
 	if err := runTests(m); err != nil {
 		log.Fatal(err)
 	}
@@ -49,7 +52,11 @@ func runTests(m *testing.M) error {
 	if python, err = venv.Python(); err != nil {
 		return err
 	}
-	if binary, err = testbin.Build(dir, testbin.HoldfastPackage); err != nil {
+	binary = *release
+	if binary == "" {
+		binary, err = testbin.Build(dir, testbin.HoldfastPackage)
+	}
+	if err != nil {
 		return err
 	}
 	service, err := localcluster.Start(context.Background(), localcluster.Config{Size: 1, Dir: dir, Command: []string{binary, "serve"}})

@@ -27,11 +27,37 @@ func TestMySQLDirectConnections(t *testing.T) {
 			s.exec("ALTER USER " + s.name + " REQUIRE NONE; GRANT ALL ON " + other.database + ".* TO " + s.name)
 			s.client(`MYSQL_DATABASE=` + other.database + `;` + mysql + direct + ` -e 'DO SLEEP(1)'`).expect(0)
 
+			if route != "TCP" {
+				s.client(mysql+direct+` -e 'DO SLEEP(3)'`).expect(0, pastTheRelay, "nothing connected through the relay")
+
+				// The watch cannot see the job's session, and blamed the web application's.
+				s.exec("ALTER USER " + other.name + " REQUIRE NONE")
+				job := s.client(`echo started;` + awaitFile("go") + `MYSQL_USER=` + other.name + ` MYSQL_DATABASE=` + other.database + `;` + mysql + direct + ` -e 'DO SLEEP(2)'`)
+				job.awaitText("started")
+				s.sh(`exec ` + mysql + direct + ` -e 'DO SLEEP(3600)'`)
+				s.awaitSession("info = 'DO SLEEP(3600)'")
+				s.signal("go")
+				job.expect(0)
+				s.awaitSession("info = 'DO SLEEP(3600)'")
+				continue
+			}
 			insert, release := s.brake()
 			t.Log(s.client(mysql+`-e 'DO 0';`+mysql+direct+` -e "`+insert+`"`).expect(1, pastTheRelay, ".env"))
 			testwait.Until(t, "the end of the statement", func() bool { return s.sessions("info LIKE 'INSERT INTO item%'") == "0" })
 			release()
 			s.want("SELECT COUNT(*) FROM item", "0")
 		}
+	})
+}
+
+// The watch stopped a command for a report that it read as another user.
+func TestMySQLAnotherUserIsStoppedOnlyIfItWrites(t *testing.T) {
+	eachFlavor(t, func(t *testing.T, f *flavor) {
+		s, other := f.newShop(t), f.newShop(t)
+		s.exec("GRANT PROCESS ON *.* TO " + s.name + "; GRANT SELECT, INSERT ON " + s.database + ".* TO " + other.name)
+		direct := fmt.Sprint(mysql, `-e 'INSERT INTO item VALUES (1)'; MYSQL_USER=`, other.name, ";", mysql, "-P", s.server.Port())
+		s.client(direct+` -e 'SELECT SLEEP(3) FROM item'`).expect(0, pastTheRelay)
+		s.client(`(echo 'BEGIN; INSERT INTO item VALUES (9);'; sleep 3600) | (`+direct+`)`).expect(1, pastTheRelay)
+		s.want("SELECT SUM(id) FROM item", "2")
 	})
 }

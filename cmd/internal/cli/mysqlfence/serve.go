@@ -36,7 +36,7 @@ func (r *run) isHeld() bool { return r.grant.Context().Err() == nil && r.Deadlin
 // Serve points c at a relay. Call finish when the command has ended.
 func (d *Database) Serve(c *supervise.Command, _ fence.Token, _ string) (finish func(*supervise.Result), err error) {
 	r := &run{Database: d, grant: c.Lease, firstID: d.recorder.socket.id, started: d.recorder.started}
-	r.BypassWatch = relay.BypassWatch{Variable: d.Variable, Warn: d.Report, Leads: r.leads, Find: r.findSessions, End: r.endSession}
+	r.BypassWatch = relay.BypassWatch{Variable: d.Variable, Warn: d.Report, Leads: r.leads, Find: r.findSession, End: r.endSession}
 	if err := r.listener.Start(r.handle, d.Report); err != nil {
 		return nil, err
 	}
@@ -138,39 +138,3 @@ func (r *run) open(ctx context.Context, program net.Conn) (database *greetedConn
 	})
 	return database, started, err
 }
-
-// candidates lists the sessions that are newer than the command, and may belong to a client with
-// a given port, which is 0 on a Unix socket. Behind NAT, the server sees another port than the
-// control connection has. Without PROCESS, it shows only this user's sessions.
-const candidates = `SELECT p.id, p.db, p.host LIKE '%%:%[1]d' FROM information_schema.PROCESSLIST p, information_schema.PROCESSLIST own
-WHERE own.id = CONNECTION_ID() AND p.id > %[2]d AND p.db IS NOT NULL
-AND IF(%[1]d = 0, p.host NOT LIKE '%%:%%', p.host LIKE IF(own.host LIKE '%%:%[3]d', '%%:%[1]d', '%%:%%'))`
-
-func (r *run) leads(ctx context.Context, c sockets.Connection) bool {
-	host, port, _ := net.SplitHostPort(r.config.Addr)
-	return c.Path != "" && c.Path == r.socketPath || fmt.Sprint(c.Remote.Port()) == port && relay.Reaches(ctx, host, c.Remote.Addr())
-}
-
-func (r *run) findSessions(_ context.Context, c sockets.Connection) (found relay.Candidates, err error) {
-	rec := &r.recorder
-	err = rec.do(func(ctx context.Context) error {
-		rows, err := rec.control.QueryContext(ctx, fmt.Sprintf(candidates, c.Local.Port(), r.firstID, rec.socket.LocalAddr().(*net.TCPAddr).Port))
-		if err != nil {
-			return err
-		}
-		defer rows.Close()
-		var id uint32
-		var database string
-		for rows.Next() && rows.Scan(&id, &database, &found.Exact) == nil {
-			if database != r.config.DBName {
-				found.Elsewhere++
-			} else if !rec.open[id] {
-				found.Here = append(found.Here, id)
-			}
-		}
-		return rows.Err()
-	})
-	return found, err
-}
-
-func (r *run) endSession(_ context.Context, id uint32) { r.recorder.end(r.started, id) }

@@ -108,7 +108,8 @@ func (d *Database) checkDirect(ctx context.Context) (firstUse bool, err error) {
 		return false, err
 	}
 	row := results[0].Rows[0]
-	d.translated = !strings.HasSuffix(conn.Conn().LocalAddr().String(), ":"+string(row[2]))
+	local := conn.Conn().LocalAddr()
+	d.translated = local.Network() == "tcp" && !strings.HasSuffix(local.String(), ":"+string(row[2]))
 	if !d.TrustProxy && string(row[0]) == "f" {
 		return false, errors.New("the address leads to a proxy or a pooler; add --trust-proxy if it keeps a session for each client, as RDS Proxy, Neon's direct addresses and session pooling do, and otherwise use an address without transaction pooling")
 	}

@@ -1,23 +1,19 @@
 package pgfence
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgtype"
 
 	"holdfast"
 	"holdfast/cmd/internal/cli/pgrelay"
 	"holdfast/cmd/internal/cli/relay"
 	"holdfast/cmd/internal/cli/remote"
-	"holdfast/cmd/internal/cli/sockets"
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/fence"
 	"holdfast/internal/pgsetup"
@@ -55,7 +51,7 @@ func (r *run) lost() error {
 func (d *Database) Serve(c *supervise.Command, token fence.Token, secret string) (finish func(*supervise.Result), err error) {
 	r := &run{Database: d, token: token, grant: c.Lease}
 	r.extendedTo.Store(new(time.Time))
-	r.BypassWatch = &relay.BypassWatch{Variable: d.Variable, Proxied: d.TrustProxy, Warn: d.Report, Leads: d.Target.Leads, Find: r.findSessions, End: r.endSession}
+	r.BypassWatch = &relay.BypassWatch{Variable: d.Variable, Warn: d.Report, Leads: d.Target.Leads, Find: r.findSession, End: r.endSession}
 	r.relay, err = pgrelay.Start(pgrelay.Config{Target: d.Target, Secret: secret, Report: d.Report, Join: r.admit, Lost: r.lost, Pooled: d.TrustProxy})
 	if err != nil {
 		return nil, err
@@ -166,26 +162,4 @@ func (r *run) endSessions() string {
 		return left + ": " + err.Error()
 	}
 	return outlived + "was ended"
-}
-
-// candidates lists the sessions, in this database and in others, that may belong to a client with
-// the port $1, which is -1 on a Unix socket. They are not in $2, and so are newer than the command.
-// The server hides the ports of other roles, and sees other ports if $3 says that there is NAT.
-const candidates = `WITH clients AS (SELECT * FROM pg_stat_activity WHERE pid <> ALL ($2::text::int[]) AND usename IS NOT NULL
-	AND application_name <> current_setting('application_name') AND (client_port IS NULL AND backend_type IS NULL OR client_port = $1 OR $3 AND client_port > 0 AND $1 > 0)),
-exact AS (SELECT * FROM clients WHERE client_port = $1 AND $1 > 0)
-SELECT coalesce(array_agg(pid) FILTER (WHERE datname = current_database()), '{}'), count(*) FILTER (WHERE datname IS DISTINCT FROM current_database()), EXISTS (TABLE exact)
-FROM (TABLE exact UNION ALL SELECT * FROM clients WHERE NOT EXISTS (TABLE exact)) AS found`
-
-// endBypass spares an index build, as eviction does.
-const endBypass = `SELECT pg_terminate_backend($1) WHERE $1 NOT IN (SELECT pid FROM pg_stat_progress_create_index WHERE command LIKE '%CONCURRENTLY')`
-
-func (r *run) findSessions(ctx context.Context, c sockets.Connection) (found relay.Candidates, err error) {
-	err = r.query(ctx, candidates, []any{cmp.Or(int(c.Local.Port()), -1), r.sessions, r.translated}, pgtype.NewMap().SQLScanner(&found.Here), &found.Elsewhere, &found.Exact)
-	found.Here = slices.DeleteFunc(found.Here, func(pid uint32) bool { return r.relay.Session(pid) != nil })
-	return found, err
-}
-
-func (r *run) endSession(ctx context.Context, pid uint32) {
-	_ = r.query(ctx, endBypass, []any{pid}, new(bool)) // it may have ended
 }

@@ -17,35 +17,43 @@ import (
 
 var errBypassed = errors.New("connected to the database past the relay, where it is not fenced")
 
-// Candidates are the sessions that a direct connection may have, apart from those of the relay.
-type Candidates struct {
-	Here      []uint32 // the IDs of those in the fenced database
-	Elsewhere int      // the number of those in other databases
-	Exact     bool     // the server has named the connection's port
+// A Session is what the server says about the client with a connection's address and port.
+type Session struct {
+	ID         uint32 // 0 if the server names no such client, or it has chosen no database yet
+	IsHere     bool   // it is in the fenced database
+	IsSameRole bool   // it has the role of the fenced address
+	HasWritten bool
 }
+
+const (
+	// maxDoubts limits the direct connections that are remembered for a warning.
+	maxDoubts = 100
+	// loginLooks is how long the watch waits for the server to name a connection.
+	loginLooks = 50
+)
 
 // A BypassWatch stops a command that connects to the fenced database directly. The command may
 // use the server's other databases, and only the server knows which one a connection has chosen.
+// Without the server's word, the watch only warns.
 type BypassWatch struct {
 	Variable string
-	Proxied  bool
 	Warn     func(text string)
 
 	// Leads reports whether a connection goes to the database's server.
 	Leads func(context.Context, sockets.Connection) bool
-	Find  func(context.Context, sockets.Connection) (Candidates, error)
+	Find  func(context.Context, sockets.Connection) (Session, error)
 	// End ends a session, whose statement would outlive the command.
 	End func(ctx context.Context, id uint32)
 
 	Stop   context.CancelCauseFunc // ends the command's lease; set by Start
 	lease  context.Context
-	unsure map[string]string // by inode, the owners of direct connections to an unknown database
+	doubts map[string]string // warnings, by the inode of a direct connection
 }
 
 // Start watches the command's sockets, and runs upkeep beside that. stop ends both.
 func (w *BypassWatch) Start(grant context.Context, upkeep func(context.Context)) (stop func()) {
 	w.lease, w.Stop = context.WithCancelCause(grant)
-	w.unsure = map[string]string{}
+	w.doubts = map[string]string{}
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { sockets.Watch(ctx, w.judge) })
@@ -64,28 +72,35 @@ func (w *BypassWatch) judge(c sockets.Connection) (done bool) {
 	if w.lease.Err() != nil || !w.Leads(ctx, c) {
 		return true
 	}
-	const remembered = 100
-	if len(w.unsure) < remembered && w.unsure[c.Inode] == "" {
-		w.unsure[c.Inode] = c.Owner()
+	owner := c.Owner()
+	if w.doubts[c.Inode] == "" {
+		w.doubt(c, owner+" connected to the server past the relay, to an unknown database; if that is this one, it was not fenced")
 	}
-	found, err := w.Find(ctx, c)
-	if err != nil {
+	if c.Path != "" {
+		return true // the server cannot tell the clients of a Unix socket apart
+	}
+	session, err := w.Find(ctx, c)
+	switch {
+	case err != nil || session.ID == 0:
+		return c.Look >= loginLooks
+	case !session.IsHere:
+		delete(w.doubts, c.Inode)
+		return true
+	case !session.IsSameRole && !session.HasWritten:
+		w.doubt(c, owner+" connected to the database past the relay, with another role; if it wrote, that was not fenced")
 		return false
+	case !c.IsOpen():
+		return true // another client may have the port by now
 	}
-	// Until the connection has logged in, the candidates are other clients. Behind a proxy they always may be.
-	const loginLooks = 4
-	settled := found.Exact || c.Look >= loginLooks && !w.Proxied && c.IsOpen()
-	if !settled || (len(found.Here) > 0) == (found.Elsewhere > 0) {
-		return false
-	}
-	delete(w.unsure, c.Inode)
-	if len(found.Here) > 0 {
-		w.Stop(fmt.Errorf("%s %w (let it take the address from %s and not from a file such as .env, and repeat --fence for each other variable with that address)", c.Owner(), errBypassed, w.Variable))
-	}
-	if len(found.Here) == 1 {
-		w.End(ctx, found.Here[0])
-	}
+	w.Stop(fmt.Errorf("%s %w (let it take the address from %s and not from a file such as .env, and repeat --fence for each other variable with that address)", owner, errBypassed, w.Variable))
+	w.End(ctx, session.ID)
 	return true
+}
+
+func (w *BypassWatch) doubt(c sockets.Connection, warning string) {
+	if len(w.doubts) < maxDoubts {
+		w.doubts[c.Inode] = warning
+	}
 }
 
 // Conclude fails a command that went past the relay, and warns of one that may have. Call it
@@ -98,10 +113,13 @@ func (w *BypassWatch) Conclude(end *supervise.Result, used bool) {
 	case errors.Is(cause, errBypassed):
 		w.Warn(cause.Error())
 		end.Code = exit.Failure
-	case len(w.unsure) > 0:
-		w.Warn("warning: " + slices.Min(slices.Collect(maps.Values(w.unsure))) + " connected to the server past the relay, to an unknown database; if that is this one, it was not fenced")
-	case end.Err == nil && !used:
-		w.Warn("nothing connected through the relay, so the command was not fenced; it must read the database's address from this variable")
+	default:
+		if len(w.doubts) > 0 {
+			w.Warn("warning: " + slices.Min(slices.Collect(maps.Values(w.doubts))))
+		}
+		if end.Err == nil && !used {
+			w.Warn("nothing connected through the relay, so the command was not fenced; it must read the database's address from this variable")
+		}
 	}
 }
 

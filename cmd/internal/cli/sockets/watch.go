@@ -11,8 +11,12 @@ import (
 	"holdfast/internal/sleep"
 )
 
-// maxLooks is how often Watch offers one socket.
-const maxLooks = 10
+const (
+	// quickLooks is how often Watch offers a new socket in a row. It then offers it once in that many looks.
+	quickLooks = 10
+	// settled replaces the count of looks for a socket that is not offered again.
+	settled = -1
+)
 
 // A Connection is a socket of a descendant.
 type Connection struct {
@@ -40,7 +44,12 @@ func Watch(ctx context.Context, judge func(Connection) (done bool)) {
 		began := time.Now()
 		pending, next := map[string]Connection{}, map[string]int{}
 		for inode, pid := range ofDescendants() {
-			if next[inode] = looks[inode] + 1; next[inode] <= maxLooks {
+			if looks[inode] == settled {
+				next[inode] = settled
+				continue
+			}
+			next[inode] = looks[inode] + 1
+			if next[inode] < quickLooks || next[inode]%quickLooks == 0 {
 				pending[inode] = Connection{TCP: TCP{Inode: inode}, Path: PeerPath(inode), PID: pid, Look: next[inode]}
 			}
 		}
@@ -50,9 +59,12 @@ func Watch(ctx context.Context, judge func(Connection) (done bool)) {
 		for inode, c := range pending {
 			switch {
 			case c.Path == "" && !c.Remote.IsValid(): // not connected, or of another kind
+				if c.Look >= quickLooks {
+					looks[inode] = settled
+				}
 			case judge(c):
-				looks[inode] = maxLooks
-			default:
+				looks[inode] = settled
+			case c.Look < quickLooks:
 				pause = minPause
 			}
 		}
