@@ -65,7 +65,9 @@ func TestSuccessorsFenceACommand(t *testing.T) {
 	writer := must(testbin.Build(t.TempDir(), "./internal/compat/testdata/gatewriter"))(t)
 	eachProgram(t, func(t *testing.T, r release) { race(t, current, r.programs(t).gateWriter) })
 	t.Run("current", func(t *testing.T) { race(t, current, writer) })
-	t.Run("older holder", func(t *testing.T) { race(t, withSchedules.binary(t), writer) })
+	t.Run("older holder", func(t *testing.T) {
+		withSchedules.programsFrom(t, func(t *testing.T, r release) { race(t, r.binary(t), writer) })
+	})
 }
 
 // takeOverCommand lets succeed arm the next token and write as writer 0. The lock service is not

@@ -17,7 +17,7 @@ var record = flag.String("record", "", "write the testdata of this release; only
 type release string
 
 // releases lists them from the oldest to the newest.
-var releases = []release{"0cb21a2", withKeys, withClients, withJobs, withMySQL, withSchedules}
+var releases = []release{"0cb21a2", withKeys, withClients, withJobs, withMySQL, withSchedules, withEngineRuns}
 
 // withKeys is the first release with cluster versions 4 and 5, the etcd API, the access
 // policy and guards for groups of rows.
@@ -36,6 +36,10 @@ const withMySQL release = "2d2ddea"
 
 // withSchedules is the first release with cluster version 9, joins and pruning floors.
 const withSchedules release = "0409935"
+
+// withEngineRuns is the first release with cluster version 10, the PostgreSQL engine's runs and
+// the relay for MySQL.
+const withEngineRuns release = "0a285e96"
 
 // eachRelease runs a subtest for every release.
 func eachRelease(t *testing.T, test func(*testing.T, release)) { releases[0].andLater(t, test) }

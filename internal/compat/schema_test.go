@@ -105,6 +105,8 @@ func (s *shop) runPage(r release) {
 	page := "docs/gates/postgresql.md"
 	if r == releases[0] {
 		page = "docs/gates.md"
+	} else if r.has(withEngineRuns) {
+		page = "docs/gates/postgresql-reference.md"
 	}
 	s.exec(`SELECT holdfast.holdfast_unguarded(); UPDATE invoice SET paid = false; UPDATE account SET balance = 0`)
 	for _, block := range sqlBlock.FindAllStringSubmatch(string(run(s.t, nil, "git", "show", string(r)+":"+page)), -1) {

@@ -73,9 +73,13 @@ func TestUpgradeToConfirmedRuns(t *testing.T) {
 }
 
 func TestReleasedEngineBesideRuns(t *testing.T) {
+	withSchedules.programsFrom(t, testReleasedEngineBesideRuns)
+}
+
+func testReleasedEngineBesideRuns(t *testing.T, r release) {
 	ctx, dsn := t.Context(), pgtest.Shared(t).Database(t)
 	released := func() error {
-		return exec.CommandContext(ctx, withSchedules.binary(t), "run", "job", "--no-wait", "--ttl", "1m", "--engine", dsn, "--", "true").Run()
+		return exec.CommandContext(ctx, r.binary(t), "run", "job", "--no-wait", "--ttl", "1m", "--engine", dsn, "--", "true").Run()
 	}
 	check(t, released())
 	l := must(pglock.New(ctx, openDB(t, "pgx", dsn), &pglock.Options{Options: holdfast.Options{TTL: time.Hour}}))(t)

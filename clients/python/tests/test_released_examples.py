@@ -42,7 +42,7 @@ def blocks_of(text):
 
 
 @pytest.mark.parametrize(
-    "release", [*in_full_tier("2db5e9a", "377cdad", "2d2ddea"), "0409935"]
+    "release", [*in_full_tier("2db5e9a", "377cdad", "2d2ddea", "0409935"), "0a285e96"]
 )
 def test_scripts(pages, database):
     script = [b for b in blocks_of(pages) if "arm=[gate]" in b and b[0] != "#"]
@@ -51,7 +51,9 @@ def test_scripts(pages, database):
     assert rows(database, query) == [(70, True), (130, True)]
 
 
-@pytest.mark.parametrize("release", [*in_full_tier("377cdad", "2d2ddea"), "0409935"])
+@pytest.mark.parametrize(
+    "release", [*in_full_tier("377cdad", "2d2ddea", "0409935"), "0a285e96"]
+)
 def test_django_and_fastapi(pages, release, monkeypatch):
     shutil.copytree("clients/python/tests/django_project", ".", dirs_exist_ok=True)
     if os.environ["PYTHONPATH"] == str(PACKAGE / "src"):  # they patch a private module

@@ -115,7 +115,9 @@ class PageTest {
   @CsvSource({
     "377cdad, docs/java.md",
     "2d2ddea, docs/clients/java.md docs/clients/spring.md",
-    "0409935, docs/clients/java.md docs/clients/spring.md"
+    "0409935, docs/clients/java.md docs/clients/spring.md",
+    "0a285e96, docs/clients/java.md docs/clients/spring.md docs/guides/whole-job.md"
+        + " docs/guides/older-interfaces.md"
   })
   void releasedExamplesRunOnTheCurrentSchemaWithBothClients(
       String commit, String pages, @TempDir Path tree) throws Exception {
