@@ -10,6 +10,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/engine/cluster/internal/mux"
+	"holdfast/internal/client/watchdog"
 )
 
 // A Client is a connection to the Holdfast service. It provides a locker and the
@@ -45,10 +46,7 @@ func Dial(ctx context.Context, endpoints string, o *Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	engine := m.Engine()
-	if o.Margin == 0 && o.KeepaliveInterval == 0 && o.CallTimeout == 0 {
-		engine = m.DefaultEngine()
-	}
+	engine := m.EngineFor(watchdog.Settings{TTL: o.TTL, Margin: o.Margin, Interval: o.KeepaliveInterval, CallTimeout: o.CallTimeout})
 	locker, err := holdfast.NewFencedLocker(engine, o.locker())
 	if err != nil {
 		return nil, err

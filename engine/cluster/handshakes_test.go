@@ -110,11 +110,12 @@ func TestPatienceWithAHandshake(t *testing.T) {
 		want    time.Duration
 	}{
 		"default timing":    {want: holdfast.DefaultTTL / 2},
-		"after an outage":   {outage: 5 * time.Second, want: 4 * time.Second},
+		"after an outage":   {outage: 9 * time.Second, want: 500 * time.Millisecond},
 		"behind a balancer": {proxied: true, want: 4 * time.Second},
 		"shortest long TTL": {options: Options{TTL: 10 * time.Second}, want: 5 * time.Second},
 		"one minute":        {options: Options{TTL: time.Minute}, want: 8 * time.Second},
-		"timing of run":     {options: Options{KeepaliveInterval: holdfast.DefaultTTL / 6}, want: 4 * time.Second},
+		"timing of run":     {options: Options{KeepaliveInterval: holdfast.DefaultTTL / 6}, want: 3625 * time.Millisecond},
+		"large margin":      {options: Options{Margin: 7500 * time.Millisecond}, want: 3625 * time.Millisecond},
 		"short TTL":         {options: Options{TTL: 8 * time.Second}, want: 500 * time.Millisecond},
 		"waiting caller":    {waiting: true, want: 500 * time.Millisecond},
 	} {

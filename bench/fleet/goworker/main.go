@@ -64,8 +64,8 @@ func hold(ctx context.Context, dial dialer, files *tlsfiles.Set, name string) {
 	}
 }
 
-func dialHoldfast(ctx context.Context, servers string, files *tlsfiles.Set) (acquire, error) {
-	client, err := cluster.Dial(ctx, servers, &cluster.Options{TLS: files.Client()})
+func dialHoldfast(ctx context.Context, _ string, _ *tlsfiles.Set) (acquire, error) {
+	client, err := cluster.DialEnv(ctx, nil)
 	if err != nil {
 		return nil, err
 	}

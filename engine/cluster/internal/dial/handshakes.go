@@ -11,8 +11,11 @@ import (
 const (
 	// handshakeTimeout is as long as a server keeps a handshake in its queue.
 	handshakeTimeout = time.Minute
-	// ShortPatience limits the wait for one handshake if the client may need several more.
-	ShortPatience = 4 * time.Second
+	// maxPatience limits the wait for one handshake whatever the TTL, because a holder must find
+	// a restored service within 10 s (S11).
+	maxPatience = 8 * time.Second
+	// shortPatience replaces it if the client may need several more.
+	shortPatience = 4 * time.Second
 	// unhurriedTurn is how long a client with patience awaits the first server of a round alone.
 	unhurriedTurn = time.Second
 )
@@ -68,18 +71,13 @@ func (s *Search) patienceLeft() time.Duration {
 	if len(handshakes) == 0 || len(s.silent) > 0 {
 		return 0
 	}
-	patience := s.dialer.Patience()
-	for endpoint, age := range handshakes {
-		if s.firstHandshake.IsZero() {
-			s.firstHandshake = time.Now().Add(-age)
-		}
+	limit := min(s.dialer.MinTTL()/2, maxPatience)
+	for endpoint := range handshakes {
 		if !s.dialer.service.isMember(endpoint) {
-			patience = min(patience, ShortPatience) // a balancer may choose a frozen member again
+			limit = shortPatience // a balancer may choose a frozen member again
 		}
 	}
-	// An outage has used up part of the lease, so only the short wait is left after it. That
-	// counts from the first handshake, or a server that drops each one would renew it.
-	return max(patience-time.Since(s.began), min(patience, ShortPatience)-time.Since(s.firstHandshake), 0)
+	return max(min(s.dialer.Patience(), limit-time.Since(s.began)), 0)
 }
 
 // connectedToAny reports whether the client has kept a connection to one of its servers.

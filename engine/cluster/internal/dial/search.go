@@ -51,9 +51,8 @@ type Search struct {
 	declined int
 	// refusals counts the servers that could not serve since one last did.
 	refusals int
-	// began is the start of the first search since then, and firstHandshake that of the first
-	// handshake that the client had to await.
-	began, firstHandshake time.Time
+	// began is the start of the first search since then.
+	began time.Time
 
 	latency time.Duration // of the previous server
 	// spares is true if the current connection was hard to get, so that the client should make
@@ -78,7 +77,7 @@ func (d *Dialer) NewSearch() *Search {
 func (s *Search) Connect(ctx context.Context, failed func(err error, misconfigured bool)) *Conn {
 	leader, began := s.leader, time.Now()
 	if s.refusals == 0 {
-		s.began, s.firstHandshake = began, time.Time{}
+		s.began = began
 		if s.served && s.dialer.TLS() != nil && s.dialer.Patience() > 0 && !s.dialer.connectedToAny() {
 			// Otherwise all clients would queue for a handshake at the former leader.
 			s.next = rand.IntN(len(s.dialer.Endpoints))
@@ -88,7 +87,8 @@ func (s *Search) Connect(ctx context.Context, failed func(err error, misconfigur
 	a := s.dialer.newAttempts(ctx)
 	for s.round(a, leader, failed); a.ctx.Err() == nil; s.round(a, leader, failed) {
 		if leader = ""; !s.adoptReplacement(time.Since(began)) && !s.awaitHandshake(a.ctx) {
-			s.wait(a.ctx, false)
+			// A refused connection costs no server anything, and a long pause could cost the lease.
+			s.wait(a.ctx, s.dialer.Patience() < 0 && !s.dialer.connectedToAny())
 			s.dialer.pool.awaitAnswer(a.ctx, s.dialer.servers(), min(time.Since(began), handshakeTimeout)/4)
 		}
 	}
@@ -160,7 +160,9 @@ func (s *Search) round(a *attempts, leader string, failed func(error, bool)) {
 			// forwarding would add to the load.
 			turn = max(turn, min(4*s.latency, repeatAfter(s.backoff.MinTTL(), false)))
 		}
-		if i == 0 && (configured || s.dialer.pool.connected(endpoint)) && s.dialer.Patience() > 0 {
+		// A kept connection has worked before, so it is awaited even near the end of a lease.
+		patience := s.dialer.Patience()
+		if i == 0 && (configured && patience > 0 || s.dialer.pool.connected(endpoint) && patience != 0) {
 			turn = max(turn, unhurriedTurn)
 		}
 		if a.ctx.Err() == nil {
@@ -310,7 +312,7 @@ func (s *Search) updateSilent(c *Conn, r Report) {
 	}
 }
 
-func (s *Search) wait(ctx context.Context, electing bool) {
+func (s *Search) wait(ctx context.Context, urgent bool) {
 	s.hops = 0
-	s.backoff.wait(ctx, electing)
+	s.backoff.wait(ctx, urgent)
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"holdfast/driver"
 	"holdfast/internal/client/asyncdriver"
@@ -44,6 +45,7 @@ type call struct {
 	failed    bool             // of a release
 	grant     uint64           // likewise
 	queued    func()           // called when the server queues the acquire; may be nil
+	began     time.Time        // of a keepalive
 	receiver  asyncdriver.Receiver
 
 	// The remaining fields are guarded by Mux.mu.
@@ -93,6 +95,9 @@ func (r *result) failure() error {
 func (c *call) start(r asyncdriver.Receiver, err *driver.Error) {
 	m := c.mux
 	c.receiver = r
+	if c.kind == callKeepalive {
+		c.began = time.Now()
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if c.kind == callAcquire {
@@ -265,6 +270,8 @@ func (c *call) interpret(res response) result {
 		return c.released(res)
 	case c.kind == callOpen && res.err == nil:
 		return c.opened(res)
+	case c.kind == callKeepalive && res.err == nil && c.began.After(c.sess.renewed):
+		c.sess.renewed = c.began
 	}
 	return result{err: res.err, keepalive: res.keepalive}
 }

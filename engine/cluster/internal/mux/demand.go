@@ -3,8 +3,6 @@ package mux
 import (
 	"math/rand/v2"
 	"time"
-
-	"holdfast/engine/cluster/internal/dial"
 )
 
 const (
@@ -40,16 +38,12 @@ func (m *Mux) patience() time.Duration {
 	if m.mu.current != nil || m.awaiting.Load() > 0 || !m.onlyRenews() {
 		return 0
 	}
+	left := m.mu.minTTL
 	for _, s := range m.mu.sessions {
-		if !s.defaultTiming {
-			// Its owner may stop a grace period before the lease ends, as holdfast run does.
-			return min(m.mu.minTTL/3, dial.ShortPatience)
-		}
+		// The last quarter is reserved for the other members, in case this one cannot serve.
+		left = min(left, s.workTime*3/4-time.Since(s.renewed))
 	}
-	// The keepalive was due after a sixth of the lease, and the margin is a tenth. That leaves
-	// nearly a quarter for the other members. Whatever its TTL, a holder must find a restored
-	// service within 10 s (S11).
-	return min(m.mu.minTTL/2, 2*dial.ShortPatience)
+	return left
 }
 
 // onlyRenews reports whether all leases are long, and all calls keepalives. It requires Mux.mu.

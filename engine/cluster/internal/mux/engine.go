@@ -1,11 +1,14 @@
 package mux
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
+	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/client/watchdog"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -17,12 +20,27 @@ const EngineName = "cluster"
 // several lockers may share m.
 func (m *Mux) Engine() driver.Fenced { return engine{mux: m} }
 
-// DefaultEngine is like Engine, for a locker that sets no timing but the TTL.
-func (m *Mux) DefaultEngine() driver.Fenced { return engine{mux: m, defaultTiming: true} }
+// EngineFor is like Engine, for a locker with the given timing. Zero fields are the defaults.
+func (m *Mux) EngineFor(timing watchdog.Settings) driver.Fenced {
+	return engine{mux: m, workTime: workTime(timing)}
+}
+
+// workTime returns how long the work of a locker can go on after a renewal.
+func workTime(timing watchdog.Settings) time.Duration {
+	s := timing.WithDefaults()
+	lease := s.TTL - s.Margin
+	if timing == (watchdog.Settings{TTL: timing.TTL}) {
+		return lease
+	}
+	// A program that sets the timing may stop a grace period early, as holdfast run does.
+	// Assume the longest one that its settings allow.
+	grace := min(s.TTL/2, lease-3*s.Interval)
+	return lease - max(grace, 0)
+}
 
 type engine struct {
-	mux           *Mux
-	defaultTiming bool
+	mux      *Mux
+	workTime time.Duration // 0 if it is unknown
 }
 
 func (engine) Fenced()      {}
@@ -35,7 +53,8 @@ func (e engine) Open(ctx context.Context, req driver.OpenRequest) (driver.Sessio
 	}
 	e.mux.mu.Lock()
 	defer e.mux.mu.Unlock()
-	s.defaultTiming = e.defaultTiming
+	// Unknown timing may be that of holdfast run with its longest grace period.
+	s.workTime = cmp.Or(e.workTime, s.workTime-s.ttl/2)
 	return s, nil
 }
 

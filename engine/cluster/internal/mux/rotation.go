@@ -36,7 +36,11 @@ func (m *Mux) followRotation() {
 		case <-m.ctx.Done():
 			return
 		}
-		if st, err := m.Stream(m.ctx, nil); err == nil {
+		// Waiting in [Mux.Stream] would count as a caller, and hurry the search for a server.
+		m.mu.Lock()
+		st := m.mu.current
+		m.mu.Unlock()
+		if st != nil {
 			m.rotate(m.ctx, st, time.Now().Add(-rotationRetry))
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"holdfast/fence"
 	"holdfast/internal/client/asyncdriver"
 	"holdfast/internal/client/inflight"
+	"holdfast/internal/client/watchdog"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -34,7 +35,8 @@ type Session struct {
 	lostErr *driver.Error          // set once: the session ended, or was taken over
 	ending  bool                   // its owner has called End
 
-	defaultTiming bool // its owner renews and gives up the lease at the default times
+	renewed  time.Time     // when it was opened, or its latest successful keepalive began
+	workTime time.Duration // how long after that its owner's work can go on
 
 	attached    *Stream // whose attachment the service has confirmed
 	attaching   *Stream // that has asked for an attachment
@@ -49,6 +51,7 @@ func newSession(m *Mux, id uint64, secret string, ttl time.Duration) *Session {
 	return &Session{
 		mux: m, id: id, secret: secret, ttl: ttl, streamRef: &holdfastv1.SessionRef{Id: id}, lost: make(chan struct{}),
 		lanes: make(map[uint32]*lane), held: make(map[uint64]fence.Token),
+		renewed: time.Now(), workTime: workTime(watchdog.Settings{TTL: ttl}),
 	}
 }
 
