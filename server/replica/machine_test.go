@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/cryptotest"
 
 	"github.com/cockroachdb/datadriven"
 	"go.etcd.io/raft/v3/raftpb"
@@ -347,7 +346,6 @@ func TestRandomWorlds(t *testing.T) {
 		seed := rand.Uint64()
 		t.Run(fmt.Sprint(world), func(t *testing.T) {
 			t.Logf("seed %d", seed)
-			cryptotest.SetGlobalRandom(t, seed) // Raft's election timeouts
 			a, u := runWorld(t, rand.New(rand.NewPCG(seed, 0)))
 			acked, unknown = acked+a, unknown+u
 		})
@@ -359,7 +357,7 @@ func TestRandomWorlds(t *testing.T) {
 }
 
 func runWorld(t *testing.T, rng *rand.Rand) (applied, unknown int) {
-	r := newRig(t, 3)
+	r := newSeededRig(t, 3, rng.Uint64())
 	var n uint64
 	acked := map[uint64]Handle{} // by index
 	for range 4000 {

@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"testing/cryptotest"
 
 	"holdfast/server/core"
 )
@@ -21,7 +20,6 @@ func TestRandomMembership(t *testing.T) {
 		seed := rand.Uint64()
 		t.Run(fmt.Sprint(world), func(t *testing.T) {
 			t.Logf("seed %d", seed)
-			cryptotest.SetGlobalRandom(t, seed) // Raft's election timeouts
 			memberWorld(t, rand.New(rand.NewPCG(seed, 0)), &sum)
 		})
 	}
@@ -39,7 +37,7 @@ func (t tally) tooQuiet() bool {
 }
 
 func memberWorld(t *testing.T, rng *rand.Rand, sum *tally) {
-	r := newRig(t, 3)
+	r := newSeededRig(t, 3, rng.Uint64())
 	var n uint64
 	acked := map[uint64]Handle{}
 	gone := map[uint64]bool{} // stopped for good

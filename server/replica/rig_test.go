@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/cryptotest"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -93,6 +94,13 @@ type rig struct {
 
 func newRig(t *testing.T, n int) *rig {
 	t.Helper()
+	return newSeededRig(t, n, 1)
+}
+
+// newSeededRig draws Raft's election timeouts from seed, so that a failure can be repeated.
+func newSeededRig(t *testing.T, n int, seed uint64) *rig {
+	t.Helper()
+	cryptotest.SetGlobalRandom(t, seed)
 	r := &rig{t: t, cut: map[[2]uint64]bool{}}
 	var voters []uint64
 	var members []core.Member
