@@ -20,13 +20,14 @@ import (
 
 // The names of the databases that each runner is given, besides those of releasedSchemas.
 const (
-	direct       = "direct"
-	pooler       = "pooler"       // direct, through PgBouncer in transaction mode
-	serializable = "serializable" // direct, with SERIALIZABLE as the default isolation level
-	noGuard      = "no-guard"     // was installed without a table
-	reinstalled  = "reinstalled"  // a released installer ran after the current one
-	replicated   = "replicated"   // has a synchronous standby
-	noStandby    = "no-standby"   // waits for a standby that never comes, and hides warnings
+	direct           = "direct"
+	pooler           = "pooler"       // direct, through PgBouncer in transaction mode
+	serializable     = "serializable" // direct, with SERIALIZABLE as the default isolation level
+	noGuard          = "no-guard"     // was installed without a table
+	reinstalled      = "reinstalled"  // a released installer ran after the current one
+	replicated       = "replicated"   // has a synchronous standby
+	replicatedSerial = "replicated-serializable"
+	noStandby        = "no-standby" // waits for a standby that never comes, and hides warnings
 )
 
 const roles = `
@@ -91,14 +92,16 @@ func (s *servers) createDatabases(t *testing.T, lock, secondLock string) map[str
 	install := must(sqlgate.GuardTableSQL(sqlgate.Config{Lock: lock}, "guarded"))(t) +
 		must(sqlgate.GuardTableSQL(sqlgate.Config{Lock: secondLock}, "second"))(t)
 	main := createDatabase(t, s.single, install)
+	withStandby := createDatabase(t, s.replicated, install)
 	databases := map[string]database{
-		direct:       main,
-		pooler:       {strings.Replace(main.url, fmt.Sprint("127.0.0.1:", s.single.Port()), s.pooler, 1), main.admin},
-		serializable: {strings.Replace(main.url, "app@", "serial@", 1), main.admin},
-		noGuard:      createDatabase(t, s.single, must(sqlgate.InstallSQL(sqlgate.Config{}))(t)),
-		reinstalled:  createDatabase(t, s.single, install+forLock(s.released[lastWithoutFence], lock)),
-		replicated:   createDatabase(t, s.replicated, install),
-		noStandby:    createDatabase(t, s.noStandby, install),
+		direct:           main,
+		pooler:           {strings.Replace(main.url, fmt.Sprint("127.0.0.1:", s.single.Port()), s.pooler, 1), main.admin},
+		serializable:     {strings.Replace(main.url, "app@", "serial@", 1), main.admin},
+		noGuard:          createDatabase(t, s.single, must(sqlgate.InstallSQL(sqlgate.Config{}))(t)),
+		reinstalled:      createDatabase(t, s.single, install+forLock(s.released[lastWithoutFence], lock)),
+		replicated:       withStandby,
+		replicatedSerial: {strings.Replace(withStandby.url, "app@", "serial@", 1), withStandby.admin},
+		noStandby:        createDatabase(t, s.noStandby, install),
 	}
 	for name, script := range s.released {
 		databases[name] = createDatabase(t, s.single, forLock(script, lock))

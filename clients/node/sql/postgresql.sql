@@ -181,7 +181,7 @@ OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('"holdfast".ho
 	SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex')
 	FROM pg_proc, replace(replace(prosrc, '"holdfast"', ''), chr(13), '') AS body
 	WHERE pronamespace = to_regnamespace('"holdfast"') AND proname = ANY (routines)
-) IS DISTINCT FROM 'c1f40c4b901d26661ddb7a00e54c93b47f97e960a5535756e6d19e75e83ad1be' THEN
+) IS DISTINCT FROM 'ddee771c1ac6b00d77152a32d8f886c49a159c1903f3ec6d08e8474e4f6a4f01' THEN
 BEGIN
 IF gate_owner IS NOT NULL AND to_regproc('"holdfast".holdfast_fence') IS NULL THEN
 	RAISE WARNING 'holdfast: this upgrade removes the default time limits of fenced transactions in current clients. The next holder ends an older transaction instead, which needs the same login role or pg_signal_backend. Set an idle limit while older releases take the same locks.';
@@ -554,11 +554,12 @@ BEGIN
 END
 $body$;
 
--- Refusing LOCK TABLE under a snapshot that the gate has started.
+-- Reporting LOCK TABLE under a snapshot that the gate has started.
 --
 -- Above READ COMMITTED, a transaction that begins with LOCK TABLE sees every write to that table. In a
--- fenced block, the gate's own query comes first and fixes the snapshot. No statement can avoid that,
--- so the commit fails if the block may have missed such a write.
+-- fenced block, the gate's own query comes first and fixes the snapshot. No statement can avoid that.
+-- The gate sees that another transaction has committed since, but not what it wrote. So the commit only
+-- warns, unless the setting holdfast.strict_snapshot is on.
 
 -- A table that this transaction has locked against writers, or null.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_snapshot_locked() RETURNS oid LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off AS $body$
@@ -589,6 +590,7 @@ $body$;
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_snapshot_commit() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
 	locked oid := "holdfast".holdfast_guard_snapshot_locked();
+	message text;
 BEGIN
 	IF locked IS NULL THEN
 		RETURN NULL;
@@ -597,8 +599,16 @@ BEGIN
 	IF NOT EXISTS (SELECT FROM (SELECT xmin FROM pg_class WHERE relpersistence <> 't' UNION ALL SELECT xmin FROM pg_attribute WHERE attrelid = locked
 		UNION ALL SELECT xmin FROM pg_trigger WHERE tgrelid = locked UNION ALL SELECT xmin FROM pg_constraint WHERE locked IN (conrelid, confrelid)) AS o (id)
 		WHERE age(o.id) BETWEEN -1000000 AND 0) AND "holdfast".holdfast_guard_snapshot_outdated() THEN
-		RAISE EXCEPTION 'holdfast: the snapshot of this fenced block is older than its LOCK TABLE %, so it may have missed writes: use READ COMMITTED, or fence the whole job', locked::regclass
-		USING ERRCODE = 'invalid_transaction_state';
+		message := format('holdfast: the snapshot of this fenced block is older than its lock on table %s, so it may have missed writes '
+			'that a LOCK TABLE waited for: use READ COMMITTED, or fence the whole job', locked::regclass);
+		IF nullif(current_setting('holdfast.strict_snapshot', true), '')::boolean THEN
+			RAISE EXCEPTION '%', message USING ERRCODE = 'invalid_transaction_state';
+		ELSIF current_setting('synchronous_standby_names') = '' THEN
+			RAISE WARNING '%', message;
+		ELSE
+			-- Clients take any warning of this commit to mean that the standbys have not confirmed it.
+			RAISE LOG '%', message;
+		END IF;
 	END IF;
 	RETURN NULL;
 END
