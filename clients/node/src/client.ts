@@ -13,6 +13,7 @@ import { CallError } from "./rpc/call-error.js";
 import { WaitBudget, acquire } from "./session/acquisition.js";
 import { enclosingHoldings, runCallback } from "./session/callbacks.js";
 import { type Holding, releaseHoldings } from "./session/holding.js";
+import { watchLongWait } from "./session/long-wait.js";
 import { Sessions } from "./session/sessions.js";
 import { processHold, within } from "./timers.js";
 import { customTransports } from "./transport.js";
@@ -103,6 +104,7 @@ export class Client implements AsyncDisposable {
   /**
    * Runs `work` once for a key, such as a date, among all clients. It waits while another key has the lock, and resolves
    * to false if its own key is running or has run. If `waitMs` ends first, it warns and resolves to false.
+   * With `retryFailed`, it also waits for the outcome of its own key.
    */
   runOnceFor(name: string, key: string, work: Work<Grant, unknown>): Promise<boolean>;
   runOnceFor(name: string, key: string, options: RunOnceForOptions, work: Work<Grant, unknown>): Promise<boolean>;
@@ -265,7 +267,10 @@ export class Client implements AsyncDisposable {
     const holdings: Holding[] = [];
     try {
       for (const { terms } of wants) {
+        const endWatch = terms.onceFor === undefined ? undefined : watchLongWait(this.#sessions, terms.lock, terms.onceFor);
+        if (endWatch) cleanups.push(endWatch);
         const holding = await acquire(this.#sessions, terms, budget, cancellation);
+        endWatch?.();
         holdings.push(holding);
         if (goesOn) cleanups.push(holding.observe(() => cancellation.cancel(holding.error())));
       }

@@ -142,6 +142,18 @@ for (const where of ["a server", "the test double"]) {
   });
 }
 
+test("runOnceFor warns of a long wait for its own key", async (t) => {
+  const [holder, waiter] = [server.client(t, { label: "first host" }), server.client(t)];
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  const warnings = () => warn.mock.calls.filter((call) => /"monday".*"first host".*waitMs: 0/.test(call.arguments[0])).length;
+  let ran;
+  await holder.runOnceFor("slow job", "monday", async () => {
+    ran = waiter.runOnceFor("slow job", "monday", { retryFailed: true }, assert.fail);
+    await until("the warning", () => warnings() > 0);
+  });
+  assert.deepEqual([await ran, warnings()], [false, 1]);
+});
+
 test("runOnceFor fails inside a command that runs the same key", () => {
   const code = `new (require("holdfast-client").Client)().runOnceFor("wrapped", "monday", () => {})`;
   const args = ["run", "wrapped", "--ttl=5m", "--once-for=monday", "--", process.execPath, "-e", code];

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import pickle
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from support import PACKAGE, PATIENCE, cli, until
@@ -162,3 +163,19 @@ def test_close_cancels_a_primary_at_once(client, name):
         assert await leading is None
 
     asyncio.run(main())
+
+
+def test_a_long_wait_for_the_own_key_is_logged(
+    client, other, name, caplog, monkeypatch
+):
+    monkeypatch.setattr("holdfast._session.long_wait.SECONDS", 0.1)
+    other.acquire(name).release()  # opens its session
+    with ThreadPoolExecutor() as pool:
+        with client.lock(name, once_for="monday"):
+            label = client.inspect(name).holder.label
+            ran = pool.submit(
+                other.run_once_for, name, "monday", print, retry_failed=True
+            )
+            until(lambda: "wait=0" in caplog.text)
+        assert ran.result(PATIENCE) is False
+    assert caplog.text.count(f"'monday' of lock {name!r}, held by {label!r}") == 1

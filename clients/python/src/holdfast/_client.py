@@ -240,7 +240,8 @@ class Client:
         """Call `work(grant)` unless the key is running or has run.
 
         Return whether it ran. The options are those of `lock`, so it waits for other
-        keys. If a `wait` ends first, it logs a warning and returns False.
+        keys. If a `wait` ends first, it logs a warning and returns False. With
+        `retry_failed`, it also waits for the outcome of its own key.
         """
         block = self._once_for(name, key, wait, remember, retry_failed, max_hold, arm)
         return run_or_skip(block, work)

@@ -11,6 +11,7 @@ from .._runtime.signals import Signal
 from .._runtime.time import now
 from .._runtime.worker import Timer
 from ..errors import Busy, Closed, HoldfastError, Invalid, Limit, Unavailable
+from . import long_wait
 from .ask import Ask, acquire_fields
 from .lease import Hold, Terms
 from .queues import MAX_WAITS
@@ -58,6 +59,7 @@ class Request:
         self._is_withdrawing = False
         self._was_queued = False  # whether the service has confirmed a whole wait
         self._timer: Timer | None = None
+        self._long_wait: Timer | None = None
 
     def submit(self) -> None:
         """Hand the request to the worker. Only this runs on the caller's thread."""
@@ -134,7 +136,14 @@ class Request:
             return self.fail(Invalid("the client is closed"))
         if 0 < self._wait < math.inf:
             self._timer = state.worker.call_later(self._wait, self._end_wait)
+        if self._wait and "onceFor" in self._want.fields:
+            self._long_wait = state.worker.call_later(long_wait.SECONDS, self._explain)
         self._begin_lock()
+
+    def _explain(self) -> None:
+        if session := self.session or self._state.current:
+            name, key = self._want.name, self._want.fields["onceFor"]
+            long_wait.report(session, name, key, lambda: self._is_pending)
 
     def _wants_to_wait(self) -> bool:
         if self._over_limit or self._want.name in self.try_only:
@@ -161,6 +170,8 @@ class Request:
             del self.session.requests[self]
         if self._timer:
             self._timer.cancel()
+        if self._long_wait:
+            self._long_wait.cancel()
         self._leave_queue()
 
     def _answered(self, result: Result) -> None:
