@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 
 PACKAGE = Path(__file__).resolve().parents[1]
+OLDEST_LIBRARIES = PACKAGE / ".venv/oldest"  # make venv installs them
 REPOSITORY = PACKAGE.parents[1]
 PATIENCE = 120  # seconds; reached only by tests that fail
 

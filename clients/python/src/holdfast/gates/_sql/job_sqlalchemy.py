@@ -164,8 +164,8 @@ def _leave_ended(connection: Any, joined: joins.Joined) -> None:
 def _watch_library() -> None:
     """Listeners stay, since SQLAlchemy cannot remove one while threads run it."""
     library = _library()
-    library.event.listen(library.Engine, "engine_connect", _on_use)
-    library.event.listen(library.Engine, "before_cursor_execute", _on_use)
+    library.event.listen(library.engine.Engine, "engine_connect", _on_use)
+    library.event.listen(library.engine.Engine, "before_cursor_execute", _on_use)
     library.event.listen(library.pool.Pool, "connect", _on_connect)
     library.event.listen(library.pool.Pool, "checkout", _on_checkout)
     library.event.listen(library.pool.Pool, "checkin", _on_checkin)
