@@ -30,7 +30,7 @@ export GOFLAGS := $(strip $(FAST_BUILD) $(subst $(FAST_BUILD),,$(shell $(GO) env
 # any optimization. They share these flags, so that no package compiles twice.
 UNOPTIMIZED := $(foreach p,github.com go.etcd.io/etcd google.golang.org/grpc,'-gcflags=$p/...=-l -dwarf=false') \
 	$(foreach p,modernc.org k8s.io,'-gcflags=$p/...=-N -l -dwarf=false')
-TEST_GOALS := drill lab patroni test test-% race check% compat compile-test-programs lint-go releases sim-planted conformance
+TEST_GOALS := drill lab patroni test test-% stress race check% compat compile-test-programs lint-go releases sim-planted conformance
 ifneq ($(filter $(TEST_GOALS),$(MAKECMDGOALS:test-packages=)),)
 GOFLAGS := $(strip $(subst $(UNOPTIMIZED),,$(GOFLAGS)) $(UNOPTIMIZED))
 else
@@ -56,6 +56,7 @@ VENV := $(CURDIR)/clients/python/.venv/bin
 .PHONY: venv
 venv: ## create or refresh clients/python/.venv, which has Python's tests and tools
 	@internal/tools/require-venv
+	@internal/tools/require-oldest
 
 NODE_CLIENT_DEPS = internal/tools/require-node && internal/tools/require 'the Node.js client' npm=npm && internal/tools/web/install clients/node
 
@@ -92,6 +93,13 @@ test: test-runner ## run the fast tests (Go only, no root, three to four minutes
 test-virtual: test-runner ## run only the tests that use virtual time
 	@bin/testrun virtual
 
+SINCE ?= HEAD
+COUNT ?= 10
+
+.PHONY: stress
+stress: test-runner ## repeat the Go tests that changed after the commit SINCE, COUNT times, shuffled and under load (FOLDERS limits it)
+	@bin/testrun stress '$(SINCE)' '$(COUNT)' $(FOLDERS)
+
 test-runner:
 	@$(GO) build -C internal/tools -o ../../bin/testrun ./testrun
 
@@ -116,6 +124,7 @@ required-deps:
 	@internal/tools/require-conda jnativescan=openjdk=25
 	@$(REQUIRE_MYSQL)
 	@internal/tools/require-venv
+	@internal/tools/require-oldest
 	$(NODE_CLIENT_DEPS)
 	internal/tools/web/install
 	internal/tools/web/install $(ETCD_CLIENTS)
@@ -124,7 +133,9 @@ required-deps:
 	@internal/tools/require 'the Java client' $(JAVA_NEEDS)
 	clients/java/build
 
-INTEGRATION = $(GO) test -tags integration -vet=off -timeout 60m
+REQUIRED_TIER := $(filter required,$(HOLDFAST_TEST_TIER))
+TIMEOUT := $(if $(REQUIRED_TIER),15m,60m)
+INTEGRATION = $(GO) test -tags integration -vet=off -timeout $(TIMEOUT)
 
 # By default the race detector delays every exit by a second, and tests start hundreds
 # of processes.
@@ -170,9 +181,9 @@ test-portable: ## test the process supervision that macOS uses, on Linux
 # make test runs the first seed of the progress test.
 test-simulator: build planted-overlay
 	$(BIN) sim --seeds $(SIMWORLDS)
-	$(GO) test -vet=off -timeout 0 ./server/internal/progresstest -run TestSeeds -from 2 -seeds $(PROGRESS_SEEDS)
-	$(GO) test -vet=off -timeout 60m $(PLANTED) -run 'Planted' $(PLANTED_TESTS)
-	$(if $(filter required,$(HOLDFAST_TEST_TIER)),,$(INTEGRATION) -run Over400Days ./server/internal/service)
+	$(GO) test -vet=off -timeout $(if $(REQUIRED_TIER),$(TIMEOUT),0) ./server/internal/progresstest -run TestSeeds -from 2 -seeds $(PROGRESS_SEEDS)
+	$(GO) test -vet=off -timeout $(TIMEOUT) $(PLANTED) -run 'Planted' $(PLANTED_TESTS)
+	$(if $(REQUIRED_TIER),,$(INTEGRATION) -run Over400Days ./server/internal/service)
 
 race: ## run test-all with the race detector in the tests of whole programs and adaptors too (much slower)
 	@$(MAKE) --no-print-directory test-all TESTRUN_FLAGS=-race

@@ -14,6 +14,12 @@ var raceFlags = []string{
 	"-gcflags=crypto/internal/fips140/...=-dwarf=false -race=false",
 }
 
+// These end a package in which a test hangs, and print its goroutines.
+const (
+	requiredTimeout = "-timeout=15m"
+	fullTimeout     = "-timeout=60m"
+)
+
 // A build is one way to compile the tests of a module.
 type build struct {
 	dir   string
@@ -29,16 +35,17 @@ func (b build) compile(packages []testPackage) command {
 	return command{name: b.label("compile " + b.dir), stage: compileStage, args: args}
 }
 
-// test runs the named tests of a package.
-func (b build) test(p testPackage, tests []string) command {
+// test runs the named tests of a package. The flags come last, and so override others.
+func (b build) test(p testPackage, tests []string, flags ...string) command {
 	// make check runs vet's analyzers.
-	args := slices.Concat([]string{"go", "-C", b.dir, "test", "-json", "-vet=off", "-timeout=60m"}, b.flags)
+	args := slices.Concat([]string{"go", "-C", b.dir, "test", "-json", "-vet=off"}, b.flags)
 	if !slices.Equal(tests, p.tests) {
 		args = append(args, "-run="+anyOf(tests))
 	}
 	if p.runsPrograms {
 		args = append(args, "-count=1")
 	}
+	args = append(args, flags...)
 	rows := slices.DeleteFunc(slices.Clone(tests), func(name string) bool { return !strings.Contains(name, "/") })
 	return command{name: b.label(p.path), stage: stageOf(p.path), args: append(args, p.path), rows: rows}
 }

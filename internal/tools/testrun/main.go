@@ -3,7 +3,7 @@
 // that use the real clock follow, and only work of the lowest priority runs beside them.
 // No test is ever retried.
 //
-// Run it from the repository's root, through make test, test-virtual, test-required or test-integration.
+// Run it from the repository's root, through make test, test-virtual, test-required, test-integration or stress.
 package main
 
 import (
@@ -38,6 +38,8 @@ func choosePlan(args []string, raceAll bool) ([]phase, error) {
 	switch {
 	case len(args) > 0 && args[0] == "integration":
 		return (&plan{tiers: tiers, selected: args[1:], raceAll: raceAll}).integration()
+	case len(args) >= 3 && args[0] == "stress":
+		return stressPlan(args[1], args[2], args[3:])
 	case len(args) != 1:
 	case args[0] == "fast":
 		return fastPlan(tiers)
@@ -50,5 +52,5 @@ func choosePlan(args []string, raceAll bool) ([]phase, error) {
 		}
 		return (&plan{tiers: tiers, required: true}).integration()
 	}
-	return nil, errors.New("usage: testrun [-race] fast|virtual|required|integration [STAGE...]")
+	return nil, errors.New("usage: testrun [-race] fast|virtual|required|integration [STAGE...]|stress COMMIT COUNT [FOLDER...]")
 }

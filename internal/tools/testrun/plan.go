@@ -89,7 +89,7 @@ func fastPlan(t tiers) ([]phase, error) {
 	b := build{dir: "."}
 	p := plan{compile: job{b.compile(packages)}}
 	for _, pkg := range slowestFirst(packages) {
-		p.add(pkg.path, b.test(pkg, pkg.tests))
+		p.add(pkg.path, b.test(pkg, pkg.tests, requiredTimeout))
 	}
 	return p.phases(), nil
 }
@@ -104,7 +104,7 @@ func virtualPlan() ([]phase, error) {
 	b := build{".", []string{"-tags=integration"}}
 	p := plan{compile: job{b.compile(packages)}}
 	for _, pkg := range slowestFirst(packages) {
-		p.stallProof = append(p.stallProof, job{b.test(pkg, pkg.virtual)})
+		p.stallProof = append(p.stallProof, job{b.test(pkg, pkg.virtual, fullTimeout)})
 	}
 	return p.phases()[:2], nil
 }
@@ -166,6 +166,13 @@ func (p *plan) testsToRun(pkg testPackage) (tests []string, err error) {
 	return slices.DeleteFunc(slices.Clone(tests), runByMake), err
 }
 
+func (p *plan) timeout() string {
+	if p.required {
+		return requiredTimeout
+	}
+	return fullTimeout
+}
+
 func runByMake(test string) bool {
 	return strings.HasPrefix(test, "TestSurface") || test == "TestReleasesBuild"
 }
@@ -207,7 +214,7 @@ func (p *plan) addMainModule() error {
 			continue
 		}
 		*list = append(*list, pkg)
-		if test := b.test(pkg, tests); computeOnly.has(pkg.path) {
+		if test := b.test(pkg, tests, p.timeout()); computeOnly.has(pkg.path) {
 			p.background = append(p.background, test)
 		} else {
 			p.add(pkg.path, append(job{test}, p.followers(pkg.path)...)...)
@@ -266,7 +273,7 @@ func (p *plan) addOtherModules() error {
 				return err
 			}
 			if len(tests) > 0 {
-				p.add(pkg.path, b.test(pkg, tests))
+				p.add(pkg.path, b.test(pkg, tests, p.timeout()))
 			}
 		}
 	}

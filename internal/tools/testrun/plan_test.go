@@ -27,6 +27,9 @@ func TestEachPlanRunsItsTests(t *testing.T) {
 		if err := c.plan.addMainModule(); err != nil || len(c.plan.realTime) != 1 {
 			t.Fatalf("%s: got %v and %v, want one job", name, c.plan.realTime, err)
 		}
+		if args := c.plan.realTime[0][0].args; slices.Contains(args, "-timeout=15m") != c.plan.required {
+			t.Errorf("%s: the wrong timeout in %q", name, args)
+		}
 		got := slices.DeleteFunc(c.plan.realTime[0][0].args, func(arg string) bool { return !strings.HasPrefix(arg, "-run=") })
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)

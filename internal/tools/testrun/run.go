@@ -21,6 +21,8 @@ type phase struct {
 	background job
 	// required means that a failure makes the later phases pointless.
 	required bool
+	// loaded means that other work competes for every processor.
+	loaded bool
 }
 
 // A job is a list of commands that must not overlap.
@@ -49,6 +51,10 @@ func run(out io.Writer, phases []phase, budgets []stage) bool {
 func (r *report) runPhase(p phase) {
 	fmt.Fprintln(r.out, "==", p.name)
 	began := time.Now()
+	if p.loaded {
+		stop := startLoad()
+		defer stop()
+	}
 	queue := make(chan job)
 	var running sync.WaitGroup
 	work := func() {

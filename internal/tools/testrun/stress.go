@@ -1,0 +1,70 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// stressPlan repeats the tests that are new or changed since a commit. Any folders limit it to
+// the packages in and below them.
+func stressPlan(since, count string, folders group) ([]phase, error) {
+	if n, err := strconv.Atoi(count); err != nil || n < 1 {
+		return nil, fmt.Errorf("the count %q is not a positive number", count)
+	}
+	changed, err := changedDeclarations(since)
+	if err != nil {
+		return nil, err
+	}
+	modules, err := git("ls-files", "-z", "--", "go.mod", "*/go.mod", ":!*/testdata/*")
+	if err != nil {
+		return nil, err
+	}
+	var p plan
+	for _, file := range splitNames(modules) {
+		b := build{path.Dir(file), []string{"-tags=integration"}}
+		packages, err := listPackages(b.dir, "integration")
+		if err != nil {
+			return nil, err
+		}
+		for _, pkg := range packages {
+			dir := path.Join(".", strings.TrimPrefix(pkg.path, module))
+			if len(changed[dir]) == 0 || len(folders) > 0 && !folders.has(pkg.path) {
+				continue
+			}
+			affected, err := withUsers(dir, changed[dir])
+			if err != nil {
+				return nil, err
+			}
+			tests := slices.DeleteFunc(slices.Clone(pkg.tests), func(name string) bool { return !slices.Contains(affected, name) })
+			if len(tests) > 0 {
+				p.addCompilation(b, []testPackage{pkg})
+				p.realTime = append(p.realTime, job{b.test(pkg, tests, fullTimeout, "-count="+count, "-shuffle=on")})
+			}
+		}
+	}
+	if len(p.realTime) == 0 {
+		return []phase{{name: "no Go test is new or changed since " + since}}, nil
+	}
+	return []phase{
+		{name: "compilation", jobs: []job{p.compile}, required: true},
+		{name: "repeated tests under load", jobs: p.realTime, loaded: true},
+	}, nil
+}
+
+// startLoad keeps every processor busy until stop is called.
+func startLoad() (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	for range runtime.GOMAXPROCS(0) {
+		go func() {
+			for ctx.Err() == nil {
+				continue
+			}
+		}()
+	}
+	return cancel
+}
