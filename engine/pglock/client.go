@@ -106,11 +106,6 @@ func checkSchema(schema string) (string, error) {
 	return cmp.Or(schema, DefaultSchema), nil
 }
 
-// countObjects reads the catalogue itself: what answers by name may answer from
-// before somebody else's commit.
-const countObjects = `SELECT count(*) FROM (SELECT relname, relnamespace FROM pg_class UNION ALL SELECT proname, pronamespace FROM pg_proc) AS o
-WHERE relname >= $2::text::name AND relname < ($2::text || '~')::name AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = $1::text)`
-
 // checkServer is the probe for the first route.
 func checkServer(ctx context.Context, conn *pgx.Conn) error {
 	var version int
@@ -140,17 +135,17 @@ func (e *engine) prepare(ctx context.Context) error {
 		return err
 	}
 	db := e.route.Load().db
-	var objects, version int
+	var version int
 	readVersion := func() error {
 		return db.QueryRowContext(ctx, pgruns.InSchema(`SELECT version FROM @.holdfast_lock_domain`, e.schema), pgx.QueryExecModeExec).Scan(&version)
 	}
-	err := db.QueryRowContext(ctx, countObjects, pgx.QueryExecModeExec, e.schema, objectPrefix).Scan(&objects)
+	objects, err := e.store().Count(ctx, pgruns.Locks)
 	if err == nil && objects > 0 {
 		err = readVersion()
 	}
-	incomplete := err == nil && objects < schemaObjects && (version == 0 || version == schemaVersion)
+	incomplete := err == nil && objects < pgruns.Locks.Objects && (version == 0 || version == pgruns.Version)
 	if incomplete || errors.Is(err, sql.ErrNoRows) || pgsetup.SQLState(err) == undefinedTable {
-		if err := e.install(ctx, db, objectPrefix, schemaObjects, installScript); err != nil {
+		if err := e.install(ctx, pgruns.Locks); err != nil {
 			return fmt.Errorf("cannot create the tables of schema %s: %w", e.schema, err)
 		}
 		err = readVersion()
@@ -158,37 +153,23 @@ func (e *engine) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if version != schemaVersion {
-		return fmt.Errorf("%w: the tables of schema %s have version %d, but this program supports %d: use another schema, or a matching release", holdfast.ErrInvalid, e.schema, version, schemaVersion)
+	if version != pgruns.Version {
+		return fmt.Errorf("%w: the tables of schema %s have version %d, but this program supports %d: use another schema, or a matching release", holdfast.ErrInvalid, e.schema, version, pgruns.Version)
 	}
 	return nil
 }
 
-// install creates the objects with a prefix that are missing, which another client may have done
-// meanwhile. script gets the number of those that exist, of a total of want.
-func (e *engine) install(ctx context.Context, db *sql.DB, prefix string, want int, script func(existing int) string) error {
-	tx, err := db.BeginTx(ctx, nil)
-	if err != nil {
-		return err
-	}
-	defer tx.Rollback() // ErrTxDone after a commit
-	var objects, restorer int
-	// Without the idle limit, a paused client would keep the lock from all others.
-	if _, err := tx.ExecContext(ctx, `SELECT set_config('idle_in_transaction_session_timeout', '5s', true), pg_advisory_xact_lock(hashtext('holdfast_lock'))`); err != nil {
-		return err
-	}
-	if err := tx.QueryRowContext(ctx, `SELECT (`+countObjects+`), (`+pgsetup.Restorer+`)`, pgx.QueryExecModeExec, e.schema, prefix).Scan(&objects, &restorer); err != nil {
-		return err
-	}
-	if objects > 0 && objects < want && restorer != 0 {
-		return fmt.Errorf("they are incomplete, and session %d may be restoring them: %w", restorer, pgsetup.ErrRestoring)
-	}
-	if err := pgsetup.Create(ctx, tx, pgruns.InSchema(script(objects), e.schema), pgx.QueryExecModeExec); errors.Is(err, pgsetup.ErrPublished) {
+// store returns the tables on the current route.
+func (e *engine) store() pgruns.Store {
+	return pgruns.Store{DB: e.route.Load().db, Schema: e.schema}
+}
+
+func (e *engine) install(ctx context.Context, p pgruns.Part) error {
+	err := e.store().Install(ctx, p)
+	if errors.Is(err, pgsetup.ErrPublished) {
 		return fmt.Errorf("%w: %w", holdfast.ErrInvalid, err)
-	} else if err != nil {
-		return err
 	}
-	return tx.Commit()
+	return err
 }
 
 // Fenced implements driver.Fenced.

@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"golang.org/x/text/unicode/norm"
 
 	"holdfast/driver"
@@ -58,11 +57,9 @@ func (e *engine) prepareRuns(ctx context.Context) error {
 	if e.hasRuns.Load() {
 		return nil
 	}
-	db := e.route.Load().db
-	var objects int
-	err := db.QueryRowContext(ctx, countObjects, pgx.QueryExecModeExec, e.schema, pgruns.Prefix).Scan(&objects)
-	if err == nil && objects < pgruns.Objects {
-		err = e.install(ctx, db, pgruns.Prefix, pgruns.Objects, pgruns.InstallScript)
+	objects, err := e.store().Count(ctx, pgruns.Runs)
+	if err == nil && objects < pgruns.Runs.Objects {
+		err = e.install(ctx, pgruns.Runs)
 	}
 	e.hasRuns.Store(err == nil)
 	switch {

@@ -1,35 +1,102 @@
-// Package pgruns has the table in which the PostgreSQL engine keeps the runs of jobs. The engine
-// writes it, and the command line reads it.
+// Package pgruns has the SQL of the PostgreSQL engine. It installs the tables, and reads them
+// without a session. README.md describes the files.
 package pgruns
 
 import (
-	_ "embed"
+	"context"
+	"database/sql"
+	"embed"
+	"fmt"
 	"strings"
+
+	"github.com/jackc/pgx/v5"
 
 	"holdfast/internal/pgsetup"
 )
 
-var (
-	//go:embed schema.sql
-	schema string
-	//go:embed grants.sql
-	grants string
-)
+//go:embed schema query
+var files embed.FS
 
-// The relations and functions of the schema all begin with Prefix, and there are Objects of them.
-const (
-	Prefix  = "holdfast_run"
-	Objects = 11
-)
-
-// InstallScript creates the objects that are missing beside a number of existing ones. @ stands
-// for the schema.
-func InstallScript(existing int) string {
-	if existing >= Objects { // only their owner may even try
-		return "SELECT"
+// SQL returns the text of an embedded file, such as "query/runs".
+func SQL(name string) string {
+	text, err := files.ReadFile(name + ".sql")
+	if err != nil {
+		panic(err) // the names are constants
 	}
-	return "DO $do$ BEGIN\n" + pgsetup.SkipExisting(schema) + grants + "END $do$"
+	return string(text)
 }
 
 // InSchema fills a schema in for the @ of a text. The schema may be a keyword.
 func InSchema(text, schema string) string { return strings.ReplaceAll(text, "@", `"`+schema+`"`) }
+
+// Version is the only version of the tables that released clients accept.
+const Version = 2
+
+// A Part is a set of objects that are installed together.
+type Part struct {
+	Objects int    // how many it has
+	prefix  string // of their names
+	count   string // the file that counts them
+	script  func(existing int, complete bool) string
+}
+
+// The parts, each of which needs those before it. Released clients count the objects with the
+// prefixes of Locks and Runs, so these must get no further ones.
+var (
+	Locks = Part{21, "holdfast_lock", "query/objects", locksScript}
+	Runs  = Part{11, "holdfast_run", "query/objects", runsScript}
+)
+
+// createMissing returns a statement that creates those objects of a file that do not exist.
+func createMissing(name string) string {
+	return "DO $do$ BEGIN\n" + pgsetup.SkipExisting(SQL(name)) + "END $do$;\n"
+}
+
+func locksScript(existing int, complete bool) string {
+	script := SQL("schema/namespace")
+	if !complete { // only their owner may even try
+		script += createMissing("schema/locks")
+	}
+	if existing > 0 {
+		script += SQL("schema/domain_repair")
+	}
+	return script + SQL("schema/domain")
+}
+
+func runsScript(_ int, complete bool) string {
+	if complete {
+		return "SELECT"
+	}
+	return createMissing("schema/runs") + SQL("schema/runs_rights")
+}
+
+// Count returns how many objects of a part exist.
+func (s Store) Count(ctx context.Context, p Part) (n int, err error) {
+	err = s.DB.QueryRowContext(ctx, SQL(p.count), pgx.QueryExecModeExec, s.Schema, p.prefix).Scan(&n)
+	return n, err
+}
+
+// Install creates the missing objects of a part, which another client may have done meanwhile.
+func (s Store) Install(ctx context.Context, p Part) error {
+	tx, err := s.DB.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback() // ErrTxDone after a commit
+	if _, err := tx.ExecContext(ctx, SQL("schema/begin")); err != nil {
+		return err
+	}
+	var existing, restorer int
+	err = tx.QueryRowContext(ctx, `SELECT (`+SQL(p.count)+`), (`+pgsetup.Restorer+`)`, pgx.QueryExecModeExec, s.Schema, p.prefix).Scan(&existing, &restorer)
+	if err != nil {
+		return err
+	}
+	complete := existing >= p.Objects
+	if existing > 0 && !complete && restorer != 0 {
+		return fmt.Errorf("they are incomplete, and session %d may be restoring them: %w", restorer, pgsetup.ErrRestoring)
+	}
+	if err := pgsetup.Create(ctx, tx, InSchema(p.script(existing, complete), s.Schema), pgx.QueryExecModeExec); err != nil {
+		return err
+	}
+	return tx.Commit()
+}

@@ -3,7 +3,6 @@ package pgruns
 import (
 	"context"
 	"database/sql"
-	_ "embed"
 	"encoding/json"
 	"slices"
 	"strconv"
@@ -14,13 +13,6 @@ import (
 	"holdfast/fence"
 	"holdfast/internal/client/runs"
 	"holdfast/internal/pgsetup"
-)
-
-var (
-	//go:embed lock.sql
-	lockQuery string
-	//go:embed runs.sql
-	runsQuery string
 )
 
 // runsShown is the number of runs in a [Lock].
@@ -62,8 +54,8 @@ func Token(lock string, number uint64, domain, incarnation string) (fence.Token,
 
 // Lock reads a lock. It counts all its keys, so frequent callers use [Store.Newest].
 func (s Store) Lock(ctx context.Context, name string) (l Lock, err error) {
-	if err = s.query(ctx, &l, lockQuery, name); err == nil {
-		err = s.query(ctx, &l, runsQuery, name, runsShown, true)
+	if err = s.query(ctx, &l, SQL("query/lock"), name); err == nil {
+		err = s.query(ctx, &l, SQL("query/runs"), name, runsShown, true)
 	}
 	return l, err
 }
@@ -71,7 +63,7 @@ func (s Store) Lock(ctx context.Context, name string) (l Lock, err error) {
 // Newest returns the newest runs of a lock, at most limit.
 func (s Store) Newest(ctx context.Context, name string, limit int) ([]runs.Run, error) {
 	var l Lock
-	err := s.query(ctx, &l, runsQuery, name, limit, false)
+	err := s.query(ctx, &l, SQL("query/runs"), name, limit, false)
 	return l.Runs, err
 }
 

@@ -1,5 +1,5 @@
 -- Whoever may use the locks may use their runs, whichever role has created the table.
-DECLARE
+DO $do$ DECLARE
 	g record;
 BEGIN
 	FOR g IN SELECT a.privilege_type, CASE WHEN a.grantee = 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END AS grantee
@@ -11,4 +11,4 @@ BEGIN
 	WHERE model.oid = '@.holdfast_lock_acquire'::regproc AND starts_with(p.proname, 'holdfast_run_') LOOP
 		EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO %s', g.name, g.grantee);
 	END LOOP;
-END;
+END $do$;

@@ -1,35 +1,25 @@
-package pglock
-
-import (
-	"strconv"
-
-	"holdfast/internal/pgsetup"
-)
-
-// schemaVersion changes with the text below.
-const schemaVersion = 2
-
-// schema is everything that the engine keeps in a database; @ stands for the
-// schema. The rules:
-//
-//  1. A session lives while its row is there. Who meets one that was not heard
-//     of for its TTL deletes it; what it asked for is void from then on.
-//  2. A request of a lock changes hands only under the lock's own row, and that
-//     is locked before any other. Only the end of a session locks several, in
-//     the order of their names. Rows of sessions are then skipped, not waited for.
-//  3. A number never falls: it is above the last of its lock, and above the base.
-//     That is drawn anew from day and time where the tables have moved: to another
-//     cluster, another timeline (a fail-over, a restore to a point in time) or
-//     another table (a dump that was read back, maybe for the second time).
-//  4. The clock may be set back: a session that was heard of in the future is
-//     taken to be heard of now, so it ends a TTL later at most.
-const schema = `
+-- The locks of the PostgreSQL engine. @ stands for the schema.
+--
+-- The rules:
+--
+--  1. A session is alive while its row exists. Any call may delete a session that has not been
+--     renewed within its TTL. The requests of a deleted session no longer count.
+--  2. A call locks the lock's row in holdfast_lock before it grants or ends a request, and before
+--     it locks any other row. Only the end of a session locks several, in the order of their names.
+--     Rows of other sessions are skipped if they are locked. Together, this prevents deadlocks.
+--  3. Token numbers never decrease. Each is higher than the last one of its lock, and than the base.
+--     A failover or a restore may lose the last numbers, so a new base is computed from the time
+--     whenever the cluster, its timeline or the identity of the tables has changed.
+--  4. The clock may be set back. A renewal that lies in the future is moved to the present, so
+--     that a dead session still ends within one more TTL.
+--  5. A request is named by its session, a lane and a number n that increases on that lane.
+--     Repeating a call with the same name is safe.
 CREATE TABLE @.holdfast_lock_domain (
 	version int NOT NULL,
-	domain text NOT NULL, -- drawn when the tables were made
-	incarnation text NOT NULL, -- drawn with each base
+	domain text NOT NULL, -- random; chosen when the tables are created
+	incarnation text NOT NULL, -- random; changes with the base
 	base bigint NOT NULL, -- all numbers are above it
-	home text NOT NULL -- where the tables were when the base was drawn
+	home text NOT NULL -- holdfast_lock_home() when the base was computed
 );
 CREATE TABLE @.holdfast_lock (
 	name text COLLATE "C" NOT NULL,
@@ -38,7 +28,7 @@ CREATE TABLE @.holdfast_lock (
 CREATE TABLE @.holdfast_lock_session (
 	id text COLLATE "C" NOT NULL,
 	ttl interval NOT NULL,
-	heard timestamptz NOT NULL,
+	heard timestamptz NOT NULL, -- the last renewal
 	channel text NOT NULL, -- where its client listens
 	label text NOT NULL,
 	host text NOT NULL
@@ -62,13 +52,14 @@ ALTER TABLE @.holdfast_lock_request ADD PRIMARY KEY (session, lane, n);
 CREATE UNIQUE INDEX holdfast_lock_holder ON @.holdfast_lock_request (lock) WHERE state = 'held';
 CREATE INDEX holdfast_lock_queue ON @.holdfast_lock_request (lock, place) WHERE state IN ('waiting', 'held');
 
+-- Identifies the cluster, its timeline and this copy of the tables.
 CREATE FUNCTION @.holdfast_lock_home() RETURNS text LANGUAGE plpgsql AS $body$
 BEGIN
 	RETURN concat_ws('.', (SELECT system_identifier FROM pg_control_system()), left(pg_walfile_name(pg_current_wal_lsn()), 8), '@.holdfast_lock_domain'::regclass::oid);
 END
 $body$;
 
--- A client acts on what it is told, so that must be on disk.
+-- Makes the commit durable, because the client acts on the result.
 CREATE FUNCTION @.holdfast_lock_durably() RETURNS void LANGUAGE plpgsql AS $body$
 BEGIN
 	IF current_setting('synchronous_commit') IN ('off', 'local') THEN
@@ -77,7 +68,7 @@ BEGIN
 END
 $body$;
 
--- Deletes those of some sessions that have ended.
+-- Deletes the given sessions if they have expired.
 CREATE FUNCTION @.holdfast_lock_reap(ids text[]) RETURNS void LANGUAGE plpgsql AS $body$
 BEGIN
 	WITH early AS (SELECT id FROM @.holdfast_lock_session WHERE id = ANY (ids) AND heard > clock_timestamp() FOR UPDATE SKIP LOCKED)
@@ -87,8 +78,8 @@ BEGIN
 END
 $body$;
 
--- Gives a lock that nobody holds to the first in its queue. The caller has locked the lock's row. It tells whoever gets the
--- lock, but for the request that asks: all that notify commit one after the other.
+-- Grants a free lock to its first waiter. The caller has locked the lock's row. The waiter is notified
+-- unless it is the caller, because PostgreSQL commits notifying transactions one at a time.
 CREATE FUNCTION @.holdfast_lock_advance(of_lock text, asking text) RETURNS void LANGUAGE plpgsql AS $body$
 DECLARE
 	d @.holdfast_lock_domain;
@@ -129,7 +120,7 @@ BEGIN
 END
 $body$;
 
--- Says how a request stands, and who holds the lock.
+-- Returns the state of a request, and the holder of its lock.
 CREATE FUNCTION @.holdfast_lock_answer(of_session text, of_lane bigint, of_n bigint, of_lock text) RETURNS json LANGUAGE plpgsql AS $body$
 BEGIN
 	RETURN (SELECT json_build_object('state', r.state, 'lock', r.lock, 'number', r.number, 'incarnation', r.incarnation, 'domain', (SELECT domain FROM @.holdfast_lock_domain),
@@ -141,10 +132,11 @@ BEGIN
 END
 $body$;
 
+-- Opens a session.
 CREATE FUNCTION @.holdfast_lock_open(new_id text, new_ttl_ms bigint, new_channel text, new_label text, new_host text) RETURNS json LANGUAGE plpgsql AS $body$
 BEGIN
 	PERFORM @.holdfast_lock_durably();
-	-- What dead clients left behind, and nobody waits for, goes here.
+	-- No other call removes the rows of a dead client whose locks nobody wants.
 	PERFORM @.holdfast_lock_reap(ARRAY(SELECT id FROM @.holdfast_lock_session WHERE clock_timestamp() - heard > ttl LIMIT 100));
 	WITH void AS (SELECT session, lane, n FROM @.holdfast_lock_request AS r
 		WHERE NOT EXISTS (SELECT FROM @.holdfast_lock_session AS s WHERE s.id = r.session) LIMIT 1000 FOR UPDATE SKIP LOCKED)
@@ -154,6 +146,7 @@ BEGIN
 END
 $body$;
 
+-- Renews a session and lists its grants. The client must stop using a grant that is not listed.
 CREATE FUNCTION @.holdfast_lock_keepalive(of_session text) RETURNS json LANGUAGE plpgsql AS $body$
 BEGIN
 	PERFORM @.holdfast_lock_durably();
@@ -167,13 +160,14 @@ BEGIN
 END
 $body$;
 
+-- Queues a request, or checks it again. The client repeats the call while the state is 'waiting'.
 CREATE FUNCTION @.holdfast_lock_acquire(of_session text, of_lane bigint, of_n bigint, of_lock text, only_try boolean) RETURNS json LANGUAGE plpgsql AS $body$
 DECLARE
 	known text;
 	quiet boolean;
 BEGIN
 	SELECT state INTO known FROM @.holdfast_lock_request WHERE session = of_session AND lane = of_lane AND n = of_n;
-	-- Most looks find nothing to do, and write nothing. But a grant may not have reached the standbys yet: to write waits for them.
+	-- Most checks write nothing. One that reports a grant must write, so that its commit waits for the standbys.
 	IF known <> 'held' THEN
 		SELECT bool_or(r.state = 'held') AND bool_and(coalesce(clock_timestamp() - s.heard BETWEEN interval '0' AND s.ttl, false)) INTO quiet
 		FROM @.holdfast_lock_request AS r LEFT JOIN @.holdfast_lock_session AS s ON s.id = r.session WHERE r.lock = of_lock AND r.state IN ('waiting', 'held');
@@ -208,7 +202,7 @@ BEGIN
 END
 $body$;
 
--- Ends a request, whatever became of it: it is no longer waiting, held, or yet to come.
+-- Cancels a request or releases its grant. A request that arrives later is refused.
 CREATE FUNCTION @.holdfast_lock_drop(of_session text, of_lane bigint, of_n bigint) RETURNS json LANGUAGE plpgsql AS $body$
 DECLARE
 	of_lock text;
@@ -229,6 +223,7 @@ BEGIN
 END
 $body$;
 
+-- Ends a session, and passes its locks to their waiters.
 CREATE FUNCTION @.holdfast_lock_end(of_session text) RETURNS json LANGUAGE plpgsql AS $body$
 DECLARE
 	names text[];
@@ -244,33 +239,3 @@ BEGIN
 	RETURN json_build_object('state', 'over');
 END
 $body$;
-`
-
-// The relations and functions of schema all begin with objectPrefix, and there are schemaObjects of them.
-const (
-	objectPrefix  = "holdfast_lock"
-	schemaObjects = 21
-)
-
-// installScript creates what is missing beside a number of existing objects.
-//
-// A restore that was cut short may have loaded the gate's rows, but not the domain. The gate then
-// shows the domain to continue, and the empty home makes the next number higher than its marks.
-func installScript(existing int) string {
-	objects := ""
-	if existing < schemaObjects { // only their owner may even try
-		objects = pgsetup.SkipExisting(schema)
-	}
-	return `DO $do$ BEGIN
-IF to_regnamespace('@') IS NULL THEN -- the right to create one is asked for even if it exists
-	CREATE SCHEMA IF NOT EXISTS @;
-END IF;
-` + objects + `
-INSERT INTO @.holdfast_lock_domain SELECT 2, replace(gen_random_uuid()::text, '-', ''), left(replace(gen_random_uuid()::text, '-', ''), 16), 0, @.holdfast_lock_home()
-WHERE NOT EXISTS (TABLE @.holdfast_lock_domain);
-IF FOUND AND ` + strconv.Itoa(existing) + ` > 0 AND has_table_privilege(to_regclass('@.holdfast_gate'), 'SELECT') THEN
-	UPDATE @.holdfast_lock_domain SET domain = g.active, home = ''
-	FROM (SELECT min(active) FROM @.holdfast_gate WHERE lock <> '' AND active <> '' HAVING count(DISTINCT active) = 1) AS g (active);
-END IF;
-END $do$`
-}
