@@ -13,16 +13,14 @@ import (
 	"holdfast/driver"
 	"holdfast/fence"
 	"holdfast/internal/client/runs"
+	"holdfast/internal/jobtime"
 	"holdfast/internal/pgruns"
 	"holdfast/internal/pgsetup"
 	"holdfast/internal/sleep"
 )
 
-const (
-	defaultRemember, maxRemember = 45 * 24 * time.Hour, 400 * 24 * time.Hour
-	// confirmPause spaces the attempts to confirm or refund a run during an outage.
-	confirmPause = 200 * time.Millisecond
-)
+// confirmPause spaces the attempts to confirm or refund a run during an outage.
+const confirmPause = 200 * time.Millisecond
 
 // A heldRun is a grant whose request has a key.
 type heldRun struct {
@@ -43,7 +41,7 @@ func (s *session) checkRun(ctx context.Context, r *runs.Request) error {
 	case err != nil:
 	case !norm.NFC.IsNormalString(r.Key):
 		err = fmt.Errorf("key %q is not in Unicode normal form C: normalise it first", r.Key)
-	case r.Remember != 0 && (r.Remember < time.Second || r.Remember > maxRemember):
+	case r.Remember != 0 && (r.Remember < time.Second || r.Remember > jobtime.MaxPeriod):
 		err = fmt.Errorf("option Remember %v: want 0, or 1s to 400 days", r.Remember)
 	default:
 		return s.e.prepareRuns(ctx)
@@ -82,7 +80,7 @@ func (s *session) askForRun(ctx context.Context, req driver.AcquireRequest, r *r
 	}
 	confirms := s.confirmsRuns.Load()
 	a, err := s.e.call(ctx, "run_acquire", repeated, s.id, int64(req.ID.Lane), int64(req.ID.N), req.Lock, req.Try,
-		r.Key, r.RetryFailed, r.AwaitOutcome, confirms, cmp.Or(r.Remember, defaultRemember).Milliseconds(), r.Schedule)
+		r.Key, r.RetryFailed, r.AwaitOutcome, confirms, cmp.Or(r.Remember, jobtime.DefaultRemember).Milliseconds(), r.Schedule)
 	if isDenied(err) {
 		s.e.hasRuns.Store(false) // a restore may have removed the table
 	}

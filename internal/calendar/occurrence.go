@@ -3,6 +3,8 @@ package calendar
 import (
 	"sort"
 	"time"
+
+	"holdfast/internal/jobtime"
 )
 
 // Skew is how long before an occurrence a start already belongs to it, because the scheduler's
@@ -31,23 +33,19 @@ func (c *Calendar) Occurrence(now time.Time) Occurrence {
 // Key returns the key of the occurrence's run, which is its time in UTC.
 func (o Occurrence) Key() string { return o.At.UTC().Format(time.RFC3339) }
 
-const (
-	// keysKept is about how many keys a frequent job leaves in the service.
-	keysKept = 3000
-	// The service's default and limit for the time to remember a run.
-	defaultRemember, maxRemember = 45 * 24 * time.Hour, 400 * 24 * time.Hour
-)
+// keysKept is about how many keys a frequent job leaves in the service.
+const keysKept = 3000
 
 // Remember returns for how long the occurrence's run should be remembered, or 0 if the service's
 // default suits it. It outlasts the next occurrence, because every start before that one has the
 // same key.
 func (o Occurrence) Remember() time.Duration {
-	gap := min(o.Next.Sub(o.At), maxRemember)
+	gap := min(o.Next.Sub(o.At), jobtime.MaxPeriod)
 	switch {
-	case gap < defaultRemember/keysKept:
+	case gap < jobtime.DefaultRemember/keysKept:
 		return keysKept * gap
-	case gap+24*time.Hour > defaultRemember:
-		return min(gap+24*time.Hour, maxRemember)
+	case gap+24*time.Hour > jobtime.DefaultRemember:
+		return min(gap+24*time.Hour, jobtime.MaxPeriod)
 	}
 	return 0
 }

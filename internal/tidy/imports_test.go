@@ -49,6 +49,7 @@ var allowedImports = map[string][]string{
 	"internal/pgruns":              {"fence", "internal/client/runs"},
 	"internal/runoption":           {"", "internal/client/runs"},
 	"internal/calendar":            {"internal/input"},
+	"internal/jobhealth":           {"internal/calendar", "server/core"},
 	"internal/sessionconn":         {"wire"},
 
 	// The gates.
@@ -59,7 +60,7 @@ var allowedImports = map[string][]string{
 	"gate/connectgate": {"fence", "gate/door"},
 
 	// The server.
-	"server":          with(leaves, "wire", "fence", "driver", "internal/node", "internal/sessionconn", "internal/client/endpoint", "internal/calendar"),
+	"server":          with(leaves, "wire", "fence", "driver", "internal/node", "internal/sessionconn", "internal/client/endpoint", "internal/calendar", "internal/jobhealth"),
 	"server/backup":   {"server/core", "server/store", "internal/node/keyspace", "internal/platform"},
 	"server/core":     {"internal/node/keyspace", "internal/node/policy", "internal/node/tree"},
 	"server/lease":    {"server/core", "internal/node/tree"},
@@ -103,6 +104,7 @@ var allowedImports = map[string][]string{
 
 	"internal/asynclog":   nil,
 	"internal/input":      nil,
+	"internal/jobtime":    nil,
 	"internal/lazyregexp": nil,
 	"internal/mysqlsetup": nil,
 	"internal/pgsetup":    nil,
@@ -153,7 +155,7 @@ func ruleFor(folder string) (rule string, found bool) {
 
 func mayImport(folder, target string, inTest bool) bool {
 	rule, _ := ruleFor(folder)
-	allowed := with(allowedImports[rule], rule, "internal/lazyregexp", "internal/mysqlsetup", "internal/pgsetup", "internal/sleep")
+	allowed := with(allowedImports[rule], rule, "internal/jobtime", "internal/lazyregexp", "internal/mysqlsetup", "internal/pgsetup", "internal/sleep")
 	if inTest {
 		allowed = slices.Concat(allowed, testSupport, allowedInTests[rule])
 	}

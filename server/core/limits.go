@@ -8,6 +8,8 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/text/unicode/norm"
+
+	"holdfast/internal/jobtime"
 )
 
 // The limits that core keeps. A command that breaks one is refused by name
@@ -35,7 +37,7 @@ const (
 	// MaxPermits is the highest Limit of an acquire.
 	MaxPermits = 10_000
 	// MaxPeriod is the longest lock-delay, once-per and maximum hold.
-	MaxPeriod = 400 * 24 * time.Hour
+	MaxPeriod = jobtime.MaxPeriod
 	// MaxTombstones is how many unacknowledged revoked grants a session
 	// remembers; the oldest is dropped.
 	MaxTombstones = 1000

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/internal/calendar"
+	"holdfast/internal/jobhealth"
 	"holdfast/server/core"
 )
 
@@ -217,7 +218,7 @@ func followFleet(t *testing.T, job cronJob, from string, days int, pick func(n i
 		}
 	}
 	for _, at := range f.alerts {
-		if !within(troubles, at.Add(-4*job.period-2*missedFor), at) {
+		if !within(troubles, at.Add(-4*job.period-2*jobhealth.MissedFor), at) {
 			t.Fatalf("a healthy job alerts at %v", at)
 		}
 	}

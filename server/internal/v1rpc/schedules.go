@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"holdfast/internal/jobhealth"
 	"holdfast/server/core"
 	"holdfast/server/internal/service"
 	"holdfast/wire"
@@ -72,7 +73,7 @@ func jobMessage(now service.Moment, j *service.JobHealth) *pb.Job {
 	if s := j.Schedule; j.Declared() {
 		out.Schedule = &pb.Schedule{
 			Cron: s.Cron, TimeZone: s.TimeZone, EveryMs: wire.Millis(s.Every), GraceMs: wire.Millis(s.Grace),
-			AutomaticGrace: s.Cron != "" && s.Grace == 0, Failures: service.FailureRuleNames[j.FailureRule],
+			AutomaticGrace: s.Cron != "" && s.Grace == 0, Failures: jobhealth.FailureRuleNames[j.FailureRule],
 		}
 	}
 	for _, r := range j.Failures {

@@ -12,6 +12,7 @@ import (
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
+	"holdfast/internal/jobtime"
 )
 
 func retireCmd() *cobra.Command {
@@ -79,7 +80,7 @@ and can be interrupted and repeated. Only operators may do this.
 	}
 	var age time.Duration
 	prefix := cmd.Flags().String("prefix", "", "clear the locks whose names begin with `PREFIX`")
-	cmd.Flags().Var(flags.Duration(&age, 0, maxPeriod), "older-than", "keep the runs that ended more recently; 0 keeps none")
+	cmd.Flags().Var(flags.Duration(&age, 0, jobtime.MaxPeriod), "older-than", "keep the runs that ended more recently; 0 keeps none")
 	check := func([]string) error {
 		if *prefix == "" || !cmd.Flags().Changed("older-than") {
 			return exit.Usagef("give both --prefix and --older-than: the cleared keys can run again")

@@ -2,17 +2,12 @@
 package jobcmd
 
 import (
-	"time"
-
 	"github.com/spf13/cobra"
 
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
 )
-
-// maxPeriod is the service's limit for every duration of a job.
-const maxPeriod = 400 * 24 * time.Hour
 
 // New returns the job command.
 func New() *cobra.Command {

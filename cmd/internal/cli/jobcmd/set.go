@@ -16,6 +16,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/calendar"
 	"holdfast/internal/input"
+	"holdfast/internal/jobtime"
 )
 
 const setHelp = `Declares when the job NAME must succeed. NAME is the lock of its runs, which need
@@ -69,8 +70,8 @@ func setCmd() *cobra.Command {
 	fs := cmd.Flags()
 	expressions := fs.StringArray("schedule", nil, "five `CRON` fields in quotes, or a name such as @daily; may be repeated")
 	fs.StringVar(&s.TimeZone, "time-zone", "", "the scheduler's time `zone`, such as Europe/Berlin (default UTC)")
-	fs.Var(flags.Duration(&s.Every, time.Second, maxPeriod), "every", "the longest time between two successes, for a job without a calendar")
-	fs.Var(graceFlag{flags.Duration(&s.Grace, 0, maxPeriod), &s.AutomaticGrace}, "grace", "how long after it is due a run may succeed, or auto (default 1h; with --every, 0)")
+	fs.Var(flags.Duration(&s.Every, time.Second, jobtime.MaxPeriod), "every", "the longest time between two successes, for a job without a calendar")
+	fs.Var(graceFlag{flags.Duration(&s.Grace, 0, jobtime.MaxPeriod), &s.AutomaticGrace}, "grace", "how long after it is due a run may succeed, or auto (default 1h; with --every, 0)")
 	fs.Var(flags.Choice(&s.Failures, "per-key", "until-success"), "failures", "for how long a failed key is reported")
 	check := func(args []string) error {
 		s.Cron, s.TimeZone = strings.Join(*expressions, calendar.Separator), input.Clean(s.TimeZone)
