@@ -48,6 +48,12 @@ func SkipExisting(script string) string {
 	return "BEGIN\n" + strings.NewReplacer("\nCREATE ", "\n"+end+"BEGIN\nCREATE ", "\nALTER ", "\n"+end+"BEGIN\nALTER ").Replace(script) + end
 }
 
+// BackupAdvice says what a new schema means for backups. pg_dump fails if it cannot read one table.
+func BackupAdvice(schema string) string {
+	return fmt.Sprintf("keep the schema in your backups, whose role needs: GRANT USAGE ON SCHEMA %[1]s TO backup_role; "+
+		"GRANT SELECT ON ALL TABLES IN SCHEMA %[1]s TO backup_role; GRANT SELECT ON ALL SEQUENCES IN SCHEMA %[1]s TO backup_role", schema)
+}
+
 // SQLState returns the code of a server's error, or "" if err is not one.
 func SQLState(err error) string {
 	var server interface{ SQLState() string }
