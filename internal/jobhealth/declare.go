@@ -80,9 +80,13 @@ func parseCron(s *core.Schedule, now time.Time) (upcoming []time.Time, _ error) 
 
 // Restarts reports whether declaring s makes the job expect only the occurrences from now on.
 func (j *Health) Restarts(s core.Schedule) bool {
+	if !j.Declared() {
+		// Its first success replaces the time of the declaration, and may have an older key.
+		return j.SucceededAt == 0 || j.Retired
+	}
 	// A job that moves to an earlier hour has not missed today's run. One that is already
 	// overdue stays so, or each deployment could hide that it has stopped.
-	return j.Declared() && !j.Overdue && (j.Schedule.Cron != s.Cron || j.Schedule.TimeZone != s.TimeZone)
+	return !j.Overdue && (j.Schedule.Cron != s.Cron || j.Schedule.TimeZone != s.TimeZone)
 }
 
 func require(ok bool, format string, args ...any) error {

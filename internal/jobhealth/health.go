@@ -21,6 +21,9 @@ const (
 	maxKeyLead = 10 * time.Minute
 )
 
+// A single job is reported with FailuresShown failed keys, and one in a list with FailuresListed.
+const FailuresShown, FailuresListed = 1000, 3
+
 // Health says whether a job needs attention.
 type Health struct {
 	core.JobStatus
@@ -33,6 +36,11 @@ type Health struct {
 
 // Unhealthy reports whether the job is overdue, or has a missed occurrence or failed keys.
 func (j *Health) Unhealthy() bool { return j.Overdue || j.FailedKeys > 0 || !j.Missed.IsZero() }
+
+// Matches reports whether the job passes the filters of a list.
+func (j *Health) Matches(onlyDeclared, onlyUnhealthy bool) bool {
+	return (!onlyDeclared || j.Declared()) && (!onlyUnhealthy || j.Unhealthy())
+}
 
 // Judge returns the health of a job. runs are its newest ones, as [core.JobStatus.Runs] has them.
 func Judge(status core.JobStatus, runs []*core.Run, now time.Time) Health {
@@ -47,7 +55,7 @@ func Judge(status core.JobStatus, runs []*core.Run, now time.Time) Health {
 			j.Overdue = true
 			return j
 		}
-		if j.NextDue = j.firstDue(c, j.doneUntil()); !j.NextDue.IsZero() {
+		if j.NextDue = j.firstDue(c, j.doneUntil(c)); !j.NextDue.IsZero() {
 			j.Deadline = j.deadline(c, j.NextDue, j.Running)
 		}
 		j.Missed = j.findMissed(c, now)
@@ -68,18 +76,28 @@ func standsFor(r *core.Run) time.Time {
 	return started.Add(calendar.Skew)
 }
 
+// settles is standsFor for a success. The key of a run with another schedule or time zone says
+// nothing about the occurrences of c, so that run counts from its start, like one without a schedule.
+func settles(c *calendar.Calendar, r *core.Run) time.Time {
+	at, started := standsFor(r), time.UnixMilli(r.StartedUnixMilli)
+	if at.Before(started) && r.Schedule != c.String() && !c.Next(at.Add(-time.Second)).Equal(at) {
+		return started
+	}
+	return at
+}
+
 // doneUntil returns the time up to which the occurrences need no further run.
-func (j *Health) doneUntil() time.Time {
+func (j *Health) doneUntil(c *calendar.Calendar) time.Time {
 	since := time.UnixMilli(j.ExpectedSince)
 	switch {
 	case j.SucceededAt != j.ExpectedSince:
 		return since // the declaration
 	case j.LastSuccess != nil && j.LastSuccess.EndedUnixMilli() == j.SucceededAt:
 		// A late start can make up for an earlier occurrence than the success before it.
-		until := standsFor(j.LastSuccess)
+		until := settles(c, j.LastSuccess)
 		for _, r := range j.runs {
-			if r.Outcome == core.RunSucceeded && r.Schedule != "" && standsFor(r).After(until) {
-				until = standsFor(r)
+			if r.Outcome == core.RunSucceeded && time.UnixMilli(r.StartedUnixMilli).Add(maxKeyLead).After(until) && settles(c, r).After(until) {
+				until = settles(c, r)
 			}
 		}
 		return until

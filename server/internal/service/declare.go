@@ -92,6 +92,6 @@ func (s *Service) declaration(ctx context.Context, lock string) (Declaration, er
 	status, _ := state.Job(lock)
 	status.Retired = state.IsRetired(lock)
 	job := judgeJob(status, time.Now())
-	job.addFailures(state, failuresListed)
+	job.addFailures(state, jobhealth.FailuresListed)
 	return Declaration{Job: job, Now: now.Moment}, nil
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/internal/jobhealth"
 	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 	"holdfast/server/internal/contention"
@@ -52,7 +53,7 @@ func (c *Call) Diagnose(ctx context.Context, stale bool) (r Diagnosis, info Read
 		r.JobCount, r.UnhealthyJobCount, r.Jobs = jobs.total, jobs.unhealthy, jobs.overview()
 		jobBytes := 0
 		for i := range r.Jobs {
-			jobBytes += 2 * r.Jobs[i].addFailures(s, failuresListed) // an unhealthy one is listed twice
+			jobBytes += 2 * r.Jobs[i].addFailures(s, jobhealth.FailuresListed) // an unhealthy one is listed twice
 		}
 		if r.Totals.WholeCluster {
 			r.Capacities = c.s.capacities(s)
@@ -90,7 +91,7 @@ func (c *Call) InspectLock(ctx context.Context, name string, stale bool) (in Ins
 		jobBytes := 0
 		if status, ok := s.Job(name); ok {
 			in.Job = new(judgeJob(status, time.Now()))
-			jobBytes = in.Job.addFailures(s, failuresShown)
+			jobBytes = in.Job.addFailures(s, jobhealth.FailuresShown)
 		}
 		return lockBytes(&in.Lock) + jobBytes + (len(in.Ended)+len(in.Refusals))*recordBytes
 	})

@@ -7,15 +7,12 @@ import (
 	"strings"
 	"time"
 
+	"holdfast/internal/jobhealth"
 	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 )
 
-const (
-	maxJobsListed, maxJobsInPage = 500, 1000
-	// A single job comes with this many failed keys, and one in a list with this many.
-	failuresShown, failuresListed = 1000, 3
-)
+const maxJobsListed, maxJobsInPage = 500, 1000
 
 // addFailures fills in the failed keys, and returns the size of the job in a response.
 func (j *JobHealth) addFailures(s *core.State, limit int) int {
@@ -125,15 +122,15 @@ type JobFilter struct {
 
 // ListJobs returns a page of the jobs that the caller may read.
 func (c *Call) ListJobs(ctx context.Context, f JobFilter) (p Page[JobHealth], err error) {
-	names, failures, pool := policy.Prefix(f.Prefix), failuresListed, c.s.pools.lists
+	names, failures, pool := policy.Prefix(f.Prefix), jobhealth.FailuresListed, c.s.pools.lists
 	if f.Lock != "" {
-		names, failures, pool = policy.Range{From: f.Lock, To: f.Lock + "\x00"}, failuresShown, c.s.pools.lookups
+		names, failures, pool = policy.Range{From: f.Lock, To: f.Lock + "\x00"}, jobhealth.FailuresShown, c.s.pools.lookups
 	}
 	p.Info, err = c.queryAs(ctx, f.need, pool, false, f.Validate(), func(s *core.State, _ Moment) (bytes int) {
 		who, now := c.identity(), time.Now()
 		for status := range s.Jobs(max(names.From, f.After+"\x00"), names.To) {
 			j := judgeJob(status, now)
-			if f.Declared && !j.Declared() || f.Unhealthy && !j.Unhealthy() || !who.Can(policy.Read, j.Lock) {
+			if !j.Matches(f.Declared, f.Unhealthy) || !who.Can(policy.Read, j.Lock) {
 				continue
 			}
 			p.More = len(p.Items) == maxJobsInPage || bytes > MaxPageBytes/2
