@@ -19,26 +19,37 @@ type bell struct {
 	channel string
 	route   func() *route
 	open    context.Context // ends with the engine
-	once    sync.Once
+	brief   bool            // it listens only while somebody waits
 	running sync.WaitGroup
 
 	mu struct {
 		sync.Mutex
 		hears   bool
+		stop    context.CancelFunc       // ends the listener; nil if there is none
 		waiters map[chan struct{}]string // and the request that each waits for
 	}
 }
 
-func newBell(open context.Context, current func() *route) *bell {
-	b := &bell{channel: "holdfast_" + newID(), route: current, open: open}
+func newBell(open context.Context, current func() *route, brief bool) *bell {
+	b := &bell{channel: "holdfast_" + newID(), route: current, open: open, brief: brief}
 	b.mu.waiters = make(map[chan struct{}]string)
 	return b
 }
 
 // close waits until nobody listens. The engine has ended.
 func (b *bell) close() {
-	b.once.Do(func() {}) // nobody begins any more
+	b.mu.Lock() // after this, wait sees that the engine has ended
+	b.stopListening()
+	b.mu.Unlock()
 	b.running.Wait()
+}
+
+// stopListening requires b.mu.
+func (b *bell) stopListening() {
+	if b.mu.stop != nil {
+		b.mu.stop()
+		b.mu.stop = nil
+	}
 }
 
 // expect returns a channel that gets something whenever the request should be
@@ -52,13 +63,20 @@ func (b *bell) expect(request string) (rung <-chan struct{}, forget func()) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		delete(b.mu.waiters, c)
+		if b.brief && len(b.mu.waiters) == 0 {
+			b.stopListening()
+		}
 	}
 }
 
 // wait returns when the request should be looked at again, or ctx's error.
 func (b *bell) wait(ctx context.Context, rung <-chan struct{}, ttl time.Duration) error {
-	b.once.Do(func() { b.running.Go(b.listen) })
 	b.mu.Lock()
+	if b.mu.stop == nil && b.open.Err() == nil {
+		listening, stop := context.WithCancel(b.open)
+		b.mu.stop = stop
+		b.running.Go(func() { b.listen(listening) })
+	}
 	pause := min(unheard, ttl/10)
 	if b.mu.hears { // a bell can still be missed, and no bell rings for a dead holder
 		pause = ttl / 10
@@ -96,14 +114,14 @@ func (b *bell) setHears(hears bool) {
 	b.ring("", true)
 }
 
-// listen listens until the bell is closed, or there turns out to be a pooler.
-func (b *bell) listen() {
+// listen listens until ctx ends, or there turns out to be a pooler.
+func (b *bell) listen(ctx context.Context) {
 	again := time.NewTicker(time.Second)
 	defer again.Stop()
-	for !b.hear() {
+	for !b.hear(ctx) {
 		select {
 		case <-again.C:
-		case <-b.open.Done():
+		case <-ctx.Done():
 			return
 		}
 	}
@@ -111,9 +129,12 @@ func (b *bell) listen() {
 
 // hear listens on one connection for as long as it and its route live. It reports
 // whether it makes no sense to try again.
-func (b *bell) hear() (never bool) {
+func (b *bell) hear(listening context.Context) (never bool) {
 	r := b.route()
-	ctx, cancel := context.WithTimeout(r.ctx, 10*time.Second)
+	listening, stop := context.WithCancel(listening)
+	defer stop()
+	defer context.AfterFunc(r.ctx, stop)()
+	ctx, cancel := context.WithTimeout(listening, 10*time.Second)
 	defer cancel()
 	var config *pgx.ConnConfig
 	if withConn(ctx, r.db, func(c *pgx.Conn) error { config = c.Config(); return nil }) != nil {
@@ -142,7 +163,7 @@ func (b *bell) hear() (never bool) {
 	b.setHears(true)
 	defer b.setHears(false)
 	for {
-		n, err := conn.WaitForNotification(r.ctx)
+		n, err := conn.WaitForNotification(listening)
 		if err != nil {
 			return false
 		}

@@ -64,18 +64,21 @@ func New(ctx context.Context, db *sql.DB, o *Options) (*holdfast.FencedLocker, e
 
 // engine implements [driver.Fenced].
 type engine struct {
-	db     *sql.DB // the caller's
-	schema string
-	bell   *bell
-	share  *share
-	leave  func()
-	open   context.Context // ends with the engine
-	end    context.CancelFunc
+	db      *sql.DB // the caller's
+	schema  string
+	command pgruns.CommandOptions
+	bell    *bell
+	share   *share
+	leave   func()
+	open    context.Context // ends with the engine
+	end     context.CancelFunc
 
-	route     atomic.Pointer[route]
-	config    atomic.Pointer[pgconn.Config] // of db; nil until known
-	searching atomic.Bool
-	hasRuns   atomic.Bool // the table of runs exists
+	route         atomic.Pointer[route]
+	config        atomic.Pointer[pgconn.Config] // of db; nil until known
+	searching     atomic.Bool
+	hasRuns       atomic.Bool // the table of runs exists
+	triedUpgrade  atomic.Bool
+	setsIsolation atomic.Bool // transactions are not at read committed by default
 }
 
 // Engine returns the driver used by [New], for [holdfast.NewFencedLocker] or
@@ -85,14 +88,14 @@ func Engine(ctx context.Context, db *sql.DB, schema string) (driver.Fenced, erro
 	if err != nil {
 		return nil, err
 	}
-	e := &engine{db: db, schema: schema}
+	e := &engine{db: db, schema: schema, command: pgruns.OptionsOf(ctx)}
 	e.open, e.end = context.WithCancel(context.Background())
 	if err := e.prepare(ctx); err != nil {
 		e.end()
 		return nil, fmt.Errorf("pglock: %w", classifySetup(err))
 	}
 	e.share, e.leave = shareOf(db)
-	e.bell = newBell(e.open, e.route.Load)
+	e.bell = newBell(e.open, e.route.Load, e.command.FewConnections)
 	return e, nil
 }
 
@@ -107,7 +110,7 @@ func checkSchema(schema string) (string, error) {
 }
 
 // checkServer is the probe for the first route.
-func checkServer(ctx context.Context, conn *pgx.Conn) error {
+func (e *engine) checkServer(ctx context.Context, conn *pgx.Conn) error {
 	var version int
 	var isolation, readOnly string
 	err := conn.QueryRow(ctx, `SELECT current_setting('server_version_num')::int, current_setting('default_transaction_isolation'),
@@ -120,10 +123,10 @@ func checkServer(ctx context.Context, conn *pgx.Conn) error {
 	case readOnly != "off":
 		return errReadOnly
 	case isolation != "read committed":
-		return fmt.Errorf("%w: transactions are at %s by default: want read committed (ALTER ROLE … SET default_transaction_isolation)", holdfast.ErrInvalid, isolation)
+		e.setsIsolation.Store(true)
 	}
 	_, err = conn.Exec(ctx, `SELECT pg_control_system(), pg_walfile_name(pg_current_wal_lsn())`)
-	if inClass(err, "0A", "42", "55", "XX") {
+	if pgruns.InClass(err, "0A", "42", "55", "XX") {
 		return fmt.Errorf("%w: the server must allow pg_control_system, pg_current_wal_lsn and pg_walfile_name, or tokens could repeat after a failover: %w", holdfast.ErrInvalid, err)
 	}
 	return err
@@ -161,7 +164,7 @@ func (e *engine) prepare(ctx context.Context) error {
 
 // store returns the tables on the current route.
 func (e *engine) store() pgruns.Store {
-	return pgruns.Store{DB: e.route.Load().db, Schema: e.schema}
+	return pgruns.Store{DB: e.route.Load().db, Schema: e.schema, Created: e.command.Created}
 }
 
 func (e *engine) install(ctx context.Context, p pgruns.Part) error {

@@ -4,9 +4,15 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"holdfast/internal/pgruns"
+	"holdfast/internal/pgsetup"
 )
 
 var errUnconfirmed = errors.New("the commit ended with a warning, as when its wait for a synchronous standby is canceled: it may not be replicated")
@@ -19,16 +25,53 @@ type result struct {
 	wrote bool
 }
 
-// commit evaluates a function call in a transaction of its own.
+// statement returns the text that calls one of the schema's functions, and its arguments.
+func (e *engine) statement(function string, args []any) (string, []any) {
+	holes := make([]string, len(args))
+	for i, arg := range args {
+		kind := "bigint"
+		switch arg.(type) {
+		case string:
+			kind = "text"
+		case bool:
+			kind = "boolean"
+		}
+		holes[i] = fmt.Sprintf("$%d::%s", i+1, kind)
+	}
+	text := fmt.Sprintf(`SELECT @.holdfast_%s(%s)::text, pg_current_xact_id_if_assigned() IS NOT NULL, set_config('client_min_messages', 'warning', true)`,
+		function, strings.Join(holes, ", "))
+	if function == "run_acquire" { // a trigger stores the setting with the run
+		args = append(slices.Clone(args), e.command.Origin)
+		text += fmt.Sprintf(` FROM set_config('holdfast.origin', coalesce(nullif($%d::text, ''), current_setting('search_path')), true)`, len(args))
+	}
+	return pgruns.InSchema(text, e.schema), args
+}
+
+// evaluate runs a statement at read committed.
+func (e *engine) evaluate(ctx context.Context, conn *pgx.Conn, statement string, args []any) (r result, err error) {
+	if !e.setsIsolation.Load() {
+		err = conn.QueryRow(ctx, statement, append([]any{pgx.QueryExecModeExec}, args...)...).Scan(&r.text, &r.wrote, nil)
+		if pgsetup.SQLState(err) == serializationFailure { // the default has changed
+			e.setsIsolation.Store(true)
+		}
+		return r, err
+	}
+	row, err := pgruns.ReadCommitted(ctx, conn.PgConn(), statement, args)
+	if len(row) > 1 && len(row[0]) > 0 {
+		r = result{new(string(row[0])), string(row[1]) == "t"}
+	}
+	return r, err
+}
+
+// commit runs a statement in a transaction of its own.
 //
 // PostgreSQL reports success, with only a warning, when a commit's wait for a
 // synchronous standby is canceled. The notice handler of the caller's connection
 // cannot be changed, so commit looks for the warning in the protocol trace.
-func commit(ctx context.Context, conn *pgx.Conn, call string, args []any) (r result, err error) {
+func (e *engine) commit(ctx context.Context, conn *pgx.Conn, statement string, args []any) (r result, err error) {
 	var trace commitTrace
 	conn.PgConn().Frontend().Trace(&trace, pgproto3.TracerOptions{SuppressTimestamps: true})
-	err = conn.QueryRow(ctx, `SELECT `+call+`::text, pg_current_xact_id_if_assigned() IS NOT NULL, set_config('client_min_messages', 'warning', true)`,
-		append([]any{pgx.QueryExecModeExec}, args...)...).Scan(&r.text, &r.wrote, nil)
+	r, err = e.evaluate(ctx, conn, statement, args)
 	if !conn.IsClosed() { // else pgx still uses the frontend, to close it
 		conn.PgConn().Frontend().Untrace()
 	}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -80,11 +81,11 @@ func (e *engine) connect(ctx context.Context) error {
 	defer cancel()
 	var denial atomic.Pointer[error]
 	var unreachable atomic.Bool
-	err := e.findPrimary(ctx, checkServer, func(err error) error {
+	err := e.findPrimary(ctx, e.checkServer, func(err error) error {
 		if code := pgsetup.SQLState(err); errors.Is(err, holdfast.ErrInvalid) || code == invalidPassword || code == unknownDatabase {
 			return endpoint.Final(err)
 		}
-		if isDenied(err) && denial.CompareAndSwap(nil, &err) {
+		if pgruns.IsDenied(err) && denial.CompareAndSwap(nil, &err) {
 			time.AfterFunc(searchTimeout, cancel)
 		}
 		if !errors.Is(err, errReadOnly) {
@@ -104,7 +105,7 @@ func (e *engine) connect(ctx context.Context) error {
 // search looks for a better route in the background, if there can be one.
 func (e *engine) search() {
 	hosts := hostsOf(e.config.Load())
-	if len(hosts) == 1 && !endpoint.IsName(hosts[0]) || !e.searching.CompareAndSwap(false, true) {
+	if len(hosts) == 1 && (!endpoint.IsName(hosts[0]) || e.command.OneServer && strings.HasPrefix(hosts[0], "localhost:")) || !e.searching.CompareAndSwap(false, true) {
 		return
 	}
 	go func() {
@@ -136,6 +137,9 @@ func (e *engine) findPrimary(ctx context.Context, check probe, failed func(error
 	found, err := endpoint.Race(ctx, 2, searchDelay, func(ctx context.Context, i int) (*route, error) {
 		if i == 0 {
 			return try(ctx, endpoint.Address{})
+		}
+		if e.command.OneServer && e.route.Load() == nil { // later, its name may get other addresses
+			return nil, endpoint.ErrNoAlternative
 		}
 		e.learnConfig(ctx)
 		hosts := hostsOf(e.config.Load())

@@ -63,7 +63,7 @@ func (e *engine) prepareRuns(ctx context.Context) error {
 	switch {
 	case err == nil:
 		return nil
-	case isDenied(err):
+	case pgruns.IsDenied(err):
 		err = fmt.Errorf("cannot create the table %s.holdfast_run: %w; run one job with a key as a role that has CREATE on the schema", e.schema, err)
 		return &driver.Error{Kind: driver.Denied, Outcome: driver.No, Err: err}
 	case errors.Is(err, pgsetup.ErrPublished):
@@ -78,10 +78,13 @@ func (s *session) askForRun(ctx context.Context, req driver.AcquireRequest, r *r
 	if err := s.checkRun(ctx, r); err != nil {
 		return answer{}, err
 	}
+	if s.e.command.Upgrade && !s.e.triedUpgrade.Swap(true) {
+		_ = s.e.store().RequireJobs(ctx, false) // runs work without it, and the operator's commands say what is missing
+	}
 	confirms := s.confirmsRuns.Load()
 	a, err := s.e.call(ctx, "run_acquire", repeated, s.id, int64(req.ID.Lane), int64(req.ID.N), req.Lock, req.Try,
 		r.Key, r.RetryFailed, r.AwaitOutcome, confirms, cmp.Or(r.Remember, jobtime.DefaultRemember).Milliseconds(), r.Schedule)
-	if isDenied(err) {
+	if pgruns.IsDenied(err) {
 		s.e.hasRuns.Store(false) // a restore may have removed the table
 	}
 	if err == nil && a.State == "held" {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"holdfast/engine/internal/plain"
 	"holdfast/internal/client/runs"
 	"holdfast/internal/pgruns"
+	"holdfast/internal/sleep"
 )
 
 // session implements [driver.Session]. All that counts is in the database.
@@ -26,6 +26,7 @@ type session struct {
 	ttl time.Duration
 
 	confirmsRuns atomic.Bool // see [session.CheckRunKeys]
+	limitsHolds  atomic.Bool // the schema and the role allow a maximum hold
 
 	mu struct {
 		sync.Mutex
@@ -56,29 +57,27 @@ type answer struct {
 		Grant     string
 		Contended bool
 	}
+	Revoked map[string]struct{ Cause, By string } // by grant
+}
+
+// revocation explains why a keepalive has left out a grant.
+func (a answer) revocation(grant string) driver.Revocation {
+	if r, ok := a.Revoked[grant]; ok {
+		return driver.Revocation{Grant: grant, Cause: r.Cause, By: r.By}
+	}
+	return driver.Revocation{Grant: grant, Cause: "operator", By: "the database, which no longer knows the grant", Gone: true}
 }
 
 // call calls one of the schema's functions, in one round trip and in a
 // transaction of its own. It needs nothing to be prepared on the connection. For
 // repeated, see classify.
 func (e *engine) call(ctx context.Context, function string, repeated bool, args ...any) (a answer, err error) {
-	holes := make([]string, len(args))
-	for i, arg := range args {
-		kind := "bigint"
-		switch arg.(type) {
-		case string:
-			kind = "text"
-		case bool:
-			kind = "boolean"
-		}
-		holes[i] = fmt.Sprintf("$%d::%s", i+1, kind)
-	}
-	query := pgruns.InSchema(fmt.Sprintf("@.holdfast_%s(%s)", function, strings.Join(holes, ", ")), e.schema)
+	query, values := e.statement(function, args)
 	leave, err := e.share.enter(ctx, function)
 	if err != nil {
 		return a, &driver.Error{Kind: driver.Unavailable, Err: fmt.Errorf("waiting for one of the pool's connections: %w", err)}
 	}
-	r, err := e.query(ctx, leave, query, args)
+	r, err := e.query(ctx, leave, query, values)
 	if err != nil {
 		return a, classify(err, repeated)
 	}
@@ -122,7 +121,7 @@ func (e *engine) query(ctx context.Context, leave func(), text string, args []an
 		defer closed()
 		defer time.AfterFunc(slowStatement, e.search).Stop()
 		err := withConn(inner, via.db, func(conn *pgx.Conn) (err error) {
-			r, err = commit(inner, conn, text, args)
+			r, err = e.commit(inner, conn, text, args)
 			return err
 		})
 		if err != nil && via.ctx.Err() == nil {
@@ -161,7 +160,7 @@ func (s *session) Keepalive(ctx context.Context) (p driver.Pulse, err error) {
 	}
 	for g, out := range missing {
 		if out && s.mu.requests[g] { // not given back meanwhile
-			p.Revoked = append(p.Revoked, driver.Revocation{Grant: g, Cause: "operator", By: "the database, which no longer knows the grant", Gone: true})
+			p.Revoked = append(p.Revoked, a.revocation(g))
 		}
 	}
 	s.mu.Unlock()
@@ -184,9 +183,12 @@ func (s *session) forget(ctx context.Context, ghosts []string) {
 // Acquire implements driver.Session. It looks at the request again when the
 // bell rings for it, and every so often.
 func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (driver.Grant, error) {
-	run, _ := req.Extension.(*runs.Request)
-	if run != nil {
-		req.Extension = nil
+	var terms pgruns.LimitedHold
+	switch x := req.Extension.(type) {
+	case *runs.Request:
+		terms.Run, req.Extension = x, nil
+	case pgruns.LimitedHold:
+		terms, req.Extension = x, nil
 	}
 	if err := plain.Check("pglock", req); err != nil {
 		return driver.Grant{}, err
@@ -197,8 +199,8 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 	s.mu.Unlock()
 	rung, forget := s.e.bell.expect(s.id + "." + grantID(req.ID))
 	defer forget()
-	for ; ; repeated = true {
-		a, err := s.ask(ctx, req, run, repeated)
+	for began := time.Now(); ; repeated = true {
+		a, err := s.ask(ctx, req, terms, repeated)
 		if driver.OutcomeOf(err) == driver.No {
 			s.forgetRequest(req.ID)
 		}
@@ -211,7 +213,14 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 		if req.Queued != nil {
 			req.Queued()
 		}
-		if err := s.e.bell.wait(ctx, rung, s.ttl); err != nil {
+		if terms.Run != nil && terms.Run.Schedule != "" {
+			// All hosts start a scheduled job at once, so listening would double a burst of connections.
+			sleep.For(ctx, min(unheard+time.Since(began)/10, time.Second))
+			err = ctx.Err()
+		} else {
+			err = s.e.bell.wait(ctx, rung, s.ttl)
+		}
+		if err != nil {
 			return driver.Grant{}, &driver.Error{Kind: driver.Unavailable, Lock: req.Lock, Err: err}
 		}
 	}
@@ -229,14 +238,26 @@ func (s *session) bounded(ctx context.Context) (context.Context, context.CancelF
 	return context.WithTimeout(ctx, min(max(s.ttl/4, time.Second), 10*time.Second))
 }
 
-// ask sends a request, or looks at it again. run is nil unless it has a key.
-func (s *session) ask(ctx context.Context, req driver.AcquireRequest, run *runs.Request, repeated bool) (answer, error) {
+// ask sends a request, or looks at it again.
+func (s *session) ask(ctx context.Context, req driver.AcquireRequest, terms pgruns.LimitedHold, repeated bool) (a answer, err error) {
+	if terms.Max > 0 && !s.limitsHolds.Load() {
+		if err := s.e.store().RequireJobs(ctx, true); err != nil {
+			return a, err
+		}
+		s.limitsHolds.Store(true)
+	}
 	ctx, cancel := s.bounded(ctx)
 	defer cancel()
-	if run != nil {
-		return s.askForRun(ctx, req, run, repeated)
+	if terms.Run != nil {
+		a, err = s.askForRun(ctx, req, terms.Run, repeated)
+	} else {
+		a, err = s.e.call(ctx, "lock_acquire", repeated, s.id, int64(req.ID.Lane), int64(req.ID.N), req.Lock, req.Try)
 	}
-	return s.e.call(ctx, "lock_acquire", repeated, s.id, int64(req.ID.Lane), int64(req.ID.N), req.Lock, req.Try)
+	if err == nil && a.State == "held" && terms.Max > 0 {
+		_, err = s.e.call(ctx, "job_limit_hold", true, req.Lock, int64(a.Number), terms.Max.Milliseconds())
+		s.limitsHolds.Store(err == nil) // a restore may have removed the function
+	}
+	return a, err
 }
 
 // about names the lock in an error.

@@ -77,7 +77,7 @@ func (w world) Waiters(t testing.TB, lock string) (n int) {
 	return n
 }
 
-// Expel does what the documentation tells operators to do.
+// Expel ends sessions as their expiry would.
 func (w world) Expel(t testing.TB, label string) {
 	t.Helper()
 	if _, err := w.db.Exec(`DELETE FROM holdfast.holdfast_lock_session WHERE label = $1`, label); err != nil {

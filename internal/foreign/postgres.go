@@ -21,12 +21,15 @@ import (
 	"holdfast/internal/client/endpoint"
 	"holdfast/internal/input/pgaddr"
 	"holdfast/internal/pgruns"
+	"holdfast/internal/pgsetup"
 )
 
 // postgres is a database.
 type postgres struct {
 	config *pgx.ConnConfig
 	secure func() *tls.Config
+	origin string // as in [pgruns.Store]
+	system *System
 }
 
 // parsePostgres also heeds libpq's variables, such as PGHOST and PGPASSWORD.
@@ -62,10 +65,12 @@ func parsePostgres(text string, secure func() *tls.Config) (*System, error) {
 	if secure != nil { // and never without it
 		config.Fallbacks = others
 	}
-	return &System{
+	p := &postgres{config: config, secure: secure, origin: a.ApplicationSchema()}
+	p.system = &System{
 		Name: "PostgreSQL", Fenced: true, KeepsRuns: true, shown: "postgres://" + strings.Join(hosts, ",") + "/" + cmp.Or(config.Database, config.User),
-		kind: &postgres{config, secure}, dial: d,
-	}, nil
+		kind: p, dial: d,
+	}
+	return p.system, nil
 }
 
 // lookup is pgx's resolver. pgx asks it several times for each connection.
@@ -111,31 +116,58 @@ func (p *postgres) open(ctx context.Context, place string, o *holdfast.Options) 
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(o.OpenTimeout, holdfast.DefaultOpenTimeout))
 	defer cancel()
 	db := p.connect()
+	store := p.store(db, place)
+	if place == "" { // the application may need the database's other connections
+		db.SetMaxIdleConns(1)
+		ctx = pgruns.CommandOptions{Origin: p.origin, Created: store.Created, Upgrade: true, FewConnections: true, OneServer: p.oneServer(ctx)}.Attach(ctx)
+	}
 	l, err := pglock.New(ctx, db, &pglock.Options{Options: *o, Schema: schema(place)})
 	line, err := fenced(l, explained(err), db.Close)
 	if err == nil {
-		line.Runs = &pgruns.Store{DB: db, Schema: cmp.Or(schema(place), pglock.DefaultSchema)}
+		line.Runs = &store
 	}
 	return line, err
 }
 
-// WithRuns calls use with the runs of a system that keeps them. It opens no session, and creates
-// no table.
-func (s *System) WithRuns(use func(pgruns.Store) error) error {
-	db := s.kind.(*postgres).connectToPrimary()
-	defer db.Close()
-	err := use(pgruns.Store{DB: db, Schema: pglock.DefaultSchema})
-	if said, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return fmt.Errorf("%s (SQLSTATE %s)", said.Message, said.Code)
-	} else if err != nil {
-		return away(err)
+func (p *postgres) store(db *sql.DB, place string) pgruns.Store {
+	s := pgruns.Store{DB: db, Schema: cmp.Or(schema(place), pglock.DefaultSchema), Origin: p.origin}
+	if notify := p.system.Notify; notify != nil {
+		s.Created = func() {
+			notify("created the tables of schema %s in this database; %s", s.Schema, pgsetup.BackupAdvice(s.Schema))
+		}
 	}
-	return nil
+	return s
+}
+
+func (p *postgres) oneHost() bool {
+	return !slices.ContainsFunc(p.config.Fallbacks, func(f *pgconn.FallbackConfig) bool { return f.Host != p.config.Host || f.Port != p.config.Port })
+}
+
+// oneServer reports whether the address has one host with one IP address.
+func (p *postgres) oneServer(ctx context.Context) bool {
+	host := p.config.Host
+	if !p.oneHost() || host == "localhost" || !endpoint.IsName(hostOf(host, p.config.Port)) {
+		return p.oneHost()
+	}
+	ips, _ := lookup(ctx, host) // the connection reports the error
+	return len(ips) == 1
+}
+
+// WithRuns calls use with the tables of a system that keeps runs. It opens no session, and leaves
+// no connection. The store's errors have the kinds of package driver.
+func (s *System) WithRuns(use func(pgruns.Store) error) error {
+	p := s.kind.(*postgres)
+	db := p.connectToPrimary()
+	defer db.Close()
+	return use(p.store(db, ""))
 }
 
 func (p *postgres) connectToPrimary() *sql.DB {
-	primary := postgres{p.config.Copy(), p.secure}
+	primary := postgres{config: p.config.Copy(), secure: p.secure}
 	primary.config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
+	if p.oneHost() { // a monitor's role may be read-only by default
+		primary.config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
+	}
 	return primary.connect()
 }
 

@@ -24,9 +24,12 @@ type System struct {
 	Fenced bool
 	// KeepsRuns says whether it can run a job once for each key.
 	KeepsRuns bool
-	shown     string
-	kind      kind
-	dial      *dialler
+	// Notify, if not nil, is told when the system's first use has created tables.
+	Notify func(format string, args ...any)
+
+	shown string
+	kind  kind
+	dial  *dialler
 }
 
 // String returns the address without user and password.

@@ -45,6 +45,7 @@ type Part struct {
 var (
 	Locks = Part{21, "holdfast_lock", "query/objects", locksScript}
 	Runs  = Part{11, "holdfast_run", "query/objects", runsScript}
+	Jobs  = Part{35, "holdfast_job", "query/job_objects", jobsScript}
 )
 
 // createMissing returns a statement that creates those objects of a file that do not exist.
@@ -68,6 +69,15 @@ func runsScript(_ int, complete bool) string {
 		return "SELECT"
 	}
 	return createMissing("schema/runs") + SQL("schema/runs_rights")
+}
+
+func jobsScript(_ int, complete bool) string {
+	if complete {
+		return "SELECT"
+	}
+	// The triggers come late, because keepalives wait from then until the commit.
+	return SQL("schema/jobs_begin") + createMissing("schema/jobs") + createMissing("schema/jobs_status") + createMissing("schema/jobs_revoke") +
+		SQL("schema/jobs_adopt") + createMissing("schema/jobs_triggers") + SQL("schema/jobs_rights")
 }
 
 // Count returns how many objects of a part exist.
@@ -98,5 +108,9 @@ func (s Store) Install(ctx context.Context, p Part) error {
 	if err := pgsetup.Create(ctx, tx, InSchema(p.script(existing, complete), s.Schema), pgx.QueryExecModeExec); err != nil {
 		return err
 	}
-	return tx.Commit()
+	err = tx.Commit()
+	if err == nil && p.prefix == Locks.prefix && existing == 0 && s.Created != nil {
+		s.Created()
+	}
+	return err
 }

@@ -3,26 +3,25 @@ package pgruns
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"holdfast/fence"
 	"holdfast/internal/client/runs"
-	"holdfast/internal/pgsetup"
 )
 
-// runsShown is the number of runs in a [Lock].
-const runsShown = 64
-
-// A Store reads the locks and runs of one schema. It creates nothing, and finds nothing where the
-// engine has not been used.
+// A Store is the tables of one schema. Its reads create nothing, and find nothing where the engine
+// has not been used.
 type Store struct {
 	DB     *sql.DB
 	Schema string
+	// Origin is the application's schema, if the address names it in a driver's own parameter.
+	// Otherwise the session's search path counts.
+	Origin string
+	// Created, if not nil, is called when this store has created the engine's first tables.
+	Created func()
 }
 
 // Lock describes a lock with its runs.
@@ -36,10 +35,11 @@ type Lock struct {
 
 // Holder is the holder of a [Lock].
 type Holder struct {
-	Label, Host          string
-	Domain, Incarnation  string
-	Number               uint64
-	Held, LastHeard, TTL time.Duration
+	Label, Host            string
+	Domain, Incarnation    string
+	Number                 uint64
+	Held, LastHeard, TTL   time.Duration
+	RevokeCause, RevokedBy string // empty unless it is revoked
 }
 
 // Token returns the token of a grant, from the engine's columns.
@@ -52,10 +52,16 @@ func Token(lock string, number uint64, domain, incarnation string) (fence.Token,
 	return fence.Token{Domain: d, Incarnation: fence.Incarnation(i), Lock: lock, Mode: fence.Exclusive, Number: number}, err
 }
 
-// Lock reads a lock. It counts all its keys, so frequent callers use [Store.Newest].
-func (s Store) Lock(ctx context.Context, name string) (l Lock, err error) {
-	if err = s.query(ctx, &l, SQL("query/lock"), name); err == nil {
-		err = s.query(ctx, &l, SQL("query/runs"), name, runsShown, true)
+// Lock reads a lock with at most limit runs. It counts all its keys, so frequent callers use [Store.Newest].
+func (s Store) Lock(ctx context.Context, a Access, name string, limit int) (l Lock, err error) {
+	const revocation = `SELECT json_build_object('RevokeCause', cause, 'RevokedBy', revoked_by) FROM @.holdfast_job_revocation
+WHERE lock = $1::text AND number = $2::bigint AND due <= now()`
+	err = s.queryExisting(ctx, &l, SQL("query/lock"), name)
+	if err == nil && a.ReadsJobs && l.Holder != nil {
+		err = s.queryExisting(ctx, l.Holder, revocation, name, l.Holder.Number)
+	}
+	if err == nil && a.HasRuns {
+		err = s.queryExisting(ctx, &l, a.describing("query/runs"), name, limit, true)
 	}
 	return l, err
 }
@@ -63,26 +69,41 @@ func (s Store) Lock(ctx context.Context, name string) (l Lock, err error) {
 // Newest returns the newest runs of a lock, at most limit.
 func (s Store) Newest(ctx context.Context, name string, limit int) ([]runs.Run, error) {
 	var l Lock
-	err := s.query(ctx, &l, SQL("query/runs"), name, limit, false)
+	err := s.queryExisting(ctx, &l, SQL("query/runs"), name, limit, false)
+	if err != nil || !slices.ContainsFunc(l.Runs, func(r runs.Run) bool { return r.Outcome == "lost" }) {
+		return l.Runs, err
+	}
+	// Only the tables of jobs know when and why a run was lost.
+	a, err := s.Access(ctx)
+	if err == nil && a.ReadsJobs {
+		l = Lock{}
+		err = s.queryExisting(ctx, &l, a.describing("query/runs"), name, limit, false)
+	}
 	return l.Runs, err
 }
 
 // Clear forgets a key unless it is running, and returns its run. That is nil if there is none.
 func (s Store) Clear(ctx context.Context, name, key string) (run *runs.Run, err error) {
-	err = s.query(ctx, &run, `SELECT coalesce(@.holdfast_run_clear($1::text, $2::text)::text, 'null')`, name, key)
+	err = s.queryExisting(ctx, &run, `SELECT coalesce(@.holdfast_run_clear($1::text, $2::text)::text, 'null')`, name, key)
 	return run, err
 }
 
-// missingObject has the SQLSTATE codes for a schema, table and function that do not exist.
-var missingObject = []string{"3F000", "42P01", "42883"}
-
-func (s Store) query(ctx context.Context, result any, query string, args ...any) error {
-	var text string
-	err := s.DB.QueryRowContext(ctx, InSchema(query, s.Schema), append([]any{pgx.QueryExecModeExec}, args...)...).Scan(&text)
-	if slices.Contains(missingObject, pgsetup.SQLState(err)) {
-		return nil
-	} else if err != nil {
-		return err
+// Names returns the sorted names with a prefix that may have a holder, a waiter or a run.
+func (s Store) Names(ctx context.Context, a Access, prefix string) (_ []string, err error) {
+	var inUse, withRuns []string
+	if a.HasLocks {
+		err = s.Query(ctx, &inUse, SQL("query/locks_in_use"), prefix)
 	}
-	return json.Unmarshal([]byte(text), result)
+	if err == nil && a.HasRuns {
+		err = s.Query(ctx, &withRuns, SQL("query/locks_with_runs"), prefix)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(append(inUse, withRuns...)))), err
+}
+
+// describing returns a query with the best description of runs that the role can use.
+func (a Access) describing(name string) string {
+	if a.ReadsJobs {
+		return strings.ReplaceAll(SQL(name), "holdfast_run_describe", "holdfast_job_describe")
+	}
+	return SQL(name)
 }

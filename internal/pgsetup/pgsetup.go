@@ -38,6 +38,11 @@ WHERE (starts_with(tablename, 'holdfast') OR starts_with(schemaname, 'holdfast')
 	if err := tx.QueryRowContext(ctx, published, queryOptions...).Scan(&after, &publication); err != nil || after <= before {
 		return err
 	}
+	return Published(publication)
+}
+
+// Published returns the error for a publication that would include new tables.
+func Published(publication string) error {
 	return fmt.Errorf("publication %q would include the new tables, and %w: create them on each subscriber first, in the same way, and then once here with PGOPTIONS='-c holdfast.publish=on'", publication, ErrPublished)
 }
 

@@ -46,7 +46,8 @@ var allowedImports = map[string][]string{
 	"internal/client/inflight":     nil,
 	"internal/client/watchdog":     {"internal/client/inflight"},
 	"internal/foreign":             with(leaves, "", "driver", "engine", "internal/client", "internal/pgruns"),
-	"internal/pgruns":              {"fence", "internal/client/runs"},
+	"internal/pgruns":              {"fence", "driver", "internal/client/runs"},
+	"internal/pgoperator":          {"fence", "driver", "engine/cluster", "internal/jobhealth", "internal/pgruns", "server/core"},
 	"internal/runoption":           {"", "internal/client/runs"},
 	"internal/calendar":            {"internal/input"},
 	"internal/jobhealth":           {"internal/calendar", "server/core"},
@@ -75,7 +76,7 @@ var allowedImports = map[string][]string{
 
 	// Programs.
 	"cmd/holdfast":             {"cmd/internal/cli"},
-	"cmd/internal/cli":         with(product, "lab", "internal/harness", "internal/client/clientconfig", "internal/client/runs", "internal/node/policy", "internal/calendar", "internal/pgruns", "internal/runoption"),
+	"cmd/internal/cli":         with(product, "lab", "internal/harness", "internal/client/clientconfig", "internal/client/runs", "internal/node/policy", "internal/calendar", "internal/pgoperator", "internal/pgruns", "internal/runoption"),
 	"cmd/internal/commandtest": nil,
 	"cmd/internal/manuals":     {"cmd/internal/cli"},
 	"internal/harness":         product,
@@ -132,6 +133,7 @@ var allowedInTests = map[string][]string{
 	"internal/client":          {"engine/memlock"},
 	"internal/compat":          with(product, "idempotency", "internal/node/policy"),
 	"internal/foreign":         {"server/tlsfiles"},
+	"internal/pgoperator":      {"engine/pglock", "internal/client/runs", "internal/foreign"},
 	"server":                   {"engine/cluster"},
 	"shard":                    {"server", "gate"},
 	"sim":                      {"engine/memlock"},

@@ -43,6 +43,16 @@ func CheckTransport(name, key, value string) error {
 	return nil
 }
 
+// ApplicationSchema returns the schema that Prisma's or JDBC's parameter selects, or "".
+func (a *Address) ApplicationSchema() (schema string) {
+	for _, p := range a.parameters {
+		if p.key == "schema" || p.key == "currentSchema" {
+			schema = p.value
+		}
+	}
+	return schema
+}
+
 // divide gives each parameter of the address to Settings, to Kept, or to both.
 func (a *Address) divide() error {
 	dialect := map[string]string{}

@@ -1,0 +1,128 @@
+// Package pgoperator makes an operator's calls on the PostgreSQL engine. Its methods have the
+// signatures and kinds of errors of [cluster.Client], so that a command can use either.
+package pgoperator
+
+import (
+	"context"
+	"fmt"
+	"iter"
+
+	"holdfast/driver"
+	"holdfast/engine/cluster"
+	"holdfast/fence"
+	"holdfast/internal/pgruns"
+	"holdfast/server/core"
+)
+
+// A Client needs no session.
+type Client struct{ Store pgruns.Store }
+
+func refuse(kind driver.Kind, format string, args ...any) error {
+	return &driver.Error{Kind: kind, Outcome: driver.No, Msg: fmt.Sprintf(format, args...)}
+}
+
+// Get reads a lock that has a holder, a waiter or a run. It counts the waiters, but does not list them.
+func (c Client) Get(ctx context.Context, name string, _ cluster.GetOptions) (*cluster.Lock, error) {
+	a, err := c.Store.Access(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return c.get(ctx, a, name, core.MaxRuns)
+}
+
+func (c Client) get(ctx context.Context, a pgruns.Access, name string, runs int) (*cluster.Lock, error) {
+	found, err := c.Store.Lock(ctx, a, name, runs)
+	if err != nil {
+		return nil, err
+	}
+	if found.Holder == nil && found.Waiters+found.RunCount == 0 {
+		return nil, refuse(driver.NotFound, "no lock %q: it has no holder, waiter or run", name)
+	}
+	l := &cluster.Lock{Name: name, Waiters: found.Waiters, Runs: found.Runs, RunCount: found.RunCount, LastSuccess: found.LastSuccess}
+	if h := found.Holder; h != nil {
+		holder := cluster.Holder{
+			Grant: h.Number, Label: h.Label, Host: h.Host, Held: h.Held, LastHeard: &h.LastHeard, TTLLeft: h.TTL - h.LastHeard,
+			Revoked: h.RevokeCause != "", RevokeWhy: h.RevokeCause, RevokeBy: h.RevokedBy,
+		}
+		holder.Token, err = pgruns.Token(name, h.Number, h.Domain, h.Incarnation)
+		l.Holders = append(l.Holders, holder)
+	}
+	return l, err
+}
+
+// List returns the locks by name, each with its newest run. An error ends the sequence.
+func (c Client) List(ctx context.Context, prefix string, _ cluster.ListOptions) iter.Seq2[*cluster.Lock, error] {
+	return func(yield func(*cluster.Lock, error) bool) {
+		var names []string
+		a, err := c.Store.Access(ctx)
+		if err == nil {
+			names, err = c.Store.Names(ctx, a, prefix)
+		}
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		for _, name := range names {
+			l, err := c.get(ctx, a, name, 1)
+			if driver.KindOf(err) == driver.NotFound {
+				continue
+			}
+			if !yield(l, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+// Revoke revokes a grant. The engine cannot sign its token.
+func (c Client) Revoke(ctx context.Context, name string, grant uint64, o cluster.RevokeOptions) (*cluster.Revoked, error) {
+	var found *struct {
+		Number              uint64
+		Domain, Incarnation string
+	}
+	err := c.change(ctx, &found, `SELECT @.holdfast_job_revoke($1::text, $2::bigint, $3::text, $4::boolean)`, name, grant, o.By, o.Now)
+	if err != nil {
+		return nil, err
+	}
+	if found == nil {
+		return nil, refuse(driver.NotHeld, "grant %d does not hold lock %q", grant, name)
+	}
+	token, err := pgruns.Token(name, found.Number, found.Domain, found.Incarnation)
+	token.Mode = fence.Revocation
+	return &cluster.Revoked{Token: token}, err
+}
+
+// ClearRun forgets the ended run of a key, and returns it.
+func (c Client) ClearRun(ctx context.Context, name, key, _ string) (*cluster.Run, error) {
+	run, err := c.Store.Clear(ctx, name, key)
+	switch {
+	case err != nil:
+		return nil, err
+	case run == nil:
+		return nil, refuse(driver.NotFound, "lock %q remembers no run of key %q", name, key)
+	case run.Outcome == cluster.RunRunning:
+		return nil, refuse(driver.NotHeld, "key %q is running on %q: wait for its end, or revoke its grant", key, run.Host)
+	}
+	return run, nil
+}
+
+// CheckJobs succeeds, because every version of the engine's tables can keep runs.
+func (Client) CheckJobs(context.Context, string) error { return nil }
+
+// prepare upgrades the schema if necessary. It creates nothing where there is nothing to read or
+// change, because the operator may have named the wrong database.
+func (c Client) prepare(ctx context.Context, write bool) (used bool, _ error) {
+	a, err := c.Store.Access(ctx)
+	if err != nil || !a.HasLocks || !write && !a.HasRuns {
+		return false, err
+	}
+	return true, c.Store.RequireJobs(ctx, write)
+}
+
+// change runs a statement about an existing lock or job. result stays as it is in an unused database.
+func (c Client) change(ctx context.Context, result any, statement string, args ...any) error {
+	if used, err := c.prepare(ctx, true); err != nil || !used {
+		return err
+	}
+	return c.Store.Query(ctx, result, statement, args...)
+}

@@ -1,0 +1,50 @@
+package pgruns
+
+import (
+	"context"
+	"time"
+
+	"holdfast/internal/client/runs"
+)
+
+// CommandOptions are the engine's settings for the command line, which its public options leave out.
+type CommandOptions struct {
+	// Origin and Created are as in [Store].
+	Origin  string
+	Created func()
+	// Upgrade makes a request with a key install [Jobs], if the role can.
+	Upgrade bool
+	// FewConnections closes the listening connection whenever nobody waits.
+	FewConnections bool
+	// OneServer says that the address leads to one server, so a slow login is no reason to open
+	// more connections in search of another.
+	OneServer bool
+}
+
+type optionsKey struct{}
+
+// Attach returns the context with which to open an engine with these options.
+func (o CommandOptions) Attach(ctx context.Context) context.Context {
+	return context.WithValue(ctx, optionsKey{}, o)
+}
+
+// OptionsOf returns the attached options, or the zero value.
+func OptionsOf(ctx context.Context) CommandOptions {
+	o, _ := ctx.Value(optionsKey{}).(CommandOptions)
+	return o
+}
+
+// LimitedHold is the driver extension of an acquire whose grant is revoked after Max.
+type LimitedHold struct {
+	Max time.Duration
+	Run *runs.Request // nil without a key
+}
+
+// Engine implements driver.Extension.
+func (LimitedHold) Engine() string { return "pglock" }
+
+// RunRequest implements [runs.Extension].
+func (h LimitedHold) RunRequest() *runs.Request { return h.Run }
+
+// RecordsOutcome is as for a [runs.Request].
+func (h LimitedHold) RecordsOutcome() bool { return h.Run != nil }

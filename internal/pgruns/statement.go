@@ -1,0 +1,86 @@
+package pgruns
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"holdfast/internal/pgsetup"
+)
+
+// CallTimeout bounds a call of a [Store], which may have to read all the runs.
+const CallTimeout = 30 * time.Second
+
+// ReadCommitted runs one statement at that isolation level, whatever the session's default, and
+// returns its first row as text. The engine's functions must see what was committed while they
+// waited for a row. The whole transaction is sent at once, so a paused client holds no row locks.
+func ReadCommitted(ctx context.Context, conn *pgconn.PgConn, query string, args []any) ([][]byte, error) {
+	values := make([][]byte, len(args))
+	for i, arg := range args {
+		values[i] = fmt.Append([]byte{}, arg) // nil would be NULL
+	}
+	var batch pgconn.Batch
+	batch.ExecParams("BEGIN ISOLATION LEVEL READ COMMITTED", nil, nil, nil, nil)
+	batch.ExecParams(query, values, nil, nil, nil)
+	batch.ExecParams("COMMIT", nil, nil, nil, nil)
+	results, err := conn.ExecBatch(ctx, &batch).ReadAll()
+	if err != nil {
+		if !conn.IsClosed() && conn.TxStatus() != 'I' && conn.Exec(ctx, "ROLLBACK").Close() != nil {
+			_ = conn.Close(ctx) // it must not return to its pool in a transaction
+		}
+		return nil, err
+	}
+	if len(results) < 2 || len(results[1].Rows) == 0 {
+		return nil, nil
+	}
+	return results[1].Rows[0], nil
+}
+
+// Query runs a statement, and decodes the JSON that it selects into result. It leaves result as it
+// is if the statement selects nothing or NULL.
+func (s Store) Query(ctx context.Context, result any, query string, args ...any) error {
+	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
+	defer cancel()
+	conn, err := s.DB.Conn(ctx)
+	if err != nil {
+		return classify(err)
+	}
+	defer conn.Close()
+	query = InSchema(query, s.Schema)
+	var row [][]byte
+	wrapped := false
+	err = conn.Raw(func(raw any) (err error) {
+		c, ok := raw.(*stdlib.Conn)
+		if ok {
+			row, err = ReadCommitted(ctx, c.Conn().PgConn(), query, args)
+		}
+		wrapped = !ok
+		return err
+	})
+	if wrapped { // pglock.Runs only reads, and accepts a driver that wraps pgx
+		row = make([][]byte, 1)
+		err = conn.QueryRowContext(ctx, query, append([]any{pgx.QueryExecModeExec}, args...)...).Scan(&row[0])
+	}
+	if err != nil || len(row) == 0 || len(row[0]) == 0 {
+		return classify(err)
+	}
+	return json.Unmarshal(row[0], result)
+}
+
+// missingObject has the SQLSTATE codes for a schema, table and function that do not exist.
+var missingObject = []string{"3F000", "42P01", "42883"}
+
+// queryExisting is [Store.Query] that finds nothing if the tables do not exist.
+func (s Store) queryExisting(ctx context.Context, result any, query string, args ...any) error {
+	err := s.Query(ctx, result, query, args...)
+	if slices.Contains(missingObject, pgsetup.SQLState(err)) {
+		return nil
+	}
+	return err
+}
