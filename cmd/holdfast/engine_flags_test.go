@@ -25,13 +25,13 @@ import (
 var portableFlags = strings.Fields(`engine ca cert key ttl grace label wait no-wait conflict-exit-code arm require-fencing
 	fence trust-proxy rest stop-on-success stop-on-failure health-listen help`)
 
-// keyFlags take effect on PostgreSQL, as TestKeysOnAServerAndOnPostgreSQL shows.
-var keyFlags = strings.Fields("schedule time-zone once-for remember retry-failed")
+// keyFlags take effect on PostgreSQL, as keyCases and operatorCases show.
+var keyFlags = strings.Fields("schedule time-zone once-for remember retry-failed max-hold")
 
 // eachFlag calls f with every flag of cmd, as an argument with a valid value.
 func eachFlag(t *testing.T, cmd *cobra.Command, f func(name, arg string)) {
 	token := writeExecutable(t, "0123456789abcdef0123")
-	samples := map[string]string{"server": "127.0.0.1:1", "health-listen": "127.0.0.1:0", "ca": "system", "auth-token-file": token}
+	samples := map[string]string{"server": "127.0.0.1:1", "health-listen": "127.0.0.1:0", "ca": "system", "token": "2", "auth-token-file": token}
 	visit := func(flag *pflag.Flag) {
 		for _, value := range []string{cmp.Or(samples[flag.Name], "2s"), "2", "true", "json"} {
 			if flag.Value.Set(value) == nil {
@@ -113,12 +113,15 @@ func lockReadsOnlyPostgreSQL(t *testing.T, sub *cobra.Command, line []string, en
 	if sub.Name() == "check" {
 		line = append(line, "--succeeded-within=2s")
 	}
+	if sub.Name() == "revoke" {
+		line = append(line, "--token=2")
+	}
 	eachFlag(t, sub, func(name, arg string) {
 		if name == "server" {
 			return // it overrides the variable
 		}
 		want := exit.Usage
-		if strings.HasPrefix(engine, "postgres://") && slices.Contains([]string{"output", "succeeded-within", "ca"}, name) {
+		if strings.HasPrefix(engine, "postgres://") && slices.Contains([]string{"output", "succeeded-within", "ca", "token", "now"}, name) {
 			want = exit.Unreachable
 		}
 		if code, _, stderr := execute(append(line, arg)...); code != want || code == exit.Unreachable && !strings.Contains(stderr, "PostgreSQL at") {

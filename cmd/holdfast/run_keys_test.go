@@ -14,7 +14,6 @@ import (
 
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/render"
-	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -198,8 +197,7 @@ var keyCases = map[string]func(t *testing.T, k runKeeper){
 
 func TestKeysOnAServerAndOnPostgreSQL(t *testing.T) {
 	t.Parallel()
-	postgres := testutil.Must(pgtest.Start())(t)
-	t.Cleanup(func() { noError(t, postgres.Stop()) })
+	postgres, _ := startDatabase(t)
 	db := testutil.OpenDB(t, "pgx", postgres.DSN("postgres"))
 	for engine, k := range map[string]runKeeper{
 		"server":   {env: dev(t).on(), expel: func(k runKeeper) { run(k.t, 0, k.env, "session", "end", k.get().Holders[0].Session) }},

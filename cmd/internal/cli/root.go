@@ -79,6 +79,11 @@ Some commands have more; see their --help.`
 	showUsageFirst(root)
 	addCommands(root)
 	flags.Install(root)
+	checkInput := root.PersistentPreRunE
+	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
+		remote.WarnOfGuesses(cmd)
+		return checkInput(cmd, args)
+	}
 	disableUnsupported(root, runtime.GOOS)
 	return root
 }

@@ -13,6 +13,8 @@ import (
 	"holdfast/driver"
 	"holdfast/engine/cluster"
 	"holdfast/internal/foreign"
+	"holdfast/internal/pgoperator"
+	"holdfast/internal/pgruns"
 	"holdfast/internal/pgsetup"
 	"holdfast/internal/sleep"
 )
@@ -71,9 +73,9 @@ func (c engineConn) Acquire(ctx context.Context, r Request) (Lock, error) {
 func (c engineConn) attempt(ctx context.Context, r Request) (lock Lock, err error) {
 	switch {
 	case c.line.Fenced != nil && r.Try:
-		lock, err = c.line.Fenced.TryAcquire(ctx, r.Name, r.options()...)
+		lock, err = c.line.Fenced.TryAcquire(ctx, r.Name, r.engineOptions()...)
 	case c.line.Fenced != nil:
-		lock, err = c.line.Fenced.Acquire(ctx, r.Name, r.options()...)
+		lock, err = c.line.Fenced.Acquire(ctx, r.Name, r.engineOptions()...)
 	case r.Try:
 		lock, err = c.line.Efficiency.TryAcquire(ctx, r.Name)
 	default:
@@ -83,6 +85,16 @@ func (c engineConn) attempt(ctx context.Context, r Request) (lock Lock, err erro
 		return nil, err // no nil pointer in the interface
 	}
 	return lock, nil
+}
+
+// engineOptions adds the maximum hold, which only PostgreSQL accepts.
+func (r Request) engineOptions() []holdfast.AcquireOption {
+	if r.MaxHold == 0 {
+		return r.options()
+	}
+	limit := pgruns.LimitedHold{Max: r.MaxHold, Run: r.Run}
+	r.Run = nil // an acquire takes one extension
+	return append(r.options(), holdfast.WithExtension(limit))
 }
 
 // finalAttempt ends an expired wait. An engine names the holder only in reply to an attempt,
@@ -123,10 +135,10 @@ func (c engineConn) Newest(ctx context.Context, name string) ([]cluster.Run, err
 	return c.line.Runs.Newest(ctx, name, runsSearched)
 }
 
-func (engineConn) Declare(context.Context, string, cluster.Schedule) (*cluster.Job, error) {
-	return nil, errNeedsServer
+func (c engineConn) Declare(ctx context.Context, name string, s cluster.Schedule) (*cluster.Job, error) {
+	return pgoperator.Client{Store: *c.line.Runs}.EnsureJob(ctx, name, s, "")
 }
 
-func (engineConn) ReportStartFailure(context.Context, string, cluster.StartFailure) error {
-	return errNeedsServer
+func (c engineConn) ReportStartFailure(ctx context.Context, name string, f cluster.StartFailure) error {
+	return pgoperator.Client{Store: *c.line.Runs}.ReportStartFailure(ctx, name, f)
 }

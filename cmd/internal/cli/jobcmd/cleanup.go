@@ -7,11 +7,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
-	"holdfast/engine/cluster"
 	"holdfast/internal/jobtime"
 )
 
@@ -27,7 +27,7 @@ a run with --once-for it is monitored as an undeclared job. Only operators may d
 		Args: flags.ExactArgs("NAME"),
 	}
 	check := func(args []string) error { return flags.CheckLockName(args[0]) }
-	return operate(cmd, check, func(c *cluster.Client, args []string) (string, any, error) {
+	return operate(cmd, check, func(c backend.Operator, args []string) (string, any, error) {
 		err := c.RetireJob(cmd.Context(), args[0], remote.OperatorName())
 		return fmt.Sprintf("retired job %s", output.Quote(args[0])), map[string]any{"name": args[0], "retired": true}, err
 	})
@@ -56,7 +56,7 @@ it does not free the key. Only operators may do this.
 		}
 		return cmp.Or(flags.CheckLockName(args[0]), flags.CheckRunKey(args[1]))
 	}
-	return operate(cmd, check, func(c *cluster.Client, args []string) (string, any, error) {
+	return operate(cmd, check, func(c backend.Operator, args []string) (string, any, error) {
 		var key *string
 		if !all {
 			key = &args[1]
@@ -77,6 +77,7 @@ and can be interrupted and repeated. Only operators may do this.
 ` + exit.Help,
 		Example: "  holdfast job clear --prefix order/ --older-than 7d",
 		Args:    flags.ExactArgs(),
+		PreRunE: remote.RefuseEngine,
 	}
 	var age time.Duration
 	prefix := cmd.Flags().String("prefix", "", "clear the locks whose names begin with `PREFIX`")
@@ -87,8 +88,8 @@ and can be interrupted and repeated. Only operators may do this.
 		}
 		return flags.CheckLockName(*prefix)
 	}
-	return operate(cmd, check, func(c *cluster.Client, _ []string) (string, any, error) {
-		n, err := c.ClearRuns(cmd.Context(), *prefix, age, remote.OperatorName())
+	return operate(cmd, check, func(c backend.Operator, _ []string) (string, any, error) {
+		n, err := c.Server.ClearRuns(cmd.Context(), *prefix, age, remote.OperatorName())
 		if err != nil && n > 0 {
 			err = fmt.Errorf("%w; at least %d runs were cleared", err, n)
 		}

@@ -2,15 +2,16 @@ package jobcmd
 
 import (
 	"fmt"
+	"iter"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
-	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/render"
 	"holdfast/engine/cluster"
 )
@@ -21,6 +22,7 @@ func listCmd() *cobra.Command {
 		Short: "List jobs with their last outcome, failed keys and next due time",
 		Long: `Lists the locks that have a schedule or runs, each with its newest three
 failed keys. 'holdfast lock get NAME' shows more. -o json prints one object per line.
+For a monitor, 'holdfast job check' exits with 1 if any job is unhealthy.
 
 ` + exit.Help,
 		Args: flags.OptionalArg("PREFIX"),
@@ -30,26 +32,36 @@ failed keys. 'holdfast lock get NAME' shows more. -o json prints one object per 
 	flags.AddBool(cmd.Flags(), &f.Unhealthy, "unhealthy", "list only jobs that are overdue, or have a missed occurrence or failed keys")
 	format := flags.AddOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) == 1 && args[0] != "" {
-			f.Prefix = args[0]
-			if err := flags.CheckLockName(f.Prefix); err != nil {
-				return err
-			}
-		}
-		return remote.WithClient(cmd, func(c *cluster.Client) error { return list(cmd, c, f, *format) })
+		return withJobs(cmd, args, f, func(jobs iter.Seq2[*cluster.Job, error]) error {
+			_, err := list(cmd, jobs, *format, true)
+			return err
+		})
 	}
 	return cmd
 }
 
-func list(cmd *cobra.Command, client *cluster.Client, f cluster.JobFilter, format string) error {
+// withJobs calls use with the jobs that match f and the optional prefix in args.
+func withJobs(cmd *cobra.Command, args []string, f cluster.JobFilter, use func(iter.Seq2[*cluster.Job, error]) error) error {
+	if len(args) == 1 && args[0] != "" {
+		f.Prefix = args[0]
+		if err := flags.CheckLockName(f.Prefix); err != nil {
+			return err
+		}
+	}
+	return backend.WithOperator(cmd, func(o backend.Operator) error { return use(o.Jobs(cmd.Context(), f)) })
+}
+
+// list prints jobs, and returns their number. emptyTable asks for the heading even without any.
+func list(cmd *cobra.Command, jobs iter.Seq2[*cluster.Job, error], format string, emptyTable bool) (n int, _ error) {
 	var rows [][]string
 	var withoutKeys []string
 	overdue := false
 	undeclared := false
-	for j, err := range client.Jobs(cmd.Context(), f) {
+	for j, err := range jobs {
 		if err != nil {
-			return err
+			return n, err
 		}
+		n++
 		if format != flags.FormatJSON {
 			rows = append(rows, row(j))
 			undeclared = undeclared || j.Schedule == nil && !j.Retired
@@ -58,11 +70,11 @@ func list(cmd *cobra.Command, client *cluster.Client, f cluster.JobFilter, forma
 				withoutKeys = append(withoutKeys, j.Name)
 			}
 		} else if err := output.JSON(cmd.OutOrStdout(), render.ToJobJSON(j)); err != nil {
-			return err
+			return n, err
 		}
 	}
-	if format == flags.FormatJSON {
-		return nil
+	if format == flags.FormatJSON || n == 0 && !emptyTable {
+		return n, nil
 	}
 	err := output.Table(cmd.OutOrStdout(), []string{"NAME", "STATE", "LAST RUN", "FAILED KEYS", "NEXT DUE", "SCHEDULE"}, rows)
 	if len(withoutKeys) > 0 {
@@ -73,7 +85,7 @@ func list(cmd *cobra.Command, client *cluster.Client, f cluster.JobFilter, forma
 	if undeclared {
 		fmt.Fprintln(cmd.ErrOrStderr(), "An undeclared job can stop without an alert. To declare it:", render.DeclareAdvice)
 	}
-	return err
+	return n, err
 }
 
 func row(j *cluster.Job) []string {

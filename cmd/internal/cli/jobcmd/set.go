@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
@@ -85,7 +86,7 @@ func setCmd() *cobra.Command {
 		}
 		return flags.CheckLockName(args[0])
 	}
-	return operate(cmd, check, func(c *cluster.Client, args []string) (string, any, error) {
+	return operate(cmd, check, func(c backend.Operator, args []string) (string, any, error) {
 		if s.Every == 0 && !fs.Changed("grace") {
 			s.Grace = time.Hour
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
@@ -34,47 +35,29 @@ and has no value, runs or schedule does not exist: exit code 66.
 		Args: flags.ExactArgs("NAME"),
 	}
 	format := flags.AddOutput(cmd)
-	addEngineFlag(cmd)
+	backend.AddDatabaseFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := flags.CheckLockName(args[0]); err != nil {
 			return err
 		}
-		system, err := selectedEngine(cmd)
-		if err != nil {
-			return err
-		}
-		if system != nil {
-			l, err := getFromEngine(cmd, system, args[0])
-			if err != nil {
-				return err
-			}
-			if len(l.Holders)+l.Waiters+l.RunCount == 0 {
-				return exit.WithCode(exit.Missing, fmt.Errorf("no lock %q: it has no holder, waiter or run", args[0]))
-			}
-			return showLock(cmd.OutOrStdout(), *format, l, nil, "")
-		}
-		servers, err := remote.Servers(cmd)
-		if err != nil {
-			return err
-		}
-		return remote.Call(cmd, func(ctx context.Context, client *cluster.Client) error {
+		return backend.CallOperator(cmd, func(ctx context.Context, client backend.Operator) error {
 			l, job, err := getWithJob(ctx, client, args[0])
 			if remote.IsNotFound(err) && job != nil && job.LastRun != nil {
 				return exit.WithCode(exit.Missing, fmt.Errorf("lock %q has no runs: %s; see 'holdfast job list'", args[0], render.RunText(*job.LastRun)))
 			}
 			if remote.IsNotFound(err) {
-				return exit.WithCode(exit.Missing, fmt.Errorf("no lock %q: it has no holder, waiter or value", args[0]))
+				return exit.WithCode(exit.Missing, fmt.Errorf("no lock %q: it has no holder, waiter, value or run", args[0]))
 			}
 			if err != nil {
 				return err
 			}
-			return showLock(cmd.OutOrStdout(), *format, l, job, servers)
+			return showLock(cmd.OutOrStdout(), *format, l, job, client.Address)
 		})
 	}
 	return cmd
 }
 
-// showLock prints a lock in a format. job may be nil, and servers is empty on another engine.
+// showLock prints a lock in a format. job may be nil.
 func showLock(w io.Writer, format string, l *cluster.Lock, job *cluster.Job, servers string) error {
 	if format != flags.FormatJSON {
 		return printLock(w, l, job, servers)
@@ -87,7 +70,7 @@ func showLock(w io.Writer, format string, l *cluster.Lock, job *cluster.Job, ser
 }
 
 // getWithJob reads a lock, and its job if it is one. A declared job is found even without runs.
-func getWithJob(ctx context.Context, client *cluster.Client, name string) (*cluster.Lock, *cluster.Job, error) {
+func getWithJob(ctx context.Context, client backend.Operator, name string) (*cluster.Lock, *cluster.Job, error) {
 	l, lockErr := client.Get(ctx, name, cluster.GetOptions{QueueLimit: queuePlaces})
 	if remote.IsNotFound(lockErr) {
 		l = &cluster.Lock{Name: name}
@@ -177,9 +160,6 @@ func printHolder(p *output.Page, name string, h cluster.Holder, servers string) 
 	p.Line("  last renewal", fmt.Sprintf("%s; lease good for %s", output.Ago(h.LastHeard), output.Duration(h.TTLLeft)))
 	if h.Revoked {
 		p.Line("  revoked", fmt.Sprintf("%s, by %s: released when the holder stops or its lease expires", h.RevokeWhy, output.Printable(h.RevokeBy)))
-	}
-	if servers == "" {
-		return
 	}
 	p.Line("  to stop it", render.FreeCommand(name, h.Grant, servers))
 	p.Line("  to free it", render.FreeCommand(name, h.Grant, servers, "--now"))

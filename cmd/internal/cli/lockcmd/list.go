@@ -7,10 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
-	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/render"
 	"holdfast/driver"
 	"holdfast/engine/cluster"
@@ -32,11 +32,12 @@ leader key.
 		Args: flags.OptionalArg("PREFIX"),
 	}
 	format := flags.AddOutput(cmd)
+	backend.AddDatabaseFlag(cmd)
 	var etcd bool
 	flags.AddBool(cmd.Flags(), &etcd, "etcd", "list the locks of the etcd API")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if etcd {
-			return remote.WithClient(cmd, func(c *cluster.Client) error { return listEtcdLocks(cmd, c, strings.Join(args, ""), *format) })
+			return backend.WithOperator(cmd, func(c backend.Operator) error { return listEtcdLocks(cmd, c.Server, strings.Join(args, ""), *format) })
 		}
 		prefix := ""
 		if len(args) == 1 && args[0] != "" {
@@ -45,16 +46,12 @@ leader key.
 				return err
 			}
 		}
-		return remote.WithClient(cmd, func(c *cluster.Client) error { return listLocks(cmd, c, prefix, *format) })
+		return backend.WithOperator(cmd, func(c backend.Operator) error { return listLocks(cmd, c, prefix, *format) })
 	}
 	return cmd
 }
 
-func listLocks(cmd *cobra.Command, client *cluster.Client, prefix, format string) error {
-	servers, err := remote.Servers(cmd)
-	if err != nil {
-		return err
-	}
+func listLocks(cmd *cobra.Command, client backend.Operator, prefix, format string) error {
 	out := cmd.OutOrStdout()
 	var rows [][]string
 	unhealthy := sync.OnceValues(func() (map[string]string, error) { return unhealthyJobs(cmd.Context(), client, prefix) })
@@ -63,7 +60,7 @@ func listLocks(cmd *cobra.Command, client *cluster.Client, prefix, format string
 			return err
 		}
 		if format == flags.FormatJSON {
-			if err := output.JSON(out, render.ToLockJSON(l, servers)); err != nil {
+			if err := output.JSON(out, render.ToLockJSON(l, client.Address)); err != nil {
 				return err
 			}
 			continue
@@ -85,7 +82,7 @@ func listLocks(cmd *cobra.Command, client *cluster.Client, prefix, format string
 }
 
 // unhealthyJobs returns a note for each such job, whose last run may well have succeeded.
-func unhealthyJobs(ctx context.Context, client *cluster.Client, prefix string) (map[string]string, error) {
+func unhealthyJobs(ctx context.Context, client backend.Operator, prefix string) (map[string]string, error) {
 	notes := map[string]string{}
 	for j, err := range client.Jobs(ctx, cluster.JobFilter{Prefix: prefix, Unhealthy: true}) {
 		if err == nil {

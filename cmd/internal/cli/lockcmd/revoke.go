@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
@@ -70,6 +71,7 @@ gate that requires signed tokens.
 	cmd.Flags().StringVar(&audience, "audience", "", "`name` of a gate for which the revocation token is signed")
 	remote.AddOperatorFlag(cmd)
 	format := flags.AddOutput(cmd)
+	backend.AddDatabaseFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := flags.CheckLockName(args[0]); err != nil {
 			return err
@@ -82,7 +84,7 @@ gate that requires signed tokens.
 		if cmd.Flags().Changed("audience") {
 			o.Audience = &audience
 		}
-		return remote.WithClient(cmd, func(c *cluster.Client) error { return revoke(cmd, c, args[0], grant, o, arm, *format) })
+		return backend.WithOperator(cmd, func(c backend.Operator) error { return revoke(cmd, c, args[0], grant, o, arm, *format) })
 	}
 	return cmd
 }
@@ -107,11 +109,7 @@ func parseGrant(name, text string) (uint64, error) {
 	return t.Number, nil
 }
 
-func revoke(cmd *cobra.Command, client *cluster.Client, name string, grant uint64, o cluster.RevokeOptions, arm []string, format string) error {
-	servers, err := remote.Servers(cmd)
-	if err != nil {
-		return err
-	}
+func revoke(cmd *cobra.Command, client backend.Operator, name string, grant uint64, o cluster.RevokeOptions, arm []string, format string) error {
 	var signed *string
 	if o.Audience != nil {
 		signed = new(string)
@@ -121,11 +119,11 @@ func revoke(cmd *cobra.Command, client *cluster.Client, name string, grant uint6
 		return err
 	}
 	defer closing()
-	ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), client.Timeout)
 	defer cancel()
 	res, err := client.Revoke(ctx, name, grant, o)
 	if err != nil {
-		return explainRevoke(ctx, cmd.ErrOrStderr(), client, name, servers, grant, err)
+		return explainRevoke(ctx, cmd.ErrOrStderr(), client, name, grant, err)
 	}
 	if signed != nil {
 		*signed = res.Sequencer
@@ -169,7 +167,7 @@ func printRevoked(w io.Writer, name string, grant uint64, o cluster.RevokeOption
 
 // explainRevoke shows who holds the lock now, if the grant does not. (Invalid is
 // a number that no grant ever had.)
-func explainRevoke(ctx context.Context, stderr io.Writer, client *cluster.Client, name, servers string, grant uint64, err error) error {
+func explainRevoke(ctx context.Context, stderr io.Writer, client backend.Operator, name string, grant uint64, err error) error {
 	kind := driver.KindOf(err)
 	if kind != driver.NotHeld && kind != driver.NotFound && kind != driver.Invalid {
 		return err
@@ -183,7 +181,7 @@ func explainRevoke(ctx context.Context, stderr io.Writer, client *cluster.Client
 	case len(l.Holders) == 0:
 		return exit.WithCode(exit.Failure, fmt.Errorf("nothing revoked: grant %d does not hold lock %q, which has no holder", grant, name))
 	}
-	if err := printLock(stderr, l, nil, servers); err != nil {
+	if err := printLock(stderr, l, nil, client.Address); err != nil {
 		return err
 	}
 	h := l.Holders[0]

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
@@ -67,7 +68,7 @@ func lockCheckCmd() *cobra.Command {
 	var within time.Duration
 	cmd.Flags().Var(flags.Duration(&within, time.Millisecond, 0), "succeeded-within", "the greatest acceptable age of the last success")
 	format := flags.AddOutput(cmd)
-	addEngineFlag(cmd)
+	backend.AddDatabaseFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := flags.CheckLockName(args[0]); err != nil {
 			return err
@@ -95,12 +96,7 @@ func lockCheckCmd() *cobra.Command {
 
 // getJob reads a lock with its runs. A lock that does not exist has none.
 func getJob(cmd *cobra.Command, name string) (l *cluster.Lock, err error) {
-	if system, err := selectedEngine(cmd); err != nil {
-		return nil, err
-	} else if system != nil {
-		return getFromEngine(cmd, system, name)
-	}
-	err = remote.Call(cmd, func(ctx context.Context, client *cluster.Client) (err error) {
+	err = backend.CallOperator(cmd, func(ctx context.Context, client backend.Operator) (err error) {
 		if err = client.CheckJobs(ctx, cmd.CommandPath()); err == nil {
 			l, err = client.Get(ctx, name, cluster.GetOptions{QueueLimit: 1})
 		}
@@ -148,7 +144,7 @@ func lockClearRunCmd() *cobra.Command {
 		Args:  flags.ExactArgs("NAME", "KEY"),
 	}
 	format := flags.AddOutput(cmd)
-	addEngineFlag(cmd)
+	backend.AddDatabaseFlag(cmd)
 	remote.AddOperatorFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name, key := args[0], args[1]
@@ -166,12 +162,7 @@ func lockClearRunCmd() *cobra.Command {
 }
 
 func clearRun(cmd *cobra.Command, name, key string) (run *cluster.Run, err error) {
-	if system, err := selectedEngine(cmd); err != nil {
-		return nil, err
-	} else if system != nil {
-		return clearOnEngine(cmd, system, name, key)
-	}
-	err = remote.Call(cmd, func(ctx context.Context, client *cluster.Client) (err error) {
+	err = backend.CallOperator(cmd, func(ctx context.Context, client backend.Operator) (err error) {
 		run, err = client.ClearRun(ctx, name, key, remote.OperatorName())
 		return err
 	})

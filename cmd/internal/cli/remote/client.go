@@ -2,6 +2,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/cmd/internal/cli/diag"
+	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/driver"
 	"holdfast/engine/cluster"
@@ -71,8 +73,13 @@ func dial(cmd *cobra.Command, open func(ctx context.Context, network, address st
 		Label: "holdfast " + cmd.Name(), Host: HostName(), OpenTimeout: searchTimeout, Dialer: open, Resolver: net.DefaultResolver, TLSNow: secure, AuthTokenNow: token,
 		ServiceDomain: ServiceDomain(cmd),
 	})
+	// Scripts may rely on the default server although the variable is set, so one that answers is used.
+	refusal := RefuseEngine(cmd, nil)
 	if err != nil {
-		return nil, Unreachable(servers, err)
+		return nil, cmp.Or(refusal, Unreachable(servers, err))
+	}
+	if refusal != nil {
+		diag.Printer(cmd)("warning: %s is set, but %s needs a Holdfast server, and uses the one at %s", flags.EnvEngine, cmd.CommandPath(), servers)
 	}
 	return c, nil
 }

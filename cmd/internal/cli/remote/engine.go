@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"holdfast"
+	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/internal/foreign"
@@ -47,13 +48,16 @@ var anyEngine = []string{
 // runFlags lists the flags that also work with an engine that keeps runs.
 var runFlags = []string{"schedule", "time-zone", "once-for", "retry-failed", "remember", "succeeded-within"}
 
+// operatorFlags lists the flags that work with such an engine because it also keeps jobs and revocations.
+var operatorFlags = []string{"max-hold", "token", "now", "declared", "unhealthy", "every", "failures"}
+
 // refusalReasons explains some of the refused flags.
 var refusalReasons = map[string]string{
 	"server":        "it selects a Holdfast server",
 	"shared":        "shared locks require a Holdfast server",
 	"limit":         "permits require a Holdfast server",
 	"once-per":      "closing a lock for a period requires a Holdfast server",
-	"max-hold":      "a maximum hold time requires a Holdfast server; use timeout(1) to end the command",
+	"max-hold":      "a maximum hold time requires a Holdfast server or PostgreSQL; use timeout(1) to end the command",
 	"value":         "publishing a value requires a Holdfast server",
 	"share-session": "signing tokens requires a Holdfast server",
 	"prefer":        "asking the primary to step down requires a Holdfast server",
@@ -82,7 +86,11 @@ func Engine(cmd *cobra.Command, secure func() *tls.Config) (*foreign.System, err
 	if err != nil {
 		return nil, exit.Usagef("%s: %w", from, err)
 	}
+	system.Notify = diag.Printer(cmd)
 	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if system.KeepsRuns && slices.Contains(operatorFlags, f.Name) {
+			return
+		}
 		reason := cmp.Or(refusalReasons[f.Name], "it requires a Holdfast server")
 		if slices.Contains(runFlags, f.Name) {
 			if system.KeepsRuns {
@@ -107,6 +115,22 @@ func RefuseEngine(cmd *cobra.Command, _ []string) error {
 		return exit.Usagef("%s is set, but %s needs a Holdfast server; unset it, or give --server", flags.EnvEngine, cmd.CommandPath())
 	}
 	return nil
+}
+
+// guessedSettings are names that people try for the service's address.
+var guessedSettings = []string{"addr", "address", "url", "host", "endpoints", "servers", "server-url", "engine-url", "database-url"}
+
+// WarnOfGuesses points out a variable that looks like an address, if the command is about to use
+// the default server instead. It prints no value, because one may contain a password.
+func WarnOfGuesses(cmd *cobra.Command) {
+	if flags.Lookup(cmd, DomainFlag) == nil || flags.ValueOrEnv(cmd, "server") != "" || flags.ValueOrEnv(cmd, "engine") != "" {
+		return
+	}
+	for _, name := range guessedSettings {
+		if flags.Lookup(cmd, name) == nil && input.Getenv(flags.EnvName(name)) != "" {
+			diag.Printer(cmd)("warning: %s is ignored; set %s for a server, or %s for a database", flags.EnvName(name), EnvServer, flags.EnvEngine)
+		}
+	}
 }
 
 // EngineError gives an error of another lock system its exit code, and says what

@@ -10,6 +10,7 @@ import (
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
+	"holdfast/internal/input/pgaddr"
 )
 
 // The JSON of the read commands. Field names are stable: scripts depend on
@@ -202,13 +203,15 @@ func Since(d time.Duration) time.Time { return time.Now().Add(-d).Truncate(time.
 
 // FreeCommand returns the shell command that revokes a grant, with more flags. Unless the
 // name begins with a dash, the user can append further ones.
-// It is empty without servers, as on another engine.
+// servers may also be the address of a database. Without it, the command is empty.
 func FreeCommand(name string, grant uint64, servers string, more ...string) string {
 	if servers == "" {
 		return ""
 	}
 	words := []string{"--token", output.Number(grant)}
-	if servers != remote.DefaultServer {
+	if pgaddr.Matches(servers) {
+		words = append(words, "--engine", output.ShellQuote(servers))
+	} else if servers != remote.DefaultServer {
 		words = append(words, "--server", output.ShellQuote(servers))
 	}
 	options := strings.Join(append(words, more...), " ")
