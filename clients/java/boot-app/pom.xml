@@ -68,6 +68,12 @@
       <artifactId>holdfast-test-support</artifactId>
       <scope>test</scope>
     </dependency>
+    <dependency>
+      <groupId>software.amazon.awssdk</groupId>
+      <artifactId>netty-nio-client</artifactId>
+      <version>2.31.78</version>
+      <scope>test</scope>
+    </dependency>
   </dependencies>
 
   <build>

@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
 import holdfast.Gate;
+import holdfast.Grant;
 import holdfast.HoldfastClient;
 import holdfast.InvalidException;
 import holdfast.LockLostException;
@@ -24,12 +25,15 @@ import java.io.IOException;
 import java.net.URL;
 import java.net.URLClassLoader;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
+import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockExtender;
 import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.spring.annotation.EnableSchedulerLock;
@@ -39,6 +43,7 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.core.task.TaskDecorator;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.support.JdbcTransactionManager;
@@ -178,6 +183,32 @@ class StarterTest {
                                     status -> Bank.insert(jdbc, "late")));
                       });
               assertEquals(List.of(), jdbc.queryForList("TABLE posting"));
+            });
+  }
+
+  @Test
+  void applicationsOwnDecoratorLeavesNoGrantOnItsThread() {
+    var decorated = new AtomicBoolean();
+    TaskDecorator own =
+        task -> {
+          decorated.set(true);
+          return task;
+        };
+    RUNNER
+        .withPropertyValues("holdfast.in-memory=true")
+        .withBean(TaskDecorator.class, () -> own)
+        .run(
+            context -> {
+              var limits =
+                  new LockConfiguration(Instant.now(), "alert", Duration.ofHours(1), Duration.ZERO);
+              context
+                  .getBean(TaskDecorator.class)
+                  .decorate(
+                      () ->
+                          assertTrue(context.getBean(LockProvider.class).lock(limits).isPresent()))
+                  .run();
+              assertTrue(decorated.get());
+              assertEquals(List.of(), Grant.allCurrent());
             });
   }
 

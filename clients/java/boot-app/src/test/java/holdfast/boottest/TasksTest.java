@@ -18,7 +18,6 @@ import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.ThreadFactory;
-import java.util.concurrent.ThreadPoolExecutor;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
@@ -97,17 +96,6 @@ class TasksTest {
               });
           assertEquals(node.holdfast ? 4 : 8, node.count());
         });
-  }
-
-  @Test
-  void requiredModeRefusesAnExecutorThatItCannotFence() {
-    StarterTest.RUNNER
-        .withPropertyValues("holdfast.fencing.mode=required")
-        .withBean(
-            "importers",
-            ThreadPoolExecutor.class,
-            () -> (ThreadPoolExecutor) Executors.newCachedThreadPool())
-        .run(context -> Shop.assertMentions("the executor importers", context.getStartupFailure()));
   }
 
   // A lock that had expired never counted as released, so the next run was taken for a takeover.
@@ -221,12 +209,13 @@ class TasksTest {
           var pool = node.context.getBean(ThreadPoolTaskExecutor.class);
           pool.shutdown();
           rejected.clear();
-          var task = new FutureTask<>(() -> true);
-          pool.execute(task);
-          assertSame(task, rejected.get(0));
-          node.job(() -> pool.execute(task));
-          assertTrue(((Future<?>) rejected.get(1)).cancel(false));
-          assertTrue(task.isCancelled());
+          var ofRequest = new FutureTask<>(() -> true);
+          var ofJob = new FutureTask<>(() -> true);
+          pool.execute(ofRequest);
+          node.job(() -> pool.execute(ofJob));
+          rejected.forEach(task -> assertTrue(((Future<?>) task).cancel(false)));
+          assertTrue(ofRequest.isCancelled());
+          assertTrue(ofJob.isCancelled());
         });
   }
 

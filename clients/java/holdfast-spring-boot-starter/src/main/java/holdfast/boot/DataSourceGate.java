@@ -46,6 +46,7 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
   private final DataSourceFencing fencing;
   private final SingletonSupplier<Optional<FencedSource>> primary;
   private final Optional<PersistenceContexts> jpa = Jpa.contexts(dataSource -> true);
+  private volatile Runnable beforeJob = () -> {};
 
   private final Gate outsideTransactions =
       new Gate() {
@@ -132,6 +133,10 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
     return problems.stream().distinct().toList();
   }
 
+  void beforeEachJob(Runnable action) {
+    beforeJob = action;
+  }
+
   boolean isEnabled() {
     return settings.mode() != HoldfastProperties.Mode.OFF;
   }
@@ -151,6 +156,7 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
    */
   @Override
   public void arm(Grant grant) throws InterruptedException {
+    beforeJob.run();
     if (!isEnabled()) {
       return;
     }

@@ -1,153 +1,115 @@
 package holdfast.boot;
 
-import holdfast.internal.CurrentGrants;
+import static java.util.Objects.requireNonNull;
+
+import holdfast.Grant;
+import holdfast.internal.spring.DataSourceFencing;
 import holdfast.internal.spring.Grants;
-import holdfast.internal.spring.Proxies;
+import holdfast.internal.spring.InheritedTask;
+import java.time.Instant;
 import java.util.Collection;
+import java.util.Date;
+import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.Callable;
-import java.util.concurrent.Executor;
-import java.util.concurrent.PriorityBlockingQueue;
-import java.util.concurrent.ScheduledExecutorService;
-import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Stream;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
 import org.jspecify.annotations.Nullable;
-import org.springframework.aop.support.AopUtils;
-import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
-import org.springframework.cglib.proxy.Enhancer;
-import org.springframework.core.task.SimpleAsyncTaskExecutor;
-import org.springframework.core.task.support.TaskExecutorAdapter;
+import org.springframework.aop.framework.Advised;
+import org.springframework.core.ResolvableType;
 import org.springframework.scheduling.TaskScheduler;
-import org.springframework.scheduling.annotation.AsyncAnnotationBeanPostProcessor;
-import org.springframework.scheduling.annotation.AsyncConfigurer;
-import org.springframework.scheduling.concurrent.ConcurrentTaskExecutor;
-import org.springframework.scheduling.concurrent.ConcurrentTaskScheduler;
-import org.springframework.scheduling.concurrent.SimpleAsyncTaskScheduler;
-import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
-import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
-import org.springframework.util.ClassUtils;
-import org.springframework.util.function.SingletonSupplier;
 
-/**
- * Passes a thread's locks to the tasks that it submits to an executor.
- *
- * @param hidesTasks whether queues and handlers see only the executor's own futures
- */
-record ExecutorAdvice(DataSourceGate gate, boolean hidesTasks) implements MethodInterceptor {
-  private static final Set<Class<?>> SPRING_POOLS =
-      Set.of(ThreadPoolTaskExecutor.class, ThreadPoolTaskScheduler.class);
-  private static final Set<Class<?>> WITH_FINAL_METHODS =
-      Set.of(
-          SimpleAsyncTaskExecutor.class,
-          SimpleAsyncTaskScheduler.class,
-          ConcurrentTaskExecutor.class,
-          ConcurrentTaskScheduler.class,
-          TaskExecutorAdapter.class);
+/** Passes a thread's locks to the tasks that it submits to an executor without a decorator. */
+final class ExecutorAdvice implements MethodInterceptor {
+  private static final Set<String> POOL_GETTERS =
+      Set.of("getThreadPoolExecutor", "getScheduledExecutor", "getScheduledThreadPoolExecutor");
 
-  /** Returns a proxy of the executor, or reports it and returns it as it is. */
-  static Object apply(
-      Object executor, String name, DataSourceGate gate, boolean interfacesSuffice) {
-    boolean scheduler =
-        executor instanceof TaskScheduler || executor instanceof ScheduledExecutorService;
-    Class<?> type = ClassUtils.getUserClass(executor);
-    boolean keepClass = Proxies.canKeepClass(executor) || WITH_FINAL_METHODS.contains(type);
-    if ((keepClass || interfacesSuffice) && !comparesTasks(executor)) {
-      var advice = new ExecutorAdvice(gate, SPRING_POOLS.contains(executor.getClass()));
-      return withFinalGetters(executor, Proxies.advise(executor, keepClass, advice));
-    }
-    if (!scheduler) {
-      gate.fencing()
-          .reportUnfenced(
-              "the tasks of the executor " + name,
-              "use a ThreadPoolTaskExecutor without a priority queue");
-    }
-    return executor;
+  private final DataSourceFencing fencing;
+  private final String name;
+
+  // In place of a decorator, it also covers due tasks and the inner pool, and cleans each thread.
+  private final boolean replacesDecorator;
+
+  // Micrometer keeps only a weak reference to the wrapper of an inner pool.
+  private final Map<Object, Object> pools = new ConcurrentHashMap<>();
+
+  ExecutorAdvice(DataSourceFencing fencing, String name, boolean replacesDecorator) {
+    this.fencing = fencing;
+    this.name = name;
+    this.replacesDecorator = replacesDecorator;
   }
 
-  /** A final getter reads the proxy's own state, so the proxy needs the executor's settings. */
-  private static Object withFinalGetters(Object executor, Object proxy) {
-    if (executor instanceof ConcurrentTaskExecutor own
-        && proxy instanceof ConcurrentTaskExecutor copy) {
-      copy.setConcurrentExecutor(own.getConcurrentExecutor()); // final, so it is not passed on
-    } else if (executor instanceof SimpleAsyncTaskExecutor own
-        && proxy instanceof SimpleAsyncTaskExecutor) {
-      // Spring's own proxies run neither the constructor nor the setters.
-      Enhancer enhancer = new Enhancer();
-      enhancer.setSuperclass(ClassUtils.getUserClass(own));
-      enhancer.setInterceptDuringConstruction(false);
-      enhancer.setCallback(forwardingTo(proxy));
-      var copy = (SimpleAsyncTaskExecutor) enhancer.create();
-      copy.setConcurrencyLimit(own.getConcurrencyLimit());
-      copy.setThreadFactory(own.getThreadFactory());
-      return copy;
-    }
-    return proxy;
-  }
-
-  private static org.springframework.cglib.proxy.MethodInterceptor forwardingTo(Object target) {
-    return (self, method, arguments, inherited) -> {
-      if (method.getName().equals("equals")) {
-        return self == arguments[0];
-      } else if (method.getName().startsWith("set")) {
-        inherited.invokeSuper(self, arguments);
-      }
-      return AopUtils.invokeJoinpointUsingReflection(target, method, arguments);
-    };
-  }
-
-  /** The executor that an {@link AsyncConfigurer} returns need not be a bean. */
-  static void applyToAsyncConfigurer(ConfigurableListableBeanFactory beans, DataSourceGate gate) {
-    if (beans.getBeanNamesForType(AsyncConfigurer.class, false, false).length == 0) {
-      return;
-    }
-    var configurer = SingletonSupplier.of(() -> beans.getBean(AsyncConfigurer.class));
-    for (var async :
-        beans.getBeansOfType(AsyncAnnotationBeanPostProcessor.class, false, false).values()) {
-      async.configure(
-          SingletonSupplier.of(
-              () -> {
-                Executor own = configurer.obtain().getAsyncExecutor();
-                return own == null
-                    ? null
-                    : (Executor) apply(own, "of @Async", gate, /* interfacesSuffice= */ true);
-              }),
-          () -> configurer.obtain().getAsyncUncaughtExceptionHandler());
-      async.setBeanFactory(beans); // builds its advisor again
-    }
+  static boolean isApplied(Object executor) {
+    return executor instanceof Advised proxy
+        && Stream.of(proxy.getAdvisors())
+            .anyMatch(each -> each.getAdvice() instanceof ExecutorAdvice);
   }
 
   @Override
   public @Nullable Object invoke(MethodInvocation invocation) throws Throwable {
-    String name = invocation.getMethod().getName();
-    Object[] arguments = invocation.getArguments();
-    boolean submits =
-        name.equals("execute") || name.startsWith("submit") || name.startsWith("invoke");
-    if (arguments.length == 0 || arguments[0] == null) {
-      return invocation.proceed();
+    String method = invocation.getMethod().getName();
+    if (method.equals("execute") || method.startsWith("submit") || method.startsWith("invoke")) {
+      wrapTasks(invocation, Grants.toInherit(fencing));
+    } else if (replacesDecorator && method.startsWith("schedule")) {
+      // A schedule outlives the job that has set it up.
+      boolean due = method.equals("schedule") && isDue(invocation);
+      wrapTasks(invocation, due ? Grants.toInherit(fencing) : List.of());
     }
-    Class<?> type = invocation.getMethod().getParameterTypes()[0];
-    if (submits && !gate.fencing().bindings().isEmpty()) {
-      if (type == Runnable.class || type == Callable.class) {
-        arguments[0] = Grants.inherit(arguments[0], gate.fencing());
-      } else if (arguments[0] instanceof Collection<?> tasks) {
-        arguments[0] = tasks.stream().map(task -> Grants.inherit(task, gate.fencing())).toList();
-      }
-    } else if (hidesTasks && (name.startsWith("submit") || name.startsWith("schedule"))) {
-      // It inherits nothing, but a lock that it leaves to expire must not stay on the thread.
-      arguments[0] = CurrentGrants.unfenced(() -> Grants.inherit(arguments[0], gate.fencing()));
+    Object result = invocation.proceed();
+    if (replacesDecorator && result != null && POOL_GETTERS.contains(method)) {
+      return pools.computeIfAbsent(result, pool -> Wrapping.of(pool, true).apply(pool, this));
     }
-    return invocation.proceed();
+    return result;
   }
 
-  private static boolean comparesTasks(Object executor) {
-    try {
-      Object pool =
-          executor instanceof ThreadPoolTaskExecutor own ? own.getThreadPoolExecutor() : executor;
-      return pool instanceof ThreadPoolExecutor plain
-          && plain.getQueue() instanceof PriorityBlockingQueue;
-    } catch (IllegalStateException e) {
-      return false; // it is not initialized yet
+  private static boolean isDue(MethodInvocation schedule) {
+    Object[] arguments = schedule.getArguments();
+    Object when = arguments.length > 1 ? arguments[1] : null;
+    if (when instanceof Date date) {
+      when = date.toInstant();
     }
+    if (when instanceof Instant start && schedule.getThis() instanceof TaskScheduler scheduler) {
+      return !start.isAfter(scheduler.getClock().instant());
+    }
+    return when instanceof Long delay && delay <= 0;
+  }
+
+  private void wrapTasks(MethodInvocation invocation, List<Grant> grants) {
+    Object[] arguments = invocation.getArguments();
+    if ((grants.isEmpty() && !replacesDecorator) || arguments.length == 0 || arguments[0] == null) {
+      return;
+    }
+    Object executor = requireNonNull(invocation.getThis());
+    var type = ResolvableType.forMethodParameter(invocation.getMethod(), 0);
+    if (isTask(type)) {
+      arguments[0] = wrap(arguments[0], executor, grants);
+    } else if (arguments[0] instanceof Collection<?> tasks
+        && type.toClass().isAssignableFrom(List.class)
+        && isTask(type.getGeneric())) {
+      arguments[0] = tasks.stream().map(task -> wrap(task, executor, grants)).toList();
+    }
+  }
+
+  private static boolean isTask(ResolvableType type) {
+    return type.toClass() == Runnable.class || type.toClass() == Callable.class;
+  }
+
+  private Object wrap(Object task, Object executor, List<Grant> grants) {
+    Wrapping wrapping = Wrapping.ofTask(task, executor);
+    if (wrapping == Wrapping.INTERFACES) {
+      return InheritedTask.wrap(task, grants);
+    }
+    if (wrapping == Wrapping.SUBCLASS) {
+      return InheritedTask.wrapKeepingClass(task, grants);
+    }
+    if (!grants.isEmpty()) {
+      fencing.warn(
+          "cannot fence tasks of %s in the executor %s: it may need their class; if not, submit task::run"
+              .formatted(task.getClass(), name));
+    }
+    return task;
   }
 }

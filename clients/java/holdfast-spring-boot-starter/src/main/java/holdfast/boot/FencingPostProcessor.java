@@ -5,8 +5,6 @@ import static java.util.Objects.requireNonNull;
 import holdfast.InvalidException;
 import holdfast.internal.spring.FencedSource;
 import holdfast.internal.spring.Proxies;
-import java.lang.reflect.Modifier;
-import java.lang.reflect.Proxy;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
@@ -18,12 +16,13 @@ import javax.sql.DataSource;
 import org.jspecify.annotations.Nullable;
 import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.beans.factory.SmartInitializingSingleton;
-import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.beans.factory.config.SmartInstantiationAwareBeanPostProcessor;
 import org.springframework.boot.context.event.ApplicationReadyEvent;
 import org.springframework.boot.jdbc.DataSourceUnwrapper;
 import org.springframework.context.ApplicationListener;
 import org.springframework.core.Ordered;
+import org.springframework.core.task.TaskDecorator;
 import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 import org.springframework.jdbc.datasource.SmartDataSource;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
@@ -34,7 +33,7 @@ import org.springframework.util.ClassUtils;
  * Wraps each data source, and adapts the beans that run tasks, watch pools or record Batch jobs.
  */
 final class FencingPostProcessor
-    implements BeanPostProcessor,
+    implements SmartInstantiationAwareBeanPostProcessor,
         SmartInitializingSingleton,
         ApplicationListener<ApplicationReadyEvent>,
         Ordered {
@@ -49,15 +48,17 @@ final class FencingPostProcessor
   private final @Nullable Class<?> jobRepository;
   private final @Nullable Class<?> poolMetadata;
   private final @Nullable Class<?> hikari;
-  private final boolean advisesExecutors;
+  private final ExecutorBeans executors;
+  private final Set<String> injectedEarly = ConcurrentHashMap.newKeySet();
 
   FencingPostProcessor(
-      DataSourceGate gate, ConfigurableListableBeanFactory beans, boolean advisesExecutors) {
+      DataSourceGate gate, ConfigurableListableBeanFactory beans, boolean fencesAllExecutors) {
     this.gate = gate;
     this.beans = beans;
-    this.advisesExecutors = advisesExecutors;
-    if (advisesExecutors && gate.isEnabled()) {
-      ExecutorAdvice.applyToAsyncConfigurer(beans, gate);
+    executors = new ExecutorBeans(gate.fencing(), fencesAllExecutors);
+    if (gate.isEnabled()) {
+      executors.fenceAsyncConfigurer(beans);
+      gate.beforeEachJob(executors::restoreDecorators);
     }
     ClassLoader loader = beans.getBeanClassLoader();
     jobRepository = find(JOB_REPOSITORY, loader);
@@ -80,6 +81,12 @@ final class FencingPostProcessor
   }
 
   @Override
+  public Object getEarlyBeanReference(Object bean, String name) {
+    injectedEarly.add(name);
+    return bean;
+  }
+
+  @Override
   public Object postProcessAfterInitialization(Object bean, String name) {
     if (!gate.isEnabled()) {
       return bean;
@@ -97,19 +104,27 @@ final class FencingPostProcessor
       return Proxies.advise(bean, steps);
     } else if (hikari != null && poolMetadata != null && poolMetadata.isInstance(bean)) {
       return seeingPools(bean, hikari);
-    } else if (bean instanceof Executor
-        && (advisesExecutors || name.equals("applicationTaskExecutor"))) {
-      // Applications cast the JDK's executors to their classes, so those stay unless they must not.
-      boolean mayHideClass = gate.isRequired() || !bean.getClass().getName().startsWith("java.");
-      return ExecutorAdvice.apply(
-          bean, name, gate, isUnnamed(bean) || (mayHideClass && isDeclaredAsInterface(name)));
+    } else if (bean instanceof Executor) {
+      return executors.fence(bean, name, wrappingOf(bean, name));
+    } else if (bean instanceof TaskDecorator decorator) {
+      return executors.fenceDecorator(decorator, name, wrappingOf(bean, name));
     }
     return bean;
+  }
+
+  private Wrapping wrappingOf(Object bean, String name) {
+    if (injectedEarly.contains(name)) {
+      return Wrapping.NONE; // Spring refuses to replace a bean in a circular reference
+    }
+    // The JDK's pools stay as they are unless the application requires fencing.
+    boolean mayHideClass = gate.isRequired() || !bean.getClass().getName().startsWith("java.");
+    return Wrapping.of(bean, mayHideClass && isDeclaredAsInterface(name));
   }
 
   /** Names the data sources that were created too early, or registered as finished objects. */
   @Override
   public void afterSingletonsInstantiated() {
+    executors.restoreDecorators();
     for (String name : beans.getBeanNamesForType(DataSource.class, false, false)) {
       if (gate.isEnabled()
           && beans.containsSingleton(name)
@@ -141,22 +156,13 @@ final class FencingPostProcessor
       gate.fencing().reportUnfenced("the bean " + name, "its users share one connection");
       return bean;
     }
-    if (isUnnamed(bean) || Proxies.canKeepClass(bean) || isDeclaredAsInterface(name)) {
+    if (Wrapping.isUnnamed(bean) || Proxies.canKeepClass(bean) || isDeclaredAsInterface(name)) {
       return wrap(bean);
     }
     gate.fencing()
         .reportUnfenced(
             "the bean " + name, "its class cannot be proxied: declare it by its interface");
     return bean;
-  }
-
-  /** Returns whether the application can know the bean only by its interfaces. */
-  private static boolean isUnnamed(Object bean) {
-    Class<?> type = bean.getClass();
-    return type.isSynthetic()
-        || Proxy.isProxyClass(type)
-        || Modifier.isPrivate(type.getModifiers())
-        || (type.getName().startsWith("java.") && !Modifier.isPublic(type.getModifiers()));
   }
 
   /** A bean that is another one under a second name must remain the same object. */

@@ -3,7 +3,6 @@ package holdfast.internal.spring;
 import holdfast.Grant;
 import holdfast.LockLostException;
 import holdfast.LossReason;
-import holdfast.internal.CurrentGrants;
 import holdfast.internal.CurrentGrants.Binding;
 import holdfast.internal.session.DefaultGrant;
 import java.util.Collections;
@@ -11,7 +10,6 @@ import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 import java.util.WeakHashMap;
-import org.springframework.aop.support.AopUtils;
 
 /** How long a grant covers work that has not ended with its job. */
 public final class Grants {
@@ -40,19 +38,16 @@ public final class Grants {
 
   /** Returns a task with the same interfaces, which inherits this thread's locks and keeps none. */
   public static Object inherit(Object task, DataSourceFencing fencing) {
+    return InheritedTask.wrap(task, toInherit(fencing));
+  }
+
+  /** Returns the grants that a task inherits if this thread submits it now. */
+  public static List<Grant> toInherit(DataSourceFencing fencing) {
     List<Binding> bindings = fencing.bindings();
     bindings.stream()
         .filter(each -> each.role() != INHERITED)
         .forEach(each -> each.onClose(new EndOfJob(each.grant(), fencing.policy)));
-    return Proxies.of(
-        Object.class,
-        task,
-        (proxy, method, arguments) -> {
-          try (Grant.Scope scope = CurrentGrants.beginTask()) {
-            bindings.forEach(each -> CurrentGrants.bindOnce(each.grant(), INHERITED));
-            return AopUtils.invokeJoinpointUsingReflection(task, method, arguments);
-          }
-        });
+    return bindings.stream().map(Binding::grant).toList();
   }
 
   static Optional<Boolean> hasSuccessor(Grant grant) {

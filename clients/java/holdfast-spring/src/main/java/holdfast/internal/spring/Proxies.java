@@ -15,7 +15,7 @@ import org.springframework.util.ReflectionUtils;
 
 /** Creates wrappers that keep the interfaces of their targets, or even their classes. */
 public final class Proxies {
-  private static final ClassValue<Class<?>[]> INTERFACES =
+  static final ClassValue<Class<?>[]> INTERFACES =
       new ClassValue<>() {
         @Override
         protected Class<?>[] computeValue(Class<?> type) {

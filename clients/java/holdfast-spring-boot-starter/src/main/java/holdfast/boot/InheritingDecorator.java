@@ -1,0 +1,65 @@
+package holdfast.boot;
+
+import holdfast.internal.spring.DataSourceFencing;
+import holdfast.internal.spring.Grants;
+import holdfast.internal.spring.InheritedTask;
+import java.lang.reflect.Method;
+import java.util.List;
+import java.util.concurrent.RunnableScheduledFuture;
+import java.util.concurrent.TimeUnit;
+import org.aopalliance.intercept.MethodInterceptor;
+import org.aopalliance.intercept.MethodInvocation;
+import org.jspecify.annotations.Nullable;
+import org.springframework.aop.framework.Advised;
+import org.springframework.core.task.TaskDecorator;
+
+/**
+ * Passes a thread's locks to its tasks. It is also the advice of the application's decorator beans.
+ *
+ * @param own the application's decorator, which sees each task first
+ */
+record InheritingDecorator(DataSourceFencing fencing, @Nullable TaskDecorator own)
+    implements TaskDecorator, MethodInterceptor {
+  /** The default decorator bean when fencing is off. */
+  static final TaskDecorator OFF = task -> task;
+
+  /** Returns the application's part of a decorator. */
+  static @Nullable TaskDecorator ownPart(@Nullable TaskDecorator decorator) {
+    if (decorator instanceof InheritingDecorator inheriting) {
+      return ownPart(inheriting.own);
+    }
+    if (decorator instanceof PurgingDecorator purging) {
+      return ownPart(purging.next());
+    }
+    if (decorator instanceof Advised proxy
+        && proxy.getAdvisorCount() == 1
+        && proxy.getAdvisors()[0].getAdvice() instanceof InheritingDecorator advice) {
+      return ownPart(advice);
+    }
+    return decorator == OFF ? null : decorator;
+  }
+
+  @Override
+  public Runnable decorate(Runnable task) {
+    // A schedule outlives the job that has set it up.
+    boolean scheduled =
+        task instanceof RunnableScheduledFuture<?> future
+            && (future.isPeriodic() || future.getDelay(TimeUnit.NANOSECONDS) > 0);
+    Runnable decorated = own == null ? task : InheritedTask.decorate(task, own);
+    if (scheduled) {
+      return (Runnable) InheritedTask.wrap(decorated, List.of());
+    }
+    return (Runnable) Grants.inherit(decorated, fencing);
+  }
+
+  @Override
+  public @Nullable Object invoke(MethodInvocation invocation) throws Throwable {
+    Method method = invocation.getMethod();
+    if (method.getName().equals("decorate")
+        && method.getReturnType() == Runnable.class
+        && List.of(method.getParameterTypes()).equals(List.of(Runnable.class))) {
+      return decorate((Runnable) invocation.getArguments()[0]);
+    }
+    return invocation.proceed();
+  }
+}

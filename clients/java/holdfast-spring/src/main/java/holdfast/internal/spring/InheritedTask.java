@@ -1,0 +1,94 @@
+package holdfast.internal.spring;
+
+import holdfast.Grant;
+import holdfast.internal.CurrentGrants;
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.Method;
+import java.lang.reflect.Proxy;
+import java.util.List;
+import org.jspecify.annotations.Nullable;
+import org.springframework.aop.support.AopUtils;
+import org.springframework.core.task.TaskDecorator;
+import org.springframework.util.ReflectionUtils;
+
+/** Runs a task under the locks of the thread that submitted it, and leaves none on its thread. */
+public final class InheritedTask implements Runnable, InvocationHandler {
+  private final Object task;
+  private final List<Grant> grants;
+
+  private InheritedTask(Object task, List<Grant> grants) {
+    this.task = task;
+    this.grants = grants;
+  }
+
+  /** Returns a wrapper that has the task's interfaces, so that a future can still be cancelled. */
+  public static Object wrap(Object task, List<Grant> grants) {
+    var wrapper = new InheritedTask(task, grants);
+    Class<?>[] interfaces = Proxies.INTERFACES.get(task.getClass());
+    if (interfaces.length == 1 && interfaces[0] == Runnable.class) {
+      return wrapper;
+    }
+    return Proxy.newProxyInstance(task.getClass().getClassLoader(), interfaces, wrapper);
+  }
+
+  /** Returns a wrapper whose class extends the task's class. */
+  public static Object wrapKeepingClass(Object task, List<Grant> grants) {
+    var wrapper = new InheritedTask(task, grants);
+    return Proxies.advise(task, call -> wrapper.forward(call.getMethod(), call.getArguments()));
+  }
+
+  /** Applies a decorator inside any wrappers, so that it sees the application's own task. */
+  public static Runnable decorate(Runnable task, TaskDecorator decorator) {
+    InheritedTask wrapper = wrapperOf(task);
+    if (wrapper == null) {
+      return decorator.decorate(task);
+    }
+    return (Runnable) wrap(decorate((Runnable) wrapper.task, decorator), wrapper.grants);
+  }
+
+  private static @Nullable InheritedTask wrapperOf(Object task) {
+    Object handler = Proxy.isProxyClass(task.getClass()) ? Proxy.getInvocationHandler(task) : task;
+    return handler instanceof InheritedTask wrapper ? wrapper : null;
+  }
+
+  private static Object unwrap(Object task) {
+    InheritedTask wrapper = wrapperOf(task);
+    return wrapper == null ? task : unwrap(wrapper.task);
+  }
+
+  @Override
+  public void run() {
+    try (Grant.Scope scope = begin()) {
+      ((Runnable) task).run();
+    }
+  }
+
+  @Override
+  public @Nullable Object invoke(Object proxy, Method method, Object[] arguments) throws Throwable {
+    if (ReflectionUtils.isEqualsMethod(method)) {
+      return proxy == arguments[0];
+    }
+    if (method.getName().equals("compareTo") && method.getParameterCount() == 1) {
+      // A task in a priority queue casts the other task to its own class.
+      arguments[0] = unwrap(arguments[0]);
+    }
+    return forward(method, arguments);
+  }
+
+  @Override
+  public String toString() {
+    return task.toString();
+  }
+
+  private @Nullable Object forward(Method method, Object[] arguments) throws Throwable {
+    try (Grant.Scope scope = begin()) {
+      return AopUtils.invokeJoinpointUsingReflection(task, method, arguments);
+    }
+  }
+
+  private Grant.Scope begin() {
+    Grant.Scope scope = CurrentGrants.beginTask();
+    grants.forEach(grant -> CurrentGrants.bindOnce(grant, Grants.INHERITED));
+    return scope;
+  }
+}
