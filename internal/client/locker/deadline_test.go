@@ -35,6 +35,10 @@ func TestDeadlineErrorNamesItsCause(t *testing.T) {
 		"open fails":        {refuse(drivertest.OpOpen, driver.Unavailable), holdfast.ErrUnavailable, cause},
 		"acquire fails":     {refuse(drivertest.OpAcquire, driver.Unavailable), holdfast.ErrUnavailable, cause},
 		"overloaded":        {refuse(drivertest.OpAcquire, driver.Overloaded), holdfast.ErrOverloaded, cause},
+		"open is refused, then fails": {func(l *drivertest.Link) {
+			refuse(drivertest.OpOpen, driver.Overloaded)(l)
+			time.AfterFunc(time.Millisecond, func() { refuse(drivertest.OpOpen, driver.Unavailable)(l) })
+		}, holdfast.ErrOverloaded, cause},
 		"fails, then held": {func(l *drivertest.Link) {
 			refuse(drivertest.OpAcquire, driver.Unavailable)(l)
 			time.AfterFunc(time.Millisecond, l.Heal)

@@ -18,6 +18,7 @@ type opening struct {
 	s       *session
 	err     error
 	lastErr error // why the last attempt failed; guarded by Client.mu
+	refusal error // the last failure that said that the service is overloaded; guarded by Client.mu
 	waiting int   // guarded by Client.mu
 	cancel  context.CancelFunc
 }
@@ -48,7 +49,7 @@ func (c *Client) session(ctx context.Context) (*session, error) {
 	}
 	c.mu.Lock()
 	op.waiting--
-	abandoned, last := op.waiting == 0, op.lastErr
+	abandoned, last := op.waiting == 0, cmp.Or(op.refusal, op.lastErr)
 	if abandoned {
 		op.cancel()
 		if c.mu.opening == op {
@@ -122,6 +123,10 @@ func (c *Client) open(ctx context.Context, op *opening) (*session, error) {
 		c.mu.Lock()
 		if op.lastErr == nil || ctx.Err() == nil { // prefer an earlier error to that of an interrupted attempt
 			op.lastErr = ctxerr.Hide(err)
+		}
+		// An overloaded service also drops connections, and its refusal explains those failures.
+		if driver.KindOf(err) == driver.Overloaded {
+			op.refusal = ctxerr.Hide(err)
 		}
 		c.mu.Unlock()
 		if !sleep.For(ctx, pause/2+rand.N(pause/2+1)) {
