@@ -30,6 +30,8 @@ type Traits struct {
 	Name   string // for people, such as "etcd"
 	Fenced bool   // its grants have fencing tokens
 	Signs  bool   // it signs tokens
+	// Inspects is true if [Locks.Inspect] works.
+	Inspects bool
 	// InDatabase is true if the locks are in a PostgreSQL database, which an application may share.
 	InDatabase bool
 }

@@ -18,7 +18,9 @@ const LookupTimeout = 2 * time.Second
 // serverService is a cluster of Holdfast servers.
 type serverService struct{ target Target }
 
-func (serverService) Traits() Traits { return Traits{Name: "Holdfast", Fenced: true, Signs: true} }
+func (serverService) Traits() Traits {
+	return Traits{Name: "Holdfast", Fenced: true, Signs: true, Inspects: true}
+}
 
 func (s serverService) Unreachable(err error) error { return remote.Unreachable(s.target.Servers, err) }
 

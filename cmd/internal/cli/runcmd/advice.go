@@ -42,14 +42,27 @@ func (j *job) command(path string, options []string, more ...string) string {
 	return "holdfast " + path + " " + strings.Join(words, " ")
 }
 
-func (j *job) reopenAdvice() string {
-	return "an operator can open it now with: " + j.lockCommand("reopen")
+// advice has the sentences that tell an operator what to do about a lock.
+type advice struct {
+	inspect       string // "" on an engine
+	reopen, clear string
 }
 
-func (r *runRequest) clearAdvice() string {
-	advice := "an operator can allow another run with: " + r.lockCommand("clear-run", r.acquire.OnceFor)
-	if r.system != nil {
-		advice += " (with the same --engine or " + flags.EnvEngine + ")"
+func (r *runRequest) advice() advice {
+	a := advice{
+		reopen: "an operator can open it now with: " + r.lockCommand("reopen"),
+		clear:  "an operator can allow another run with: " + r.lockCommand("clear-run", r.acquire.OnceFor) + r.sameEngine(),
 	}
-	return advice
+	if r.sameEngine() == "" {
+		a.inspect = "see: " + r.lockCommand("get")
+	}
+	return a
+}
+
+// sameEngine follows a command in place of the engine's address, which may contain a password.
+func (j *job) sameEngine() string {
+	if j.target.Engine == nil {
+		return ""
+	}
+	return " (with the same --engine or " + flags.EnvEngine + ")"
 }

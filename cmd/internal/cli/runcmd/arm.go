@@ -34,15 +34,18 @@ const notStarted = "the command was not started"
 // before the lock is acquired.
 func (j *job) openGates(cmd *cobra.Command, f *jobFlags, permits int) (closeGates func(), err error) {
 	c := gateopen.Config{Lock: j.name, Slots: uint32(permits), Create: true}
+	traits := j.service.Traits()
 	switch {
-	case len(f.arm) > 0 && j.system != nil && !j.system.Fenced:
-		return nil, exit.Usagef("--arm: %s has no fencing tokens to arm a gate with", j.system.Name)
-	case f.audience != "" && (len(f.arm) == 0 || j.system != nil):
+	case len(f.arm) > 0 && !traits.Fenced:
+		return nil, exit.Usagef("--arm: %s has no fencing tokens to arm a gate with", traits.Name)
+	case f.audience != "" && (len(f.arm) == 0 || !traits.Signs):
 		return nil, exit.Usagef("--audience needs --arm and a Holdfast server, which signs the token")
 	case f.audience != "" && !slices.ContainsFunc(f.arm, func(spec string) bool { return strings.HasPrefix(spec, "http=") }):
 		return nil, exit.Usagef("--audience needs --arm http=PLACE: other kinds of gate take no signed token")
 	case f.audience != "":
-		c.Sign = func(ctx context.Context, t fence.Token) (string, error) { return j.client.Signer(f.audience)(ctx, t) }
+		c.Sign = func(ctx context.Context, t fence.Token) (string, error) {
+			return j.conn.Server.Signer(f.audience)(ctx, t)
+		}
 	}
 	var closeArmed func()
 	if err = j.openFenced(cmd.Context(), f, c); err == nil {

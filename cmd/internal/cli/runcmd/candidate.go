@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/output"
@@ -19,9 +20,6 @@ import (
 	"holdfast/cmd/internal/cli/tty"
 	"holdfast/driver"
 	"holdfast/elect"
-	"holdfast/engine/cluster"
-	"holdfast/internal/foreign"
-	"holdfast/internal/sleep"
 )
 
 // A campaign is this process's participation in an election.
@@ -57,50 +55,36 @@ func (r *campaign) run(ctx context.Context) error {
 			return err
 		}
 	}
-	go r.dispatch(supervise.Notify())
-	if r.system != nil {
-		return r.campaignOnEngine(ctx)
-	}
-	conn := &remote.OutageReporter{W: r.stderr}
-	client, err := dialUntilReachable(ctx, r, func() (*cluster.Client, error) {
-		return r.job.connect(ctx, slog.DiscardHandler, conn.Dial)
-	})
-	if err != nil {
+	go r.dispatch(r.host.signals())
+	outages := &remote.OutageReporter{W: r.stderr}
+	if err := r.dialUntilReachable(ctx, backend.Settings{Dial: outages.Dial}); err != nil {
 		return r.result(err)
 	}
-	defer func() { _ = client.Close(context.Background()) }()
-	defer conn.Stop()
-	r.client = client
+	defer r.conn.Close()
+	defer outages.Stop()
 	if err := r.checkNested(ctx, "", false, false); err != nil {
 		return err
 	}
-	o := r.options()
-	o.Board, o.Value, o.Prefer = client.Board(), r.value, r.flags.prefer
-	return r.campaignFenced(ctx, client.Locker(), o)
+	if r.conn.Fenced == nil {
+		return r.campaignWithoutTokens(ctx)
+	}
+	return r.campaignFenced(ctx)
 }
 
 func (r *campaign) options() *elect.Options {
-	return &elect.Options{
+	log := diag.Handler{Printf: (&dedupPrinter{next: r.stderr.Printf}).printf}
+	o := &elect.Options{
 		Rest: r.flags.rest, Tolerance: 2 * r.job.options.TTL, StopOnReturn: r.flags.stopOnSuccess, StopOnFailure: r.flags.stopOnFailure,
-		Logger: slog.New(diag.Handler{Printf: (&dedupPrinter{next: r.stderr.Printf}).printf}),
+		Value: r.value, Prefer: r.flags.prefer, Logger: slog.New(engineLogHandler{log, r}),
 	}
+	if server := r.conn.Server; server != nil {
+		o.Board, o.Logger = server.Board(), slog.New(log)
+	}
+	return o
 }
 
-func (r *campaign) campaignOnEngine(ctx context.Context) error {
-	conn, err := dialUntilReachable(ctx, r, func() (*foreign.Line, error) { return r.connectEngine(ctx, slog.DiscardHandler) })
-	if err != nil {
-		return r.result(err)
-	}
-	defer func() { _ = conn.Close(context.Background()) }()
-	if err := r.checkNested(ctx, "", false, false); err != nil {
-		return err
-	}
-	o := r.options()
-	o.Logger = slog.New(engineLogHandler{diag.Handler{Printf: (&dedupPrinter{next: r.stderr.Printf}).printf}, r})
-	if conn.Fenced != nil {
-		return r.campaignFenced(ctx, conn.Fenced, o)
-	}
-	elector, err := elect.NewEfficiencyElector(conn.Efficiency, r.name, o)
+func (r *campaign) campaignWithoutTokens(ctx context.Context) error {
+	elector, err := elect.NewEfficiencyElector(r.conn.Efficiency, r.name, r.options())
 	if err != nil {
 		return exit.WithCode(exit.Usage, exit.Explain(err))
 	}
@@ -108,8 +92,8 @@ func (r *campaign) campaignOnEngine(ctx context.Context) error {
 	return r.result(elector.Run(ctx, func(ctx context.Context, h *holdfast.Hold) error { return r.runTerm(ctx, h) }))
 }
 
-func (r *campaign) campaignFenced(ctx context.Context, locker *holdfast.FencedLocker, o *elect.Options) error {
-	elector, err := elect.New(locker, r.name, o)
+func (r *campaign) campaignFenced(ctx context.Context) error {
+	elector, err := elect.New(r.conn.Fenced, r.name, r.options())
 	if err != nil {
 		return exit.WithCode(exit.Usage, exit.Explain(err))
 	}
@@ -162,18 +146,18 @@ const dialPause = time.Second
 
 // dialUntilReachable retries without limit, because a candidate may boot before the
 // service.
-func dialUntilReachable[C any](ctx context.Context, r *campaign, connect func() (C, error)) (C, error) {
+func (r *campaign) dialUntilReachable(ctx context.Context, s backend.Settings) error {
 	once := dedupPrinter{next: r.stderr.Printf}
 	for {
-		client, err := connect()
+		_, err := r.connect(ctx, s)
 		if err == nil || ctx.Err() != nil || exit.Code(err) != exit.Unreachable {
-			return client, err
+			return err
 		}
 		once.printf("%s; trying again until one answers", exit.Message(err))
 		r.mu.Lock()
 		r.why = err
 		r.mu.Unlock()
-		sleep.For(ctx, dialPause)
+		r.host.sleep(ctx, dialPause)
 	}
 }
 
@@ -311,9 +295,9 @@ func (h engineLogHandler) Handle(ctx context.Context, r slog.Record) error {
 	joined := h.run.hasJoined()
 	switch driver.KindOf(failed) {
 	case driver.Unavailable:
-		h.Printf("%s; trying again until it is reachable", exit.Message(remote.EngineError(h.run.system, failed)))
+		h.Printf("%s; trying again until it is reachable", exit.Message(h.run.service.Unreachable(failed)))
 	case driver.Denied:
-		err := remote.EngineError(h.run.system, failed)
+		err := h.run.service.Unreachable(failed)
 		if !joined {
 			h.run.abort(err)
 			return nil

@@ -123,7 +123,7 @@ func (f *electFlags) register(cmd *cobra.Command) {
 
 // request validates the command line without contacting a server.
 func (f *electFlags) request(cmd *cobra.Command, args []string, stderr *diag.AsyncWriter) (*campaign, error) {
-	g, err := f.jobFlags.request(cmd, args, stderr)
+	g, err := f.jobFlags.request(cmd, args, thisHost(), stderr)
 	if err != nil {
 		return nil, err
 	}

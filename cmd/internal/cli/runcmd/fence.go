@@ -48,8 +48,8 @@ func (j *job) openFenced(ctx context.Context, f *jobFlags, c gateopen.Config) er
 	switch {
 	case f.trustProxy && len(f.fence) == 0:
 		return exit.Usagef("--trust-proxy needs --fence")
-	case len(f.fence) > 0 && j.system != nil && !j.system.Fenced:
-		return exit.Usagef("--fence: %s has no fencing tokens; use etcd, ZooKeeper, PostgreSQL or 'holdfast serve'", j.system.Name)
+	case len(f.fence) > 0 && !j.service.Traits().Fenced:
+		return exit.Usagef("--fence: %s has no fencing tokens; use etcd, ZooKeeper, PostgreSQL or 'holdfast serve'", j.service.Traits().Name)
 	}
 	for _, variable := range slices.Compact(slices.Sorted(slices.Values(f.fence))) {
 		if !variableName().MatchString(variable) {
@@ -80,7 +80,7 @@ func (j *job) lookupDatabase(variable string, f *jobFlags, c gateopen.Config) (d
 		}
 		return &pgfence.Database{
 			Variable: variable, Target: target, TrustProxy: f.trustProxy, Gate: c, Timing: j.options,
-			MayKeepLock: j.system != nil && j.system.Name == "PostgreSQL", Report: report,
+			MayKeepLock: j.service.Traits().InDatabase, Report: report,
 		}, err
 	}
 	if c.Slots > 1 {
@@ -114,5 +114,5 @@ func (j *job) runFenced(lock heldLock, c supervise.Command) (end supervise.Resul
 		}
 		defer finish(&end)
 	}
-	return supervise.Run(c)
+	return j.host.start(c)
 }

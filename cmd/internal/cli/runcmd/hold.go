@@ -89,7 +89,7 @@ func (f *acquireFlags) request(cmd *cobra.Command, name string, stderr *diag.Asy
 	}
 	// A waiter that is killed may still be granted the lock, and keeps it for its TTL.
 	f.ttl = min(f.length, holdfast.DefaultTTL)
-	r := &runRequest{job: job{name: name}, acquire: cluster.AcquireOptions{Try: f.noWait}, wait: f.wait, conflictCode: exit.Conflict}
+	r := &runRequest{job: job{name: name, host: thisHost()}, acquire: cluster.AcquireOptions{Try: f.noWait}, wait: f.wait, conflictCode: exit.Conflict}
 	if err := f.configure(cmd, &r.job, stderr); err != nil {
 		return nil, err
 	}
@@ -135,13 +135,14 @@ func (f *acquireFlags) hold(ctx context.Context, r *runRequest, old *handle, std
 		return err
 	}
 	defer a.close()
-	if err := a.client.CheckJobs(ctx, "holdfast lock acquire"); err != nil {
-		return a.refused(ctx, err)
+	client := a.conn.Server
+	if err := client.CheckJobs(ctx, "holdfast lock acquire"); err != nil {
+		return decide(a.terms(), facts{err: err}).why
 	}
-	if err := f.checkEnded(ctx, a.client, old); err != nil {
+	if err := f.checkEnded(ctx, client, old); err != nil {
 		return err
 	}
-	if err := f.checkQuota(ctx, a.client); err != nil {
+	if err := f.checkQuota(ctx, client); err != nil {
 		return err
 	}
 	lock, err := a.get(ctx)
@@ -150,7 +151,7 @@ func (f *acquireFlags) hold(ctx context.Context, r *runRequest, old *handle, std
 	}
 	// Another pipeline may have written the file during the wait.
 	if old, err = replaceableHandle(f.handle); err == nil {
-		err = f.checkEnded(ctx, a.client, old)
+		err = f.checkEnded(ctx, client, old)
 	}
 	if err != nil {
 		return err
@@ -160,20 +161,20 @@ func (f *acquireFlags) hold(ctx context.Context, r *runRequest, old *handle, std
 		return exit.WithCode(exit.Failure, err)
 	}
 	grant := lock.(*holdfast.Grant)
-	proof, err := a.client.SessionProof(grant)
+	proof, err := client.SessionProof(grant)
 	if err != nil {
 		return holdError(r.name, err)
 	}
 	// The file comes before the long TTL, so that a kill never leaves a long hold without it.
-	h := &handle{Version: handleVersion, Lock: r.name, Token: grant.Token().String(), Session: proof, Servers: r.servers}
+	h := &handle{Version: handleVersion, Lock: r.name, Token: grant.Token().String(), Session: proof, Servers: r.target.Servers}
 	if err := h.write(f.handle); err != nil {
 		return err
 	}
-	if err := a.client.Detach(ctx, grant, f.length); err != nil {
+	if err := client.Detach(ctx, grant, f.length); err != nil {
 		return holdError(r.name, err)
 	}
 	if _, err := fmt.Fprintln(stdout, h.Token); err != nil {
-		return errors.Join(fmt.Errorf("cannot print the token: %w", err), a.client.EndDetached(context.WithoutCancel(ctx), proof))
+		return errors.Join(fmt.Errorf("cannot print the token: %w", err), client.EndDetached(context.WithoutCancel(ctx), proof))
 	}
 	return nil
 }

@@ -2,11 +2,8 @@ package runcmd
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast"
+	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
@@ -23,26 +21,21 @@ import (
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/supervise"
-	"holdfast/engine/cluster"
-	"holdfast/internal/foreign"
 	"holdfast/internal/pgsetup"
 	"holdfast/internal/platform/proctable"
-	"holdfast/internal/sleep"
 )
 
 // A job is a command to run under a lock: what run and elect have in common.
 type job struct {
-	dialTimeout time.Duration // 0 selects the client's default
+	host    host
+	target  backend.Target
+	service backend.Service
+	conn    *backend.Conn // nil until connected
 
-	domain       string // of the only service to use, or ""
 	name         string
 	argv         []string
-	path         string // of the executable
-	servers      string
-	connection   []string           // see connectionFlags
-	authToken    func() string      // nil: none
-	tls          func() *tls.Config // nil: no TLS
-	system       *foreign.System    // nil: a Holdfast server
+	path         string   // of the executable
+	connection   []string // see connectionFlags
 	options      holdfast.Options
 	grace        time.Duration
 	value        []byte // to publish, or nil
@@ -53,8 +46,7 @@ type job struct {
 	waitUntil    time.Time // the end of --wait; zero: no limit
 
 	stderr  *diag.AsyncWriter
-	renewed chan struct{}   // receives after each renewal
-	client  *cluster.Client // nil until connected, and with another engine
+	renewed chan struct{} // receives after each renewal
 }
 
 // jobFlags holds the flags that run and elect share.
@@ -107,18 +99,16 @@ func splitCommand(cmd *cobra.Command, args []string) (name string, argv []string
 }
 
 // request validates the shared flags and arguments.
-func (f *jobFlags) request(cmd *cobra.Command, args []string, stderr *diag.AsyncWriter) (j job, err error) {
+func (f *jobFlags) request(cmd *cobra.Command, args []string, h host, stderr *diag.AsyncWriter) (j job, err error) {
+	j.host = h
 	if j.name, j.argv, err = splitCommand(cmd, args); err != nil {
 		return j, err
 	}
 	if err := f.configure(cmd, &j, stderr); err != nil {
 		return j, err
 	}
-	if j.system, err = remote.Engine(cmd, j.tls); err != nil {
-		return j, err
-	}
-	if j.system != nil && f.fencing && !j.system.Fenced {
-		return j, exit.Usagef("--require-fencing: %s has no fencing tokens, so stale writes cannot be rejected; use etcd, ZooKeeper, PostgreSQL or 'holdfast serve', or omit the flag if a duplicate run is harmless", j.system.Name)
+	if traits := j.service.Traits(); f.fencing && !traits.Fenced {
+		return j, exit.Usagef("--require-fencing: %s has no fencing tokens, so stale writes cannot be rejected; use etcd, ZooKeeper, PostgreSQL or 'holdfast serve', or omit the flag if a duplicate run is harmless", traits.Name)
 	}
 	if j.label == "" {
 		j.label = output.Label(remote.UserName() + ": " + filepath.Base(j.argv[0]))
@@ -140,16 +130,10 @@ func (f *jobFlags) configure(cmd *cobra.Command, j *job, stderr *diag.AsyncWrite
 		return exit.WithCode(exit.Usage, fmt.Errorf("--ttl and --grace: %w", err))
 	}
 	j.stderr, j.renewed = stderr, make(chan struct{}, 1)
-	if j.tls, err = remote.TLSConfig(cmd, stderr.Printf); err != nil {
+	if j.target, err = backend.Select(cmd, stderr.Printf); err != nil {
 		return err
 	}
-	if j.servers, err = remote.Servers(cmd); err != nil {
-		return err
-	}
-	if j.authToken, err = remote.BearerToken(cmd, stderr.Printf); err != nil {
-		return err
-	}
-	j.shareSession, j.domain = f.shareSession, remote.ServiceDomain(cmd)
+	j.service, j.shareSession = j.target.Service(), f.shareSession
 	if cmd.Flags().Changed("value") {
 		j.value = []byte(f.value)
 	}
@@ -157,49 +141,25 @@ func (f *jobFlags) configure(cmd *cobra.Command, j *job, stderr *diag.AsyncWrite
 	return nil
 }
 
-// A dialFunc opens a connection; nil selects the default dialer.
-type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
-
-// connect dials the Holdfast service.
-func (j *job) connect(ctx context.Context, log slog.Handler, open dialFunc) (*cluster.Client, error) {
-	client, err := cluster.Dial(ctx, j.servers, &cluster.Options{
-		TTL: j.options.TTL, Margin: j.options.Margin, AuthTokenNow: j.authToken, ServiceDomain: j.domain,
-		KeepaliveInterval: j.options.KeepaliveInterval, CallTimeout: j.options.CallTimeout, OpenTimeout: j.dialTimeout,
-		Label: j.label, Host: remote.HostName(), Logger: slog.New(log), TLSNow: j.tls, Dialer: open, Resolver: net.DefaultResolver, OnPulse: j.onKeepalive,
-	})
-	if err != nil {
-		return nil, remote.Unreachable(j.servers, err)
-	}
-	return client, nil
-}
-
-// connectEngine opens the engine given by --engine.
-func (j *job) connectEngine(ctx context.Context, log slog.Handler) (*foreign.Line, error) {
-	o := j.options
-	o.Label, o.Host, o.Logger, o.OnPulse = j.label, remote.HostName(), slog.New(log), j.onKeepalive
-	conn, err := j.system.Open(ctx, &o)
-	for announced := false; errors.Is(err, pgsetup.ErrRestoring); announced = true {
-		if !j.waitUntil.IsZero() && time.Now().After(j.waitUntil) || !sleep.For(ctx, redialPause) {
-			return nil, exit.WithCode(exit.Conflict, err)
+// connect completes s with the job's session, and sets j.conn. It waits, within --wait, for a
+// restore of the engine's tables. retry says whether a later attempt could succeed.
+func (j *job) connect(ctx context.Context, s backend.Settings) (retry bool, err error) {
+	s.Session = j.options
+	s.Session.Label, s.Session.Host, s.Session.OnPulse = j.label, j.host.name, j.onKeepalive
+	for announced := false; ; announced = true {
+		j.conn, retry, err = j.service.Connect(ctx, s)
+		late := !j.waitUntil.IsZero() && j.host.now().After(j.waitUntil)
+		if !errors.Is(err, pgsetup.ErrRestoring) || late || !j.host.sleep(ctx, redialPause) {
+			return retry, err
 		}
 		if !announced {
 			j.stderr.Printf("waiting for lock %q: %s", j.name, exit.Message(err))
 		}
-		conn, err = j.system.Open(ctx, &o)
 	}
-	if err != nil {
-		return nil, remote.EngineError(j.system, err)
-	}
-	return conn, nil
 }
 
-// A heldLock is a lock under which a command runs: a *holdfast.Grant, or, on a
-// lock system without tokens, a *holdfast.Hold.
-type heldLock interface {
-	supervise.Lease
-	Lock() string
-	Release(ctx context.Context, opts ...holdfast.ReleaseOption) error
-}
+// A heldLock is a lock under which a command runs.
+type heldLock = backend.Lock
 
 func (j *job) onKeepalive(p holdfast.PulseInfo) {
 	if p.Err == nil {
@@ -239,7 +199,7 @@ func (j *job) execute(lock heldLock, c supervise.Command) supervise.Result {
 	c.Headroom = j.options.KeepaliveInterval
 	c.Renewed, c.Logf, c.Explain = j.renewed, j.stderr.Printf, exit.Message
 	if grant, fenced := lock.(*holdfast.Grant); fenced && j.shareSession {
-		proof, err := j.client.SessionProof(grant)
+		proof, err := j.conn.Server.SessionProof(grant)
 		if err != nil {
 			return supervise.Result{Err: err}
 		}

@@ -9,7 +9,6 @@ import (
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/supervise"
-	"holdfast/engine/cluster"
 	"holdfast/fence"
 	"holdfast/internal/input"
 )
@@ -24,13 +23,14 @@ func (j *job) checkNested(ctx context.Context, key string, shared, bounded bool)
 			outer = append(outer, env...)
 		}
 	}
+	knowsHolders := j.service.Traits().Inspects
 	holder := "the holdfast command that started this one"
 	// A pipeline exports only the token. A process that also has HOLDFAST_LOCK, but no
 	// enclosing run, has left that run and may wait for it.
-	if t, ok := exportedToken(j.name); ok && outer == nil && j.client != nil && os.Getenv("HOLDFAST_LOCK") != j.name {
+	if t, ok := exportedToken(j.name); ok && outer == nil && knowsHolders && os.Getenv("HOLDFAST_LOCK") != j.name {
 		holder, outer = "this pipeline (HOLDFAST_TOKEN)", []string{"HOLDFAST_TOKEN=" + t.String()}
 	}
-	if outer == nil || j.client != nil && !j.blockedBy(ctx, outer, shared) {
+	if outer == nil || knowsHolders && !j.blockedBy(ctx, outer, shared) {
 		return nil
 	}
 	problem := fmt.Sprintf("lock %q is held by %s, and locks are not reentrant", j.name, holder)
@@ -39,7 +39,7 @@ func (j *job) checkNested(ctx context.Context, key string, shared, bounded bool)
 		// After a skip, the enclosing run would record a success for work that nobody did.
 		return exit.WithCode(exit.Conflict, fmt.Errorf("%s; %s", problem, advice))
 	}
-	if bounded || j.client == nil {
+	if bounded || !knowsHolders {
 		j.stderr.Printf("warning: %s", problem)
 		return nil
 	}
@@ -56,7 +56,7 @@ func exportedToken(lock string) (fence.Token, bool) {
 func (j *job) blockedBy(ctx context.Context, env []string, shared bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
 	defer cancel()
-	l, err := j.client.Get(ctx, j.name, cluster.GetOptions{QueueLimit: 1})
+	l, err := j.conn.Inspect(ctx, j.name)
 	if err != nil {
 		return false
 	}

@@ -42,8 +42,8 @@ func (r *runRequest) openOutput(ctx context.Context, f *runFlags) error {
 		return exit.Usagef("--output needs the name of a file; if that is %s, put ./ before it", output.Quote(path))
 	case f.shared || f.limit > 1:
 		return exit.Usagef("--output cannot be combined with --shared or --limit: the holders would overwrite each other")
-	case r.system != nil && !r.system.Fenced:
-		return exit.Usagef("--output: %s has no fencing tokens, so a stale write cannot be rejected", r.system.Name)
+	case !r.service.Traits().Fenced:
+		return exit.Usagef("--output: %s has no fencing tokens, so a stale write cannot be rejected", r.service.Traits().Name)
 	}
 	named, err := gateopen.CreateFile(ctx, path, r.name)
 	if err != nil {

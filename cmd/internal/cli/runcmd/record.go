@@ -15,13 +15,12 @@ import (
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/driver"
 	"holdfast/internal/client/runs"
-	"holdfast/internal/runoption"
 )
 
-// withKey adds the option for the run's key, if it has one.
-func (r *runRequest) withKey(opts ...holdfast.AcquireOption) []holdfast.AcquireOption {
+// keyRequest returns the request for the run's key, or nil if it has none.
+func (r *runRequest) keyRequest() *runs.Request {
 	if r.acquire.OnceFor == "" {
-		return opts
+		return nil
 	}
 	request := &runs.Request{
 		Key: r.acquire.OnceFor, RetryFailed: r.acquire.RetryFailed, Remember: r.acquire.Remember,
@@ -30,7 +29,7 @@ func (r *runRequest) withKey(opts ...holdfast.AcquireOption) []holdfast.AcquireO
 	if r.schedule != nil {
 		request.AwaitOutcome, request.Schedule = true, r.schedule.calendar.String()
 	}
-	return append(opts, runoption.New(request))
+	return request
 }
 
 // describeRun returns the variables that tell the command about its run. It warns if the
@@ -105,11 +104,11 @@ func (r *runRequest) releaseUnused(lock heldLock, signals <-chan os.Signal) {
 	switch grant, _ := lock.(*holdfast.Grant); {
 	case r.record != nil:
 		if err := r.record.RefundRun(ctx, grant.Token()); err != nil && !r.acquire.RetryFailed {
-			r.stderr.Printf("key %q may count as used: %s; %s", r.acquire.OnceFor, exit.Message(err), r.clearAdvice())
+			r.stderr.Printf("key %q may count as used: %s; %s", r.acquire.OnceFor, exit.Message(err), r.advice().clear)
 		}
 	case r.acquire.OncePer > 0 && !r.acquire.RetryFailed:
-		if err := r.client.RefundPeriod(ctx, grant); err != nil {
-			r.stderr.Printf("lock %q may stay closed for this period: %s; %s", r.name, exit.Message(err), r.reopenAdvice())
+		if err := r.conn.Server.RefundPeriod(ctx, grant); err != nil {
+			r.stderr.Printf("lock %q may stay closed for this period: %s; %s", r.name, exit.Message(err), r.advice().reopen)
 		}
 	}
 	_ = r.release(lock, signals, holdfast.Failed()) // if not, the lease expires

@@ -94,7 +94,7 @@ func withHandle(cmd *cobra.Command, call func(context.Context, *cluster.Client, 
 		}
 		stderr := diag.NewAsyncWriter(cmd.ErrOrStderr())
 		defer stderr.Close()
-		r := &runRequest{wait: wait}
+		r := &runRequest{job: job{host: thisHost()}, wait: wait}
 		if err := new(jobFlags).configure(cmd, &r.job, stderr); err != nil {
 			return err
 		}
@@ -103,15 +103,16 @@ func withHandle(cmd *cobra.Command, call func(context.Context, *cluster.Client, 
 				*path, h.token.Number, h.Lock, t.Number)
 		}
 		if flags.ValueOrEnv(cmd, "server") == "" {
-			r.servers = h.Servers
+			r.target.Servers = h.Servers
 		}
 		// Another service would report the session as ended, while the lock is still held.
 		domain := h.token.Domain.String()
-		if r.domain != "" && r.domain != domain {
-			return exit.Usagef("--%s is %.64q, but --handle %q belongs to another lock service, with domain %s", remote.DomainFlag, r.domain, *path, domain)
+		if r.target.Domain != "" && r.target.Domain != domain {
+			return exit.Usagef("--%s is %.64q, but --handle %q belongs to another lock service, with domain %s", remote.DomainFlag, r.target.Domain, *path, domain)
 		}
-		r.domain = domain
-		return r.callWithinWait(cmd.Context(), func(ctx context.Context) error { return call(ctx, r.client, h) })
+		r.target.Domain = domain
+		r.service = r.target.Service()
+		return r.callWithinWait(cmd.Context(), func(ctx context.Context) error { return call(ctx, r.conn.Server, h) })
 	}
 	return cmd
 }
@@ -128,7 +129,7 @@ func (r *runRequest) callWithinWait(ctx context.Context, call func(context.Conte
 	defer a.close()
 	for err = call(ctx); exit.Code(err) == exit.Unreachable; err = call(wait) {
 		if errors.Is(err, holdfast.ErrUnavailable) {
-			err = remote.Unreachable(r.servers, err)
+			err = r.service.Unreachable(err)
 		}
 		sleep.For(wait, redialPause)
 		if wait.Err() != nil {

@@ -16,7 +16,6 @@ import (
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
-	"holdfast/cmd/internal/cli/interrupt"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/supervise"
@@ -71,7 +70,7 @@ func NewRun() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			stderr := diag.NewAsyncWriter(cmd.ErrOrStderr())
 			defer stderr.Close()
-			r, err := f.request(cmd, args, stderr)
+			r, err := f.request(cmd, args, thisHost(), stderr)
 			if err != nil {
 				return err
 			}
@@ -112,15 +111,15 @@ func (f *runFlags) register(cmd *cobra.Command) {
 }
 
 // request validates the command line without contacting a server.
-func (f *runFlags) request(cmd *cobra.Command, args []string, stderr *diag.AsyncWriter) (*runRequest, error) {
+func (f *runFlags) request(cmd *cobra.Command, args []string, h host, stderr *diag.AsyncWriter) (*runRequest, error) {
 	if len(f.schedule) > 0 && cmd.ArgsLenAtDash() > 1 {
 		return nil, exit.Usagef("--schedule takes one argument: put its five fields in quotes, as in --schedule '0 2 * * *'")
 	}
-	g, err := f.jobFlags.request(cmd, args, stderr)
+	g, err := f.jobFlags.request(cmd, args, h, stderr)
 	if err != nil {
 		return nil, err
 	}
-	schedule, err := f.parseSchedule(cmd, stderr, time.Now())
+	schedule, err := f.parseSchedule(cmd, stderr, h.now())
 	if err != nil {
 		return nil, err
 	}
@@ -150,12 +149,12 @@ func (f *runFlags) request(cmd *cobra.Command, args []string, stderr *diag.Async
 
 // withRequeue repeats try within --wait, for as long as it reports that its grant ended unused.
 func (r *runRequest) withRequeue(ctx context.Context, try func(context.Context) (again bool, _ error)) error {
-	stopped, _, stop := interrupt.Notify(ctx) // also between the tries
+	stopped, _, stop := r.host.interrupts(ctx) // also between the tries
 	defer stop()
 	for {
 		again, err := try(ctx)
 		if r.wait > 0 {
-			r.wait = time.Until(r.waitUntil).Round(time.Millisecond)
+			r.wait = r.waitUntil.Sub(r.host.now()).Round(time.Millisecond)
 			again = again && r.wait > 0
 		}
 		if !again || stopped.Err() != nil {
@@ -169,7 +168,7 @@ func (r *runRequest) withRequeue(ctx context.Context, try func(context.Context) 
 // runOnce acquires, runs the command under the lock, and releases. again is true if the command
 // was not started, and may yet be.
 func (r *runRequest) runOnce(ctx context.Context) (again bool, _ error) {
-	ctx, interrupted, stop := interrupt.Notify(ctx)
+	ctx, interrupted, stop := r.host.interrupts(ctx)
 	defer stop()
 	var lock heldLock
 	a, err := r.dial(ctx)
@@ -178,7 +177,7 @@ func (r *runRequest) runOnce(ctx context.Context) (again bool, _ error) {
 		lock, err = a.get(ctx)
 	}
 	if grant, ok := lock.(*holdfast.Grant); ok && r.acquire.RetryFailed && r.acquire.OncePer > 0 {
-		if note := r.rerunNote(a.client, grant); note != "" {
+		if note := r.rerunNote(a.conn.Server, grant); note != "" {
 			r.stderr.Printf("%s", note)
 		}
 	}
@@ -189,7 +188,7 @@ func (r *runRequest) runOnce(ctx context.Context) (again bool, _ error) {
 		err = exit.WithCode(exit.Conflict, err)
 	}
 	// Later signals are for the command. The handlers overlap, so none is missed.
-	signals := supervise.Notify()
+	signals := r.host.signals()
 	stop()
 	if s := interrupted(); s != 0 {
 		err = exit.WithCode(exit.Signal+int(s), fmt.Errorf("ended by %s before the command started; the lock is not held", output.SignalName(s)))

@@ -62,8 +62,8 @@ func (f *runFlags) parseSchedule(cmd *cobra.Command, stderr *diag.AsyncWriter, n
 }
 
 // limitWait returns wait, but no more than the time until the next occurrence. 0 is no limit.
-func (s *schedule) limitWait(wait time.Duration) time.Duration {
-	left := max(time.Until(s.occurrence.Next).Round(time.Millisecond), time.Second)
+func (s *schedule) limitWait(wait time.Duration, now time.Time) time.Duration {
+	left := max(s.occurrence.Next.Sub(now).Round(time.Millisecond), time.Second)
 	if wait == 0 {
 		return left
 	}
@@ -94,16 +94,8 @@ func (a *acquisition) checkSchedule(ctx context.Context) {
 
 // declare returns the job's declaration, which it makes if possible. That is nil if there is none.
 func (a *acquisition) declare(ctx context.Context) (*cluster.Schedule, error) {
-	if a.client == nil {
-		return nil, nil
-	}
-	job, err := &cluster.Job{}, error(nil)
-	for job, err = range a.client.Jobs(ctx, cluster.JobFilter{Name: a.name}) {
-		break
-	}
-	if c := a.schedule.calendar; err == nil && job.Schedule == nil && !job.Retired {
-		job, err = a.client.EnsureJob(ctx, a.name, cluster.Schedule{Cron: c.Expressions(), TimeZone: c.Zone(), AutomaticGrace: true}, remote.OperatorName())
-	}
+	c := a.schedule.calendar
+	job, err := a.conn.Declare(ctx, a.name, cluster.Schedule{Cron: c.Expressions(), TimeZone: c.Zone(), AutomaticGrace: true})
 	if kind := driver.KindOf(err); kind == driver.Unsupported || kind == driver.Denied {
 		return nil, nil
 	} else if err != nil {
@@ -116,7 +108,7 @@ func (a *acquisition) declare(ctx context.Context) (*cluster.Schedule, error) {
 // compareDeclaration accepts a declaration with further expressions, which other crontab lines start.
 func (a *acquisition) compareDeclaration(declared *cluster.Schedule) {
 	own := a.schedule.calendar
-	if c, err := calendar.Parse(declared.Cron, declared.TimeZone); err == nil && c.Includes(own, time.Now()) {
+	if c, err := calendar.Parse(declared.Cron, declared.TimeZone); err == nil && c.Includes(own, a.host.now()) {
 		return
 	}
 	flags := []string{"--time-zone", own.Zone(), "--grace", render.GraceFlag(declared)}
@@ -132,13 +124,13 @@ func (a *acquisition) compareDeclaration(declared *cluster.Schedule) {
 }
 
 func (a *acquisition) comparePreviousRun(ctx context.Context) error {
-	runs, err := a.recentRuns(ctx)
+	runs, err := a.conn.Newest(ctx, a.name)
 	for _, r := range runs {
 		previous, unreadable := calendar.Parse(r.Schedule, "")
 		if unreadable != nil {
 			continue // a run with --once-for
 		}
-		if own, now := a.schedule.calendar, time.Now(); !own.Includes(previous, now) || !previous.Includes(own, now) {
+		if own, now := a.schedule.calendar, a.host.now(); !own.Includes(previous, now) || !previous.Includes(own, now) {
 			a.stderr.Printf("warning: the previous run of job %q, on %s, had the schedule %s, but this run's schedule differs: %s\n"+
 				"give every host and crontab line all of the job's schedules and the same --time-zone, or each runs the job at its own times",
 				a.name, output.Printable(r.Host), describeCalendar(previous), describeCalendar(own))

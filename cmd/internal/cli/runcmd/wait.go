@@ -3,21 +3,16 @@ package runcmd
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"holdfast"
+	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
-	"holdfast/cmd/internal/cli/render"
-	"holdfast/cmd/internal/cli/tty"
-	"holdfast/engine/cluster"
-	"holdfast/internal/foreign"
-	"holdfast/internal/sleep"
 )
 
 const (
@@ -53,44 +48,30 @@ func (f *waitFlags) check(cmd *cobra.Command) error {
 // dial connects. The first attempt has its own timeout, however short --wait is. Further
 // attempts follow until --wait expires.
 func (r *runRequest) dial(ctx context.Context) (*acquisition, error) {
-	a := &acquisition{runRequest: r, last: &lastRefusal{}}
-	start := time.Now()
+	a := &acquisition{runRequest: r}
+	start := r.host.now()
 	if r.schedule != nil && !r.acquire.Try {
-		r.wait = r.schedule.limitWait(r.wait)
+		r.wait = r.schedule.limitWait(r.wait, start)
 	}
 	if r.wait > 0 || r.acquire.Try {
 		r.waitUntil = start.Add(r.wait)
 	}
 	wait, cancel := context.WithTimeout(ctx, r.wait)
 	defer cancel()
-	retry, err := a.dialOnce(ctx)
-	for retry {
-		if sleep.For(wait, redialPause); wait.Err() != nil {
-			break
-		}
+	settings := backend.Settings{Warn: r.stderr.Printf}
+	retry, err := a.connect(ctx, settings)
+	settings.DialTimeout = redialTimeout
+	for retry && r.host.sleep(wait, redialPause) {
 		a.reportOutage(err)
-		a.spent = time.Since(start)
-		a.dialTimeout = redialTimeout
+		a.spent = r.host.now().Sub(start)
 		var next error
-		if retry, next = a.dialOnce(wait); next == nil || wait.Err() == nil {
+		if retry, next = a.connect(wait, settings); next == nil || wait.Err() == nil {
 			err = next // an interrupted attempt says less than the one before it
 		}
 		// A long attempt has used up part of the wait, but the acquire still needs time for an answer.
-		a.spent = max(a.spent, time.Since(start)-holdfast.DefaultOpenTimeout)
+		a.spent = max(a.spent, r.host.now().Sub(start)-holdfast.DefaultOpenTimeout)
 	}
 	return a, err
-}
-
-// dialOnce connects, or reports whether a later attempt could succeed.
-func (a *acquisition) dialOnce(ctx context.Context) (retry bool, err error) {
-	if a.system != nil {
-		a.conn, err = a.connectEngine(ctx, slog.NewMultiHandler(a.last, foreign.SettingsWarnings(a.stderr.Printf)))
-		return exit.Code(err) == exit.Unreachable, err
-	}
-	start := time.Now()
-	a.client, err = a.connect(ctx, a.last, nil)
-	// Dial fails before its timeout only if the settings rule out every server.
-	return err != nil && time.Since(start) >= holdfast.DefaultOpenTimeout, err
 }
 
 // reportOutage says once that the service is unreachable, and that the wait goes on.
@@ -120,7 +101,7 @@ func (r *runRequest) waitLimit() string {
 
 // isQuiet reports whether the wait may end in a success without output. Cron mails any output,
 // so only a person at a terminal is then told how the wait goes.
-func (r *runRequest) isQuiet() bool { return r.schedule != nil && !tty.IsTerminal(2) }
+func (r *runRequest) isQuiet() bool { return r.schedule != nil && !r.host.atTerminal }
 
 // note reports a step of the wait that needs no action.
 func (r *runRequest) note(format string, args ...any) {
@@ -129,12 +110,12 @@ func (r *runRequest) note(format string, args ...any) {
 	}
 }
 
-// announceWait returns an option for one acquire. If that stays in the queue for long,
+// announceWait returns the channel Queued for one acquire. If that stays in the queue for long,
 // the user is told what it waits for. stop must be called when the acquire has returned.
-func (a *acquisition) announceWait(ctx context.Context) (_ holdfast.HoldOption, stop func()) {
+func (a *acquisition) announceWait(ctx context.Context) (_ chan<- struct{}, stop func()) {
 	queued := make(chan struct{}, 1)
 	if a.conflictCode == exit.OK || a.isQuiet() {
-		return holdfast.Queued(queued), func() {} // the wait may end in a quiet skip
+		return queued, func() {} // the wait may end in a quiet skip
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
@@ -142,7 +123,7 @@ func (a *acquisition) announceWait(ctx context.Context) (_ holdfast.HoldOption, 
 		defer close(done)
 		select {
 		case <-queued:
-			sleep.For(ctx, announceAfter)
+			a.host.sleep(ctx, announceAfter)
 		case <-ctx.Done():
 		}
 		if ctx.Err() != nil {
@@ -152,27 +133,19 @@ func (a *acquisition) announceWait(ctx context.Context) (_ holdfast.HoldOption, 
 			a.stderr.Printf("waiting for lock %q: %s", a.name, obstacle)
 		}
 	}()
-	return holdfast.Queued(queued), func() { cancel(); <-done }
+	return queued, func() { cancel(); <-done }
 }
 
 // obstacle describes what keeps a queued request waiting, as far as the service tells.
 func (a *acquisition) obstacle(ctx context.Context) string {
-	if a.client != nil {
-		ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
-		defer cancel()
-		switch l, err := a.client.Get(ctx, a.name, cluster.GetOptions{QueueLimit: 1}); {
-		case err != nil:
-		case len(l.Holders) > 0:
-			return heldBy(l)
-		case l.Closed:
-			return fmt.Sprintf("it is closed by %s, and opens in %s", l.ClosedCause, formatWait(l.OpensIn))
-		}
+	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	switch l, err := a.conn.Inspect(ctx, a.name); {
+	case err != nil:
+	case len(l.Holders) > 0:
+		return backend.HeldBy(l)
+	case l.Closed:
+		return fmt.Sprintf("it is closed by %s, and opens in %s", l.ClosedCause, formatWait(l.OpensIn))
 	}
 	return "another client holds it"
-}
-
-// heldBy describes the first holder of a lock that has one.
-func heldBy(l *cluster.Lock) string {
-	h := l.Holders[0]
-	return fmt.Sprintf("it is held by %s for %v (grant %d), %d waiting", render.HolderName(h), h.Held.Round(time.Millisecond), h.Grant, l.Waiters)
 }

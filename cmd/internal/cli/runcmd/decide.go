@@ -1,0 +1,204 @@
+package runcmd
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"holdfast"
+	"holdfast/cmd/internal/cli/backend"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/render"
+	"holdfast/driver"
+	"holdfast/engine/cluster"
+)
+
+// terms is what a start has asked for.
+type terms struct {
+	lock, key    string
+	scheduled    bool
+	try          bool // --no-wait
+	bounded      bool // the wait has an end
+	conflictCode int
+
+	// The rest is wording.
+	limit       string // completes "was not granted"
+	advice      advice
+	unreachable func(error) error
+}
+
+// facts is what one attempt to get the lock has shown.
+type facts struct {
+	err      error        // nil if the lock was granted
+	expired  bool         // the wait has reached its end
+	ownRun   *cluster.Run // of the key, if the lock was busy
+	closedBy string       // why the lock is closed, if that is known
+	outage   error        // why the service was last unreachable, or nil
+	now      time.Time
+}
+
+// An action is the next step of a start.
+type action string
+
+const (
+	runCommand   action = "run"
+	queueAgain   action = "queue again"
+	awaitOutcome action = "wait for the outcome"
+	awaitService action = "wait for the service"
+	skip         action = "skip" // the work is another holder's
+	fail         action = "fail" // perhaps nobody does the work
+)
+
+// A verdict is an action with its explanation.
+type verdict struct {
+	action action
+	// why has the message and, for skip and fail, the exit code.
+	why error
+	// unstarted is true if the service should record that the occurrence got no run.
+	unstarted bool
+}
+
+// decide says whether a start runs, waits, skips or fails. It reads no clock and does no I/O.
+func decide(t terms, f facts) verdict {
+	err := f.err
+	run := cluster.RunOf(err)
+	timeout, timedOut := errors.AsType[*backend.Timeout](err)
+	switch {
+	case err == nil:
+		return verdict{action: runCommand}
+	case run != nil && run.Outcome == cluster.RunRunning && t.scheduled && !t.try && !f.expired:
+		return verdict{action: awaitOutcome}
+	case run != nil:
+		return t.keyUsed(run)
+	case errors.Is(err, holdfast.ErrSessionLost) && !f.expired:
+		return verdict{action: queueAgain, why: fmt.Errorf("%s; retrying in a new session, at the end of the queue", exit.Message(err))}
+	case errors.Is(err, holdfast.ErrLost) && !f.expired:
+		return verdict{action: queueAgain, why: fmt.Errorf("%s; nothing was started, so retrying at the end of the queue", exit.Message(err))}
+	case errors.Is(err, holdfast.ErrClosed):
+		return t.lockBusy(f, t.closed(f))
+	case errors.Is(err, holdfast.ErrInvalid), errors.Is(err, holdfast.ErrUnsupported):
+		return failWith(exit.Usage, exit.Explain(err))
+	case timedOut:
+		return t.timedOut(f, timeout)
+	case errors.Is(err, holdfast.ErrUnavailable) && t.bounded && !f.expired:
+		return verdict{action: awaitService, why: t.unreachable(err)}
+	case errors.Is(err, holdfast.ErrUnavailable):
+		return verdict{action: fail, why: t.unreachable(err)}
+	case errors.Is(err, holdfast.ErrBusy):
+		return t.lockBusy(f, exit.Explain(err))
+	case errors.Is(err, holdfast.ErrHeldByYou), errors.Is(err, holdfast.ErrLimit), errors.Is(err, holdfast.ErrOverloaded):
+		return failWith(exit.Conflict, exit.Explain(err))
+	}
+	return verdict{action: fail, why: exit.Explain(err)}
+}
+
+func failWith(code int, why error) verdict {
+	return verdict{action: fail, why: exit.WithCode(code, why)}
+}
+
+func skipWith(code int, why error) verdict {
+	return verdict{action: skip, why: exit.WithCode(code, why)}
+}
+
+// skipped leaves the work to another. With exit code 0 it prints nothing, because cron mails any output.
+func (t terms) skipped(why error) verdict {
+	if t.conflictCode == exit.OK {
+		why = exit.ErrSilent
+	}
+	return skipWith(t.conflictCode, why)
+}
+
+// keyUsed ends a start whose key has run, or is running.
+func (t terms) keyUsed(run *cluster.Run) verdict {
+	refusal := fmt.Sprintf("lock %q is closed for this key: %s", t.lock, render.RunText(*run))
+	switch {
+	case run.Outcome == cluster.RunRunning:
+		return t.skipped(errors.New(refusal))
+	case run.Outcome == cluster.RunSucceeded && t.scheduled:
+		return skipWith(exit.OK, exit.ErrSilent)
+	case run.Outcome == cluster.RunSucceeded:
+		return t.skipped(fmt.Errorf("%s; %s", refusal, t.advice.clear))
+	}
+	why := fmt.Errorf("%s; to repeat it, add --retry-failed", refusal)
+	if run.Outcome == cluster.RunFailed && !t.scheduled {
+		return t.skipped(why)
+	}
+	// Silence means success under a schedule, and nobody else reports a lost run.
+	return skipWith(t.conflictCode, why)
+}
+
+// lockBusy ends a start that did not get its lock. That is a skip only if it has no key, or if its
+// own key is what keeps the lock busy. Any other holder does different work.
+func (t terms) lockBusy(f facts, why error) verdict {
+	switch own := f.ownRun; {
+	case t.key == "":
+		return t.skipped(why)
+	case own != nil && own.Outcome == cluster.RunRunning:
+		return t.skipped(fmt.Errorf("%w; %s", why, render.RunText(*own)))
+	case own != nil && own.Outcome == cluster.RunSucceeded:
+		return t.keyUsed(own)
+	}
+	v := failWith(t.notRunCode(), fmt.Errorf("%w; key %q was not run, because the lock was busy with other work", why, t.key))
+	v.unstarted = t.scheduled && f.ownRun == nil
+	return v
+}
+
+// notRunCode is the exit code of a run whose work nobody has done. Scripts with --once-for rely on
+// --conflict-exit-code for that case too, but an occurrence without a run is never a success.
+func (t terms) notRunCode() int {
+	if t.scheduled && t.conflictCode == exit.OK {
+		return exit.Conflict
+	}
+	return t.conflictCode
+}
+
+// timedOut explains why the wait has expired.
+func (t terms) timedOut(f facts, timeout *backend.Timeout) verdict {
+	late := fmt.Sprintf("lock %q was not granted %s", t.lock, t.limit)
+	// Without evidence of another holder, every host could skip the job.
+	code := exit.Conflict
+	if timeout.Holder != "" || errors.Is(timeout, holdfast.ErrBusy) {
+		code = t.notRunCode()
+	}
+	refusal, refused := errors.AsType[*driver.Error](timeout)
+	unreachable := driver.KindOf(timeout.Lookup) == driver.Unavailable
+	switch {
+	case refused && errors.Is(timeout, holdfast.ErrOverloaded):
+		return failWith(code, fmt.Errorf("%s: %w; try again later", late, refusal))
+	case unreachable && f.outage != nil:
+		return verdict{action: fail, why: f.outage} // it says more than the lookup's error
+	case unreachable:
+		return verdict{action: fail, why: t.unreachable(fmt.Errorf("%s; looking up its holder failed: %w", late, timeout.Lookup))}
+	case timeout.Lookup != nil:
+		return failWith(code, fmt.Errorf("%s; looking up its holder failed: %w", late, timeout.Lookup))
+	case timeout.Holder == "":
+		return failWith(code, fmt.Errorf("%s; it is free now, so try a longer --wait", late))
+	case t.advice.inspect == "":
+		return t.lockBusy(f, fmt.Errorf("%s: %s", late, timeout.Holder))
+	}
+	return t.lockBusy(f, fmt.Errorf("%s: %s; %s", late, timeout.Holder, t.advice.inspect))
+}
+
+// closed explains why the lock is closed and when it opens.
+func (t terms) closed(f facts) error {
+	why := "an earlier run used --once-per, and the period set by that run has not ended"
+	if f.closedBy != "" && f.closedBy != "once-per" {
+		why = "its last holder did not release it (" + f.closedBy + ")"
+	}
+	if e, ok := errors.AsType[*holdfast.Error](f.err); ok && e.OpensIn > 0 {
+		why += fmt.Sprintf("; it opens in %v, at %s", formatWait(e.OpensIn), f.now.Add(e.OpensIn).Format(time.DateTime))
+	}
+	return fmt.Errorf("lock %q is closed: %s; %s", t.lock, why, t.advice.reopen)
+}
+
+// formatWait rounds a wait to the precision that a reader needs.
+func formatWait(d time.Duration) string {
+	const day = 24 * time.Hour
+	switch {
+	case d >= 2*day:
+		return fmt.Sprintf("about %d days", d.Round(day)/day)
+	case d >= time.Minute:
+		return d.Round(time.Second).String()
+	}
+	return d.Round(time.Millisecond).String()
+}

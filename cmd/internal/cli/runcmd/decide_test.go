@@ -1,0 +1,107 @@
+package runcmd
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"holdfast"
+	"holdfast/cmd/internal/cli/backend"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/driver"
+	"holdfast/engine/cluster"
+)
+
+var (
+	plain     = terms{conflictCode: exit.Conflict}
+	keyed     = terms{conflictCode: exit.Conflict, key: "k"}
+	scheduled = terms{conflictCode: exit.Conflict, key: "k", scheduled: true, bounded: true}
+
+	running, succeeded = runThat(cluster.RunRunning), runThat(cluster.RunSucceeded)
+	failed, lost       = runThat(cluster.RunFailed), runThat(cluster.RunLost)
+
+	errOverloaded = &holdfast.Error{Kind: holdfast.ErrOverloaded, Err: &driver.Error{Kind: driver.Overloaded, Msg: "no new sessions"}}
+)
+
+// zero adds --conflict-exit-code 0.
+func (t terms) zero() terms {
+	t.conflictCode = exit.OK
+	return t
+}
+
+func (t terms) noWait() terms {
+	t.try, t.bounded = true, false
+	return t
+}
+
+func timedOut(cause error, holder string, lookup error) facts {
+	return facts{err: &backend.Timeout{Cause: cause, Holder: holder, Lookup: lookup}, expired: true}
+}
+
+var decisions = map[string]struct {
+	terms  terms
+	facts  facts
+	action action
+	code   int    // of skip and fail
+	says   string // "" for silence
+}{
+	"granted":      {plain, facts{}, runCommand, 0, ""},
+	"busy":         {plain, facts{err: holdfast.ErrBusy}, skip, 75, "busy"},
+	"busy, code 0": {plain.zero(), facts{err: holdfast.ErrBusy}, skip, 0, ""},
+	"period":       {plain, facts{err: &holdfast.Error{Kind: holdfast.ErrClosed, OpensIn: 72 * time.Hour}}, skip, 75, "not ended; it opens in about 3 days"},
+	"lock-delay":   {plain, facts{err: holdfast.ErrClosed, closedBy: "lock-delay"}, skip, 75, "did not release it"},
+	"invalid":      {plain, facts{err: holdfast.ErrInvalid}, fail, 64, "invalid"},
+	"unsupported":  {keyed, facts{err: holdfast.ErrUnsupported}, fail, 64, "not supported"},
+	"denied":       {plain.zero(), facts{err: holdfast.ErrDenied}, fail, 1, "denied"},
+
+	// Without evidence of another holder, every host would skip the job and exit with 0.
+	"quota":               {plain.zero(), facts{err: holdfast.ErrLimit}, fail, 75, "limit"},
+	"overloaded":          {plain.zero(), facts{err: errOverloaded}, fail, 75, "try again later"},
+	"timeout, overloaded": {plain.zero(), timedOut(errOverloaded, "", nil), fail, 75, "no new sessions"},
+	"timeout, free":       {plain.zero(), timedOut(context.DeadlineExceeded, "", nil), fail, 75, "free now"},
+	"timeout, unreadable": {plain.zero(), timedOut(context.DeadlineExceeded, "", errors.New("denied")), fail, 75, "its holder failed"},
+	"timeout, outage":     {plain.zero(), timedOut(errDown, "", errDown), fail, 69, "down"},
+	"timeout, held":       {plain, timedOut(holdfast.ErrBusy, "held by Ada", nil), skip, 75, "held by Ada"},
+
+	"session lost":       {plain, facts{err: holdfast.ErrSessionLost}, queueAgain, 0, "new session"},
+	"unused grant lost":  {plain, facts{err: holdfast.ErrLost}, queueAgain, 0, "nothing was started"},
+	"outage":             {plain, facts{err: errDown}, fail, 69, "down"},
+	"outage within wait": {scheduled, facts{err: errDown}, awaitService, 0, "down"},
+	"outage beyond wait": {scheduled, facts{err: errDown, expired: true}, fail, 69, "down"},
+
+	"key running":           {keyed, facts{err: used(running)}, skip, 75, "is running"},
+	"key succeeded":         {keyed, facts{err: used(succeeded)}, skip, 75, "clear-run"},
+	"key succeeded, code 0": {keyed.zero(), facts{err: used(succeeded)}, skip, 0, ""},
+	"key failed":            {keyed, facts{err: used(failed)}, skip, 75, "--retry-failed"},
+	"key failed, code 0":    {keyed.zero(), facts{err: used(failed)}, skip, 0, ""},
+	"key lost, code 0":      {keyed.zero(), facts{err: used(lost)}, skip, 0, "lost its lock"},
+	"busy with own key":     {keyed.zero(), facts{err: holdfast.ErrBusy, ownRun: running}, skip, 0, ""},
+	"busy with another key": {keyed.zero(), facts{err: holdfast.ErrBusy}, fail, 0, "was not run"},
+
+	"occurrence running":            {scheduled, facts{err: used(running)}, awaitOutcome, 0, ""},
+	"occurrence running, --no-wait": {scheduled.noWait(), facts{err: used(running)}, skip, 75, "is running"},
+	"occurrence running too long":   {scheduled, facts{err: used(running), expired: true}, skip, 75, "is running"},
+	"occurrence succeeded":          {scheduled, facts{err: used(succeeded)}, skip, 0, ""},
+	"occurrence succeeded, busy":    {scheduled, facts{err: holdfast.ErrBusy, ownRun: succeeded}, skip, 0, ""},
+	"occurrence failed":             {scheduled, facts{err: used(failed)}, skip, 75, "failed at"},
+	"occurrence failed, code 0":     {scheduled.zero(), facts{err: used(failed)}, skip, 0, "failed at"},
+	"occurrence not run, code 0":    {scheduled.zero(), timedOut(holdfast.ErrBusy, "held by Ada", nil), fail, 75, "was not run"},
+}
+
+func TestDecide(t *testing.T) {
+	for name, c := range decisions {
+		c.terms.advice.clear, c.terms.unreachable = "clear-run", new(world).Unreachable
+		v := decide(c.terms, c.facts)
+		code, says := 0, ""
+		if v.action == skip || v.action == fail {
+			code = exit.Code(v.why)
+		}
+		if v.why != nil {
+			says = v.why.Error()
+		}
+		if v.action != c.action || code != c.code || !hasText(says, c.says) {
+			t.Errorf("%s: got %s, %d and %q, want %s, %d and %q", name, v.action, code, says, c.action, c.code, c.says)
+		}
+	}
+}

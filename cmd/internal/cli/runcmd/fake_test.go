@@ -1,0 +1,190 @@
+package runcmd
+
+import (
+	"context"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast"
+	"holdfast/cmd/internal/cli/backend"
+	"holdfast/cmd/internal/cli/diag"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/supervise"
+	"holdfast/driver"
+	"holdfast/engine/cluster"
+	"holdfast/engine/memlock"
+	"holdfast/fence"
+	"holdfast/internal/client/runs"
+)
+
+// A world is the service and the host of one start. Its virtual time begins at midnight UTC.
+type world struct {
+	*testing.T
+	system // for its clock
+	host   host
+	traits backend.Traits
+	locks  *memlock.Service
+	locker *holdfast.FencedLocker // nil while there is no connection
+	began  time.Time
+
+	// What the service and the command will do.
+	refusals   []error // of the next acquires
+	confirmErr []error // of the next confirmations
+	result     supervise.Result
+
+	steps []string // the calls that change something, in order
+}
+
+func inWorld(t *testing.T, name string, test func(*world)) {
+	t.Run(name, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			w := &world{T: t, locks: memlock.New(nil), began: time.Now(), traits: backend.Traits{Fenced: true}}
+			defer w.locks.Close()
+			w.host = host{clock: w, starter: w, name: "here"}
+			test(w)
+		})
+	})
+}
+
+func (w *world) elapsed() time.Duration { return time.Since(w.began) }
+
+// run runs "holdfast run job FLAGS -- work", in which _ stands for a space. It checks the exit
+// code, and that the output contains says. If says is empty, there must be no output.
+func (w *world) run(flags string, code int, says string) {
+	w.Helper()
+	args := []string{"job", "--server=unused.invalid:1"}
+	for flag := range strings.FieldsSeq(flags) {
+		args = append(args, strings.ReplaceAll(flag, "_", " "))
+	}
+	f, cmd := &runFlags{conflictCode: exit.Conflict, limit: 1}, &cobra.Command{}
+	f.register(cmd)
+	if err := cmd.ParseFlags(append(args, "--", "work")); err != nil {
+		w.Fatal(err)
+	}
+	var output strings.Builder
+	stderr := diag.NewAsyncWriter(&output)
+	r, err := f.request(cmd, cmd.Flags().Args(), w.host, stderr)
+	if err == nil {
+		r.service = w
+		err = r.withRequeue(w.Context(), r.runOnce)
+	}
+	stderr.Close()
+	if err != nil {
+		output.WriteString(err.Error())
+	}
+	if exit.Code(err) != code || !hasText(output.String(), says) {
+		w.Errorf("got code %d and %q, want %d and %q", exit.Code(err), &output, code, says)
+	}
+	if w.locker != nil || w.locks.Lock("job").Holder != nil {
+		w.Error("the connection or the lock was left behind")
+	}
+}
+
+func hasText(text, part string) bool {
+	return strings.Contains(text, part) && (text == "") == (part == "")
+}
+
+func (w *world) step(name string) { w.steps = append(w.steps, name) }
+
+func (w *world) took(steps string) {
+	w.Helper()
+	if got := strings.Join(w.steps, " "); got != steps {
+		w.Errorf("got the steps %q, want %q", got, steps)
+	}
+}
+
+// next removes and returns the first error of a script, or nil after its end.
+func next(script *[]error) (err error) {
+	if len(*script) > 0 {
+		err, *script = (*script)[0], (*script)[1:]
+	}
+	return err
+}
+
+func used(run *cluster.Run) error {
+	return &holdfast.Error{Kind: holdfast.ErrClosed, Err: &runs.UsedError{Run: *run}}
+}
+
+func runThat(outcome string) *cluster.Run {
+	return &cluster.Run{Key: "k", Outcome: outcome, Host: "elsewhere"}
+}
+
+var errDown = &holdfast.Error{Kind: holdfast.ErrUnavailable, Err: &driver.Error{Kind: driver.Unavailable, Msg: "down"}}
+
+// The starter.
+
+func (w *world) start(supervise.Command) supervise.Result {
+	w.step("start")
+	return w.result
+}
+
+func (*world) signals() <-chan os.Signal { return nil }
+
+func (*world) interrupts(ctx context.Context) (context.Context, func() syscall.Signal, func()) {
+	return ctx, func() syscall.Signal { return 0 }, func() {}
+}
+
+// The service and its connection.
+
+func (w *world) Traits() backend.Traits { return w.traits }
+
+func (*world) Unreachable(err error) error { return exit.WithCode(exit.Unreachable, err) }
+
+func (w *world) Connect(_ context.Context, s backend.Settings) (_ *backend.Conn, retry bool, err error) {
+	s.Session.Clock = w.elapsed
+	w.locker, err = w.locks.Locker(&s.Session)
+	return &backend.Conn{Locks: w, Runs: w}, false, err
+}
+
+func (w *world) Close() {
+	_ = w.locker.Close(context.Background())
+	w.locker = nil
+}
+
+func (w *world) Acquire(ctx context.Context, r backend.Request) (backend.Lock, error) {
+	w.step("acquire")
+	if err := next(&w.refusals); err != nil {
+		return nil, err
+	}
+	if r.Run != nil {
+		r.Run.TakeOver(w)
+	}
+	return w.locker.Acquire(ctx, r.Name)
+}
+
+func (*world) Inspect(context.Context, string) (*cluster.Lock, error) { return &cluster.Lock{}, nil }
+
+func (*world) Newest(context.Context, string) ([]cluster.Run, error) { return nil, nil }
+
+func (*world) Declare(_ context.Context, _ string, s cluster.Schedule) (*cluster.Job, error) {
+	return &cluster.Job{Schedule: &s}, nil
+}
+
+func (w *world) ReportStartFailure(context.Context, string, cluster.StartFailure) error {
+	w.step("report")
+	return nil
+}
+
+// The session of a run.
+
+func (*world) CheckRunKeys(context.Context) error { return nil }
+
+func (*world) Attempt(fence.Token) (number, forgottenEarly int) { return 1, 0 }
+
+func (w *world) SetExit(fence.Token, int32, string) { w.step("exit") }
+
+func (w *world) ConfirmRun(context.Context, fence.Token) error {
+	w.step("confirm")
+	return next(&w.confirmErr)
+}
+
+func (w *world) RefundRun(context.Context, fence.Token) error {
+	w.step("refund")
+	return nil
+}
