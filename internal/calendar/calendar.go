@@ -45,6 +45,7 @@ type entry struct {
 	text      string
 	fields    cron.Schedule // evaluated in UTC, which stands for the local time
 	everyHour bool          // it also occurs in an hour that is repeated
+	anyMinute bool          // its minute begins with *, so cron starts it in that hour too
 }
 
 // Parse reads cron expressions that are separated by semicolons. Each has five fields or is a
@@ -92,7 +93,8 @@ func parseEntry(fields []string) (entry, error) {
 	if err != nil {
 		return entry{}, fmt.Errorf("schedule %s: %s", input.Quote(text), mistake(fields))
 	}
-	return entry{text, parsed, strings.Fields(expanded)[1][0] == '*'}, nil
+	fields = strings.Fields(expanded)
+	return entry{text: text, fields: parsed, everyHour: fields[1][0] == '*', anyMinute: fields[0][0] == '*'}, nil
 }
 
 // mistake names the field that the parser refuses. Its own errors are for programmers.
@@ -149,18 +151,19 @@ func (c *Calendar) Includes(other *Calendar, now time.Time) bool {
 // Next returns the first occurrence after t, or the zero time if five years have none.
 func (c *Calendar) Next(t time.Time) time.Time { return c.next(t, false) }
 
-func (c *Calendar) next(t time.Time, catchUp bool) (first time.Time) {
+func (c *Calendar) next(t time.Time, likeCron bool) (first time.Time) {
 	for _, e := range c.entries {
-		if next := e.next(t.In(c.zone), catchUp); first.IsZero() || !next.IsZero() && next.Before(first) {
+		if next := e.next(t.In(c.zone), likeCron); first.IsZero() || !next.IsZero() && next.Before(first) {
 			first = next
 		}
 	}
 	return first
 }
 
-// next searches in the zone of t. With catchUp, a fixed time that summer time skips occurs at
-// the moment of the change, which is when cron starts it.
-func (e entry) next(t time.Time, catchUp bool) time.Time {
+// next searches in the zone of t. With likeCron, a fixed time that summer time skips occurs at
+// the moment of the change, which is when cron starts it. A wildcard minute then also occurs in
+// a repeated hour.
+func (e entry) next(t time.Time, likeCron bool) time.Time {
 	// Each round searches a span with one offset from UTC.
 	from := t.Truncate(time.Second).Add(time.Second)
 	for limit := t.AddDate(searchYears, 0, 0); from.Before(limit); {
@@ -171,8 +174,11 @@ func (e entry) next(t time.Time, catchUp bool) time.Time {
 		offset := offsetAt(from)
 		change := offset - offsetAt(start.Add(-time.Second))
 		search := from
-		if repeated := start.Add(-change); !e.everyHour && (from.Before(repeated) || catchUp && from.Equal(start)) {
-			search = repeated // or, if the clock jumped forward, the first time that it skipped
+		repeatsUntil := start.Add(-change) // or, if the clock jumped forward, the first time that it skipped
+		omitsRepeat := from.Before(repeatsUntil) && !(likeCron && e.anyMinute)
+		catchesUp := likeCron && change > 0 && from.Equal(start)
+		if !e.everyHour && (omitsRepeat || catchesUp) {
+			search = repeatsUntil
 		}
 		local := e.fields.Next(search.UTC().Add(offset - time.Second))
 		if local.IsZero() {

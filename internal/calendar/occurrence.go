@@ -30,6 +30,28 @@ func (c *Calendar) Occurrence(now time.Time) Occurrence {
 	return Occurrence{At: firstAfter(sort.Search(limit, passed)), Next: firstAfter(0)}
 }
 
+// IsDueAt reports whether a start that belongs to o is in its minute, as a scheduler's would be.
+func (o Occurrence) IsDueAt(start time.Time) bool { return start.Sub(o.At) < time.Minute }
+
+// intervalsSearched covers two days of a schedule whose intervals are all at least 15 minutes.
+const intervalsSearched = 200
+
+// ShortestInterval returns the least time between the occurrence at from and those that follow
+// it soon. It is at most a year.
+func (c *Calendar) ShortestInterval(from time.Time) time.Duration {
+	end := from.AddDate(1, 0, 0)
+	shortest := end.Sub(from)
+	for range intervalsSearched {
+		next := c.next(from, true)
+		if next.IsZero() || next.After(end) {
+			break
+		}
+		shortest = min(shortest, next.Sub(from))
+		from = next
+	}
+	return shortest
+}
+
 // Key returns the key of the occurrence's run, which is its time in UTC.
 func (o Occurrence) Key() string { return o.At.UTC().Format(time.RFC3339) }
 

@@ -63,6 +63,13 @@ func hostZone(etc string) (string, error) {
 		_, err := loadZone(file)
 		return file, err
 	}
+	return zoneInFile(etc, file)
+}
+
+// SystemZone returns the name of the zone in /etc/localtime, whatever the environment says.
+func SystemZone() (string, error) { return zoneInFile("/etc", "/etc/localtime") }
+
+func zoneInFile(etc, file string) (string, error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
 		return "UTC", nil // as in the C library
