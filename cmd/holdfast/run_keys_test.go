@@ -46,6 +46,16 @@ func (k runKeeper) queued(n int) {
 	eventually(k.t, fmt.Sprint(n, " waiters"), func() bool { return k.get().Waiters == n })
 }
 
+// awaitOutcome returns when n hosts wait for a running occurrence. On PostgreSQL they leave no
+// trace, so it lets another host wait for longer than their starts can be delayed.
+func (k runKeeper) awaitOutcome(schedule []string, n int) {
+	if strings.HasPrefix(k.env[0], "HOLDFAST_ENGINE=") {
+		k.start(with(schedule, "--wait", "6s", "--", "false")...).expect(exit.Conflict).says("is running")
+		n = 0
+	}
+	k.queued(n)
+}
+
 // hold starts a run that lasts until end is called, and then exits with code.
 func (k runKeeper) hold(code int, args ...string) (end func() *program) {
 	file := filepath.Join(k.t.TempDir(), "end")
@@ -167,7 +177,7 @@ var keyCases = map[string]func(t *testing.T, k runKeeper){
 		daily, occurrence := farSchedule()
 		end := k.hold(0, daily...)
 		others := []*program{k.start(with(daily, "--", "false")...), k.start(with(daily, "--retry-failed", "--", "false")...)}
-		k.queued(2)
+		k.awaitOutcome(daily, 2)
 		end().expect(0).quiet()
 		for _, p := range append(others, k.start(with(daily, "--", "false")...)) {
 			p.expect(0).quiet()
@@ -180,7 +190,7 @@ var keyCases = map[string]func(t *testing.T, k runKeeper){
 		daily, occurrence := farSchedule()
 		end := k.hold(3, daily...)
 		watcher := k.start(with(daily, "--", "true")...)
-		k.queued(1)
+		k.awaitOutcome(daily, 1)
 		end().expect(3)
 		watcher.expect(exit.Conflict).says("failed at", "exit code 3")
 		k.start(with(daily, "--conflict-exit-code", "0", "--", "true")...).expect(0).says("failed at")

@@ -69,6 +69,9 @@ func TestRecipesForJobs(t *testing.T) {
 	r.sh(r.blocks("Any command", 1)[0]).expect(0)
 	r.logged("make-report", 1)
 
+	trial := r.blocks("Running jobs under a lock", 1)[0]
+	r.sh(trial).expect(0).prints("made\nsent")
+
 	check := r.blocks("Scheduled jobs", 1)[0]
 	r.sh(check).expect(exit.Failure)
 	// The hosts are a crontab, a timer and a CronJob. Their schedule moves away from the present.

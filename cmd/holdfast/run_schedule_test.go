@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"holdfast/cmd/internal/cli/exit"
+	"holdfast/internal/calendar"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -22,13 +23,13 @@ func TestScheduledRunDeclaresItsJob(t *testing.T) {
 		return run(t, code, on, "run", "job", "--schedule", cron, "--time-zone", "Asia/Tokyo", "--", command)
 	}
 	list := func() *program { return run(t, 0, on, "job", "list") }
-	scheduled(exit.NotFound, "@yearly", "/no/such/command")
-	list().prints("failed", "@yearly in Asia/Tokyo, grace auto")
-	scheduled(0, "@yearly", "true").quiet()
+	scheduled(exit.NotFound, "7 0 1 1 *", "/no/such/command")
+	list().prints("failed", "7 0 1 1 * in Asia/Tokyo, grace auto")
+	scheduled(0, "7 0 1 1 *", "true").quiet()
 	list().prints(" ok ")
 
 	// The advice declares the new schedule, and the job is not overdue for its last occurrence.
-	_, advice, _ := strings.Cut(scheduled(1, "@hourly", "false").says("is declared as @yearly").stderr.String(), "holdfast job set")
+	_, advice, _ := strings.Cut(scheduled(1, "@hourly", "false").says("is declared as 7 0 1 1 *").stderr.String(), "holdfast job set")
 	run(t, 0, on, strings.Fields("job set"+strings.ReplaceAll(advice, "'", ""))...).prints("@hourly in Asia/Tokyo, grace auto", "failed")
 
 	// Two crontab lines of one job, whose next success ends the alert.
@@ -138,10 +139,13 @@ func TestPipelineQueuesAgainAfterAPauseInArming(t *testing.T) {
 // It waits for a real minute to end.
 func TestWaitEndsAtTheNextOccurrence(t *testing.T) {
 	t.Parallel()
-	on := dev(t).on()
+	s := dev(t)
+	on := s.on()
 	start(t, on, "run", "job", "--ttl", "10m", "--", "sleep", "1000").runs("sleep")
 	waiter := start(t, on, "run", "job", "--schedule", "* * * * *", "--wait", "1h", "--conflict-exit-code", "0", "--", "true")
-	<-time.After(time.Until(time.Now().Truncate(time.Minute).Add(time.Minute)))
+	// Once it is queued, it has chosen its occurrence. In a minute's last seconds, that is the next one.
+	s.queued(t, "job", 1)
+	<-time.After(time.Until(time.Now().Add(calendar.Skew).Truncate(time.Minute).Add(time.Minute)))
 	waiter.expect(exit.Conflict).says("before the next occurrence", "was not run")
 	run(t, 0, on, "job", "list", "--unhealthy").prints("not-started")
 }

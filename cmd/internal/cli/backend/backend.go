@@ -12,6 +12,7 @@ import (
 	"holdfast/driver"
 	"holdfast/engine/cluster"
 	"holdfast/internal/client/runs"
+	"holdfast/internal/pgruns"
 	"holdfast/internal/runoption"
 )
 
@@ -21,6 +22,8 @@ type Service interface {
 	// Connect returns a connection, whose first acquire opens a session. An error has its exit
 	// code, and retry says whether a later attempt could succeed.
 	Connect(ctx context.Context, s Settings) (_ *Conn, retry bool, _ error)
+	// Look is [Runs.Look] on a connection of its own, without a session. It needs [Traits.InDatabase].
+	Look(ctx context.Context, name, key string) (Look, error)
 	// Unreachable adds the service's address, advice and an exit code to the error of a call.
 	Unreachable(err error) error
 }
@@ -66,12 +69,16 @@ type Locks interface {
 	// Inspect describes a lock with its holders. Only a server does that for a waiter; elsewhere
 	// the error has the kind [driver.Unsupported].
 	Inspect(ctx context.Context, name string) (*cluster.Lock, error)
+	// MaxTTL returns the longest TTL that this client may use, or 0 if no limit is known.
+	MaxTTL(ctx context.Context) time.Duration
 	// Close ends the session, and leaves no connection.
 	Close()
 }
 
 // Runs is what a service does for jobs.
 type Runs interface {
+	// Look returns the run of a key. A server searches only its newest runs, and sets only Run.
+	Look(ctx context.Context, name, key string) (Look, error)
 	// Newest returns the newest runs of a lock.
 	Newest(ctx context.Context, name string) ([]cluster.Run, error)
 	// Declare gives a job a schedule unless it has one or is retired, and returns the job.
@@ -79,6 +86,9 @@ type Runs interface {
 	// ReportStartFailure makes a key count as failed. The key stays free.
 	ReportStartFailure(ctx context.Context, name string, f cluster.StartFailure) error
 }
+
+// A Look describes the run of one key.
+type Look = pgruns.Look
 
 // A Lock is a *holdfast.Grant, or a *holdfast.Hold on a service without tokens.
 type Lock interface {

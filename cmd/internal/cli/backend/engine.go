@@ -56,7 +56,21 @@ func (s engineService) Connect(ctx context.Context, settings Settings) (_ *Conn,
 	return conn, false, nil
 }
 
+func (s engineService) Look(ctx context.Context, name, key string) (look Look, err error) {
+	err = s.system.WithRuns(func(store pgruns.Store) (err error) {
+		look, err = store.Look(ctx, name, key)
+		return err
+	})
+	return look, err
+}
+
 type engineConn struct{ line *foreign.Line }
+
+func (c engineConn) Look(ctx context.Context, name, key string) (Look, error) {
+	return c.line.Runs.Look(ctx, name, key)
+}
+
+func (engineConn) MaxTTL(context.Context) time.Duration { return 0 }
 
 func (c engineConn) Close() { _ = c.line.Close(context.Background()) }
 

@@ -2,6 +2,7 @@ package backend
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"time"
@@ -39,6 +40,10 @@ func (s serverService) Connect(ctx context.Context, settings Settings) (_ *Conn,
 	}
 	c := serverConn{client}
 	return &Conn{Locks: c, Runs: c, Fenced: client.Locker(), Efficiency: client.Locker().Efficiency(), Server: client}, false, nil
+}
+
+func (serverService) Look(context.Context, string, string) (Look, error) {
+	return Look{}, errors.ErrUnsupported // a server has room for its waiters
 }
 
 type serverConn struct{ client *cluster.Client }
@@ -86,6 +91,36 @@ func holderText(name string, held time.Duration, grant uint64, waiters int) stri
 
 func (c serverConn) Inspect(ctx context.Context, name string) (*cluster.Lock, error) {
 	return c.client.Get(ctx, name, cluster.GetOptions{QueueLimit: 1})
+}
+
+func (c serverConn) MaxTTL(ctx context.Context) time.Duration {
+	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	who, err := c.client.WhoAmI(ctx)
+	if err != nil {
+		return 0 // the service still enforces the quota
+	}
+	return TTLQuota(who)
+}
+
+// TTLQuota returns the longest TTL of an identity, or 0 if it has no limit.
+func TTLQuota(who *cluster.Identity) time.Duration {
+	for _, q := range who.Quotas {
+		if q.Name == "max-ttl-ms" {
+			return time.Duration(q.Limit) * time.Millisecond
+		}
+	}
+	return 0
+}
+
+func (c serverConn) Look(ctx context.Context, name, key string) (Look, error) {
+	newest, err := c.Newest(ctx, name)
+	for _, run := range newest {
+		if run.Key == key {
+			return Look{Run: &run}, nil
+		}
+	}
+	return Look{}, err
 }
 
 func (c serverConn) Newest(ctx context.Context, name string) ([]cluster.Run, error) {

@@ -1,13 +1,13 @@
 package runcmd
 
 import (
+	"sync"
 	"context"
 	"errors"
 	"time"
 
 	"holdfast"
 	"holdfast/cmd/internal/cli/backend"
-	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
 )
 
@@ -25,12 +25,14 @@ type acquisition struct {
 	spent    time.Duration // the part of --wait that passed without a server
 	deadline time.Time     // of the wait for the lock; zero: none
 	outage   error         // why the service was last unreachable, or nil
+	watch    watch
 }
 
 // close ends the session and closes the connection.
 func (a *acquisition) close() {
-	if !a.abandoned { // otherwise closing would wait for the release
+	if a.conn != nil && !a.abandoned { // closing would wait for an abandoned release
 		a.conn.Close()
+		a.conn = nil
 	}
 }
 
@@ -45,18 +47,21 @@ func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 	}
 	a.checkSchedule(ctx)
 	for {
-		lock, err := a.attempt(ctx)
-		if err != nil && ctx.Err() != nil {
-			return nil, err // a signal
+		lock, v := a.step(ctx)
+		if lock == nil && ctx.Err() != nil {
+			return nil, ctx.Err() // a signal
 		}
-		switch v := decide(a.terms(), a.gather(ctx, err)); v.action {
+		if v.warning != "" {
+			a.stderr.Printf("warning: %s", v.warning)
+		}
+		switch v.action {
 		case runCommand:
 			return lock, nil
 		case queueAgain:
 			a.note("%v", v.why)
 			a.pause(ctx, requeuePause)
 		case awaitOutcome:
-			a.pause(ctx, outcomePause)
+			a.awaitRun(ctx, v.awaited)
 		case awaitService:
 			a.reportOutage(v.why)
 			a.pause(ctx, requeuePause)
@@ -69,15 +74,53 @@ func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 	}
 }
 
-// attempt asks for the lock once.
-func (a *acquisition) attempt(ctx context.Context) (heldLock, error) {
-	queued, stop := a.announceWait(ctx)
-	defer stop()
+// step asks for the lock, unless a look at the key shows that there is no need to.
+func (a *acquisition) step(ctx context.Context) (heldLock, verdict) {
+	if a.watchesKey() {
+		if v := decide(a.terms(), a.observe(ctx)); v.action != askForLock {
+			return nil, v
+		}
+	}
+	if a.conn == nil {
+		retry, err := a.connect(ctx, backend.Settings{})
+		if retry && a.wait > 0 && !a.expired() {
+			return nil, verdict{action: awaitOutcome}
+		} else if err != nil {
+			return nil, verdict{action: fail, why: err}
+		}
+	}
+	lock, left, err := a.attempt(ctx)
+	if left && err != nil {
+		return nil, verdict{action: awaitOutcome}
+	}
+	return lock, decide(a.terms(), a.gather(ctx, err))
+}
+
+// attempt asks for the lock once. left is true if it withdrew, because its key runs elsewhere.
+func (a *acquisition) attempt(ctx context.Context) (_ heldLock, left bool, _ error) {
+	ctx, cancel := context.WithCancel(ctx)
+	queued := make(chan struct{}, 1)
+	var whileQueued sync.WaitGroup
+	whileQueued.Go(func() {
+		select {
+		case <-ctx.Done():
+			return
+		case <-queued:
+		}
+		whileQueued.Go(func() { a.announceWait(ctx) })
+		if a.watchesKey() && a.awaitOtherStart(ctx) {
+			left = true
+			cancel()
+		}
+	})
 	request := backend.Request{Name: a.name, AcquireOptions: a.acquire, Run: a.keyRequest(), Queued: queued}
 	if !a.deadline.IsZero() {
 		request.Wait = max(a.deadline.Sub(a.host.now()), time.Nanosecond) // 0 would be no limit
 	}
-	return a.conn.Acquire(ctx, request)
+	lock, err := a.conn.Acquire(ctx, request)
+	cancel()
+	whileQueued.Wait()
+	return lock, left, err
 }
 
 // pause sleeps for d, but not beyond the deadline.
@@ -94,13 +137,19 @@ func (r *runRequest) terms() terms {
 	return terms{
 		lock: r.name, key: r.acquire.OnceFor, scheduled: r.schedule != nil,
 		try: r.acquire.Try, bounded: r.wait > 0, conflictCode: r.conflictCode,
+		retryFailed: r.acquire.RetryFailed, late: r.schedule != nil && r.schedule.late,
+		host: r.host.name, atTerminal: r.host.atTerminal, began: r.began, uptime: r.host.uptime,
 		limit: r.waitLimit(), advice: r.advice(), unreachable: r.service.Unreachable,
 	}
 }
 
+func (a *acquisition) newFacts(err error) facts {
+	return facts{err: err, expired: a.expired(), outage: a.outage, now: a.host.now()}
+}
+
 // gather looks up what the result of an attempt leaves open.
 func (a *acquisition) gather(ctx context.Context, err error) facts {
-	f := facts{err: err, expired: a.expired(), outage: a.outage, now: a.host.now()}
+	f := a.newFacts(err)
 	closed := errors.Is(err, holdfast.ErrClosed) && cluster.RunOf(err) == nil
 	if closed {
 		f.closedBy = a.closedBy(ctx)
@@ -109,8 +158,10 @@ func (a *acquisition) gather(ctx context.Context, err error) facts {
 	if timeout, ok := errors.AsType[*backend.Timeout](err); ok {
 		busy = timeout.Holder != ""
 	}
-	if (busy || closed) && a.acquire.OnceFor != "" {
-		f.ownRun = a.ownRun(ctx)
+	// Only a look tells from which schema a run came.
+	usedInDatabase := cluster.RunOf(err) != nil && a.service.Traits().InDatabase
+	if (busy || closed || usedInDatabase) && a.acquire.OnceFor != "" {
+		f.own, _ = a.look(ctx) // without it, the key is not known to have run
 	}
 	return f
 }
@@ -122,17 +173,4 @@ func (a *acquisition) closedBy(ctx context.Context) string {
 		return l.ClosedCause
 	}
 	return ""
-}
-
-// ownRun returns the run of this start's key, or nil if the key is not known to have run.
-func (a *acquisition) ownRun(ctx context.Context) *cluster.Run {
-	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
-	defer cancel()
-	recent, _ := a.conn.Newest(ctx, a.name)
-	for _, run := range recent {
-		if run.Key == a.acquire.OnceFor {
-			return &run
-		}
-	}
-	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"holdfast"
 	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/render"
 	"holdfast/driver"
 	"holdfast/engine/cluster"
@@ -19,7 +20,15 @@ type terms struct {
 	scheduled    bool
 	try          bool // --no-wait
 	bounded      bool // the wait has an end
+	retryFailed  bool
 	conflictCode int
+
+	// Where and when it was started.
+	host       string
+	atTerminal bool
+	began      time.Time
+	late       bool          // not in the minute of its occurrence
+	uptime     time.Duration // 0: unknown
 
 	// The rest is wording.
 	limit       string // completes "was not granted"
@@ -27,14 +36,18 @@ type terms struct {
 	unreachable func(error) error
 }
 
-// facts is what one attempt to get the lock has shown.
+// facts is what one attempt to get the lock, or one look at the key, has shown.
 type facts struct {
-	err      error        // nil if the lock was granted
+	err      error        // nil if the lock was granted, or the look has succeeded
 	expired  bool         // the wait has reached its end
-	ownRun   *cluster.Run // of the key, if the lock was busy
+	own      backend.Look // at the key, if there was reason to look
 	closedBy string       // why the lock is closed, if that is known
 	outage   error        // why the service was last unreachable, or nil
 	now      time.Time
+
+	onlyLooked bool         // the lock was not asked for
+	watching   bool         // an earlier look has found the key running
+	seen       backend.Look // the last earlier look at a confirmed run
 }
 
 // An action is the next step of a start.
@@ -42,6 +55,7 @@ type action string
 
 const (
 	runCommand   action = "run"
+	askForLock   action = "ask for the lock"
 	queueAgain   action = "queue again"
 	awaitOutcome action = "wait for the outcome"
 	awaitService action = "wait for the service"
@@ -56,10 +70,50 @@ type verdict struct {
 	why error
 	// unstarted is true if the service should record that the occurrence got no run.
 	unstarted bool
+	warning   string
+	awaited   *cluster.Run // of awaitOutcome, if it is known
 }
 
 // decide says whether a start runs, waits, skips or fails. It reads no clock and does no I/O.
-func decide(t terms, f facts) verdict {
+func decide(t terms, f facts) (v verdict) {
+	if f.onlyLooked {
+		v = t.afterLook(f)
+	} else {
+		v = t.afterAttempt(f)
+	}
+	if v.action == skip && f.own.RunSchema != f.own.OwnSchema {
+		v.warning = fmt.Sprintf("job %q is skipped in schema %q because of a run in schema %q: all schemas of a database share its locks\n"+
+			"if these are two environments, give their jobs different names", t.lock, f.own.OwnSchema, f.own.RunSchema)
+	}
+	return v
+}
+
+func (t terms) afterLook(f facts) verdict {
+	run := f.own.Run
+	outage := f.watching && driver.KindOf(f.err) == driver.Unavailable
+	switch {
+	case outage && f.expired:
+		return verdict{action: fail, why: t.unreachable(f.err)}
+	case outage:
+		return verdict{action: awaitOutcome}
+	case f.err != nil:
+		return verdict{action: askForLock} // the acquire reports what is wrong
+	case run == nil && f.seen.Run != nil && f.seen.Timeline != f.own.Timeline && !t.retryFailed:
+		// Both are needed as proof. A run also vanishes if its command never starts, or if an
+		// operator clears it, and then the key is rightly free.
+		return skipWith(t.conflictCode, fmt.Errorf("lock %q: the run of key %q by %s was lost in a failover or recovery of the database, perhaps after its work was done; to repeat it, add --retry-failed",
+			t.lock, t.key, output.HolderText(f.seen.Run.Label, f.seen.Run.Host, "another host")))
+	case run == nil:
+		return verdict{action: askForLock}
+	case run.Outcome == cluster.RunRunning && !f.expired:
+		return verdict{action: awaitOutcome, awaited: run}
+	case run.Outcome == cluster.RunLost, run.Outcome == cluster.RunFailed && t.retryFailed:
+		return verdict{action: askForLock} // only a request makes a loss final
+	}
+	return t.keyUsed(f, run)
+}
+
+func (t terms) afterAttempt(f facts) verdict {
 	err := f.err
 	run := cluster.RunOf(err)
 	timeout, timedOut := errors.AsType[*backend.Timeout](err)
@@ -69,7 +123,7 @@ func decide(t terms, f facts) verdict {
 	case run != nil && run.Outcome == cluster.RunRunning && t.scheduled && !t.try && !f.expired:
 		return verdict{action: awaitOutcome}
 	case run != nil:
-		return t.keyUsed(run)
+		return t.keyUsed(f, run)
 	case errors.Is(err, holdfast.ErrSessionLost) && !f.expired:
 		return verdict{action: queueAgain, why: fmt.Errorf("%s; retrying in a new session, at the end of the queue", exit.Message(err))}
 	case errors.Is(err, holdfast.ErrLost) && !f.expired:
@@ -109,13 +163,13 @@ func (t terms) skipped(why error) verdict {
 }
 
 // keyUsed ends a start whose key has run, or is running.
-func (t terms) keyUsed(run *cluster.Run) verdict {
+func (t terms) keyUsed(f facts, run *cluster.Run) verdict {
 	refusal := fmt.Sprintf("lock %q is closed for this key: %s", t.lock, render.RunText(*run))
 	switch {
 	case run.Outcome == cluster.RunRunning:
 		return t.skipped(errors.New(refusal))
 	case run.Outcome == cluster.RunSucceeded && t.scheduled:
-		return skipWith(exit.OK, exit.ErrSilent)
+		return skipWith(exit.OK, t.alreadyDone(f, run))
 	case run.Outcome == cluster.RunSucceeded:
 		return t.skipped(fmt.Errorf("%s; %s", refusal, t.advice.clear))
 	}
@@ -127,19 +181,43 @@ func (t terms) keyUsed(run *cluster.Run) verdict {
 	return skipWith(t.conflictCode, why)
 }
 
+const (
+	// repeatedAfter is the time between two starts that no delay of one of them explains.
+	repeatedAfter = 30 * time.Second
+	// catchUpTime is for how long after a boot a start may be a catch-up.
+	catchUpTime = 15 * time.Minute
+)
+
+// alreadyDone explains why an occurrence that has succeeded is skipped. In a healthy fleet that
+// happens on all hosts but one, so it needs a reason to break the silence.
+func (t terms) alreadyDone(f facts, run *cluster.Run) error {
+	// Ages are compared, because the service's clock may differ from this host's.
+	waited := f.now.Sub(t.began)
+	repeated := t.late && t.host != "" && run.Host == t.host && run.EndedAgo > waited && run.StartedAgo > waited+repeatedAfter
+	rebooted := t.uptime > 0 && t.uptime < catchUpTime && run.EndedAgo > waited+t.uptime
+	switch {
+	case t.atTerminal:
+		return fmt.Errorf("job %q was skipped, because its latest occurrence has already run: %s\n%s", t.lock, render.RunText(*run), t.advice.clear)
+	case repeated && !rebooted:
+		return fmt.Errorf("job %q was skipped, because this host has already run its latest occurrence: %s\n"+
+			"if it is due now, make --schedule and --time-zone match the scheduler; %s", t.lock, render.RunText(*run), t.advice.clear)
+	}
+	return exit.ErrSilent
+}
+
 // lockBusy ends a start that did not get its lock. That is a skip only if it has no key, or if its
 // own key is what keeps the lock busy. Any other holder does different work.
 func (t terms) lockBusy(f facts, why error) verdict {
-	switch own := f.ownRun; {
+	switch own := f.own.Run; {
 	case t.key == "":
 		return t.skipped(why)
 	case own != nil && own.Outcome == cluster.RunRunning:
 		return t.skipped(fmt.Errorf("%w; %s", why, render.RunText(*own)))
 	case own != nil && own.Outcome == cluster.RunSucceeded:
-		return t.keyUsed(own)
+		return t.keyUsed(f, own)
 	}
 	v := failWith(t.notRunCode(), fmt.Errorf("%w; key %q was not run, because the lock was busy with other work", why, t.key))
-	v.unstarted = t.scheduled && f.ownRun == nil
+	v.unstarted = t.scheduled && f.own.Run == nil
 	return v
 }
 

@@ -39,6 +39,25 @@ func timedOut(cause error, holder string, lookup error) facts {
 	return facts{err: &backend.Timeout{Cause: cause, Holder: holder, Lookup: lookup}, expired: true}
 }
 
+func (t terms) retrying() terms {
+	t.retryFailed = true
+	return t
+}
+
+// lateOn is a start on a host, outside the minute of its occurrence.
+func (t terms) lateOn(host string, uptime time.Duration) terms {
+	t.late, t.host, t.uptime = true, host, uptime
+	return t
+}
+
+func doneHere(ago time.Duration) facts {
+	return facts{err: used(&cluster.Run{Outcome: cluster.RunSucceeded, Host: "here", StartedAgo: ago, EndedAgo: ago})}
+}
+
+func looked(run *cluster.Run, err error, expired bool) facts {
+	return facts{onlyLooked: true, watching: true, own: backend.Look{Run: run}, err: err, expired: expired}
+}
+
 var decisions = map[string]struct {
 	terms  terms
 	facts  facts
@@ -76,17 +95,35 @@ var decisions = map[string]struct {
 	"key failed":            {keyed, facts{err: used(failed)}, skip, 75, "--retry-failed"},
 	"key failed, code 0":    {keyed.zero(), facts{err: used(failed)}, skip, 0, ""},
 	"key lost, code 0":      {keyed.zero(), facts{err: used(lost)}, skip, 0, "lost its lock"},
-	"busy with own key":     {keyed.zero(), facts{err: holdfast.ErrBusy, ownRun: running}, skip, 0, ""},
+	"busy with own key":     {keyed.zero(), facts{err: holdfast.ErrBusy, own: backend.Look{Run: running}}, skip, 0, ""},
 	"busy with another key": {keyed.zero(), facts{err: holdfast.ErrBusy}, fail, 0, "was not run"},
 
 	"occurrence running":            {scheduled, facts{err: used(running)}, awaitOutcome, 0, ""},
 	"occurrence running, --no-wait": {scheduled.noWait(), facts{err: used(running)}, skip, 75, "is running"},
 	"occurrence running too long":   {scheduled, facts{err: used(running), expired: true}, skip, 75, "is running"},
 	"occurrence succeeded":          {scheduled, facts{err: used(succeeded)}, skip, 0, ""},
-	"occurrence succeeded, busy":    {scheduled, facts{err: holdfast.ErrBusy, ownRun: succeeded}, skip, 0, ""},
+	"occurrence succeeded, busy":    {scheduled, facts{err: holdfast.ErrBusy, own: backend.Look{Run: succeeded}}, skip, 0, ""},
 	"occurrence failed":             {scheduled, facts{err: used(failed)}, skip, 75, "failed at"},
 	"occurrence failed, code 0":     {scheduled.zero(), facts{err: used(failed)}, skip, 0, "failed at"},
 	"occurrence not run, code 0":    {scheduled.zero(), timedOut(holdfast.ErrBusy, "held by Ada", nil), fail, 75, "was not run"},
+
+	"repeated at a terminal":      {terms{scheduled: true, atTerminal: true}, facts{err: used(succeeded)}, skip, 0, "clear-run"},
+	"repeated by its host":        {scheduled.lateOn("here", time.Hour), doneHere(time.Minute), skip, 0, "match the scheduler"},
+	"repeated on a new host":      {scheduled.lateOn("here", 5*time.Minute), doneHere(time.Minute), skip, 0, "clear-run"},
+	"two lines at once":           {scheduled.lateOn("here", time.Hour), doneHere(5 * time.Second), skip, 0, ""},
+	"another host catches up":     {scheduled.lateOn("there", time.Hour), doneHere(time.Hour), skip, 0, ""},
+	"its host catches up on boot": {scheduled.lateOn("here", time.Minute), doneHere(time.Hour), skip, 0, ""},
+
+	"look: free":               {scheduled, looked(nil, nil, false), askForLock, 0, ""},
+	"look: running":            {scheduled, looked(running, nil, false), awaitOutcome, 0, ""},
+	"look: running too long":   {scheduled, looked(running, nil, true), skip, 75, "is running"},
+	"look: succeeded":          {scheduled.retrying(), looked(succeeded, nil, true), skip, 0, ""},
+	"look: failed":             {scheduled, looked(failed, nil, false), skip, 75, "failed at"},
+	"look: failed, retrying":   {scheduled.retrying(), looked(failed, nil, true), askForLock, 0, ""},
+	"look: lost":               {scheduled, looked(lost, nil, false), askForLock, 0, ""},
+	"look: outage":             {scheduled, looked(nil, errDown, false), awaitOutcome, 0, ""},
+	"look: outage beyond wait": {scheduled, looked(nil, errDown, true), fail, 69, "down"},
+	"look: denied":             {scheduled, looked(nil, holdfast.ErrDenied, false), askForLock, 0, ""},
 }
 
 func TestDecide(t *testing.T) {

@@ -2,6 +2,7 @@ package runcmd
 
 import (
 	"context"
+	"errors"
 	"os"
 	"strings"
 	"syscall"
@@ -36,9 +37,13 @@ type world struct {
 	// What the service and the command will do.
 	refusals   []error // of the next acquires
 	confirmErr []error // of the next confirmations
+	refundErr  error
 	result     supervise.Result
+	maxTTL     time.Duration
+	look       func() (backend.Look, error)
 
-	steps []string // the calls that change something, in order
+	steps   []string         // the calls that change something, in order
+	session holdfast.Options // of the last connection
 }
 
 func inWorld(t *testing.T, name string, test func(*world)) {
@@ -46,7 +51,8 @@ func inWorld(t *testing.T, name string, test func(*world)) {
 		synctest.Test(t, func(t *testing.T) {
 			w := &world{T: t, locks: memlock.New(nil), began: time.Now(), traits: backend.Traits{Fenced: true}}
 			defer w.locks.Close()
-			w.host = host{clock: w, starter: w, name: "here"}
+			w.host = host{clock: w, starter: w, name: "here", zone: func() (string, error) { return "UTC", nil }}
+			w.look = func() (backend.Look, error) { return backend.Look{}, nil }
 			test(w)
 		})
 	})
@@ -72,6 +78,9 @@ func (w *world) run(flags string, code int, says string) {
 	r, err := f.request(cmd, cmd.Flags().Args(), w.host, stderr)
 	if err == nil {
 		r.service = w
+		err = r.spreadStart(w.Context())
+	}
+	if err == nil {
 		err = r.withRequeue(w.Context(), r.runOnce)
 	}
 	stderr.Close()
@@ -115,6 +124,8 @@ func runThat(outcome string) *cluster.Run {
 	return &cluster.Run{Key: "k", Outcome: outcome, Host: "elsewhere"}
 }
 
+var errStaysQueued = errors.New("the request stays in the queue")
+
 var errDown = &holdfast.Error{Kind: holdfast.ErrUnavailable, Err: &driver.Error{Kind: driver.Unavailable, Msg: "down"}}
 
 // The starter.
@@ -137,6 +148,7 @@ func (w *world) Traits() backend.Traits { return w.traits }
 func (*world) Unreachable(err error) error { return exit.WithCode(exit.Unreachable, err) }
 
 func (w *world) Connect(_ context.Context, s backend.Settings) (_ *backend.Conn, retry bool, err error) {
+	w.session = s.Session
 	s.Session.Clock = w.elapsed
 	w.locker, err = w.locks.Locker(&s.Session)
 	return &backend.Conn{Locks: w, Runs: w}, false, err
@@ -149,7 +161,11 @@ func (w *world) Close() {
 
 func (w *world) Acquire(ctx context.Context, r backend.Request) (backend.Lock, error) {
 	w.step("acquire")
-	if err := next(&w.refusals); err != nil {
+	if err := next(&w.refusals); errors.Is(err, errStaysQueued) {
+		r.Queued <- struct{}{}
+		<-ctx.Done()
+		return nil, ctx.Err()
+	} else if err != nil {
 		return nil, err
 	}
 	if r.Run != nil {
@@ -159,6 +175,10 @@ func (w *world) Acquire(ctx context.Context, r backend.Request) (backend.Lock, e
 }
 
 func (*world) Inspect(context.Context, string) (*cluster.Lock, error) { return &cluster.Lock{}, nil }
+
+func (w *world) MaxTTL(context.Context) time.Duration { return w.maxTTL }
+
+func (w *world) Look(context.Context, string, string) (backend.Look, error) { return w.look() }
 
 func (*world) Newest(context.Context, string) ([]cluster.Run, error) { return nil, nil }
 
@@ -186,5 +206,5 @@ func (w *world) ConfirmRun(context.Context, fence.Token) error {
 
 func (w *world) RefundRun(context.Context, fence.Token) error {
 	w.step("refund")
-	return nil
+	return w.refundErr
 }

@@ -7,13 +7,17 @@ and its number in HOLDFAST_TOKEN_NUMBER.
 For a job that several hosts start, give --schedule the schedule of the crontab
 line or timer. One host runs it; the others wait, and exit with 0 if it succeeded.
 
+Put &&, | and > inside sh -c '…'. Outside it, your shell runs them without the
+lock, also on the hosts that skip the job. To write a file, use --output.
+
 If the lease cannot be renewed, CMD and its descendants get SIGTERM, and SIGKILL
 before the lock can pass on. That cannot stop a paused machine. Where a late write
 would do harm, use --fence for a database or --output for a file. --arm protects
 only what CMD itself writes through a gate.
 
 The lock is kept by the Holdfast server of --server, or by the system of --engine.
-Put an address with a password in HOLDFAST_ENGINE, where other users cannot see it.
+Other users can see a password in --engine, and CMD inherits one in HOLDFAST_ENGINE.
+For PostgreSQL, use a password file: ~/.pgpass, or the one that PGPASSFILE names.
 
 See docs/guides/jobs.md and docs/guides/fence-a-command.md.
 

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast"
+	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
@@ -185,10 +186,8 @@ func (f *acquireFlags) checkQuota(ctx context.Context, client *cluster.Client) e
 	if err != nil {
 		return nil // the service still enforces the quota
 	}
-	for _, q := range who.Quotas {
-		if limit := time.Duration(q.Limit) * time.Millisecond; q.Name == "max-ttl-ms" && limit > 0 && f.length > limit {
-			return exit.WithCode(exit.Conflict, fmt.Errorf("--for %v exceeds the max-ttl quota of identity %q; use --for %v or less", f.length, who.Name, limit))
-		}
+	if limit := backend.TTLQuota(who); limit > 0 && f.length > limit {
+		return exit.WithCode(exit.Conflict, fmt.Errorf("--for %v exceeds the max-ttl quota of identity %q; use --for %v or less", f.length, who.Name, limit))
 	}
 	return nil
 }

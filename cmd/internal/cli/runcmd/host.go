@@ -3,6 +3,7 @@ package runcmd
 import (
 	"context"
 	"os"
+	"strings"
 	"syscall"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/cmd/internal/cli/tty"
+	"holdfast/internal/calendar"
 	"holdfast/internal/sleep"
 )
 
@@ -18,7 +20,9 @@ type host struct {
 	clock
 	starter
 	name       string
-	atTerminal bool // a person reads standard error
+	atTerminal bool                   // a person reads standard error
+	uptime     time.Duration          // at the start; 0: unknown
+	zone       func() (string, error) // see [calendar.SystemZone]
 }
 
 // A clock tells the time of day, and waits.
@@ -39,7 +43,18 @@ type starter interface {
 }
 
 func thisHost() host {
-	return host{clock: system{}, starter: system{}, name: remote.HostName(), atTerminal: tty.IsTerminal(2)}
+	return host{
+		clock: system{}, starter: system{},
+		name: remote.HostName(), atTerminal: tty.IsTerminal(2), uptime: uptime(), zone: calendar.SystemZone,
+	}
+}
+
+// uptime returns 0 on a system without /proc.
+func uptime() time.Duration {
+	text, _ := os.ReadFile("/proc/uptime")
+	seconds, _, _ := strings.Cut(string(text), " ")
+	d, _ := time.ParseDuration(seconds + "s")
+	return d
 }
 
 // system is the real clock and starter.

@@ -103,7 +103,7 @@ func (r *runRequest) releaseUnused(lock heldLock, signals <-chan os.Signal) {
 	defer cancel()
 	switch grant, _ := lock.(*holdfast.Grant); {
 	case r.record != nil:
-		if err := r.record.RefundRun(ctx, grant.Token()); err != nil && !r.acquire.RetryFailed {
+		if err := r.record.RefundRun(ctx, grant.Token()); err != nil && !r.acquire.RetryFailed && !r.leftNoRun(ctx, grant) {
 			r.stderr.Printf("key %q may count as used: %s; %s", r.acquire.OnceFor, exit.Message(err), r.advice().clear)
 		}
 	case r.acquire.OncePer > 0 && !r.acquire.RetryFailed:
@@ -112,4 +112,11 @@ func (r *runRequest) releaseUnused(lock heldLock, signals <-chan os.Signal) {
 		}
 	}
 	_ = r.release(lock, signals, holdfast.Failed()) // if not, the lease expires
+}
+
+// leftNoRun reports whether the service is known to have no run of a grant. A grant that has ended
+// cannot be refunded, but its end has freed a key that was never confirmed.
+func (r *runRequest) leftNoRun(ctx context.Context, grant *holdfast.Grant) bool {
+	look, err := r.look(ctx)
+	return err == nil && (look.Run == nil || look.Run.Grant != grant.Token().Number)
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -21,13 +22,14 @@ import (
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/engine/cluster"
 	"holdfast/internal/client/runs"
+	"holdfast/internal/jobtime"
 	"holdfast/internal/pgsetup"
 )
 
 // Limits of run's flags. The service enforces the same ones.
 const (
 	maxValue  = 4096
-	maxPeriod = 400 * 24 * time.Hour
+	maxPeriod = jobtime.MaxPeriod
 	maxLimit  = 10_000
 )
 
@@ -41,6 +43,9 @@ type runRequest struct {
 	schedule      *schedule    // nil without --schedule
 	record        runs.Session // of the grant, if it has a key
 	rememberGiven bool
+	began         time.Time
+	automaticTTL  bool          // the schedule has chosen the TTL
+	givenGrace    time.Duration // 0 without --grace
 
 	conflictCode int
 	abandoned    bool // a signal has ended the wait for the release
@@ -74,6 +79,9 @@ func NewRun() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if err := r.spreadStart(cmd.Context()); err != nil {
+				return err
+			}
 			if err := r.findCommand(); err != nil {
 				return r.failedToStart(cmd.Context(), "the command is missing or not executable", err)
 			}
@@ -97,6 +105,7 @@ func (f *runFlags) register(cmd *cobra.Command) {
 	fs := cmd.Flags()
 	f.jobFlags.register(cmd)
 	f.waitFlags.register(cmd)
+	fs.Lookup("ttl").Usage = "how long the lock stays held after its last renewal, 1s to 24h (default 15s; with --schedule and no limit on the wait, a third of its shortest interval, at most 5m)"
 	fs.StringArrayVar(&f.output, "output", nil, "`file` to replace with the command's standard output, if it succeeds and its token is current")
 	flags.AddBool(fs, &f.shared, "shared", "acquire the lock in shared mode")
 	fs.Var(flags.Int(&f.limit, 1, maxLimit), "limit", "maximum number of concurrent holders, 1 to 10000; all clients must use the same value")
@@ -115,13 +124,24 @@ func (f *runFlags) request(cmd *cobra.Command, args []string, h host, stderr *di
 	if len(f.schedule) > 0 && cmd.ArgsLenAtDash() > 1 {
 		return nil, exit.Usagef("--schedule takes one argument: put its five fields in quotes, as in --schedule '0 2 * * *'")
 	}
+	if _, _, err := splitCommand(cmd, args); err != nil {
+		return nil, err // it explains more than the error of a schedule that has swallowed "--"
+	}
+	schedule, err := f.parseSchedule(cmd, stderr, h)
+	if err != nil {
+		return nil, err
+	}
+	// A line that limits its wait relies on a quick takeover from a dead host.
+	automaticTTL := schedule != nil && f.ttl == 0 && !f.noWait && !cmd.Flags().Changed("wait")
+	if automaticTTL {
+		f.ttl = schedule.defaultTTL()
+	}
 	g, err := f.jobFlags.request(cmd, args, h, stderr)
 	if err != nil {
 		return nil, err
 	}
-	schedule, err := f.parseSchedule(cmd, stderr, h.now())
-	if err != nil {
-		return nil, err
+	if automaticTTL {
+		g.keepUsualPace()
 	}
 	warnOfVariables(cmd, stderr)
 	if err := cmp.Or(f.waitFlags.check(cmd), f.checkKey(cmd, stderr)); err != nil {
@@ -133,7 +153,10 @@ func (f *runFlags) request(cmd *cobra.Command, args []string, h host, stderr *di
 	case f.retryFailed && !cmd.Flags().Changed("once-per") && f.onceFor == "" && schedule == nil:
 		return nil, exit.Usagef("--retry-failed needs --once-per PERIOD, --once-for KEY or --schedule CRON")
 	}
-	r := &runRequest{job: g, wait: f.wait, conflictCode: f.conflictCode, schedule: schedule, rememberGiven: f.remember > 0}
+	r := &runRequest{
+		job: g, wait: f.wait, conflictCode: f.conflictCode, schedule: schedule, rememberGiven: f.remember > 0,
+		began: h.now(), automaticTTL: automaticTTL, givenGrace: f.grace,
+	}
 	r.acquire = cluster.AcquireOptions{
 		Try: f.noWait, Shared: f.shared, OncePer: f.oncePer, RetryFailed: f.retryFailed, MaxHold: f.maxHold, Value: g.value,
 		OnceFor: f.onceFor, Remember: f.remember,
@@ -190,9 +213,7 @@ func (r *runRequest) runOnce(ctx context.Context) (again bool, _ error) {
 	// Later signals are for the command. The handlers overlap, so none is missed.
 	signals := r.host.signals()
 	stop()
-	if s := interrupted(); s != 0 {
-		err = exit.WithCode(exit.Signal+int(s), fmt.Errorf("ended by %s before the command started; the lock is not held", output.SignalName(s)))
-	}
+	err = cmp.Or(endedBy(interrupted()), err)
 	if err == nil {
 		end, unpublished := r.executeAndPublish(lock, supervise.Command{Lease: lock, Signals: signals, Env: r.describeRun(lock)})
 		if end.Err == nil {
@@ -207,6 +228,14 @@ func (r *runRequest) runOnce(ctx context.Context) (again bool, _ error) {
 		r.releaseUnused(lock, signals)
 	}
 	return again, err
+}
+
+// endedBy returns the error for a signal before the command's start, or nil for 0.
+func endedBy(s syscall.Signal) error {
+	if s == 0 {
+		return nil
+	}
+	return exit.WithCode(exit.Signal+int(s), fmt.Errorf("ended by %s before the command started; the lock is not held", output.SignalName(s)))
 }
 
 // release releases the lock. During an outage, that can take a job the rest of its lease, so

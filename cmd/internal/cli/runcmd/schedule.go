@@ -24,12 +24,15 @@ import (
 type schedule struct {
 	calendar   *calendar.Calendar
 	occurrence calendar.Occurrence
-	checked    bool // see [acquisition.checkSchedule]
+	late       bool          // the start is not in the minute of the occurrence
+	delay      time.Duration // see [runRequest.spreadStart]
+	checked    bool          // see [acquisition.checkSchedule]
 	retired    bool
 }
 
 // parseSchedule validates --schedule and --time-zone. It returns nil without them.
-func (f *runFlags) parseSchedule(cmd *cobra.Command, stderr *diag.AsyncWriter, now time.Time) (*schedule, error) {
+func (f *runFlags) parseSchedule(cmd *cobra.Command, stderr *diag.AsyncWriter, h host) (*schedule, error) {
+	now := h.now()
 	expressions, zone := strings.Join(f.schedule, calendar.Separator), input.Clean(f.timeZone)
 	switch hasZone := cmd.Flags().Changed("time-zone"); {
 	case hasZone && (len(f.schedule) == 0 || zone == ""):
@@ -58,12 +61,30 @@ func (f *runFlags) parseSchedule(cmd *cobra.Command, stderr *diag.AsyncWriter, n
 	if gap := o.Next.Sub(o.At); f.remember > 0 && f.remember < min(gap, maxPeriod) {
 		stderr.Printf("warning: --remember %v ends before the next occurrence, so this one could run twice; omit it, or give at least %v", f.remember, gap)
 	}
-	return &schedule{calendar: c, occurrence: o}, nil
+	s := &schedule{calendar: c, occurrence: o, late: !o.IsDueAt(now)}
+	if s.late {
+		warnOfZone(stderr, c, h, now)
+	}
+	return s, nil
+}
+
+// warnOfZone reports a late start that would be on time in the host's own zone. Debian's cron
+// passes TZ and CRON_TZ to its commands, but schedules by neither.
+func warnOfZone(stderr *diag.AsyncWriter, c *calendar.Calendar, h host, now time.Time) {
+	zone, err := h.zone()
+	if err != nil {
+		return
+	}
+	if local, err := calendar.Parse(c.Expressions(), zone); err == nil && local.Occurrence(now).IsDueAt(now) {
+		stderr.Printf("warning: this start does not fit the schedule %s, but fits it in this host's time zone, %s; it counts as the earlier occurrence %s\n"+
+			"if the scheduler ignores TZ and CRON_TZ, as Debian's cron does, give every host --time-zone %[2]s", describeCalendar(c), zone, c.Occurrence(now).Key())
+	}
 }
 
 // limitWait returns wait, but no more than the time until the next occurrence. 0 is no limit.
 func (s *schedule) limitWait(wait time.Duration, now time.Time) time.Duration {
-	left := max(s.occurrence.Next.Sub(now).Round(time.Millisecond), time.Second)
+	// The delay is added, so that a run whose own start was delayed still has its whole interval.
+	left := max(s.occurrence.Next.Add(s.delay).Sub(now).Round(time.Millisecond), time.Second)
 	if wait == 0 {
 		return left
 	}

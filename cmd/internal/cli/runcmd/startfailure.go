@@ -13,7 +13,7 @@ import (
 // failedToStart tells the service that a job cannot start, and returns cause. It sends only
 // the fixed reason, because cause may name addresses that the lock's readers must not see.
 func (r *runRequest) failedToStart(ctx context.Context, reason string, cause error) error {
-	if r.acquire.OnceFor == "" || r.service.Traits().InDatabase {
+	if r.acquire.OnceFor == "" {
 		return cause
 	}
 	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
@@ -29,7 +29,7 @@ func (r *runRequest) failedToStart(ctx context.Context, reason string, cause err
 	return cause
 }
 
-// reportStartFailure makes the key count as failed. Only a server keeps such reports, for its alerts.
+// reportStartFailure makes the key count as failed.
 func (a *acquisition) reportStartFailure(ctx context.Context, reason string) {
 	if a.schedule != nil && a.schedule.retired {
 		return

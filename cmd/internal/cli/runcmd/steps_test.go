@@ -3,8 +3,10 @@ package runcmd
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"holdfast"
+	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/driver"
@@ -73,6 +75,57 @@ func TestStepsAfterARefusal(t *testing.T) {
 			w.refusals = c.refusals
 			w.run(c.flags, c.code, c.says)
 			w.took(c.steps)
+		})
+	}
+}
+
+// The refund of a revoked grant fails, and run warned although the key was free.
+func TestWarningOfAUsedKey(t *testing.T) {
+	for name, lookErr := range map[string]error{"free": nil, "unknown": errDown} {
+		inWorld(t, name, func(w *world) {
+			w.refundErr = &driver.Error{Kind: driver.SessionLost}
+			w.confirmErr = []error{w.refundErr}
+			w.look = func() (backend.Look, error) { return backend.Look{}, lookErr }
+			w.run(nightly, exit.OK, map[string]string{"unknown": "may count as used"}[name])
+		})
+	}
+}
+
+func TestLeaseOfAScheduledJob(t *testing.T) {
+	const s, usual = time.Second, 2500 * time.Millisecond
+	for _, c := range []struct {
+		flags            string
+		quota, ttl, pace time.Duration
+	}{
+		{"@daily", 0, 300 * s, usual},
+		{"@yearly", time.Hour, 300 * s, usual},
+		{"*_*_*_*_*", 0, 20 * s, usual},
+		{"*/7_*_*_*_*", 0, 80 * s, usual},
+		{"0_2_*_*_* --schedule=3_2_*_*_5", 0, 60 * s, usual},
+		{"@daily --grace=1m", 0, 300 * s, usual},
+		{"@daily", 40 * s, 40 * s, usual},
+		{"@daily", 6 * s, 6 * s, s},
+		{"@daily --wait=1h", 0, 15 * s, usual},
+		{"@daily --wait=0", 0, 15 * s, usual},
+		{"@daily --no-wait", 0, 15 * s, usual},
+		{"@daily --ttl=1m", 40 * s, 60 * s, 10 * s},
+	} {
+		inWorld(t, c.flags, func(w *world) {
+			w.maxTTL = c.quota
+			w.run("--time-zone=UTC --schedule="+c.flags, exit.OK, "")
+			if o := w.session; o.TTL != c.ttl || o.KeepaliveInterval != c.pace {
+				w.Errorf("got %v, renewed every %v; want %v and %v", o.TTL, o.KeepaliveInterval, c.ttl, c.pace)
+			}
+		})
+	}
+}
+
+func TestWarningIfOnlyTheHostsZoneFits(t *testing.T) {
+	// It is 19:00 in New York.
+	for hours, says := range map[string]string{"0-8": "--time-zone UTC", "19": "", "0,19": "", "9-17": ""} {
+		inWorld(t, hours, func(w *world) {
+			w.run("--time-zone=America/New_York --schedule=*_"+hours+"_*_*_*", exit.OK, says)
+			w.took(ranOnce)
 		})
 	}
 }

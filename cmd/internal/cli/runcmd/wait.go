@@ -59,13 +59,13 @@ func (r *runRequest) dial(ctx context.Context) (*acquisition, error) {
 	wait, cancel := context.WithTimeout(ctx, r.wait)
 	defer cancel()
 	settings := backend.Settings{Warn: r.stderr.Printf}
-	retry, err := a.connect(ctx, settings)
+	retry, err := a.connectWithinQuota(ctx, settings)
 	settings.DialTimeout = redialTimeout
 	for retry && r.host.sleep(wait, redialPause) {
 		a.reportOutage(err)
 		a.spent = r.host.now().Sub(start)
 		var next error
-		if retry, next = a.connect(wait, settings); next == nil || wait.Err() == nil {
+		if retry, next = a.connectWithinQuota(wait, settings); next == nil || wait.Err() == nil {
 			err = next // an interrupted attempt says less than the one before it
 		}
 		// A long attempt has used up part of the wait, but the acquire still needs time for an answer.
@@ -110,30 +110,17 @@ func (r *runRequest) note(format string, args ...any) {
 	}
 }
 
-// announceWait returns the channel Queued for one acquire. If that stays in the queue for long,
-// the user is told what it waits for. stop must be called when the acquire has returned.
-func (a *acquisition) announceWait(ctx context.Context) (_ chan<- struct{}, stop func()) {
-	queued := make(chan struct{}, 1)
-	if a.conflictCode == exit.OK || a.isQuiet() {
-		return queued, func() {} // the wait may end in a quiet skip
+// announcesWait is false if the wait may end in a quiet skip.
+func (r *runRequest) announcesWait() bool { return r.conflictCode != exit.OK && !r.isQuiet() }
+
+// announceWait tells the user what a queued request waits for, if it stays queued for long.
+func (a *acquisition) announceWait(ctx context.Context) {
+	if !a.announcesWait() || !a.host.sleep(ctx, announceAfter) {
+		return
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		select {
-		case <-queued:
-			a.host.sleep(ctx, announceAfter)
-		case <-ctx.Done():
-		}
-		if ctx.Err() != nil {
-			return
-		}
-		if obstacle := a.obstacle(ctx); ctx.Err() == nil {
-			a.stderr.Printf("waiting for lock %q: %s", a.name, obstacle)
-		}
-	}()
-	return queued, func() { cancel(); <-done }
+	if obstacle := a.obstacle(ctx); ctx.Err() == nil {
+		a.stderr.Printf("waiting for lock %q: %s", a.name, obstacle)
+	}
 }
 
 // obstacle describes what keeps a queued request waiting, as far as the service tells.

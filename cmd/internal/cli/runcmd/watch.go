@@ -1,0 +1,133 @@
+package runcmd
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"holdfast"
+	"holdfast/cmd/internal/cli/backend"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/render"
+	"holdfast/engine/cluster"
+)
+
+// A database has few connections, and the application needs them. So a host whose own key is
+// running elsewhere does not queue there. It disconnects, and looks at the key from time to time.
+
+const (
+	// maxStartDelay is the time over which the starts of one occurrence are spread.
+	maxStartDelay = 5 * time.Second
+	// A waiter learns the outcome within 10 s, or a tenth of the time that it has waited. These
+	// two leave room for the look itself.
+	steadyLookPause = 8 * time.Second
+	looksPerWait    = 12
+	// firstLookPause is for a start that is not part of a burst.
+	firstLookPause = 500 * time.Millisecond
+)
+
+// A watch is what a start remembers between its looks at a running key.
+type watch struct {
+	since     time.Time    // of the first look that found the key running; zero before that
+	answered  time.Time    // of the last look that succeeded
+	confirmed backend.Look // the last look at a run that had used the key
+	announced bool
+}
+
+// spreadStart delays a scheduled start, because cron starts the jobs of all hosts in the same
+// second, and each needs a connection. The occurrence has been fixed before.
+func (r *runRequest) spreadStart(ctx context.Context) error {
+	if !r.isQuiet() || r.acquire.Try || !r.service.Traits().InDatabase {
+		return nil
+	}
+	limit := maxStartDelay
+	if r.wait > 0 {
+		limit = min(limit, r.wait/10)
+	}
+	r.schedule.delay = rand.N(limit + 1)
+	ctx, interrupted, stop := r.host.interrupts(ctx)
+	r.host.sleep(ctx, r.schedule.delay)
+	stop()
+	return endedBy(interrupted())
+}
+
+// watchesKey reports whether this start waits for a running key without a connection.
+func (r *runRequest) watchesKey() bool {
+	awaitsOutcome := r.schedule != nil || r.acquire.OnceFor != "" && r.acquire.RetryFailed
+	return awaitsOutcome && !r.acquire.Try && r.service.Traits().InDatabase
+}
+
+// look reads the run of this start's key, on its connection if it has one.
+func (r *runRequest) look(ctx context.Context) (backend.Look, error) {
+	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	if r.conn == nil {
+		return r.service.Look(ctx, r.name, r.acquire.OnceFor)
+	}
+	return r.conn.Look(ctx, r.name, r.acquire.OnceFor)
+}
+
+// observe returns the facts of a look, and remembers what later ones need.
+func (a *acquisition) observe(ctx context.Context) facts {
+	look, err := a.look(ctx)
+	f := a.newFacts(err)
+	f.onlyLooked, f.own, f.seen = true, look, a.watch.confirmed
+	f.watching = !a.watch.since.IsZero()
+	if err != nil {
+		// Without a deadline, give up when a request in the queue would have.
+		f.expired = f.expired || a.deadline.IsZero() && f.now.Sub(a.watch.answered) > a.options.TTL+holdfast.DefaultOpenTimeout+steadyLookPause
+		return f
+	}
+	a.watch.answered = f.now
+	if look.Run != nil && look.Confirmed {
+		a.watch.confirmed = look
+	}
+	return f
+}
+
+// awaitRun waits until the key should be looked at, or asked for, again. run may be nil.
+func (a *acquisition) awaitRun(ctx context.Context, run *cluster.Run) {
+	if !a.watchesKey() {
+		a.pause(ctx, outcomePause)
+		return
+	}
+	a.close()
+	if a.watch.since.IsZero() {
+		a.watch.since = a.host.now()
+	}
+	waited := a.host.now().Sub(a.watch.since)
+	if run != nil && waited >= announceAfter && !a.watch.announced && a.announcesWait() {
+		a.watch.announced = true
+		a.stderr.Printf("waiting for lock %q: %s", a.name, render.RunText(*run))
+	}
+	limit := a.lookPause(waited)
+	a.pause(ctx, limit-rand.N(limit/3))
+}
+
+// lookPause returns the longest time until the next look.
+func (r *runRequest) lookPause(waited time.Duration) time.Duration {
+	first := firstLookPause
+	if r.isQuiet() {
+		first = maxStartDelay // until then, other starts need the connections
+	}
+	pause := min(first+waited/2, steadyLookPause)
+	if !r.acquire.RetryFailed { // a host that may have to take over stays prompt
+		pause = max(pause, waited/looksPerWait)
+	}
+	if remember := r.acquire.Remember; remember > 0 {
+		pause = min(pause, remember/4) // a run that is forgotten between two looks would be repeated
+	}
+	return pause
+}
+
+// awaitOtherStart watches the key of a queued request. It returns true when another host has begun
+// to run it, as happens when several hosts queue at once.
+func (a *acquisition) awaitOtherStart(ctx context.Context) bool {
+	for pause := firstLookPause; a.host.sleep(ctx, pause); pause = min(2*pause, steadyLookPause/2) {
+		// A run that is not confirmed could be that of this very request.
+		if own := a.observe(ctx).own; own.Confirmed && own.Run != nil && own.Run.Outcome == cluster.RunRunning {
+			return true
+		}
+	}
+	return false
+}
