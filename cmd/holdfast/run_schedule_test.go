@@ -43,6 +43,7 @@ func TestScheduledRunDeclaresItsJob(t *testing.T) {
 	run(t, 0, on, "job", "list", "-o", "json").prints(`"declared":false`, `"retired":true`, `"failed_key_count":0`)
 }
 
+// Its identity also has a quota below the default TTL of the schedule.
 func TestScheduledRunWithoutTheRightToDeclare(t *testing.T) {
 	t.Parallel()
 	s, dir := dev(t), t.TempDir()
@@ -55,7 +56,7 @@ func TestScheduledRunWithoutTheRightToDeclare(t *testing.T) {
 	}
 	run(t, 0, s.on(), "auth", "apply", write("policy", `
 roles: {admin: [{allow: operate, locks: "*"}], team: [{allow: lock, locks: "*"}]}
-identities: {ops: {roles: admin, tokens: ops-0123456789abcdef}, cron: {roles: team, tokens: cron-0123456789abcdef}}
+identities: {ops: {roles: admin, tokens: ops-0123456789abcdef}, cron: {roles: team, tokens: cron-0123456789abcdef, quotas: {max-ttl: 1m}}}
 `))
 	run(t, 0, as("cron"), "run", "job", "--schedule", "@yearly", "--", "true").quiet()
 	run(t, 0, as("cron"), "run", "job", "--schedule", "0 0 2 1 *", "--", "true").says("the previous run", "@yearly")

@@ -1,9 +1,9 @@
 package runcmd
 
 import (
-	"sync"
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"holdfast"

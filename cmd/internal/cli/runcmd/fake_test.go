@@ -39,6 +39,7 @@ type world struct {
 	confirmErr []error // of the next confirmations
 	refundErr  error
 	result     supervise.Result
+	forgotten  int // keys, too early
 	maxTTL     time.Duration
 	look       func() (backend.Look, error)
 
@@ -124,7 +125,7 @@ func runThat(outcome string) *cluster.Run {
 	return &cluster.Run{Key: "k", Outcome: outcome, Host: "elsewhere"}
 }
 
-var errStaysQueued = errors.New("the request stays in the queue")
+var errStaysQueued = errors.New("the request stays in the queue for two hours")
 
 var errDown = &holdfast.Error{Kind: holdfast.ErrUnavailable, Err: &driver.Error{Kind: driver.Unavailable, Msg: "down"}}
 
@@ -163,8 +164,9 @@ func (w *world) Acquire(ctx context.Context, r backend.Request) (backend.Lock, e
 	w.step("acquire")
 	if err := next(&w.refusals); errors.Is(err, errStaysQueued) {
 		r.Queued <- struct{}{}
-		<-ctx.Done()
-		return nil, ctx.Err()
+		if !w.sleep(ctx, 2*time.Hour) {
+			return nil, ctx.Err()
+		}
 	} else if err != nil {
 		return nil, err
 	}
@@ -195,7 +197,7 @@ func (w *world) ReportStartFailure(context.Context, string, cluster.StartFailure
 
 func (*world) CheckRunKeys(context.Context) error { return nil }
 
-func (*world) Attempt(fence.Token) (number, forgottenEarly int) { return 1, 0 }
+func (w *world) Attempt(fence.Token) (number, forgottenEarly int) { return 1, w.forgotten }
 
 func (w *world) SetExit(fence.Token, int32, string) { w.step("exit") }
 

@@ -68,6 +68,8 @@ func TestStepsAfterARefusal(t *testing.T) {
 		"lost session in cron": {nightly, []error{holdfast.ErrSessionLost}, exit.OK, "", "acquire " + ranOnce},
 		"short outage":         {"--wait=1m", []error{errDown}, exit.OK, "still trying", "acquire acquire start"},
 		"long outage":          {"--wait=50ms", []error{errDown, errDown}, exit.Unreachable, "down", "acquire acquire"},
+		"long wait":            {"", []error{errStaysQueued}, exit.OK, "waiting for lock", "acquire start"},
+		"long wait, code 0":    {"--conflict-exit-code=0", []error{errStaysQueued}, exit.OK, "", "acquire start"},
 		"older server":         {nightly, []error{used(running), used(succeeded)}, exit.OK, "", "acquire acquire"},
 		"other work":           {nightly + "--no-wait", []error{holdfast.ErrBusy}, exit.Conflict, "was not run", "acquire report"},
 	} {
@@ -126,6 +128,15 @@ func TestWarningIfOnlyTheHostsZoneFits(t *testing.T) {
 		inWorld(t, hours, func(w *world) {
 			w.run("--time-zone=America/New_York --schedule=*_"+hours+"_*_*_*", exit.OK, says)
 			w.took(ranOnce)
+		})
+	}
+}
+
+func TestWarningOfForgottenKeys(t *testing.T) {
+	for flags, says := range map[string]string{"--once-for=k": "", "--once-for=k --remember=1h": "forgotten 7 keys"} {
+		inWorld(t, flags, func(w *world) {
+			w.forgotten = 7
+			w.run(flags, exit.OK, says)
 		})
 	}
 }
