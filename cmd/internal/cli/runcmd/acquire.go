@@ -34,6 +34,7 @@ func (a *acquisition) close() {
 		a.conn.Close()
 		a.conn = nil
 	}
+	a.endTurn()
 }
 
 // get acquires the lock. If the waiting session or an unused grant is lost, it queues
@@ -76,6 +77,9 @@ func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 
 // step asks for the lock, unless a look at the key shows that there is no need to.
 func (a *acquisition) step(ctx context.Context) (heldLock, verdict) {
+	if a.conn == nil {
+		a.takeTurn(ctx)
+	}
 	if a.watchesKey() {
 		if v := decide(a.terms(), a.observe(ctx)); v.action != askForLock {
 			return nil, v
@@ -104,9 +108,9 @@ func (a *acquisition) attempt(ctx context.Context) (_ heldLock, left bool, _ err
 	whileQueued.Go(func() {
 		select {
 		case <-ctx.Done():
-			return
 		case <-queued:
 		}
+		a.endTurn()
 		whileQueued.Go(func() { a.announceWait(ctx) })
 		if a.watchesKey() && a.awaitOtherStart(ctx) {
 			left = true

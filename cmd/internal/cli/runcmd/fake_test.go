@@ -54,6 +54,7 @@ func inWorld(t *testing.T, name string, test func(*world)) {
 			defer w.locks.Close()
 			w.host = host{clock: w, starter: w, name: "here", zone: func() (string, error) { return "UTC", nil }}
 			w.look = func() (backend.Look, error) { return backend.Look{}, nil }
+			w.host.tryTurn = func(string) func() { return func() {} }
 			test(w)
 		})
 	})

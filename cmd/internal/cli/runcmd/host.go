@@ -23,6 +23,7 @@ type host struct {
 	atTerminal bool                   // a person reads standard error
 	uptime     time.Duration          // at the start; 0: unknown
 	zone       func() (string, error) // see [calendar.SystemZone]
+	tryTurn    func(group string) (end func())
 }
 
 // A clock tells the time of day, and waits.
@@ -44,7 +45,7 @@ type starter interface {
 
 func thisHost() host {
 	return host{
-		clock: system{}, starter: system{},
+		clock: system{}, starter: system{}, tryTurn: tryTurn,
 		name: remote.HostName(), atTerminal: tty.IsTerminal(2), uptime: uptime(), zone: calendar.SystemZone,
 	}
 }

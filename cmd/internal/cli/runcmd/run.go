@@ -47,6 +47,7 @@ type runRequest struct {
 	automaticTTL  bool          // the schedule has chosen the TTL
 	givenGrace    time.Duration // 0 without --grace
 
+	turn         func() // see [runRequest.takeTurn]; nil without one
 	conflictCode int
 	abandoned    bool // a signal has ended the wait for the release
 }

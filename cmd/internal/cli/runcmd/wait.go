@@ -59,19 +59,29 @@ func (r *runRequest) dial(ctx context.Context) (*acquisition, error) {
 	wait, cancel := context.WithTimeout(ctx, r.wait)
 	defer cancel()
 	settings := backend.Settings{Warn: r.stderr.Printf}
-	retry, err := a.connectWithinQuota(ctx, settings)
+	retry, err := a.dialOnce(ctx, settings)
 	settings.DialTimeout = redialTimeout
 	for retry && r.host.sleep(wait, redialPause) {
 		a.reportOutage(err)
 		a.spent = r.host.now().Sub(start)
 		var next error
-		if retry, next = a.connectWithinQuota(wait, settings); next == nil || wait.Err() == nil {
+		if retry, next = a.dialOnce(wait, settings); next == nil || wait.Err() == nil {
 			err = next // an interrupted attempt says less than the one before it
 		}
 		// A long attempt has used up part of the wait, but the acquire still needs time for an answer.
 		a.spent = max(a.spent, r.host.now().Sub(start)-holdfast.DefaultOpenTimeout)
 	}
 	return a, err
+}
+
+// dialOnce connects in the job's turn, or reports whether a later attempt could succeed.
+func (a *acquisition) dialOnce(ctx context.Context, s backend.Settings) (retry bool, err error) {
+	a.takeTurn(ctx)
+	retry, err = a.connectWithinQuota(ctx, s)
+	if err != nil {
+		a.endTurn()
+	}
+	return retry, err
 }
 
 // reportOutage says once that the service is unreachable, and that the wait goes on.
