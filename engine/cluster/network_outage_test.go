@@ -14,10 +14,8 @@ import (
 	"time"
 
 	"holdfast"
-	"holdfast/internal/platform/nethook"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/virtual"
-	"holdfast/server"
 	"holdfast/server/tlsfiles/tlstest"
 )
 
@@ -141,20 +139,6 @@ func holdFromEnv(t *testing.T, o *Options, lock string) (*Client, *holdfast.Gran
 	return client, must[*holdfast.Grant](t)(client.Locker().Acquire(t.Context(), lock, holdfast.UntilClose()))
 }
 
-// restartWithoutData leaves a member starting until the test ends: it waits to be added again.
-func restartWithoutData(t *testing.T, member, other *servertest.Server) {
-	config := member.Config
-	config.Dir = virtual.Dir(t)
-	config.Cluster.Founders, config.Cluster.Join = nil, []string{other.Peers.Addr()}
-	var starting sync.WaitGroup
-	t.Cleanup(starting.Wait)
-	starting.Go(func() {
-		if _, err := server.Start(nethook.With(t.Context(), virtual.Network(t)), config); t.Context().Err() == nil {
-			t.Errorf("the member without data did not wait: %v", err)
-		}
-	})
-}
-
 type outageHolder struct {
 	name    string
 	network *outageNetwork
@@ -177,7 +161,7 @@ func (h outageHolder) endure(outage time.Duration) (left time.Duration, kept boo
 }
 
 // A client used to await a member that could not serve for 4 s, however little of its lease an
-// outage had left. The test uses only released names, so that its log can compare releases.
+// outage had left.
 func TestOutageBesideAFaultyMember(t *testing.T) {
 	for _, fault := range []string{"starting", "frozen", "dead"} {
 		for seed := range *outageSeeds {
@@ -222,7 +206,7 @@ func testOutage(t *testing.T, fault string, seed uint64) {
 	}
 	faulty.Shutdown(t)
 	if fault == "starting" {
-		restartWithoutData(t, faulty, other)
+		faulty.RestartWithoutData(t, other)
 	}
 	between := func(a, b time.Duration) time.Duration { return a + time.Duration(random.Int64N(int64(b-a))) }
 	var enduring sync.WaitGroup

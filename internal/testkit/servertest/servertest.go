@@ -109,6 +109,22 @@ func (s *Server) Restart(t testing.TB) {
 	s.Server = restarted
 }
 
+// RestartWithoutData starts a stopped member on an empty disk. Until the test ends, it answers
+// clients that it is starting, because it waits for the cluster of other to add it.
+func (s *Server) RestartWithoutData(t testing.TB, other *Server) {
+	config := s.Config
+	config.Dir = virtual.Dir(t)
+	config.Cluster.Founders, config.Cluster.Join = nil, []string{other.Peers.Addr()}
+	var starting sync.WaitGroup
+	t.Cleanup(starting.Wait)
+	starting.Go(func() {
+		_, err := server.Start(nethook.With(t.Context(), virtual.Network(t)), config)
+		if t.Context().Err() == nil {
+			t.Errorf("the member without data did not wait: %v", err)
+		}
+	})
+}
+
 // Shutdown stops the server, and fails the test if it ended with an error.
 func (s *Server) Shutdown(t testing.TB) {
 	t.Helper()
