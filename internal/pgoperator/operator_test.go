@@ -312,6 +312,17 @@ func TestAdministratorsSettings(t *testing.T) {
 	}
 }
 
+func TestSuccessCountsWithoutTriggers(t *testing.T) {
+	t.Parallel()
+	d := olderDatabase(t)
+	d.insertRuns(1, 100, minutely, "CASE WHEN ago > 30 THEN 'succeeded' END")
+	g := testutil.Must(d.open("postgres", "session_replication_role=replica").Fenced.Acquire(t.Context(), "job 1", pglock.OnceFor("k", nil)))(t)
+	testutil.Check(t, g.Release(t.Context()))
+	if j := d.jobs()[0]; j.Schedule == nil || j.Overdue {
+		t.Errorf("got %+v", j)
+	}
+}
+
 // BenchmarkJobList lists 200 jobs with so many runs each, of which one in fifty has failed. Those
 // failures still count for a job without a schedule.
 func BenchmarkJobList(b *testing.B) {

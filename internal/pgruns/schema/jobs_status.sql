@@ -95,6 +95,7 @@ DECLARE
 	j @.holdfast_job;
 	recent json;
 	last_run json;
+	success timestamptz;
 	failed record;
 BEGIN
 	SELECT * INTO j FROM @.holdfast_job WHERE lock = of_lock;
@@ -116,9 +117,12 @@ BEGIN
 	IF j.since IS NULL AND recent IS NULL AND last_run IS NULL THEN
 		RETURN NULL;
 	END IF;
-	IF j.since IS NULL THEN
-		SELECT ended INTO j.since FROM @.holdfast_run WHERE lock = of_lock AND outcome = 'succeeded' ORDER BY number DESC LIMIT 1;
-		j.succeeded := FOUND;
+	-- The row lacks the last success if the job is undeclared, or if the client's session fires no triggers.
+	SELECT ended INTO success FROM @.holdfast_run
+	WHERE lock = of_lock AND number > CASE WHEN j.since IS NULL THEN 0 ELSE j.followed END AND outcome = 'succeeded' ORDER BY number DESC LIMIT 1;
+	IF FOUND THEN
+		j.since := success;
+		j.succeeded := true;
 	END IF;
 	WITH failures AS (SELECT * FROM @.holdfast_job_failures(of_lock))
 	SELECT (SELECT count(*) FROM failures) AS keys, json_agg(CASE WHEN f.attempt > 0 THEN @.holdfast_job_describe(of_lock, f.key, f.attempt)
