@@ -229,6 +229,25 @@ func testOutage(t *testing.T, fault string, seed uint64) {
 	enduring.Wait()
 }
 
+// TCP may repeat a lost connection request only seconds later. The client used to await that,
+// although its old connection had answered again.
+func TestSilentConnectionIsUsedOnceItAnswers(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		ca, network := tlstest.NewCA(t, "ours"), &outageNetwork{t: t, kind: dropping, frozen: new(atomic.Value)}
+		o := &Options{TTL: holdfast.DefaultTTL, TLS: showing(t, ca, ca, tlstest.Certificate{}), Dialer: network.dial}
+		client := newClient(t, serveTLS(t, ca, tlstest.Certificate{}, true), o)
+		grant := must[*holdfast.Grant](t)(client.Locker().Acquire(t.Context(), "held", holdfast.UntilClose()))
+		for outage := 9 * time.Second; outage < 10500*time.Millisecond; outage += 300 * time.Millisecond {
+			network.fail(outage)
+			<-time.After(outage + 50*time.Millisecond)
+			if grant.Deadline() < 10*time.Second {
+				t.Fatalf("no renewal just after an outage of %v", outage)
+			}
+			<-time.After(5 * time.Second)
+		}
+	})
+}
+
 // The check for new credentials counted as a waiting caller, so that a client of DialEnv had no
 // patience, and began a handshake with every member.
 func TestDialEnvAwaitsOneSlowHandshake(t *testing.T) {

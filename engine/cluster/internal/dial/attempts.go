@@ -2,6 +2,7 @@ package dial
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -99,6 +100,9 @@ func (a *attempts) dial(endpoint, addr string) error {
 	case <-attempt.done:
 	case <-a.ctx.Done():
 		return a.ctx.Err()
+	}
+	if errors.Is(attempt.err, context.Canceled) && a.ctx.Err() == nil && a.dialer.pool.connected(endpoint) {
+		return a.dial(endpoint, addr) // the pool has got a connection in another way
 	}
 	if attempt.err != nil {
 		return attempt.err

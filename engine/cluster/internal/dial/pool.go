@@ -286,6 +286,7 @@ func (d *Dialer) Suspend(c *Conn) {
 		defer p.mu.Unlock()
 		if s := p.slot(r); s.link.closed() {
 			s.link = c.link
+			s.cancelPending()
 		} else {
 			c.Drain(p.ctx)
 		}
