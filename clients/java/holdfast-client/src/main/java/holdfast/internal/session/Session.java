@@ -58,6 +58,7 @@ final class Session {
   private final AtomicInteger users = new AtomicInteger();
   private final ReferenceQueue<Object> dropped = new ReferenceQueue<>();
   private volatile long lastUsedAt = Clock.now();
+  private volatile long termsBeganAt = Clock.now();
   private volatile @Nullable Channel channel;
   private volatile @Nullable Renewer renewer;
   private volatile boolean closing;
@@ -102,9 +103,18 @@ final class Session {
     return (term + Clock.SECOND) / 99 * 100;
   }
 
-  /** Like {@link #retain}, if the session is idle and its lease is still nearly whole. */
-  boolean retainAlone() {
-    return lease.remaining() > ttl / 10 * 9 && users.compareAndSet(0, 1);
+  /**
+   * Like {@link #retain}, if the lease is still nearly whole, and the session is idle or its terms
+   * have only just begun. A renewal for the new term prolongs those by no more than their age.
+   */
+  boolean retainForTerm() {
+    if (lease.remaining() <= ttl / 10 * 9) {
+      return false;
+    }
+    if (users.get() == 0) {
+      termsBeganAt = Clock.now();
+    }
+    return Clock.now() - termsBeganAt < Math.max(Clock.SECOND, ttl / 100) && retain();
   }
 
   /** Renews at once if the lease for a term would end before its holder's new limit. */

@@ -31,6 +31,7 @@ import org.jspecify.annotations.Nullable;
 public final class Sessions {
   private static final int MAX_TTLS = 64;
   private static final int MAX_TERMS = 32;
+  private static final int MAX_EQUAL_TERMS = 4; // each session has four threads
   private static final long MAX_TTL = Clock.nanos(Duration.ofDays(1));
   private static final long POLL = 2 * Clock.MILLISECOND;
   // How long work that has outlasted the grace keeps its locks after it was told.
@@ -44,7 +45,7 @@ public final class Sessions {
 
   final Settings settings;
   final Rpc rpc;
-  private final Workers workers = new Workers();
+  final Workers workers = new Workers();
 
   // By TTL. The sessions for terms have negative keys.
   private final NavigableMap<Long, Session> current = new ConcurrentSkipListMap<>();
@@ -194,21 +195,21 @@ public final class Sessions {
     }
   }
 
-  /** Returns a session that no other hold uses, because that one's renewals would prolong this. */
+  /** Returns a session that is shared only by equal terms that begin at about the same time. */
   Session retainForTerm(Duration term) {
     long ttl = Math.max(settings.ttl(), Session.ttlForTerm(Clock.nanos(term)));
-    for (long key = -ttl; key < MAX_TERMS - ttl && ttl <= MAX_TTL; key++) {
+    for (long key = -ttl; key < MAX_EQUAL_TERMS - ttl && ttl <= MAX_TTL; key++) {
       checkOpen();
-      Session session = current.get(key);
-      if (session != null && session.retainAlone()) {
-        return session;
-      }
-      if (session == null && current.headMap(0L).size() < MAX_TERMS) {
+      if (!current.containsKey(key) && current.headMap(0L).size() < MAX_TERMS) {
         Session next = new Session(settings, ttl, /* forTerm= */ true, rpc, workers, statistics);
         if (next.retain() && current.putIfAbsent(key, next) == null) {
           start(next, key);
           return next;
         }
+      }
+      Session session = current.get(key);
+      if (session != null && session.retainForTerm()) {
+        return session;
       }
     }
     throw new LimitException("the client has no session for a term of " + term);
