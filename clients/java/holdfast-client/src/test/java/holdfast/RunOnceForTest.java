@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import holdfast.testing.TestService;
 import java.time.Duration;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 
 class RunOnceForTest extends ClientFixture {
@@ -24,6 +25,25 @@ class RunOnceForTest extends ClientFixture {
     monday.close();
     assertTrue(tuesday.result());
     assertTrue(wednesday.result());
+  }
+
+  @Test
+  @Tag("full")
+  void longWaitForItsOwnRunningKeyIsLogged() throws Exception {
+    LockOptions retried = DEFAULTS.retryFailed();
+    Grant monday = other.acquire(name, DEFAULTS.onceFor("monday"));
+    var later =
+        new Background<>(() -> client.tryWithLock(name, retried.onceFor("tuesday"), Grant::check));
+    until("the first waiter", () -> state(name).waiters() == 1);
+    var same =
+        new Background<>(() -> client.tryWithLock(name, retried.onceFor("monday"), Grant::check));
+    until("the warning", () -> warned(name, "key \"monday\""));
+    assertTrue(warned(name, "holder: \"" + state(name).holders().get(0).label()));
+    assertTrue(warned(name, "a wait of 0"));
+    monday.close();
+    assertFalse(same.result());
+    assertTrue(later.result());
+    assertFalse(warned(name, "key \"tuesday\""));
   }
 
   @Test

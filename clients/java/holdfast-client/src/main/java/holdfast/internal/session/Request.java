@@ -13,8 +13,10 @@ import holdfast.internal.Clock;
 import holdfast.internal.config.Settings;
 import holdfast.internal.rpc.Call;
 import holdfast.internal.rpc.Json;
+import holdfast.internal.rpc.Method;
 import holdfast.internal.rpc.RpcException;
 import java.util.List;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -24,6 +26,7 @@ final class Request {
   private static final long MIN_OPEN_WAIT = 2 * Clock.SECOND;
   private static final long MAX_OPEN_WAIT = 30 * Clock.SECOND;
   private static final long POLL = 500 * Clock.MILLISECOND;
+  private static final long LONG_WAIT = 10 * Clock.SECOND;
   private static final int ONCE_FOR_VERSION = 7;
   private static final String NO_KEYS =
       "onceFor needs cluster version 7: upgrade every member of the service";
@@ -35,6 +38,8 @@ final class Request {
   private final boolean noWait;
   private final long deadline;
   private final long startedAt = Clock.now();
+  private final AtomicBoolean waitReported = new AtomicBoolean();
+  private long reportAfter = LONG_WAIT;
 
   /** The session has ended, or the grant had ended before it arrived. */
   private static final class AskAgain extends Exception {
@@ -215,6 +220,39 @@ final class Request {
         return reply;
       }
       checkCaller();
+      // Without retryFailed, the service refuses a key that is running.
+      long waited = Clock.now() - startedAt;
+      if (want.options().isRetryFailed() && waited > reportAfter && !waitReported.get()) {
+        reportAfter = 2 * waited; // the key may start running later
+        sessions.workers.runShort(() -> reportWaitForOwnKey(call));
+      }
+    }
+  }
+
+  /** Explains once why a call waits, although its key is already running. */
+  private void reportWaitForOwnKey(Call call) {
+    String key = want.options().getOnceFor().orElse("");
+    String request = "{\"lock\":" + Json.quote(want.name()) + ",\"queueLimit\":1}";
+    Json lock;
+    try {
+      lock = sessions.search(Method.GET_LOCK, request, call.reply()::isSet).object("lock");
+    } catch (RpcException e) {
+      return; // the next look may succeed
+    }
+    boolean running =
+        lock.objects("runs").stream()
+            .anyMatch(run -> run.text("key").equals(key) && run.text("outcome").equals("running"));
+    if (running && !call.reply().isSet() && !waitReported.getAndSet(true)) {
+      Holder holder =
+          lock.objects("holders").stream().findFirst().map(RpcException::holderOf).orElse(null);
+      sessions.warn(
+          "key "
+              + Checks.quote(key)
+              + " of lock "
+              + Checks.quote(want.name())
+              + " is already running"
+              + RpcException.describe(holder)
+              + ", and this call waits to retry it if it fails: to skip it instead, pass a wait of 0 with LockOptions.noWait()");
     }
   }
 
