@@ -64,6 +64,11 @@
       <version>11.7.2</version>
       <scope>provided</scope>
     </dependency>
+    <dependency>
+      <groupId>com.zaxxer</groupId>
+      <artifactId>HikariCP</artifactId>
+      <scope>provided</scope>
+    </dependency>
     <!-- Boot 4 has moved the health API to this artifact. -->
     <dependency>
       <groupId>org.springframework.boot</groupId>

@@ -11,6 +11,9 @@ import holdfast.shedlock.HoldfastLockProvider;
 import holdfast.testsupport.TestServer;
 import java.time.Duration;
 import java.util.List;
+import java.util.Set;
+import java.util.stream.IntStream;
+import javax.sql.DataSource;
 import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import org.junit.jupiter.api.Tag;
@@ -54,6 +57,36 @@ class LimitsTest {
           node.nextRun();
           long seconds = Duration.ofNanos(System.nanoTime() - start).toSeconds();
           assertTrue(seconds < 34, seconds + " s");
+        });
+  }
+
+  // Each job had a session of its own, with four threads.
+  @Test
+  void simultaneousJobsShareTheirThreads() {
+    String url = Database.POSTGRES.url();
+    Node.onBoth(
+        Database.POSTGRES,
+        runner -> runner.withBean("second", DataSource.class, () -> Node.hikari(url, 1)),
+        node -> {
+          Set<Thread> before = Thread.getAllStackTraces().keySet();
+          List<SimpleLock> locks =
+              IntStream.range(0, 40)
+                  .parallel()
+                  .mapToObj(
+                      i ->
+                          node.provider()
+                              .lock(Node.limits(node.lock + i, HOUR, Duration.ZERO))
+                              .orElseThrow())
+                  .toList();
+          List<String> added =
+              Thread.getAllStackTraces().keySet().stream()
+                  .filter(each -> !before.contains(each))
+                  .map(Thread::getName)
+                  .filter(name -> name.startsWith("holdfast-"))
+                  .toList();
+          locks.forEach(SimpleLock::unlock);
+          System.out.println("40 jobs have added the threads " + added);
+          assertTrue(added.size() <= 12, added.size() + " threads");
         });
   }
 

@@ -186,6 +186,7 @@ class MigrationTest {
                         assertStale(() -> Bank.insert(jdbc, "late"));
                       });
             });
+    NORTH.execute("ALTER ROLE " + role + " NOLOGIN"); // or other tests' jobs would not join
   }
 
   /** The indicator's interface is in another package in each version of Boot. */

@@ -15,6 +15,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.BiConsumer;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 import javax.sql.DataSource;
@@ -118,6 +119,21 @@ final class Node {
       runner = runner.withUserConfiguration(ComparisonTest.OldProvider.class);
     }
     setUp.apply(runner).run(context -> scenario.accept(new Node(context, holdfast, url)));
+  }
+
+  /** Runs a scenario on two nodes that have the starter. */
+  static void onTwo(
+      String url,
+      Supplier<DataSource> first,
+      Supplier<DataSource> second,
+      BiConsumer<Node, Node> scenario) {
+    UnaryOperator<ApplicationContextRunner> plain = UnaryOperator.identity();
+    run(
+        true,
+        url,
+        second,
+        plain,
+        other -> run(true, url, first, plain, node -> scenario.accept(node, other)));
   }
 
   static HikariDataSource hikari(String url, int size) {

@@ -47,6 +47,8 @@ class OwnTransactionsTest {
   @ValueSource(
       strings = {
         "CALL \"Count\"()",
+        "/* it's nested */ call OUTER_COUNT ()",
+        "DO $x$ BEGIN CALL outer_count(); END $x$",
         "INSERT INTO posting VALUES (';', nextval('starts')); COMMIT;",
         "BEGIN; INSERT INTO posting VALUES ('1', nextval('starts')); END"
       })

@@ -225,7 +225,10 @@ class PoolsTest {
                 .withBean("second", DataSource.class, () -> Node.hikari(second, 2))
                 .withBean(
                     "broken", DataSource.class, () -> new DriverManagerDataSource("jdbc:none:"))
-                .withBean("tenants", DataSource.class, () -> routeTo(tenant)),
+                .withBean(
+                    "tenants",
+                    DataSource.class,
+                    () -> routeTo(new DriverManagerDataSource(tenant))),
         node -> {
           List<JdbcTemplate> others =
               Stream.of("second", "tenants")
@@ -313,7 +316,7 @@ class PoolsTest {
     }
   }
 
-  private static DataSource routeTo(String url) {
+  static DataSource routeTo(DataSource target) {
     var routing =
         new AbstractRoutingDataSource() {
           @Override
@@ -321,7 +324,7 @@ class PoolsTest {
             return "tenant";
           }
         };
-    routing.setTargetDataSources(Map.of("tenant", new DriverManagerDataSource(url)));
+    routing.setTargetDataSources(Map.of("tenant", target));
     return routing;
   }
 
@@ -335,6 +338,7 @@ class PoolsTest {
         node -> {
           node.job(() -> node.write("a"));
           node.assertNotes("a");
+          node.job(node::takeOver);
           assertEquals(node.holdfast, log.getAll().contains("a database could not be armed"));
         });
   }

@@ -2,6 +2,7 @@ package holdfast.boottest;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
+import com.zaxxer.hikari.HikariDataSource;
 import holdfast.boottest.Node.Database;
 import java.util.List;
 import java.util.Queue;
@@ -11,50 +12,86 @@ import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
+import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 import java.util.stream.IntStream;
+import javax.sql.DataSource;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.EnumSource;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.jdbc.core.JdbcTemplate;
 
 /** Jobs keep writing while another node takes over, and requests share their pool. */
-@Tag("full")
 class TakeoversTest {
   private static final int LOCKS = 10;
-  private static final int TAKEOVERS = Integer.getInteger("takeovers", 100);
+  private static final int TAKEOVERS = Integer.getInteger("takeovers", 200);
   private static final long PAUSE_NANOS = 5_000_000;
 
   private final AtomicInteger late = new AtomicInteger();
   private final AtomicInteger requests = new AtomicInteger();
   private final Queue<RuntimeException> failures = new ConcurrentLinkedQueue<>();
+  private boolean autoCommit;
+
+  /** How the pool lends its connections. */
+  enum Lending {
+    AUTOCOMMIT,
+    NO_AUTOCOMMIT,
+    /** A wrapper begins the transaction of every second connection. */
+    PREPARED;
+
+    DataSource create(String url) {
+      HikariDataSource pool = Node.hikari(url, LOCKS);
+      pool.setAutoCommit(this == AUTOCOMMIT);
+      var lent = new AtomicInteger();
+      Supplier<String> setUp =
+          () -> lent.incrementAndGet() % 2 == 0 ? "SELECT 1 FROM note LIMIT 1" : "";
+      return this == PREPARED ? new PreparedConnectionsTest.Preparing(pool, setUp) : pool;
+    }
+  }
 
   @ParameterizedTest
-  @EnumSource
-  void noWriteIsLateAndNoRequestFails(Database database) {
+  @CsvSource({"POSTGRES, NO_AUTOCOMMIT", "MYSQL, AUTOCOMMIT"})
+  void fewTakeoversHarmNobody(Database database, Lending lending) {
+    check(database, lending, true, LOCKS);
+  }
+
+  @Tag("full")
+  @ParameterizedTest
+  @CsvSource({
+    "POSTGRES, AUTOCOMMIT",
+    "POSTGRES, NO_AUTOCOMMIT",
+    "POSTGRES, PREPARED",
+    "MYSQL, AUTOCOMMIT",
+    "MYSQL, NO_AUTOCOMMIT",
+    "MYSQL, PREPARED"
+  })
+  void noWriteIsLateAndNoRequestFails(Database database, Lending lending) {
+    check(database, lending, false, LOCKS);
+    check(database, lending, true, TAKEOVERS);
+  }
+
+  private void check(Database database, Lending lending, boolean holdfast, int takeovers) {
     String url = database.url();
-    for (boolean holdfast : List.of(false, true)) {
-      late.set(0);
-      requests.set(0);
-      int takeovers = holdfast ? TAKEOVERS : LOCKS;
-      Node.run(
-          holdfast,
-          url,
-          () -> Node.hikari(url, LOCKS),
-          UnaryOperator.identity(),
-          successor ->
-              Node.run(
-                  holdfast,
-                  url,
-                  () -> Node.hikari(url, LOCKS),
-                  UnaryOperator.identity(),
-                  node -> run(node, successor, takeovers)));
-      System.out.printf(
-          "%s, Holdfast %s: %d takeovers, %d with a late write; %d requests, %d failed%n",
-          database, holdfast, takeovers, late.get(), requests.get(), failures.size());
-      assertEquals(List.of(), List.copyOf(failures));
-      assertEquals(holdfast ? 0 : takeovers, late.get());
-    }
+    late.set(0);
+    requests.set(0);
+    autoCommit = lending == Lending.AUTOCOMMIT;
+    Node.run(
+        holdfast,
+        url,
+        () -> lending.create(url),
+        UnaryOperator.identity(),
+        successor ->
+            Node.run(
+                holdfast,
+                url,
+                () -> lending.create(url),
+                UnaryOperator.identity(),
+                node -> run(node, successor, takeovers)));
+    System.out.printf(
+        "%s, %s, Holdfast %s: %d takeovers, %d with a late write; %d requests, %d failed%n",
+        database, lending, holdfast, takeovers, late.get(), requests.get(), failures.size());
+    assertEquals(List.of(), List.copyOf(failures));
+    assertEquals(holdfast ? 0 : takeovers, late.get());
   }
 
   private void run(Node node, Node successor, int takeovers) {
@@ -99,14 +136,15 @@ class TakeoversTest {
   }
 
   /**
-   * Even rounds write in autocommit mode. Every third job pauses, with its connection in the pool.
+   * Even rounds write in autocommit mode, if the pool has it. Every third job pauses, with its
+   * connection in the pool.
    */
   private void takeOver(Node node, Node successor, String lock, int round) {
     String run = UUID.randomUUID().toString();
     var seen = new CompletableFuture<Integer>();
     var written = new AtomicInteger();
     Runnable insert = () -> node.write(run + written.incrementAndGet());
-    Runnable write = round % 2 == 0 ? insert : () -> node.transact(insert);
+    Runnable write = autoCommit && round % 2 == 0 ? insert : () -> node.transact(insert);
     node.job(
         lock,
         () -> {

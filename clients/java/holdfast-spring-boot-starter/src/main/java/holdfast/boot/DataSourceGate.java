@@ -42,7 +42,6 @@ import org.springframework.util.function.SingletonSupplier;
 final class DataSourceGate implements Gate, TransactionExecutionListener {
   private final HoldfastProperties.Databases settings;
   private final boolean inMemory;
-  private final ListableBeanFactory beans;
   private final DataSourceFencing fencing;
   private final SingletonSupplier<Optional<FencedSource>> primary;
   private final Optional<PersistenceContexts> jpa = Jpa.contexts(dataSource -> true);
@@ -75,7 +74,6 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
       ListableBeanFactory beans) {
     this.settings = settings;
     inMemory = beans.getBeanNamesForType(TestService.class, false, false).length > 0;
-    this.beans = beans;
     Unfenced unfenced = inMemory ? Unfenced.IGNORE : isRequired() ? Unfenced.REFUSE : Unfenced.WARN;
     // Only ShedLock's jobs overrun. The client's own blocks report a loss when they end.
     boolean overruns = !legacy.contains(HoldfastProperties.Legacy.OVERRUN);
@@ -152,7 +150,7 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
 
   /**
    * Arms the main database now, because the job may read its replica first. Others follow at their
-   * first use, unless an earlier holder may still be writing to them.
+   * first use, unless the previous holder has lost the lock.
    */
   @Override
   public void arm(Grant grant) throws InterruptedException {
@@ -161,9 +159,7 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
       return;
     }
     if (!inMemory) {
-      // Without eager initialization, Spring would look at every bean definition for each job.
-      var all = beans.getBeansOfType(DataSource.class, false, /* allowEagerInit= */ true);
-      Takeovers.armAll(grant, all.values(), fencing);
+      Takeovers.armAll(grant, fencing);
     }
     if (TransactionSynchronizationManager.isActualTransactionActive()) {
       if (jpa.isPresent()) {

@@ -1,7 +1,6 @@
 package holdfast.internal.session;
 
 import holdfast.internal.Clock;
-import holdfast.internal.Outcome;
 import holdfast.internal.rpc.Json;
 import holdfast.internal.rpc.Method;
 import holdfast.internal.rpc.RpcException;
@@ -31,11 +30,14 @@ public final class GrantHistory {
                     .anyMatch(other -> other.number("tokenNumber") > hold.tokenNumber));
   }
 
-  /** Returns whether the previous holder is known to have finished while it had the lock. */
-  public boolean followsRelease() {
+  /**
+   * Returns whether the previous holder is known to have lost the lock. A client that gives up a
+   * grant at its time limit reports that as a failure.
+   */
+  public boolean followsLoss() {
     return inspect()
         .flatMap(inspection -> endings(inspection).findFirst())
-        .filter(latest -> latest.text("cause").equals("released") && !latest.flag("failed"))
+        .filter(latest -> !latest.text("cause").equals("released") || latest.flag("failed"))
         .isPresent();
   }
 
@@ -49,21 +51,19 @@ public final class GrantHistory {
       return Optional.empty();
     }
     String request = "{\"lock\":" + Json.quote(hold.want.name()) + "}";
-    Outcome<Json> answer = new Outcome<>();
-    hold.session.workers.runShort(
-        () -> {
-          try {
-            answer.set(client.search(Method.INSPECT_LOCK, request, answer::isSet));
-          } catch (RpcException e) {
-            answer.set(Json.EMPTY);
-          }
-        });
-    Json inspection = answer.awaitUninterruptibly(client.settings.patience());
-    answer.set(Json.EMPTY);
-    if (inspection == null || !inspection.has("lock")) {
+    long deadline = Clock.now() + client.settings.patience();
+    // The caller's thread asks, or many jobs that start together would each need another thread.
+    boolean interrupted = Thread.interrupted();
+    try {
+      Json inspection = client.search(Method.INSPECT_LOCK, request, () -> Clock.now() > deadline);
+      return Optional.of(inspection).filter(answer -> answer.has("lock"));
+    } catch (RpcException e) {
       retryAt = Clock.now() + PAUSES_AFTER_FAILURE * client.settings.patience();
       return Optional.empty();
+    } finally {
+      if (interrupted) {
+        Thread.currentThread().interrupt();
+      }
     }
-    return Optional.of(inspection);
   }
 }

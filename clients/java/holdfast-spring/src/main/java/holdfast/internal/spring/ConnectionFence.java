@@ -38,6 +38,7 @@ final class ConnectionFence implements SelfFencing {
   private boolean stopped;
   private boolean fenced;
   private boolean lost;
+  private boolean leavesOnReturn;
 
   // The state of the current transaction.
   private boolean begun;
@@ -51,27 +52,73 @@ final class ConnectionFence implements SelfFencing {
     fencing = source.fencing;
   }
 
-  /** Leaves the tokens of earlier borrowers. Returns false if a successor has ended the session. */
+  /** Leaves the tokens of earlier borrowers. Returns false if the session has ended. */
   boolean claim() throws SQLException {
-    if (claimed) {
-      return true;
-    }
-    claimed = true;
-    stopped = connection.isWrapperFor(SelfFencing.class); // the one next to the pool does the work
-    driver = stopped ? null : PooledConnections.driverOf(connection).orElse(null);
-    joined = driver == null ? null : JoinedConnection.claim(driver, this);
+    findDriver();
     if (joined != null) {
-      List<Binding> bindings = fencing.bindings();
-      joined.keepOnly(bindings::contains);
+      joined.keepOnlyOrClose(fencing.bindings()::contains);
     }
     // The thread may have left its lock to expire, and want only to read.
     boolean inDoubt = joined != null && !joinedGrants().stream().allMatch(Grant::isHeld);
     return driver == null || (inDoubt ? driver.isValid(PING_SECONDS) : !driver.isClosed());
   }
 
+  /** Returns whether leaving a token may have committed what a wrapper has sent since that time. */
+  boolean hasLeftSince(long time) {
+    return joined != null && joined.hasLeftSince(time);
+  }
+
+  /**
+   * Ends the transaction that a claimed connection came with, if it is in the way of arming or may
+   * have a snapshot from before the lock. Returns whether it did.
+   */
+  boolean endSetUp() throws SQLException {
+    if (driver == null || driver.getAutoCommit() || fencing.bindings().isEmpty()) {
+      return false;
+    }
+    Dialect dialect = source.dialect(connection);
+    // On MySQL, the question takes a statement, and makes the next transaction writable.
+    if (dialect instanceof MySqlDialect && (!joinedGrants().isEmpty() || connection.isReadOnly())) {
+      return false;
+    }
+    if (!source.hasGateFor(connection) || !dialect.isInTransaction(connection)) {
+      return false;
+    }
+    try {
+      for (Binding binding : fencing.bindings()) {
+        source.arm(
+            connection, source.isReadOnly(connection), binding.grant(), /* inTransaction= */ false);
+      }
+    } catch (HoldfastException e) {
+      throw refusal(e);
+    }
+    if (connection.getTransactionIsolation() > Connection.TRANSACTION_READ_COMMITTED) {
+      connection.commit();
+    }
+    return !dialect.isInTransaction(connection);
+  }
+
+  /** A lazy connection is claimed at its first use, when it can no longer be replaced. */
+  private void claimIfLazy() throws SQLException {
+    if (!claimed) {
+      findDriver();
+      leavesOnReturn = true;
+    }
+  }
+
+  private void findDriver() throws SQLException {
+    claimed = true;
+    stopped = connection.isWrapperFor(SelfFencing.class); // the one next to the pool does the work
+    driver = stopped ? null : PooledConnections.driverOf(connection).orElse(null);
+    joined = driver == null ? null : JoinedConnections.find(driver);
+    if (joined != null) {
+      joined.claim(this);
+    }
+  }
+
   @Override
   public void stopFencing() throws SQLException {
-    claim();
+    claimIfLazy();
     stopped = carrier == null;
     if (connection.isWrapperFor(SelfFencing.class)) {
       connection.unwrap(SelfFencing.class).stopFencing();
@@ -83,14 +130,15 @@ final class ConnectionFence implements SelfFencing {
   /** Runs a statement, or without one a call that may begin the transaction or lead to writes. */
   @Nullable Object execute(@Nullable Statement statement, String sql, JdbcCall call)
       throws SQLException {
-    claim();
+    claimIfLazy();
     if (isIdle()) {
       begun = true;
       return call.run();
     }
     fenced = true;
-    boolean autoCommit = !lost && connection.getAutoCommit();
+    boolean autoCommit = isAutoCommit();
     try {
+      setRunning(true);
       List<Token> tokens = join(begun && !autoCommit, sql);
       if (tokens.isEmpty()) {
         return call.run();
@@ -107,6 +155,7 @@ final class ConnectionFence implements SelfFencing {
       }
       throw refusal(e);
     } finally {
+      setRunning(false);
       if (autoCommit) {
         forgetTransaction();
       }
@@ -115,11 +164,12 @@ final class ConnectionFence implements SelfFencing {
   }
 
   @Nullable Object commit(JdbcCall call) throws SQLException {
-    if (!begun || isIdle() || (!lost && connection.getAutoCommit())) {
+    if (!begun || isIdle() || isAutoCommit()) {
       forgetTransaction();
       return explaining(call);
     }
     try {
+      setRunning(true);
       List<Token> tokens = join(/* inTransaction= */ true, /* sql= */ null);
       // Spring Batch commits with the locks suspended, and an open transaction stays fenced.
       joinedGrants().forEach(each -> fencing.policy.check(each, /* gated= */ true));
@@ -134,6 +184,7 @@ final class ConnectionFence implements SelfFencing {
       }
       throw error;
     } finally {
+      setRunning(false);
       forgetTransaction();
     }
   }
@@ -165,10 +216,32 @@ final class ConnectionFence implements SelfFencing {
     joined = null;
     forgetTransaction();
     try {
+      if (returned != null && (leavesOnReturn || source.leavesOnReturn)) {
+        returned.leaveIfHarmless();
+        if (returned.isClosed()) {
+          PooledConnections.discard(connection);
+          return null;
+        }
+      }
       return call.run();
     } finally {
       if (returned != null) {
-        returned.tidy(this);
+        returned.release(this);
+      }
+    }
+  }
+
+  /** Returns a connection that the application has not seen. Its pool drops it if it is closed. */
+  void discard() throws SQLException {
+    try {
+      if (driver == null || !driver.isValid(PING_SECONDS)) {
+        PooledConnections.discard(connection);
+      } else {
+        connection.close();
+      }
+    } finally {
+      if (joined != null) {
+        joined.release(this);
       }
     }
   }
@@ -179,6 +252,16 @@ final class ConnectionFence implements SelfFencing {
       return call.run();
     } catch (SQLException e) {
       throw explain(e, /* committing= */ false);
+    }
+  }
+
+  private boolean isAutoCommit() throws SQLException {
+    return !lost && Boolean.TRUE.equals(explaining(connection::getAutoCommit));
+  }
+
+  private void setRunning(boolean running) {
+    if (joined != null) {
+      joined.setRunning(running);
     }
   }
 
@@ -226,39 +309,54 @@ final class ConnectionFence implements SelfFencing {
           live
               && !inTransaction
               && binding.role() != Grants.INHERITED
-              && tryJoin(binding, location);
+              && sql != null
+              && tryJoin(binding, location, sql);
     }
     Abilities gate = source.visits(grant).abilities().getOrDefault(location, Abilities.UNKNOWN);
     if (member && !gate.guarded() && (!gate.limitsIdleTime() || connection.getAutoCommit())) {
       return Optional.empty();
     }
     if (live && !fencing.policy.equals(LossPolicy.STRICT)) {
-      String reason =
-          binding.role() == Grants.INHERITED
-              ? "in tasks that inherit a lock"
-              : inTransaction && gate.joins() && !member
-                  ? "when a lock is taken inside a transaction"
-                  : "behind a pooler, with an idle limit or an older gate, or after a refused join";
+      String reason = reasonToCarry(binding, gate, member);
       fencing.log(INFO, "falling back to carrying the token in each transaction " + reason);
     }
     return Optional.of(new Token(binding, member, gate.guarded()));
   }
 
-  private boolean tryJoin(Binding binding, String location) throws SQLException {
+  private static String reasonToCarry(Binding binding, Abilities gate, boolean member) {
+    if (binding.role() == Grants.INHERITED) {
+      return "in tasks that inherit a lock";
+    }
+    if (member || !gate.joins()) {
+      return "behind a pooler, with an idle limit or an older gate, or after a refused join";
+    }
+    return gate.endable()
+        ? "when a lock is taken inside a transaction, or a data source begins one"
+        : "because other roles may lack pg_signal_backend or pg_read_all_stats";
+  }
+
+  private boolean tryJoin(Binding binding, String location, String sql) throws SQLException {
     Dialect dialect = source.dialect(connection);
     Connection own = driver;
     Map<String, Abilities> known = source.visits(binding.grant()).abilities();
-    if (!known.containsKey(location)) {
-      JoinedConnection.withAutoCommit(
-          connection,
-          () -> known.put(location, own == null ? Abilities.CARRY_ONLY : dialect.inspect(own)));
-    }
-    if (own == null
-        || !known.getOrDefault(location, Abilities.UNKNOWN).joins()
-        || (own.getAutoCommit() && dialect.isInTransaction(own))) {
+    if (own == null) {
+      known.putIfAbsent(location, Abilities.CARRY_ONLY);
       return false;
     }
-    joined = joined == null ? new JoinedConnection(own, dialect, this) : joined;
+    // Joining commits, which would undo a data source's SET LOCAL.
+    if (!known.getOrDefault(location, Abilities.UNKNOWN).joins() || dialect.isInTransaction(own)) {
+      return false;
+    }
+    if (!known.containsKey(location)) {
+      JoinedConnection.withAutoCommit(own, () -> known.put(location, dialect.inspect(own)));
+    }
+    Abilities gate = known.getOrDefault(location, Abilities.UNKNOWN);
+    // A session that a successor cannot end joins only for work that cannot carry the token.
+    if (!gate.joins() || (!gate.endable() && PostgresStatements.canCarry(own, sql))) {
+      return false;
+    }
+    leavesOnReturn |= !gate.endable();
+    joined = joined == null ? new JoinedConnection(own, source, dialect, this) : joined;
     try {
       joined.join(binding, location);
       return true;
@@ -320,7 +418,7 @@ final class ConnectionFence implements SelfFencing {
     // MySQL's drivers do not yet know that a killed statement's connection is gone.
     return lost
         || connection.isClosed()
-        || String.valueOf(error.getSQLState()).matches("08S01|08000|08006|57P01")
+        || String.valueOf(error.getSQLState()).matches("08S01|08000|08003|08006|57P01")
         || ("70100".equals(error.getSQLState()) && !connection.isValid(PING_SECONDS));
   }
 

@@ -109,7 +109,8 @@ final class ConnectionProxy implements InvocationHandler {
 
   private Statement wrapStatement(Object connection, @Nullable Object created, String prepared) {
     Statement statement = (Statement) requireNonNull(created);
-    String[] batch = {prepared}; // a plain statement's batch counts as a script that begins so
+    // A plain statement's batch counts as a script. Later row statements change nothing about it.
+    StringBuilder batch = new StringBuilder(0);
     return Proxies.of(
         Statement.class,
         statement,
@@ -117,12 +118,15 @@ final class ConnectionProxy implements InvocationHandler {
           String name = method.getName();
           JdbcCall call = () -> Proxies.forward(statement, method, arguments);
           String given = arguments.length > 0 && arguments[0] instanceof String text ? text : null;
-          if (name.equals("addBatch") && given != null && batch[0].isEmpty()) {
-            batch[0] = given + "; ...";
+          if (name.equals("addBatch")
+              && given != null
+              && (batch.isEmpty() || !FirstWord.of(given).isRowStatement())) {
+            batch.append(given).append("\n; ...;");
           }
-          String sql = given == null ? batch[0] : given;
-          if (name.endsWith("Batch") && !name.equals("addBatch")) {
-            batch[0] = prepared;
+          String sql = given == null ? prepared : given;
+          if (name.endsWith("Batch") && !name.equals("addBatch") && !batch.isEmpty()) {
+            sql = batch.toString();
+            batch.setLength(0);
           }
           return name.equals("getConnection")
               ? connection

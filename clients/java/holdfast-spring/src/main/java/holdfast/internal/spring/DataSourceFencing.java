@@ -34,6 +34,8 @@ public final class DataSourceFencing {
   final Unfenced unfenced;
   final LossPolicy policy;
   final Set<FencedSource> unfencedSources = ConcurrentHashMap.newKeySet();
+  final Set<FencedSource> sources =
+      Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
 
   // What each grant has learned about the databases that it has used.
   final Map<Grant, FencedSource.Visits> visits = Collections.synchronizedMap(new WeakHashMap<>());
@@ -103,6 +105,11 @@ public final class DataSourceFencing {
   /** Returns the record of refused work. */
   public Refusals refusals() {
     return refusals;
+  }
+
+  /** Returns the data sources that have been wrapped so far, without their proxies. */
+  public List<DataSource> dataSources() {
+    return List.copyOf(sources).stream().map(source -> source.dataSource).toList();
   }
 
   /** Returns the data sources in which a job could not arm a gate. */

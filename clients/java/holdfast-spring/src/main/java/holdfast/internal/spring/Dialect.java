@@ -16,10 +16,11 @@ public interface Dialect {
    * @param joins whether connections can join
    * @param guarded whether a table may refuse a transaction that does not carry the token
    * @param limitsIdleTime whether transactions need a limit that only carrying sets
+   * @param endable false if a successor is likely to lack the right to end a joined session
    */
-  record Abilities(boolean joins, boolean guarded, boolean limitsIdleTime) {
-    static final Abilities CARRY_ONLY = new Abilities(false, true, false);
-    static final Abilities UNKNOWN = new Abilities(true, false, false);
+  record Abilities(boolean joins, boolean guarded, boolean limitsIdleTime, boolean endable) {
+    static final Abilities CARRY_ONLY = new Abilities(false, true, false, true);
+    static final Abilities UNKNOWN = new Abilities(true, false, false, true);
   }
 
   /** Returns whether this dialect is for the database with this JDBC product name. */

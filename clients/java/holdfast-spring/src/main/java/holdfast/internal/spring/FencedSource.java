@@ -7,8 +7,8 @@ import holdfast.HoldfastException;
 import holdfast.LockLostException;
 import holdfast.RefusedException;
 import holdfast.internal.Checks;
+import holdfast.internal.Clock;
 import holdfast.internal.CurrentGrants;
-import holdfast.internal.PooledConnections;
 import holdfast.internal.spring.Dialect.Abilities;
 import holdfast.jdbc.SqlFunction;
 import holdfast.jdbc.TransactionFence;
@@ -25,14 +25,23 @@ import org.jspecify.annotations.Nullable;
 
 /** Wraps one data source, and arms each of its databases before a grant's first statement there. */
 public final class FencedSource {
-  private static final int MAX_DEAD_CONNECTIONS = 1000;
+  private static final int MAX_ATTEMPTS = 1000;
 
   final DataSourceFencing fencing;
-  private final DataSource dataSource;
+
+  /** Set once a connection was found in a transaction that the pool or a wrapper had begun. */
+  volatile boolean leavesOnReturn;
+
+  final DataSource dataSource;
   private final List<Dialect> candidates;
 
-  /** Whether each database is armed, and what its gate can do, by {@link Dialect#locate}. */
-  record Visits(Map<String, Boolean> armed, Map<String, Abilities> abilities) {}
+  /**
+   * What a grant has learned about each database, by {@link Dialect#locate}.
+   *
+   * @param roles the role of each login before the job has selected another
+   */
+  record Visits(
+      Map<String, Boolean> armed, Map<String, Abilities> abilities, Map<String, String> roles) {}
 
   /** Creates the wrapper. It makes no connection. */
   public FencedSource(DataSourceFencing fencing, DataSource dataSource) {
@@ -43,6 +52,7 @@ public final class FencedSource {
 
   /** Returns a proxy that has the data source's class if that can be kept. */
   public DataSource proxy() {
+    fencing.sources.add(this);
     return (DataSource) Proxies.advise(dataSource, this::intercept);
   }
 
@@ -60,8 +70,10 @@ public final class FencedSource {
 
   /** Wraps the call's result if it is a connection. It skips those that a successor has ended. */
   private @Nullable Object borrow(Class<?> type, JdbcCall call) throws SQLException {
-    for (int dead = 0; ; dead++) {
-      Object result = call.run();
+    boolean setUpEnded = false;
+    for (int attempt = 1; ; attempt++) {
+      long start = Clock.now();
+      Object result = callPastClosedConnections(call);
       if (!(result instanceof Connection connection)) {
         return result;
       }
@@ -69,18 +81,43 @@ public final class FencedSource {
       try {
         boolean lazy =
             connection.isWrapperFor(org.springframework.jdbc.datasource.ConnectionProxy.class);
-        if (lazy || fence.claim() || dead == MAX_DEAD_CONNECTIONS) {
+        if (lazy || attempt == MAX_ATTEMPTS) {
           return ConnectionProxy.wrap(type, connection, fence);
+        }
+        // After a commit, the data source must prepare a connection again, as with SET LOCAL.
+        if (fence.claim() && !fence.hasLeftSince(start)) {
+          if (setUpEnded || !fence.endSetUp()) {
+            return ConnectionProxy.wrap(type, connection, fence);
+          }
+          setUpEnded = true;
         }
       } catch (SQLException e) {
         // A pool does not see the failure of a driver's own object, and lends its connection again.
-        if (dead == MAX_DEAD_CONNECTIONS || !String.valueOf(e.getSQLState()).startsWith("08")) {
-          PooledConnections.discard(connection);
+        if (attempt == MAX_ATTEMPTS || !isDisconnection(e)) {
+          fence.discard();
           throw e;
         }
       }
-      PooledConnections.discard(connection);
+      fence.discard();
     }
+  }
+
+  /** A wrapper's own statement fails on a joined connection that was ended in its pool. */
+  private @Nullable Object callPastClosedConnections(JdbcCall call) throws SQLException {
+    for (int failures = 1; ; failures++) {
+      try {
+        return call.run();
+      } catch (SQLException e) {
+        if (!isDisconnection(e) || failures > JoinedConnections.countClosed(this)) {
+          throw e;
+        }
+      }
+    }
+  }
+
+  private static boolean isDisconnection(SQLException error) {
+    return !(error.getCause() instanceof HoldfastException)
+        && String.valueOf(error.getSQLState()).matches("08...|57P01|70100");
   }
 
   /** Runs the gate's own statements on a connection that has left all tokens. */
@@ -145,8 +182,7 @@ public final class FencedSource {
       for (Grant grant : grants) {
         Dialect dialect = dialect(connection);
         if (dialect.findObstacle(connection, grant, /* begun= */ false).isEmpty()) {
-          Optional.ofNullable(dialect.carry(connection, null, fencing.policy.view(grant), 0))
-              .ifPresent(TransactionFence::close);
+          Optional.ofNullable(carry(connection, null, grant, 0)).ifPresent(TransactionFence::close);
         }
       }
     } finally {
@@ -155,6 +191,44 @@ public final class FencedSource {
         connection.setAutoCommit(autoCommit);
       }
     }
+  }
+
+  /** Notes the PostgreSQL role before the job selects one that may lack the rights to the gate. */
+  void saveRole(Connection connection, Grant grant) throws SQLException {
+    visits(grant).roles().putIfAbsent(loginOf(connection), PostgresDialect.role(connection));
+  }
+
+  /** Like {@link Dialect#carry}, under the saved role if there is one. */
+  @Nullable TransactionFence carry(
+      Connection connection, @Nullable TransactionFence fence, Grant grant, int position)
+      throws SQLException {
+    Grant view = fencing.policy.view(grant);
+    String saved = savedRole(connection, grant);
+    if (saved == null) {
+      return dialect(connection).carry(connection, fence, view, position);
+    }
+    String selected = PostgresDialect.role(connection);
+    PostgresDialect.setLocalRole(connection, saved);
+    TransactionFence result = dialect(connection).carry(connection, fence, view, position);
+    PostgresDialect.setLocalRole(connection, selected);
+    return result;
+  }
+
+  /** Returns to the saved role for the commit, if the job's own could not check the token. */
+  void restoreRole(Connection connection, Grant grant) throws SQLException {
+    String saved = savedRole(connection, grant);
+    if (saved != null && dialect(connection).missingRights(connection).isPresent()) {
+      PostgresDialect.setLocalRole(connection, saved);
+    }
+  }
+
+  private @Nullable String savedRole(Connection connection, Grant grant) throws SQLException {
+    Map<String, String> roles = visits(grant).roles();
+    return roles.isEmpty() ? null : roles.get(loginOf(connection));
+  }
+
+  private String loginOf(Connection connection) throws SQLException {
+    return dialect(connection).locate(connection) + " " + connection.getMetaData().getUserName();
   }
 
   /** Arms the connection's database once, and returns whether it can check the grant. */
@@ -206,7 +280,10 @@ public final class FencedSource {
 
   Visits visits(Grant grant) {
     return fencing.visits.computeIfAbsent(
-        grant, unused -> new Visits(new ConcurrentHashMap<>(), new ConcurrentHashMap<>()));
+        grant,
+        unused ->
+            new Visits(
+                new ConcurrentHashMap<>(), new ConcurrentHashMap<>(), new ConcurrentHashMap<>()));
   }
 
   /** Returns the connection's dialect. The first one stands in for a database without a gate. */
@@ -225,7 +302,7 @@ public final class FencedSource {
     return hasGateFor(connection) && dialect(connection).isReadOnly(connection);
   }
 
-  private boolean hasGateFor(Connection connection) throws SQLException {
+  boolean hasGateFor(Connection connection) throws SQLException {
     return dialect(connection).supports(connection.getMetaData().getDatabaseProductName());
   }
 }

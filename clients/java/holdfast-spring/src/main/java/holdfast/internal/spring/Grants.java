@@ -54,6 +54,11 @@ public final class Grants {
     return grant instanceof DefaultGrant own ? own.history().hasSuccessor() : Optional.empty();
   }
 
+  /** Returns whether the grant is lost, and the service has granted its lock again. */
+  static boolean isReplaced(Grant grant) {
+    return loss(grant).isPresent() && hasSuccessor(grant).orElse(false);
+  }
+
   static boolean hasFinished(Grant grant) {
     return isReleased(grant) || FINISHED_LATE.contains(grant);
   }

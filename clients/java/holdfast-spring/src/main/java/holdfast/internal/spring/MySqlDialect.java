@@ -106,7 +106,9 @@ public record MySqlDialect(MySqlGate gate, boolean mayJoin) implements Dialect {
     try (PreparedStatement query = driver.prepareStatement(JOIN_REVISION)) {
       query.setLong(1, PooledConnections.mySqlLoginId(driver));
       ResultSet row = query.executeQuery();
-      return row.next() ? new Abilities(true, row.getInt(1) < 3, false) : Abilities.CARRY_ONLY;
+      return row.next()
+          ? new Abilities(true, row.getInt(1) < 3, false, true)
+          : Abilities.CARRY_ONLY;
     }
   }
 
@@ -142,7 +144,7 @@ public record MySqlDialect(MySqlGate gate, boolean mayJoin) implements Dialect {
   @Override
   public Optional<String> findObstacle(Connection connection, Grant grant, boolean begun)
       throws SQLException {
-    if (errorOf(connection, OPEN_GATE) == TABLE_NOT_LOCKED) {
+    if (hasLockedTables(connection)) {
       return Optional.of("LOCK TABLES keeps the transaction from carrying its token");
     }
     boolean behind = begun && gate.isBehind(connection, grant);
@@ -170,6 +172,10 @@ public record MySqlDialect(MySqlGate gate, boolean mayJoin) implements Dialect {
         DENIED.contains(errorOf(connection, OPEN_GATE))
             || DENIED.contains(errorOf(connection, "CALL holdfast_arm(NULL, 'probe')"));
     return denied ? Optional.of("SELECT, INSERT, UPDATE, DELETE and EXECUTE") : Optional.empty();
+  }
+
+  static boolean hasLockedTables(Connection connection) {
+    return errorOf(connection, OPEN_GATE) == TABLE_NOT_LOCKED;
   }
 
   private static int errorOf(Connection connection, String sql) {

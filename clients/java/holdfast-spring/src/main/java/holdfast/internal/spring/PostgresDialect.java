@@ -1,5 +1,7 @@
 package holdfast.internal.spring;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import holdfast.DeniedException;
 import holdfast.Grant;
 import holdfast.InvalidException;
@@ -7,6 +9,8 @@ import holdfast.UnavailableException;
 import holdfast.internal.PostgresDriver;
 import holdfast.jdbc.JdbcGate;
 import holdfast.jdbc.PostgresGate;
+import java.io.IOException;
+import java.io.UncheckedIOException;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
@@ -16,6 +20,7 @@ import java.time.Duration;
 import java.util.Optional;
 import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
+import org.springframework.core.io.ClassPathResource;
 
 /** Fences with the PostgreSQL gate. */
 public class PostgresDialect implements Dialect {
@@ -23,13 +28,7 @@ public class PostgresDialect implements Dialect {
   private static final String READ_ONLY = "25006";
   private static final int MAX_TOKENS_WITHOUT_LIMIT = 32;
 
-  // Guards accept joined connections in a gate that has holdfast_join_token.
-  private static final String ABILITIES =
-      """
-      SELECT joins, CASE WHEN joins AND to_regproc('"%1$s".holdfast_join_token') IS NOT NULL THEN false
-        ELSE EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgname = 'holdfast_guard') END
-      FROM (SELECT pg_backend_pid() = ?::int AND NOT pg_is_in_recovery()
-        AND to_regproc('"%1$s".holdfast_join') IS NOT NULL) AS gate (joins)""";
+  private static final String ABILITIES = read("abilities.sql");
 
   private static final String IS_DENIED =
       """
@@ -43,6 +42,7 @@ public class PostgresDialect implements Dialect {
 
   private final Function<Grant, PostgresGate> gates;
   private final @Nullable String schema;
+  private final String abilities;
   private final boolean limitsIdleTime;
 
   /** Creates the dialect. Connections join only if it has the schema, which needs no escaping. */
@@ -50,6 +50,7 @@ public class PostgresDialect implements Dialect {
       Function<Grant, PostgresGate> gates, @Nullable String schema, boolean limitsIdleTime) {
     this.gates = gates;
     this.schema = schema;
+    abilities = ABILITIES.replace("\"holdfast\"", "\"" + schema + "\"");
     this.limitsIdleTime = limitsIdleTime;
   }
 
@@ -109,11 +110,11 @@ public class PostgresDialect implements Dialect {
     if (schema == null) {
       return Abilities.CARRY_ONLY;
     }
-    try (PreparedStatement query = driver.prepareStatement(ABILITIES.formatted(schema))) {
+    try (PreparedStatement query = driver.prepareStatement(abilities)) {
       query.setString(1, PostgresDriver.loginProcess(driver));
       ResultSet row = query.executeQuery();
       row.next();
-      return new Abilities(row.getBoolean(1), row.getBoolean(2), limitsIdleTime);
+      return new Abilities(row.getBoolean(1), row.getBoolean(2), limitsIdleTime, row.getBoolean(3));
     }
   }
 
@@ -162,6 +163,31 @@ public class PostgresDialect implements Dialect {
         return false;
       }
       throw e;
+    }
+  }
+
+  /** Unlike a query, SHOW leaves the isolation level open. */
+  static String role(Connection connection) throws SQLException {
+    try (Statement query = connection.createStatement();
+        ResultSet row = query.executeQuery("SHOW role")) {
+      row.next();
+      return row.getString(1);
+    }
+  }
+
+  static void setLocalRole(Connection connection, String role) throws SQLException {
+    try (PreparedStatement query =
+        connection.prepareStatement("SELECT set_config('role', ?, true)")) {
+      query.setString(1, role);
+      query.execute();
+    }
+  }
+
+  private static String read(String resource) {
+    try {
+      return new ClassPathResource(resource, PostgresDialect.class).getContentAsString(UTF_8);
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
     }
   }
 

@@ -14,13 +14,16 @@ import java.sql.Statement;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
-import java.util.Set;
 import org.jspecify.annotations.Nullable;
 
 /** The fallback for tokens that a connection cannot join: one transaction carries them. */
 final class TokenCarrier {
-  // PostgreSQL's errors for a statement that must not run in a transaction.
-  private static final Set<String> NEEDS_AUTOCOMMIT = Set.of("25001", "2D000");
+  // PostgreSQL's errors for a statement that must not run in a transaction, and for a commit in
+  // one.
+  private static final String NEEDS_AUTOCOMMIT = "25001";
+  private static final String CANNOT_COMMIT = "2D000";
+
+  private static final String SELF_COMMITTING = "a statement that may commit by itself";
 
   private static final String TO_JOIN =
       "that needs a direct connection, a current gate (holdfast gate sql install), and the job's thread or Fencing.taskDecorator()";
@@ -61,7 +64,7 @@ final class TokenCarrier {
       @Nullable Statement statement, String sql, List<Token> tokens, JdbcCall call)
       throws SQLException {
     FirstWord word = FirstWord.of(sql);
-    if (word == FirstWord.SETTING || dialect.isInTransaction(connection)) {
+    if (prepareIfSetting(word, sql, tokens) || dialect.isInTransaction(connection)) {
       return call.run();
     }
     boolean mayRead = mySql && (word == FirstWord.QUERY || word == FirstWord.WITH);
@@ -72,14 +75,19 @@ final class TokenCarrier {
         return rows.get();
       }
     }
-    if (statement != null && !streams && fitsInTransaction(word, tokens)) {
+    if (statement != null && !streams && fitsInTransaction(word, sql, tokens)) {
       try {
         return executeAndCommit(statement, sql, tokens, call);
       } catch (SQLException e) {
-        // The rollback has undone all of it. A batch cannot be sent again.
-        if (mySql
+        boolean refused = !mySql && NEEDS_AUTOCOMMIT.equals(e.getSQLState());
+        if ((refused || (!mySql && CANNOT_COMMIT.equals(e.getSQLState()))) && mustCarry(tokens)) {
+          source.fencing.reportUnfenced(SELF_COMMITTING, TO_JOIN);
+        }
+        // Only a statement that the server has refused before it began may be sent again.
+        if (!refused
+            || word != FirstWord.OTHER
             || e instanceof BatchUpdateException
-            || !NEEDS_AUTOCOMMIT.contains(String.valueOf(e.getSQLState()))) {
+            || PostgresStatements.isScript(sql)) {
           throw e;
         }
       }
@@ -92,7 +100,7 @@ final class TokenCarrier {
         source.fencing.warn(
             "cannot fence streamed queries and the driver's own objects: " + TO_JOIN);
       } else {
-        source.fencing.reportUnfenced("a statement that may commit by itself", TO_JOIN);
+        source.fencing.reportUnfenced(SELF_COMMITTING, TO_JOIN);
       }
     }
     return call.run();
@@ -102,13 +110,15 @@ final class TokenCarrier {
       @Nullable Statement statement, String sql, List<Token> tokens, JdbcCall call)
       throws SQLException {
     FirstWord word = FirstWord.of(sql);
-    if (word == FirstWord.SETTING) {
+    if (prepareIfSetting(word, sql, tokens)) {
       mayHaveEnded |= fence != null; // it may be a rollback
       return runAndNoticeEnd(call);
     }
     boolean mayCommit = !word.isRowStatement() || sql.contains(";");
+    // PostgreSQL lets no procedure commit its caller's transaction.
+    boolean confined = !mySql && word == FirstWord.PROCEDURE && !PostgresStatements.isScript(sql);
     for (Token token : tokens) {
-      if (mayCommit && statement != null && !token.joined()) {
+      if (mayCommit && !confined && statement != null && !token.joined()) {
         checkBeforeUnseenCommit(
             token.grant(), word != FirstWord.TRANSACTION && (mySql || sql.contains(";")));
       }
@@ -124,6 +134,21 @@ final class TokenCarrier {
     begun = true;
     mayHaveEnded |= mayCommit;
     return runAndNoticeEnd(call);
+  }
+
+  /**
+   * Returns whether the SQL needs no token. Carrying is a query, which fixes the isolation level.
+   */
+  private boolean prepareIfSetting(FirstWord word, String sql, List<Token> tokens)
+      throws SQLException {
+    // Scripts of settings and changes of the role have the first word of a query.
+    if (mySql || word != FirstWord.QUERY || !PostgresStatements.onlySets(sql)) {
+      return word == FirstWord.SETTING;
+    }
+    for (Token token : tokens) {
+      source.saveRole(connection, token.grant());
+    }
+    return true;
   }
 
   private @Nullable Object runAndNoticeEnd(JdbcCall call) throws SQLException {
@@ -149,6 +174,7 @@ final class TokenCarrier {
     if (open == null) {
       return call.run();
     }
+    source.restoreRole(connection, wanted.get(0).grant());
     try {
       if (alone && !mayHaveEnded) {
         open.beforeCommitOfOneWrite();
@@ -192,14 +218,35 @@ final class TokenCarrier {
     }
   }
 
-  private boolean fitsInTransaction(FirstWord word, List<Token> tokens) {
-    return switch (word) {
-      // One that commits would run twice up to that point, so this needs a reason.
-      case PROCEDURE ->
-          source.fencing.unfenced == Unfenced.REFUSE || tokens.stream().anyMatch(Token::guarded);
-      case OTHER -> !mySql;
-      default -> word.isRowStatement();
-    };
+  private boolean fitsInTransaction(FirstWord word, String sql, List<Token> tokens)
+      throws SQLException {
+    if (word == FirstWord.TRANSACTION) {
+      return false;
+    }
+    if (word.isRowStatement() && (mySql || !sql.contains(";"))) {
+      return true;
+    }
+    if (mySql) {
+      return word == FirstWord.PROCEDURE
+          && (mustCarry(tokens)
+              || tokens.stream().anyMatch(Token::guarded)
+              || !MySqlProcedures.needAutoCommit(connection, sql));
+    }
+    // A COMMIT in a procedure's text may never be reached, so it is no reason to refuse the call.
+    return mustCarry(tokens) || !PostgresStatements.needAutoCommit(connection, sql);
+  }
+
+  /** Returns whether a statement must fail rather than run without a transaction. */
+  private boolean mustCarry(List<Token> tokens) {
+    return source.fencing.unfenced == Unfenced.REFUSE && !tokens.stream().allMatch(Token::joined);
+  }
+
+  /** Lets each statement of a MySQL procedure see other writers, as in autocommit mode. */
+  private void avoidSnapshot() throws SQLException {
+    if (!MySqlSession.isAnyOn(
+        connection, "@@binlog_format = 'STATEMENT'")) { // it would refuse writes
+      MySqlSession.execute(connection, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED");
+    }
   }
 
   /** Carrying is a write on MySQL. Returns nothing if the query needs it, because it writes too. */
@@ -224,6 +271,9 @@ final class TokenCarrier {
     connection.setAutoCommit(false);
     alone = true;
     try {
+      if (mySql && FirstWord.of(sql) == FirstWord.PROCEDURE) {
+        avoidSnapshot();
+      }
       Object result;
       try {
         // A query carries only if it has written, so that a stale job can read.
@@ -261,7 +311,7 @@ final class TokenCarrier {
     }
     Optional<String> obstacle = dialect.findObstacle(connection, grant, begun);
     if (obstacle.isEmpty()) {
-      fence = dialect.carry(connection, fence, source.fencing.policy.view(grant), carried.size());
+      fence = source.carry(connection, fence, grant, carried.size());
     } else if (!token.joined()) {
       source.fencing.reportUnfenced("database " + connection.getCatalog(), obstacle.get());
     }

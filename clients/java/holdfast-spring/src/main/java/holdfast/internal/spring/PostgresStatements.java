@@ -1,0 +1,155 @@
+package holdfast.internal.spring;
+
+import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.util.ArrayList;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+import java.util.stream.Stream;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * Tells whether PostgreSQL statements fit in a transaction, before they are sent. Trying a
+ * procedure in one and repeating it outside would repeat the effects that no rollback undoes.
+ */
+final class PostgresStatements {
+  private static final String NAME = "(?:\"(?:[^\"]|\"\")++\"|[a-z_\\P{ASCII}][\\w$\\P{ASCII}]*+)";
+  private static final Pattern TEXT =
+      pattern(
+          "--[^\\n]*+|/\\*|\\be'(?<escaped>(?:[^'\\\\]++|\\\\.|'')*+)'|'(?<plain>(?:[^']++|'')*+)'|\"[^\"]*+\""
+              + "|(?<![\\w$])(?<tag>\\$(?:[a-z_]\\w*+)?\\$)(?<dollars>.*?)\\k<tag>");
+  private static final Pattern COMMENT_MARK = pattern("/\\*|\\*/");
+  private static final Pattern BLOCK = pattern("\\bdo\\b(?!\\s+(nothing|update|instead|also)\\b)");
+  private static final Pattern COMMIT = pattern("\\b(commit|rollback)\\s*(;|and\\b|\\()");
+  private static final Pattern CALL =
+      pattern("\\bcall\\b\\s*+(?:(" + NAME + ")\\s*\\.\\s*)*(" + NAME + ")\\s*[(}]");
+  private static final Pattern NO_TRANSACTION =
+      pattern(
+          "(^|;)\\s*+(vacuum|reindex\\s+(schema|database|system)|discard\\s+all|alter\\s+system"
+              + "|(create|drop)\\s+(database|tablespace|subscription)"
+              + "|(create|alter|drop|reindex)\\s[^;]*\\bconcurrently)\\b");
+  private static final Pattern OWN_TRANSACTIONS =
+      pattern(
+          "(^|;)\\s*+(begin|start|commit|end|rollback|abort|cluster|reindex|alter\\s+(database|subscription))\\b");
+  private static final Pattern SETTINGS =
+      pattern("(?:\\s*+(?:re)?set\\s(?![^;]*authorization)[^;]*+[;\\s]*+)++");
+
+  // Without a schema, every procedure of the name counts, because a caller may change the search
+  // path.
+  // Procedures in SQL, with SECURITY DEFINER or with a SET clause cannot commit.
+  private static final String SOURCES =
+      """
+      SELECT CASE l.lanname WHEN 'plpgsql' THEN p.prosrc ELSE 'COMMIT;' END
+      FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_language AS l ON l.oid = p.prolang
+      WHERE p.prokind = 'p' AND l.lanname <> 'sql' AND NOT p.prosecdef AND p.proconfig IS NULL
+        AND p.pronamespace = coalesce(pg_catalog.to_regnamespace(?)::oid, p.pronamespace)
+        AND p.proname = (pg_catalog.parse_ident(?))[1]::name""";
+
+  /** SQL without its comments and strings, and the contents of those strings. */
+  private record Parsed(String code, List<String> strings) {}
+
+  private PostgresStatements() {}
+
+  /** Returns whether a routine may commit, or a statement is known to refuse a transaction. */
+  static boolean needAutoCommit(Connection connection, String sql) throws SQLException {
+    Parsed parsed = parse(sql);
+    return NO_TRANSACTION.matcher(parsed.code()).find()
+        || calleeMayCommit(connection, parsed, new HashSet<>());
+  }
+
+  /** Returns whether one transaction is sure to hold it all. Empty SQL is a driver's own object. */
+  static boolean canCarry(Connection connection, String sql) throws SQLException {
+    if (sql.isEmpty()) {
+      return !connection.getAutoCommit();
+    }
+    if (OWN_TRANSACTIONS.matcher(parse(sql).code()).find()) {
+      return false;
+    }
+    return !connection.getAutoCommit() || !needAutoCommit(connection, sql);
+  }
+
+  /** Returns whether all statements are settings, which may have to precede the first query. */
+  static boolean onlySets(String sql) {
+    return SETTINGS.matcher(parse(sql).code()).matches();
+  }
+
+  /** Returns whether the text has more than one statement. */
+  static boolean isScript(String sql) {
+    return sql.contains(";")
+        && Stream.of(parse(sql).code().split(";", -1)).filter(each -> !each.isBlank()).count() > 1;
+  }
+
+  private static boolean calleeMayCommit(Connection connection, Parsed caller, Set<String> seen)
+      throws SQLException {
+    List<String> bodies = new ArrayList<>();
+    if (BLOCK.matcher(caller.code()).find()) {
+      bodies.addAll(caller.strings()); // the body of a DO is a string
+    }
+    for (Matcher call = CALL.matcher(caller.code()); call.find(); ) {
+      if (seen.add(call.group())) {
+        bodies.addAll(sourcesOf(connection, call.group(1), call.group(2)));
+      }
+    }
+    for (String body : bodies) {
+      Parsed callee = parse(body);
+      if (COMMIT.matcher(callee.code()).find() || calleeMayCommit(connection, callee, seen)) {
+        return true;
+      }
+    }
+    return false;
+  }
+
+  private static List<String> sourcesOf(Connection connection, @Nullable String schema, String name)
+      throws SQLException {
+    List<String> sources = new ArrayList<>();
+    try (PreparedStatement query = connection.prepareStatement(SOURCES)) {
+      query.setString(1, schema);
+      query.setString(2, name);
+      ResultSet rows = query.executeQuery();
+      while (rows.next()) {
+        sources.add(rows.getString(1));
+      }
+    }
+    return sources;
+  }
+
+  private static Parsed parse(String sql) {
+    StringBuilder code = new StringBuilder();
+    List<String> strings = new ArrayList<>();
+    Matcher text = TEXT.matcher(sql);
+    int position = 0;
+    while (text.find(position)) {
+      code.append(sql, position, text.start());
+      code.append(text.group().startsWith("\"") ? text.group() : " "); // quoted names stay
+      if (text.group("dollars") != null) {
+        strings.add(text.group("dollars"));
+      } else if (text.group("plain") != null) {
+        strings.add(text.group("plain").replace("''", "'"));
+      } else if (text.group("escaped") != null) {
+        strings.add(
+            text.group("escaped").replaceAll("\\\\[nrt]", "\n").replaceAll("['\\\\]'", "'"));
+      }
+      position = text.group().equals("/*") ? endOfComment(sql, text.end()) : text.end();
+    }
+    return new Parsed(code + sql.substring(position), strings);
+  }
+
+  /** PostgreSQL's comments can be nested. */
+  private static int endOfComment(String sql, int start) {
+    Matcher mark = COMMENT_MARK.matcher(sql).region(start, sql.length());
+    int depth = 1;
+    while (depth > 0 && mark.find()) {
+      depth += mark.group().equals("/*") ? 1 : -1;
+    }
+    return depth == 0 ? mark.end() : sql.length();
+  }
+
+  private static Pattern pattern(String expression) {
+    return Pattern.compile(expression, Pattern.CASE_INSENSITIVE | Pattern.DOTALL);
+  }
+}
