@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/go-sql-driver/mysql"
@@ -16,24 +17,34 @@ import (
 var (
 	// Both forms have three groups: what precedes the server's address, the address, and the rest.
 	// SQLAlchemy puts the driver into the scheme, as in mysql+pymysql.
-	mysqlURL = lazyregexp.New(`(?is)^((?:jdbc:)?(?:mysql2?|mariadb|trilogy)(?:\+\w+)?:(?://)?(?:[^/?#]*@)?)([^/?#]*)(.*)$`)
+	mysqlURL = lazyregexp.New(`(?is)^((?:jdbc:|r2dbc:)?(?:mysql(?:2|gis|-connector)?|pdo-mysql|mariadb|trilogy)(?:\+\w+)?:(?://)?(?:[^/?#]*@)?)([^/?#]*)(.*)$`)
 	// golang-migrate puts mysql:// before the form of Go's driver. The password must not be the rest of another URL.
-	mysqlGoForm = lazyregexp.New(`(?s)^((?:mysql://)?[^\s:=/]+(?::(?:[^/]*|[^/]*[^/:]/.*|/[^/].*))?@)((?:tcp|unix)\([^)]*\)|)(/.*)$`)
+	mysqlGoForm = lazyregexp.New(`(?s)^((?:mysql://)?[^\s:=/]+(?::(?:[^/]*|[^/]*[^/:]/.*|/[^/].*))?@)((?:tcp[46]?|unix)\([^)]*\)|)(/.*)$`)
 
 	// An unknown option with one of these words may be a driver's demand for TLS, or name another server.
 	transportOption = lazyregexp.New(`ssl|tls|cert|sock(et$|s)|factory|pipe(path)?$|^(host|port|protocol)$`)
 	// JDBC and mysql2 ask for TLS in these ways.
 	onlyEncrypts = lazyregexp.New(`(?i)(use|require)ssl=true|"rejectUnauthorized": ?false`)
+	// The drivers of these schemes do not use MariaDB's C library.
+	ownDriver = lazyregexp.New(`(?i)^(jdbc|r2dbc|trilogy|mysql-connector|\w+\+(pymysql|aiomysql|asyncmy|mysqlconnector)):`)
+	// The plugin's name, or its class in Connector/J.
+	clearPassword = lazyregexp.New(`(?i)mysql_?clear_?password`)
 )
 
 // tlsBySSLMode translates the modes of MySQL's clients, and those of MariaDB's JDBC driver and of Prisma.
 var tlsBySSLMode = map[string]string{
 	"DISABLED": "false", "PREFERRED": "preferred", "REQUIRED": "skip-verify", "VERIFY_CA": verifyCA, "VERIFY_IDENTITY": "true",
 	"DISABLE": "false", "TRUST": "skip-verify", "VERIFY-CA": verifyCA, "VERIFY-FULL": "true", "ACCEPT_INVALID_CERTS": "skip-verify", "STRICT": "true",
+	"PREFER": "preferred", "REQUIRE": "skip-verify",
 }
 
 // IsMySQL reports whether dsn is an address of MySQL or MariaDB.
 func IsMySQL(dsn string) bool { return mysqlURL().MatchString(dsn) || mysqlGoForm().MatchString(dsn) }
+
+// MayUseConnectorC reports whether the program that reads a MySQL address may use MariaDB Connector/C.
+func MayUseConnectorC(dsn string) bool {
+	return !ownDriver().MatchString(dsn) && !mysqlGoForm().MatchString(dsn)
+}
 
 // MySQLAt returns a valid address with another host and port.
 func MySQLAt(dsn, hostPort string) string {
@@ -47,7 +58,7 @@ func MySQLAt(dsn, hostPort string) string {
 func asURL(dsn string) (*url.URL, error) {
 	m := mysqlGoForm().FindStringSubmatch(dsn)
 	if m == nil {
-		return url.Parse(strings.TrimPrefix(dsn, "jdbc:"))
+		return url.Parse(strings.TrimPrefix(strings.TrimPrefix(dsn, "jdbc:"), "r2dbc:"))
 	}
 	login := m[1]
 	if !strings.HasPrefix(login, "mysql://") { // the password is not encoded
@@ -79,6 +90,7 @@ func ParseMariaDB(dsn string) (*mysql.Config, error) {
 	if c.User == "" {
 		return nil, errors.New("want mysql://user:password@host:port/database, or the login in MYSQL_USER and MYSQL_PWD")
 	}
+	c.AllowCleartextPasswords = isOn(os.Getenv("LIBMYSQL_ENABLE_CLEARTEXT_PLUGIN"))
 	var caFile string
 	for name, values := range u.Query() {
 		if err := setOption(c, &caFile, name, values[0]); err != nil {
@@ -90,6 +102,9 @@ func ParseMariaDB(dsn string) (*mysql.Config, error) {
 	}
 	if err := trustAuthority(c, caFile); err != nil {
 		return nil, fmt.Errorf("mysql://…?ssl-ca: %w", err)
+	}
+	if c.AllowCleartextPasswords {
+		c.TLSConfig = cmp.Or(c.TLSConfig, "preferred") // as in the mysql client
 	}
 	// This adds the driver's own checks and its default port.
 	parsed, err := mysql.ParseDSN(c.FormatDSN())
@@ -103,7 +118,26 @@ func ParseMariaDB(dsn string) (*mysql.Config, error) {
 // setOption ignores the options that concern only the application's own connections.
 func setOption(c *mysql.Config, caFile *string, name, value string) error {
 	switch name = strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(name)); name {
+	case "allowcleartextpasswords", "enablecleartextplugin":
+		c.AllowCleartextPasswords = isOn(value)
+	case "authplugin", "defaultauth", "defaultauthenticationplugin", "authenticationplugins":
+		c.AllowCleartextPasswords = c.AllowCleartextPasswords || clearPassword().MatchString(value)
+	case "allowoldpasswords":
+		c.AllowOldPasswords = isOn(value)
+	case "allowfallbacktoplaintext":
+		c.AllowFallbackToPlaintext = isOn(value)
+	case "protocol":
+		if !strings.EqualFold(value, "tcp") {
+			return errors.New("want tcp, or a path in the option socket")
+		}
+	case "ssldisabled":
+		if isOn(value) {
+			return setTLS(c, "false")
+		}
 	case "tls":
+		if !slices.Contains([]string{"true", "1", "false", "0", "skip-verify", "preferred", verifyCA, ""}, strings.ToLower(value)) {
+			return errors.New("want true, false, skip-verify or preferred: only the program knows a configuration that it has registered")
+		}
 		return setTLS(c, value)
 	case "sslmode", "sslaccept":
 		tls, ok := tlsBySSLMode[strings.ToUpper(value)]
@@ -119,17 +153,26 @@ func setOption(c *mysql.Config, caFile *string, name, value string) error {
 	case "socket", "socketpath", "unixsocket":
 		c.Net, c.Addr = "unix", value
 	case "ssl", "sslverifycert", "verifyservercertificate":
-		if value != "false" && !onlyEncrypts().MatchString(value) {
+		if !isOff(value) && !onlyEncrypts().MatchString(value) {
 			return setTLS(c, verifyCA)
 		}
-	case "usessl", "requiressl", "tlsversions", "trustcertificatekeystoreurl", "trustcertificatekeystoretype", "trustcertificatekeystorepassword":
+	case "usessl", "requiressl", "tlsversion", "tlsversions", "enabledtlsprotocols", "enabledsslprotocolsuites", "trustservercertificate",
+		"trustcertificatekeystoreurl", "trustcertificatekeystoretype", "trustcertificatekeystorepassword":
 		// Another option decides whether to verify the server, which needs ssl-ca.
 	default:
-		if transportOption().MatchString(name) && !strings.EqualFold(value, "false") {
+		if transportOption().MatchString(name) && !isOff(value) {
 			return errors.New("remove this option: for the connection, want only tls (true or skip-verify), ssl-mode, ssl-ca and socket (a path)")
 		}
 	}
 	return nil
+}
+
+func isOn(value string) bool {
+	return slices.Contains([]string{"1", "true", "y", "yes", "on"}, strings.ToLower(value))
+}
+
+func isOff(value string) bool {
+	return slices.Contains([]string{"0", "false", "no", "off"}, strings.ToLower(value))
 }
 
 func setTLS(c *mysql.Config, value string) error {

@@ -7,6 +7,7 @@ import (
 
 func TestApplicationURLs(t *testing.T) {
 	const plain = "app@tcp(db:3306)/shop"
+	const cleartext = plain + "?allowCleartextPasswords=true&allowFallbackToPlaintext=true&tls=preferred"
 	for address, want := range map[string]string{
 		"mysql+pymysql://app@db/shop?charset=utf8mb4":                         plain,
 		"mariadb://app@db/shop?connection_limit=5":                            plain,
@@ -24,6 +25,20 @@ func TestApplicationURLs(t *testing.T) {
 		"app@/shop":                                                           "app@tcp(127.0.0.1:3306)/shop",
 		"app@unix(/run/mysqld)/shop":                                          "app@unix(/run/mysqld)/shop",
 		"mysql://app@localhost/shop?unix_socket=/run/mysqld":                  "app@unix(/run/mysqld)/shop",
+
+		"mysql://app@db/shop?allowCleartextPasswords=1":        cleartext,
+		"mysql2://app@db/shop?enable_cleartext_plugin=true":    cleartext,
+		"mysql://app@db/shop?auth_plugin=mysql_clear_password": cleartext,
+		"mysql://app@db/shop?allowCleartextPasswords=false":    plain,
+		"mysql://app@db/shop?allowOldPasswords=1":              plain + "?allowOldPasswords=true",
+		"mysql://app@db/shop?ssl=False&ssl_verify_cert=0":      plain,
+		"mysql://app@db/shop?ssl_disabled=True&protocol=TCP":   plain + "?tls=false",
+		"mysqlgis://app@db/shop?sslmode=require":               plain + "?tls=skip-verify",
+		"r2dbc:mysql://app@db/shop?tlsVersion=TLSv1.3":         plain,
+		"app@tcp4(db)/shop": plain,
+
+		// The password of an IAM login is a signed URL.
+		"app:db:3306/?Action=connect&X=a%2Fb@tcp(db)/shop?allowCleartextPasswords=1": "app:db:3306/?Action=connect&X=a%2Fb" + cleartext[len("app"):],
 	} {
 		config, err := ParseMariaDB(address)
 		if err != nil {
