@@ -18,8 +18,6 @@ _IN_TRANSACTION = 1  # a status flag of the protocol
 class Driver(Adapter):
     """A driver's own connection. Only the server knows its transaction's state."""
 
-    overlooks_writes = True
-
     def __init__(self, connection: Any) -> None:
         self._connection = connection
         self._previous_autocommit = False
@@ -63,10 +61,21 @@ class Driver(Adapter):
         return Status.OPEN if is_open else Status.LOST
 
     async def may_have_written(self) -> bool:
+        # Only a user with PROCESS can list transactions. But the binary log takes
+        # part in one from its first write, and a savepoint counts the participants.
+        (is_logged,) = await self.query("SELECT @@log_bin AND @@sql_log_bin") or ()
+        if int(is_logged):
+            before = await self._savepoints()
+            await self.query("SAVEPOINT holdfast_probe")
+            return await self._savepoints() - before > 1
         # PyMySQL updates these flags only after a statement that returns no rows.
-        # mysqlclient has none, and the server does not tell an ordinary user.
+        # mysqlclient has none, and a rollback in silence could lose its work.
         flags = getattr(self._connection, "server_status", _IN_TRANSACTION)
         return bool(flags & _IN_TRANSACTION)
+
+    async def _savepoints(self) -> int:
+        row = await self.query("SHOW SESSION STATUS LIKE 'Handler_savepoint'") or ()
+        return int(row[1])
 
     async def commit(self) -> None:
         try:

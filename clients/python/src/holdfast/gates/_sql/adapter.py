@@ -43,8 +43,6 @@ class Adapter(abc.ABC):
     committed = False
     # Set if a hook could make the transaction fail between its last check and COMMIT.
     has_late_hooks = False
-    # Set if `may_have_written` overlooks a write that returns rows.
-    overlooks_writes = False
 
     @abc.abstractmethod
     async def driver(self) -> Any:

@@ -130,7 +130,7 @@ class Job(Generic[C]):
 
     async def _exit(self, error: BaseException | None, asynchronous: bool) -> None:
         run = self._run
-        run.ended, run.completed = True, error is None
+        run.ended = True
         if self._scope:
             await self._scope.exit()
         if error is None:

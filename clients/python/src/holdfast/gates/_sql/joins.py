@@ -38,7 +38,6 @@ class Run:
         self.tokens = tokens
         self.trust_proxy = trust_proxy
         self.ended = False
-        self.completed = False  # it has ended without an exception
         # Where its connections lead. SQLAlchemy's pool events name no engine.
         self.destinations: set[object] = set()
         # Whether a connection has closed without leaving, perhaps by eviction.
@@ -127,8 +126,6 @@ class Joined:
                 )
                 if await self.adapter.may_have_written():
                     run.failure = run.failure or unfinished
-                elif run.completed and self.adapter.overlooks_writes:
-                    await _call(self.driver.commit)
                 await _call(self.driver.rollback)
         return await self.leave(lambda other: other is run)
 
