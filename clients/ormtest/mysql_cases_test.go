@@ -41,7 +41,7 @@ var (
 
 var mysqlCases = []mysqlCase{
 	{
-		name: "current token", databases: []string{mysql, mariadb, withGuard},
+		name: "current token", databases: []string{mysql, mariadb, withGuard, mysqlApart, mariadbApart},
 		steps: []step{guarded("a"), plain("b")}, want: committed("a b"),
 	},
 	{
@@ -67,7 +67,7 @@ var mysqlCases = []mysqlCase{
 	{name: "stopped before", prepare: inOrder((*mysqlTrial).acquireAndArm, (*mysqlTrial).supersede), steps: []step{pause}, want: stale},
 	{name: "second lock stale before", prepare: inOrder((*mysqlTrial).holdBoth, (*mysqlTrial).supersedeSecond), steps: []step{pause}, want: stale},
 	{
-		name:  "stopped inside",
+		name: "stopped inside", databases: []string{mysql, mariadb, mysqlApart, mariadbApart},
 		steps: []step{plain("a"), plain("b"), pause, plain("c")}, meanwhile: (*mysqlTrial).replaceStoppedHolder, want: stale.leaving("a u v"),
 	},
 	{

@@ -15,7 +15,7 @@ import (
 // armDirectly arms the gate as another process of the application would.
 func (t *mysqlTrial) armDirectly(token fence.Token) {
 	testwait.Until(t.T, "the gate to be armed", func() bool {
-		_, err := t.db.app.Exec("CALL holdfast_arm(?, ?)", token.Lock, token.String())
+		_, err := t.db.app.Exec("CALL "+t.db.gatePrefix+"holdfast_arm(?, ?)", token.Lock, token.String())
 		if err != nil && !strings.Contains(err.Error(), "55P03") {
 			t.Fatal(err)
 		}
@@ -43,7 +43,7 @@ func (t *mysqlTrial) holdBoth() {
 func (t *mysqlTrial) writeFenced(token fence.Token) {
 	t.armDirectly(token)
 	t.rival = must(t.db.app.Begin())(t)
-	must(t.rival.Exec("CALL holdfast_carry(?, ?)", token.Lock, token.String()))(t)
+	must(t.rival.Exec("CALL "+t.db.gatePrefix+"holdfast_carry(?, ?)", token.Lock, token.String()))(t)
 	must(t.rival.Exec("INSERT INTO plain VALUES ('a')"))(t)
 }
 
@@ -52,7 +52,7 @@ func (t *mysqlTrial) writeFenced(token fence.Token) {
 func (t *mysqlTrial) replaceHolder(token fence.Token) {
 	granted := time.Now()
 	t.writeFenced(token)
-	must(t.rival.Exec("CALL holdfast_seal()"))(t)
+	must(t.rival.Exec("CALL " + t.db.gatePrefix + "holdfast_seal()"))(t)
 	check(t, t.rival.Commit())
 	t.Logf("the successor committed %v after its grant", time.Since(granted).Round(time.Millisecond))
 }

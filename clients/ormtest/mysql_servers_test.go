@@ -18,9 +18,11 @@ import (
 const (
 	mysql             = "mysql"
 	mariadb           = "mariadb"
-	proxied           = "proxied"    // mysql, through a commitProxy
-	noExecute         = "no-execute" // mysql, as a user without that right
-	noInsert          = "no-insert"  // mysql, as a user who may insert only into the table plain
+	proxied           = "proxied"     // mysql, through a commitProxy
+	noExecute         = "no-execute"  // mysql, as a user without that right
+	noInsert          = "no-insert"   // mysql, as a user who may insert only into the table plain
+	mysqlApart        = "mysql-apart" // the gate has a database of its own
+	mariadbApart      = "mariadb-apart"
 	withGuard         = "with-guard"
 	rollbackOnTimeout = "rollback-on-timeout"
 	notInstalled      = "not-installed"
@@ -67,6 +69,7 @@ func startWithUsers(t *testing.T, start func(...string) (*mariatest.Server, erro
 type mysqlDatabase struct {
 	name, user, address string // for the runner
 	admin, app          *sql.DB
+	gatePrefix          string // empty unless the gate is apart
 }
 
 func (d mysqlDatabase) url() string {
@@ -84,6 +87,8 @@ func (s *mysqlServers) createDatabases(t *testing.T, lock string) (map[string]my
 	databases := map[string]mysqlDatabase{
 		mysql:             main,
 		mariadb:           createMySQLDatabase(t, s.mariadb).install(t),
+		mysqlApart:        createMySQLDatabase(t, s.mysql).installApart(t),
+		mariadbApart:      createMySQLDatabase(t, s.mariadb).installApart(t),
 		proxied:           main.reachedBy(main.user, proxy.address),
 		noExecute:         main.reachedBy(noExecute, main.address),
 		noInsert:          main.reachedBy(noInsert, main.address),
@@ -115,6 +120,13 @@ func createMySQLDatabase(t *testing.T, server *mariatest.Server) mysqlDatabase {
 func (d mysqlDatabase) install(t *testing.T) mysqlDatabase {
 	check(t, sqlgate.InstallMySQL(t.Context(), d.admin))
 	return d
+}
+
+func (d mysqlDatabase) installApart(t *testing.T) mysqlDatabase {
+	d.gatePrefix = d.name + "_holdfast."
+	d.exec(t, "CREATE DATABASE "+d.name+"_holdfast")
+	d.exec(t, "GRANT "+mysqlRights["app"]+" ON "+d.gatePrefix+"* TO app")
+	return d.install(t)
 }
 
 func (d mysqlDatabase) exec(t *testing.T, text string) {

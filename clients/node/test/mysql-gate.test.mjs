@@ -60,6 +60,28 @@ test("installing again does not disturb a running block", async (t) => {
   assert.deepEqual(await ids(), [1]);
 });
 
+// The calls missed such a gate, and `install` then created a second one.
+test("a gate in a database of its own is found", async (t) => {
+  for (const name of ["shop", "shop_holdfast"]) await admin.query("CREATE DATABASE ??", [name]);
+  const connection = { ...connectionOptions, database: "shop" };
+  const pool = load("mysql2/promise").createPool({ ...connection, connectionLimit: 1, rowsAsArray: true });
+  const orm = load("knex")({ client: "mysql2", connection });
+  t.after(() => Promise.all([pool.end(), orm.destroy()]));
+  const gate = new MySQLGate(pool);
+  const ormGate = new OrmGate((work) => orm.transaction(work), { query: (text, tx) => (tx ?? orm).raw(text), pool: null, dialect: "mysql" });
+  await gate.install();
+  assert.deepEqual((await pool.query("SHOW TABLES"))[0], []);
+
+  const client = server.client(t);
+  const old = await client.withLock("apart", { arm: [gate] }, async (grant) => {
+    await ormGate.transaction(grant, (tx) => tx.raw(insertion(1, "test.item")));
+    return grant.token;
+  });
+  await client.withLock("apart", { arm: [ormGate] }, () => {});
+  await assert.rejects(gate.transaction(old, (tx) => tx.query(insertion(2, "test.item"))), { kind: "stale" });
+  assert.deepEqual(await ids(), [1]);
+});
+
 test("wrong arguments are refused", async (t) => {
   const connection = await admin.getConnection();
   t.after(() => connection.release());

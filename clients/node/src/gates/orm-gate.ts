@@ -3,8 +3,9 @@ import { checkFunction, checkKeys, invalid } from "../validate.js";
 import type { Fenced, Gate } from "./gate.js";
 import { isSyntaxError } from "./mysql/driver-errors.js";
 import { JoinedBlock } from "./mysql/joined-block.js";
+import { Locations } from "./mysql/location.js";
 import { MySQLOrmBlock } from "./mysql/orm-block.js";
-import { arm, call } from "./mysql/procedures.js";
+import { arm, armOnce } from "./mysql/procedures.js";
 import { Database, type PostgresGateOptions } from "./postgres/database.js";
 import { type ObservedPool, OrmCheckout } from "./postgres/pool.js";
 import { FencedTransaction } from "./postgres/transaction.js";
@@ -32,6 +33,7 @@ export class OrmGate<Tx, Options = never> implements Gate {
   /** Absent on MySQL. */
   readonly #database: Database | undefined;
   readonly #hasPool: boolean;
+  readonly #locations = new Locations();
 
   // As a separate argument, the function lets TypeScript infer Tx before it checks `query`.
   constructor(transaction: OrmTransaction<Tx, Options>, options: OrmGateOptions<Tx>) {
@@ -56,7 +58,7 @@ export class OrmGate<Tx, Options = never> implements Gate {
   /** Makes the database refuse older tokens, and ends the fenced transactions that still use them. */
   arm(fenced: Fenced): Promise<void> {
     if (this.#database) return this.#database.arm(fenced).catch(adviseDialect);
-    return arm(fenced, (token) => call((sql) => this.#query(sql, undefined), "holdfast_arm", token));
+    return arm(fenced, (token) => armOnce(this.#locations, (sql) => this.#query(sql, undefined), token));
   }
 
   /**
@@ -79,7 +81,7 @@ export class OrmGate<Tx, Options = never> implements Gate {
       transaction: (body: (tx: Tx) => Promise<unknown>) => (options === undefined ? transaction(body) : transaction(body, options)),
       checkout: this.#hasPool ? new OrmCheckout() : undefined,
     };
-    return (this.#database ? new FencedTransaction<Tx>(this.#database, driver, fenced) : new MySQLOrmBlock(driver, fenced)).run(work);
+    return (this.#database ? new FencedTransaction<Tx>(this.#database, driver, fenced) : new MySQLOrmBlock(driver, this.#locations, fenced)).run(work);
   }
 
   /**

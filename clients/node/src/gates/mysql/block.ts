@@ -30,7 +30,7 @@ export class MySQLBlock<Connection extends MySQLConnection> extends JoinedBlock<
 
   protected async open(): Promise<void> {
     await this.#checkout.begin(this.lock, this.#isolation);
-    await this.calls.enterOrCarry(this.#checkout.send);
+    await this.calls.enterOrCarry(this.#connections.locations, this.#checkout.send);
   }
 
   protected handleOf(tx: Connection): Connection {

@@ -5,6 +5,7 @@ import { InvalidError, UnavailableError, messageOf } from "../../errors.js";
 import { within } from "../../timers.js";
 import { fullPoolAdvice, rollbackMs, watchStuck } from "../sql/waits.js";
 import { explainCall, openTransactionError } from "./driver-errors.js";
+import { Locations } from "./location.js";
 
 /** The part of the `PoolConnection` of `mysql2/promise` that the gate uses. */
 export interface MySQLConnection {
@@ -34,6 +35,7 @@ const inTransaction = 1;
 
 /** The gate's use of the application's pool. */
 export class Connections<Connection extends MySQLConnection> {
+  readonly locations = new Locations();
   readonly #pool: PromisePool<Connection>;
   readonly #core: CorePool;
 

@@ -36,6 +36,11 @@ export function isOutdated(error: unknown): boolean {
   return hasNumber(error, [1305, 1370]) ? messageOf(error).includes("holdfast_enter") : signalOf(error)?.state === "ZHF32";
 }
 
+/** Reports whether a database, a table or a procedure does not exist, or is hidden from this user. */
+export function isMissing(error: unknown): boolean {
+  return hasNumber(error, [1044, 1049, 1059, 1102, 1142, 1146, 1305, 1370]);
+}
+
 /** Reports whether MySQL has failed to parse a statement. */
 export function isSyntaxError(error: unknown): boolean {
   return hasNumber(error, [1064]);

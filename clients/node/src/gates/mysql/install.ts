@@ -1,11 +1,21 @@
 import type { MySQLConnection } from "./connections.js";
 import { signalOf } from "./driver-errors.js";
+import { type Send, currentDatabase, finds, hasGate, quote, suffix } from "./location.js";
 
 /** The text of sql/mysql.sql, which the build inserts. */
 declare const MYSQL_SCRIPT: string;
 
-/** Runs the install script, whose statements need one connection. It leaves a newer release's gate as it is. */
+/** Installs the gate where the holdfast command would. After an error, the caller must close the connection. */
 export async function install(connection: MySQLConnection): Promise<void> {
+  const send: Send = (sql) => connection.query(sql);
+  const current = await currentDatabase(send);
+  const isApart = current !== "" && !(await hasGate(send, current)) && (await finds(send, `USE ${quote(current + suffix)}`));
+  await runScript(connection);
+  if (isApart) await send(`USE ${quote(current)}`);
+}
+
+/** Runs the install script, whose statements need one connection. It leaves a newer release's gate as it is. */
+async function runScript(connection: MySQLConnection): Promise<void> {
   const statements = MYSQL_SCRIPT.replace(/^DELIMITER .*$/gm, "").split(/\/\/$/m).filter((statement) => statement.trim() !== "");
   try {
     for (const [i, statement] of statements.entries()) {

@@ -7,7 +7,7 @@ import { MySQLBlock } from "./block.js";
 import { Connections, type MySQLConnection, type MySQLPool } from "./connections.js";
 import { install } from "./install.js";
 import { JoinedBlock } from "./joined-block.js";
-import { arm, call } from "./procedures.js";
+import { arm, armOnce } from "./procedures.js";
 
 /** Has MySQL or MariaDB check the fencing tokens of mysql2's transactions. The database needs `holdfast gate sql install`. */
 export class MySQLGate<Connection extends MySQLConnection = MySQLConnection> implements Gate {
@@ -17,7 +17,7 @@ export class MySQLGate<Connection extends MySQLConnection = MySQLConnection> imp
   constructor(pool: MySQLPool<Connection>, options: Record<string, undefined> = {}) {
     this.#connections = new Connections(pool);
     if (Object.values(options).some((value) => value !== undefined)) {
-      throw new InvalidError("MySQLGate has no options: its procedures are in the pool's database, and it sets no idle limit");
+      throw new InvalidError("MySQLGate has no options: it finds the gate of the pool's database, and it sets no idle limit");
     }
   }
 
@@ -39,7 +39,7 @@ export class MySQLGate<Connection extends MySQLConnection = MySQLConnection> imp
     try {
       await connections.use(cancellation, (checkout) => {
         stopWatching();
-        return call(checkout.send, "holdfast_arm", token);
+        return armOnce(connections.locations, checkout.send, token);
       });
     } finally {
       stopWatching();

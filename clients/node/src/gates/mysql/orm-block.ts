@@ -8,7 +8,7 @@ import { endedError } from "../sql/handle.js";
 import { rollbackMs } from "../sql/waits.js";
 import { explainCall, isDisconnect } from "./driver-errors.js";
 import { JoinedBlock } from "./joined-block.js";
-import type { Send } from "./procedures.js";
+import type { Locations, Send } from "./location.js";
 
 /** How an ORM runs transactions and statements. */
 export interface Orm<Tx> {
@@ -24,13 +24,15 @@ interface SequelizeTransaction {
 /** A fenced block in a transaction of an ORM. Autocommit stays on, so only joining fences the statements after a deadlock. */
 export class MySQLOrmBlock<Tx> extends JoinedBlock<Tx> {
   readonly #orm: Orm<Tx>;
+  readonly #locations: Locations;
   #mayBeJoined = false;
   /** Reaches the connection after Sequelize has returned it to the pool, as it does at a deadlock. */
   #direct: { query: Send } | undefined;
 
-  constructor(orm: Orm<Tx>, fenced: Fenced | Iterable<Fenced>) {
+  constructor(orm: Orm<Tx>, locations: Locations, fenced: Fenced | Iterable<Fenced>) {
     super(fenced, { isDisconnect, beginsOnOpen: false, explainSilence: () => "MySQL did not answer, or all connections of the pool are in use" });
     this.#orm = orm;
+    this.#locations = locations;
   }
 
   protected transact(body: (tx: Tx) => Promise<unknown>): PromiseLike<unknown> {
@@ -48,7 +50,7 @@ export class MySQLOrmBlock<Tx> extends JoinedBlock<Tx> {
   protected open(tx: Tx): Promise<void> {
     this.#mayBeJoined = true;
     this.#direct = (tx as SequelizeTransaction | undefined)?.connection?.promise?.();
-    return this.calls.enter(this.#sendIn(tx));
+    return this.calls.enter(this.#locations, this.#sendIn(tx));
   }
 
   protected async close(tx: Tx): Promise<void> {

@@ -4,12 +4,10 @@ import { warn } from "../../warning.js";
 import { type Fenced, armWithinLease, tokenOf } from "../gate.js";
 import { retryDisconnects } from "../sql/driver-errors.js";
 import { explainCall, isConflict, isDisconnect, isOutdated, signalOf } from "./driver-errors.js";
-
-/** Sends one statement. */
-export type Send = (sql: string) => PromiseLike<unknown>;
+import type { Locations, Send } from "./location.js";
 
 /** Calls a procedure with a token. Both are in hexadecimal, which no character set, SQL mode or placeholder syntax changes. */
-export async function call(send: Send, procedure: string, text: string, ...more: string[]): Promise<void> {
+async function call(send: Send, procedure: string, text: string, ...more: string[]): Promise<void> {
   const { token, lock } = tokenOf(text);
   const values = [lock, token].map((value) => `x'${Buffer.from(value).toString("hex")}'`);
   try {
@@ -17,6 +15,11 @@ export async function call(send: Send, procedure: string, text: string, ...more:
   } catch (cause) {
     throw explainCall(cause, lock);
   }
+}
+
+/** Makes one attempt to arm the connection's gate. */
+export function armOnce(locations: Locations, send: Send, token: string): Promise<void> {
+  return locations.withGate(send, (prefix) => call(send, `${prefix}holdfast_arm`, token));
 }
 
 /** Repeats `callArm` for one lease, or for as long as the lock is held if the obstacle will go away by itself. */
@@ -55,18 +58,23 @@ let hasWarnedOutdated = false;
 export class BlockCalls {
   /** The block's ID as a literal, unless the gate is too old for joining. */
   #id: string | undefined = `'${randomUUID()}'`;
+  /** Names the gate's database, unless that is the current one. */
+  #prefix = "";
 
   constructor(private readonly tokens: readonly string[]) {}
 
   /** Carries and joins the tokens, first in the transaction. */
-  async enter(send: Send): Promise<void> {
-    for (const [i, token] of this.tokens.entries()) await call(send, "holdfast_enter", token, i === 0 ? this.#id! : "NULL");
+  enter(locations: Locations, send: Send): Promise<void> {
+    return locations.withGate(send, async (prefix) => {
+      this.#prefix = prefix;
+      for (const [i, token] of this.tokens.entries()) await call(send, `${prefix}holdfast_enter`, token, i === 0 ? this.#id! : "NULL");
+    });
   }
 
   /** Like {@link enter}, but only carries the tokens if the gate is outdated. That needs autocommit off. */
-  async enterOrCarry(send: Send): Promise<void> {
+  async enterOrCarry(locations: Locations, send: Send): Promise<void> {
     try {
-      await this.enter(send);
+      await this.enter(locations, send);
     } catch (error) {
       if (!(error instanceof InvalidError && isOutdated(error.cause))) throw error;
       await this.carry(send);
@@ -77,22 +85,22 @@ export class BlockCalls {
   }
 
   async carry(send: Send): Promise<void> {
-    for (const token of this.tokens) await call(send, "holdfast_carry", token);
+    for (const token of this.tokens) await call(send, `${this.#prefix}holdfast_carry`, token);
   }
 
   /** The last statement before the commit. It fails unless the transaction that carried the tokens is still open. */
   get finish(): string {
-    return this.#id === undefined ? "CALL holdfast_seal()" : "CALL holdfast_finish()";
+    return this.#id === undefined ? `CALL ${this.#prefix}holdfast_seal()` : `CALL ${this.#prefix}holdfast_finish()`;
   }
 
   /** The statement that leaves the tokens of a failed block. It does nothing on another connection. */
   get release(): string {
-    return `CALL holdfast_release(${this.#id ?? "NULL"})`;
+    return `CALL ${this.#prefix}holdfast_release(${this.#id ?? "NULL"})`;
   }
 
   /** Fails with ZHF04 if the failed block may have committed in part. No transaction may be open. */
   async requireUnwritten(send: Send): Promise<void> {
     if (this.#id === undefined) return;
-    for (const token of this.tokens) await call(send, "holdfast_outcome", token, this.#id);
+    for (const token of this.tokens) await call(send, `${this.#prefix}holdfast_outcome`, token, this.#id);
   }
 }

@@ -11,6 +11,8 @@ IN_TRANSACTION = 1568
 UNREAD_ROWS = 2014
 # A changed record, a lock timeout, a deadlock, and a conflict in Group Replication.
 CONFLICTS = (1020, 1205, 1213, 3101)
+# A database, a table or a procedure does not exist, or is hidden from this user.
+MISSING = (1044, 1049, 1059, 1102, 1142, 1146, 1305, 1370)
 
 _ADVICE = {
     (1146, 1305): "the gate is not installed, or outdated: run "

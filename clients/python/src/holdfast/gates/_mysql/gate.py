@@ -30,7 +30,8 @@ class MySQLGate(SQLGate):
             `connection`, or a blocking engine of SQLAlchemy. It may also be a
             function that returns a new connection, which the gate closes, or a
             context manager that lends one.
-        schema: The database that has the gate, if it is not the connections' own.
+        schema: The database that has the gate. The default is the connections' own,
+            or if that has none, the one with its name and `_holdfast`.
         pool_wait: Arming raises `Unavailable` if the pool lends no connection for
             this long.
     """

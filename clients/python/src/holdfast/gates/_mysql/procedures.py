@@ -2,8 +2,9 @@
 
 import importlib.resources
 import re
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass, field
+from typing import TypeVar
 
 from ..._grant import Member
 from ..._runtime.callbacks import warn, warn_once
@@ -13,7 +14,9 @@ from .._fence import Holder, Token, token_of
 from .._sql.adapter import Adapter
 from . import errors
 from .driver import time_limit
+from .location import Locations, quote
 
+T = TypeVar("T")
 Tokens = Iterable[Token]
 
 # How long arming is repeated, and the limit of a call. The server takes up to 4 s.
@@ -56,6 +59,28 @@ class Procedures:
     """The procedures of one database, or else of a connection's current one."""
 
     schema: str | None = None
+    _locations: Locations = field(default_factory=Locations, compare=False)
+
+    async def with_gate(
+        self, adapter: Adapter, begin: Callable[["Procedures"], Awaitable[T]]
+    ) -> T:
+        """Call `begin` with the procedures of the connection's gate.
+
+        It searches only after a call has missed the gate, so that a gate in the
+        current database costs no further statement.
+        """
+        if self.schema:
+            return await begin(self)
+        known = await self._locations.known(adapter)
+        try:
+            return await begin(Procedures(known))
+        except Invalid as error:
+            if errors.number(error.__cause__ or error) not in errors.MISSING:
+                raise
+            found = await self._locations.search(adapter)
+            if found == known:
+                raise
+        return await begin(Procedures(found))
 
     async def arm(self, adapter: Adapter, holder: Holder) -> None:
         """Raise the mark to the token, and end the transactions of older holders."""
@@ -77,12 +102,12 @@ class Procedures:
 
     async def _arm(self, adapter: Adapter, token: Token) -> None:
         if adapter.in_test:
-            return await self._call(adapter, _RAISE, token)
+            return await self._call_first(adapter, _RAISE, token)
         started = now()
         try:
             async with adapter.autocommit():
                 with time_limit(await adapter.driver(), _CALL_SECONDS):
-                    await self._call(adapter, _ARM, token)
+                    await self._call_first(adapter, _ARM, token)
         except Exception as error:
             if not errors.from_database(error) or now() - started < _CALL_SECONDS:
                 raise
@@ -95,9 +120,13 @@ class Procedures:
         The result names its database, because the job may select another.
         """
         _, current = await adapter.query(f"{_PIN}, DATABASE()") or ()
-        named = Procedures(self.schema or current)
-        await named._call(adapter, _JOIN, token)
-        return named
+
+        async def begin(gate: Procedures) -> Procedures:
+            named = Procedures(gate.schema or current)
+            await named._call(adapter, _JOIN, token)
+            return named
+
+        return await self.with_gate(adapter, begin)
 
     def rejoin(self, token: Token) -> str:
         """Return `join` as one statement."""
@@ -110,7 +139,7 @@ class Procedures:
 
     async def judge(self, adapter: Adapter, token: Token) -> None:
         """Raise `Refused` unless the token may write. The transaction stays open."""
-        await self._call(adapter, _JUDGE, token)
+        await self._call_first(adapter, _JUDGE, token)
 
     async def enter(self, adapter: Adapter, tokens: Tokens, block_id: str) -> bool:
         """Carry and join the tokens. Return False if the gate is too old to join."""
@@ -165,12 +194,15 @@ class Procedures:
                     for token in tokens if block_id else ():
                         await self._call(adapter, _OUTCOME, token, block_id)
                     await adapter.query("START TRANSACTION")
-                    await self.carry(adapter, tokens)
+                    await self.with_gate(adapter, lambda g: g.carry(adapter, tokens))
                 except HoldfastError as error:
                     return error
                 finally:
                     await adapter.query("ROLLBACK")
         return True
+
+    async def _call_first(self, adapter: Adapter, sql: str, token: Token) -> None:
+        await self.with_gate(adapter, lambda gate: gate._call(adapter, sql, token))
 
     async def _call(self, adapter: Adapter, sql: str, token: Token, *more: str) -> None:
         lock = token.lock.encode().hex()
@@ -181,4 +213,4 @@ class Procedures:
         """Return the CALL of a procedure with its arguments."""
         if not self.schema:
             return f"CALL {call}"
-        return f"CALL `{self.schema.replace('`', '``')}`.{call}"
+        return f"CALL {quote(self.schema)}.{call}"

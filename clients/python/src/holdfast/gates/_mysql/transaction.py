@@ -64,6 +64,10 @@ class Transaction(Block):
 
     async def _enter(self) -> None:
         stop_reconnecting(self._driver)
+        await self._procedures.with_gate(self._adapter, self._enter_gate)
+
+    async def _enter_gate(self, procedures: Procedures) -> None:
+        self._procedures = procedures
         if self._adapter.in_test:  # joining may commit
             return await self._procedures.carry(self._adapter, self._tokens)
         if isinstance(self._adapter, SQLAlchemy):

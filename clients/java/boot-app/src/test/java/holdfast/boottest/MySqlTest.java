@@ -9,6 +9,7 @@ import holdfast.InvalidException;
 import holdfast.LockOptions;
 import holdfast.LockSet;
 import holdfast.bank.BankJobs;
+import holdfast.internal.MySqlGateLocation;
 import holdfast.jdbc.MySqlGate;
 import holdfast.spring.FencedTransactions;
 import holdfast.testing.TestService;
@@ -278,6 +279,41 @@ class MySqlTest extends LedgerFixture {
                 }));
     assertEquals(List.of("a"), notes(direct(tenant)));
     assertEquals(1, direct(tenant).queryForList("SELECT 1 FROM holdfast_gate_mark").size());
+  }
+
+  /** The starter missed such a gate, and its migration created a second one. */
+  @Test
+  void gateInItsOwnDatabaseIsFound() {
+    String shop = createDatabase();
+    outside.execute("CREATE DATABASE `" + shop + "_holdfast`");
+    direct(shop)
+        .execute(
+            (Connection connection) -> {
+              MySqlGateLocation.install(connection, MySqlGate.installSql());
+              return null;
+            });
+    assertEquals(List.of("note"), direct(shop).queryForList("SHOW TABLES", String.class));
+    jobs.interest(
+        () -> {
+          writeIn(shop, "a");
+          takeOver(() -> writeIn(shop, "next"));
+          assertStale(() -> writeIn(shop, "late"));
+        });
+    assertEquals(List.of("a", "next"), notes(direct(shop)));
+    assertEquals(
+        1, direct(shop + "_holdfast").queryForList("SELECT 1 FROM holdfast_gate_mark").size());
+  }
+
+  private void writeIn(String tenant, String note) {
+    jdbc.execute(
+        (Connection connection) -> {
+          connection.setCatalog(tenant);
+          try (Statement statement = connection.createStatement()) {
+            return statement.executeUpdate(insert(note));
+          } finally {
+            connection.setCatalog(database);
+          }
+        });
   }
 
   @Test

@@ -44,9 +44,18 @@ public final class MySqlSession {
 
   /** Returns the quoted name of the connection's database and a dot, or "" if it has none. */
   public static String databasePrefix(Connection connection) throws SQLException {
+    String name = database(connection);
+    return name.isEmpty() ? "" : quote(name) + ".";
+  }
+
+  static String database(Connection connection) throws SQLException {
     String schema = connection.getSchema(); // a driver's option makes databases schemas
     String name = schema == null ? connection.getCatalog() : schema;
-    return name == null || name.isEmpty() ? "" : "`" + name.replace("`", "``") + "`.";
+    return name == null ? "" : name;
+  }
+
+  static String quote(String name) {
+    return "`" + name.replace("`", "``") + "`";
   }
 
   /** Runs a statement without a result. */
@@ -82,7 +91,7 @@ public final class MySqlSession {
   public static boolean seesArming(Connection connection, Grant grant) throws SQLException {
     String sql =
         "SELECT 1 FROM "
-            + databasePrefix(connection)
+            + MySqlGateLocation.prefix(connection)
             + "holdfast_gate_mark WHERE lock_name = ? AND domain = ? AND slot = 0 AND number >= ?";
     try (PreparedStatement query = connection.prepareStatement(sql)) {
       query.setBytes(1, grant.name().getBytes(UTF_8));

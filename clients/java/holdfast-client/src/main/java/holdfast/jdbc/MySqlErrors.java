@@ -17,6 +17,10 @@ final class MySqlErrors {
 
   private MySqlErrors() {}
 
+  static boolean isMissing(SQLException error) {
+    return MISSING.contains(error.getErrorCode());
+  }
+
   /** Returns whether a block could not begin because connections cannot join this gate. */
   static boolean isOutdated(SQLException error) {
     boolean unusable =

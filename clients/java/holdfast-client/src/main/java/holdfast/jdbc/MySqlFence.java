@@ -7,6 +7,7 @@ import holdfast.Grant;
 import holdfast.HoldfastException;
 import holdfast.InvalidException;
 import holdfast.RefusedException;
+import holdfast.internal.MySqlGateLocation;
 import holdfast.internal.MySqlSession;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -40,7 +41,7 @@ final class MySqlFence extends OpenFence {
   private MySqlFence(MySqlGate gate, Connection connection) throws SQLException {
     super(gate, connection);
     key = keyOf(connection);
-    prefix = MySqlSession.databasePrefix(connection);
+    prefix = MySqlGateLocation.prefix(connection);
   }
 
   static MySqlFence begin(

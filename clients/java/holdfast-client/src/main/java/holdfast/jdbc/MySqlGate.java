@@ -6,6 +6,7 @@ import holdfast.HoldfastException;
 import holdfast.InvalidException;
 import holdfast.RefusedException;
 import holdfast.UnavailableException;
+import holdfast.internal.MySqlGateLocation;
 import holdfast.internal.MySqlSession;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -105,9 +106,13 @@ public final class MySqlGate extends JdbcGate {
     long limitNanos = Math.min(grant.remaining().toNanos(), MAX_ARMING_TIME.toNanos());
     while (true) {
       try {
-        MySqlSession.call(connection, "holdfast_arm", grant);
+        String prefix = MySqlGateLocation.prefixIfApart(connection);
+        MySqlSession.call(connection, prefix + "holdfast_arm", grant);
         return;
       } catch (SQLException e) {
+        if (MySqlErrors.isMissing(e) && MySqlGateLocation.hasMoved(connection)) {
+          continue;
+        }
         boolean temporary = String.valueOf(e.getMessage()).contains(TEMPORARY);
         if (!SqlErrors.has(e, UNDRAINED)
             || (!temporary && System.nanoTime() - start > limitNanos)

@@ -1,5 +1,6 @@
 package holdfast.boot;
 
+import holdfast.internal.MySqlGateLocation;
 import holdfast.internal.MySqlSession;
 import holdfast.jdbc.MySqlGate;
 import holdfast.jdbc.PostgresGate;
@@ -35,9 +36,7 @@ public abstract class GateMigration extends BaseJavaMigration {
     Connection connection = context.getConnection();
     String product = connection.getMetaData().getDatabaseProductName();
     if (MySqlSession.isProduct(product)) {
-      for (String sql : MySqlGate.installSql()) {
-        MySqlSession.execute(connection, sql);
-      }
+      MySqlGateLocation.install(connection, MySqlGate.installSql());
     } else if (product.equals("PostgreSQL")) {
       try (Statement statement = connection.createStatement()) {
         statement.execute(script);

@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import holdfast.DeniedException;
 import holdfast.Grant;
 import holdfast.InvalidException;
+import holdfast.internal.MySqlGateLocation;
 import holdfast.internal.MySqlSession;
 import holdfast.internal.PooledConnections;
 import holdfast.jdbc.JdbcGate;
@@ -25,7 +26,7 @@ public record MySqlDialect(MySqlGate gate, boolean mayJoin) implements Dialect {
   private static final int TABLE_NOT_LOCKED = 1100;
   private static final int NO_SUCH_TABLE = 1146;
   private static final Set<Integer> DENIED = Set.of(1142, 1370); // to a table or a procedure
-  private static final String OPEN_GATE = "SELECT 1 FROM holdfast_gate_mark WHERE FALSE";
+  private static final String OPEN_GATE = "SELECT 1 FROM %sholdfast_gate_mark WHERE FALSE";
 
   // With several hosts, a driver replaces a killed session by one that has not joined.
   private static final String ONE_HOST = "jdbc:\\w+://[^,/]*(/.*)?";
@@ -34,7 +35,7 @@ public record MySqlDialect(MySqlGate gate, boolean mayJoin) implements Dialect {
   private static final String JOIN_REVISION =
       """
       SELECT SUBSTRING_INDEX(CONCAT('0 ', routine_comment), ' ', -1) + 0 FROM information_schema.ROUTINES
-      WHERE routine_schema = DATABASE() AND routine_name = 'holdfast_join' AND CONNECTION_ID() = ?""";
+      WHERE routine_name = 'holdfast_join' AND CONNECTION_ID() = ? AND routine_schema = ?""";
 
   @Override
   public boolean supports(String product) {
@@ -105,6 +106,7 @@ public record MySqlDialect(MySqlGate gate, boolean mayJoin) implements Dialect {
     }
     try (PreparedStatement query = driver.prepareStatement(JOIN_REVISION)) {
       query.setLong(1, PooledConnections.mySqlLoginId(driver));
+      query.setString(2, MySqlGateLocation.database(driver));
       ResultSet row = query.executeQuery();
       return row.next()
           ? new Abilities(true, row.getInt(1) < 3, false, true)
@@ -114,7 +116,7 @@ public record MySqlDialect(MySqlGate gate, boolean mayJoin) implements Dialect {
 
   @Override
   public JdbcCall join(Connection driver, Grant grant) throws SQLException {
-    String database = MySqlSession.databasePrefix(driver); // the job may select another
+    String database = MySqlGateLocation.prefix(driver); // the job may select another
     try {
       MySqlSession.call(driver, database + "holdfast_join", grant);
     } catch (SQLException e) {
@@ -170,7 +172,7 @@ public record MySqlDialect(MySqlGate gate, boolean mayJoin) implements Dialect {
   public Optional<String> missingRights(Connection connection) {
     boolean denied =
         DENIED.contains(errorOf(connection, OPEN_GATE))
-            || DENIED.contains(errorOf(connection, "CALL holdfast_arm(NULL, 'probe')"));
+            || DENIED.contains(errorOf(connection, "CALL %sholdfast_arm(NULL, 'probe')"));
     return denied ? Optional.of("SELECT, INSERT, UPDATE, DELETE and EXECUTE") : Optional.empty();
   }
 
@@ -180,7 +182,7 @@ public record MySqlDialect(MySqlGate gate, boolean mayJoin) implements Dialect {
 
   private static int errorOf(Connection connection, String sql) {
     try {
-      MySqlSession.execute(connection, sql);
+      MySqlSession.execute(connection, sql.formatted(MySqlGateLocation.prefixIfApart(connection)));
       return 0;
     } catch (SQLException e) {
       return e.getErrorCode();
