@@ -65,3 +65,41 @@ func TestReleasedSuccessorOfAMySQLCommand(t *testing.T) {
 		}
 	}
 }
+
+// Released holders use the upgraded gate, and can still repair it after a fresh migration.
+func TestReleasedCommandOnTheUpgradedMySQLGate(t *testing.T) {
+	current, released := testbin.Holdfast(t), withEngineRuns.binary(t)
+	servers := startMembers(t, current, false).Endpoints()
+	for name, shared := range map[string]func(testing.TB) *mariatest.Server{"mysql": mariatest.SharedMySQL, "mariadb": mariatest.Shared} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := shared(t)
+			dsn := server.Database(t)
+			db, database := openDB(t, "mysql", dsn+"?multiStatements=true"), path.Base(dsn)
+			must(db.Exec(fmt.Sprintf("CREATE TABLE written (id int); CREATE USER app%[1]s; GRANT SELECT, INSERT, UPDATE, DELETE, EXECUTE ON %[1]s.* TO app%[1]s", database)))(t)
+			const write = "INSERT INTO written VALUES (1)"
+			for i, step := range []struct{ binary, user, statement, output string }{
+				{released, "root", write, "installed"},
+				{current, "app" + database, write, "its owner should run"},
+				{current, "root", write, "upgraded the gate"},
+				{released, "app" + database, write, "^$"},
+				{released, "root", write, "^$"},
+				{current, "app" + database, write, "^$"},
+				{released, "root", "DROP TABLE holdfast_gate, holdfast_gate_mark, holdfast_gate_connection, holdfast_suspect", "installed"},
+				{released, "root", write, "^$"},
+				{current, "root", write, "upgraded the gate"},
+			} {
+				job := &proc.Program{
+					Args: []string{step.binary, "run", t.Name(), "--server", servers, "--ttl", "5m", "--fence", "MYSQL_HOST", "--",
+						"mariadb", "--no-defaults", "-u", step.user, database, "-e", step.statement},
+					Env: []string{"MYSQL_HOST=127.0.0.1", fmt.Sprint("MYSQL_TCP_PORT=", server.Port()), "MYSQL_USER=" + step.user, "MYSQL_DATABASE=" + database},
+				}
+				check(t, job.Run())
+				output := regexp.MustCompile(`.*performance_schema is off.*\n`).ReplaceAllString(job.Output(), "")
+				if !regexp.MustCompile(step.output).MatchString(output) {
+					t.Fatalf("step %d: want %q, got %q", i, step.output, output)
+				}
+			}
+		})
+	}
+}

@@ -21,3 +21,10 @@ AND NOT EXISTS (SELECT 1 FROM information_schema.TABLES WHERE table_schema = _ut
 
 // Quote returns a name as an identifier.
 func Quote(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
+
+// BackupNotice says what a new gate among the tables of the named database means for its users.
+func BackupNotice(name string) string {
+	return fmt.Sprintf(`the gate's procedures are now in database %q, so a backup with mysqldump --routines needs the right to read them, `+
+		`and loading it as another user needs SUPER; to avoid that, and trouble with Flyway, dbmate or Alembic, `+
+		`move the gate to database %q: see "A separate database" in docs/gates/mysql.md`, name, name+Suffix)
+}

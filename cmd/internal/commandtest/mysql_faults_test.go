@@ -101,6 +101,17 @@ func TestMySQLHealthyScopes(t *testing.T) {
 	})
 }
 
+// The scope committed a write that returns rows, because PyMySQL's flags did not show it.
+func TestMySQLScopeCommitsNoDryRun(t *testing.T) {
+	onBoth(t, func(s *mysqlShop) {
+		s.keepGateApart()
+		s.install()
+		s.exec("INSERT INTO item VALUES (1); CREATE FUNCTION emptied() RETURNS int BEGIN DELETE FROM item; RETURN 1; END")
+		s.sh(`"$PYTHON" mysql_scope.py dry-run ` + s.name).expect(0)
+		s.want("SELECT COUNT(*) FROM item", "1")
+	})
+}
+
 // startPooler follows the published rule of ProxySQL and RDS Proxy: statements may go to any
 // session until the client calls GET_LOCK. It serves only a user without a password or TLS.
 func startPooler(t testing.TB, port int) (itsPort string) {
@@ -177,7 +188,9 @@ func TestMySQLBlocksScopesAndTheFlagFenceEachOther(t *testing.T) {
 			s := f.newShop(t)
 			if c.schema != "" {
 				s.keepGateApart()
-				s.setenv("SCHEMA=" + s.database + c.schema)
+				if f.name == "MySQL" { // on MariaDB, Python finds the gate by itself
+					s.setenv("SCHEMA=" + s.database + c.schema)
+				}
 			}
 			s.install("--table", "item", "--lock", s.name)
 			const pause = `echo "BEGIN; INSERT INTO item VALUES (9); SELECT 'paused';";`

@@ -191,13 +191,43 @@ func TestArmWarnsOfADatabaseWithoutGuards(t *testing.T) {
 	})
 }
 
+// Beside a gate in the other database, the script created a second one.
+func TestMySQLScriptRefusesASecondGate(t *testing.T) {
+	eachFlavor(t, func(t *testing.T, f *flavor) {
+		const script = `holdfast gate sql install --kind mysql --print >"$SCRATCH/script";` + mysql + `<"$SCRATCH/script"`
+		apart, among := f.newShop(t), f.newShop(t)
+		apart.keepGateApart()
+		apart.install()
+		apart.sh(script).expect(1, "second gate", apart.database+"_holdfast")
+		apart.want("SELECT COUNT(*) FROM information_schema.ROUTINES WHERE routine_schema = DATABASE()", "0")
+		apart.sh(`MYSQL_DATABASE=${MYSQL_DATABASE}_holdfast;` + script).expect(0)
+
+		among.sh(script).expect(0)
+		among.keepGateApart()
+		among.sh(`MYSQL_DATABASE=${MYSQL_DATABASE}_holdfast;`+script).expect(1, "second gate")
+	})
+}
+
+func TestMySQLWarnsOfSkippedVerification(t *testing.T) {
+	onBoth(t, func(s *mysqlShop) {
+		s.install()
+		s.fenced("true").expect(0, "Connector/C")
+		for _, url := range []string{s.url("mysql+pymysql"), strings.Replace(s.url("mysql"), "VERIFY_CA", "REQUIRED", 1) + "&allowCleartextPasswords=1"} {
+			s.setenv("DATABASE_URL=" + url)
+			s.fenced("true").lacks(0, "Connector/C")
+		}
+	})
+}
+
+// A port in my.cnf overrides MYSQL_TCP_PORT, and led the recipe past the relay.
 func TestMySQLPage(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/guides/fence-a-command.md")
 	check(t, err)
 	line := regexp.MustCompile(`(?m)^holdfast run billing --fence MYSQL_HOST.*`).FindString(string(page))
 	onBoth(t, func(s *mysqlShop) {
 		s.exec("ALTER USER " + s.name + " REQUIRE NONE")
-		s.sh(`cd "$SCRATCH"; echo 'INSERT INTO item SELECT COUNT(*) FROM holdfast_gate_connection WHERE conn = CONNECTION_ID()' >billing.sql` + "\n" + strings.Replace(line, "billing", s.name, 1)).expect(0)
+		s.sh(`printf '[client]\nport=%s\n' "$MYSQL_TCP_PORT" >"$SCRATCH/my.cnf"`).expect(0)
+		s.sh(`cd "$SCRATCH"; export MYSQL_HOME="$SCRATCH"; echo 'INSERT INTO item SELECT COUNT(*) FROM holdfast_gate_connection WHERE conn = CONNECTION_ID()' >billing.sql` + "\n" + strings.Replace(line, "billing", s.name, 1)).expect(0)
 		s.want("SELECT SUM(id) FROM item", "1")
 	})
 }

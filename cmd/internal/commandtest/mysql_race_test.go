@@ -31,8 +31,8 @@ type racer struct {
 	relay  *sql.DB
 }
 
-func (r *racer) startHolder() {
-	r.holder, r.revoke = r.stubborn(`echo "port $MYSQL_TCP_PORT."; exec sleep 3600`, "--fence=MYSQL_HOST")
+func (r *racer) startHolder(flags ...string) {
+	r.holder, r.revoke = r.stubborn(`echo "port $MYSQL_TCP_PORT."; exec sleep 3600`, append(flags, "--fence=MYSQL_HOST")...)
 }
 
 // awaitHolder returns once the holder has armed the gate.
@@ -70,15 +70,34 @@ func writeUntil(ctx context.Context, db *sql.DB, done <-chan struct{}) {
 	}
 }
 
+// startBystanders repeats a dump, and keeps an idle session of the holders' user. stop checks that neither was ended.
+func (r *racer) startBystanders() (stop func()) {
+	// The test's own transactions would deadlock with a dump of their tables.
+	dumps := r.sh(`until [ -e "$SCRATCH/stop" ]; do ` + mysqldump + `$GATE_DATABASE --databases --ignore-table="$MYSQL_DATABASE.brake" ` +
+		`--ignore-table="$MYSQL_DATABASE.job" >/dev/null; sleep 0.3; done; rm "$SCRATCH/stop"`)
+	pool := r.open(fmt.Sprintf("%s:%s@tcp(127.0.0.1:%d)/%s?tls=skip-verify", r.name, password, r.server.Port(), r.database))
+	idle, err := pool.Conn(r.t.Context())
+	check(r.t, err)
+	return func() {
+		defer pool.Close()
+		defer idle.Close()
+		r.signal("stop")
+		dumps.expect(0)
+		check(r.t, idle.PingContext(r.t.Context()))
+	}
+}
+
 // takeOver replaces a holder that has an open transaction, a waiting statement and a busy writer.
 func (r *racer) takeOver(state string) {
 	ctx, old, revoke, relay := r.t.Context(), r.holder, r.revoke, r.relay
 	defer relay.Close()
+	stopBystanders := r.startBystanders()
 	open, err := relay.Begin()
 	check(r.t, err)
 	_, err = open.Exec("UPDATE job SET turns = turns + 1")
 	check(r.t, err)
 	insert, release := r.brake()
+	release = sync.OnceFunc(release)
 	var writers sync.WaitGroup
 	armed := make(chan struct{})
 	writers.Go(func() { _, _ = relay.Exec(insert) })
@@ -93,6 +112,16 @@ func (r *racer) takeOver(state string) {
 		check(r.t, old.Signal(syscall.SIGKILL))
 	}
 	revoke()
+	// If a dump has kept a connection from being recorded, the successor can only wait.
+	progress, err := r.holder.AwaitOutput(regexp.MustCompile(`port \d|waiting for an earlier holder`))
+	check(r.t, err)
+	if strings.HasPrefix(progress, "waiting") {
+		r.t.Logf("after a %s holder: %s", state, r.holder.Output())
+		release()
+		if state == "paused" {
+			check(r.t, old.Process().Resume())
+		}
+	}
 	r.awaitHolder()
 	// The rollback begins with the last row, so the first is free last.
 	r.want("SELECT COUNT(*) FROM (SELECT id FROM job WHERE id = 1 FOR UPDATE SKIP LOCKED) AS free", "1")
@@ -110,6 +139,7 @@ func (r *racer) takeOver(state string) {
 	}
 	writers.Wait()
 	old.Kill()
+	stopBystanders()
 	r.want("SELECT COUNT(*) FROM item", before)
 }
 
@@ -118,8 +148,12 @@ func TestMySQLRacingTakeovers(t *testing.T) {
 		const locks, roundsPerRestart = 8, 25
 		first := f.newPrivateShop(t)
 		var racers []*racer
-		for range locks {
+		for i := range locks {
 			r := &racer{mysqlShop: newMySQLShop(t, first.server)}
+			if i%2 == 1 {
+				r.keepGateApart()
+				r.setenv("GATE_DATABASE=" + r.database + "_holdfast")
+			}
 			r.exec("CREATE TABLE job (id int AUTO_INCREMENT PRIMARY KEY, turns int); INSERT INTO job (turns) VALUES (0)" + strings.Repeat(", (0)", 2999))
 			r.startHolder()
 			r.awaitHolder()

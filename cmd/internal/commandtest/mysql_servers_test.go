@@ -19,7 +19,7 @@ import (
 	"holdfast/internal/testkit/testwait"
 )
 
-// A flavor is MySQL or MariaDB, with TLS.
+// A flavor is MySQL or MariaDB, with TLS and a binary log.
 type flavor struct {
 	name   string
 	launch func(...string) (*mariatest.Server, error)
@@ -57,6 +57,7 @@ func (f *flavor) start() (*mariatest.Server, error) {
 		return nil, err
 	}
 	options := []string{"--tls-version=TLSv1.2,TLSv1.3", "--ssl-cert=" + mysqlCertificates + "/cert.pem", "--ssl-key=" + mysqlCertificates + "/key.pem"}
+	options = append(options, "--log-bin=binlog", "--sync-binlog=1", "--log-bin-trust-function-creators")
 	if f.name == "MySQL" {
 		options = append(options, "--performance-schema=ON") // as by default
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/go-sql-driver/mysql"
@@ -91,10 +92,11 @@ func openMySQL(ctx context.Context, p Config) (Gate, func(), error) {
 			return nil, nil, errors.Join(err, db.Close())
 		}
 	}
-	config := sqlgate.Config{Lock: p.Lock, Name: "mysql", Logger: DiscardLogger()}
+	notices := mysqlNotices{slog.DiscardHandler, []string{mysqlsetup.BackupNotice(name), "arming waits"}}
 	if !p.Create {
-		config.Logger = slog.New(mysqlNotices{slog.DiscardHandler})
+		notices.prefixes = append(notices.prefixes, "the gate is outdated")
 	}
+	config := sqlgate.Config{Lock: p.Lock, Name: "mysql", Logger: slog.New(notices)}
 	if p.Unique || p.Slots == MaxSlots { // gate arm and lock revoke hold no lease that would end the wait
 		config.Bound = sqlgate.DefaultBound
 	}
@@ -106,12 +108,15 @@ func openMySQL(ctx context.Context, p Config) (Gate, func(), error) {
 }
 
 // mysqlNotices prints the warnings of the MySQL gate that no error repeats.
-type mysqlNotices struct{ slog.Handler }
+type mysqlNotices struct {
+	slog.Handler
+	prefixes []string
+}
 
 func (mysqlNotices) Enabled(context.Context, slog.Level) bool { return true }
 
-func (mysqlNotices) Handle(_ context.Context, r slog.Record) error {
-	if strings.HasPrefix(r.Message, "the gate is outdated") || strings.HasPrefix(r.Message, "arming waits") {
+func (n mysqlNotices) Handle(_ context.Context, r slog.Record) error {
+	if slices.ContainsFunc(n.prefixes, func(prefix string) bool { return strings.HasPrefix(r.Message, prefix) }) {
 		fmt.Fprintf(os.Stderr, "warning: mysql: %s\n", r.Message)
 	}
 	return nil

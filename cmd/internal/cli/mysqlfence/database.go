@@ -9,7 +9,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/url"
 	"os"
@@ -17,13 +16,10 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
-	"holdfast/cmd/internal/cli/gateopen"
 	"holdfast/cmd/internal/cli/relay"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/fence"
-	"holdfast/gate/sqlgate"
 	"holdfast/internal/input/dsn"
-	"holdfast/internal/mysqlsetup"
 )
 
 // A Database is the database of one --fence. Call Lookup and Open, and then Arm and Serve for each grant.
@@ -34,7 +30,9 @@ type Database struct {
 	config     *mysql.Config
 	socketPath string   // of the server
 	recorder   recorder // set by Arm
-	suspects   string   // the IDs of the connections for which checkRestored still waits
+
+	restoredBefore fence.Token // the token whose arming has found the gate restored
+	staysOutdated  bool        // the gate could not be upgraded
 }
 
 // Open checks the login. It installs nothing, because the present holder may be restoring the database.
@@ -57,58 +55,6 @@ func (d *Database) Open(ctx context.Context) error {
 // Close closes the control connection.
 func (d *Database) Close() { d.recorder.disconnect() }
 
-// Arm arms the gate, after it has installed it if necessary. Repeat it after [fence.ErrUndrained].
-func (d *Database) Arm(ctx context.Context, token fence.Token) error {
-	d.Close()
-	gate, err := d.armGate(ctx, token, false)
-	// MySQL never ends a TLS handshake that has stalled, so this obstacle may not go away by itself.
-	if blocked, ok := errors.AsType[*fence.UndrainedError](err); ok && strings.HasSuffix(blocked.By, "logging in") {
-		blocked.By, blocked.Err = blocked.By+" (ending it needs CONNECTION_ADMIN, or the end of the earlier holdfast run)", nil
-	}
-	if err != nil {
-		return err
-	}
-	d.recorder = recorder{config: d.config, gate: mysqlsetup.Quote(gate), token: token}
-	return d.recorder.do(nil)
-}
-
-// isCurrent asks whether a gate has its seven tables, and the nine procedures that know of relays.
-const isCurrent = `SELECT (SELECT COUNT(*) FROM information_schema.TABLES WHERE table_schema = DATABASE() AND LOCATE('holdfast_gate', table_name) = 1) >= 7
-AND COUNT(*) >= 9 FROM information_schema.ROUTINES WHERE routine_schema = DATABASE() AND routine_comment LIKE 'holdfast revision %' AND SUBSTRING(routine_comment, 19) >= 4`
-
-// armGate returns the gate's database. With isRestored, it takes over a gate from a dump of another domain.
-func (d *Database) armGate(ctx context.Context, token fence.Token, isRestored bool) (string, error) {
-	db, name, err := gateopen.ConnectMySQL(ctx, d.config, true)
-	if err != nil {
-		return "", err
-	}
-	defer db.Close()
-	var ok bool
-	if err := db.QueryRowContext(ctx, isCurrent).Scan(&ok); err != nil || !ok {
-		if _, err := db.ExecContext(ctx, "CALL holdfast_check(FALSE)"); errors.Is(err, &mysql.MySQLError{Number: 1370}) {
-			return "", fmt.Errorf("this user needs EXECUTE on database %q: %w", name, err)
-		}
-		if err := sqlgate.InstallMySQL(ctx, db); err != nil {
-			return "", fmt.Errorf("the gate in database %q is missing or outdated: %w", name, err)
-		}
-		d.Report(fmt.Sprintf("installed the missing or outdated gate in database %q, so an earlier holder's connections may remain", name))
-		if name == d.config.DBName {
-			d.Report(fmt.Sprintf(`if the gate disturbs a tool such as Flyway, dbmate or Alembic, move it to database %q: see "A separate database" in docs/gates/mysql.md`, name+mysqlsetup.Suffix))
-		}
-	}
-	gate, err := sqlgate.NewMySQL(ctx, db, sqlgate.Config{Lock: token.Lock, Name: "mysql", Bound: sqlgate.DefaultBound, Logger: gateopen.DiscardLogger()})
-	if err == nil && !isRestored {
-		err = d.checkRestored(ctx, db, token)
-	}
-	if err != nil {
-		return "", err
-	}
-	if s, err := gate.Show(ctx); isRestored && err == nil && s.Active != token.Domain && s.Active != (fence.Domain{}) {
-		return name, gate.Move(ctx, fence.Move{From: s.Active, Expected: s.Tokens(s.Active), To: token.Domain, Token: token})
-	}
-	return name, gate.Arm(ctx, token)
-}
-
 // hostVariable stands for the environment variables of the mysql client.
 const hostVariable = "MYSQL_HOST"
 
@@ -125,7 +71,12 @@ func Address(variable string) string {
 
 // Lookup reads the database's variable. Its errors contain no password.
 func (d *Database) Lookup() (err error) {
-	switch d.config, err = dsn.ParseMariaDB(Address(d.Variable)); {
+	if _, _, err := net.SplitHostPort(os.Getenv(hostVariable)); err == nil && d.Variable == hostVariable {
+		return errors.New("want only a host: put the port into MYSQL_TCP_PORT")
+	}
+	address := Address(d.Variable)
+	d.config, err = dsn.ParseMariaDB(address)
+	switch {
 	case err != nil:
 		return err
 	case d.config.DBName == "":
@@ -134,6 +85,10 @@ func (d *Database) Lookup() (err error) {
 		return errors.New("a Unix socket cannot be relayed, because the server would take every client for the user who runs holdfast; use a host and a port")
 	case d.config.TLS != nil && !d.config.TLS.InsecureSkipVerify && d.config.TLS.ServerName != relay.Loopback:
 		return errors.New("the address verifies the server's host name, but the command will connect to 127.0.0.1; verify only the authority, with ssl-mode=VERIFY_CA and ssl-ca or the driver's equivalent")
+	}
+	verifies := d.config.TLS != nil && (!d.config.TLS.InsecureSkipVerify || d.config.TLS.VerifyConnection != nil)
+	if verifies && dsn.MayUseConnectorC(address) {
+		d.Report("warning: the address asks to verify the server's certificate, but a program that uses MariaDB Connector/C 3.4 or later skips that on the relay's address, 127.0.0.1")
 	}
 	d.config.TLSConfig = cmp.Or(d.config.TLSConfig, "preferred") // the command may configure TLS elsewhere
 	return nil

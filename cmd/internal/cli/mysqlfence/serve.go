@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"time"
 
@@ -30,8 +31,7 @@ type run struct {
 // Deadline implements supervise.Lease.
 func (r *run) Deadline() time.Duration { return r.grant.Deadline() }
 
-// isHeld also reads the clock, because after a pause the context may not be canceled yet.
-func (r *run) isHeld() bool { return r.grant.Context().Err() == nil && r.Deadline() > 0 }
+func (r *run) isHeld() bool { return relay.Lost(r.grant) == nil }
 
 // Serve points c at a relay. Call finish when the command has ended.
 func (d *Database) Serve(c *supervise.Command, _ fence.Token, _ string) (finish func(*supervise.Result), err error) {
@@ -41,43 +41,80 @@ func (d *Database) Serve(c *supervise.Command, _ fence.Token, _ string) (finish 
 		return nil, err
 	}
 	c.Env, c.Lease = d.environ(c.Env, r.listener.Port()), r
-	stop := r.Start(r.grant.Context(), func(ctx context.Context) {
-		for sleep.For(ctx, time.Second) && r.isHeld() {
-			_ = r.recorder.do(nil) // the next connection reports a lasting error
-		}
-	})
+	stop := r.Start(r.grant.Context(), r.maintain)
 	return func(end *supervise.Result) {
 		stop()
-		r.listener.Close(nil)
-		r.Conclude(end, r.used || !r.isHeld()) // a paused relay may have missed a connection
-		if r.isHeld() {                        // otherwise the next holder ends the connections, and repairs the gate
-			if err := r.recorder.do(r.leave); err != nil {
-				r.Report("cannot leave the gate: " + err.Error())
-			}
-		}
-		d.Close()
+		r.finish(end)
 	}, nil
+}
+
+// maintain ignores errors, because the next connection reports one that lasts.
+func (r *run) maintain(ctx context.Context) {
+	rec := &r.recorder
+	for sleep.For(ctx, time.Second) {
+		if r.isHeld() {
+			_ = rec.do(rec.maintain)
+		} else {
+			_ = rec.ifConnected(rec.catchUp) // the next holder may be waiting for the records
+		}
+	}
+}
+
+func (r *run) finish(end *supervise.Result) {
+	defer r.Close()
+	r.listener.Close(nil)
+	r.Conclude(end, r.used || !r.isHeld()) // a paused relay may have missed a connection
+	if !r.isHeld() {
+		return // the next holder ends the connections, and repairs the gate
+	}
+	if err := r.recorder.do(r.leave); err != nil {
+		r.Report("cannot leave the gate: " + err.Error())
+	}
 }
 
 // leave repairs a gate that the command has replaced. Doing that earlier could cut off a restore.
 func (r *run) leave(ctx context.Context) error {
 	rec := &r.recorder
-	if rec.recordAll(ctx); isStale(rec.obstacle) {
+	rec.obstacle = rec.recordAll(ctx)
+	if isStale(rec.obstacle) {
 		return rec.obstacle
-	} else if rec.obstacle != nil && !mustWait(rec.obstacle) {
+	}
+	if rec.obstacle != nil && !isLocked(rec.obstacle) {
 		r.Report("the command has removed or replaced the gate; arming it again")
-		if _, err := r.armGate(ctx, rec.token, true); err != nil {
+		if err := r.rearm(ctx, rec.token); err != nil {
 			return err
 		}
-		rec.recordAll(ctx)
+		rec.obstacle = rec.recordAll(ctx)
 	}
 	for id := range rec.open {
 		if err := rec.dismiss(ctx, id); err != nil {
 			r.Report(fmt.Sprintf("connection %d outlived the command, and is left to the next holder: %v", id, err))
 		}
 	}
-	_ = rec.dismiss(ctx, rec.socket.id) // or the next holder does
+	_ = rec.signOff(ctx) // or the next holder deletes the record
 	return nil
+}
+
+// mayForward fails once a successor may have armed the gate. It could not end a connection without a record.
+func (r *run) mayForward() error {
+	if r.isHeld() && !r.recorder.isSuperseded.Load() {
+		return nil
+	}
+	// No successor arms while the control connection lives, so the command may still clean up.
+	return r.recorder.ifConnected(r.recorder.ping)
+}
+
+// A checkedWriter calls check before each write.
+type checkedWriter struct {
+	io.Writer
+	check func() error
+}
+
+func (w checkedWriter) Write(p []byte) (int, error) {
+	if err := w.check(); err != nil {
+		return 0, err
+	}
+	return w.Writer.Write(p)
 }
 
 // handle gives the program no greeting, so that it can send nothing, before its connection is recorded.
@@ -103,7 +140,7 @@ func (r *run) handle(ctx context.Context, program net.Conn, admitted func()) {
 		if header, _ := in.Peek(len(tlsRequestHeader)); string(header) == tlsRequestHeader {
 			_, _ = in.Peek(tlsRequestSize + 1) // Copy meets any error again
 		}
-		relay.Copy(database, in)
+		relay.Copy(checkedWriter{database, r.mayForward}, in)
 		_ = database.Conn.(*net.TCPConn).CloseWrite() // the other direction notices a broken connection
 	}()
 	relay.Copy(program, database)
@@ -119,21 +156,17 @@ func (r *run) open(ctx context.Context, program net.Conn) (database *greetedConn
 	rec := &r.recorder
 	err = rec.do(func(bounded context.Context) error {
 		r.used, started = true, rec.started
-		if database, err = dial(ctx, rec.socket.RemoteAddr().String()); err != nil || database.id == 0 {
+		if err := rec.catchUp(bounded); err != nil {
+			return err
+		}
+		database, err = dial(ctx, rec.socket.RemoteAddr().String())
+		if err != nil || database.id == 0 {
 			return err // or the program gets the server's refusal
 		}
 		// If the server has restarted since the greeting, the control connection fails here.
-		if rec.obstacle == nil {
-			rec.obstacle = rec.call(bounded, "holdfast_admit", fmt.Sprintf(", %d, TRUE", database.id))
-		}
-		// A refusal would leave a restore half done, so only the lease decides about a locked or replaced gate.
-		if err = rec.obstacle; err != nil && r.isHeld() && !isStale(err) {
-			_, err = rec.control.ExecContext(bounded, "DO RELEASE_LOCK(@holdfast_complete)")
-		}
-		if err != nil {
+		if err := rec.admit(bounded, database.id, r.grant); err != nil {
 			return errors.Join(err, database.Close())
 		}
-		rec.open[database.id] = true
 		return nil
 	})
 	return database, started, err

@@ -3,6 +3,7 @@ package pgfence
 import (
 	"cmp"
 	"context"
+	_ "embed"
 	"errors"
 	"fmt"
 	"slices"
@@ -20,6 +21,9 @@ import (
 // first and creates them last, so the list shows whether the gate is whole, and the same one.
 const gateObjects = `SELECT coalesce(string_agg(c.oid::text, ' ' ORDER BY c.oid), '') FROM pg_constraint AS c JOIN pg_namespace AS n ON n.oid = c.connamespace
 WHERE n.nspname = $1::text AND c.conname ~ '^holdfast_(evict|gate|join)'`
+
+//go:embed sql/outdated_guards.sql
+var outdatedGuardsSQL string
 
 // damageStates are the SQLSTATEs for a missing schema, table, function, key or constraint.
 var damageStates = []string{"3F000", "42P01", "42883", "42P10", "ZHF32"}
@@ -72,11 +76,16 @@ func (d *Database) repair(ctx context.Context) (*sqlgate.Postgres, error) {
 func (d *Database) armAndJoin(ctx context.Context, token fence.Token) error {
 	// A pooler may hand us a session of a killed holder, and a session cannot evict itself.
 	endOwn := `SELECT count(pg_terminate_backend(pid)) FROM ` + d.db.Name("holdfast_join_session") + ` WHERE pid = pg_backend_pid() AND lock = $1 AND number < $2`
-	for d.TrustProxy && pgsetup.SQLState(d.query(ctx, endOwn, []any{token.Lock, token.Number}, new(int))) == stateTerminated {
+	for d.TrustProxy {
+		err := d.query(ctx, endOwn, []any{token.Lock, token.Number}, new(int))
+		if pgsetup.SQLState(err) != stateTerminated {
+			break
+		}
 	}
 	if err := d.gate.Arm(ctx, token); err != nil {
 		return err
 	}
+	d.upgradeGuards(ctx) // only now, because an install waits for the previous holder's transactions
 	if err := d.query(ctx, `SELECT (`+gateObjects+`), array_agg(pid)::text FROM pg_stat_activity`, []any{d.db.Schema}, &d.objects, &d.sessions); err != nil {
 		return err
 	}
@@ -95,6 +104,19 @@ func (d *Database) armAndJoin(ctx context.Context, token fence.Token) error {
 		}
 		return d.gate.LeaveThrough(ctx, execOn(session), token)
 	})
+}
+
+// upgradeGuards only warns if it fails, because the command may write to no guarded table.
+func (d *Database) upgradeGuards(ctx context.Context) {
+	var isOutdated bool
+	if err := d.query(ctx, outdatedGuardsSQL, []any{d.db.Schema}, &isOutdated); err != nil || !isOutdated {
+		return
+	}
+	if _, err := d.repair(ctx); err != nil {
+		d.Report("warning: the gate is outdated, so guarded tables will refuse the command's writes; its owner must run 'holdfast gate sql install': " + err.Error())
+		return
+	}
+	d.Report("upgraded the outdated gate, whose guards would have refused the command's writes")
 }
 
 // join leaves the connection open after an error.

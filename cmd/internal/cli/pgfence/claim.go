@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	_ "embed"
 	"errors"
 	"slices"
 	"time"
@@ -23,16 +24,20 @@ type claim struct {
 	since time.Time
 }
 
-const (
-	claimClass    = "1752132708"
-	grants        = "holdfast.holdfast_lock_request"
-	databaseLocks = `pg_locks WHERE database = (SELECT oid FROM pg_database WHERE datname = current_database())`
+const grants = "holdfast.holdfast_lock_request"
+
+var (
+	//go:embed sql/claim.sql
+	claimSQL string
+	//go:embed sql/engine_replaced.sql
+	engineReplacedSQL string
 )
 
 // claimLock takes a claim if this database has granted the token.
 func (d *Database) claimLock(ctx context.Context, token fence.Token) error {
 	d.claim.close()
-	if d.claim = nil; !d.MayKeepLock {
+	d.claim = nil
+	if !d.MayKeepLock {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
@@ -43,15 +48,14 @@ func (d *Database) claimLock(ctx context.Context, token fence.Token) error {
 	}
 	c := &claim{conn: conn}
 	var blocker sql.NullString
-	err = conn.QueryRowContext(ctx, `SELECT r.tableoid, now(), pg_advisory_lock_shared(`+claimClass+`, r.tableoid::int)::text,
-(SELECT min(pid) FROM `+databaseLocks+` AND locktype = 'advisory' AND objsubid = 2 AND classid = `+claimClass+` AND objid <> r.tableoid)
-FROM `+grants+` AS r WHERE lock = $1 AND number = $2 AND state = 'held'`, token.Lock, token.Number).Scan(&c.table, &c.since, new(string), &blocker)
+	err = conn.QueryRowContext(ctx, claimSQL, token.Lock, token.Number).Scan(&c.table, &c.since, new(string), &blocker)
 	if state := pgsetup.SQLState(err); errors.Is(err, sql.ErrNoRows) || state == stateNoPrivilege || slices.Contains(damageStates, state) {
 		return conn.Close() // another database keeps the lock
 	} else if err != nil {
 		return errors.Join(err, conn.Close())
 	}
-	if d.claim = c; blocker.Valid {
+	d.claim = c
+	if blocker.Valid {
 		return &fence.UndrainedError{Gate: "postgres", Offered: token, By: "session " + blocker.String + ", whose command has replaced the lock's tables", Err: pgsetup.ErrRestoring}
 	}
 	return nil
@@ -70,8 +74,7 @@ func (c *claim) replaced(ctx context.Context) (replaced bool) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), remote.CallTimeout)
 	defer cancel()
-	err := c.conn.QueryRowContext(ctx, `SELECT NOT EXISTS (SELECT FROM pg_class WHERE oid = $1) OR EXISTS (SELECT FROM `+databaseLocks+`
-AND mode = 'AccessExclusiveLock' AND relation IN (SELECT oid FROM pg_class WHERE starts_with(relname, 'holdfast_lock')))`, c.table).Scan(&replaced)
+	err := c.conn.QueryRowContext(ctx, engineReplacedSQL, c.table).Scan(&replaced)
 	return err == nil && replaced
 }
 

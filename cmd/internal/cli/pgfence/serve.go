@@ -1,6 +1,7 @@
 package pgfence
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -10,7 +11,6 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"holdfast"
 	"holdfast/cmd/internal/cli/pgrelay"
 	"holdfast/cmd/internal/cli/relay"
 	"holdfast/cmd/internal/cli/remote"
@@ -40,12 +40,7 @@ func (r *run) Deadline() time.Duration {
 }
 
 // lost returns why the command may no longer act, or nil.
-func (r *run) lost() error {
-	if r.Context().Err() == nil && r.Deadline() <= 0 {
-		return holdfast.ErrLost // after a pause, the context may not be canceled yet
-	}
-	return context.Cause(r.Context())
-}
+func (r *run) lost() error { return relay.Lost(r) }
 
 // Serve points c at a relay, whose password is secret. Call finish when the command has ended.
 func (d *Database) Serve(c *supervise.Command, token fence.Token, secret string) (finish func(*supervise.Result), err error) {
@@ -80,36 +75,59 @@ func (r *run) finish(end *supervise.Result) {
 	r.Conclude(end, r.relay.Used())
 }
 
-// admit joins a session to the token. If the command has replaced the gate, a refusal would
-// leave a restore half done, so the session is then served for as long as the lease is good.
+// admit joins a session to the token, or decides whether to serve it without that.
 func (r *run) admit(ctx context.Context, conn *pgconn.PgConn) error {
+	answer, err := r.record(ctx, conn)
+	lost := r.lost()
+	if relay.Admits(answer, lost) {
+		return nil
+	}
+	return cmp.Or(err, lost)
+}
+
+// record joins a session. If the command has restored the gate from a dump, it arms that first.
+func (r *run) record(ctx context.Context, conn *pgconn.PgConn) (relay.Answer, error) {
 	err := r.join(ctx, conn, r.token)
-	if err == nil || isStale(err) {
-		return err
+	if err == nil {
+		return relay.Recorded, nil
+	}
+	if isStale(err) {
+		return relay.Stale, err
 	}
 	found := conn.ExecParams(ctx, gateObjects, [][]byte{[]byte(r.db.Schema)}, nil, nil, nil).Read()
-	if found.Err != nil || r.lost() != nil {
-		return err
+	if found.Err != nil {
+		return relay.Failed, err
 	}
 	objects := string(found.Rows[0][0])
 	if objects == r.objects && pgsetup.SQLState(err) != stateUnarmed {
-		return err
+		return relay.Failed, err
+	}
+	if r.lost() != nil {
+		return relay.Unavailable, err // a restored gate would accept even a stale token
 	}
 	r.warnOfReplacement()
 	// Repairing now would create objects that the restore is about to create.
 	if len(strings.Fields(objects)) < len(strings.Fields(r.objects)) {
-		return nil
+		return relay.Unavailable, err
 	}
+	err = r.rearmAndJoin(ctx, conn)
+	if isStale(err) {
+		return relay.Stale, err
+	}
+	// Even after a join, the lease decides: the restored gate has forgotten any newer token.
+	return relay.Unavailable, err
+}
+
+func (r *run) rearmAndJoin(ctx context.Context, conn *pgconn.PgConn) error {
 	r.rearming.Lock()
 	defer r.rearming.Unlock()
 	gate, err := r.db.OpenGate(ctx, r.Gate)
-	if err == nil {
-		err = errors.Join(r.rearm(ctx, gate, r.token), r.join(ctx, conn, r.token))
-	}
-	if isStale(err) {
+	if err != nil {
 		return err
 	}
-	return r.lost()
+	armErr := r.rearm(ctx, gate, r.token)
+	joinErr := r.join(ctx, conn, r.token)
+	return errors.Join(armErr, joinErr)
 }
 
 func isStale(err error) bool {
@@ -127,9 +145,12 @@ func (r *run) warnOfReplacement() {
 func (r *run) restoreGate() {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*remote.CallTimeout)
 	defer cancel()
-	var objects string
-	if r.lost() != nil || r.query(ctx, gateObjects, []any{r.db.Schema}, &objects) != nil || objects == r.objects {
+	if r.lost() != nil {
 		return // the next holder repairs it, if necessary
+	}
+	var objects string
+	if err := r.query(ctx, gateObjects, []any{r.db.Schema}, &objects); err != nil || objects == r.objects {
+		return
 	}
 	r.warnOfReplacement()
 	gate, err := r.repair(ctx)
@@ -139,7 +160,8 @@ func (r *run) restoreGate() {
 	if err != nil {
 		r.Report("cannot repair the gate: " + err.Error())
 	}
-	if r.GrantGone = r.claim.replaced(ctx); r.GrantGone {
+	r.GrantGone = r.claim.replaced(ctx)
+	if r.GrantGone {
 		// The dump may have the grant under which it was made. The engine repairs the rest.
 		_, _ = r.db.DB.ExecContext(ctx, `DELETE FROM `+grants+` WHERE lock = $1 AND since < $2`, r.token.Lock, r.claim.since)
 	}

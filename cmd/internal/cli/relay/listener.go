@@ -1,5 +1,6 @@
 // Package relay has what the relays of "holdfast run --fence" share for all databases: the
-// listener, the command's environment, and the watch for connections that go past the relay.
+// listener, the command's environment, the decision to admit a connection,
+// and the watch for connections that go past the relay.
 package relay
 
 import (

@@ -74,12 +74,33 @@ def healthy(lock: str) -> None:
         sys.exit("a forgotten commit was not reported")
 
 
+def dry_run(lock: str) -> None:
+    token = new_token(lock)
+    for driver in ("pymysql", "MySQLdb"):
+        connection = connect(driver)
+        cursor = connection.cursor()
+        writes = ["SELECT emptied()"]
+        if "MariaDB" in connection.get_server_info():
+            writes.append("DELETE FROM item RETURNING id")
+        for write in writes:
+            cursor.execute(write)  # the control
+            connection.rollback()
+            with contextlib.suppress(holdfast.Invalid):
+                with gate.job(connection, token):
+                    cursor.execute(write)
+                sys.exit(f"the rollback of {write} was not reported")
+        with gate.job(connection, token):
+            cursor.execute("BEGIN")
+            cursor.execute("SELECT * FROM item FOR UPDATE")
+
+
 if __name__ == "__main__":
     case, *arguments = sys.argv[1:]
     try:
         if case in ("block", "scope"):
             pause_in(case)
         else:
-            {"pooler": behind_pooler, "healthy": healthy}[case](*arguments)
+            cases = {"pooler": behind_pooler, "healthy": healthy, "dry-run": dry_run}
+            cases[case](*arguments)
     except holdfast.Refused:
         print("refused")

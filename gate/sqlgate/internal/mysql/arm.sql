@@ -21,13 +21,14 @@ END//
 -- older ones cannot be used again, waits one second, and then kills their connections. It gives up after
 -- about three seconds. The message ends with "try again" if the obstacle will go away by itself.
 CREATE PROCEDURE holdfast_arm(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
-COMMENT 'holdfast revision 4'
+COMMENT 'holdfast revision 5'
 arming: BEGIN
   DECLARE n, seen, joined, blocker decimal(20);
+  DECLARE relay, dead_relay, suspect bigint unsigned;
   DECLARE d, predecessor varbinary(512);
   DECLARE token_key varchar(64) CHARACTER SET ascii;
   DECLARE why varchar(256) CHARACTER SET utf8mb4;
-  DECLARE contended, is_locked, has_evicted, may_not_evict bool DEFAULT FALSE;
+  DECLARE contended, has_slept, is_locked, has_evicted, may_not_evict bool DEFAULT FALSE;
   DECLARE pause decimal(4, 3) DEFAULT 0.002;
   DECLARE row_wait, table_wait bigint;
   DECLARE evict_at, deadline datetime(6);
@@ -59,6 +60,7 @@ arming: BEGIN
     DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; SET innodb_lock_wait_timeout = row_wait, lock_wait_timeout = table_wait; RESIGNAL; END;
     attempt: BEGIN
       DECLARE EXIT HANDLER FOR 1205, 1213 BEGIN END;
+      SET dead_relay = NULL, suspect = NULL;
       CALL holdfast_judge(guarded, offered, FALSE, n, d);
       SELECT IFNULL(MAX(number), 0), MAX(raised_by) INTO seen, predecessor FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0;
       -- The first arming of a lock finds no row to lock, so another may have overtaken it.
@@ -67,6 +69,12 @@ arming: BEGIN
         INSERT INTO holdfast_gate_intent VALUES (guarded, d, 0, n, offered)
           ON DUPLICATE KEY UPDATE token = IF(n > number, offered, token), number = GREATEST(number, n);
         COMMIT AND CHAIN;
+        -- A relay admits nothing after that announcement. If its records are complete now, its end is no evidence of missing ones.
+        IF IS_USED_LOCK({{key relay}}) THEN
+          CALL holdfast_identify();
+          CALL holdfast_find_relay(guarded, d, n, relay);
+          SET @holdfast_complete_for = IF(relay IS NULL AND IS_USED_LOCK({{key relay}}), offered, NULL);
+        END IF;
       ELSE
         SELECT COUNT(*) INTO is_locked FROM holdfast_gate WHERE lock_name = guarded AND active = d FOR UPDATE SKIP LOCKED;
         IF seen > 0 AND NOT is_locked THEN LEAVE attempt; END IF;
@@ -82,9 +90,23 @@ arming: BEGIN
         IF joined = CONNECTION_ID() THEN
           SIGNAL SQLSTATE 'ZHF30' SET MESSAGE_TEXT = 'ZHF30: this connection has joined an older token of the lock: leave it before arming';
         ELSEIF joined IS NULL AND (IS_USED_LOCK({{key relay}}) OR EXISTS (SELECT 1 FROM holdfast_gate_connection WHERE lock_name = guarded)) THEN
+          CALL holdfast_identify();
+          SELECT MIN(conn) INTO dead_relay FROM holdfast_gate_connection
+            WHERE lock_name = guarded AND started = @holdfast_started AND relayed IS NOT NULL AND NOT @holdfast_complete_for <=> offered;
           CALL holdfast_sweep(guarded, d, n, joined);
         END IF;
         IF joined THEN LEAVE attempt; END IF;
+        BEGIN
+          -- An older dump lacks these objects, and so do grants on single ones.
+          DECLARE EXIT HANDLER FOR 1142, 1146, 1305, 1370 BEGIN END;
+          IF dead_relay OR EXISTS (SELECT 1 FROM holdfast_suspect WHERE lock_name IN (guarded, '')) THEN
+            CALL holdfast_find_suspect(guarded, d, n, dead_relay, suspect);
+          END IF;
+        END;
+        IF suspect THEN
+          COMMIT;  -- so that the next attempt does not wait for newer statements
+          LEAVE attempt;
+        END IF;
         {{store}};
         DELETE w FROM holdfast_gate_writer w FORCE INDEX (PRIMARY) WHERE lock_name = guarded;
       END IF;
@@ -94,6 +116,7 @@ arming: BEGIN
     ROLLBACK;
     IF UTC_TIMESTAMP(6) > deadline AND (has_evicted OR (seen < n) IS NOT TRUE) THEN
       SET why = LEFT(CONCAT('55P03: ', CASE
+        WHEN suspect THEN CONCAT('an older transaction has not ended: connection ', suspect, ' may be left from an earlier holdfast run: try again')
         WHEN may_not_evict THEN 'an older transaction has not ended: ending it needs EXECUTE on holdfast_evict'
         WHEN blocker IS NULL THEN 'a backup or another session has locked the tables of the gate: try again'
         ELSE CONCAT('an older transaction has not ended: connection ', blocker, CASE
@@ -111,7 +134,9 @@ arming: BEGIN
       DECLARE EXIT HANDLER FOR 1205 ROLLBACK;
       SET has_evicted = TRUE, evict_at = UTC_TIMESTAMP(6) + INTERVAL 500000 MICROSECOND;
       CALL holdfast_evict(guarded, d, n, blocker);
-    END; ELSEIF contended THEN DO SLEEP(pause); SET pause = LEAST(2 * pause, 0.05);
+    END; ELSEIF contended THEN
+      SET has_slept = SLEEP(pause);  -- unlike DO, this leaves the CALL in the process list, for holdfast_find_suspect
+      SET pause = LEAST(2 * pause, 0.05);
     END IF;
     SET contended = TRUE;
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED; START TRANSACTION;

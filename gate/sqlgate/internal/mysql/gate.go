@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"holdfast/gate/sqlgate/internal/core"
 	"holdfast/gate/sqlgate/internal/mariadb"
 	"holdfast/gate/sqlgate/internal/opening"
+	"holdfast/internal/mysqlsetup"
 )
 
 // procedureTime is added to the deadline of a call that limits its own waits in the server.
@@ -21,6 +23,8 @@ const procedureTime = 5 * time.Second
 
 // temporary ends the message of holdfast_arm about an obstacle that will go away by itself.
 const temporary = ": try again"
+
+const restoreWait = "SET lock_wait_timeout = @holdfast_wait"
 
 // A Gate implements sqlgate.MySQL.
 type Gate struct {
@@ -46,13 +50,13 @@ func New(ctx context.Context, db *sql.DB, c core.Config) (*Gate, error) {
 	err = migrate(ctx, db, "gate "+c.Name, func(conn *sql.Conn) error {
 		return inGateDatabase(ctx, conn, func(at string, _ bool) error {
 			g.at = at
-			if err := prepare(ctx, conn); err != nil {
+			if err := prepare(ctx, conn, func() { g.warnOfBackups(ctx, conn) }); err != nil {
 				return err
 			}
 			if isOutdated(core.Exec(ctx, conn, `CALL holdfast_require_current()`), "holdfast_require_current") {
 				g.warnOutdated(ctx)
 			}
-			if err := mariadb.AddLock(ctx, conn, c.Lock); err != nil {
+			if err := addLock(ctx, conn, c); err != nil {
 				return advise(err)
 			}
 			return advise(g.pin(ctx, conn, c.Domain))
@@ -62,6 +66,31 @@ func New(ctx context.Context, db *sql.DB, c core.Config) (*Gate, error) {
 		return nil, err
 	}
 	return g, nil
+}
+
+// addLock leaves a new lock's row to the first arming if a backup has locked the table.
+// Arming can wait for as long as the backup takes, and opening the gate cannot.
+func addLock(ctx context.Context, conn *sql.Conn, c core.Config) error {
+	if c.Domain != (fence.Domain{}) {
+		return mariadb.AddLock(ctx, conn, c.Lock) // pin needs the row
+	}
+	if err := (Script{"SET @holdfast_wait = @@lock_wait_timeout, lock_wait_timeout = 1"}).run(ctx, conn); err != nil {
+		return err
+	}
+	err := mariadb.AddLock(ctx, conn, c.Lock)
+	if errorNumber(err) == lockTimeout {
+		err = nil
+	}
+	return cmp.Or(Script{restoreWait}.run(ctx, conn), err)
+}
+
+// warnOfBackups follows an install that nobody has asked for.
+func (g *Gate) warnOfBackups(ctx context.Context, conn *sql.Conn) {
+	var name string
+	err := conn.QueryRowContext(ctx, `SELECT DATABASE()`).Scan(&name)
+	if err == nil && !strings.HasSuffix(name, mysqlsetup.Suffix) {
+		g.Log.WarnContext(ctx, mysqlsetup.BackupNotice(name), "gate", g.Guard.Gate)
+	}
 }
 
 func (g *Gate) warnOutdated(ctx context.Context) {

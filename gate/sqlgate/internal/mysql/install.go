@@ -135,7 +135,7 @@ func (s Script) run(ctx context.Context, conn *sql.Conn) error {
 }
 
 // prepare checks the server, and installs the gate if a procedure is missing.
-func prepare(ctx context.Context, conn *sql.Conn) error {
+func prepare(ctx context.Context, conn *sql.Conn, onInstall func()) error {
 	var autocommit bool
 	if err := conn.QueryRowContext(ctx, `SELECT @@autocommit`).Scan(&autocommit); err != nil {
 		return err
@@ -156,5 +156,6 @@ AND routine_name IN ('holdfast_check', 'holdfast_judge', 'holdfast_carry', 'hold
 	if err := install(ctx, conn); err != nil {
 		return fmt.Errorf("install the missing procedures: %w", err)
 	}
+	onInstall()
 	return nil
 }

@@ -20,6 +20,22 @@ BEGIN
   SET @holdfast_newest = id, @holdfast_complete = CONCAT(relay_key, id);
 END//
 
+-- Stands in for holdfast_admit while a backup has locked the tables, and writes nothing. Release @holdfast_complete
+-- first. Then either a successor finds the records incomplete, or this finds the successor.
+CREATE PROCEDURE holdfast_admit_unrecorded(guarded varbinary(512), offered blob, id bigint unsigned) SQL SECURITY INVOKER
+BEGIN
+  DECLARE token_key varchar(64) CHARACTER SET ascii DEFAULT {{key offered}};
+  DECLARE n decimal(19) DEFAULT SUBSTRING_INDEX(offered, '@', 1);
+  DECLARE d varbinary(64) DEFAULT LEFT(SUBSTRING_INDEX(offered, '@', -1), 32);
+  DECLARE announced decimal(19);
+  -- A write that has waited for the backup meets its guard before the relay can make the record.
+  DO GET_LOCK({{key joined id}}, 0), GET_LOCK(CONCAT(token_key, '/', id), 0);
+  SELECT MAX(number) INTO announced FROM holdfast_gate_intent WHERE lock_name = guarded AND domain = d AND slot = 0;
+  IF announced > n THEN
+    SIGNAL SQLSTATE 'ZHF15' SET MESSAGE_TEXT = 'ZHF15: stale token: a newer one is being armed';
+  END IF;
+END//
+
 -- Kills a connection that the relay has closed, and deletes its record. It fails until the connection is gone.
 CREATE PROCEDURE holdfast_dismiss(guarded varbinary(512), offered blob, id bigint unsigned) SQL SECURITY INVOKER
 COMMENT 'holdfast revision 4'

@@ -39,10 +39,15 @@ func (s Script) String() string {
 // InstallScript creates or upgrades the tables and procedures. Holders may be running, so each
 // procedure follows those that it calls, and nobody can join before every way to raise a mark evicts.
 func InstallScript() Script {
+	// An installed holdfast_inspect may be newer, so it has its say before it is replaced.
+	inspect := read("inspect")
+	createInspect := strings.Replace(inspect[len(inspect)-1], createProcedure, "CREATE PROCEDURE IF NOT EXISTS ", 1)
 	return slices.Concat(
-		withSettings(read("inspect", "check")),
+		read("single"),
+		withSettings(Script{createInspect, "CALL holdfast_inspect(5)"}, read("check")),
 		Script{"CALL holdfast_check(TRUE)"},
-		withSettings(mariadb.Tables(), read("tables", "judge", "carry", "guard", "kill", "evict", "move", "arm", "join", "relay", "block")),
+		withSettings(inspect, read("evidence"), mariadb.Tables(),
+			read("tables", "judge", "carry", "guard", "kill", "evict", "move", "suspect", "arm", "join", "relay", "block")),
 	)
 }
 
@@ -63,7 +68,7 @@ func withSettings(parts ...Script) Script {
 
 // MariaDB replaces a procedure atomically, and keeps its grants. MySQL must drop it first, and a
 // script cannot make that conditional. It therefore drops only those that have a revision in
-// their comment. A release that changes a procedure gives it the next revision, also in inspect.sql.
+// their comment. A release that changes a procedure gives it the next revision, also in InstallScript.
 const (
 	createProcedure = "CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ "
 	dropProcedure   = "/*!80029 DROP PROCEDURE IF EXISTS "

@@ -1,13 +1,32 @@
 DELIMITER //
+-- Two gates of one database would not fence the holders of each other. MySQL has no IF outside a procedure,
+-- and this check must leave none behind, so it fails by naming a column that does not exist.
+SET @holdfast_query = IF(
+  NOT EXISTS (SELECT 1 FROM information_schema.TABLES WHERE table_schema = DATABASE() AND table_name = 'holdfast_gate')
+  AND (EXISTS (SELECT 1 FROM information_schema.TABLES WHERE table_schema = CONCAT(DATABASE(), '_holdfast') AND table_name = 'holdfast_gate')
+    OR EXISTS (SELECT 1 FROM information_schema.TABLES WHERE table_schema = TRIM(TRAILING '_holdfast' FROM DATABASE()) AND table_name = 'holdfast_gate')),
+  CONCAT('DO `ZHF30: this would be a second gate: run the script in database ',
+    REPLACE(IF(RIGHT(DATABASE(), 9) = '_holdfast', TRIM(TRAILING '_holdfast' FROM DATABASE()), CONCAT(DATABASE(), '_holdfast')), '`', '``'), '`'),
+  'DO 0')//
+
+PREPARE holdfast_query FROM @holdfast_query//
+
+EXECUTE holdfast_query//
+
+DEALLOCATE PREPARE holdfast_query//
+
 SET @holdfast_mode = @@sql_mode, @holdfast_wait = @@lock_wait_timeout//
 
 SET sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', lock_wait_timeout = 10//
 
--- Stops an install script that would downgrade the gate. No release replaces this procedure.
+-- Stops an install script that would downgrade the gate. If tables are missing, it lets an older release repair
+-- the gate, as holdfast run must after a fresh migration. Every release calls it, so its arguments cannot change.
 CREATE PROCEDURE IF NOT EXISTS holdfast_inspect(revision int) SQL SECURITY INVOKER
+COMMENT 'holdfast revision 5'
 BEGIN
   IF EXISTS (SELECT 1 FROM information_schema.ROUTINES WHERE routine_schema = DATABASE()
-      AND IF(LOCATE('holdfast revision ', routine_comment) = 1, SUBSTRING(routine_comment, 19), '0') > revision) THEN
+      AND IF(LOCATE('holdfast revision ', routine_comment) = 1, SUBSTRING(routine_comment, 19), '0') > revision)
+    AND (SELECT COUNT(*) FROM information_schema.TABLES WHERE table_schema = DATABASE() AND LOCATE('holdfast_gate', table_name) = 1) >= 7 THEN
     SIGNAL SQLSTATE 'ZHF33' SET MESSAGE_TEXT = 'ZHF33: a newer release has installed the gate: skip this script';
   END IF;
   IF EXISTS (SELECT 1 FROM information_schema.TABLES WHERE table_schema = DATABASE() AND LOCATE('holdfast_gate', table_name) = 1 AND engine <> 'InnoDB') THEN
@@ -15,7 +34,7 @@ BEGIN
   END IF;
 END//
 
-CALL holdfast_inspect(4)//
+CALL holdfast_inspect(5)//
 
 /*!80029 DROP PROCEDURE IF EXISTS holdfast_check */ /*M! DO 0 */ //
 
@@ -82,6 +101,45 @@ CALL holdfast_check(TRUE)//
 SET @holdfast_mode = @@sql_mode, @holdfast_wait = @@lock_wait_timeout//
 
 SET sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', lock_wait_timeout = 10//
+
+/*!80029 DROP PROCEDURE IF EXISTS holdfast_inspect */ /*M! DO 0 */ //
+
+-- Stops an install script that would downgrade the gate. If tables are missing, it lets an older release repair
+-- the gate, as holdfast run must after a fresh migration. Every release calls it, so its arguments cannot change.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_inspect(revision int) SQL SECURITY INVOKER
+COMMENT 'holdfast revision 5'
+BEGIN
+  IF EXISTS (SELECT 1 FROM information_schema.ROUTINES WHERE routine_schema = DATABASE()
+      AND IF(LOCATE('holdfast revision ', routine_comment) = 1, SUBSTRING(routine_comment, 19), '0') > revision)
+    AND (SELECT COUNT(*) FROM information_schema.TABLES WHERE table_schema = DATABASE() AND LOCATE('holdfast_gate', table_name) = 1) >= 7 THEN
+    SIGNAL SQLSTATE 'ZHF33' SET MESSAGE_TEXT = 'ZHF33: a newer release has installed the gate: skip this script';
+  END IF;
+  IF EXISTS (SELECT 1 FROM information_schema.TABLES WHERE table_schema = DATABASE() AND LOCATE('holdfast_gate', table_name) = 1 AND engine <> 'InnoDB') THEN
+    SIGNAL SQLSTATE 'ZHF30' SET MESSAGE_TEXT = 'ZHF30: a table of the gate cannot lock rows: convert all holdfast_gate tables to InnoDB';
+  END IF;
+END//
+
+-- A relay cannot record its connections while the tables of the gate are locked or gone. If it then dies, their
+-- statements run on. A row without began_by is evidence of that, for one lock or, with an empty name, for all.
+-- holdfast_find_suspect replaces it with a row for each connection that may be running such a statement.
+-- began_by is the Unix time by which that statement had begun, and later counts those that have followed it.
+CREATE TABLE IF NOT EXISTS holdfast_suspect (
+  lock_name varbinary(512) NOT NULL, conn bigint unsigned NOT NULL, started varbinary(32), noted_at datetime(6),
+  began_by bigint, later int NOT NULL DEFAULT 0, PRIMARY KEY (lock_name, conn)
+) ENGINE=InnoDB//
+
+-- A fresh migration drops all tables, but no procedures. Note that now, because the next statements hide it.
+SET @holdfast_query = IF(
+  EXISTS (SELECT 1 FROM information_schema.ROUTINES WHERE routine_schema = DATABASE() AND routine_name = 'holdfast_admit')
+  AND NOT EXISTS (SELECT 1 FROM information_schema.TABLES WHERE table_schema = DATABASE() AND table_name = 'holdfast_gate_connection'),
+  'INSERT IGNORE INTO holdfast_suspect (lock_name, conn) VALUES (SPACE(0), CONNECTION_ID())',
+  'DO 0')//
+
+PREPARE holdfast_query FROM @holdfast_query//
+
+EXECUTE holdfast_query//
+
+DEALLOCATE PREPARE holdfast_query//
 
 -- The tables of the MariaDB gate. Lock names are compared byte for byte. A row of
 -- holdfast_gate_step records the outcome of a session's last guarded transaction.
@@ -468,6 +526,77 @@ BEGIN
   SET innodb_lock_wait_timeout = saved;
 END//
 
+-- Finds a connection whose statement a dead relay may have left without a record. It may be that of any other
+-- client, so the caller only waits for it. Call it while the row of the gate is locked, and then commit.
+-- dead_relay is the lowest ID that such a relay has recorded, or NULL.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_find_suspect(guarded varbinary(512), d varbinary(64), n decimal(19), dead_relay bigint unsigned, OUT suspect bigint unsigned)
+SQL SECURITY INVOKER
+finding: BEGIN
+  DECLARE application varchar(64) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin DEFAULT TRIM(TRAILING '_holdfast' FROM DATABASE());
+  DECLARE token_key varchar(64) CHARACTER SET ascii;
+  DECLARE affected varbinary(512);
+  DECLARE noted, busy_id, began, newer_than bigint;
+  DECLARE opening varchar(2000) CHARACTER SET latin1 COLLATE latin1_general_ci;
+  DECLARE writers mediumblob DEFAULT '';
+  DECLARE has_routines, has_procedures bool;
+  DECLARE busy CURSOR FOR SELECT id, UNIX_TIMESTAMP() - time, CONVERT(LEFT(CAST(info AS BINARY), 2000) USING latin1)
+    FROM information_schema.PROCESSLIST
+    WHERE command IN ('Query', 'Execute', 'Bulk_execute') AND id <> CONNECTION_ID() AND (db IS NULL OR db = application) AND user <> 'system user';
+
+  SELECT COUNT(*), MIN(IF(began_by IS NULL, lock_name, NULL)) INTO noted, affected
+    FROM holdfast_suspect FORCE INDEX (PRIMARY) WHERE lock_name IN (guarded, '') FOR UPDATE;
+  IF affected IS NOT NULL THEN
+    SET newer_than = 0;
+  ELSEIF dead_relay IS NOT NULL THEN
+    SET affected = guarded, newer_than = dead_relay;
+  ELSEIF noted = 0 THEN
+    LEAVE finding;
+  END IF;
+
+  CALL holdfast_identify();
+  -- IDs are used again after a restart.
+  DELETE FROM holdfast_suspect WHERE lock_name IN (guarded, '') AND (started <> @holdfast_started OR began_by IS NULL AND newer_than = 0);
+  SELECT COUNT(*) > 0, IFNULL(MAX(routine_type = 'PROCEDURE'), FALSE) INTO has_routines, has_procedures
+    FROM information_schema.ROUTINES WHERE routine_schema = application AND LEFT(routine_name, 9) <> 'holdfast_';
+
+  OPEN busy;
+  BEGIN
+    DECLARE EXIT HANDLER FOR NOT FOUND BEGIN END;
+    statements: LOOP
+      FETCH busy INTO busy_id, began, opening;
+      -- The server does not say whether a statement writes, so all may, apart from two kinds.
+      -- The first are the steps of a dump, and the calls of this gate.
+      IF opening REGEXP '^(select /[*]!40001 sql_no_cache |show |flush |call [^(]*holdfast_)' THEN
+        ITERATE statements;
+      END IF;
+      -- The second are plain queries, unless a routine could write in or after one.
+      IF NOT has_routines AND opening REGEXP '^([^a-z/]|/[*][^*!]*[*]/)*(select|lock|checksum)' AND opening NOT REGEXP 'for update' THEN
+        ITERATE statements;
+      END IF;
+      SET writers = CONCAT(writers, ',', busy_id);
+      IF busy_id > newer_than THEN
+        REPLACE INTO holdfast_suspect VALUES (affected, busy_id, @holdfast_started, UTC_TIMESTAMP(6), UNIX_TIMESTAMP(), 0);
+      END IF;
+      -- The process list counts whole seconds, so began can be one too high.
+      UPDATE holdfast_suspect SET began_by = UNIX_TIMESTAMP(), later = later + 1
+        WHERE lock_name IN (guarded, '') AND conn = busy_id AND began > began_by + 1;
+    END LOOP;
+  END;
+
+  -- A client that never pauses must not keep the successor waiting. But the next statement of a batch can
+  -- still begin after its client has died, and so can any number in a procedure.
+  DELETE FROM holdfast_suspect WHERE lock_name IN (guarded, '') AND began_by IS NOT NULL
+    AND (NOT FIND_IN_SET(conn, writers) OR later > 1 AND NOT has_procedures);
+
+  -- A relay that repairs the gate after its own command knows its connections, and has ended them.
+  SET token_key = LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, n), 256), 40);
+  IF IS_USED_LOCK(CONCAT(token_key, '/', IFNULL(IS_USED_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'relay', 0), 256), 40)), 0))) THEN
+    LEAVE finding;
+  END IF;
+  SELECT MIN(s.conn) INTO suspect FROM holdfast_suspect s WHERE s.lock_name IN (guarded, '')
+    AND NOT EXISTS (SELECT 1 FROM holdfast_gate_mark m WHERE m.lock_name = guarded AND m.raised_at > s.noted_at);
+END//
+
 /*!80029 DROP PROCEDURE IF EXISTS holdfast_raise */ /*M! DO 0 */ //
 
 -- Raises the mark inside the open transaction, for tests that roll everything back. It evicts
@@ -496,13 +625,14 @@ END//
 -- older ones cannot be used again, waits one second, and then kills their connections. It gives up after
 -- about three seconds. The message ends with "try again" if the obstacle will go away by itself.
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_arm(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
-COMMENT 'holdfast revision 4'
+COMMENT 'holdfast revision 5'
 arming: BEGIN
   DECLARE n, seen, joined, blocker decimal(20);
+  DECLARE relay, dead_relay, suspect bigint unsigned;
   DECLARE d, predecessor varbinary(512);
   DECLARE token_key varchar(64) CHARACTER SET ascii;
   DECLARE why varchar(256) CHARACTER SET utf8mb4;
-  DECLARE contended, is_locked, has_evicted, may_not_evict bool DEFAULT FALSE;
+  DECLARE contended, has_slept, is_locked, has_evicted, may_not_evict bool DEFAULT FALSE;
   DECLARE pause decimal(4, 3) DEFAULT 0.002;
   DECLARE row_wait, table_wait bigint;
   DECLARE evict_at, deadline datetime(6);
@@ -534,6 +664,7 @@ arming: BEGIN
     DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; SET innodb_lock_wait_timeout = row_wait, lock_wait_timeout = table_wait; RESIGNAL; END;
     attempt: BEGIN
       DECLARE EXIT HANDLER FOR 1205, 1213 BEGIN END;
+      SET dead_relay = NULL, suspect = NULL;
       CALL holdfast_judge(guarded, offered, FALSE, n, d);
       SELECT IFNULL(MAX(number), 0), MAX(raised_by) INTO seen, predecessor FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0;
       -- The first arming of a lock finds no row to lock, so another may have overtaken it.
@@ -542,6 +673,12 @@ arming: BEGIN
         INSERT INTO holdfast_gate_intent VALUES (guarded, d, 0, n, offered)
           ON DUPLICATE KEY UPDATE token = IF(n > number, offered, token), number = GREATEST(number, n);
         COMMIT AND CHAIN;
+        -- A relay admits nothing after that announcement. If its records are complete now, its end is no evidence of missing ones.
+        IF IS_USED_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'relay', 0), 256), 40)) THEN
+          CALL holdfast_identify();
+          CALL holdfast_find_relay(guarded, d, n, relay);
+          SET @holdfast_complete_for = IF(relay IS NULL AND IS_USED_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'relay', 0), 256), 40)), offered, NULL);
+        END IF;
       ELSE
         SELECT COUNT(*) INTO is_locked FROM holdfast_gate WHERE lock_name = guarded AND active = d FOR UPDATE SKIP LOCKED;
         IF seen > 0 AND NOT is_locked THEN LEAVE attempt; END IF;
@@ -557,9 +694,23 @@ arming: BEGIN
         IF joined = CONNECTION_ID() THEN
           SIGNAL SQLSTATE 'ZHF30' SET MESSAGE_TEXT = 'ZHF30: this connection has joined an older token of the lock: leave it before arming';
         ELSEIF joined IS NULL AND (IS_USED_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'relay', 0), 256), 40)) OR EXISTS (SELECT 1 FROM holdfast_gate_connection WHERE lock_name = guarded)) THEN
+          CALL holdfast_identify();
+          SELECT MIN(conn) INTO dead_relay FROM holdfast_gate_connection
+            WHERE lock_name = guarded AND started = @holdfast_started AND relayed IS NOT NULL AND NOT @holdfast_complete_for <=> offered;
           CALL holdfast_sweep(guarded, d, n, joined);
         END IF;
         IF joined THEN LEAVE attempt; END IF;
+        BEGIN
+          -- An older dump lacks these objects, and so do grants on single ones.
+          DECLARE EXIT HANDLER FOR 1142, 1146, 1305, 1370 BEGIN END;
+          IF dead_relay OR EXISTS (SELECT 1 FROM holdfast_suspect WHERE lock_name IN (guarded, '')) THEN
+            CALL holdfast_find_suspect(guarded, d, n, dead_relay, suspect);
+          END IF;
+        END;
+        IF suspect THEN
+          COMMIT;  -- so that the next attempt does not wait for newer statements
+          LEAVE attempt;
+        END IF;
         INSERT INTO holdfast_gate_mark VALUES (guarded, d, 0, n, offered, UTC_TIMESTAMP(6), USER())
     ON DUPLICATE KEY UPDATE number = n, token = offered, raised_at = UTC_TIMESTAMP(6), raised_by = USER();
         DELETE w FROM holdfast_gate_writer w FORCE INDEX (PRIMARY) WHERE lock_name = guarded;
@@ -570,6 +721,7 @@ arming: BEGIN
     ROLLBACK;
     IF UTC_TIMESTAMP(6) > deadline AND (has_evicted OR (seen < n) IS NOT TRUE) THEN
       SET why = LEFT(CONCAT('55P03: ', CASE
+        WHEN suspect THEN CONCAT('an older transaction has not ended: connection ', suspect, ' may be left from an earlier holdfast run: try again')
         WHEN may_not_evict THEN 'an older transaction has not ended: ending it needs EXECUTE on holdfast_evict'
         WHEN blocker IS NULL THEN 'a backup or another session has locked the tables of the gate: try again'
         ELSE CONCAT('an older transaction has not ended: connection ', blocker, CASE
@@ -587,7 +739,9 @@ arming: BEGIN
       DECLARE EXIT HANDLER FOR 1205 ROLLBACK;
       SET has_evicted = TRUE, evict_at = UTC_TIMESTAMP(6) + INTERVAL 500000 MICROSECOND;
       CALL holdfast_evict(guarded, d, n, blocker);
-    END; ELSEIF contended THEN DO SLEEP(pause); SET pause = LEAST(2 * pause, 0.05);
+    END; ELSEIF contended THEN
+      SET has_slept = SLEEP(pause);  -- unlike DO, this leaves the CALL in the process list, for holdfast_find_suspect
+      SET pause = LEAST(2 * pause, 0.05);
     END IF;
     SET contended = TRUE;
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED; START TRANSACTION;
@@ -741,6 +895,22 @@ BEGIN
   COMMIT;
   DO RELEASE_LOCK(IFNULL(@holdfast_complete, 'holdfast none')), GET_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'joined', id), 256), 40), 0), GET_LOCK(CONCAT(token_key, '/', id), 0);
   SET @holdfast_newest = id, @holdfast_complete = CONCAT(relay_key, id);
+END//
+
+-- Stands in for holdfast_admit while a backup has locked the tables, and writes nothing. Release @holdfast_complete
+-- first. Then either a successor finds the records incomplete, or this finds the successor.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_admit_unrecorded(guarded varbinary(512), offered blob, id bigint unsigned) SQL SECURITY INVOKER
+BEGIN
+  DECLARE token_key varchar(64) CHARACTER SET ascii DEFAULT LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, LEFT(SUBSTRING_INDEX(offered, '@', -1), 32), SUBSTRING_INDEX(offered, '@', 1)), 256), 40);
+  DECLARE n decimal(19) DEFAULT SUBSTRING_INDEX(offered, '@', 1);
+  DECLARE d varbinary(64) DEFAULT LEFT(SUBSTRING_INDEX(offered, '@', -1), 32);
+  DECLARE announced decimal(19);
+  -- A write that has waited for the backup meets its guard before the relay can make the record.
+  DO GET_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'joined', id), 256), 40), 0), GET_LOCK(CONCAT(token_key, '/', id), 0);
+  SELECT MAX(number) INTO announced FROM holdfast_gate_intent WHERE lock_name = guarded AND domain = d AND slot = 0;
+  IF announced > n THEN
+    SIGNAL SQLSTATE 'ZHF15' SET MESSAGE_TEXT = 'ZHF15: stale token: a newer one is being armed';
+  END IF;
 END//
 
 /*!80029 DROP PROCEDURE IF EXISTS holdfast_dismiss */ /*M! DO 0 */ //

@@ -1,0 +1,70 @@
+-- Finds a connection whose statement a dead relay may have left without a record. It may be that of any other
+-- client, so the caller only waits for it. Call it while the row of the gate is locked, and then commit.
+-- dead_relay is the lowest ID that such a relay has recorded, or NULL.
+CREATE PROCEDURE holdfast_find_suspect(guarded varbinary(512), d varbinary(64), n decimal(19), dead_relay bigint unsigned, OUT suspect bigint unsigned)
+SQL SECURITY INVOKER
+finding: BEGIN
+  DECLARE application varchar(64) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin DEFAULT TRIM(TRAILING '_holdfast' FROM DATABASE());
+  DECLARE token_key varchar(64) CHARACTER SET ascii;
+  DECLARE affected varbinary(512);
+  DECLARE noted, busy_id, began, newer_than bigint;
+  DECLARE opening varchar(2000) CHARACTER SET latin1 COLLATE latin1_general_ci;
+  DECLARE writers mediumblob DEFAULT '';
+  DECLARE has_routines, has_procedures bool;
+  DECLARE busy CURSOR FOR SELECT id, UNIX_TIMESTAMP() - time, CONVERT(LEFT(CAST(info AS BINARY), 2000) USING latin1)
+    FROM information_schema.PROCESSLIST
+    WHERE command IN ('Query', 'Execute', 'Bulk_execute') AND id <> CONNECTION_ID() AND (db IS NULL OR db = application) AND user <> 'system user';
+
+  SELECT COUNT(*), MIN(IF(began_by IS NULL, lock_name, NULL)) INTO noted, affected
+    FROM holdfast_suspect FORCE INDEX (PRIMARY) WHERE lock_name IN (guarded, '') FOR UPDATE;
+  IF affected IS NOT NULL THEN
+    SET newer_than = 0;
+  ELSEIF dead_relay IS NOT NULL THEN
+    SET affected = guarded, newer_than = dead_relay;
+  ELSEIF noted = 0 THEN
+    LEAVE finding;
+  END IF;
+
+  CALL holdfast_identify();
+  -- IDs are used again after a restart.
+  DELETE FROM holdfast_suspect WHERE lock_name IN (guarded, '') AND (started <> @holdfast_started OR began_by IS NULL AND newer_than = 0);
+  SELECT COUNT(*) > 0, IFNULL(MAX(routine_type = 'PROCEDURE'), FALSE) INTO has_routines, has_procedures
+    FROM information_schema.ROUTINES WHERE routine_schema = application AND LEFT(routine_name, 9) <> 'holdfast_';
+
+  OPEN busy;
+  BEGIN
+    DECLARE EXIT HANDLER FOR NOT FOUND BEGIN END;
+    statements: LOOP
+      FETCH busy INTO busy_id, began, opening;
+      -- The server does not say whether a statement writes, so all may, apart from two kinds.
+      -- The first are the steps of a dump, and the calls of this gate.
+      IF opening REGEXP '^(select /[*]!40001 sql_no_cache |show |flush |call [^(]*holdfast_)' THEN
+        ITERATE statements;
+      END IF;
+      -- The second are plain queries, unless a routine could write in or after one.
+      IF NOT has_routines AND opening REGEXP '^([^a-z/]|/[*][^*!]*[*]/)*(select|lock|checksum)' AND opening NOT REGEXP 'for update' THEN
+        ITERATE statements;
+      END IF;
+      SET writers = CONCAT(writers, ',', busy_id);
+      IF busy_id > newer_than THEN
+        REPLACE INTO holdfast_suspect VALUES (affected, busy_id, @holdfast_started, UTC_TIMESTAMP(6), UNIX_TIMESTAMP(), 0);
+      END IF;
+      -- The process list counts whole seconds, so began can be one too high.
+      UPDATE holdfast_suspect SET began_by = UNIX_TIMESTAMP(), later = later + 1
+        WHERE lock_name IN (guarded, '') AND conn = busy_id AND began > began_by + 1;
+    END LOOP;
+  END;
+
+  -- A client that never pauses must not keep the successor waiting. But the next statement of a batch can
+  -- still begin after its client has died, and so can any number in a procedure.
+  DELETE FROM holdfast_suspect WHERE lock_name IN (guarded, '') AND began_by IS NOT NULL
+    AND (NOT FIND_IN_SET(conn, writers) OR later > 1 AND NOT has_procedures);
+
+  -- A relay that repairs the gate after its own command knows its connections, and has ended them.
+  SET token_key = {{key d n}};
+  IF IS_USED_LOCK(CONCAT(token_key, '/', IFNULL(IS_USED_LOCK({{key relay}}), 0))) THEN
+    LEAVE finding;
+  END IF;
+  SELECT MIN(s.conn) INTO suspect FROM holdfast_suspect s WHERE s.lock_name IN (guarded, '')
+    AND NOT EXISTS (SELECT 1 FROM holdfast_gate_mark m WHERE m.lock_name = guarded AND m.raised_at > s.noted_at);
+END//
