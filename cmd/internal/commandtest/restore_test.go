@@ -28,7 +28,7 @@ func (s *shop) backUp(options string) (dump string) {
 	s.setenv("DUMP=" + dump)
 	s.fenced(query+fmt.Sprintf(`-c 'INSERT INTO item SELECT generate_series(1, %d); ALTER TABLE item ADD PRIMARY KEY (id);
 CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a TABLE item'; pg_dump --no-owner --no-acl %s -f "$DUMP" "$DATABASE_URL"`, *restoredRows, options)).
-		expect(0, "pg_dump --exclude-schema=holdfast")
+		expect(0, "keep the schema in your backups")
 	return dump
 }
 

@@ -80,7 +80,7 @@ func (d *Database) Open(ctx context.Context) error {
 	case err != nil:
 		return err
 	case firstUse:
-		d.Report(fmt.Sprintf("installed the gate in this database; it fences the sessions that begin from now on, and backups should leave it out: pg_dump --exclude-schema=%s", d.db.Schema))
+		d.Report("installed the gate in this database; it fences the sessions that begin from now on; " + pgsetup.BackupAdvice(d.db.Schema))
 		d.warnAboutBackupRoles(ctx)
 	}
 	return d.checkInstalled(ctx)
@@ -140,6 +140,6 @@ func (d *Database) warnAboutBackupRoles(ctx context.Context) {
 WHERE rolcanlogin AND NOT has_schema_privilege(r.oid, $1::text, 'USAGE')
 AND (SELECT bool_and(has_table_privilege(r.oid, relid, 'SELECT')) FROM pg_stat_user_tables WHERE schemaname <> $1::text)`, []any{d.db.Schema}, &roles)
 	if err == nil && roles != "" {
-		d.Report("warning: without that option, pg_dump now fails for " + roles + ", unless they get USAGE on the schema and SELECT on its tables")
+		d.Report("warning: pg_dump now fails for " + roles + ", unless they get USAGE on the schema and SELECT on its tables")
 	}
 }
