@@ -51,6 +51,14 @@ var operatorCases = map[string]func(t *testing.T, k runKeeper){
 		k.start("--once-for", "c", "--", "true").expect(0)
 		k.jobCommand(0, "check")
 	},
+	"unstarted keys end with a scheduled success": func(t *testing.T, k runKeeper) {
+		k.start("--once-for", "a", "--", "/no/such/command").expect(exit.NotFound)
+		k.start("--once-for", "b", "--", writeExecutable(t, "\x7fELF\x00")).expect(exit.NotExecutable)
+		k.jobCommand(exit.Failure, "check").prints("not-started", "2: b, a")
+		daily, _ := farSchedule("--no-wait", "--", "true")
+		k.start(daily...).expect(0)
+		k.jobCommand(0, "list", "--declared").prints(" ok ", "in UTC, grace auto")
+	},
 	"overdue outlasts the runs": func(t *testing.T, k runKeeper) {
 		k.jobCommand(0, "set", "--every", "1s")
 		k.start("--once-for", "a", "--remember", "1s", "--", "true").expect(0)
@@ -99,6 +107,11 @@ var operatorCases = map[string]func(t *testing.T, k runKeeper){
 		k.lockCommand(0, "revoke", "--token", k.get().Holders[0].Grant)
 		holder.expect(exit.Lost).says("revoked by", "@")
 		k.start("--", "true").expect(0)
+	},
+	"maximum hold": func(t *testing.T, k runKeeper) {
+		k.start("--max-hold", "1h", "--", "true").expect(0).quiet()
+		k.start("--once-for", "k", "--ttl", "15s", "--max-hold", "2s", "--", "sleep", "1000").expect(exit.Lost).says("--max-hold")
+		k.jobCommand(exit.Failure, "check", "-o", "json").prints(`"key":"k"`)
 	},
 }
 
