@@ -2,7 +2,6 @@
 package remote
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,13 +72,12 @@ func dial(cmd *cobra.Command, open func(ctx context.Context, network, address st
 		Label: "holdfast " + cmd.Name(), Host: HostName(), OpenTimeout: searchTimeout, Dialer: open, Resolver: net.DefaultResolver, TLSNow: secure, AuthTokenNow: token,
 		ServiceDomain: ServiceDomain(cmd),
 	})
-	// Scripts may rely on the default server although the variable is set, so one that answers is used.
-	refusal := RefuseEngine(cmd, nil)
-	if err != nil {
-		return nil, cmp.Or(refusal, Unreachable(servers, err))
+	// Scripts may rely on the default server although the variable is set, so this only warns.
+	if RefuseEngine(cmd, nil) != nil {
+		diag.Printer(cmd)("warning: %s is set, but %s needs a Holdfast server, and looks for one at %s", flags.EnvEngine, cmd.CommandPath(), servers)
 	}
-	if refusal != nil {
-		diag.Printer(cmd)("warning: %s is set, but %s needs a Holdfast server, and uses the one at %s", flags.EnvEngine, cmd.CommandPath(), servers)
+	if err != nil {
+		return nil, Unreachable(servers, err)
 	}
 	return c, nil
 }
