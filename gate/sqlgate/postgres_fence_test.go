@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -16,6 +17,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -94,6 +96,15 @@ func TestLockTableOnlyWarnsByDefault(t *testing.T) {
 	if warnings != 2 {
 		t.Errorf("got %d warnings, want one for each block", warnings)
 	}
+}
+
+// The server then quotes the names of types, and the gate took its own tables for foreign ones.
+func TestGateWithQuotedIdentifiers(t *testing.T) {
+	db := testutil.OpenDB(t, "pgx", pgtest.Shared(t).Database(t)+"&quote_all_identifiers=on")
+	config := sqlgate.Config{Lock: token(1).Lock, Bound: time.Minute}
+	testutil.Must(db.Exec(testutil.Must(sqlgate.InstallSQL(config))(t)))(t)
+	gate := testutil.Must(sqlgate.NewPostgres(t.Context(), db, config))(t)
+	testutil.Check(t, gate.Arm(t.Context(), token(1)))
 }
 
 func TestFenceKeepsEveryCheck(t *testing.T) {

@@ -1,6 +1,8 @@
 -- Describes the objects named holdfast_gate* in schema $1. to_regnamespace could answer from a stale cache.
 WITH namespace AS (SELECT oid FROM pg_namespace WHERE nspname = $1)
-SELECT format('column %s %s %s%s', c.relname, a.attname, format_type(a.atttypid, a.atttypmod), CASE WHEN a.attnotnull THEN ' not null' ELSE '' END), ''
+SELECT format('column %s %s %s%s', c.relname, a.attname,
+	replace(format_type(a.atttypid, a.atttypmod), '"', ''), -- a role may have quote_all_identifiers
+	CASE WHEN a.attnotnull THEN ' not null' ELSE '' END), ''
 FROM pg_class AS c JOIN pg_attribute AS a ON a.attrelid = c.oid
 WHERE c.relnamespace = (TABLE namespace) AND c.relname LIKE 'holdfast\_gate%' AND c.relkind IN ('r', 'p', 'v', 'm', 'f') AND a.attnum > 0 AND NOT a.attisdropped
 UNION ALL
