@@ -84,7 +84,7 @@ class PreparedConnectionsTest {
                       }));
           node.transact(
               () -> {
-                node.write("request");
+                node.jdbc.update("INSERT INTO public.note VALUES ('request')");
                 Bank.onAnotherThread(() -> other.job(node.lock, () -> {}));
               });
           node.assertNotes("job", "request");
