@@ -341,3 +341,12 @@ func BenchmarkJobList(b *testing.B) {
 		}
 	}
 }
+
+// A scheduled run warns of any other kind of error, and cron would mail that each time.
+func TestEventTriggerForbidsTheUpgrade(t *testing.T) {
+	t.Parallel()
+	d := olderDatabase(t)
+	d.exec(`CREATE FUNCTION forbid() RETURNS event_trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'only migrations may do that'; END$$;
+CREATE EVENT TRIGGER forbid ON ddl_command_start EXECUTE FUNCTION forbid()`)
+	wantUnsupported(t, d.Store.RequireJobs(t.Context(), true), "only migrations may do that")
+}

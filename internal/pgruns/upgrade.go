@@ -65,7 +65,8 @@ func (s Store) upgrade(ctx context.Context, a Access) error {
 		err = s.installAll(ctx)
 	}
 	const noPrivilege = "42501"
-	if errors.Is(err, pgsetup.ErrPublished) || errors.Is(err, pgsetup.ErrRestoring) || pgsetup.SQLState(err) == noPrivilege {
+	forbidden := pgsetup.SQLState(err) == noPrivilege || InClass(err, "P0") // an event trigger raises the latter
+	if errors.Is(err, pgsetup.ErrPublished) || errors.Is(err, pgsetup.ErrRestoring) || forbidden {
 		return unsupported("%s, and cannot be upgraded: %v", missing, err)
 	}
 	return err
