@@ -15,8 +15,14 @@ import (
 	"holdfast/internal/mysqlsetup"
 )
 
-//go:embed sql/gate_state.sql
-var gateStateSQL string
+var (
+	//go:embed sql/gate_state.sql
+	gateStateSQL string
+	//go:embed sql/arm_definer.sql
+	armDefinerSQL string
+	//go:embed sql/arm_grants.sql
+	armGrantsSQL string
+)
 
 const (
 	// upgradeTime limits the upgrade of a gate that works without it. A paused holder can block that.
@@ -157,10 +163,23 @@ func (d *Database) install(ctx context.Context, db *sql.DB, name string) error {
 func (d *Database) upgrade(ctx context.Context, db *sql.DB, name string) {
 	ctx, cancel := context.WithTimeout(ctx, upgradeTime)
 	defer cancel()
-	if err := sqlgate.InstallMySQL(ctx, db); err != nil {
+	if mayLoseGrants(ctx, db) || sqlgate.InstallMySQL(ctx, db) != nil {
 		d.staysOutdated = true
-		d.Report(fmt.Sprintf("warning: the gate in database %q is outdated, and can miss a statement of a run that was killed during a backup or restore; its owner should run 'holdfast gate sql install'", name))
+		d.Report(fmt.Sprintf("warning: the gate in database %q is outdated, and can miss a statement of a run that was killed during a backup or restore; its owner should run 'holdfast gate sql install', and repeat any grants on single procedures", name))
 		return
 	}
-	d.Report(fmt.Sprintf("upgraded the gate in database %q", name))
+	d.Report(fmt.Sprintf("upgraded the gate in database %q; on MySQL, repeat any grants on the procedure holdfast_arm", name))
+}
+
+// mayLoseGrants reports whether an upgrade could lock other users out. MySQL must drop a procedure
+// to replace it, and its grants go with it.
+func mayLoseGrants(ctx context.Context, db *sql.DB) bool {
+	var isMariaDB, isOwn, hasGrants bool
+	if err := db.QueryRowContext(ctx, armDefinerSQL).Scan(&isMariaDB, &isOwn); err != nil || isMariaDB {
+		return false // without the procedure, there is no grant to lose
+	}
+	if err := db.QueryRowContext(ctx, armGrantsSQL).Scan(&hasGrants); err != nil {
+		return !isOwn // whoever has installed the gate knows its grants
+	}
+	return hasGrants
 }

@@ -33,6 +33,7 @@ type Database struct {
 
 	restoredBefore fence.Token // the token whose arming has found the gate restored
 	staysOutdated  bool        // the gate could not be upgraded
+	suspects       string      // the connections for which the arming of such a gate waits
 }
 
 // Open checks the login. It installs nothing, because the present holder may be restoring the database.

@@ -1,0 +1,75 @@
+//go:build integration
+
+package compat
+
+import (
+	"database/sql"
+	"fmt"
+	"path"
+	"strings"
+	"testing"
+
+	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/mariatest"
+	"holdfast/internal/testkit/testbin"
+	"holdfast/internal/testkit/testwait"
+)
+
+// An olderMySQLGate is a database whose gate root has installed with release 0.7.0.
+type olderMySQLGate struct {
+	server        *mariatest.Server
+	db            *sql.DB
+	name, servers string
+}
+
+func newOlderMySQLGate(t *testing.T) olderMySQLGate {
+	server := mariatest.SharedMySQL(t)
+	dsn := server.Database(t)
+	g := olderMySQLGate{server: server, db: openDB(t, "mysql", dsn+"?multiStatements=true"), name: path.Base(dsn)}
+	g.servers = startMembers(t, testbin.Holdfast(t), false).Endpoints()
+	check(t, g.job(withEngineRuns.binary(t), "root").Run())
+	return g
+}
+
+func (g olderMySQLGate) job(binary, user string) *proc.Program {
+	return &proc.Program{
+		Args: []string{binary, "run", "job", "--server", g.servers, "--ttl", "5m", "--wait", "3s", "--fence", "MYSQL_HOST", "--", "true"},
+		Env:  []string{"MYSQL_HOST=127.0.0.1", fmt.Sprint("MYSQL_TCP_PORT=", g.server.Port()), "MYSQL_USER=" + user, "MYSQL_DATABASE=" + g.name},
+	}
+}
+
+// MySQL replaces a procedure by dropping it, with its grants.
+func TestRunKeepsGrantsOnSingleMySQLProcedures(t *testing.T) {
+	g := newOlderMySQLGate(t)
+	must(g.db.Exec(fmt.Sprintf(`CREATE USER app%[1]s, owner%[1]s; GRANT ALL ON %[1]s.* TO owner%[1]s;
+GRANT EXECUTE ON PROCEDURE %[1]s.holdfast_arm TO app%[1]s`, g.name)))(t)
+	for _, user := range []string{"owner" + g.name, "root"} {
+		check(t, g.job(testbin.Holdfast(t), user).Run())
+		var grants int
+		check(t, g.db.QueryRow(`SELECT COUNT(*) FROM mysql.procs_priv WHERE user = ?`, "app"+g.name).Scan(&grants))
+		if grants != 1 {
+			t.Fatalf("a run as %s has removed the application's grant", user)
+		}
+	}
+}
+
+// A user that cannot upgrade the gate keeps the protection of its release.
+func TestRestoredOlderMySQLGateWaitsForStatements(t *testing.T) {
+	g := newOlderMySQLGate(t)
+	user := "app" + g.name
+	must(g.db.Exec(fmt.Sprintf(`CREATE USER %[1]s; GRANT SELECT, INSERT, UPDATE, DELETE, EXECUTE ON %[2]s.* TO %[1]s; GRANT PROCESS ON *.* TO %[1]s;
+CREATE TABLE written (id int); UPDATE holdfast_gate_mark SET raised_at = raised_at - INTERVAL 1 HOUR`, user, g.name)))(t)
+	go func() { _, _ = g.db.ExecContext(t.Context(), `INSERT INTO written SELECT SLEEP(600)`) }() // it is killed below
+	var id int
+	testwait.Until(t, "the statement", func() bool {
+		return g.db.QueryRow(`SELECT id FROM information_schema.PROCESSLIST WHERE db = DATABASE() AND info LIKE 'INSERT INTO written%'`).Scan(&id) == nil
+	})
+	for _, binary := range []string{withEngineRuns.binary(t), testbin.Holdfast(t)} {
+		job := g.job(binary, user)
+		if job.Run() == nil || !strings.Contains(job.Output(), "restored the gate") {
+			t.Errorf("%s has not waited for the statement: %s", binary, job.Output())
+		}
+	}
+	must(g.db.Exec(fmt.Sprint("KILL ", id)))(t)
+	check(t, g.job(testbin.Holdfast(t), user).Run())
+}
