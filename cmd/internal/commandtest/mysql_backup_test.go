@@ -143,6 +143,29 @@ func TestMySQLUnrelatedStatementsDelayNoSuccessor(t *testing.T) {
 	}
 }
 
+// A client that never pauses looks like a procedure that the killed run has called.
+func TestMySQLBusyApplicationCostsNoRun(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ setup, wait string }{
+		"no-wait":    {"DO 0", "--no-wait"},
+		"procedures": {"CREATE PROCEDURE unused() DO 0", "--wait=2m"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBoth(t, func(s *mysqlShop) {
+				s.exec(c.setup)
+				old, revoke := s.stubborn(`echo started;`+awaitFile("exit"), "--fence=MYSQL_HOST")
+				old.awaitText("started")
+				s.sh(`exec ` + mysql + `--delimiter=// -e '` + strings.Repeat("DO SLEEP(2);", 500) + `'`)
+				s.awaitSession("info LIKE 'DO SLEEP(%'")
+				check(s.t, old.Signal(syscall.SIGKILL))
+				revoke()
+				s.client("true", c.wait).expect(0)
+				s.awaitSession("info LIKE 'DO SLEEP(%'")
+			})
+		})
+	}
+}
+
 // Opening the gate inserted the row of a new lock, and timed out behind the backup.
 func TestMySQLNewLockWaitsForABackup(t *testing.T) {
 	eachFlavor(t, func(t *testing.T, f *flavor) {

@@ -24,6 +24,9 @@ import (
 // drainWait is how long arming waits for a previous holder's writes to finish.
 const drainWait = time.Minute
 
+// suspectWait is how long it waits, however short --wait is, for a statement that is only suspected to be such a write.
+const suspectWait = 15 * time.Second
+
 // armPause spaces the attempts to arm a gate.
 const armPause = 200 * time.Millisecond
 
@@ -105,10 +108,14 @@ func (j *job) armGate(ctx context.Context, g holdfast.Gate, token fence.Token) e
 			deadline = now.Add(drainWait)
 		}
 		lacksPrivilege := strings.Contains(err.Error(), "(ending it needs") // from the MySQL gate
-		if now.After(deadline) || (building || lacksPrivilege) && !j.waitUntil.IsZero() && now.After(j.waitUntil) {
+		expired := !j.waitUntil.IsZero() && now.After(j.waitUntil)
+		blocked, ok := errors.AsType[*fence.UndrainedError](err)
+		if ok && strings.HasSuffix(blocked.By, "may be left from an earlier holdfast run") && now.Sub(start) < suspectWait {
+			expired = false // it may as well be the application's statement, which must not cost a job its run
+		}
+		if now.After(deadline) || (building || lacksPrivilege) && expired {
 			return err
 		}
-		blocked, ok := errors.AsType[*fence.UndrainedError](err)
 		if ok && (building && !announcedBuild || !announced && now.Sub(start) >= announceAfter) {
 			j.stderr.Printf("waiting for an earlier holder of lock %q: %s", j.name, output.Printable(blocked.By))
 			announced, announcedBuild = true, building

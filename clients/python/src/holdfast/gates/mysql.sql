@@ -584,9 +584,9 @@ finding: BEGIN
   END;
 
   -- A client that never pauses must not keep the successor waiting. But the next statement of a batch can
-  -- still begin after its client has died, and so can any number in a procedure.
+  -- still begin after its client has died, and so can many in a procedure, which looks the same from here.
   DELETE FROM holdfast_suspect WHERE lock_name IN (guarded, '') AND began_by IS NOT NULL
-    AND (NOT FIND_IN_SET(conn, writers) OR later > 1 AND NOT has_procedures);
+    AND (NOT FIND_IN_SET(conn, writers) OR later > IF(has_procedures, 10, 1));
 
   -- A relay that repairs the gate after its own command knows its connections, and has ended them.
   SET token_key = LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, n), 256), 40);
