@@ -46,6 +46,11 @@ class LimitsTest {
           // does.
           try (var dying = new HoldfastLockProvider(settings, name -> List.of())) {
             LockProvider provider = node.holdfast ? dying : node.provider();
+            // Earlier jobs with the same limit must not use up the client's sessions.
+            for (String earlier : List.of("/a", "/b", "/c", "/d")) {
+              Bank.onAnotherThread(() -> Node.leaveToExpire(provider, node.lock + earlier, limit));
+              Thread.sleep(1100);
+            }
             Bank.onAnotherThread(() -> Node.leaveToExpire(provider, node.lock, limit));
             start = System.nanoTime();
             Thread.sleep(limit.minusSeconds(2).toMillis());

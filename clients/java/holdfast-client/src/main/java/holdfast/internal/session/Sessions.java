@@ -31,7 +31,6 @@ import org.jspecify.annotations.Nullable;
 public final class Sessions {
   private static final int MAX_TTLS = 64;
   private static final int MAX_TERMS = 32;
-  private static final int MAX_EQUAL_TERMS = 4; // each session has four threads
   private static final long MAX_TTL = Clock.nanos(Duration.ofDays(1));
   private static final long POLL = 2 * Clock.MILLISECOND;
   // How long work that has outlasted the grace keeps its locks after it was told.
@@ -198,7 +197,7 @@ public final class Sessions {
   /** Returns a session that is shared only by equal terms that begin at about the same time. */
   Session retainForTerm(Duration term) {
     long ttl = Math.max(settings.ttl(), Session.ttlForTerm(Clock.nanos(term)));
-    for (long key = -ttl; key < MAX_EQUAL_TERMS - ttl && ttl <= MAX_TTL; key++) {
+    for (long key = -ttl; key < MAX_TERMS - ttl && ttl <= MAX_TTL; key++) {
       checkOpen();
       if (!current.containsKey(key) && current.headMap(0L).size() < MAX_TERMS) {
         Session next = new Session(settings, ttl, /* forTerm= */ true, rpc, workers, statistics);
