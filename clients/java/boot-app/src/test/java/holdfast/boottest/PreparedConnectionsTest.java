@@ -2,7 +2,10 @@ package holdfast.boottest;
 
 import com.zaxxer.hikari.HikariDataSource;
 import holdfast.boottest.Node.Database;
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.Proxy;
 import java.sql.Connection;
+import java.sql.DriverManager;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.List;
@@ -11,12 +14,15 @@ import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Tag;
+import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.aop.support.AopUtils;
 import org.springframework.jdbc.core.ConnectionCallback;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
+import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
@@ -196,6 +202,45 @@ class PreparedConnectionsTest {
           node.job(() -> List.of("a", "b").forEach(note -> node.transact(() -> node.write(note))));
           node.assertNotes("a", "b");
         });
+  }
+
+  @Tag("full")
+  @Test
+  void borrowingAgainDoesNotCommitAUnitOfWork() throws SQLException {
+    String url = Database.POSTGRES.url();
+    try (Connection unit = DriverManager.getConnection(url)) {
+      unit.setAutoCommit(false);
+      unit.setTransactionIsolation(Connection.TRANSACTION_REPEATABLE_READ);
+      InvocationHandler keepOpen =
+          (proxy, method, arguments) ->
+              method.getName().equals("close")
+                  ? null
+                  : AopUtils.invokeJoinpointUsingReflection(unit, method, arguments);
+      Object handle =
+          Proxy.newProxyInstance(
+              getClass().getClassLoader(), new Class<?>[] {Connection.class}, keepOpen);
+      DataSource sharing =
+          new DriverManagerDataSource(url) {
+            @Override
+            public Connection getConnection() {
+              return (Connection) handle;
+            }
+          };
+      Node.run(
+          true,
+          url,
+          () -> sharing,
+          UnaryOperator.identity(),
+          node -> {
+            node.job(
+                () -> {
+                  node.write("a");
+                  node.write("b");
+                  node.jdbc.execute("ROLLBACK");
+                });
+            node.assertNotes();
+          });
+    }
   }
 
   private static HikariDataSource withoutAutoCommit(String url) {

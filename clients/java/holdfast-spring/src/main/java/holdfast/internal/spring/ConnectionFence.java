@@ -76,6 +76,10 @@ final class ConnectionFence implements SelfFencing {
     if (driver == null || driver.getAutoCommit() || fencing.bindings().isEmpty()) {
       return false;
     }
+    // A transaction that began after the join may be the job's own, on a connection that is shared.
+    if (fencing.bindings().stream().map(Binding::grant).allMatch(joinedGrants()::contains)) {
+      return false;
+    }
     Dialect dialect = source.dialect(connection);
     // On MySQL, the question takes a statement, and makes the next transaction writable.
     if (dialect instanceof MySqlDialect && (!joinedGrants().isEmpty() || connection.isReadOnly())) {
