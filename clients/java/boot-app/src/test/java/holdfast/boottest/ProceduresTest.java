@@ -105,6 +105,27 @@ class ProceduresTest {
   }
 
   @Test
+  void callCarriesItsTokenAlthoughANamesakeInAnotherSchemaCommits() {
+    String url = Database.POSTGRES.create();
+    Node.direct(url)
+        .execute(
+            """
+        CREATE PROCEDURE bill() LANGUAGE plpgsql AS $$ BEGIN INSERT INTO note VALUES ('a'); END $$;
+        CREATE SCHEMA archive;
+        CREATE PROCEDURE archive.bill() LANGUAGE plpgsql AS $$ BEGIN COMMIT; END $$""");
+    Node.run(
+        true,
+        url,
+        () -> Node.hikari(OwnTransactionsTest.behindPooler(url), 1),
+        runner -> runner,
+        node -> {
+          node.outside.queryForList("SELECT holdfast.holdfast_guard_install('note', ?)", node.lock);
+          node.job(() -> node.jdbc.execute("CALL bill()"));
+          node.assertNotes("a");
+        });
+  }
+
+  @Test
   void requiredModeRefusesOnlyAProcedureThatReachesItsCommit() {
     String url = Database.POSTGRES.create();
     Node.direct(url)

@@ -39,8 +39,7 @@ final class PostgresStatements {
   private static final Pattern SETTINGS =
       pattern("(?:\\s*+(?:re)?set\\s(?![^;]*authorization)[^;]*+[;\\s]*+)++");
 
-  // Without a schema, every procedure of the name counts, because a caller may change the search
-  // path.
+  // A routine or a script may change the search path, so there every procedure of a name counts.
   // Procedures in SQL, with SECURITY DEFINER or with a SET clause cannot commit.
   private static final String SOURCES =
       """
@@ -48,7 +47,8 @@ final class PostgresStatements {
       FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_language AS l ON l.oid = p.prolang
       WHERE p.prokind = 'p' AND l.lanname <> 'sql' AND NOT p.prosecdef AND p.proconfig IS NULL
         AND p.pronamespace = coalesce(pg_catalog.to_regnamespace(?)::oid, p.pronamespace)
-        AND p.proname = (pg_catalog.parse_ident(?))[1]::name""";
+        AND p.proname = (pg_catalog.parse_ident(?))[1]::name
+        AND (? OR pg_catalog.pg_function_is_visible(p.oid))""";
 
   /** SQL without its comments and strings, and the contents of those strings. */
   private record Parsed(String code, List<String> strings) {}
@@ -59,7 +59,7 @@ final class PostgresStatements {
   static boolean needAutoCommit(Connection connection, String sql) throws SQLException {
     Parsed parsed = parse(sql);
     return NO_TRANSACTION.matcher(parsed.code()).find()
-        || calleeMayCommit(connection, parsed, new HashSet<>());
+        || calleeMayCommit(connection, parsed, isScript(sql), new HashSet<>());
   }
 
   /** Returns whether one transaction is sure to hold it all. Empty SQL is a driver's own object. */
@@ -84,32 +84,35 @@ final class PostgresStatements {
         && Stream.of(parse(sql).code().split(";", -1)).filter(each -> !each.isBlank()).count() > 1;
   }
 
-  private static boolean calleeMayCommit(Connection connection, Parsed caller, Set<String> seen)
-      throws SQLException {
+  private static boolean calleeMayCommit(
+      Connection connection, Parsed caller, boolean anyPath, Set<String> seen) throws SQLException {
     List<String> bodies = new ArrayList<>();
     if (BLOCK.matcher(caller.code()).find()) {
       bodies.addAll(caller.strings()); // the body of a DO is a string
     }
     for (Matcher call = CALL.matcher(caller.code()); call.find(); ) {
-      if (seen.add(call.group())) {
-        bodies.addAll(sourcesOf(connection, call.group(1), call.group(2)));
+      if (seen.add(anyPath + call.group())) {
+        bodies.addAll(sourcesOf(connection, call.group(1), call.group(2), anyPath));
       }
     }
     for (String body : bodies) {
       Parsed callee = parse(body);
-      if (COMMIT.matcher(callee.code()).find() || calleeMayCommit(connection, callee, seen)) {
+      if (COMMIT.matcher(callee.code()).find()
+          || calleeMayCommit(connection, callee, /* anyPath= */ true, seen)) {
         return true;
       }
     }
     return false;
   }
 
-  private static List<String> sourcesOf(Connection connection, @Nullable String schema, String name)
+  private static List<String> sourcesOf(
+      Connection connection, @Nullable String schema, String name, boolean anyPath)
       throws SQLException {
     List<String> sources = new ArrayList<>();
     try (PreparedStatement query = connection.prepareStatement(SOURCES)) {
       query.setString(1, schema);
       query.setString(2, name);
+      query.setBoolean(3, anyPath || schema != null);
       ResultSet rows = query.executeQuery();
       while (rows.next()) {
         sources.add(rows.getString(1));
