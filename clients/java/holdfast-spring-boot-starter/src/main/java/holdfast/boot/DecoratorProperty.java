@@ -3,15 +3,22 @@ package holdfast.boot;
 import holdfast.internal.spring.DataSourceFencing;
 import java.lang.reflect.Field;
 import java.lang.reflect.Method;
+import java.util.Set;
+import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.core.task.TaskDecorator;
+import org.springframework.core.task.support.TaskExecutorAdapter;
+import org.springframework.scheduling.concurrent.ConcurrentTaskExecutor;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 
 /** An executor's task decorator. It has no getter, so this reads Spring's private field. */
 record DecoratorProperty(Object executor, Field field, Method setter) {
+  private static final Set<String> TASK_HOOKS =
+      Set.of("beforeExecute", "afterExecute", "createQueue", "doExecute");
+
   /** Returns the property, or null if the executor takes no decorator. */
   static @Nullable DecoratorProperty of(Object executor) {
     if (AopUtils.isAopProxy(executor)) {
@@ -35,7 +42,20 @@ record DecoratorProperty(Object executor, Field field, Method setter) {
   }
 
   boolean hasSpringsSetter() {
-    return setter.getDeclaringClass().getName().startsWith("org.springframework.");
+    return isSprings(setter);
+  }
+
+  private static boolean isSprings(Method method) {
+    return method.getDeclaringClass().getName().startsWith("org.springframework.");
+  }
+
+  /** Returns whether the decorated tasks go to another executor, or to the hooks of a subclass. */
+  private boolean showsTasks() {
+    if (executor instanceof ConcurrentTaskExecutor || executor instanceof TaskExecutorAdapter) {
+      return true;
+    }
+    return Stream.of(ReflectionUtils.getAllDeclaredMethods(executor.getClass()))
+        .anyMatch(each -> TASK_HOOKS.contains(each.getName()) && !isSprings(each));
   }
 
   private @Nullable TaskDecorator get() {
@@ -53,7 +73,7 @@ record DecoratorProperty(Object executor, Field field, Method setter) {
   }
 
   void passLocks(DataSourceFencing fencing) {
-    TaskDecorator decorator = new InheritingDecorator(fencing, own());
+    TaskDecorator decorator = new InheritingDecorator(fencing, own(), showsTasks());
     if (executor instanceof ThreadPoolTaskScheduler scheduler) {
       decorator = new PurgingDecorator(scheduler, decorator);
     }

@@ -1,6 +1,7 @@
 package holdfast.boot;
 
 import static java.util.Objects.requireNonNull;
+import static java.util.Objects.requireNonNullElse;
 
 import holdfast.internal.spring.DataSourceFencing;
 import java.util.Collections;
@@ -45,7 +46,7 @@ final class ExecutorBeans {
     if (!wanted || ExecutorAdvice.isApplied(executor)) {
       return executor;
     }
-    Object pool = poolOf(executor);
+    Object pool = requireNonNullElse(poolOf(executor), executor); // a mock has no pool
     // A queue's comparator casts the tasks to the application's class.
     boolean comparesTasks =
         pool instanceof ThreadPoolExecutor plain

@@ -10,6 +10,7 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.context.properties.bind.Bindable;
 import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.boot.task.ThreadPoolTaskExecutorCustomizer;
 import org.springframework.boot.task.ThreadPoolTaskSchedulerCustomizer;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
@@ -68,6 +69,17 @@ final class FencingConfiguration {
     return gate.isEnabled()
         ? new InheritingDecorator(gate.fencing(), null)
         : InheritingDecorator.OFF;
+  }
+
+  /** The decorator bean does not know whether the class of a pool reads its tasks. */
+  @Bean
+  ThreadPoolTaskExecutorCustomizer holdfastPoolCustomizer(FencingPostProcessor processor) {
+    return pool -> {
+      DecoratorProperty property = DecoratorProperty.of(pool);
+      if (property != null && property.passesLocks() && property.hasSpringsSetter()) {
+        property.passLocks(processor.gate().fencing());
+      }
+    };
   }
 
   /** A scheduler from Boot's builder needs a {@link PurgingDecorator} even if it is no bean. */

@@ -17,11 +17,17 @@ import org.springframework.core.task.TaskDecorator;
  * Passes a thread's locks to its tasks. It is also the advice of the application's decorator beans.
  *
  * @param own the application's decorator, which sees each task first
+ * @param showsTasks whether the application's code may get the decorated tasks
  */
-record InheritingDecorator(DataSourceFencing fencing, @Nullable TaskDecorator own)
+record InheritingDecorator(
+    DataSourceFencing fencing, @Nullable TaskDecorator own, boolean showsTasks)
     implements TaskDecorator, MethodInterceptor {
   /** The default decorator bean when fencing is off. */
   static final TaskDecorator OFF = task -> task;
+
+  InheritingDecorator(DataSourceFencing fencing, @Nullable TaskDecorator own) {
+    this(fencing, own, /* showsTasks= */ false);
+  }
 
   /** Returns the application's part of a decorator. */
   static @Nullable TaskDecorator ownPart(@Nullable TaskDecorator decorator) {
@@ -46,6 +52,9 @@ record InheritingDecorator(DataSourceFencing fencing, @Nullable TaskDecorator ow
         task instanceof RunnableScheduledFuture<?> future
             && (future.isPeriodic() || future.getDelay(TimeUnit.NANOSECONDS) > 0);
     Runnable decorated = own == null ? task : InheritedTask.decorate(task, own);
+    if (showsTasks && fencing.bindings().isEmpty() && Wrapping.hasOwnMembers(decorated)) {
+      return decorated; // it has no lock to inherit, and that code may need its class
+    }
     if (scheduled) {
       return (Runnable) InheritedTask.wrap(decorated, List.of());
     }
