@@ -29,7 +29,7 @@ var operatorCases = map[string]func(t *testing.T, k runKeeper){
 		k.jobCommand(exit.Missing, "dismiss", "--all").says("no job")
 		k.jobCommand(exit.Usage, "set", "--schedule", "0 0 31 4 *").says("never occurs")
 		k.lockCommand(exit.Missing, "revoke", "--token", "999999").says("is free")
-		k.jobCommand(0, "check").quiet()
+		k.jobCommand(0, "check").says("no job was found")
 	},
 	"failed keys stay until they succeed or are dismissed": func(t *testing.T, k runKeeper) {
 		for _, key := range []string{"a", "it's @", "c"} {
