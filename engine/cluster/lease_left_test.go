@@ -13,7 +13,7 @@ import (
 )
 
 // The usual pause of about a second could outlast the lease.
-func TestRefusedConnectionIsRepeatedSoonerAtTheEndOfALease(t *testing.T) {
+func TestRetriesStayQuickUntilTheLeaseEnds(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		ca, network := tlstest.NewCA(t, "ours"), newDialRecorder(t)
 		var tries atomic.Int32
@@ -25,18 +25,20 @@ func TestRefusedConnectionIsRepeatedSoonerAtTheEndOfALease(t *testing.T) {
 		client := newClient(t, serveTLS(t, ca, tlstest.Certificate{}, true), o)
 		grant := must[*holdfast.Grant](t)(client.Locker().Acquire(t.Context(), "held", holdfast.UntilClose()))
 
-		network.reset(0, holdfast.DefaultTTL)
-		<-time.After(grant.Deadline() - 3*time.Second)
-		// A long pause may have begun before the last quarter.
-		tries.Store(0)
-		for tries.Load() == 0 && grant.Err() == nil {
-			<-time.After(10 * time.Millisecond)
+		const step = 400 * time.Millisecond
+		network.reset(0, grant.Deadline()-step)
+		<-time.After(grant.Deadline() - 5*step)
+		for range 4 {
+			left := grant.Deadline()
+			tries.Store(0)
+			<-time.After(step)
+			if tries.Load() == 0 {
+				t.Errorf("no try within %v, with %v of the lease left", step, left)
+			}
 		}
-		tries.Store(0)
-		<-time.After(800 * time.Millisecond)
-		if n := tries.Load(); n < 4 {
-			t.Errorf("got %d tries in 800 ms, want at least 4", n)
+		<-time.After(2 * step)
+		if err := grant.Err(); err != nil {
+			t.Error(err)
 		}
-		network.reset(0, 0)
 	})
 }

@@ -12,7 +12,7 @@ import (
 // A Backoff spaces retries. The first wait is short and random, so that the clients of
 // a restarted server do not all return at once. It then doubles up to a second, or less
 // for short leases. It grows less during an election, which takes a second or two:
-// waiting longer would add to the time without a grant. The end of a lease is as urgent.
+// waiting longer would add to the time without a grant.
 type Backoff struct {
 	// MinTTL returns the shortest TTL of the client's sessions, or 0 if there is none.
 	MinTTL func() time.Duration
@@ -33,15 +33,15 @@ func (b *Backoff) Reset() { b.tries = 0 }
 // Wait sleeps for the next interval, or until ctx ends.
 func (b *Backoff) Wait(ctx context.Context) { b.wait(ctx, false) }
 
-func (b *Backoff) wait(ctx context.Context, urgent bool) {
-	d := b.next(urgent)
+func (b *Backoff) wait(ctx context.Context, electing bool) {
+	d := b.next(electing)
 	sleep.For(ctx, d/4+rand.N(d))
 }
 
 // next returns the next interval, before jitter.
-func (b *Backoff) next(urgent bool) time.Duration {
+func (b *Backoff) next(electing bool) time.Duration {
 	limit := retryInterval(b.MinTTL())
-	if urgent && b.tries < electionTries {
+	if electing && b.tries < electionTries {
 		limit = min(limit, electionPause)
 	}
 	d := min(25*time.Millisecond<<min(b.tries, 10), limit)

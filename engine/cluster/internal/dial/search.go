@@ -87,8 +87,7 @@ func (s *Search) Connect(ctx context.Context, failed func(err error, misconfigur
 	a := s.dialer.newAttempts(ctx)
 	for s.round(a, leader, failed); a.ctx.Err() == nil; s.round(a, leader, failed) {
 		if leader = ""; !s.adoptReplacement(time.Since(began)) && !s.awaitHandshake(a.ctx) {
-			// A refused connection costs no server anything, and a long pause could cost the lease.
-			s.wait(a.ctx, s.dialer.Patience() < 0 && !s.dialer.connectedToAny())
+			s.pauseAfterRound(a.ctx)
 			s.dialer.pool.awaitAnswer(a.ctx, s.dialer.servers(), min(time.Since(began), handshakeTimeout)/4)
 		}
 	}
@@ -312,7 +311,18 @@ func (s *Search) updateSilent(c *Conn, r Report) {
 	}
 }
 
-func (s *Search) wait(ctx context.Context, urgent bool) {
+// pauseAfterRound backs off, but only briefly if a lease is about to end and no server is
+// connected. A refused connection costs no server anything, and a long pause could cost the lease.
+func (s *Search) pauseAfterRound(ctx context.Context) {
+	if s.dialer.Patience() < 0 && !s.dialer.connectedToAny() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, s.dialer.MinTTL()/100)
+		defer cancel()
+	}
+	s.wait(ctx, false)
+}
+
+func (s *Search) wait(ctx context.Context, electing bool) {
 	s.hops = 0
-	s.backoff.wait(ctx, urgent)
+	s.backoff.wait(ctx, electing)
 }

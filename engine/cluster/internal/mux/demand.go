@@ -40,6 +40,9 @@ func (m *Mux) patience() time.Duration {
 	}
 	left := m.mu.minTTL
 	for _, s := range m.mu.sessions {
+		if time.Since(s.renewed) > s.ttl {
+			return 0 // it is too late to hurry
+		}
 		// The last quarter is reserved for the other members, in case this one cannot serve.
 		left = min(left, s.workTime*3/4-time.Since(s.renewed))
 	}
