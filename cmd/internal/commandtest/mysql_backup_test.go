@@ -115,8 +115,6 @@ func TestMySQLUnrelatedStatementsDelayNoSuccessor(t *testing.T) {
 		"clean":      {mysql + `-e 'DO 0';`, "exit", write},
 		"fresh":      {dropGateTables, "exit", write},
 		"paused":     {"", "pause", write},
-		"query":      {"", "kill", "SELECT SLEEP(3600)"},
-		"dump":       {"", "kill", "SELECT /*!40001 SQL_NO_CACHE */ SLEEP(3600)"},
 		"never-idle": {"", "kill", strings.Repeat("INSERT INTO item SELECT SLEEP(2);", 500)},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -164,6 +162,22 @@ func TestMySQLBusyApplicationCostsNoRun(t *testing.T) {
 			})
 		})
 	}
+}
+
+// After a kill, any running statement could be the dead run's, unless it has a client that takes its rows.
+func TestMySQLLongDumpDelaysNoSuccessor(t *testing.T) {
+	onBoth(t, func(s *mysqlShop) {
+		const dumping = "info LIKE '%archive%' AND state IN ('Sending to client', 'Writing to net')"
+		s.exec("CREATE TABLE archive (size int); INSERT INTO archive VALUES (1000000)" + strings.Repeat(", (1000000)", 99))
+		old, revoke := s.stubborn(`echo started;`+awaitFile("exit"), "--fence=MYSQL_HOST")
+		old.awaitText("started")
+		s.sh(mysql + `--quick -e 'SET net_write_timeout = 3600; SELECT REPEAT("x", size) FROM archive' | sleep 3600`)
+		s.awaitSession(dumping)
+		check(s.t, old.Signal(syscall.SIGKILL))
+		revoke()
+		s.client("true").expect(0)
+		s.awaitSession(dumping)
+	})
 }
 
 // Opening the gate inserted the row of a new lock, and timed out behind the backup.

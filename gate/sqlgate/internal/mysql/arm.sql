@@ -28,7 +28,7 @@ arming: BEGIN
   DECLARE d, predecessor varbinary(512);
   DECLARE token_key varchar(64) CHARACTER SET ascii;
   DECLARE why varchar(256) CHARACTER SET utf8mb4;
-  DECLARE contended, has_slept, is_locked, has_evicted, may_not_evict bool DEFAULT FALSE;
+  DECLARE contended, is_locked, has_evicted, may_not_evict bool DEFAULT FALSE;
   DECLARE pause decimal(4, 3) DEFAULT 0.002;
   DECLARE row_wait, table_wait bigint;
   DECLARE evict_at, deadline datetime(6);
@@ -135,7 +135,7 @@ arming: BEGIN
       SET has_evicted = TRUE, evict_at = UTC_TIMESTAMP(6) + INTERVAL 500000 MICROSECOND;
       CALL holdfast_evict(guarded, d, n, blocker);
     END; ELSEIF contended THEN
-      SET has_slept = SLEEP(pause);  -- unlike DO, this leaves the CALL in the process list, for holdfast_find_suspect
+      DO SLEEP(pause);
       SET pause = LEAST(2 * pause, 0.05);
     END IF;
     SET contended = TRUE;

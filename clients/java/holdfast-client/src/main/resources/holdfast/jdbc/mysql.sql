@@ -536,12 +536,14 @@ finding: BEGIN
   DECLARE token_key varchar(64) CHARACTER SET ascii;
   DECLARE affected varbinary(512);
   DECLARE noted, busy_id, began, newer_than bigint;
-  DECLARE opening varchar(2000) CHARACTER SET latin1 COLLATE latin1_general_ci;
   DECLARE writers mediumblob DEFAULT '';
-  DECLARE has_routines, has_procedures bool;
-  DECLARE busy CURSOR FOR SELECT id, UNIX_TIMESTAMP() - time, CONVERT(LEFT(CAST(info AS BINARY), 2000) USING latin1)
+  DECLARE has_procedures bool;
+  -- The server does not say whether a statement writes, so all may. But one that is delivering rows, as a dump
+  -- mostly is, has a client that lives or else fails.
+  DECLARE busy CURSOR FOR SELECT id, UNIX_TIMESTAMP() - time
     FROM information_schema.PROCESSLIST
-    WHERE command IN ('Query', 'Execute', 'Bulk_execute') AND id <> CONNECTION_ID() AND (db IS NULL OR db = application) AND user <> 'system user';
+    WHERE command IN ('Query', 'Execute', 'Bulk_execute') AND id <> CONNECTION_ID() AND (db IS NULL OR db = application) AND user <> 'system user'
+      AND IFNULL(state, '') NOT IN ('Sending to client', 'Writing to net');
 
   SELECT COUNT(*), MIN(IF(began_by IS NULL, lock_name, NULL)) INTO noted, affected
     FROM holdfast_suspect FORCE INDEX (PRIMARY) WHERE lock_name IN (guarded, '') FOR UPDATE;
@@ -556,23 +558,14 @@ finding: BEGIN
   CALL holdfast_identify();
   -- IDs are used again after a restart.
   DELETE FROM holdfast_suspect WHERE lock_name IN (guarded, '') AND (started <> @holdfast_started OR began_by IS NULL AND newer_than = 0);
-  SELECT COUNT(*) > 0, IFNULL(MAX(routine_type = 'PROCEDURE'), FALSE) INTO has_routines, has_procedures
-    FROM information_schema.ROUTINES WHERE routine_schema = application AND LEFT(routine_name, 9) <> 'holdfast_';
+  SELECT COUNT(*) > 0 INTO has_procedures
+    FROM information_schema.ROUTINES WHERE routine_schema = application AND routine_type = 'PROCEDURE' AND LEFT(routine_name, 9) <> 'holdfast_';
 
   OPEN busy;
   BEGIN
     DECLARE EXIT HANDLER FOR NOT FOUND BEGIN END;
-    statements: LOOP
-      FETCH busy INTO busy_id, began, opening;
-      -- The server does not say whether a statement writes, so all may, apart from two kinds.
-      -- The first are the steps of a dump, and the calls of this gate.
-      IF opening REGEXP '^(select /[*]!40001 sql_no_cache |show |flush |call [^(]*holdfast_)' THEN
-        ITERATE statements;
-      END IF;
-      -- The second are plain queries, unless a routine could write in or after one.
-      IF NOT has_routines AND opening REGEXP '^([^a-z/]|/[*][^*!]*[*]/)*(select|lock|checksum)' AND opening NOT REGEXP 'for update' THEN
-        ITERATE statements;
-      END IF;
+    LOOP
+      FETCH busy INTO busy_id, began;
       SET writers = CONCAT(writers, ',', busy_id);
       IF busy_id > newer_than THEN
         REPLACE INTO holdfast_suspect VALUES (affected, busy_id, @holdfast_started, UTC_TIMESTAMP(6), UNIX_TIMESTAMP(), 0);
@@ -632,7 +625,7 @@ arming: BEGIN
   DECLARE d, predecessor varbinary(512);
   DECLARE token_key varchar(64) CHARACTER SET ascii;
   DECLARE why varchar(256) CHARACTER SET utf8mb4;
-  DECLARE contended, has_slept, is_locked, has_evicted, may_not_evict bool DEFAULT FALSE;
+  DECLARE contended, is_locked, has_evicted, may_not_evict bool DEFAULT FALSE;
   DECLARE pause decimal(4, 3) DEFAULT 0.002;
   DECLARE row_wait, table_wait bigint;
   DECLARE evict_at, deadline datetime(6);
@@ -740,7 +733,7 @@ arming: BEGIN
       SET has_evicted = TRUE, evict_at = UTC_TIMESTAMP(6) + INTERVAL 500000 MICROSECOND;
       CALL holdfast_evict(guarded, d, n, blocker);
     END; ELSEIF contended THEN
-      SET has_slept = SLEEP(pause);  -- unlike DO, this leaves the CALL in the process list, for holdfast_find_suspect
+      DO SLEEP(pause);
       SET pause = LEAST(2 * pause, 0.05);
     END IF;
     SET contended = TRUE;
