@@ -171,7 +171,7 @@ func TestMySQLLongDumpDelaysNoSuccessor(t *testing.T) {
 		s.exec("CREATE TABLE archive (size int); INSERT INTO archive VALUES (1000000)" + strings.Repeat(", (1000000)", 99))
 		old, revoke := s.stubborn(`echo started;`+awaitFile("exit"), "--fence=MYSQL_HOST")
 		old.awaitText("started")
-		s.sh(mysql + `--quick -e 'SET net_write_timeout = 3600; SELECT REPEAT("x", size) FROM archive' | sleep 3600`)
+		s.sh(`mkfifo "$SCRATCH/unread"; exec ` + mysql + `--quick -e 'SET net_write_timeout = 3600; SELECT REPEAT("x", size) FROM archive' 1<>"$SCRATCH/unread"`)
 		s.awaitSession(dumping)
 		check(s.t, old.Signal(syscall.SIGKILL))
 		revoke()
