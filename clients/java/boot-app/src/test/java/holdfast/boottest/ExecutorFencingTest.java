@@ -1,6 +1,7 @@
 package holdfast.boottest;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 
 import holdfast.boottest.Node.Database;
 import java.time.Duration;
@@ -10,15 +11,19 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
 import java.util.concurrent.RejectedExecutionHandler;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.autoconfigure.task.TaskExecutionAutoConfiguration;
@@ -27,12 +32,18 @@ import org.springframework.boot.task.SimpleAsyncTaskExecutorBuilder;
 import org.springframework.boot.task.ThreadPoolTaskExecutorBuilder;
 import org.springframework.boot.task.ThreadPoolTaskSchedulerBuilder;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.core.task.SimpleAsyncTaskExecutor;
 import org.springframework.core.task.TaskDecorator;
+import org.springframework.scheduling.TaskScheduler;
 import org.springframework.scheduling.annotation.EnableAsync;
 import org.springframework.scheduling.concurrent.ConcurrentTaskExecutor;
+import org.springframework.scheduling.concurrent.ConcurrentTaskScheduler;
+import org.springframework.scheduling.concurrent.SimpleAsyncTaskScheduler;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
+import org.springframework.scheduling.support.PeriodicTrigger;
 import org.springframework.security.concurrent.DelegatingSecurityContextExecutor;
 
 /** A lock reaches a job's tasks by every route, and does not stay on their threads. */
@@ -168,6 +179,73 @@ class ExecutorFencingTest {
                 CompletableFuture.runAsync(() -> node.write("hourly"), hourly).join();
               });
           node.assertNotes("hourly");
+        });
+  }
+
+  // Every run inherited the lock, so a takeover stopped the schedule's writes for good.
+  @ParameterizedTest
+  @CsvSource({"concurrent, rate", "concurrent, delay", "concurrent, trigger", "simple, delay"})
+  void periodicTaskKeepsWritingAfterATakeover(String name, String kind) {
+    ScheduledExecutorService timer = Executors.newSingleThreadScheduledExecutor();
+    Node.onBoth(
+        Database.POSTGRES,
+        runner ->
+            runner
+                .withBean("simple", SimpleAsyncTaskScheduler.class)
+                .withBean(
+                    "concurrent",
+                    ConcurrentTaskScheduler.class,
+                    () -> new ConcurrentTaskScheduler(timer)),
+        node -> {
+          var scheduler = node.context.getBean(name, TaskScheduler.class);
+          var started = new CompletableFuture<Boolean>();
+          var replaced = new AtomicBoolean();
+          var ranAgain = new CompletableFuture<Boolean>();
+          var written = ranAgain.thenRun(() -> node.write("periodic")); // inside that run
+          Runnable task =
+              () -> {
+                if (replaced.get()) {
+                  ranAgain.complete(true);
+                }
+                started.complete(true);
+              };
+          node.job(
+              () -> {
+                Future<?> schedule = repeat(scheduler, kind, task);
+                started.join();
+                node.takeOver();
+                replaced.set(true);
+                written.join();
+                schedule.cancel(false);
+              });
+          node.assertNotes("periodic");
+        });
+    timer.shutdown();
+  }
+
+  private static Future<?> repeat(TaskScheduler scheduler, String kind, Runnable task) {
+    Duration period = Duration.ofMillis(20);
+    return switch (kind) {
+      case "rate" -> scheduler.scheduleAtFixedRate(task, period);
+      case "delay" -> scheduler.scheduleWithFixedDelay(task, period);
+      default -> scheduler.schedule(task, new PeriodicTrigger(period));
+    };
+  }
+
+  @Test
+  @ExtendWith(OutputCaptureExtension.class)
+  void nextJobWarnsOfADecoratorThatAJobHasReplaced(CapturedOutput log) {
+    Node.onBoth(
+        Database.POSTGRES,
+        runner -> runner.withBean(ThreadPoolTaskExecutor.class),
+        node -> {
+          var pool = node.context.getBean(ThreadPoolTaskExecutor.class);
+          pool.setTaskDecorator(task -> task);
+          node.job(() -> assertFalse(log.getAll().contains("may have run unfenced")));
+
+          node.job(() -> pool.setTaskDecorator(task -> task));
+          assertFenced(node, pool);
+          assertEquals(node.holdfast, log.getAll().contains("may have run unfenced"));
         });
   }
 

@@ -10,6 +10,8 @@ import org.springframework.aop.support.AopUtils;
 import org.springframework.core.task.TaskDecorator;
 import org.springframework.core.task.support.TaskExecutorAdapter;
 import org.springframework.scheduling.concurrent.ConcurrentTaskExecutor;
+import org.springframework.scheduling.concurrent.ConcurrentTaskScheduler;
+import org.springframework.scheduling.concurrent.SimpleAsyncTaskScheduler;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
@@ -58,6 +60,12 @@ record DecoratorProperty(Object executor, Field field, Method setter) {
         .anyMatch(each -> TASK_HOOKS.contains(each.getName()) && !isSprings(each));
   }
 
+  /** These schedulers decorate a periodic task once, before it has a future with a period. */
+  private boolean hidesSchedules() {
+    return executor instanceof ConcurrentTaskScheduler
+        || executor instanceof SimpleAsyncTaskScheduler;
+  }
+
   private @Nullable TaskDecorator get() {
     return (TaskDecorator) ReflectionUtils.getField(field, executor);
   }
@@ -73,7 +81,8 @@ record DecoratorProperty(Object executor, Field field, Method setter) {
   }
 
   void passLocks(DataSourceFencing fencing) {
-    TaskDecorator decorator = new InheritingDecorator(fencing, own(), showsTasks());
+    TaskDecorator decorator =
+        new InheritingDecorator(fencing, own(), showsTasks(), hidesSchedules());
     if (executor instanceof ThreadPoolTaskScheduler scheduler) {
       decorator = new PurgingDecorator(scheduler, decorator);
     }

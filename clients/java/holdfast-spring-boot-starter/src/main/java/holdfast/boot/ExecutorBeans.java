@@ -30,6 +30,7 @@ final class ExecutorBeans {
   private final boolean fencesAll;
   private final Set<Object> decorated =
       Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
+  private volatile boolean jobHasStarted;
 
   ExecutorBeans(DataSourceFencing fencing, boolean fencesAll) {
     this.fencing = fencing;
@@ -102,6 +103,11 @@ final class ExecutorBeans {
     }
   }
 
+  void beforeJob() {
+    restoreDecorators();
+    jobHasStarted = true;
+  }
+
   /** Fences the executors again whose decorators the application has replaced. */
   void restoreDecorators() {
     for (Object executor : decorated.toArray()) {
@@ -109,6 +115,12 @@ final class ExecutorBeans {
       // Another setter may add to the decorator each time that it is called.
       if (!property.passesLocks() && property.hasSpringsSetter()) {
         property.passLocks(fencing);
+        if (jobHasStarted) {
+          fencing.warn(
+              "the task decorator of a "
+                  + executor.getClass().getName()
+                  + " was replaced, so its tasks may have run unfenced: set it before any job starts");
+        }
       }
     }
   }

@@ -58,7 +58,7 @@ final class FencingPostProcessor
     executors = new ExecutorBeans(gate.fencing(), fencesAllExecutors);
     if (gate.isEnabled()) {
       executors.fenceAsyncConfigurer(beans);
-      gate.beforeEachJob(executors::restoreDecorators);
+      gate.beforeEachJob(executors::beforeJob);
     }
     ClassLoader loader = beans.getBeanClassLoader();
     jobRepository = find(JOB_REPOSITORY, loader);

@@ -18,15 +18,19 @@ import org.springframework.core.task.TaskDecorator;
  *
  * @param own the application's decorator, which sees each task first
  * @param showsTasks whether the application's code may get the decorated tasks
+ * @param hidesSchedules whether the executor's periodic tasks look like its other tasks
  */
 record InheritingDecorator(
-    DataSourceFencing fencing, @Nullable TaskDecorator own, boolean showsTasks)
+    DataSourceFencing fencing,
+    @Nullable TaskDecorator own,
+    boolean showsTasks,
+    boolean hidesSchedules)
     implements TaskDecorator, MethodInterceptor {
   /** The default decorator bean when fencing is off. */
   static final TaskDecorator OFF = task -> task;
 
   InheritingDecorator(DataSourceFencing fencing, @Nullable TaskDecorator own) {
-    this(fencing, own, /* showsTasks= */ false);
+    this(fencing, own, /* showsTasks= */ false, /* hidesSchedules= */ false);
   }
 
   /** Returns the application's part of a decorator. */
@@ -57,6 +61,11 @@ record InheritingDecorator(
     }
     if (scheduled) {
       return (Runnable) InheritedTask.wrap(decorated, List.of());
+    }
+    if (hidesSchedules) {
+      // Only a second run shows that the task is periodic.
+      return (Runnable)
+          InheritedTask.wrap(decorated, Grants.toInherit(fencing), /* firstRunOnly= */ true);
     }
     return (Runnable) Grants.inherit(decorated, fencing);
   }

@@ -14,16 +14,23 @@ import org.springframework.util.ReflectionUtils;
 /** Runs a task under the locks of the thread that submitted it, and leaves none on its thread. */
 public final class InheritedTask implements Runnable, InvocationHandler {
   private final Object task;
-  private final List<Grant> grants;
+  private final boolean firstRunOnly;
+  private volatile List<Grant> grants;
 
-  private InheritedTask(Object task, List<Grant> grants) {
+  private InheritedTask(Object task, List<Grant> grants, boolean firstRunOnly) {
     this.task = task;
     this.grants = grants;
+    this.firstRunOnly = firstRunOnly;
   }
 
   /** Returns a wrapper that has the task's interfaces, so that a future can still be cancelled. */
   public static Object wrap(Object task, List<Grant> grants) {
-    var wrapper = new InheritedTask(task, grants);
+    return wrap(task, grants, /* firstRunOnly= */ false);
+  }
+
+  /** Returns such a wrapper. With {@code firstRunOnly}, its later runs inherit no lock. */
+  public static Object wrap(Object task, List<Grant> grants, boolean firstRunOnly) {
+    var wrapper = new InheritedTask(task, grants, firstRunOnly);
     Class<?>[] interfaces = Proxies.INTERFACES.get(task.getClass());
     if (interfaces.length == 1 && interfaces[0] == Runnable.class) {
       return wrapper;
@@ -33,7 +40,7 @@ public final class InheritedTask implements Runnable, InvocationHandler {
 
   /** Returns a wrapper whose class extends the task's class. */
   public static Object wrapKeepingClass(Object task, List<Grant> grants) {
-    var wrapper = new InheritedTask(task, grants);
+    var wrapper = new InheritedTask(task, grants, /* firstRunOnly= */ false);
     return Proxies.advise(task, call -> wrapper.forward(call.getMethod(), call.getArguments()));
   }
 
@@ -43,7 +50,8 @@ public final class InheritedTask implements Runnable, InvocationHandler {
     if (wrapper == null) {
       return decorator.decorate(task);
     }
-    return (Runnable) wrap(decorate((Runnable) wrapper.task, decorator), wrapper.grants);
+    Runnable decorated = decorate((Runnable) wrapper.task, decorator);
+    return (Runnable) wrap(decorated, wrapper.grants, wrapper.firstRunOnly);
   }
 
   private static @Nullable InheritedTask wrapperOf(Object task) {
@@ -58,7 +66,7 @@ public final class InheritedTask implements Runnable, InvocationHandler {
 
   @Override
   public void run() {
-    try (Grant.Scope scope = begin()) {
+    try (Grant.Scope scope = begin(/* isRun= */ true)) {
       ((Runnable) task).run();
     }
   }
@@ -81,14 +89,17 @@ public final class InheritedTask implements Runnable, InvocationHandler {
   }
 
   private @Nullable Object forward(Method method, Object[] arguments) throws Throwable {
-    try (Grant.Scope scope = begin()) {
+    try (Grant.Scope scope = begin(method.getName().equals("run"))) {
       return AopUtils.invokeJoinpointUsingReflection(task, method, arguments);
     }
   }
 
-  private Grant.Scope begin() {
+  private Grant.Scope begin(boolean isRun) {
     Grant.Scope scope = CurrentGrants.beginTask();
     grants.forEach(grant -> CurrentGrants.bindOnce(grant, Grants.INHERITED));
+    if (isRun && firstRunOnly) {
+      grants = List.of();
+    }
     return scope;
   }
 }
