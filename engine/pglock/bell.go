@@ -19,7 +19,7 @@ type bell struct {
 	channel string
 	route   func() *route
 	open    context.Context // ends with the engine
-	brief   bool            // it listens only while somebody waits
+	brief   bool            // it listens only while a request waits
 	running sync.WaitGroup
 
 	mu struct {
