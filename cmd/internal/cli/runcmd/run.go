@@ -125,20 +125,15 @@ func (f *runFlags) request(cmd *cobra.Command, args []string, h host, stderr *di
 	if len(f.schedule) > 0 && cmd.ArgsLenAtDash() > 1 {
 		return nil, exit.Usagef("--schedule takes one argument: put its five fields in quotes, as in --schedule '0 2 * * *'")
 	}
-	if _, _, err := splitCommand(cmd, args); err != nil {
-		return nil, err // it explains more than the error of a schedule that has swallowed "--"
-	}
-	schedule, err := f.parseSchedule(cmd, stderr, h)
-	if err != nil {
-		return nil, err
-	}
+	schedule, badSchedule := f.parseSchedule(cmd, stderr, h)
 	// A line that limits its wait relies on a quick takeover from a dead host.
 	automaticTTL := schedule != nil && f.ttl == 0 && !f.noWait && !cmd.Flags().Changed("wait")
 	if automaticTTL {
 		f.ttl = schedule.defaultTTL()
 	}
 	g, err := f.jobFlags.request(cmd, args, h, stderr)
-	if err != nil {
+	// A missing "--", or an engine without schedules, explains more than the schedule's error.
+	if err := cmp.Or(err, badSchedule); err != nil {
 		return nil, err
 	}
 	if automaticTTL {
