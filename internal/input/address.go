@@ -45,6 +45,23 @@ func Address(s string) (string, Transport, error) {
 	return rest, transport, nil
 }
 
+// ErrDatabaseAddress reports a database's URL or connection string in place of a server's address.
+var ErrDatabaseAddress = errors.New("the address is a database's: want the host:port of a Holdfast server")
+
+var databaseAddress = lazyregexp.New(`(?i)\b(jdbc:[a-z]|(postgres|postgresql|mysql|mariadb)(\+\w+)?://|(password|pwd|dbname)\s*=)`)
+
+// RefuseSecrets refuses a list of servers that may contain a password, without quoting it. Call it
+// before splitting the list, because a password may contain a separator.
+func RefuseSecrets(list string) error {
+	switch {
+	case databaseAddress().MatchString(list):
+		return ErrDatabaseAddress
+	case strings.Contains(list, "@"):
+		return errors.New("an address has credentials: want host:port only")
+	}
+	return nil
+}
+
 // List splits s at commas and line breaks, cleans the items and drops empty ones.
 func List(s string) []string {
 	return split(Clean(s), func(r rune) bool { return r == ',' || r == '\n' })

@@ -57,7 +57,7 @@ func TestHelpAndSuggestions(t *testing.T) {
 		"run x -- TZ=UTC date": "use: -- sh -c 'TZ=UTC date'",
 		"sevre":                "did you mean 'holdfast serve'?",
 		"lock list --sever x":  "did you mean --server?",
-		"lock list --server http://ann:secret@h:1": `"http://…@h:1": the URL has`,
+		"lock list --server http://ann:secret@h:1": "--server: an address has credentials",
 	} {
 		var out strings.Builder
 		if Execute(strings.Fields(line), &out, &out); !strings.Contains(out.String(), want) {

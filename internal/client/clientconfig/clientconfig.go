@@ -22,6 +22,9 @@ const DefaultServer = "127.0.0.1:7433"
 // Servers is [input.Addresses] for a list of servers, in which a host without a port has
 // the default one.
 func Servers(list string) (addrs []string, transport input.Transport, err error) {
+	if err := input.RefuseSecrets(list); err != nil {
+		return nil, "", err
+	}
 	addrs, transport, err = input.Addresses(list)
 	_, port, _ := net.SplitHostPort(DefaultServer)
 	for i, addr := range addrs {

@@ -19,8 +19,14 @@ const schemes = new Map<string, Scheme>([
   ["grpcs", "https"],
 ]);
 
+const databaseAddress = /\b(jdbc:[a-z]|(postgres|postgresql|mysql|mariadb)(\+\w+)?:\/\/|(password|pwd|dbname)\s*=)/i;
+
 /** Parses a list of addresses or URLs, and returns the scheme that they ask for, if any. */
 export function parseAddresses(list: string): { addresses: Address[]; scheme: Scheme } {
+  // These come before the split, because a password may contain a separator.
+  if (databaseAddress.test(list)) throw new Error("the address is a database's: want the host:port of a Holdfast server");
+  if (list.includes("@")) throw new Error("an address has credentials: want host:port only");
+
   const items = clean(list)
     .replace(/^\[(.*)\]$/s, (whole, inner: string) => (isIPv6(inner) ? whole : inner))
     .split(/[,;\s\p{Cf}]+/u)

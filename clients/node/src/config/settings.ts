@@ -72,7 +72,14 @@ export interface NetworkSettings {
   readonly addresses: readonly Address[];
   readonly credentials: CredentialSource;
   readonly serviceDomain: string | undefined;
+  /** Why these may not be the servers that the user meant. */
+  readonly warning: string | undefined;
 }
+
+// This omits the variable's value, which may contain a password.
+const engineIgnored =
+  "HOLDFAST_ENGINE is set, but this client ignores it and uses the default server, which does not share the engine's locks: " +
+  "set HOLDFAST_SERVER to choose a server";
 
 const clientKeys = ["servers", "ttlMs", "label", "tls", "authTokenFile", "authToken", "maxStallMs", "maxWaits", "serviceDomain"];
 const tlsParts = ["ca", "cert", "key"] as const;
@@ -111,7 +118,9 @@ export function resolveNetworkSettings(options: ClientOptions): NetworkSettings 
     throw new InvalidError(`the token would be sent unencrypted to ${formatAddress(remote)}: set tls or HOLDFAST_CA, or use an https address`);
   }
 
-  return { addresses, serviceDomain: resolveDomain(options.serviceDomain), credentials: loadCredentials(sources.given, sources.files) };
+  const usesDefault = options.servers === undefined && variable("HOLDFAST_SERVER") === undefined;
+  const warning = usesDefault && variable("HOLDFAST_ENGINE") !== undefined ? engineIgnored : undefined;
+  return { addresses, warning, serviceDomain: resolveDomain(options.serviceDomain), credentials: loadCredentials(sources.given, sources.files) };
 }
 
 function resolveDomain(option: unknown): string | undefined {

@@ -80,8 +80,10 @@ export function failedAs(error: unknown, ...kinds: string[]): error is CallError
 }
 
 /** Returns the error with which a call gives up after `errors`. */
-export function givenUp(errors: readonly CallError[]): CallError {
-  const causes = [...new Set(errors.map((error) => error.message))].join("; ");
+export function givenUp(errors: readonly CallError[], advice?: string): CallError {
+  const messages = new Set(errors.map((error) => error.message));
+  if (advice !== undefined) messages.add(advice);
+  const causes = [...messages].join("; ");
   if (errors.every((error) => error.kind === "certificate-rejected")) return new CallError("denied", causes);
   const Failure = errors.every((error) => error.misconfigured) ? CallError : OutageError;
   return new Failure("unavailable", `the Holdfast service is unavailable: ${causes}`);

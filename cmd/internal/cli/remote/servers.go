@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"errors"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -47,6 +48,12 @@ func parseServers(cmd *cobra.Command) (string, input.Transport, error) {
 		if list == "" {
 			return DefaultServer, input.Unspecified, nil
 		}
+	}
+	// Unlike the errors below, these must not quote the list.
+	if err := input.RefuseSecrets(list); errors.Is(err, input.ErrDatabaseAddress) {
+		return "", "", exit.Usagef("%s: %w; for locks in PostgreSQL, use --engine or %s", from, err, flags.EnvEngine)
+	} else if err != nil {
+		return "", "", exit.Usagef("%s: %w", from, err)
 	}
 	addrs, transport, err := clientconfig.Servers(list)
 	if len(addrs) > maxServers {

@@ -19,6 +19,8 @@ func TestServerList(t *testing.T) {
 		{nil, "db1:7433, db2:7433", "db1:7433,db2:7433"},
 		{[]string{"--server", "[::1]:1"}, "db1:7433", "[::1]:1"},
 		{nil, "db1", "db1:7433"},
+		{nil, "postgres://db/shop?password=secret", "HOLDFAST_SERVER: the address is a database's"},
+		{nil, "ann:secret@db:1", "HOLDFAST_SERVER: an address has credentials"},
 		{nil, "7433", `HOLDFAST_SERVER "7433"`},
 		{[]string{"--server", ""}, "", "want host:port"},
 		{[]string{"--server", "a:1,,b:2"}, "", "a:1,b:2"},
@@ -41,7 +43,7 @@ func TestServerList(t *testing.T) {
 			}
 			got = err.Error()
 		}
-		if (err == nil && got != c.want) || !strings.Contains(got, c.want) {
+		if (err == nil && got != c.want) || !strings.Contains(got, c.want) || strings.Contains(got, "secret") {
 			t.Errorf("%q with %q: got %q, want %q", c.argv, c.env, got, c.want)
 		}
 	}

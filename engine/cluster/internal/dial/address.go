@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"holdfast/internal/input"
 )
 
 // maxEndpoints is how many servers one client may be configured with.
@@ -13,6 +15,9 @@ const maxEndpoints = 64
 
 // ParseEndpoints reads "host:port,host:port,…".
 func ParseEndpoints(list string) ([]string, error) {
+	if err := input.RefuseSecrets(list); err != nil {
+		return nil, err
+	}
 	var endpoints []string
 	for part := range strings.SplitSeq(list, ",") {
 		addr := strings.TrimSpace(part)

@@ -18,8 +18,20 @@ record ServerList(List<Address> addresses, boolean http, boolean https) {
   private static final int MAX_ADDRESSES = 64;
   private static final List<String> SCHEMES = List.of("", "tcp", "grpc", "http", "https", "grpcs");
   private static final Pattern SEPARATOR = Pattern.compile("[,;" + Input.BLANK + "]+");
+  private static final Pattern DATABASE =
+      Pattern.compile(
+          "(?i)\\b(jdbc:[a-z]|(postgres|postgresql|mysql|mariadb)(\\+\\w+)?://"
+              + "|(password|pwd|dbname)\\s*=)");
 
   static ServerList parse(String setting, String written) {
+    // These come before the split, because a password may contain a separator.
+    if (DATABASE.matcher(written).find()) {
+      throw new InvalidException(
+          setting + ": the address is a database's: want the host:port of a Holdfast server");
+    }
+    if (written.contains("@")) {
+      throw new InvalidException(setting + ": an address has credentials: want host:port only");
+    }
     List<Address> addresses = new ArrayList<>();
     boolean http = false;
     boolean https = false;
@@ -64,7 +76,7 @@ record ServerList(List<Address> addresses, boolean http, boolean https) {
       }
       return Address.parse(hostPort);
     } catch (IllegalArgumentException e) {
-      String shown = item.replaceFirst("^(\\w+://)?.*@", "$1...@").replaceFirst("\\?.*", "?...");
+      String shown = item.replaceFirst("\\?.*", "?...");
       throw new InvalidException(
           String.format(
               "%s: the address %s %s: want host:port, such as 127.0.0.1:7433",

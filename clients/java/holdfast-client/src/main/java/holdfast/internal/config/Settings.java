@@ -26,6 +26,7 @@ import org.jspecify.annotations.Nullable;
  * @param closeTimeout how long closing the client waits for releases
  * @param label describes the client to others
  * @param host the name of this machine, or ""
+ * @param warning why these may not be the servers that the user meant, or ""
  */
 public record Settings(
     List<Address> addresses,
@@ -34,7 +35,13 @@ public record Settings(
     long ttl,
     long closeTimeout,
     String label,
-    String host) {
+    String host,
+    String warning) {
+
+  // This omits the variable's value, which may contain a password.
+  private static final String ENGINE_IGNORED =
+      "HOLDFAST_ENGINE is set, but this client ignores it and uses the default server, which"
+          + " does not share the engine's locks: set HOLDFAST_SERVER to choose a server";
 
   /** Combines a builder's values with the environment. Null selects the default. */
   public static Settings load(
@@ -48,8 +55,8 @@ public record Settings(
     Input input = new Input(environment);
     String setting = servers != null ? "servers" : "HOLDFAST_SERVER";
     String written = servers != null ? servers : input.get(setting);
-    ServerList list =
-        ServerList.parse(setting, servers == null && written.isEmpty() ? "127.0.0.1" : written);
+    boolean usesDefault = servers == null && written.isEmpty();
+    ServerList list = ServerList.parse(setting, usesDefault ? "127.0.0.1" : written);
     CredentialFiles files = new CredentialFiles(input, authTokenFile, sslContext, list.https());
     if (files.usesTls() && list.http()) {
       throw new InvalidException(
@@ -73,7 +80,8 @@ public record Settings(
         ttl.toMillis() * Clock.MILLISECOND,
         Clock.nanos(Checks.notNegative("closeTimeout", closeTimeout)),
         label != null ? Checks.label("label", label) : programName(),
-        hostName(input));
+        hostName(input),
+        usesDefault && !input.get("HOLDFAST_ENGINE").isEmpty() ? ENGINE_IGNORED : "");
   }
 
   /** Returns the time between keepalives. */

@@ -3,6 +3,7 @@ package holdfast.internal.rpc;
 import holdfast.internal.Clock;
 import holdfast.internal.Workers;
 import holdfast.internal.config.Credentials;
+import holdfast.internal.config.Settings;
 import java.io.IOException;
 import java.io.InterruptedIOException;
 
@@ -14,9 +15,10 @@ final class Connector {
   private final Servers servers;
   private final ServiceIdentity identity;
   private final Pool pool;
+  private final String warning;
 
   Connector(
-      long ttl,
+      Settings settings,
       Workers workers,
       Resolver resolver,
       Servers servers,
@@ -25,7 +27,8 @@ final class Connector {
     this.servers = servers;
     this.identity = identity;
     this.pool = pool;
-    connections = new Connections(ttl, workers, resolver, pool, this::greet);
+    warning = settings.warning();
+    connections = new Connections(settings.ttl(), workers, resolver, pool, this::greet);
   }
 
   long probeTimeout() {
@@ -111,7 +114,7 @@ final class Connector {
     if (!error.isTimeout() || !route.wasHeardWithin(Rpc.PROBE_TIMEOUT)) {
       servers.unreachable(route);
     }
-    return error;
+    return warning.isEmpty() ? error : error.withAdvice(warning);
   }
 
   private void silent(Route route) {

@@ -70,7 +70,7 @@ public final class Rpc {
     rotation = new Rotation(settings.credentials(), workers::warn);
     servers = new Servers(settings, resolver, pool);
     identity = new ServiceIdentity(settings);
-    connector = new Connector(settings.ttl(), workers, resolver, servers, identity, pool);
+    connector = new Connector(settings, workers, resolver, servers, identity, pool);
     connections = connector.connections;
   }
 
