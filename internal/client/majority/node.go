@@ -52,9 +52,14 @@ return said`
 // wait which value that was. KEYS are pairs of a key and its mark; ARGV are pairs of
 // that beginning and of how many ms the mark is wanted for, or 0. A key that is
 // gone is deleted too, so that a replica which never had it reports no success.
+//
+// A server whose memory is full refuses SET only as a script's first write, so DEL precedes it.
 const freeScript = `
 for i = 1, #KEYS, 2 do
-  if ARGV[i + 1] ~= '0' then redis.call('SET', KEYS[i + 1], '', 'PX', ARGV[i + 1]) end
+  if ARGV[i + 1] ~= '0' then
+    redis.call('DEL', KEYS[i + 1])
+    redis.call('SET', KEYS[i + 1], '', 'PX', ARGV[i + 1])
+  end
   local value = redis.call('GET', KEYS[i])
   if value and string.sub(value, 1, #ARGV[i]) == ARGV[i] then
     redis.call('DEL', KEYS[i])
