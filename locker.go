@@ -72,7 +72,8 @@ func (l *FencedLocker) Acquire(ctx context.Context, name string, opts ...Acquire
 }
 
 // TryAcquire is like Acquire but does not queue. If the lock is held, it returns
-// [ErrBusy], or [ErrHeldByYou] if this locker is the holder.
+// [ErrBusy], or [ErrHeldByYou] if this locker is the holder. If the engine keeps
+// failing, it returns [ErrUnavailable] with the last failure after about one TTL.
 func (l *FencedLocker) TryAcquire(ctx context.Context, name string, opts ...AcquireOption) (*Grant, error) {
 	return l.acquire(ctx, name, true, opts)
 }

@@ -10,6 +10,8 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/client/ctxerr"
+	"holdfast/internal/client/watchdog"
 	"holdfast/internal/sleep"
 )
 
@@ -87,6 +89,7 @@ const maxRestarts = 5
 // in the queue. A request that was queued has lost its place, and fails.
 func (c *Client) acquire(ctx context.Context, req *Request) (*Handle, error) {
 	op, name := req.Op(), req.Lock
+	var stalled *waiter // an earlier attempt of a try, whose session could not be renewed
 	for restarts := 0; ; {
 		s, err := c.sessionFor(ctx, op, name)
 		if err != nil {
@@ -102,17 +105,44 @@ func (c *Client) acquire(ctx context.Context, req *Request) (*Handle, error) {
 		case err != nil:
 			return nil, c.cfg.Errors.CallFailed(op, name, ErrLimit, err)
 		}
+		if stalled != nil {
+			return s.awaitLastTry(ctx, w, stalled.begun)
+		}
 		h, err := s.await(ctx, w)
 		if err == nil {
 			return h, nil
 		}
 		if w.restartable && restarts < maxRestarts {
+			if req.Try && w.unreachable {
+				stalled = w
+			}
 			c.restartBackoff(ctx, restarts)
 			restarts++
 			continue
 		}
 		return nil, c.cfg.Errors.CallFailed(op, name, w.kind, err)
 	}
+}
+
+// awaitLastTry waits for a try that an outage has moved to a new session. A system can open
+// sessions and refuse everything else, as Redis does after a failed snapshot. The try therefore
+// gets what is left of its first TTL, or enough time for an answer, and no further session.
+func (s *session) awaitLastTry(ctx context.Context, w *waiter, begun watchdog.Instant) (*Handle, error) {
+	cfg := &s.c.cfg
+	wait, cancel := context.WithTimeout(ctx, max(begun+cfg.TTL-w.begun, cfg.OpenTimeout))
+	defer cancel()
+	h, err := s.await(wait, w)
+	if err == nil {
+		return h, nil
+	}
+	kind := w.kind
+	if w.unreachable {
+		kind, err = ErrUnavailable, s.obstacle(w, false)
+	}
+	if ctx.Err() == nil {
+		err = ctxerr.Hide(err)
+	}
+	return nil, cfg.Errors.CallFailed("try", w.lock, kind, err)
 }
 
 // sessionFor returns the session for an acquire, or the error that the acquire fails with.

@@ -34,6 +34,7 @@ type waiter struct {
 	err         error
 	lastErr     error // of the last attempt
 	restartable bool  // the session was lost before the service confirmed the request
+	unreachable bool  // the session was lost because its renewals failed
 }
 
 // markQueued records that the service has queued the request. It must not block or take
@@ -254,6 +255,7 @@ func (s *session) failAllWaiters(cause watchdog.Cause) {
 			continue
 		}
 		w.restartable = !s.confirmed(w)
+		w.unreachable = cause == watchdog.Unreachable
 		err := s.lossError(cause)
 		if driver.KindOf(w.lastErr) == driver.SessionLost {
 			err = w.lastErr

@@ -24,6 +24,8 @@ const (
 	runsSearched = 8
 	// cancelPause spaces the attempts that wait for a cancellation to take effect.
 	cancelPause = 100 * time.Millisecond
+	// recheckTimeout bounds the final attempt on a system that has just refused the request.
+	recheckTimeout = time.Second
 )
 
 // engineService is another lock system.
@@ -78,10 +80,18 @@ func (c engineConn) Acquire(ctx context.Context, r Request) (Lock, error) {
 	wait, cancel := r.limit(ctx)
 	defer cancel()
 	lock, err := c.attempt(wait, r)
-	if err != nil && expired(wait) {
-		return c.finalAttempt(ctx, r)
+	if err == nil || r.Try || !expired(wait) {
+		return lock, err
 	}
-	return lock, err
+	if !foreign.IsReply(err) {
+		// A short wait may have ended before the session was open.
+		return c.finalAttempt(ctx, r, 2*holdfast.DefaultOpenTimeout)
+	}
+	lock, finalErr := c.finalAttempt(ctx, r, recheckTimeout)
+	if errors.Is(finalErr, holdfast.ErrUnavailable) && !foreign.IsReply(finalErr) {
+		return nil, err // the reply says more than a timeout
+	}
+	return lock, finalErr
 }
 
 func (c engineConn) attempt(ctx context.Context, r Request) (lock Lock, err error) {
@@ -113,8 +123,8 @@ func (r Request) engineOptions() []holdfast.AcquireOption {
 
 // finalAttempt ends an expired wait. An engine names the holder only in reply to an attempt,
 // which may also succeed.
-func (c engineConn) finalAttempt(ctx context.Context, r Request) (Lock, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*holdfast.DefaultOpenTimeout)
+func (c engineConn) finalAttempt(ctx context.Context, r Request, limit time.Duration) (Lock, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	r.Try = true
 	for {

@@ -57,7 +57,7 @@ func (c serverConn) Acquire(ctx context.Context, r Request) (Lock, error) {
 	switch {
 	case err == nil:
 		return grant, nil
-	case expired(wait):
+	case expired(wait) && !r.Try:
 		return nil, c.timeout(ctx, r.Name, err)
 	}
 	return nil, err

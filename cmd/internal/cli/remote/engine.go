@@ -17,6 +17,7 @@ import (
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
+	"holdfast/driver"
 	"holdfast/internal/foreign"
 	"holdfast/internal/input"
 )
@@ -140,10 +141,18 @@ func EngineError(system *foreign.System, err error) error {
 	switch {
 	case errors.Is(err, holdfast.ErrInvalid):
 		return exit.WithCode(exit.Usage, exit.Explain(err))
+	case code == exit.Unreachable && system.Trouble() == nil && foreign.IsReply(err):
+		if reply, ok := errors.AsType[*driver.Error](err); ok {
+			err = exit.Reword(err, reply.Error())
+		}
+		return exit.WithCode(code, fmt.Errorf("%s at %s refuses the request: %w", system.Name, system, oneLine{exit.Explain(err)}))
 	case code == exit.Unreachable:
 		why := system.Trouble()
+		_, inAcquire := errors.AsType[*holdfast.Error](err)
 		switch {
 		case why != nil && !errors.Is(why, context.DeadlineExceeded):
+		case errors.Is(err, context.DeadlineExceeded) && inAcquire:
+			why = exit.Explain(err) // wrong TLS settings fail earlier, when the session opens
 		case errors.Is(err, context.DeadlineExceeded), errors.Is(err, io.EOF):
 			why = errors.New("timed out; if it requires TLS or a client certificate, set --ca or --cert")
 		default:

@@ -16,6 +16,8 @@ const (
 	requeuePause = 100 * time.Millisecond
 	// outcomePause spaces the requests for a running key on a server that cannot wait for its outcome.
 	outcomePause = 2 * time.Second
+	// tryTimeout is how long --no-wait waits for an answer, whatever the TTL.
+	tryTimeout = holdfast.DefaultTTL
 )
 
 // An acquisition is one run's effort to get its lock. It gathers the facts for [decide], and
@@ -45,6 +47,9 @@ func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 	}
 	if a.wait > 0 {
 		a.deadline = a.host.now().Add(a.wait - a.spent)
+	} else if a.acquire.Try && a.schedule == nil {
+		// A scheduled job chooses with its TTL how long an outage it survives. The locker ends its try.
+		a.deadline = a.host.now().Add(tryTimeout)
 	}
 	a.checkSchedule(ctx)
 	for {

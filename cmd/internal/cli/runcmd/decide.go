@@ -124,6 +124,8 @@ func (t terms) afterAttempt(f facts) verdict {
 		return verdict{action: awaitOutcome}
 	case run != nil:
 		return t.keyUsed(f, run)
+	case errors.Is(err, holdfast.ErrSessionLost) && t.try:
+		return failWith(exit.Unreachable, exit.Explain(err)) // the locker has already tried new sessions
 	case errors.Is(err, holdfast.ErrSessionLost) && !f.expired:
 		return verdict{action: queueAgain, why: fmt.Errorf("%s; retrying in a new session, at the end of the queue", exit.Message(err))}
 	case errors.Is(err, holdfast.ErrLost) && !f.expired:

@@ -64,14 +64,15 @@ func TestStepsAfterARefusal(t *testing.T) {
 		code        int
 		says, steps string
 	}{
-		"lost session":         {"", []error{holdfast.ErrSessionLost}, exit.OK, "retrying", "acquire acquire start"},
-		"lost session in cron": {nightly, []error{holdfast.ErrSessionLost}, exit.OK, "", "acquire " + ranOnce},
-		"short outage":         {"--wait=1m", []error{errDown}, exit.OK, "still trying", "acquire acquire start"},
-		"long outage":          {"--wait=50ms", []error{errDown, errDown}, exit.Unreachable, "down", "acquire acquire"},
-		"long wait":            {"", []error{errStaysQueued}, exit.OK, "waiting for lock", "acquire start"},
-		"long wait, code 0":    {"--conflict-exit-code=0", []error{errStaysQueued}, exit.OK, "", "acquire start"},
-		"older server":         {nightly, []error{used(running), used(succeeded)}, exit.OK, "", "acquire acquire"},
-		"other work":           {nightly + "--no-wait", []error{holdfast.ErrBusy}, exit.Conflict, "was not run", "acquire report"},
+		"lost session":           {"", []error{holdfast.ErrSessionLost}, exit.OK, "retrying", "acquire acquire start"},
+		"lost session in cron":   {nightly, []error{holdfast.ErrSessionLost}, exit.OK, "", "acquire " + ranOnce},
+		"lost sessions of a try": {"--no-wait", []error{holdfast.ErrSessionLost}, exit.Unreachable, "session", "acquire"},
+		"short outage":           {"--wait=1m", []error{errDown}, exit.OK, "still trying", "acquire acquire start"},
+		"long outage":            {"--wait=50ms", []error{errDown, errDown}, exit.Unreachable, "down", "acquire acquire"},
+		"long wait":              {"", []error{errStaysQueued}, exit.OK, "waiting for lock", "acquire start"},
+		"long wait, code 0":      {"--conflict-exit-code=0", []error{errStaysQueued}, exit.OK, "", "acquire start"},
+		"older server":           {nightly, []error{used(running), used(succeeded)}, exit.OK, "", "acquire acquire"},
+		"other work":             {nightly + "--no-wait", []error{holdfast.ErrBusy}, exit.Conflict, "was not run", "acquire report"},
 	} {
 		inWorld(t, name, func(w *world) {
 			w.refusals = c.refusals
