@@ -1,6 +1,7 @@
 package main
 
 import (
+	"path"
 	"slices"
 	"strings"
 )
@@ -32,7 +33,7 @@ func (b build) compile(packages []testPackage) command {
 	for _, p := range packages {
 		args = append(args, p.path)
 	}
-	return command{name: b.label("compile " + b.dir), stage: compileStage, args: args}
+	return command{name: b.label("compile the tests of " + path.Join(module, b.dir)), stage: compileStage, args: args}
 }
 
 // test runs the named tests of a package. The flags come last, and so override others.

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 )
 
@@ -70,7 +69,6 @@ func splitNames(list string) []string {
 // A declaration is one at the top level of a file.
 type declaration struct {
 	names []string
-	uses  []string // every identifier in it
 	text  string
 }
 
@@ -86,11 +84,6 @@ func readDeclarations(file string) ([]declaration, error) {
 	var declarations []declaration
 	for _, node := range f.Decls {
 		d := declaration{names: declaredNames(node), text: string(source[node.Pos()-f.FileStart : node.End()-f.FileStart])}
-		for n := range ast.Preorder(node) {
-			if id, ok := n.(*ast.Ident); ok && id.Name != "_" {
-				d.uses = append(d.uses, id.Name)
-			}
-		}
 		declarations = append(declarations, d)
 	}
 	return declarations, nil
@@ -99,6 +92,9 @@ func readDeclarations(file string) ([]declaration, error) {
 func declaredNames(node ast.Decl) (names []string) {
 	switch d := node.(type) {
 	case *ast.FuncDecl:
+		if d.Recv != nil {
+			return methodNames(d)
+		}
 		names = append(names, d.Name.Name)
 	case *ast.GenDecl:
 		for _, spec := range d.Specs {
@@ -115,31 +111,3 @@ func declaredNames(node ast.Decl) (names []string) {
 	return names
 }
 
-// withUsers returns the given names, and those in the test files of dir that use one, directly or
-// not. A test thus counts as changed with its helpers and its table of cases.
-func withUsers(dir string, names []string) ([]string, error) {
-	files, err := filepath.Glob(filepath.Join(dir, "*_test.go"))
-	if err != nil {
-		return nil, err
-	}
-	users := map[string][]string{}
-	for _, file := range files {
-		declarations, err := readDeclarations(file)
-		if err != nil {
-			return nil, err
-		}
-		for _, d := range declarations {
-			for _, used := range d.uses {
-				users[used] = append(users[used], d.names...)
-			}
-		}
-	}
-	for i := 0; i < len(names); i++ {
-		for _, user := range users[names[i]] {
-			if !slices.Contains(names, user) {
-				names = append(names, user)
-			}
-		}
-	}
-	return names, nil
-}

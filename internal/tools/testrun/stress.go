@@ -31,6 +31,7 @@ func stressPlan(since, count string, folders group) ([]phase, error) {
 		if err != nil {
 			return nil, err
 		}
+		var selected []testPackage
 		for _, pkg := range packages {
 			dir := path.Join(".", strings.TrimPrefix(pkg.path, module))
 			if len(changed[dir]) == 0 || len(folders) > 0 && !folders.has(pkg.path) {
@@ -42,10 +43,11 @@ func stressPlan(since, count string, folders group) ([]phase, error) {
 			}
 			tests := slices.DeleteFunc(slices.Clone(pkg.tests), func(name string) bool { return !slices.Contains(affected, name) })
 			if len(tests) > 0 {
-				p.addCompilation(b, []testPackage{pkg})
+				selected = append(selected, pkg)
 				p.realTime = append(p.realTime, job{b.test(pkg, tests, fullTimeout, "-count="+count, "-shuffle=on")})
 			}
 		}
+		p.addCompilation(b, selected)
 	}
 	if len(p.realTime) == 0 {
 		return []phase{{name: "no Go test is new or changed since " + since}}, nil

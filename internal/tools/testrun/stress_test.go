@@ -16,6 +16,15 @@ func helper() { _ = cases }
 func TestSame(*testing.T) { _ = 0 }
 func TestEdited(*testing.T) { _ = 20 }
 func TestWithTable(*testing.T) { helper() }
+type changed struct{}
+func (*changed) start() { helper() }
+type same struct{ cases int }
+func (same) start() {}
+type fake struct{}
+func (fake) Log() { helper() }
+func TestNamesakes(t *testing.T) { helper := same{cases: 0}; helper.start(); t.Log(helper.cases) }
+func TestMethod(t *testing.T) { t.Run("", func(*testing.T) { new(changed).start() }) }
+func TestInterface(t *testing.T) { t.Log(fake{}) }
 `
 	write := func(name, text string) {
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
@@ -39,7 +48,7 @@ func TestWithTable(*testing.T) { helper() }
 	if err != nil || len(phases) != 2 || !phases[1].loaded {
 		t.Fatalf("got %v, %v", phases, err)
 	}
-	for _, want := range []string{"-run=^TestNew$|^TestEdited$|^TestWithTable$", "-count=3", "-shuffle=on"} {
+	for _, want := range []string{"-run=^TestNew$|^TestEdited$|^TestWithTable$|^TestMethod$|^TestInterface$", "-count=3", "-shuffle=on"} {
 		if args := phases[1].jobs[0][0].args; !slices.Contains(args, want) {
 			t.Errorf("%q lacks %s", args, want)
 		}
