@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/lazyregexp"
+	"holdfast/internal/protoscan"
 )
 
 // Limits returns the option, for clients and handlers, that refuses messages larger
@@ -76,7 +77,7 @@ func UnmarshalJSON(data []byte, m proto.Message) error {
 	if protojson.Unmarshal(data, m) == nil && !hasBytes(m.ProtoReflect()) {
 		return nil
 	}
-	data, err := toUTF8(data)
+	data, err := protoscan.ToUTF8(data)
 	if err != nil {
 		return err
 	}

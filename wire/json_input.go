@@ -3,44 +3,14 @@ package wire
 import (
 	"bytes"
 	"encoding/base64"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
-
-// toUTF8 returns a copy of JSON text in UTF-8, without a byte order mark. JSON
-// starts with an ASCII character, so a zero byte identifies unmarked UTF-16.
-func toUTF8(data []byte) ([]byte, error) {
-	var order binary.ByteOrder
-	switch {
-	case len(data) < 2:
-	case bytes.Contains(data[:min(len(data), 4)], []byte{0, 0}):
-		return nil, errors.New("the body is UTF-32 or binary data: want JSON in UTF-8")
-	case data[0] == 0xff && data[1] == 0xfe, data[1] == 0:
-		order = binary.LittleEndian
-	case data[0] == 0xfe && data[1] == 0xff, data[0] == 0:
-		order = binary.BigEndian
-	}
-	if order != nil {
-		units := make([]uint16, len(data)/2)
-		for i := range units {
-			units[i] = order.Uint16(data[2*i:])
-		}
-		text := utf16.Decode(units)
-		if len(data)%2 != 0 || !slices.Equal(utf16.Encode(text), units) {
-			return nil, errors.New("the body is truncated or invalid UTF-16: send UTF-8, and use curl's --data-binary for files")
-		}
-		data = []byte(string(text))
-	}
-	return bytes.Clone(bytes.TrimPrefix(data, []byte("\ufeff"))), nil
-}
 
 // syntaxError explains why data is not JSON, and returns nil if it is. It quotes
 // at most one character, because the body may contain a secret.

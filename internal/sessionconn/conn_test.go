@@ -138,6 +138,10 @@ func TestLimits(t *testing.T) {
 	if _, err := withPrefix(len(many), many).ReadRequest(); !errors.Is(err, errTooManyFrames) {
 		t.Errorf("too many frames: %v", err)
 	}
+	many = append([]byte{varintTag(15), 0}, many...)
+	if _, err := withPrefix(len(many), many).ReadRequest(); !errors.Is(err, errTooManyFrames) {
+		t.Errorf("too many frames after an unknown field: %v", err)
+	}
 }
 
 func TestAllocationBudget(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/protoscan"
 	"holdfast/wire"
 	pb "holdfast/wire/holdfastv1"
 )
@@ -42,6 +43,10 @@ func (r *Reader) ReadRequest() (*pb.SessionRequest, error) {
 			}
 		}
 		m.Frames = append(m.Frames, f)
+	}
+	// More frames can follow a field that the loop does not expect.
+	if len(rest) > 0 && protoscan.Exceeds(rest, m, wire.MaxFramesPerRequest-len(m.Frames)) {
+		return nil, errTooManyFrames
 	}
 	return m, rest.mergeInto(m)
 }

@@ -32,7 +32,7 @@ var allowedImports = map[string][]string{
 	"fence":           nil,
 	"fence/sequencer": {"fence", "internal/input"},
 	"driver":          {"fence"},
-	"wire":            {"fence", "driver"},
+	"wire":            {"fence", "driver", "internal/protoscan"},
 	"elect":           {"", "fence"},
 	"shard":           {"", "fence", "engine/cluster"},
 	"idempotency":     nil,
@@ -51,7 +51,7 @@ var allowedImports = map[string][]string{
 	"internal/runoption":           {"", "internal/client/runs"},
 	"internal/calendar":            {"internal/input"},
 	"internal/jobhealth":           {"internal/calendar", "server/core"},
-	"internal/sessionconn":         {"wire"},
+	"internal/sessionconn":         {"wire", "internal/protoscan"},
 
 	// The gates.
 	"gate":             {"fence"},
@@ -61,7 +61,7 @@ var allowedImports = map[string][]string{
 	"gate/connectgate": {"fence", "gate/door"},
 
 	// The server.
-	"server":          with(leaves, "wire", "fence", "driver", "internal/node", "internal/sessionconn", "internal/client/endpoint", "internal/calendar", "internal/jobhealth"),
+	"server":          with(leaves, "wire", "fence", "driver", "internal/node", "internal/protoscan", "internal/sessionconn", "internal/client/endpoint", "internal/calendar", "internal/jobhealth"),
 	"server/backup":   {"server/core", "server/store", "internal/node/keyspace", "internal/platform"},
 	"server/core":     {"internal/node/keyspace", "internal/node/policy", "internal/node/tree"},
 	"server/lease":    {"server/core", "internal/node/tree"},
@@ -111,6 +111,7 @@ var allowedImports = map[string][]string{
 	"internal/pgsetup":    nil,
 	"internal/pki":        nil,
 	"internal/platform":   nil,
+	"internal/protoscan":  nil,
 	"internal/sleep":      nil,
 }
 

@@ -97,7 +97,7 @@ func Compile(stored string) (*Policy, error) {
 	if len(stored) > MaxBytes {
 		return nil, fmt.Errorf("the policy takes %d bytes: want at most %d", len(stored), MaxBytes)
 	}
-	c := compiler{merged: map[string]*Rights{}, Policy: &Policy{
+	c := compiler{roles: map[string]*Rights{}, merged: map[string]*Rights{}, Policy: &Policy{
 		Stored: stored, tokens: map[Digest]*Identity{}, certificates: map[string]*Identity{},
 		names: map[string]*Identity{}, formerNames: map[string][]*Identity{}, credentials: map[Credential]*Identity{},
 		identities: map[ID]*Identity{0: Nobody, nobodyID: Nobody, serverOperatorID: ServerOperator},
@@ -112,7 +112,8 @@ func Compile(stored string) (*Policy, error) {
 		return nil, errors.New("login-ttl must be at least 1s")
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Document.Roles)) {
-		if err := cmp.Or(checkName(name), new(Rights).add(c.Document.Roles[name])); err != nil {
+		c.roles[name] = new(Rights)
+		if err := cmp.Or(checkName(name), c.roles[name].add(c.Document.Roles[name])); err != nil {
 			return nil, fmt.Errorf("role %.64q: %w", name, err)
 		}
 	}
@@ -133,6 +134,7 @@ func checkName(name string) error {
 
 type compiler struct {
 	*Policy
+	roles    map[string]*Rights // unsorted; built once, however often a role is named
 	merged   map[string]*Rights // by list of roles
 	prefixes int
 }
@@ -226,8 +228,9 @@ func (c *compiler) merge(roles []string) (*Rights, error) {
 		if c.prefixes > maxPrefixes {
 			return nil, fmt.Errorf("the identities have more than %d prefixes in total: use fewer, shorter prefixes", maxPrefixes)
 		}
-		if err := r.add(rules); err != nil {
-			return nil, err
+		for right := range rightCount {
+			r.Locks[right] = append(r.Locks[right], c.roles[role].Locks[right]...)
+			r.Keys[right] = append(r.Keys[right], c.roles[role].Keys[right]...)
 		}
 	}
 	for right := range rightCount {

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/node/keyspace"
+	"holdfast/internal/protoscan"
 	"holdfast/server/internal/transport"
 )
 
@@ -24,6 +25,9 @@ const (
 	// error. As in etcd, gRPC itself refuses a larger one by its announced length.
 	maxMessageBytes = 2 << 20
 	maxStreams      = 16_384 // of one connection
+	// maxDecodedItems is the size of the largest transaction that is decoded. Up to it,
+	// validation says which limit a transaction exceeds.
+	maxDecodedItems = 2 * keyspace.MaxTxnItems
 	// requestTimeout is the time that a client has to send a unary request.
 	requestTimeout = 30 * time.Second
 	// streamWorkers goroutines are reused, which saves growing a stack for each call.
@@ -100,8 +104,8 @@ func (s grpcStream) receive(m proto.Message) error {
 	switch err := s.RecvMsg(&in); {
 	case status.Code(err) == codes.Internal:
 		return malformedError{err}
-	case err == nil && in.tooLarge:
-		return keyspace.ErrTooLarge
+	case err == nil:
+		return in.refusal
 	default:
 		return err
 	}
@@ -147,8 +151,8 @@ func (chunkSignal) Get(n int) *[]byte { return new(make([]byte, n)) }
 func (c chunkSignal) Put(*[]byte) { c <- struct{}{} }
 
 type incoming struct {
-	message  proto.Message
-	tooLarge bool
+	message proto.Message
+	refusal error // why the message was not decoded
 }
 
 // codec passes encoded responses through, and does not decode oversized requests.
@@ -163,10 +167,15 @@ func (codec) Marshal(v any) (mem.BufferSlice, error) { return v.(mem.BufferSlice
 // Unmarshal implements gRPC's codec interface.
 func (codec) Unmarshal(data mem.BufferSlice, v any) error {
 	in := v.(*incoming)
-	if in.tooLarge = data.Len() > keyspace.MaxRequestBytes; in.tooLarge {
+	if data.Len() > keyspace.MaxRequestBytes {
+		in.refusal = keyspace.ErrTooLarge
 		return nil
 	}
 	buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
 	defer buffer.Free()
+	if protoscan.Exceeds(buffer.ReadOnlyData(), in.message, maxDecodedItems) {
+		in.refusal = keyspace.ErrTooManyOps
+		return nil
+	}
 	return proto.Unmarshal(buffer.ReadOnlyData(), in.message)
 }

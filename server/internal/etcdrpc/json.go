@@ -149,6 +149,9 @@ func (s *jsonStream) receive(m proto.Message) error {
 		_, _ = io.CopyN(io.Discard, s.r.Body, 8*maxMessageBytes)
 		return keyspace.ErrTooLarge
 	}
+	if errors.Is(err, keyspace.ErrTooManyOps) {
+		return err
+	}
 	if err != nil {
 		return status.Errorf(codes.InvalidArgument, "holdfast: malformed JSON request: %.200s", err)
 	}

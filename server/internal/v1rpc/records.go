@@ -28,8 +28,8 @@ func listRefusals(ctx context.Context, c *call, m *pb.ListRefusalsRequest) (*pb.
 }
 
 func reportRefusals(ctx context.Context, c *call, m *pb.ReportRefusalsRequest) (*pb.ReportRefusalsResponse, error) {
-	if n := len(m.Reports); n > wire.MaxRefusalReports { // before they are copied
-		return nil, service.Invalid("%d reports: want 1 … %d", n, wire.MaxRefusalReports)
+	if len(m.Reports) > wire.MaxRefusalReports { // the codec stops counting there
+		return nil, service.Invalid("too many reports: want 1 … %d", wire.MaxRefusalReports)
 	}
 	var reports []service.Report
 	for _, r := range m.Reports {

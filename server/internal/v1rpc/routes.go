@@ -96,7 +96,7 @@ type route struct {
 	handler     http.Handler
 }
 
-var handlerOptions = connect.WithHandlerOptions(wire.Limits(), wire.BoundedGzip(), wire.Strict(), connect.WithCompressMinBytes(1024),
+var handlerOptions = connect.WithHandlerOptions(wire.Limits(), wire.BoundedGzip(), codecs(), connect.WithCompressMinBytes(1024),
 	connect.WithRecover(func(ctx context.Context, spec connect.Spec, _ http.Header, what any) error {
 		c := callOf(ctx)
 		c.api.Logger.Error("a call panicked", "call", spec.Procedure, "panic", fmt.Sprint(what), "stack", string(debug.Stack()))

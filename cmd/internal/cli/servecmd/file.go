@@ -112,6 +112,9 @@ func flagText(f *pflag.Flag, node *yaml.Node) (string, error) {
 	if node.Kind == yaml.ScalarNode || node.Kind == yaml.AliasNode {
 		return scalarText(node)
 	}
+	if aliasedBytes(node) > maxConfigBytes {
+		return "", fmt.Errorf("has aliases that expand to more than %d bytes", maxConfigBytes)
+	}
 	nodes := node.Content
 	if node.Kind == yaml.MappingNode {
 		nodes = []*yaml.Node{node}
@@ -144,6 +147,17 @@ func flagText(f *pflag.Flag, node *yaml.Node) (string, error) {
 		return "", fmt.Errorf("takes one value, but has a list of %d", len(items))
 	}
 	return strings.Join(items, ","), nil
+}
+
+// aliasedBytes returns the length of the plain values that the aliases in node stand for.
+func aliasedBytes(node *yaml.Node) (n int) {
+	if node.Kind == yaml.AliasNode {
+		return len(node.Alias.Value)
+	}
+	for _, child := range node.Content {
+		n += aliasedBytes(child)
+	}
+	return n
 }
 
 var errNoValue = errors.New("has no value: set one or remove the key")

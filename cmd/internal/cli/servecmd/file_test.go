@@ -31,6 +31,7 @@ func TestConfigSpellings(t *testing.T) {
 		{"join: [https://h:1]", "", "TLS is not configured: set --peer-cert"},
 		{"join: []", "", "has no value"},
 		{"join: ','", "", "the list is empty"},
+		{"operator-cert-name: [&a " + strings.Repeat("a", 2000) + strings.Repeat(", *a", 2000) + "]", "", "aliases that expand"},
 		{"operator-cert-name: ['Lee, Ann']", "", "comma inside"},
 		{"log-level: info\nlog_level: warn", "", "already set on line 1"},
 		{"log-level: " + strings.Repeat("x", 500_000), "", "(500000 bytes)"},

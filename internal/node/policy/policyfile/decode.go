@@ -17,7 +17,7 @@ func decode(text string) (f file, err error) {
 	}
 	d := yaml.NewDecoder(strings.NewReader(text))
 	d.KnownFields(true)
-	switch err := d.Decode(&f); {
+	switch err := d.Decode(&boundedFile{&f}); {
 	case errors.Is(err, io.EOF):
 		return f, errors.New("the policy is empty: want roles and identities")
 	case err != nil:
@@ -49,7 +49,7 @@ func explain(err error) error {
 		if strings.Contains(err.Error(), "anchor") {
 			return errors.New("invalid YAML alias: put a value that starts with * or & in quotes")
 		}
-		return err
+		return fmt.Errorf("%.200s", err)
 	}
 	first := types.Errors[0]
 	line, _, _ := strings.Cut(first, ":")
@@ -62,7 +62,7 @@ func explain(err error) error {
 		}
 		return fmt.Errorf("%s: want a mapping with names as keys", line)
 	}
-	return errors.New(first)
+	return fmt.Errorf("%.200s", first)
 }
 
 // strayText is what editors, chats and web pages leave in a copied file.

@@ -97,10 +97,12 @@ func Read(text string) (*Draft, error) {
 	if err != nil {
 		return nil, err
 	}
+	if d.Outline, err = compile(doc); err != nil {
+		return nil, err
+	}
 	again, _ := encode(f)
 	d.printed = again == text
-	d.Outline, err = compile(doc)
-	return d, err
+	return d, nil
 }
 
 func compile(doc policy.Document) (*policy.Policy, error) {
