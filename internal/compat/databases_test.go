@@ -38,7 +38,7 @@ func run(t *testing.T, stdin []byte, args ...string) []byte {
 	cmd.Stdin, cmd.Stderr = bytes.NewReader(stdin), &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("%v: %v\n%s", args, err, &stderr)
+		t.Fatalf("%v: %v\n%s%s", args, err, out, &stderr)
 	}
 	return out
 }

@@ -3,12 +3,11 @@ import assert from "node:assert/strict";
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { transformSync } from "esbuild";
 import { startHttpGate } from "./support/http-gate.mjs";
 import { installOrms, ormDir } from "./support/orms.mjs";
 import { startPostgres } from "./support/postgres.mjs";
 import { packageDir, run } from "./support/processes.mjs";
-import { Project, createExampleTables, examplesOf, patient } from "./support/project.mjs";
+import { Project, compiled, continuedProgram, createExampleTables, examplesOf, patient } from "./support/project.mjs";
 import { Server } from "./support/server.mjs";
 
 const [server, postgres, project] = await Promise.all([Server.start(), startPostgres(), new Project().installTarball(), installOrms()]);
@@ -37,8 +36,6 @@ const pages = ["clients/typescript", "clients/typescript-orms", "clients/typescr
 const [first, ...others] = pages.flatMap((page) => examplesOf(`docs/${page}.md`));
 const prisma = others.find((code) => code.includes("new PrismaClient"));
 const titled = (title) => others.find((code) => code.toLowerCase().startsWith(`// ${title}`));
-/** The examples that begin with a title stand alone. The others continue Prisma's. */
-const continuations = others.filter((code) => code !== prisma && !code.startsWith("// "));
 
 const pgProgram = `
   import { Client, PostgresGate } from "holdfast-client";
@@ -59,20 +56,10 @@ const mysqlProgram = `
   // @ts-expect-error A connection is not a pool.
   new MySQLGate(await mysql.createConnection(""));`;
 
-/** Prisma's example and its continuations, each in a block of its own. */
-function program() {
-  const imports = /^import .*\n/gm;
-  const [setup, ending] = patient(prisma).split(/^(?=await pool\.end)/m);
-  const blocks = continuations.map((code) => `{\n${code.replace(imports, "")}}\n`);
-  return [...new Set(continuations.flatMap((code) => code.match(imports) ?? [])), setup, ...blocks, ending].join("");
-}
-
-const compiled = (code) => transformSync(code, { loader: "ts", target: "node20" }).code;
-
 test("the examples have correct types, in both module systems", async () => {
   const files = {
     "first.mts": first,
-    "examples.mts": program(),
+    "examples.mts": continuedProgram(others),
     "migration.mts": titled("migrations/"),
     "mysql.mts": mysqlProgram,
     "pg.mts": pgProgram,
@@ -100,7 +87,7 @@ test("the table of PostgreSQL cases builds each gate with the page's lines", () 
 test("the examples run", async (t) => {
   const requests = [];
   const { url } = await startHttpGate(t, "prices", (request, response) => response.end(String(requests.push(request.url))));
-  const output = await project.run("examples.mjs", compiled(program()), { ...env, SHOP_URL: url });
+  const output = await project.run("examples.mjs", compiled(continuedProgram(others)), { ...env, SHOP_URL: url });
   assert.match(output, /^1 paid\n.*billed\n.*the primary is at 10\.0\.0\.7:8080\n/s);
   assert.deepEqual(requests, ["/prices/7"]);
   assert.deepEqual((await postgres.pool.query("SELECT balance FROM account ORDER BY id")).rows, [{ balance: 70 }, { balance: 30 }]);

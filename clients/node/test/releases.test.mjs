@@ -1,13 +1,14 @@
-// Runs the PostgreSQL examples of earlier releases on the present schema, with their own client and with this one.
+// Runs the examples of earlier releases on the present schema, with their own client and with this one.
 import assert from "node:assert/strict";
 import { existsSync, readdirSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { PostgresGate } from "holdfast-client";
+import { startHttpGate } from "./support/http-gate.mjs";
 import { installOrms, ormDir } from "./support/orms.mjs";
 import { startPostgres } from "./support/postgres.mjs";
 import { packageDir, run, temporaryDirectory } from "./support/processes.mjs";
-import { Project, createExampleTables, examplesOf, repositoryDir } from "./support/project.mjs";
+import { Project, compiled, continuedProgram, createExampleTables, examplesOf, repositoryDir } from "./support/project.mjs";
 import { Server } from "./support/server.mjs";
 
 const [server, postgres] = await Promise.all([Server.start(), startPostgres(), installOrms()]);
@@ -62,6 +63,33 @@ for (const [release] of clientFiles.filter(([, files]) => files)) {
       for (const program of programsOf(tree)) assert.equal(await runDespiteStalls(project, program), "1 paid\n");
       assert.equal(await balance(), before + 30);
     }
+  });
+}
+
+const guides = ["0409935", "0a285e96"];
+for (const release of process.env.HOLDFAST_TEST_TIER === "required" ? guides.slice(-1) : guides) {
+  test(`the whole guide of release ${release} runs with this client`, async (t) => {
+    // The guide uses up a job's key, so each run needs a new server, and a gate in that server's domain.
+    const [service, database] = await Promise.all([Server.start(), startPostgres()]);
+    t.after(() => Promise.all([service.stop(), database.stop()]));
+    await createExampleTables(database);
+    const requests = [];
+    const shop = await startHttpGate(t, "prices", (request, response) => response.end(String(requests.push(request.url))));
+
+    const project = new Project();
+    project.link(ormDir, ["@prisma/adapter-pg", "@prisma/client", "pg"]);
+    symlinkSync(packageDir, join(project.dir, "node_modules/holdfast-client"));
+    await git("archive", "--output", join(project.dir, "docs.tar"), release, "docs");
+    await run("tar", ["-xf", "docs.tar"], { cwd: project.dir });
+    const pages = ["clients/typescript", "clients/typescript-orms", "guides/whole-job"].map((page) => join(project.dir, `docs/${page}.md`));
+    const examples = pages.filter(existsSync).flatMap(examplesOf);
+
+    const settings = { HOLDFAST_SERVER: service.address, DATABASE_URL: database.url, SHOP_URL: shop.url };
+    const output = await project.run("guide.mjs", compiled(continuedProgram(examples)), settings);
+    assert.match(output, /^1 paid\n.*billed\n.*the primary is at 10\.0\.0\.7:8080\n/s);
+    assert.deepEqual(requests, ["/prices/7"]);
+    const unitTest = examples.find((code) => code.startsWith("// import.test"));
+    assert.match(await project.run("import.test.mjs", unitTest), /pass 1\n.* fail 0\n/);
   });
 }
 

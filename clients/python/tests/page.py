@@ -14,13 +14,36 @@ _PAGES = (
     "clients/python-mysql.md",
     "guides/whole-job.md",
 )
+_FILE_NAME = re.compile(r"# (\S+\.py)\n")
+
+
+def blocks_of(text):
+    return re.findall(r"```python\n(.*?)```", text, re.S)
+
+
+def script_of(text):
+    """Return the examples that continue each other."""
+    blocks = [block for block in blocks_of(text) if not _FILE_NAME.match(block)]
+    return [block for block in blocks if not block.startswith("def apply(")]
+
+
+def commands_of(text):
+    return re.findall(r"```sh\n(holdfast .*?)```", text, re.S)
+
+
+def released_text(release):
+    """Return the text of those pages that the release had."""
+    git = ("git", "-C", REPOSITORY)
+    paths = run(*git, "ls-tree", "-r", "--name-only", f"{release}:docs").split()
+    return run(*git, "show", *(f"{release}:docs/{p}" for p in _PAGES if p in paths))
+
+
 TEXT = "".join((REPOSITORY / "docs" / name).read_text() for name in _PAGES)
-_BLOCKS = re.findall(r"```python\n(.*?)```", TEXT, re.S)
-FILES = {m[1]: block for block in _BLOCKS if (m := re.match(r"# (\S+\.py)\n", block))}
+_BLOCKS = blocks_of(TEXT)
+FILES = {m[1]: block for block in _BLOCKS if (m := _FILE_NAME.match(block))}
 (MIGRATION_METHOD,) = (block for block in _BLOCKS if block.startswith("def apply("))
-# The other examples continue each other.
-SCRIPT = [b for b in _BLOCKS if b not in FILES.values() and b != MIGRATION_METHOD]
-COMMANDS = re.findall(r"```sh\n(holdfast .*?)```", TEXT, re.S)
+SCRIPT = script_of(TEXT)
+COMMANDS = commands_of(TEXT)
 
 
 def write(name, text):

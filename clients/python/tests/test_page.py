@@ -13,7 +13,7 @@ import page
 import psycopg
 import pytest
 from page import run
-from support import PACKAGE, REPOSITORY, cli, resource
+from support import PACKAGE, REPOSITORY, cli, in_full_tier, resource
 
 # The tests use no package index, so pip, h11 and the drivers are this interpreter's.
 OFFLINE = ("--no-index", "--no-build-isolation", "--no-cache-dir", "--quiet")
@@ -81,9 +81,11 @@ def test_the_example_of_a_lost_lock(monkeypatch):
     assert "Ran 1 test" in run(sys.executable, example)
 
 
+@pytest.mark.parametrize("manual", ["current", *in_full_tier("0409935", "0a285e96")])
 def test_the_wheel_runs_every_example(
-    checkout, database, http_gate, monkeypatch, tmp_path
+    manual, checkout, database, http_gate, monkeypatch, tmp_path
 ):
+    text = page.TEXT if manual == "current" else page.released_text(manual)
     source = checkout / "clients/python"
     run(sys.executable, "-m", "pip", "wheel", "--no-deps", *OFFLINE, source)
     install(*Path().glob("holdfast_client-*.whl"))
@@ -95,7 +97,7 @@ def test_the_wheel_runs_every_example(
     monkeypatch.setenv("S3_URL", resource("S3"))
     os.symlink(resource("BINARY"), "env/bin/holdfast")
     monkeypatch.setenv("PATH", str(tmp_path / "env/bin"), prepend=os.pathsep)
-    for command in page.COMMANDS:
+    for command in page.commands_of(text):
         if "--dsn" in command:  # the other one belongs to the Django project
             run("sh", "-ec", command)
     for place in (
@@ -108,7 +110,8 @@ def test_the_wheel_runs_every_example(
     with contextlib.closing(sqlite3.connect("shop.db")) as db:
         db.execute("CREATE TABLE invoice AS SELECT 7 AS id, FALSE AS paid")
 
-    output = run("env/bin/python", "-Ic", "\n".join([*page.SCRIPT, AFTER]))
+    output = run("env/bin/python", "-Ic", "\n".join([*page.script_of(text), AFTER]))
+    cli("lock", "clear-run", "billing", "2027-01")  # every manual uses this key
     for line in (
         "billing with",
         "building the reports",

@@ -37,15 +37,11 @@ def pages(request, release, database, monkeypatch):
     return text
 
 
-def blocks_of(text):
-    return re.findall(r"```python\n(.*?)```", text, re.S)
-
-
 @pytest.mark.parametrize(
     "release", [*in_full_tier("2db5e9a", "377cdad", "2d2ddea", "0409935"), "0a285e96"]
 )
 def test_scripts(pages, database):
-    script = [b for b in blocks_of(pages) if "arm=[gate]" in b and b[0] != "#"]
+    script = [b for b in page.blocks_of(pages) if "arm=[gate]" in b and b[0] != "#"]
     page.run(sys.executable, "-c", "\n".join([BEFORE, *script]))
     query = "SELECT balance, paid FROM account, invoice ORDER BY account.id"
     assert rows(database, query) == [(70, True), (130, True)]
@@ -59,7 +55,7 @@ def test_django_and_fastapi(pages, release, monkeypatch):
     if os.environ["PYTHONPATH"] == str(PACKAGE / "src"):  # they patch a private module
         tests = Path("shop/tests.py").read_text()
         page.write("shop/tests.py", tests.replace("._callbacks", "._runtime.callbacks"))
-    for block in blocks_of(pages):
+    for block in page.blocks_of(pages):
         if match := re.match(r"# (\S+\.py)\n", block):
             page.write(match[1], page.patient(block))
         elif block.startswith("def apply("):

@@ -1,5 +1,6 @@
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
+import { transformSync } from "esbuild";
 import { ormDir } from "./orms.mjs";
 import { packageDir, run, temporaryDirectory } from "./processes.mjs";
 
@@ -15,6 +16,18 @@ export function examplesOf(path) {
 export function patient(code) {
   return code.replace("new PrismaClient({", "$& transactionOptions: { maxWait: 120_000, timeout: 120_000 },");
 }
+
+/** Joins Prisma's example and its continuations, each in a block of its own. An example that begins with a title stands alone. */
+export function continuedProgram(examples) {
+  const imports = /^import .*\n/gm;
+  const prisma = examples.find((code) => code.includes("new PrismaClient"));
+  const continuations = examples.filter((code) => !code.includes("new Client(") && !code.startsWith("// "));
+  const [setup, ending] = patient(prisma).split(/^(?=await pool\.end)/m);
+  const blocks = continuations.map((code) => `{\n${code.replace(imports, "")}}\n`);
+  return [...new Set(continuations.flatMap((code) => code.match(imports) ?? [])), setup, ...blocks, ending].join("");
+}
+
+export const compiled = (code) => transformSync(code, { loader: "ts", target: "node20" }).code;
 
 /** A user's project, outside the checkout. */
 export class Project {
