@@ -19,7 +19,8 @@ func TestVersionsAgree(t *testing.T) {
 		{"clients/node/package-lock.json", `"name": "holdfast-client",\s+"version": "(.*)"`},
 		{"clients/java/pom.xml", `holdfast-parent</artifactId>\s+<version>(.*)</version>`},
 		{"deploy/helm/holdfast/Chart.yaml", `(?m)^(?:version: |appVersion: v)(.*)`},
-		{"docs/operate/upgrade.md", `\| (\S+) \| This tree \|`},
+		{"docs/operate/upgrade.md", `describes release ([\d.]+),`},
+		{"CHANGELOG.md", `\A# Release notes\n[^#]*## (\S+)`},
 		{"docs/clients/typescript.md", `holdfast-client-([\d.]+)\.tgz`},
 		{"README.md", `\[release ([\d.]+)\]`},
 	} {
