@@ -19,7 +19,7 @@ func (r *run) findSession(ctx context.Context, c sockets.Connection) (s relay.Se
 		return s, nil // a session with this port would be another client's
 	}
 	args := []any{c.Local.Addr().String(), int(c.Local.Port()), r.sessions}
-	err = r.query(ctx, findSessionSQL, args, &s.ID, &s.IsHere, &s.IsSameRole, &s.HasWritten)
+	err = r.query(ctx, findSessionSQL, args, &s.ID, &s.IsHere, &s.IsSameRole, &s.IsEngine, &s.HasWritten)
 	return s, err
 }
 

@@ -22,12 +22,15 @@ type Session struct {
 	ID         uint32 // 0 if the server names no such client, or it has chosen no database yet
 	IsHere     bool   // it is in the fenced database
 	IsSameRole bool   // it has the role of the fenced address
-	HasWritten bool
+	IsEngine   bool   // its name says that it only keeps a client's locks
+	HasWritten bool   // an engine's writes to its own tables do not count
 }
 
 const (
 	// maxDoubts limits the direct connections that are remembered for a warning.
 	maxDoubts = 100
+	// maxEngines limits the connections that are remembered as those of engines.
+	maxEngines = 10_000
 	// loginLooks is how long the watch waits for the server to name a connection.
 	loginLooks = 50
 )
@@ -45,15 +48,16 @@ type BypassWatch struct {
 	// End ends a session, whose statement would outlive the command.
 	End func(ctx context.Context, id uint32)
 
-	Stop   context.CancelCauseFunc // ends the command's lease; set by Start
-	lease  context.Context
-	doubts map[string]string // warnings, by the inode of a direct connection
+	Stop    context.CancelCauseFunc // ends the command's lease; set by Start
+	lease   context.Context
+	doubts  map[string]string // warnings, by the inode of a direct connection
+	engines map[string]bool   // the inodes of engines' connections, which need no warning
 }
 
 // Start watches the command's sockets, and runs upkeep beside that. stop ends both.
 func (w *BypassWatch) Start(grant context.Context, upkeep func(context.Context)) (stop func()) {
 	w.lease, w.Stop = context.WithCancelCause(grant)
-	w.doubts = map[string]string{}
+	w.doubts, w.engines = map[string]string{}, map[string]bool{}
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { sockets.Watch(ctx, w.judge) })
@@ -73,7 +77,7 @@ func (w *BypassWatch) judge(c sockets.Connection) (done bool) {
 		return true
 	}
 	owner := c.Owner()
-	if w.doubts[c.Inode] == "" {
+	if w.doubts[c.Inode] == "" && !w.engines[c.Inode] {
 		w.doubt(c, owner+" connected to the server past the relay, to an unknown database; if that is this one, it was not fenced")
 	}
 	if c.Path != "" {
@@ -86,6 +90,13 @@ func (w *BypassWatch) judge(c sockets.Connection) (done bool) {
 	case !session.IsHere:
 		delete(w.doubts, c.Inode)
 		return true
+	case session.IsEngine && !session.HasWritten:
+		delete(w.doubts, c.Inode)
+		if len(w.engines) >= maxEngines {
+			clear(w.engines) // the open ones return with their next look
+		}
+		w.engines[c.Inode] = true
+		return false // any program can take that name, so a write still stops it
 	case !session.IsSameRole && !session.HasWritten:
 		w.doubt(c, owner+" connected to the database past the relay, with another role; if it wrote, that was not fenced")
 		return false
