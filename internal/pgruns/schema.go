@@ -35,7 +35,7 @@ const Version = 2
 // A Part is a set of objects that are installed together.
 type Part struct {
 	Objects int    // how many it has
-	prefix  string // of their names
+	Prefix  string // of their names
 	count   string // the file that counts them
 	script  func(existing int, complete bool) string
 }
@@ -48,15 +48,15 @@ var (
 	Jobs  = Part{35, "holdfast_job", "query/job_objects", jobsScript}
 )
 
-// createMissing returns a statement that creates those objects of a file that do not exist.
-func createMissing(name string) string {
+// CreateMissing returns a statement that creates those objects of a file that do not exist.
+func CreateMissing(name string) string {
 	return "DO $do$ BEGIN\n" + pgsetup.SkipExisting(SQL(name)) + "END $do$;\n"
 }
 
 func locksScript(existing int, complete bool) string {
 	script := SQL("schema/namespace")
 	if !complete { // only their owner may even try
-		script += createMissing("schema/locks")
+		script += CreateMissing("schema/locks")
 	}
 	if existing > 0 {
 		script += SQL("schema/domain_repair")
@@ -68,7 +68,7 @@ func runsScript(_ int, complete bool) string {
 	if complete {
 		return "SELECT"
 	}
-	return createMissing("schema/runs") + SQL("schema/runs_rights")
+	return CreateMissing("schema/runs") + SQL("schema/runs_rights")
 }
 
 func jobsScript(_ int, complete bool) string {
@@ -76,13 +76,13 @@ func jobsScript(_ int, complete bool) string {
 		return "SELECT"
 	}
 	// The triggers come late, because keepalives wait from then until the commit.
-	return SQL("schema/jobs_begin") + createMissing("schema/jobs") + createMissing("schema/jobs_status") + createMissing("schema/jobs_revoke") +
-		SQL("schema/jobs_adopt") + createMissing("schema/jobs_triggers") + SQL("schema/jobs_rights")
+	return SQL("schema/jobs_begin") + CreateMissing("schema/jobs") + CreateMissing("schema/jobs_status") + CreateMissing("schema/jobs_revoke") +
+		SQL("schema/jobs_adopt") + CreateMissing("schema/jobs_triggers") + SQL("schema/jobs_rights")
 }
 
 // Count returns how many objects of a part exist.
 func (s Store) Count(ctx context.Context, p Part) (n int, err error) {
-	err = s.DB.QueryRowContext(ctx, SQL(p.count), pgx.QueryExecModeExec, s.Schema, p.prefix).Scan(&n)
+	err = s.DB.QueryRowContext(ctx, SQL(p.count), pgx.QueryExecModeExec, s.Schema, p.Prefix).Scan(&n)
 	return n, err
 }
 
@@ -97,7 +97,7 @@ func (s Store) Install(ctx context.Context, p Part) error {
 		return err
 	}
 	var existing, restorer int
-	err = tx.QueryRowContext(ctx, `SELECT (`+SQL(p.count)+`), (`+pgsetup.Restorer+`)`, pgx.QueryExecModeExec, s.Schema, p.prefix).Scan(&existing, &restorer)
+	err = tx.QueryRowContext(ctx, `SELECT (`+SQL(p.count)+`), (`+pgsetup.Restorer+`)`, pgx.QueryExecModeExec, s.Schema, p.Prefix).Scan(&existing, &restorer)
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (s Store) Install(ctx context.Context, p Part) error {
 		return err
 	}
 	err = tx.Commit()
-	if err == nil && p.prefix == Locks.prefix && existing == 0 && s.Created != nil {
+	if err == nil && p.Prefix == Locks.Prefix && existing == 0 && s.Created != nil {
 		s.Created()
 	}
 	return err

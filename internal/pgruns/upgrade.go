@@ -20,7 +20,7 @@ type Access struct {
 // Access reads only the catalogue.
 func (s Store) Access(ctx context.Context) (a Access, err error) {
 	query := `SELECT (` + SQL("query/access") + `)::jsonb || jsonb_build_object('HasJobs', (` + SQL(Jobs.count) + `) >= $3::int)`
-	err = s.Query(ctx, &a, query, s.Schema, Jobs.prefix, Jobs.Objects)
+	err = s.Query(ctx, &a, query, s.Schema, Jobs.Prefix, Jobs.Objects)
 	a.ReadsJobs = a.ReadsJobs && a.HasJobs
 	return a, err
 }

@@ -15,6 +15,11 @@ import (
 const Restorer = `SELECT coalesce(min(pid), 0) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()
 AND (application_name = 'pg_restore' OR application_name = 'psql' AND (pid IN (SELECT pid FROM pg_locks) OR state_change > now() - interval '1 s'))`
 
+// PublishedTables selects how many of Holdfast's tables are published without the user's consent,
+// and one of their publications.
+const PublishedTables = `SELECT count(*), coalesce(min(pubname::text), '') FROM pg_publication_tables
+WHERE (starts_with(tablename, 'holdfast') OR starts_with(schemaname, 'holdfast')) AND current_setting('holdfast.publish', true) IS DISTINCT FROM 'on'`
+
 // ErrRestoring is wrapped by errors that last until a restore has ended.
 var ErrRestoring = errors.New("a restore is never interrupted")
 
@@ -25,17 +30,15 @@ var ErrPublished = errors.New("a logical replica that lacks them would stop")
 // new tables, by its definition or through an event trigger. Roll tx back after an error.
 // queryOptions are for the driver, such as pgx's mode that prepares no statement.
 func Create(ctx context.Context, tx *sql.Tx, script string, queryOptions ...any) error {
-	const published = `SELECT count(*), coalesce(min(pubname::text), '') FROM pg_publication_tables
-WHERE (starts_with(tablename, 'holdfast') OR starts_with(schemaname, 'holdfast')) AND current_setting('holdfast.publish', true) IS DISTINCT FROM 'on'`
 	var before, after int
 	var publication string
-	if err := tx.QueryRowContext(ctx, published, queryOptions...).Scan(&before, &publication); err != nil {
+	if err := tx.QueryRowContext(ctx, PublishedTables, queryOptions...).Scan(&before, &publication); err != nil {
 		return err
 	}
 	if _, err := tx.ExecContext(ctx, script); err != nil {
 		return err
 	}
-	if err := tx.QueryRowContext(ctx, published, queryOptions...).Scan(&after, &publication); err != nil || after <= before {
+	if err := tx.QueryRowContext(ctx, PublishedTables, queryOptions...).Scan(&after, &publication); err != nil || after <= before {
 		return err
 	}
 	return Published(publication)

@@ -1,5 +1,6 @@
 import concurrent.futures
 import contextlib
+import functools
 import http.server
 import os
 import secrets
@@ -10,10 +11,35 @@ from collections.abc import Iterator
 import page
 import psycopg
 import pytest
-from support import PACKAGE, Daemon, Server, cli, resource, until
+from engine import VARIANTS, Engine
+from postgres import PASSWORD, PgBouncer, Postgres, sql
+from support import PACKAGE, Daemon, Server, cli, in_full_tier, resource, until
 
 import holdfast
+from holdfast._engine import drivers
 from holdfast.gates import PostgresGate
+
+# Does for a child process what the fixture `server` does for the test.
+SELECT_BACKEND = """import functools, holdfast._engine.drivers as drivers
+drivers._DRIVERS = {{{driver!r}: drivers._DRIVERS[{driver!r}]}}
+holdfast.Client = functools.partial(holdfast.Client, engine={address!r})
+"""
+
+
+def pytest_generate_tests(metafunc):
+    """Choose the backends of a test that does not list them itself."""
+    test = metafunc.definition
+    if any(mark.args[0] == "backend" for mark in test.iter_markers("parametrize")):
+        return
+    shared = test.get_closest_marker("backends")
+    if "lockdb" in metafunc.fixturenames:
+        metafunc.parametrize("backend", [VARIANTS[0], *in_full_tier(*VARIANTS[1:])])
+    elif "service" in metafunc.fixturenames:
+        metafunc.parametrize("backend", ["server", "double", *in_full_tier(*VARIANTS)])
+    elif shared and not test.get_closest_marker("needs_server"):
+        required = shared.args  # the engine's variants in the required tier
+        others = [variant for variant in VARIANTS if variant not in required]
+        metafunc.parametrize("backend", ["server", *required, *in_full_tier(*others)])
 
 
 @pytest.fixture(scope="session", autouse=True)
@@ -45,7 +71,7 @@ def resources(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 
 
 @pytest.fixture(scope="session")
-def server(resources, tmp_path_factory):
+def node(resources, tmp_path_factory):
     directory = tmp_path_factory.mktemp("server")
     key = directory / "signing.pem"
     subprocess.run(
@@ -55,14 +81,67 @@ def server(resources, tmp_path_factory):
         yield running.ready()
 
 
+@pytest.fixture(scope="session")
+def cluster():
+    with Postgres() as running:
+        sql(running.url(), f"CREATE ROLE app LOGIN PASSWORD '{PASSWORD}'")
+        yield running
+
+
+@pytest.fixture(scope="session")
+def pooler(cluster):
+    with PgBouncer(cluster) as running:
+        yield running
+
+
+@pytest.fixture(scope="session")
+def installed_engine(resources, cluster):
+    engine = Engine(cluster)
+    engine.cli("run", "install", "--ttl=5m", "--once-for=now", "--", "true")
+    return engine
+
+
+@pytest.fixture
+def backend():
+    """What keeps the locks: "server", "double" or one of the engine's variants."""
+    return "server"
+
+
+@pytest.fixture
+def server(request, backend, monkeypatch):
+    """The backend, which `holdfast.Client()` uses here and under `start_python`."""
+    if backend not in VARIANTS:
+        return request.getfixturevalue("node")
+    if "lockdb" in request.fixturenames:
+        engine = Engine(request.getfixturevalue("cluster"))
+        request.addfinalizer(engine.drop)
+    else:
+        engine = request.getfixturevalue("installed_engine")
+    driver, _, pooled = backend.partition("-")
+    engine.entrance = request.getfixturevalue("pooler" if pooled else "cluster")
+    monkeypatch.setattr(drivers, "_DRIVERS", {driver: drivers._DRIVERS[driver]})
+    client = functools.partial(holdfast.Client, engine=engine.address)
+    monkeypatch.setattr(holdfast, "Client", client)
+    code = SELECT_BACKEND.format(driver=driver, address=engine.address)
+    monkeypatch.setenv("HOLDFAST_TEST_SELECT_BACKEND", code)
+    return engine
+
+
+@pytest.fixture
+def lockdb(server):
+    """The backend of a test of the engine itself, in an empty database."""
+    return server
+
+
 @pytest.fixture(autouse=True)
 def environment(monkeypatch, server, tmp_path):
     """Point every client at the test's server, and at nothing else."""
     for name in list(os.environ):
         if name.startswith(("HOLDFAST", "AWS")) and "_TEST_" not in name:
             monkeypatch.delenv(name)
+    variable = "HOLDFAST_ENGINE" if isinstance(server, Engine) else "HOLDFAST_SERVER"
     for name, value in {
-        "HOLDFAST_SERVER": server.address,
+        variable: server.address,
         "AWS_ACCESS_KEY_ID": "test",
         "AWS_SECRET_ACCESS_KEY": "test",
         "AWS_DEFAULT_REGION": "us-east-1",

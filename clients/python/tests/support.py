@@ -40,9 +40,13 @@ def in_full_tier(*values):
     return [pytest.param(value, marks=pytest.mark.full) for value in values]
 
 
-def cli(*args, check=True, release=None, **options):
+def executable(release=None):
     released = release and REPOSITORY / "bin/releases" / release / "holdfast"
-    command = [released or resource("BINARY"), *map(str, args)]
+    return released or resource("BINARY")
+
+
+def cli(*args, check=True, release=None, **options):
+    command = [executable(release), *map(str, args)]
     done = subprocess.run(
         command, capture_output=True, text=True, timeout=PATIENCE, **options
     )
@@ -50,9 +54,14 @@ def cli(*args, check=True, release=None, **options):
     return done
 
 
+def imports():
+    """Return the start of a program whose clients use the test's backend."""
+    return "import holdfast\n" + os.getenv("HOLDFAST_TEST_SELECT_BACKEND", "")
+
+
 def start_python(code, **env):
     return subprocess.Popen(
-        [sys.executable, "-uc", "import holdfast\n" + textwrap.dedent(code)],
+        [sys.executable, "-uc", imports() + textwrap.dedent(code)],
         env={**os.environ, "PYTHONPATH": str(PACKAGE / "src"), **env},
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,

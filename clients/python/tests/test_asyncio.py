@@ -9,6 +9,8 @@ from support import PATIENCE, until
 
 import holdfast
 
+pytestmark = pytest.mark.backends
+
 
 def test_a_loss_cancels_nested_blocks_and_raises(client, name):
     async def main():

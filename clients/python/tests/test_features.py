@@ -1,4 +1,4 @@
-"""Elections, inspection and the short forms, on the server and on the test double."""
+"""Elections, inspection and the short forms, on every backend and the test double."""
 
 import asyncio
 import contextlib
@@ -9,6 +9,7 @@ import pickle
 import queue
 
 import pytest
+from engine import VARIANTS
 from support import PATIENCE, cli, until
 
 import holdfast
@@ -27,19 +28,24 @@ class RealService:
         self._server.revoke(name, now=True)
 
 
-@pytest.fixture(params=["server", "double"])
-def service(request, connect, server):
-    if request.param == "server":
-        return RealService(connect, server)
-    return holdfast.testing.Service()
+@pytest.fixture
+def service(backend, connect, server):
+    if backend == "double":
+        return holdfast.testing.Service()
+    return RealService(connect, server)
 
 
-def test_inspect_and_busy_name_the_holder(service, name):
+@pytest.fixture
+def value(backend):
+    return None if backend in VARIANTS else b"db7"  # the engine stores no values
+
+
+def test_inspect_and_busy_name_the_holder(service, name, value):
     with service.client(label="ann") as ann, service.client() as bob:
         assert bob.inspect(name) == holdfast.LockInfo(name)
-        with ann.lock(name, value="db7") as grant:
+        with ann.lock(name, value=value) as grant:
             info = asyncio.run(bob.inspect_async(name))
-            assert (info.value, info.waiters, info.holder.label) == (b"db7", 0, "ann")
+            assert (info.value, info.waiters, info.holder.label) == (value, 0, "ann")
             assert info.holder.token_number == grant.token_number
             for wait in (0, 0.01):
                 with pytest.raises(holdfast.Busy, match="ann") as caught:
@@ -55,12 +61,12 @@ def test_inspect_and_busy_name_the_holder(service, name):
         bob.inspect(name)
 
 
-def test_a_candidate_campaigns_again_after_a_loss(service, name):
+def test_a_candidate_campaigns_again_after_a_loss(service, name, value):
     with service.client() as client:
         terms = []
-        for grant in client.campaign(name, value="me"):
+        for grant in client.campaign(name, value=value):
             terms.append(grant.token_number)
-            assert client.inspect(name).value == b"me"
+            assert client.inspect(name).value == value
             if len(terms) == 3:
                 break
             if len(terms) == 1:
@@ -132,6 +138,7 @@ def test_a_lock_decorates_functions(service, name):
         assert not client.inspect(name).holders
 
 
+@pytest.mark.parametrize("backend", ["server", "double"])
 def test_run_once_async(service, name):
     async def work(grant):
         runs.append(grant.name)

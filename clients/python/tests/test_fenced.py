@@ -24,6 +24,8 @@ import holdfast.testing
 from holdfast.gates import PostgresGate
 from holdfast.gates._pg import schema
 
+pytestmark = pytest.mark.backends
+
 NOTE = "UPDATE invoice SET note = note || 'x'"
 UNGUARDED = "UPDATE account SET balance = 0"
 SETTING = "application_name"

@@ -13,6 +13,8 @@ from support import PACKAGE, finish, server_in_memory, start_python, until
 
 import holdfast
 
+pytestmark = pytest.mark.backends
+
 SOURCE = str(PACKAGE / "src")
 
 
@@ -21,7 +23,7 @@ class Interrupt(BaseException):
 
 
 @pytest.fixture(scope="module")
-def server(resources):
+def node(resources):
     with server_in_memory() as running:
         yield running
 

@@ -17,6 +17,8 @@ from support import PATIENCE, until
 import holdfast
 from holdfast.gates import PostgresGate
 
+pytestmark = pytest.mark.backends
+
 ADD = "UPDATE account SET balance = balance + 1 WHERE id = 7"
 WRITES = "SELECT balance - 100 FROM account WHERE id = 7"
 JOINED = "SELECT count(*) FROM holdfast.holdfast_join_session"

@@ -7,9 +7,11 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from support import PACKAGE, PATIENCE, cli, until
+from support import PACKAGE, PATIENCE, cli, imports, until
 
 import holdfast
+
+pytestmark = pytest.mark.backends("psycopg2")
 
 
 def last_run(client, name):
@@ -33,13 +35,13 @@ def test_a_job_that_waits_for_itself_fails(client, name):
 
 def test_a_job_inside_its_own_command_fails(client, name, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(PACKAGE / "src"))
-    code = f"import holdfast; holdfast.Client().run_once_for({name!r}, 'monday', print)"
+    code = imports() + f"holdfast.Client().run_once_for({name!r}, 'monday', print)"
     command = ["run", name, "--ttl=5m", "--once-for=monday", "--", sys.executable]
     assert "not reentrant" in cli(*command, "-c", code, check=False).stderr
     assert last_run(client, name).outcome == "failed"
 
 
-def test_run_once_for_that_does_not_wait(client, other, server, name):
+def test_run_once_for_that_does_not_wait(client, other, name):
     async def work(grant):
         assert not await other.run_once_for_async(name, "tuesday", work, wait=0)
 
@@ -51,6 +53,9 @@ def test_run_once_for_that_does_not_wait(client, other, server, name):
     run = last_run(other, name)
     assert (run.key, run.outcome, run.attempts) == ("monday", "succeeded", 2)
 
+
+@pytest.mark.needs_server
+def test_run_once_for_reports_a_lock_delay(client, other, server, name):
     delayed = other.acquire(name, lock_delay=3600)
     take_away(server, name)
     delayed.release()
@@ -65,6 +70,7 @@ def test_run_once_for_refuses_what_would_not_run_once(client, name, key, work):
 
 
 @pytest.mark.parametrize("code", [0, None])
+@pytest.mark.needs_server
 def test_an_exit_is_a_failure(client, name, code, caplog):
     # A signal handler's sys.exit(0) used to count as a success.
     with pytest.raises(SystemExit):

@@ -8,6 +8,8 @@ from support import PATIENCE
 import holdfast
 from holdfast import Want
 
+pytestmark = pytest.mark.backends
+
 
 @pytest.fixture
 def names(name):
@@ -81,7 +83,7 @@ def test_the_others_stay_held_after_one_is_lost(connect, server, names):
     assert all(map(server.is_free, names))
 
 
-def test_overlapping_sets_neither_deadlock_nor_overlap(connect, names, pool):
+def test_overlapping_sets_neither_deadlock_nor_overlap(connect, backend, names, pool):
     busy = set()
 
     def work(client):
@@ -90,7 +92,7 @@ def test_overlapping_sets_neither_deadlock_nor_overlap(connect, names, pool):
             with client.lock_all(mine):
                 assert busy.isdisjoint(mine)
                 busy.update(mine)
-                client.acquire(mine[0] + " side", shared=True).release()
+                client.acquire(mine[0] + " side", shared=backend == "server").release()
                 busy.difference_update(mine)
 
     for done in [pool.submit(work, connect()) for _ in range(4)]:

@@ -13,11 +13,12 @@ from support import PATIENCE, Server, until
 
 import holdfast
 
+pytestmark = pytest.mark.backends("psycopg2-pooled")
+
 
 def test_a_block_holds_the_lock_and_tokens_rise(client, other, server, name):
-    with client.lock(name, value="db7") as first:
+    with client.lock(name) as first:
         assert server.lock(name)["holders"][0]["token"] == first.token
-        assert server.lock(name)["value"] == "ZGI3"
         assert first.headers == {"Fencing-Token": first.token}
         assert 0 < first.remaining() <= 0.9 * 3600
         for wait in (0, timedelta(milliseconds=60)):
@@ -31,6 +32,12 @@ def test_a_block_holds_the_lock_and_tokens_rise(client, other, server, name):
     assert not first.wait_lost()
     with other.lock(name, wait=0) as second:
         assert int(second.token.split("@")[0]) > int(first.token.split("@")[0])
+
+
+@pytest.mark.needs_server
+def test_a_value_is_published(client, server, name):
+    with client.lock(name, value="db7"):
+        assert server.lock(name)["value"] == "ZGI3"
 
 
 def test_threads_of_one_client_queue_in_order(client, server, name, pool):
@@ -53,6 +60,10 @@ def test_threads_of_one_client_queue_in_order(client, server, name, pool):
 def test_nesting_fails_only_if_it_would_deadlock(client, name):
     with client.lock(name), pytest.raises(holdfast.HeldByYou):
         client.acquire(name)
+
+
+@pytest.mark.needs_server
+def test_nesting_of_shared_locks_and_permits(client, name):
     with client.lock(name, shared=True), client.lock(name, shared=True):
         with pytest.raises(holdfast.HeldByYou):
             client.acquire(name)
@@ -74,6 +85,7 @@ def test_max_waits_limits_only_real_waits(connect, other, server, name, pool):
     wait.result(PATIENCE).release()
 
 
+@pytest.mark.needs_server
 def test_run_once(client, name):
     def fail(grant):
         raise holdfast.Busy("from the work, so it must propagate")
@@ -89,6 +101,7 @@ def test_run_once(client, name):
     assert 3000 < pickle.loads(pickle.dumps(caught.value)).opens_in <= 3240
 
 
+@pytest.mark.needs_server
 def test_a_failed_arming_releases_and_refunds(client, server, name):
     class Broken:
         def arm(self, grant):
@@ -100,6 +113,7 @@ def test_a_failed_arming_releases_and_refunds(client, server, name):
     assert client.run_once(name, 3600, lambda grant: None)
 
 
+@pytest.mark.needs_server
 def test_a_lock_that_is_lost_while_arming_starts_no_work(
     client: holdfast.Client, server: Server, name: str
 ) -> None:
@@ -148,6 +162,7 @@ def test_a_waiter_whose_session_ends_queues_again(client, other, server, name, p
     wait.result(PATIENCE).release()
 
 
+@pytest.mark.needs_server
 def test_a_frozen_server_costs_the_lock_for_good(connect, tmp_path, name):
     with Server(tmp_path) as frozen:
         client = connect(frozen.ready().address, ttl=3)
@@ -181,6 +196,7 @@ def test_a_dropped_grant_warns_and_is_lost(client, server, name):
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
+@pytest.mark.needs_server
 def test_a_dropped_grant_is_released_after_its_ttl_and_lock_delay(connect, name):
     """Its release after one TTL counted as the owner's confirmation."""
     client, start = connect(ttl=2), time.monotonic()
@@ -190,6 +206,7 @@ def test_a_dropped_grant_is_released_after_its_ttl_and_lock_delay(connect, name)
     assert time.monotonic() - start >= 2.9
 
 
+@pytest.mark.needs_server
 def test_sign_and_idempotency_key(client, server, name):
     with client.lock(name) as grant:
         checked = server.call("CheckToken", token=grant.sign("shop"))
@@ -202,6 +219,7 @@ def test_sign_and_idempotency_key(client, server, name):
         assert successor.idempotency_key("charge 43") != key
 
 
+@pytest.mark.needs_server
 def test_a_wait_that_ends_names_a_full_quota(tmp_path):
     with Server(tmp_path, "--max-state-bytes", "100") as full:
         with holdfast.Client(full.ready().address) as client:

@@ -11,6 +11,8 @@ from support import PATIENCE, finish, start_python, until
 
 import holdfast
 
+pytestmark = pytest.mark.backends
+
 
 def test_a_dependency_moves_between_pooled_threads(client, name):
     """FastAPI runs each half of a generator on whichever thread is free."""
@@ -227,6 +229,7 @@ def test_the_release_reveals_a_revocation(client, server, name, caplog):
     until(lambda: name in caplog.text)
 
 
+@pytest.mark.needs_server
 def test_close_waits_for_blocks_and_keeps_a_lock_delay(connect, server, name, pool):
     client, entered, leave = connect(ttl=12), queue.Queue(), queue.Queue()
 

@@ -3,6 +3,8 @@
 import pytest
 from support import finish, start_python, until
 
+pytestmark = pytest.mark.backends
+
 FORKS = """
 import gc, os, sys, threading, time, warnings
 
@@ -54,10 +56,14 @@ granted[0].release()
 """
 
 
-@pytest.mark.parametrize("secure", [False, True])
-def test_forks_never_disturb_the_parent(name, tls, secure):
-    env = tls if secure else {}
-    assert finish(start_python(FORKS, NAME=name, **env)) == ("", "")
+@pytest.mark.backends("psycopg")
+def test_forks_never_disturb_the_parent(name):
+    assert finish(start_python(FORKS, NAME=name)) == ("", "")
+
+
+@pytest.mark.needs_server
+def test_forks_never_disturb_a_parent_with_tls(name, tls):
+    assert finish(start_python(FORKS, NAME=name, **tls)) == ("", "")
 
 
 def test_the_first_check_after_a_gil_stall_raises(name):

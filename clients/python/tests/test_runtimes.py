@@ -7,10 +7,12 @@ import sys
 import freezegun
 import pytest
 from proxy import Proxy
-from support import PATIENCE, Server, finish, start_python, until
+from support import PATIENCE, Server, finish, imports, start_python, until
 
 import holdfast
 from holdfast._runtime.signals import TaskSignal
+
+pytestmark = pytest.mark.backends
 
 GEVENT = """
 import gevent, os, time
@@ -53,7 +55,7 @@ def test_gevent(name, server, tls, setup, tmp_path):
     env = {"HOLDFAST_SERVER": server.address.replace("127.0.0.1", "localhost")}
     code = f"import warnings; warnings.simplefilter('ignore')\n{PATCH}{GEVENT}"
     if setup == "tls":
-        (tmp_path / "first.py").write_text(f"{PATCH}import holdfast\n{GEVENT}")
+        (tmp_path / "first.py").write_text(f"{PATCH}{imports()}{GEVENT}")
         code = "import os, sys; os.execv(sys.executable, [sys.executable, 'first.py'])"
         env = tls
     assert finish(start_python(code, NAME=name, **env))[0] == "done\n"
@@ -79,6 +81,7 @@ def test_freezegun_stops_neither_renewal_nor_waits(connect, other, name):
                 assert not grant.wait_lost(0.05)
 
 
+@pytest.mark.needs_server
 def test_close_leaves_no_thread(server, name):
     code = f"""
     import sys, time
@@ -156,6 +159,7 @@ if after:
 """
 
 
+@pytest.mark.needs_server
 def test_a_process_exits_from_any_state_beside_a_frozen_server(tmp_path):
     """With this TTL, an exit that waits for a call's retries would never end."""
     with Server(tmp_path) as frozen:

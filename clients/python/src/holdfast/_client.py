@@ -12,6 +12,8 @@ from ._block import Block
 from ._campaign import Campaign, lead, lead_async
 from ._config import settings as _settings
 from ._config.input import StrPath
+from ._engine.calls import check_options
+from ._engine.transport import Engine
 from ._grant import Grant, LockSet
 from ._info import LockInfo, lock_info_of
 from ._network.network import Network
@@ -40,6 +42,8 @@ class Client:
     Args:
         servers: "host:port", or several in a list or separated by commas.
             Default: HOLDFAST_SERVER, or 127.0.0.1:7433.
+        engine: The address of a PostgreSQL database that keeps the locks, instead
+            of servers. It needs psycopg or psycopg2. HOLDFAST_ENGINE is not read.
         ttl: How long locks outlive the last contact with this process.
         label: Describes this holder to operators and to other clients.
             Default: the program's name and the process ID.
@@ -53,12 +57,18 @@ class Client:
         self,
         servers: str | Sequence[str] | None = None,
         *,
+        engine: str | None = None,
         ttl: Duration = 15,
         label: str = "",
         ssl: _ssl.SSLContext | None = None,
         auth_token_file: StrPath | None = None,
         max_waits: int | None = None,
     ) -> None:
+        if engine is not None:
+            address = _settings.engine_address(engine, servers, ssl, auth_token_file)
+            settings = _settings.without_servers(ttl, label, max_waits, str(address))
+            self._start(settings, functools.partial(Engine, settings, address))
+            return
         settings = _settings.load(servers, ttl, label, ssl, auth_token_file, max_waits)
         contents = settings.files.read()
         self._start(settings, functools.partial(Network, settings, contents))
@@ -112,6 +122,7 @@ class Client:
             max_hold=max_hold,
             arm=arm,
         )
+        self._check_options(want)
         return Block(self._state, Grant, [want], _wait_seconds(wait))
 
     def lock_all(
@@ -127,7 +138,9 @@ class Client:
         the whole set, and `arm` applies to every member. A `Want` gives a member
         its own options. Duplicates are merged.
         """
-        return Block(self._state, LockSet, merge(locks, arm), _wait_seconds(wait))
+        wants = merge(locks, arm)
+        self._check_options(*wants)
+        return Block(self._state, LockSet, wants, _wait_seconds(wait))
 
     def acquire(
         self,
@@ -313,6 +326,7 @@ class Client:
         those of `lock`. Unlike `lead`, it does not survive a `LockLost` in the body.
         """
         want = Want(name, value=value, lock_delay=lock_delay, arm=arm)
+        self._check_options(want)
         want.is_candidate = True
         return Campaign(self._state, want)
 
@@ -357,7 +371,7 @@ class Client:
         await self.close_async()
 
     def __repr__(self) -> str:
-        servers = ",".join(map(str, self._settings.addresses))
+        servers = ",".join(map(str, self._settings.addresses)) or self._settings.engine
         return f"<holdfast.Client of {servers or 'a test double'}>"
 
     def __reduce__(self) -> str:
@@ -379,6 +393,11 @@ class Client:
         refuse_eventlet()
         state = ProcessState(self._settings, self._connect)
         return self._states.setdefault(identity, state)
+
+    def _check_options(self, *wants: Want) -> None:
+        if self._settings.engine:
+            for want in wants:
+                check_options(want.fields)
 
     def _once(
         self,

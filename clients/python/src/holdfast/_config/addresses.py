@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from ..errors import Invalid
+from . import postgres
 from .input import clean, is_blank
 
 _MAX_ADDRESSES = 64
@@ -82,6 +83,11 @@ def _split(setting: str, servers: str | Sequence[str]) -> list[str]:
             servers = ",".join(servers)
         except TypeError:
             raise Invalid(f'{setting}: want "host:port", or a list of such') from None
+    if postgres.matches(servers):
+        raise Invalid(
+            f"{setting} has a PostgreSQL address: to keep the locks in that database, "
+            "pass it as Client(engine=...)"
+        )
     text = clean(servers)
     is_ipv6 = re.fullmatch(r"\[[0-9a-fA-F.]*:[0-9a-fA-F.]*:[0-9a-fA-F:.]*\]", text)
     if text.startswith("[") and text.endswith("]") and not is_ipv6:

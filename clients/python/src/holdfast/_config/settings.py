@@ -8,14 +8,21 @@ import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from .._runtime.callbacks import warn_once
 from .._runtime.time import Duration, seconds
 from ..errors import Invalid
 from . import addresses as _addresses
+from . import postgres
 from .credentials import CredentialFiles
 from .input import SettingFile, StrPath, clean, getenv
 
 _DEFAULT_SERVER = "127.0.0.1:7433"
 _MAX_LABEL_BYTES = 256
+_IGNORED_ENGINE = (
+    "HOLDFAST_ENGINE is set, but this client ignores it and uses the server at "
+    f"{_DEFAULT_SERVER}, so it shares no locks with that engine: pass a PostgreSQL "
+    "address as Client(engine=...), or set HOLDFAST_SERVER"
+)
 
 
 @dataclass(frozen=True)
@@ -29,6 +36,8 @@ class Settings:
     host: str
     max_waits: int | None
     domain: str  # the service's required domain, or ""
+    engine: str = ""  # describes the database that keeps the locks, if one does
+    advice: str = ""  # to append to an error if the service cannot be reached
 
     @property
     def interval(self) -> float:
@@ -65,6 +74,9 @@ def load(
     max_waits: int | None,
 ) -> Settings:
     """Return the settings for the arguments of `Client`."""
+    ignores_engine = bool(
+        servers is None and not getenv("HOLDFAST_SERVER") and getenv("HOLDFAST_ENGINE")
+    )
     setting = "servers"
     if servers is None:
         setting = "HOLDFAST_SERVER"
@@ -84,17 +96,32 @@ def load(
                 "set HOLDFAST_CA or ssl, or use an https address"
             )
     settings = without_servers(ttl, label, max_waits)
+    if ignores_engine:  # using it would move the locks of programs that run today
+        warn_once(_IGNORED_ENGINE)
+        settings = replace(settings, advice=f"; {_IGNORED_ENGINE}")
     return replace(settings, addresses=addresses, files=files, domain=_domain())
 
 
-def without_servers(ttl: Duration, label: str, max_waits: int | None) -> Settings:
+def engine_address(engine: str, *server_arguments: object) -> postgres.PostgresAddress:
+    """Return the address of the database that keeps the locks."""
+    if any(argument is not None for argument in server_arguments):
+        raise Invalid(
+            "engine excludes servers, ssl and auth_token_file: "
+            "put the database's login and TLS settings into its address"
+        )
+    return postgres.parse(engine)
+
+
+def without_servers(
+    ttl: Duration, label: str, max_waits: int | None, engine: str = ""
+) -> Settings:
     """Return the settings that do not concern the network."""
     if max_waits is not None and (type(max_waits) is not int or max_waits < 1):
         raise Invalid(f"max_waits is {max_waits!r}: want a whole number from 1")
     check_text("label", label)
     host = socket.gethostname().encode(errors="ignore").decode()
     ttl = round(seconds("ttl", ttl, 1, 86400), 3)
-    return Settings([], CredentialFiles(), ttl, label, host, max_waits, "")
+    return Settings([], CredentialFiles(), ttl, label, host, max_waits, "", engine)
 
 
 def default_label() -> str:

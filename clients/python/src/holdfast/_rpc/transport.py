@@ -113,7 +113,7 @@ class Caller(Protocol):
 
 
 class Transport(Protocol):
-    """A way to reach a service: the network, or the test double."""
+    """A way to reach a service: the network, PostgreSQL, or the test double."""
 
     # Set while a session is alive. Until then, a replaced service may be adopted.
     in_session: bool

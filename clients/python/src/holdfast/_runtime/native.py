@@ -10,8 +10,8 @@ import sys
 import threading
 from _queue import Empty as Empty
 from _queue import SimpleQueue as SimpleQueue
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Sequence
+from typing import Any, Protocol
 
 from ..errors import Invalid
 
@@ -125,8 +125,15 @@ def socket_pair() -> tuple[Socket, Socket]:
     return first, second
 
 
+class HasSocket(Protocol):
+    """A socket, or a driver's connection."""
+
+    def fileno(self) -> int:
+        """Return the socket's descriptor."""
+
+
 def wait_for_sockets(
-    readers: list[Socket], writers: list[Socket], timeout: float
+    readers: Sequence[HasSocket], writers: Sequence[HasSocket], timeout: float
 ) -> set[int]:
     """Wait until a socket is ready, and return the descriptors of all that are."""
     if _poll is None:

@@ -123,7 +123,7 @@ class ProcessState:
 
         def give_up() -> None:
             cause = call.failure or "the service did not answer in time"
-            finish(Unavailable(f"{query.method}: {cause}"))
+            finish(Unavailable(f"{query.method}: {cause}{self.settings.advice}"))
 
         call, query.finish = Call(query.method, query.fields, finish), finish
         self._queries.add(query)

@@ -76,7 +76,10 @@ class Session:
         error = self.failure or self._renewal.failure
         if error is None:
             servers = ", ".join(map(str, self.settings.addresses))
-            return Unavailable(f"{servers} did not answer within the wait")
+            service = servers or self.settings.engine
+            error = Unavailable(f"{service} did not answer within the wait")
+        if isinstance(error, Unavailable):
+            return Unavailable(f"{error}{self.settings.advice}")
         return type(error)(*error.args)  # several callers may share the failure
 
     def may_open_later(self) -> bool:

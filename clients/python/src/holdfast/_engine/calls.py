@@ -1,0 +1,280 @@
+"""Translates the API's calls into queries, and their answers into responses."""
+
+import os
+import urllib.parse
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from .._rpc.replies import Message, SessionLost, error_of
+from .._rpc.transport import Result
+from ..errors import HoldfastError, Invalid
+from .connection import installs
+from .schedule import Statement
+
+_INSTALL_SECONDS = 30.0
+_SUPPORTED = ("lock", "onceFor", "rememberMs", "retryFailed")
+_OPTION_NAMES = {
+    "lockDelayMs": "lock_delay",
+    "oncePerMs": "once_per (run_once)",
+    "maxHoldMs": "max_hold",
+}
+_NEEDS_SERVER = "needs a Holdfast server: it is not available with engine="
+_FORGOTTEN = {"by": "the database, which no longer knows the grant"}
+
+
+def check_options(fields: Message) -> None:
+    """Raise `Invalid` if the engine lacks one of an acquire's options."""
+    for field in fields:
+        if field not in _SUPPORTED:
+            raise Invalid(f"{_OPTION_NAMES.get(field, field)} {_NEEDS_SERVER}")
+
+
+class Step(NamedTuple):
+    """A query that is safe to repeat, and the function that interprets its answer."""
+
+    query: str
+    subject: str
+    arguments: Message
+    then: Callable[[Message], "Outcome"]
+    is_isolated: bool = False  # set if it locks rows besides that of its subject
+
+    def statement(self, timeout: float, deliver: Callable[[Result], None]) -> Statement:
+        """Return one attempt."""
+        if installs(self.query):
+            timeout = _INSTALL_SECONDS
+        return Statement(
+            self.query, self.arguments, self.subject, timeout, deliver, self.is_isolated
+        )
+
+    def outcome(self, result: Result) -> "Outcome":
+        """Interpret the result of an attempt."""
+        if isinstance(result, HoldfastError):
+            return result
+        if result.get("state") == "lost":
+            return SessionLost("the session has ended")
+        return self.then(result)
+
+
+# The call's result, its next step, or None for an acquire that is queued.
+Outcome = Result | Step | None
+
+
+@dataclass(slots=True)
+class Claim:
+    """An acquire, until it has been refused, cancelled or released."""
+
+    lock: str
+    has_run: bool
+    number: int = 0
+    token: str = ""
+    is_held: bool = False  # from its grant until its release begins
+
+
+class Calls:
+    """The calls of one session, with what it believes that it holds.
+
+    Only the client's worker changes the claims. The renewal thread reads copies.
+    """
+
+    def __init__(self, origin: str) -> None:
+        self.session = ""
+        self.has_runs = False  # whether the table of runs is known to exist
+        self.claims: dict[str, Claim] = {}  # by the name of the request
+        # Gets the grants that the database has listed, but the session does not hold.
+        self.on_unclaimed: Callable[[set[str]], None] = lambda names: None
+        self._origin = origin
+
+    def name_of(self, request: Message) -> str:
+        """Name a request as notifications do. Token numbers repeat among locks."""
+        return f"{self.session}.{request['request']['lane']}.{request['request']['n']}"
+
+    def begin(self, method: str, request: Message) -> Outcome:
+        """Start a call, or start it again."""
+        match method:
+            case "Acquire":
+                return self._acquire(request)
+            case "Release":
+                return self._release(request["grant"], request.get("failed", False))
+            case "Cancel":
+                return self._drop(self.name_of(request), expects_grant=False)
+            case "ConfirmRun" | "RefundPeriod":
+                return self._confirm(request["token"], used=method == "ConfirmRun")
+            case "GetLock":
+                return self._inspect(request["lock"])
+            case "OpenSession":
+                return self._open(request)
+            case "KeepAlive":
+                return self._keep_alive()
+            case "EndSession":
+                arguments = {"session": self.session}
+                return Step("end", self.session, arguments, dict, is_isolated=True)
+        return Invalid(f"{'sign' if method == 'SignToken' else method} {_NEEDS_SERVER}")
+
+    def _open(self, request: Message) -> Step:
+        # An earlier attempt may have opened a session, which will expire unused.
+        self.session = os.urandom(16).hex()
+        arguments = {key: request[key] for key in ("channel", "label", "host")}
+        arguments |= {"session": self.session, "ttl_ms": request["ttlMs"]}
+
+        def checked(parts: Message) -> Step:
+            self.has_runs = parts["runs"]
+            return opening if parts["locks"] else install
+
+        def opened(answer: Message) -> Outcome:
+            # A dump of only the structure has the tables, but not the domain's row.
+            return {"sessionId": self.session} if answer["state"] == "open" else install
+
+        opening = Step("open", "", arguments, opened)
+        install = Step("install locks", "", {}, lambda _: opening)
+        return Step("parts", "", {}, checked)
+
+    def _keep_alive(self) -> Step:
+        """After a failover, the database may lack a grant or a release."""
+        held_before = self._held()
+
+        def renewed(answer: Message) -> Message:
+            prefix, held = f"{self.session}.", self._held()
+            listed = {prefix + g["grant"]: g["contended"] for g in answer["held"] or ()}
+            causes = answer.get("revoked", {})
+            if unclaimed := listed.keys() - held:
+                self.on_unclaimed(unclaimed)
+            # A grant that began or ended during the call need not be listed.
+            revoked = [
+                {"grant": name} | causes.get(name.removeprefix(prefix), _FORGOTTEN)
+                for name in (held_before & held) - listed.keys()
+            ]
+            return {"revoked": revoked, "contended": list(filter(listed.get, listed))}
+
+        return Step("keepalive", self.session, {"session": self.session}, renewed)
+
+    def _held(self) -> set[str]:
+        return {name for name, claim in self.claims.copy().items() if claim.is_held}
+
+    def _acquire(self, request: Message) -> Step:
+        name, lock, key = self.name_of(request), request["lock"], request.get("onceFor")
+        claim = self.claims[name] = Claim(lock, has_run=bool(key))
+        only_try = "waitForever" not in request
+        arguments = _arguments("acquire", name, lock=lock, only_try=only_try)
+
+        def answered(answer: Message) -> Outcome:
+            if answer["state"] == "waiting":
+                return None
+            if answer["state"] != "held":
+                del self.claims[name]
+                return self._refusal(lock, answer)
+            claim.number, claim.token = answer["number"], _token(lock, answer)
+            claim.is_held = True
+            grant = {"number": name, "token": claim.token, "onceFor": key}
+            return {"grant": grant | {"unconfirmed": claim.has_run}}
+
+        def installed(_: Message) -> Step:
+            self.has_runs = True
+            return self._acquire(request)
+
+        if not key:
+            return Step("locks", lock, arguments, answered)
+        if not self.has_runs:
+            return Step("install runs", lock, {}, installed)
+        arguments |= {
+            "key": key,
+            "retry_failed": "retryFailed" in request,
+            "remember_ms": request.get("rememberMs"),
+            "origin": self._origin,
+        }
+        return Step("runs", lock, arguments, answered)
+
+    def _refusal(self, lock: str, answer: Message) -> Result:
+        if answer["state"] == "used":
+            run = _lower(answer["run"])
+            text = f"lock {lock!r}: key {run['key']!r} is used ({run['outcome']})"
+            return error_of("", {"kind": "closed", "message": text, "run": run})
+        if answer["state"] != "refused":
+            return {"ended": True}  # it was revoked before this client learned of it
+        info: Message = {"kind": "busy", "message": f"lock {lock!r} is busy"}
+        if holder := answer["holder"]:
+            token = _token(lock, answer | holder)
+            info["holder"] = holder | {"token": token, "heldMs": holder["held_ms"]}
+            if holder["session"] == self.session:
+                info["kind"] = "held-by-you"
+        return error_of("", info)
+
+    def _release(self, name: str, failed: bool) -> Step:
+        claim = self.claims.get(name)
+        if claim is None:
+            return self._drop(name, expects_grant=False)
+        is_first_attempt, claim.is_held = claim.is_held, False
+        if not claim.has_run:
+            return self._drop(name, expects_grant=is_first_attempt)
+
+        def released(answer: Message) -> Message:
+            # Until now, the claim has kept a keepalive from dropping the grant.
+            self.claims.pop(name, None)
+            return {"ended": answer["state"] != "recorded"}
+
+        run = {"lock": claim.lock, "number": claim.number, "failed": failed}
+        return Step("runs", claim.lock, _arguments("release", name, **run), released)
+
+    def _drop(self, name: str, expects_grant: bool) -> Step:
+        def dropped(answer: Message) -> Message:
+            self.claims.pop(name, None)
+            return {"ended": expects_grant and answer["was"] != "held"}
+
+        if claim := self.claims.get(name):
+            return Step("locks", claim.lock, _arguments("drop", name), dropped)
+        return Step("locks", name, _arguments("drop", name), dropped, is_isolated=True)
+
+    def _confirm(self, token: str, used: bool) -> Outcome:
+        claim = next((c for c in self.claims.values() if c.token == token), None)
+        if claim is None:
+            return error_of("", {"kind": "not-held"})
+
+        def confirmed(answer: Message) -> Result:
+            if answer["state"] != "recorded":
+                return error_of("", {"kind": "not-held"})
+            claim.has_run = used
+            return {}
+
+        run = {"lock": claim.lock, "number": claim.number, "used": used}
+        return Step("runs", claim.lock, {"action": "confirm", **run}, confirmed)
+
+    def _inspect(self, name: str) -> Step:
+        """Read a lock with its newest run, the only one that can be running."""
+        lock: Message = {}
+        response = {"lock": lock}
+        arguments = {"lock": name, "most": 1}
+
+        def checked(parts: Message) -> Outcome:
+            self.has_runs = parts["runs"]
+            return read if parts["locks"] else response  # a read installs nothing
+
+        def got_lock(answer: Message) -> Outcome:
+            lock["waiters"] = answer["Waiters"]
+            if holder := _lower(answer["Holder"] or {}):
+                holder["token"] = _token(name, holder)
+                holder["heldMs"] = max(holder["held"], 0) // 1_000_000
+                lock["holders"] = [holder]
+            if self.has_runs:
+                return Step("read runs", "", arguments, got_runs)
+            return response
+
+        def got_runs(answer: Message) -> Message:
+            lock["runs"] = [_lower(run) for run in answer["Runs"] or ()]
+            return response
+
+        read = Step("read lock", "", arguments, got_lock)
+        return read if self.has_runs else Step("parts", "", {}, checked)
+
+
+def _arguments(action: str, name: str, **more: object) -> Message:
+    session, lane, n = name.split(".")
+    return {"action": action, "session": session, "lane": lane, "n": n, **more}
+
+
+def _token(lock: str, grant: Message) -> str:
+    start = "{number}@{domain}.{incarnation}.x0.".format_map(grant)
+    return start + urllib.parse.quote(lock)
+
+
+def _lower(message: Message) -> Message:
+    return {name.lower(): value for name, value in message.items()}

@@ -1,0 +1,220 @@
+"""Repeats a session's calls until each has its result, on the client's worker.
+
+No statement waits for a holder. A queued acquire is a row, and the client repeats the
+acquire to learn whether it has been granted.
+"""
+
+import functools
+import json
+from collections.abc import Callable
+
+from .._config.settings import Settings
+from .._rpc.replies import Message, Misconfigured, NoAnswer, Retry
+from .._rpc.transport import Call, Result, members
+from .._runtime.time import Backoff
+from .._runtime.worker import Timer, Worker
+from ..errors import Denied, Unavailable
+from .calls import Calls, Outcome, Step
+from .errors import Missing
+from .pool import Pool
+from .schedule import Statement
+
+_POLL_SECONDS = 0.1  # behind a pooler, where no notification arrives
+_MAX_POLL_SECONDS = 1.5
+_MAX_POLLS_PER_SECOND = 500  # for all locks together
+
+
+class _Operation:
+    """The progress of one call."""
+
+    def __init__(self, call: Call) -> None:
+        self.call = call
+        self.request: Message = json.loads(f"{{{call.fields}}}")
+        self.statement: Statement | None = None  # while one is in the pool
+        self.timer: Timer | None = None  # for the next poll
+        self.is_parked = False  # whether it is queued, and no attempt is under way
+        self.is_woken = False  # whether the running attempt may miss a grant
+        self.timeouts = 0
+        self.pauses: Backoff | None = None  # set while its attempts fail
+
+
+class EngineChannel:
+    """The `Channel` of a session, or of reads without one."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        worker: Worker,
+        pool: Pool,
+        calls: Calls,
+        renew_now: Callable[[], None],
+    ) -> None:
+        self._settings = settings
+        self._worker = worker
+        self._pool = pool
+        self._calls = calls
+        self._renew_now = renew_now
+        self._is_closed = False
+        self._operations: dict[Call, _Operation] = {}
+        self._acquires: dict[str, _Operation] = {}  # those that may wait, by request
+        self._queues: dict[str, dict[_Operation, None]] = {}  # by lock
+        # Failed operations by subject, and later ones that must not overtake them.
+        self._delayed: dict[str, list[_Operation]] = {}
+        pool.join(self)
+        if calls.session:
+            calls.on_unclaimed = functools.partial(worker.post, self._reconcile)
+            notify = functools.partial(worker.post, self._notified)
+            pool.listeners[calls.session] = notify
+
+    def send(self, call: Call) -> None:
+        operation = self._operations[call] = _Operation(call)
+        if call.waits:
+            self._acquires[self._calls.name_of(operation.request)] = operation
+        if call.lock and call.lock in self._delayed:
+            self._delayed[call.lock].append(operation)
+        else:
+            self._begin(operation)
+
+    def reserve(self) -> None:
+        return None
+
+    def forget(self, call: Call) -> None:
+        operation = self._operations.pop(call, None)
+        if operation is None:
+            return
+        if operation.statement:
+            self._pool.cancel(operation.statement)
+            operation.statement = None
+        if call.waits:
+            del self._acquires[self._calls.name_of(operation.request)]
+            self._leave_queue(operation)
+
+    def forget_all(self) -> None:
+        for call in reversed(list(self._operations)):
+            self.forget(call)
+
+    def tick(self) -> None:
+        pass  # the pool limits each attempt
+
+    def close(self) -> None:
+        self._is_closed = True
+        self.forget_all()
+        self._pool.listeners.pop(self._calls.session, None)
+        self._pool.leave(self)
+
+    def _begin(self, operation: _Operation) -> None:
+        operation.is_woken = False
+        outcome = self._calls.begin(operation.call.method, operation.request)
+        self._continue(operation, outcome)
+
+    def _continue(self, operation: _Operation, outcome: Outcome) -> None:
+        if isinstance(outcome, Step):
+            post, timeout = self._worker.post, self._settings.call_timeout
+            deliver = functools.partial(post, self._answered, operation, outcome)
+            statement = outcome.statement(timeout(operation.timeouts), deliver)
+            statement.is_isolated |= operation.pauses is not None
+            operation.statement = statement
+            self._pool.submit(statement)
+        elif outcome is None:
+            self._park(operation)
+        else:
+            self.forget(operation.call)
+            operation.call.on_result(outcome)
+
+    def _answered(self, operation: _Operation, step: Step, result: Result) -> None:
+        operation.statement = None
+        if operation.call not in self._operations:
+            return
+        if isinstance(result, Retry):
+            return self._failed(operation, step.subject, result)
+        if operation.call.method == "Release" and not self._pool.listens:
+            self._wake_first(step.subject)
+        self._continue(operation, step.outcome(result))
+
+    def _failed(self, operation: _Operation, subject: str, error: Retry) -> None:
+        if isinstance(error, Misconfigured) and not self._calls.session:
+            kind = Denied if error.denied else Unavailable
+            return self._continue(operation, kind(str(error)))
+        if final := operation.call.gives_up(error, self._settings.ttl):
+            return self._continue(operation, final)
+        operation.timeouts += isinstance(error, NoAnswer)
+        operation.pauses = operation.pauses or Backoff(self._settings.max_backoff)
+        if isinstance(error, Missing):
+            self._calls.has_runs = False
+            self._renew_now()  # the session may have gone with the tables
+        if subject not in self._delayed:
+            pause = operation.pauses.next_pause()
+            self._worker.call_later(pause, lambda: self._resume(subject))
+        self._delayed.setdefault(subject, []).append(operation)
+
+    def _resume(self, subject: str) -> None:
+        for operation in self._delayed.pop(subject):
+            if operation.call in self._operations:
+                self._begin(operation)
+
+    def _park(self, operation: _Operation) -> None:
+        is_new = not operation.call.queued
+        operation.call.mark_queued()
+        operation.is_parked, operation.pauses, operation.timeouts = True, None, 0
+        queue = self._queues.setdefault(operation.call.lock, {})
+        queue[operation] = None
+        has_key = "onceFor" in operation.request
+        if operation.is_woken:
+            self._wake(operation)
+        elif next(iter(queue)) is operation:
+            # Replicas ask for a key together, and the winner confirms it at once.
+            self._poll(operation, soon=is_new and has_key)
+        elif has_key:  # it cannot be next, but its key may get used
+            self._wake_after(operation, max(1, _POLL_SECONDS * len(queue)))
+
+    def _poll(self, operation: _Operation, soon: bool = False) -> None:
+        """Check a lock's first waiter later. No notification reports a dead holder."""
+        pause = _POLL_SECONDS
+        if self._pool.listens and not soon:
+            pause = min(self._settings.ttl / 10, _MAX_POLL_SECONDS)
+        least = len(self._queues) / _MAX_POLLS_PER_SECOND
+        self._wake_after(operation, max(pause, least))
+
+    def _wake_after(self, operation: _Operation, pause: float) -> None:
+        if operation.timer:
+            operation.timer.cancel()
+        operation.timer = self._worker.call_later(pause, lambda: self._wake(operation))
+
+    def _wake(self, operation: _Operation) -> None:
+        operation.is_woken = True
+        if operation.is_parked:
+            operation.is_parked = False
+            self._begin(operation)
+
+    def _wake_first(self, lock: str) -> None:
+        if queue := self._queues.get(lock):
+            self._wake(next(iter(queue)))
+
+    def _leave_queue(self, operation: _Operation) -> None:
+        queue = self._queues.get(operation.call.lock)
+        if not queue or operation not in queue:
+            return
+        if operation.timer:
+            operation.timer.cancel()
+        was_first = next(iter(queue)) is operation
+        del queue[operation]
+        if not queue:
+            del self._queues[operation.call.lock]
+        elif was_first:
+            # If a failover has lost the next one's row, this also queues it again.
+            self._poll(next(iter(queue)))
+
+    def _notified(self, request: str) -> None:
+        if operation := self._acquires.get(request):
+            self._wake(operation)
+        elif not request:
+            for lock in list(self._queues):
+                self._wake_first(lock)
+
+    def _reconcile(self, grants: set[str]) -> None:
+        """Claim what was granted out of order, and repeat releases that were lost."""
+        for name in grants:
+            if name in self._acquires:
+                self._wake(self._acquires[name])
+            elif name not in self._calls.claims and not self._is_closed:
+                self.send(Call("Release", members(grant=name), lambda _: None))
