@@ -65,7 +65,7 @@ var allowedImports = map[string][]string{
 	"server/backup":   {"server/core", "server/store", "internal/node/keyspace", "internal/platform"},
 	"server/core":     {"internal/node/keyspace", "internal/node/policy", "internal/node/tree"},
 	"server/lease":    {"server/core", "internal/node/tree"},
-	"server/peer":     nil,
+	"server/peer":     {"server/internal/spool"},
 	"server/replica":  {"server/core"},
 	"server/store":    {"internal/platform"},
 	"server/tlsfiles": {"internal/input", "internal/pki"},

@@ -117,7 +117,7 @@ func (n *lane) put(m Message) bool {
 
 // hasRoom reports whether the lane is up and can buffer size bytes. n.mu is held.
 func (n *lane) hasRoom(size int) bool {
-	return n.mu.conn != nil && raw(n.mu.conn).(*outConn).buffered()+size <= n.maxBacklog
+	return n.mu.conn != nil && raw(n.mu.conn).(*outConn).spool.Buffered()+size <= n.maxBacklog
 }
 
 // tell sends a control message, unless the lane is down or full.
@@ -237,7 +237,7 @@ func (n *lane) session(addr string, self Self, timeout time.Duration, stalled bo
 	for {
 		select {
 		case <-n.wake:
-			if err := out.flush(); err != nil {
+			if err := out.spool.Flush(); err != nil {
 				cancel(err)
 			}
 		case <-ctx.Done():

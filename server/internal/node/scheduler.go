@@ -6,6 +6,10 @@ import (
 	"time"
 )
 
+// maxTurnWrites is how many connections one turn may write to. Each write is a system call,
+// so a busy loop leaves them to the connections' own goroutines, and thus to other cores.
+const maxTurnWrites = 4
+
 // scheduler decides which of the node's two workers runs the next turn.
 //
 // The worker whose turn produced a write performs it and then runs the turn that
@@ -18,10 +22,11 @@ type scheduler struct {
 
 	mu      sync.Mutex
 	turning bool
-	after   []func() // see AfterAnswers
+	after   []func(mayWrite bool) // see AfterAnswers
 
 	// Used during a turn only.
-	spare  []func()
+	spare  []func(mayWrite bool)
+	writes int // how many of those functions were allowed to write
 	timer  *time.Timer
 	wakeAt time.Duration // when the timer fires
 }
@@ -47,6 +52,7 @@ func (s *scheduler) begin() bool {
 		return false
 	}
 	s.turning = true
+	s.writes = 0
 	return true
 }
 
@@ -65,8 +71,12 @@ func (s *scheduler) runDeferred() {
 	due := s.after
 	s.after = s.spare[:0]
 	s.mu.Unlock()
+	mayWrite := s.writes+len(due) <= maxTurnWrites
+	if mayWrite {
+		s.writes += len(due)
+	}
 	for _, fn := range due {
-		fn()
+		fn(mayWrite)
 	}
 	clear(due)
 	s.spare = due
@@ -83,8 +93,9 @@ func (s *scheduler) wakeBy(at, now time.Duration) {
 
 // AfterAnswers calls fn once the loop has delivered the answers that are ready, or
 // at once if it is idle. A sink uses it to send the answers of a whole entry
-// together. fn must not block.
-func (n *Node) AfterAnswers(fn func()) {
+// together. fn must not block. If mayWrite is set, the loop has time for one write
+// to a socket; a call at once never has it set.
+func (n *Node) AfterAnswers(fn func(mayWrite bool)) {
 	s := &n.in.scheduler
 	s.mu.Lock()
 	later := s.turning
@@ -93,7 +104,7 @@ func (n *Node) AfterAnswers(fn func()) {
 	}
 	s.mu.Unlock()
 	if !later {
-		fn()
+		fn(false)
 	}
 }
 

@@ -108,8 +108,8 @@ func (st *Stream) add(r nodeloop.Request) {
 }
 
 // AfterAnswers calls fn, which must not block, once the answers that are ready have
-// been delivered. The adapter can then send them in one message.
-func (st *Stream) AfterAnswers(fn func()) { st.call.s.node.AfterAnswers(fn) }
+// been delivered. The adapter can then send them in one message; see [node.Node.AfterAnswers].
+func (st *Stream) AfterAnswers(fn func(mayWrite bool)) { st.call.s.node.AfterAnswers(fn) }
 
 // enter waits until the stream may submit another request.
 func (st *Stream) enter() error {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"holdfast/server/internal/spool"
 )
 
 // reservedConns is the number of connections beyond the limit that members and probes
@@ -104,6 +106,8 @@ type conn struct {
 	tracker *Tracker
 	paced   bool        // it is a socket of a client
 	inTurn  atomic.Bool // it has a turn at a handshake
+
+	spool atomic.Pointer[spool.Writer] // set by an upgrade
 }
 
 // Read implements [net.Conn].

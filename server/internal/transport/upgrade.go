@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"io"
 	"net"
 	"time"
 )
@@ -25,7 +24,7 @@ func (r *Request) HandOver() (net.Conn, error) {
 
 // Upgraded is a connection that has switched protocols, and that its request goes on serving.
 type Upgraded struct {
-	adopted
+	*Adopted
 	early []byte // input that came with the request
 }
 
@@ -39,13 +38,13 @@ func (r *Request) Upgrade() (*Upgraded, error) {
 	r.tracker.pending[r] = struct{}{}
 	r.tracker.mu.Unlock()
 	early, _ := buffered.Peek(buffered.Reader.Buffered())
-	return &Upgraded{adopted: adopted{conn: c, request: r}, early: early}, nil
+	return &Upgraded{Adopted: r.Adopt(c), early: early}, nil
 }
 
 // Read implements [io.Reader].
 func (u *Upgraded) Read(p []byte) (int, error) {
 	if len(u.early) == 0 {
-		return u.adopted.Read(p)
+		return u.Adopted.Read(p)
 	}
 	n := copy(p, u.early)
 	u.early = u.early[n:]
@@ -67,31 +66,8 @@ func (u *Upgraded) Linger() {
 // Close closes the connection.
 func (u *Upgraded) Close() { _ = u.conn.Close() }
 
-// Adopt makes a hijacked connection take the place of the request's body and
-// response: drains observe its reads, and its writes have the write timeout.
-func (r *Request) Adopt(c net.Conn) io.ReadWriter { return &adopted{conn: c, request: r} }
-
 // HangUp is [Request.HangUp] for a hijacked connection.
 func HangUp(c net.Conn) {
 	_ = c.SetReadDeadline(time.Now().Add(-time.Second))
 	time.AfterFunc(closeGrace, func() { _ = c.Close() })
-}
-
-type adopted struct {
-	conn    net.Conn
-	request *Request
-	renewed time.Time // when the write deadline was set
-}
-
-// Read implements [io.Reader].
-func (a *adopted) Read(p []byte) (int, error) { return a.request.read(a.conn, p) }
-
-// Write implements [io.Writer]. Moving the deadline for every message would be costly, so
-// a write may take up to a sixteenth longer than the timeout.
-func (a *adopted) Write(p []byte) (int, error) {
-	if timeout := a.request.tracker.cfg.WriteTimeout; time.Since(a.renewed) >= timeout/16 {
-		a.renewed = time.Now()
-		_ = a.conn.SetWriteDeadline(a.renewed.Add(timeout + timeout/16))
-	}
-	return a.conn.Write(p)
 }

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"os"
 	"strings"
 
 	"holdfast/driver"
 	"holdfast/internal/sessionconn"
 	"holdfast/server/internal/service"
+	"holdfast/server/internal/transport"
 	"holdfast/wire"
 	pb "holdfast/wire/holdfastv1"
 	rpc "holdfast/wire/holdfastv1/holdfastv1connect"
@@ -39,7 +39,7 @@ func serveFrames(w http.ResponseWriter, r *http.Request) {
 		conn.HangUp()
 		close(hungUp)
 	})
-	lines := &lineConn{reader: sessionconn.NewLineReader(conn), writer: sessionconn.NewLineWriter(conn)}
+	lines := &lineConn{socket: conn.Adopted, reader: sessionconn.NewLineReader(conn), writer: sessionconn.NewLineWriter(conn)}
 	if st.ForwardTo != nil {
 		err = c.forwardStream(st, lines, r.Header)
 	} else {
@@ -69,8 +69,9 @@ func (c *call) admitFrames(r *http.Request) (*stream, error) {
 
 var sameOrigin = http.NewCrossOriginProtection()
 
-// lineConn is the [messageConn] of an upgraded connection.
+// lineConn is the [clientConn] of an upgraded connection.
 type lineConn struct {
+	socket *transport.Adopted
 	reader *sessionconn.LineReader
 	writer *sessionconn.LineWriter
 	failed bool // a write did, and may have left half a line
@@ -97,8 +98,9 @@ func (c *lineConn) Send(m *pb.SessionResponse) error {
 		return io.ErrClosedPipe
 	}
 	err := c.writer.Send(m)
-	if c.failed = err != nil; errors.Is(err, os.ErrDeadlineExceeded) {
-		return errSlowClient
-	}
-	return secondConnError(err)
+	c.failed = err != nil
+	return sendError(err)
 }
+
+// Socket implements [clientConn].
+func (c *lineConn) Socket() *transport.Adopted { return c.socket }

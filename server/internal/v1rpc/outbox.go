@@ -23,8 +23,10 @@ const (
 
 // outbox queues the responses of one stream. Those to keepalives go first.
 type outbox struct {
-	schedule func(wake func()) // decides when the first response wakes the writer
-	wake     func()
+	// schedule decides when the first response is delivered. If it calls wake at once, it
+	// must not allow a write.
+	schedule func(wake func(mayWrite bool))
+	wake     func(mayWrite bool)
 
 	mu              sync.Mutex
 	changed         sync.Cond
@@ -33,6 +35,12 @@ type outbox struct {
 	batches         map[uint64]*pb.KeepAlivesResponse // in urgent, by frame ID, with room for more
 	bytes           int
 	closed          bool
+	writerWaits     bool
+
+	// These belong to the writer, and to the holder of mu while the writer waits.
+	conn       clientConn
+	unfinished bool // a direct send has left a backlog or an error
+	directErr  error
 }
 
 // frameBuffer is a list of frames that reuses the memory of grants and releases.
@@ -70,7 +78,8 @@ func (b *frameBuffer) reset() {
 func newOutbox() *outbox {
 	o := &outbox{batches: map[uint64]*pb.KeepAlivesResponse{}}
 	o.changed.L = &o.mu
-	o.schedule, o.wake = func(wake func()) { wake() }, o.changed.Signal
+	o.schedule = func(wake func(bool)) { wake(false) }
+	o.wake = o.deliver
 	return o
 }
 
@@ -139,36 +148,28 @@ func (o *outbox) close() {
 }
 
 // take waits for frames and returns all of them. They are valid until the next call.
-// None follow if open is false.
+// None follow if open is false. It also returns if a direct send is unfinished.
 func (o *outbox) take() (frames []*pb.ServerFrame, open bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.taken.reset()
-	for o.empty() && !o.closed {
+	o.writerWaits = true
+	for o.empty() && !o.closed && !o.unfinished {
 		o.changed.Wait()
 	}
+	o.writerWaits = false
+	return o.swap(), !o.closed
+}
+
+// swap moves all waiting frames to taken, which must be empty. It requires mu.
+func (o *outbox) swap() []*pb.ServerFrame {
 	o.ordinary, o.taken = o.taken, o.ordinary
 	o.taken.frames = slices.Insert(o.taken.frames, 0, o.urgent...)
 	if len(o.urgent) > 0 {
 		clear(o.batches)
 	}
 	o.urgent, o.bytes = nil, 0
-	return o.taken.frames, !o.closed
-}
-
-// writeTo sends frames until the outbox is closed and empty.
-func (o *outbox) writeTo(send func(*pb.SessionResponse) error) error {
-	for open := true; open; {
-		var frames []*pb.ServerFrame
-		for frames, open = o.take(); len(frames) > 0; {
-			n := chunkLen(frames)
-			if err := send(&pb.SessionResponse{Frames: frames[:n]}); err != nil {
-				return err
-			}
-			frames = frames[n:]
-		}
-	}
-	return nil
+	return o.taken.frames
 }
 
 // chunkLen returns how many of the first items fit into maxChunk; one always does.

@@ -13,6 +13,7 @@ import (
 	"holdfast/driver"
 	"holdfast/server/core"
 	"holdfast/server/internal/service"
+	"holdfast/server/internal/transport"
 	"holdfast/wire"
 	pb "holdfast/wire/holdfastv1"
 	rpc "holdfast/wire/holdfastv1/holdfastv1connect"
@@ -25,6 +26,13 @@ type sessionConn = connect.BidiStream[pb.SessionRequest, pb.SessionResponse]
 type messageConn interface {
 	Receive() (*pb.SessionRequest, error)
 	Send(*pb.SessionResponse) error
+}
+
+// A clientConn is the connection of a stream that this member serves.
+type clientConn interface {
+	messageConn
+	// Socket returns the upgraded connection to which Send writes, or nil. Only the sender may call it.
+	Socket() *transport.Adopted
 }
 
 // stream translates the frames of a session stream. The handler's goroutine reads,
@@ -77,7 +85,7 @@ func (c *call) openStream(ctx context.Context, header http.Header) (_ *stream, e
 }
 
 // serveStream serves st until it is closed, which must also interrupt conn.
-func (c *call) serveStream(st *stream, conn messageConn, header http.Header) (err error) {
+func (c *call) serveStream(st *stream, conn clientConn, header http.Header) (err error) {
 	var writer sync.WaitGroup
 	defer writer.Wait()
 	defer st.Close(nil) // after a panic
@@ -85,7 +93,7 @@ func (c *call) serveStream(st *stream, conn messageConn, header http.Header) (er
 	if header.Get(wire.MembersHeader) != "" {
 		st.FollowMembers(st.sendMembers)
 	}
-	writer.Go(func() { st.Close(st.out.writeTo(conn.Send)) })
+	writer.Go(func() { st.Close(st.out.writeTo(conn)) })
 	for err == nil {
 		var req *pb.SessionRequest
 		if req, err = conn.Receive(); err == nil {

@@ -3,10 +3,8 @@ package v1rpc
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"net"
 	"net/http"
-	"os"
 	"sync"
 	"sync/atomic"
 
@@ -25,6 +23,7 @@ type upgradableConn struct {
 	ticket string
 
 	reader   *sessionconn.Reader                // set once the client has switched
+	socket   *transport.Adopted                 // likewise, before writer
 	writer   atomic.Pointer[sessionconn.Writer] // likewise
 	switched bool                               // the sender uses writer
 
@@ -48,12 +47,17 @@ func (a *API) serveUpgrade(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "this route needs an HTTP/1.1 upgrade with the unused ticket of an open Session stream", http.StatusBadRequest)
 		return
 	}
-	if !transport.RequestOf(r.Context()).MayUpgrade() {
+	request := transport.RequestOf(r.Context())
+	if !request.MayUpgrade() {
 		http.Error(w, "too many connections for an upgrade", http.StatusServiceUnavailable)
 		return
 	}
-	conn, err := transport.RequestOf(r.Context()).HandOver()
-	if err == nil && (!u.(*upgradableConn).accept(conn) || sessionconn.Confirm(conn, sessionconn.Protocol) != nil) {
+	conn, err := request.HandOver()
+	if err != nil {
+		return
+	}
+	socket := request.Adopt(conn)
+	if !u.(*upgradableConn).accept(conn) || sessionconn.Confirm(socket, sessionconn.Protocol) != nil {
 		_ = conn.Close()
 	}
 }
@@ -77,9 +81,9 @@ func (u *upgradableConn) Receive() (*pb.SessionRequest, error) {
 		defer u.mu.Unlock()
 		if conn := u.second; conn != nil {
 			context.AfterFunc(u.ctx, func() { transport.HangUp(conn) })
-			rw := u.call.request.Adopt(conn)
-			u.reader = sessionconn.NewReader(rw)
-			u.writer.Store(sessionconn.NewWriter(rw))
+			u.socket = u.call.request.Adopt(conn)
+			u.reader = sessionconn.NewReader(u.socket)
+			u.writer.Store(sessionconn.NewWriter(u.socket))
 		}
 	}
 	return m, err
@@ -97,11 +101,15 @@ func (u *upgradableConn) Send(m *pb.SessionResponse) error {
 			return err
 		}
 	}
-	err := w.WriteResponse(m)
-	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return errSlowClient
+	return sendError(w.WriteResponse(m))
+}
+
+// Socket implements [clientConn].
+func (u *upgradableConn) Socket() *transport.Adopted {
+	if !u.switched {
+		return nil
 	}
-	return secondConnError(err)
+	return u.socket
 }
 
 func (u *upgradableConn) close() {

@@ -1,8 +1,8 @@
 //go:build !unix
 
-package peer
+package spool
 
 import "net"
 
-// nonblockingWriter leaves all writing to flush on this platform.
+// nonblockingWriter leaves all writing to Flush on this platform.
 func nonblockingWriter(net.Conn) func([]byte) int { return func([]byte) int { return 0 } }
