@@ -3,6 +3,7 @@ package node
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"holdfast/internal/node/nodeloop"
@@ -20,7 +21,8 @@ type disk struct {
 	wake    func() // tells the loop that jobs have completed
 	workers sync.WaitGroup
 	stager  stager
-	failed  error // first write error; the store is not called after it
+	failed  error       // first write error; the store is not called after it
+	slow    atomic.Bool // the last append took more than maxInlineAppend
 
 	mu              sync.Mutex
 	claimed         bool // a worker is running jobs
@@ -113,6 +115,9 @@ func (d *disk) run(j nodeloop.DiskJob) nodeloop.DiskJob {
 		began := d.now()
 		if j.Err = d.store.Append(j.Append.HardState, j.Append.Entries, j.Append.Snapshot); j.Err == nil {
 			j.Took = d.now() - began
+			if len(j.Append.Entries) > 0 { // others may need no sync
+				d.slow.Store(j.Took > maxInlineAppend)
+			}
 			d.met.writes.Observe(j.Took.Seconds())
 			for _, e := range j.Append.Entries {
 				d.stager.logged.Add(int64(len(e.GetData())))

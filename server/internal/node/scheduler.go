@@ -15,12 +15,15 @@ const maxTurnWrites = 4
 // The worker whose turn produced a write performs it and then runs the turn that
 // acknowledges it, so a commit needs few goroutine switches. Only one worker uses
 // the disk at a time. The other keeps the loop running, also if the disk hangs.
+// On an idle node, a connection's reader can act as a worker; see [Node.SubmitInline].
 type scheduler struct {
-	signal  chan struct{} // capacity 1; wakes an idle worker
-	wanted  atomic.Bool   // there is input that no turn has seen
-	tickDue atomic.Bool
+	signal    chan struct{} // capacity 1; wakes an idle worker
+	wanted    atomic.Bool   // there is input that no turn has seen
+	tickDue   atomic.Bool
+	newReader atomic.Pointer[func()] // set while a reader acts as a worker
 
 	mu      sync.Mutex
+	ended   chan struct{} // nil before the loop runs; closed by its last turn
 	turning bool
 	after   []func(mayWrite bool) // see AfterAnswers
 
@@ -114,6 +117,9 @@ func (n *Node) run() {
 	defer ticker.Stop()
 	s.timer = time.AfterFunc(time.Hour, s.wake)
 	defer s.timer.Stop()
+	s.mu.Lock()
+	s.ended = ended
+	s.mu.Unlock()
 	for range 2 {
 		n.disk.workers.Go(func() { n.work(ended) })
 	}
@@ -122,9 +128,11 @@ func (n *Node) run() {
 		select {
 		case <-ticker.C:
 			s.tickDue.Store(true)
+			s.replaceReader()
 		case <-stopping:
 			stopping = nil
 		case <-ended:
+			s.replaceReader()
 			n.shutDown()
 			return
 		}
@@ -142,10 +150,7 @@ func (n *Node) work(ended chan struct{}) {
 			}
 			continue
 		}
-		if !isClosed(ended) && n.turn() {
-			close(ended)
-		}
-		s.end()
+		n.runTurn()
 		if jobs := n.disk.claim(); len(jobs) > 0 {
 			if s.wanted.Load() {
 				signal(s.signal)
@@ -154,6 +159,15 @@ func (n *Node) work(ended chan struct{}) {
 			s.wanted.Store(true)
 		}
 	}
+}
+
+// runTurn runs a turn that the caller has claimed, and frees the loop.
+func (n *Node) runTurn() {
+	s := &n.in.scheduler
+	if !isClosed(s.ended) && n.turn() {
+		close(s.ended)
+	}
+	s.end()
 }
 
 // turn runs the loop once and reports whether it has ended.

@@ -81,6 +81,24 @@ func (st *Stream) Close(reason error) { st.cancel(reason) }
 // Flush submits the requests made so far together, so that they can share a log entry.
 func (st *Stream) Flush() { st.flush((*node.Node).SubmitBatch) }
 
+// Lone reports whether Flush would submit a single command, and no other request is unanswered.
+func (st *Stream) Lone() bool {
+	return len(st.batch) == 1 && st.batch[0].Command != nil && len(st.refused) == 0 && st.unanswered.Load() == 1
+}
+
+// FlushInline is Flush, but passes a lone request to [node.Node.SubmitInline], whose rules apply.
+func (st *Stream) FlushInline(newReader func()) (replaced bool) {
+	if !st.Lone() {
+		st.Flush()
+		return false
+	}
+	// A new reader may start on the batch before the call returns.
+	request := st.batch[0]
+	clear(st.batch)
+	st.batch = st.batch[:0]
+	return st.call.s.node.SubmitInline(request, newReader)
+}
+
 func (st *Stream) flush(submit func(*node.Node, []nodeloop.Request)) {
 	if len(st.refused) > 0 {
 		st.flushRefused()

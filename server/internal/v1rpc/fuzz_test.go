@@ -93,7 +93,9 @@ func FuzzSessionRequest(f *testing.F) {
 			return
 		}
 		st := openStream(t, s)
-		if err := st.handle(m.Frames); err != nil {
+		err := st.handle(m.Frames)
+		st.Flush()
+		if err != nil {
 			if service.Classify(err).Kind != driver.Invalid {
 				t.Errorf("refused as %v", err)
 			}

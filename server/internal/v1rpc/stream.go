@@ -35,7 +35,7 @@ type clientConn interface {
 	Socket() *transport.Adopted
 }
 
-// stream translates the frames of a session stream. The handler's goroutine reads,
+// stream translates the frames of a session stream. One goroutine reads,
 // and another one writes the responses, which arrive in any order.
 type stream struct {
 	*service.Stream
@@ -85,7 +85,7 @@ func (c *call) openStream(ctx context.Context, header http.Header) (_ *stream, e
 }
 
 // serveStream serves st until it is closed, which must also interrupt conn.
-func (c *call) serveStream(st *stream, conn clientConn, header http.Header) (err error) {
+func (c *call) serveStream(st *stream, conn clientConn, header http.Header) error {
 	var writer sync.WaitGroup
 	defer writer.Wait()
 	defer st.Close(nil) // after a panic
@@ -94,12 +94,7 @@ func (c *call) serveStream(st *stream, conn clientConn, header http.Header) (err
 		st.FollowMembers(st.sendMembers)
 	}
 	writer.Go(func() { st.Close(st.out.writeTo(conn)) })
-	for err == nil {
-		var req *pb.SessionRequest
-		if req, err = conn.Receive(); err == nil {
-			err = st.handle(req.GetFrames())
-		}
-	}
+	err := st.readAll(conn)
 	c.request.Submitted()
 	st.Close(err)
 	return st.err()
@@ -115,6 +110,7 @@ func (st *stream) err() error {
 
 // handle submits the frames of one message: keepalives first, then attaches, which
 // other frames may depend on, then the rest in order. An error ends the stream.
+// The caller must flush.
 func (st *stream) handle(frames []*pb.ClientFrame) error {
 	if len(frames) > wire.MaxFramesPerRequest {
 		return service.Invalid("a message has %d frames: want at most %d", len(frames), wire.MaxFramesPerRequest)
@@ -126,7 +122,6 @@ func (st *stream) handle(frames []*pb.ClientFrame) error {
 	var unattached []keepalive
 	var attaches []service.AttachRequest
 	ctx := st.Context()
-	defer st.Flush()
 	for _, f := range frames {
 		if f.Id == 0 {
 			return service.Invalid("a frame has id 0: want a number above 0, which its answer carries")

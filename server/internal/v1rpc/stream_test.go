@@ -31,6 +31,7 @@ func (c *testClient) exchange(n int, frames ...*pb.ClientFrame) map[uint64]*pb.S
 	if err := c.handle(frames); err != nil {
 		c.t.Fatal(err)
 	}
+	c.Flush()
 	got := map[uint64]*pb.ServerFrame{}
 	for len(got) < n {
 		frames, _ := c.out.take()
@@ -125,6 +126,7 @@ func TestStreamAllocationBudget(t *testing.T) {
 		if err := c.handle(frames); err != nil {
 			t.Fatal(err)
 		}
+		c.Flush()
 		for left := pairs; left > 0; {
 			got, _ := c.out.take()
 			for _, f := range got {
