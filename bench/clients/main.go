@@ -13,6 +13,7 @@
 //	make bench-clients CLIENTFLAGS='-only Node'
 //	make bench-clients CLIENTFLAGS='-table jobs -only Python'
 //	make bench-clients CLIENTFLAGS='-table scope' # Python's job scope
+//	make bench-clients CLIENTFLAGS='-table release -baseline COMMIT' # one caller, beside a whole earlier release
 //
 // It runs in the repository root, and needs Linux.
 package main
@@ -39,8 +40,8 @@ var (
 	holdfastProgram = flag.String("holdfast", "bin/holdfast", "the holdfast binary")
 	etcdProgram     = flag.String("etcd", "bin/etcd", "the etcd binary")
 	zookeeperPath   = flag.String("zookeeper", systems.DebianZooKeeper, "ZooKeeper's Java class `path`")
-	table           = flag.String("table", "all", "the table to measure: locks, jobs, all (both), or scope")
-	baseline        = flag.String("baseline", "377cdad", "the `commit` with which jobs are compared")
+	table           = flag.String("table", "all", "the table to measure: locks, jobs, all (both), scope, or release")
+	baseline        = flag.String("baseline", "377cdad", "the `commit` with which the tables jobs and release compare")
 	only            = flag.String("only", "", "run only the rows whose names contain this `text`")
 	rounds          = flag.Int("rounds", 5, "number of rounds")
 	duration        = flag.Duration("duration", time.Second, "length of a round, for each client")
@@ -53,8 +54,8 @@ func main() {
 	if *rounds < 1 || *duration <= 0 || *idleTime < 0 {
 		log.Fatal("-rounds and -duration must be above 0, and -idle must not be negative")
 	}
-	if !slices.Contains([]string{"locks", "jobs", "all", "scope"}, *table) {
-		log.Fatal("-table must be locks, jobs, all or scope")
+	if !slices.Contains([]string{"locks", "jobs", "all", "scope", "release"}, *table) {
+		log.Fatal("-table must be locks, jobs, all, scope or release")
 	}
 	testbed.Main("clients", func(ctx context.Context) error { return run(ctx, os.Stdout) })
 }
@@ -66,6 +67,9 @@ func run(ctx context.Context, out io.Writer) error {
 	}
 	if *table == "scope" {
 		return scopeTable(ctx, out, python)
+	}
+	if *table == "release" {
+		return releaseTable(ctx, out, python)
 	}
 	locks := slices.DeleteFunc(comparisons(python), func(c comparison) bool { return *table == "jobs" || !strings.Contains(c.name, *only) })
 	jobs := slices.DeleteFunc(jobRows(python), func(r jobRow) bool { return *table == "locks" || !strings.Contains(r.name, *only) })

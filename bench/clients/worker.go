@@ -41,6 +41,7 @@ func withWorkers(ctx context.Context, program []string, arguments func(*client) 
 		args := slices.Concat(program, []string{c.mode, address}, arguments(c))
 		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 		cmd.Env = append(proc.Environ(), "BENCH_TREE="+c.tree, "PYTHONPATH="+c.tree+"/clients/python/src", "NODE_EXTRA_CA_CERTS=", "no_proxy=127.0.0.1", "NO_PROXY=127.0.0.1")
+		cmd.Env = append(cmd.Env, c.settings()...)
 		cmd.Stderr = os.Stderr
 		process, input, output, err := proc.StartPiped(cmd)
 		if err != nil {
@@ -52,6 +53,15 @@ func withWorkers(ctx context.Context, program []string, arguments func(*client) 
 		workers = append(workers, &worker{client: c, process: process, input: input, output: bufio.NewScanner(output)})
 	}
 	return measure(workers)
+}
+
+// settings returns the variables with which a client finds a cluster that has mutual TLS.
+func (c *client) settings() []string {
+	if c.servers == nil || c.servers.ClientTLS == nil {
+		return nil
+	}
+	cert, key := c.servers.CA.Files("client")
+	return []string{"HOLDFAST_SERVER=" + c.servers.Endpoints(), "HOLDFAST_CA=" + c.servers.CA.CertFile(), "HOLDFAST_CERT=" + cert, "HOLDFAST_KEY=" + key}
 }
 
 func (w *worker) ask(line string) (string, error) {

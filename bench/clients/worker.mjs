@@ -1,6 +1,7 @@
 // Acquires and releases locks for the benchmark. See worker.go.
 // Usage: node worker.mjs holdfast|redis|etcd HOST:PORT LOCK CALLERS
 import { createRequire } from "node:module";
+import { resolve } from "node:path";
 import { createInterface } from "node:readline";
 
 /** @typedef {(name: string, work: () => unknown) => Promise<unknown>} WithLock */
@@ -31,7 +32,7 @@ function connect(mode, address) {
     };
   }
   /** @type {typeof import("holdfast-client")} */
-  const { Client } = createRequire(new URL("../../clients/node/", import.meta.url))("holdfast-client");
+  const { Client } = createRequire(resolve(process.env.BENCH_TREE ?? ".", "clients/node/package.json"))("holdfast-client");
   const client = new Client({ servers: address });
   return (name, work) => client.withLock(name, {}, work);
 }

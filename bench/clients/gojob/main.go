@@ -2,13 +2,16 @@
 // built with the baseline's code, so it imports only released packages.
 //
 //	gojob holdfast|redis|advisory HOST:PORT LOCK DSN
+//	gojob holdfast|redis HOST:PORT LOCK 1
 //	gojob guard TABLE LOCK DSN
 //
-// The second form installs the gate's schema with a guard.
+// The second form only takes and releases the lock, with one caller. The third installs
+// the gate's schema with a guard.
 package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -45,6 +48,9 @@ type worker struct {
 }
 
 func run(ctx context.Context, mode, target, lock, dsn string) error {
+	if dsn == "1" {
+		return servePairs(ctx, mode, target, lock)
+	}
 	pool, err := pgxpool.New(ctx, dsn)
 	if err != nil {
 		return err
@@ -56,7 +62,7 @@ func run(ctx context.Context, mode, target, lock, dsn string) error {
 	case "holdfast":
 		return w.serveFenced(ctx, target)
 	case "redis":
-		return w.serveRedis(ctx, target)
+		return serveRedis(ctx, target, lock, func() error { return w.transact(ctx, update) })
 	case "advisory":
 		return serve(func() error { return w.transact(ctx, `SELECT pg_advisory_xact_lock(hashtext($1))`, update) })
 	}
@@ -81,17 +87,33 @@ func (w worker) serveFenced(ctx context.Context, address string) error {
 	return serve(func() error { return client.Locker().Run(ctx, w.lock, write, holdfast.Arm(gate)) })
 }
 
+func servePairs(ctx context.Context, mode, address, lock string) error {
+	if mode == "redis" {
+		return serveRedis(ctx, address, lock, func() error { return nil })
+	}
+	if err := os.Setenv("HOLDFAST_SERVER", cmp.Or(os.Getenv("HOLDFAST_SERVER"), address)); err != nil {
+		return err
+	}
+	client, err := cluster.DialEnv(ctx, nil)
+	if err != nil {
+		return err
+	}
+	return serve(func() error {
+		return client.Locker().Run(ctx, lock, func(context.Context, *holdfast.Grant) error { return nil })
+	})
+}
+
 // serveRedis uses the usual lock for one server: SET NX, and a script that compares and deletes.
-func (w worker) serveRedis(ctx context.Context, address string) error {
+func serveRedis(ctx context.Context, address, lock string, work func() error) error {
 	client := redis.NewClient(&redis.Options{Addr: address})
 	release := redis.NewScript(`if redis.call("GET", KEYS[1]) == ARGV[1] then return redis.call("DEL", KEYS[1]) end return false`)
 	return serve(func() error {
 		owner := rand.Text()
-		if err := client.SetArgs(ctx, w.lock, owner, redis.SetArgs{Mode: "NX", TTL: 15 * time.Second}).Err(); err != nil {
+		if err := client.SetArgs(ctx, lock, owner, redis.SetArgs{Mode: "NX", TTL: 15 * time.Second}).Err(); err != nil {
 			return err
 		}
-		err := w.transact(ctx, update)
-		return errors.Join(err, release.Run(ctx, client, []string{w.lock}, owner).Err())
+		err := work()
+		return errors.Join(err, release.Run(ctx, client, []string{lock}, owner).Err())
 	})
 }
 
