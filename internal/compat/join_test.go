@@ -161,7 +161,7 @@ func TestRacingTakeovers(t *testing.T) {
 func TestEvictionSurvivesOlderInstallers(t *testing.T) {
 	const functions = `SELECT md5(string_agg(prosrc, ' ' ORDER BY oid)) FROM pg_proc WHERE pronamespace = 'holdfast'::regnamespace
 AND proname NOT IN ('holdfast_guard', 'holdfast_guard_row', 'holdfast_guard_defer', 'holdfast_join_register', 'holdfast_fence', 'holdfast_guard_enter',
-'holdfast_guard_snapshot_commit')`
+'holdfast_guard_snapshot_commit', 'holdfast_guard_try_arm')`
 	eachProgram(t, func(t *testing.T, r release) {
 		j := newJobDatabase(t, r)
 		before := j.value(functions)

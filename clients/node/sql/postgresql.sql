@@ -181,7 +181,7 @@ OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('"holdfast".ho
 	SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex')
 	FROM pg_proc, replace(replace(prosrc, '"holdfast"', ''), chr(13), '') AS body
 	WHERE pronamespace = to_regnamespace('"holdfast"') AND proname = ANY (routines)
-) IS DISTINCT FROM 'ddee771c1ac6b00d77152a32d8f886c49a159c1903f3ec6d08e8474e4f6a4f01' THEN
+) IS DISTINCT FROM '6ec3de1b3c39aa13ae10fc952f804b9733861f481a9d2f0b12531ad68f538993' THEN
 BEGIN
 IF gate_owner IS NOT NULL AND to_regproc('"holdfast".holdfast_fence') IS NULL THEN
 	RAISE WARNING 'holdfast: this upgrade removes the default time limits of fenced transactions in current clients. The next holder ends an older transaction instead, which needs the same login role or pg_signal_backend. Set an idle limit while older releases take the same locks.';
@@ -464,22 +464,31 @@ BEGIN
 END
 $body$;
 
--- Arms in one transaction in the usual case: a higher exclusive token of the active domain, and nothing
--- to wait for. Otherwise it returns false. Its exclusive locks on the tags hold back a transaction that
--- begins meanwhile, until the intent is visible.
+-- Arms in one transaction in the usual case: an exclusive token that differs from the active mark only by a
+-- higher number, and nothing to wait for. Otherwise it returns false. Its exclusive locks on the tags hold back a
+-- transaction that begins meanwhile, until the intent is visible.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_try_arm(offered text, armed_by text) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
-	part record := "holdfast".holdfast_guard_parse(offered);
-	tag bigint := hashtextextended('"holdfast" ' || part.lock, 0);
+	-- The mark was parsed before it was stored, so only the number needs a check here.
+	digits text := split_part(offered, '@', 1);
+	rest text := substr(offered, length(digits) + 1); -- @DOMAIN.INCARNATION.x0.LOCK
+	its_domain text := substr(rest, 2, 32);
+	its_lock text := substr(rest, 55);
+	its_number bigint;
+	tag bigint;
 	superseded text;
 	ignored text;
 BEGIN
-	IF part.mode = 'x' AND part.slot = 0 AND NOT part.expired
+	IF strpos(its_lock, '%') > 0 THEN
+		its_lock := ("holdfast".holdfast_guard_parse(offered)).lock;
+	END IF;
+	IF digits ~ '^[1-9][0-9]*$' AND lpad(digits, 20, '0') COLLATE "C" <= '09223372036854775807' AND substr(rest, 51, 4) = '.x0.'
 		AND current_setting('transaction_isolation') = 'read committed' AND current_setting('transaction_read_only') = 'off' THEN
-		SELECT m.token INTO superseded FROM "holdfast".holdfast_gate AS g, "holdfast".holdfast_gate_mark AS m
-		WHERE g.lock = part.lock AND g.active = part.domain AND m.lock = part.lock AND m.domain = part.domain AND m.slot = 0 AND m.number < part.number
-		AND starts_with(m.token, m.number || '@' || m.domain) -- or the record is damaged
+		its_number := digits::bigint;
+		SELECT m.token, hashtextextended('"holdfast" ' || its_lock, 0) INTO superseded, tag FROM "holdfast".holdfast_gate AS g, "holdfast".holdfast_gate_mark AS m
+		WHERE g.lock = its_lock AND g.active = its_domain AND m.lock = its_lock AND m.domain = its_domain AND m.slot = 0 AND m.number < its_number
+		AND m.token = m.number::text || rest
 		FOR SHARE OF g SKIP LOCKED FOR NO KEY UPDATE OF m SKIP LOCKED;
 	END IF;
 	IF superseded IS NULL THEN
@@ -489,9 +498,13 @@ BEGIN
 		RETURN false;
 	END IF;
 	ignored := concat("holdfast".holdfast_guard_limit('lock_timeout', '3 s'), "holdfast".holdfast_guard_durable(), set_config('client_min_messages', 'warning', true));
-	PERFORM "holdfast".holdfast_guard_store_intent(offered, part.lock, part.domain, 0, part.number);
-	UPDATE "holdfast".holdfast_gate_mark AS m SET number = part.number, token = offered, raised_at = clock_timestamp(), raised_by = coalesce(armed_by, "holdfast".holdfast_guard_session())
-	WHERE m.lock = part.lock AND m.domain = part.domain AND m.slot = 0;
+	UPDATE "holdfast".holdfast_gate_intent AS i SET number = its_number, token = offered
+	WHERE i.lock = its_lock AND i.domain = its_domain AND i.slot = 0 AND i.number < its_number;
+	IF NOT FOUND THEN -- a template's commit leaves no intent
+		PERFORM "holdfast".holdfast_guard_store_intent(offered, its_lock, its_domain, 0, its_number);
+	END IF;
+	UPDATE "holdfast".holdfast_gate_mark AS m SET number = its_number, token = offered, raised_at = clock_timestamp(), raised_by = coalesce(armed_by, "holdfast".holdfast_guard_session())
+	WHERE m.lock = its_lock AND m.domain = its_domain AND m.slot = 0;
 	RETURN true;
 END
 $body$;
@@ -664,12 +677,42 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
 	own text := CASE WHEN current_setting('transaction_read_only')::boolean AND pg_current_xact_id_if_assigned() IS NULL THEN 'read-only'
 		ELSE concat_ws('/', pg_current_xact_id(), pg_backend_pid(), (date_part('epoch', now()) * 1e6)::bigint) END;
-	fenced text[] := string_to_array(current_setting('holdfast.fenced', true), ' '); -- rolled back with the checks
-	token text;
+	fenced text[];
+	token text := tokens[1];
+	rest text;
+	mark record;
 	checked boolean;
 	part record;
 	ignored text; -- an assignment is cheaper than PERFORM
 BEGIN
+	-- PL/pgSQL prepares each expression again in each transaction. So the two calls of a usual block have
+	-- short paths, which refuse nothing and leave the same state as the general one.
+	IF idle IS NULL AND cardinality(tokens) = 1 AND own <> 'read-only' THEN
+		IF ticket IS NOT NULL THEN
+			-- The last call: this transaction has checked exactly this token, and still writes under it.
+			IF ticket = own AND current_setting('holdfast.fenced', true) = own || ' "holdfast"' || token
+				AND current_setting('holdfast.token', true) = pg_current_xact_id()::text || ' ' || token THEN
+				ignored := set_config('client_min_messages', 'warning', true);
+				RETURN own;
+			END IF;
+		ELSIF coalesce(current_setting('holdfast.fenced', true), '') = '' AND current_setting('transaction_isolation') = 'read committed' THEN
+			-- The first call: a token that is the mark needs no parsing, and no template has to arm it.
+			rest := split_part(token, '@', 2); -- DOMAIN.INCARNATION.x0.LOCK
+			SELECT m.lock, m.domain, pg_advisory_xact_lock_shared(hashtextextended('"holdfast" ' || m.lock, 0)) INTO mark
+			FROM "holdfast".holdfast_gate_mark AS m
+			WHERE m.lock = substr(rest, 54) AND m.domain = left(rest, 32) AND m.slot = 0 AND m.token = tokens[1] AND substr(rest, 50, 4) = '.x0.';
+			-- This reads the intent in a later statement, and thus after the tag was taken. With the column's
+			-- collation, the server would compile the function a second time.
+			IF FOUND AND "holdfast".holdfast_guard_try_admit(token, mark.lock COLLATE "default", mark.domain) THEN
+				ignored := set_config('holdfast.fenced', own || ' "holdfast"' || token, true);
+				ignored := set_config('holdfast.admitted', mark.lock || ' ' ||
+					set_config('holdfast.deferred', set_config('holdfast.token', pg_current_xact_id()::text || ' ' || token, true), true), true);
+				RETURN own;
+			END IF;
+		END IF;
+	END IF;
+
+	fenced := string_to_array(current_setting('holdfast.fenced', true), ' '); -- rolled back with the checks
 	IF ticket <> own THEN
 		PERFORM "holdfast".holdfast_gate_astray();
 	ELSIF coalesce(cardinality(tokens), 0) = 0 THEN

@@ -126,22 +126,31 @@ BEGIN
 END
 $body$;
 
--- Arms in one transaction in the usual case: a higher exclusive token of the active domain, and nothing
--- to wait for. Otherwise it returns false. Its exclusive locks on the tags hold back a transaction that
--- begins meanwhile, until the intent is visible.
+-- Arms in one transaction in the usual case: an exclusive token that differs from the active mark only by a
+-- higher number, and nothing to wait for. Otherwise it returns false. Its exclusive locks on the tags hold back a
+-- transaction that begins meanwhile, until the intent is visible.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_try_arm(offered text, armed_by text) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
-	part record := "holdfast".holdfast_guard_parse(offered);
-	tag bigint := hashtextextended('"holdfast" ' || part.lock, 0);
+	-- The mark was parsed before it was stored, so only the number needs a check here.
+	digits text := split_part(offered, '@', 1);
+	rest text := substr(offered, length(digits) + 1); -- @DOMAIN.INCARNATION.x0.LOCK
+	its_domain text := substr(rest, 2, 32);
+	its_lock text := substr(rest, 55);
+	its_number bigint;
+	tag bigint;
 	superseded text;
 	ignored text;
 BEGIN
-	IF part.mode = 'x' AND part.slot = 0 AND NOT part.expired
+	IF strpos(its_lock, '%') > 0 THEN
+		its_lock := ("holdfast".holdfast_guard_parse(offered)).lock;
+	END IF;
+	IF digits ~ '^[1-9][0-9]*$' AND lpad(digits, 20, '0') COLLATE "C" <= '09223372036854775807' AND substr(rest, 51, 4) = '.x0.'
 		AND current_setting('transaction_isolation') = 'read committed' AND current_setting('transaction_read_only') = 'off' THEN
-		SELECT m.token INTO superseded FROM "holdfast".holdfast_gate AS g, "holdfast".holdfast_gate_mark AS m
-		WHERE g.lock = part.lock AND g.active = part.domain AND m.lock = part.lock AND m.domain = part.domain AND m.slot = 0 AND m.number < part.number
-		AND starts_with(m.token, m.number || '@' || m.domain) -- or the record is damaged
+		its_number := digits::bigint;
+		SELECT m.token, hashtextextended('"holdfast" ' || its_lock, 0) INTO superseded, tag FROM "holdfast".holdfast_gate AS g, "holdfast".holdfast_gate_mark AS m
+		WHERE g.lock = its_lock AND g.active = its_domain AND m.lock = its_lock AND m.domain = its_domain AND m.slot = 0 AND m.number < its_number
+		AND m.token = m.number::text || rest
 		FOR SHARE OF g SKIP LOCKED FOR NO KEY UPDATE OF m SKIP LOCKED;
 	END IF;
 	IF superseded IS NULL THEN
@@ -151,9 +160,13 @@ BEGIN
 		RETURN false;
 	END IF;
 	ignored := concat("holdfast".holdfast_guard_limit('lock_timeout', '3 s'), "holdfast".holdfast_guard_durable(), set_config('client_min_messages', 'warning', true));
-	PERFORM "holdfast".holdfast_guard_store_intent(offered, part.lock, part.domain, 0, part.number);
-	UPDATE "holdfast".holdfast_gate_mark AS m SET number = part.number, token = offered, raised_at = clock_timestamp(), raised_by = coalesce(armed_by, "holdfast".holdfast_guard_session())
-	WHERE m.lock = part.lock AND m.domain = part.domain AND m.slot = 0;
+	UPDATE "holdfast".holdfast_gate_intent AS i SET number = its_number, token = offered
+	WHERE i.lock = its_lock AND i.domain = its_domain AND i.slot = 0 AND i.number < its_number;
+	IF NOT FOUND THEN -- a template's commit leaves no intent
+		PERFORM "holdfast".holdfast_guard_store_intent(offered, its_lock, its_domain, 0, its_number);
+	END IF;
+	UPDATE "holdfast".holdfast_gate_mark AS m SET number = its_number, token = offered, raised_at = clock_timestamp(), raised_by = coalesce(armed_by, "holdfast".holdfast_guard_session())
+	WHERE m.lock = its_lock AND m.domain = its_domain AND m.slot = 0;
 	RETURN true;
 END
 $body$;

@@ -27,12 +27,42 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
 	own text := CASE WHEN current_setting('transaction_read_only')::boolean AND pg_current_xact_id_if_assigned() IS NULL THEN 'read-only'
 		ELSE concat_ws('/', pg_current_xact_id(), pg_backend_pid(), (date_part('epoch', now()) * 1e6)::bigint) END;
-	fenced text[] := string_to_array(current_setting('holdfast.fenced', true), ' '); -- rolled back with the checks
-	token text;
+	fenced text[];
+	token text := tokens[1];
+	rest text;
+	mark record;
 	checked boolean;
 	part record;
 	ignored text; -- an assignment is cheaper than PERFORM
 BEGIN
+	-- PL/pgSQL prepares each expression again in each transaction. So the two calls of a usual block have
+	-- short paths, which refuse nothing and leave the same state as the general one.
+	IF idle IS NULL AND cardinality(tokens) = 1 AND own <> 'read-only' THEN
+		IF ticket IS NOT NULL THEN
+			-- The last call: this transaction has checked exactly this token, and still writes under it.
+			IF ticket = own AND current_setting('holdfast.fenced', true) = own || ' "holdfast"' || token
+				AND current_setting('holdfast.token', true) = pg_current_xact_id()::text || ' ' || token THEN
+				ignored := set_config('client_min_messages', 'warning', true);
+				RETURN own;
+			END IF;
+		ELSIF coalesce(current_setting('holdfast.fenced', true), '') = '' AND current_setting('transaction_isolation') = 'read committed' THEN
+			-- The first call: a token that is the mark needs no parsing, and no template has to arm it.
+			rest := split_part(token, '@', 2); -- DOMAIN.INCARNATION.x0.LOCK
+			SELECT m.lock, m.domain, pg_advisory_xact_lock_shared(hashtextextended('"holdfast" ' || m.lock, 0)) INTO mark
+			FROM "holdfast".holdfast_gate_mark AS m
+			WHERE m.lock = substr(rest, 54) AND m.domain = left(rest, 32) AND m.slot = 0 AND m.token = tokens[1] AND substr(rest, 50, 4) = '.x0.';
+			-- This reads the intent in a later statement, and thus after the tag was taken. With the column's
+			-- collation, the server would compile the function a second time.
+			IF FOUND AND "holdfast".holdfast_guard_try_admit(token, mark.lock COLLATE "default", mark.domain) THEN
+				ignored := set_config('holdfast.fenced', own || ' "holdfast"' || token, true);
+				ignored := set_config('holdfast.admitted', mark.lock || ' ' ||
+					set_config('holdfast.deferred', set_config('holdfast.token', pg_current_xact_id()::text || ' ' || token, true), true), true);
+				RETURN own;
+			END IF;
+		END IF;
+	END IF;
+
+	fenced := string_to_array(current_setting('holdfast.fenced', true), ' '); -- rolled back with the checks
 	IF ticket <> own THEN
 		PERFORM "holdfast".holdfast_gate_astray();
 	ELSIF coalesce(cardinality(tokens), 0) = 0 THEN
