@@ -41,6 +41,7 @@ func main() {
 type settings struct {
 	workloads, systems        string
 	holdfast, etcd, zookeeper string
+	baseline                  string
 	rounds, sessions, keys    int
 	duration, attempt         time.Duration
 	outDir, profileDir        string
@@ -74,6 +75,7 @@ func parseFlags(args []string, stderr io.Writer) (s settings, err error) {
 	flags.StringVar(&s.profileDir, "profile", "", "write CPU profiles of the client and the Go servers to this `directory`, and save no results")
 	flags.BoolVar(&s.reportOnly, "report", false, "print and render the saved results without measuring")
 	flags.StringVar(&s.holdfast, "holdfast", "bin/holdfast", "Holdfast `binary`")
+	flags.StringVar(&s.baseline, "baseline", "", "another Holdfast `binary`, whose servers are measured as the system baseline")
 	flags.StringVar(&s.etcd, "etcd", "bin/etcd", "etcd `binary`")
 	flags.StringVar(&s.zookeeper, "zookeeper", systems.DebianZooKeeper, "ZooKeeper's Java class `path`")
 	flags.IntVar(&s.bytes, "bytes", 1e9, "output: size of the output")

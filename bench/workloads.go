@@ -124,6 +124,19 @@ func workloads(s settings) []workload {
 			systems: sameClient, fresh: true, measure: keyMemory},
 		setWorkload(holdfast),
 	}
-	return slices.Concat(standard, accessWorkloads(holdfast), relayWorkloads(s, holdfast), shardWorkloads(s, holdfast),
+	return slices.Concat(withBaseline(standard, s.baseline), accessWorkloads(holdfast), relayWorkloads(s, holdfast), shardWorkloads(s, holdfast),
 		overloadWorkloads(s, holdfast), []workload{outputWorkload(s, holdfast), alertsWorkload(s, holdfast)})
+}
+
+// withBaseline adds another binary's servers to each workload, with the client of its first system.
+func withBaseline(list []workload, binary string) []workload {
+	for i, w := range list {
+		baseline := w.systems[0].named("baseline")
+		if server, ok := baseline.server.(systems.Holdfast); ok && binary != "" {
+			server.Binary = binary
+			baseline.server = server
+			list[i].systems = append(slices.Clone(w.systems), baseline)
+		}
+	}
+	return list
 }
