@@ -167,12 +167,18 @@ class Acquisition(Generic[H]):
     def _check_nesting(self, request: Request, requester: Requester) -> None:
         """Raise `HeldByYou` if an endless wait would be for the caller's own hold."""
         session = self._state.current
+        if session is None:
+            return
         for want in self._wants:
-            holds = session and session.holds_by_name.get(want.name)
+            # In this order, a hold that is being adopted is in one list or in both.
+            new = self._state.loans.new_holds(want.name)
+            listed = session.holds_by_name.get(want.name, [])
             limit = want.fields.get("limit", 1)
-            if not session or not holds or len(holds) < limit or session.lease.loss():
+            if len(listed) + len(new) < limit:
                 continue
-            holds = [hold for hold in holds[:] if hold.is_in_use()]
+            holds = [hold for hold in dict.fromkeys(listed + new) if hold.is_in_use()]
+            if len(holds) < limit or session.lease.loss():
+                continue
             suspects = [hold for hold in holds if nesting.may_own(hold, requester)]
             if self._wait == math.inf and nesting.is_nested(want, holds, requester):
                 # It can join at once, but must not queue behind a writer.

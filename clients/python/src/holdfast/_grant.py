@@ -203,6 +203,10 @@ class Releasable(Held):
         # ended but never released.
         message = (self._session, holds, failed, True, signal)
         is_plain = len(holds) == 1 and not failed and holds[0].loss() is None
+        needs_worker = holds[0].want.has_outcome or holds[0].watchers
+        loan = state.loans.for_call(signal, is_plain and not needs_worker)
+        if loan and signal and can_wait() and loan.release(holds[0], signal):
+            return True
         if is_plain and (shortcut := state.shortcuts.take()):
             fields = f'"grant":"{holds[0].number}"'
             shortcut.send("Release", fields, state.release, *message, shortcut)

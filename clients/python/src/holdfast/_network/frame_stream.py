@@ -1,9 +1,12 @@
 """The connection that carries frames, and their encoding."""
 
 import json
+import socket
+import ssl
 from collections.abc import Callable
 
 from .._rpc.replies import Message, Retry, network_failure
+from .._runtime.native import is_from_system_call
 from .._runtime.time import now
 from .caller import Upgraded
 
@@ -14,8 +17,11 @@ FRAME_NAMES = {
     "EndSession": "end",
 }
 _MAX_LINE_BYTES = 8 << 20
+# A stalled caller may write after the connection was shut down, in a program that
+# does not ignore SIGPIPE.
+_SEND_FLAGS = int(getattr(socket, "MSG_NOSIGNAL", 0))
 
-_decode = json.JSONDecoder().raw_decode
+decode_frame = json.JSONDecoder().raw_decode
 
 
 def encode_frame(key: int, method: str, session: str, fields: str) -> str:
@@ -33,9 +39,9 @@ class FrameStream:
         on_frame: Callable[[Message], None],
         on_failure: Callable[[Retry], None],
     ) -> None:
-        self._connection, self.credentials, self._partial_line = upgraded
-        self.endpoint = self._connection.endpoint
-        self.socket = self._connection.socket
+        self.connection, self.credentials, self._partial_line = upgraded
+        self.endpoint = self.connection.endpoint
+        self.socket = self.connection.socket
         self.socket.setblocking(False)
         self.lines: list[str] = []  # to be sent
         self.heard_at = now()
@@ -48,17 +54,22 @@ class FrameStream:
     @property
     def allows_slots(self) -> bool:
         """Whether another thread may write now. TLS has state that it would share."""
-        return self._connection.context is None and not (self.lines or self._unsent)
+        return self.connection.context is None and not (self.lines or self._unsent)
+
+    @property
+    def is_between_frames(self) -> bool:
+        """Whether nothing is left to write, and no frame is partly read."""
+        return not (self.lines or self._unsent or self._partial_line)
 
     def abort(self) -> None:
         """Break the connection from any thread. The worker then sees it fail."""
-        self._connection.abort()
+        self.connection.abort()
 
     def flush(self) -> bool:
         """Write the lines. Return whether some have to wait."""
         try:
             if self.lines:
-                self._unsent += self._connection.encrypt("".join(self.lines).encode())
+                self._unsent += self.connection.encrypt("".join(self.lines).encode())
                 self.lines.clear()
             if self._unsent:
                 sent = self.socket.send(self._unsent)
@@ -72,15 +83,19 @@ class FrameStream:
     def read(self) -> None:
         """Handle the frames that have arrived."""
         try:
-            data = self._connection.receive()
+            data = self.connection.receive()
         except BlockingIOError:
             return
         except OSError as error:
             return self._fail(network_failure(self.endpoint.address, error))
+        self.handle(data)
+
+    def handle(self, data: bytes) -> None:
+        """Handle the next bytes from the server."""
         self.heard_at = now()
         *lines, self._partial_line = (self._partial_line + data).split(b"\n")
         try:
-            frames = [_decode(line.decode())[0] for line in lines if line]
+            frames = [decode_frame(line.decode())[0] for line in lines if line]
         except ValueError:
             frames = [None]
         for frame in frames:
@@ -115,8 +130,11 @@ class FrameSlot:
         """Send a frame in one piece, or else break the connection."""
         line = encode_frame(self.key, method, self._session, fields).encode()
         try:
-            sent = self.stream.socket.send(line)
-        except OSError:
+            line = self.stream.connection.encrypt(line)
+            sent = self.stream.socket.send(line, _SEND_FLAGS)
+        except OSError as error:
+            if not (is_from_system_call(error) or isinstance(error, ssl.SSLError)):
+                raise
             sent = 0
         if sent < len(line):
             self.spoil()

@@ -1,6 +1,7 @@
 """Carries a session's calls over one multiplexed connection."""
 
 import base64
+import functools
 import itertools
 import os
 from collections.abc import Callable
@@ -12,6 +13,7 @@ from .._runtime.time import Backoff, now
 from ..errors import Denied, HoldfastError
 from .caller import NetworkCaller, Upgraded, UpgradeRefused
 from .frame_stream import FRAME_NAMES, FrameSlot, FrameStream, encode_frame
+from .lent_stream import LentStream
 
 if TYPE_CHECKING:
     from .network import Network
@@ -87,7 +89,22 @@ class FrameChannel:
         stream = self._stream
         if stream is None or self._calls or not stream.allows_slots:
             return None
+        if stream in self._worker.lent_streams:
+            return None
         return FrameSlot(stream, next(self._ids), self._reference)
+
+    def lend(self) -> LentStream | None:
+        """Stop serving the connection and return it, if it is idle and healthy."""
+        stream, worker = self._stream, self._worker
+        if stream is None or stream in worker.lent_streams:
+            return None
+        if self._calls or not stream.is_between_frames:
+            return None
+        # Only a frame that the worker handles can end these states.
+        if not self._has_served or self._timeouts or self._probed_at is not None:
+            return None
+        reconnect = functools.partial(self._reconnect, 0, "")
+        return LentStream(worker, stream, self._ids, self._reference, reconnect)
 
     def forget(self, call: Call) -> None:
         """Stop resending a call."""
@@ -113,6 +130,8 @@ class FrameChannel:
         time = now()
         if stream.credentials is not self._network.rotation.accepted:
             self._reconnect(0, "")
+        elif stream in self._worker.lent_streams:
+            return  # a caller may be reading it, and the recall has its own limit
         elif self._is_overdue(time):
             stream.read()  # this process may have been paused
             if stream is self._stream and self._is_overdue(time):
@@ -277,7 +296,10 @@ class FrameChannel:
             self._dialer.close()
         if self._stream:
             self._stream.close()
-            self._worker.streams.remove(self._stream)
+            if self._stream in self._worker.lent_streams:
+                self._worker.lent_streams.remove(self._stream)
+            else:
+                self._worker.streams.remove(self._stream)
         self._stream, self._dialer, self._probed_at = None, None, None
         self._has_served = False
         self._due.clear()

@@ -12,7 +12,7 @@ from .._runtime.native import Socket
 from .._runtime.time import now
 
 _MAX_RESPONSE_BYTES = 8 << 20
-_READ_BYTES = 1 << 16
+READ_BYTES = 1 << 16
 
 Headers = list[tuple[str, str]]
 
@@ -123,18 +123,21 @@ class Connection:
 
     def receive(self) -> bytes:
         """Read the socket once. The result is empty if a TLS record is incomplete."""
-        data = self._receive_raw()
+        return self.decrypt(self._receive_raw())
+
+    def decrypt(self, data: bytes) -> bytes:
+        """Return what the peer has sent, given the next bytes from the socket."""
         if self._tls is None:
             return data
         self._tls_in.write(data)
         parts = []
         with contextlib.suppress(ssl.SSLWantReadError, ssl.SSLZeroReturnError):
-            while part := self._tls.read(_READ_BYTES):
+            while part := self._tls.read(READ_BYTES):
                 parts.append(part)
         return b"".join(parts)
 
     def _receive_raw(self) -> bytes:
-        if data := self.socket.recv(_READ_BYTES):
+        if data := self.socket.recv(READ_BYTES):
             return data
         raise ConnectionAbortedError("the server closed the connection")
 

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Callable
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from .._runtime.time import now
 from ..errors import HoldfastError, Unavailable
@@ -24,6 +24,37 @@ class Slot(Protocol):
 
     def spoil(self) -> None:
         """Make the channel send the call again, as it may not have been written."""
+
+
+class Exchange(Slot, Protocol):
+    """A slot whose caller also reads the response. Only `read` blocks."""
+
+    def read(self) -> Message | None:
+        """Wait briefly for a success. After None, the worker must finish the call."""
+
+    def recall(self) -> None:
+        """Get the connection back soon, whatever the caller does. For the worker."""
+
+    def give_back(self) -> None:
+        """Complete any recall now, as the caller has finished. For the worker."""
+
+
+class LentConnection(Protocol):
+    """An idle connection that the worker leaves to one caller at a time."""
+
+    def exchange(self) -> Exchange:
+        """Prepare a call, on any thread."""
+
+    def take_back(self) -> None:
+        """Return the connection to the worker, while no call is using it."""
+
+
+@runtime_checkable
+class Lender(Protocol):
+    """A channel that can lend its connection."""
+
+    def lend(self) -> LentConnection | None:
+        """Stop serving the connection and return it, if it is idle and healthy."""
 
 
 class Call:

@@ -145,6 +145,25 @@ def wait_for_sockets(
     return {descriptor for descriptor, _ in poll.poll(timeout * 1000)}
 
 
+def read_waiter(reader: Socket) -> Callable[[float], object]:
+    """Return a function that waits some milliseconds for input, and reports any."""
+    if _poll is None:
+        return lambda milliseconds: _select([reader], [], [], milliseconds / 1000)[0]
+    poll = _poll()
+    poll.register(reader, _POLLIN)
+    wait: Callable[[float], object] = poll.poll
+    return wait
+
+
+def is_from_system_call(error: OSError) -> bool:
+    """Report whether a system call of the function that caught an error raised it.
+
+    A signal handler can raise one at the same place, usually `TimeoutError`.
+    """
+    traceback = error.__traceback__
+    return error.errno is not None and not (traceback and traceback.tb_next)
+
+
 _POLLIN, _POLLOUT = 1, 4
 _select = original("select", "select")
 _poll = None if sys.platform == "win32" else original("select", "poll")

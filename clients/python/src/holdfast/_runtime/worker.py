@@ -45,7 +45,7 @@ class Owner(Protocol):
     def quiet_seconds(self) -> float:
         """Return for how long `tick` has nothing to do, unless a message arrives."""
 
-    def before_sleep(self) -> None:
+    def before_sleep(self, skips_ticks: bool) -> None:
         """Prepare for a time in which the worker changes nothing."""
 
     def after_sleep(self) -> None:
@@ -76,6 +76,7 @@ class Worker:
 
     def __init__(self, owner: Owner) -> None:
         self.streams: list[Stream] = []
+        self.lent_streams: list[Stream] = []  # whose input does not wake the worker
         self._owner = owner
         self._inbox: deque[tuple[Callable[..., object], tuple[Any, ...]]] = deque()
         self._timers: list[tuple[float, int, Timer]] = []
@@ -103,7 +104,7 @@ class Worker:
     def enqueue(self, function: Callable[..., object], *args: Any) -> None:
         """Leave a message for the next time that the worker wakes."""
         self._inbox.append((function, args))
-        if self._doorbell is None or self._idle:
+        if self._doorbell is None or self._idle or self.lent_streams:
             self.wake()
 
     def post(self, function: Callable[..., object], *args: Any) -> None:
@@ -208,14 +209,16 @@ class Worker:
                 self._purge_timers()
                 quiet = self._owner.quiet_seconds()
             blocked = [s.socket for s in self.streams[:] if self._call(s.flush)]
-            self._owner.before_sleep()  # first, as a woken caller may run at once
+            skips_ticks = quiet > TICK_SECONDS
+            # This comes first, as a woken caller may run at once.
+            self._owner.before_sleep(skips_ticks)
             if self._signals:
                 signals, self._signals = self._signals, []
                 self._call(set_all, signals)
                 del signals
             if not self._owner.is_busy() and not self._inbox:
                 break
-            self._idle = quiet > TICK_SECONDS
+            self._idle = skips_ticks
             wake_at = time + quiet if self._idle else next_tick
             if self._timers:
                 wake_at = min(wake_at, self._timers[0][0])
@@ -237,9 +240,11 @@ class Worker:
         sockets = [bell, *[stream.socket for stream in streams]]
         self._sleeping = True
         timeout = 0 if self._inbox else max(timeout, 0)
-        ready = native.wait_for_sockets(sockets, blocked, timeout)
-        self._sleeping = self._idle = False
-        self._owner.after_sleep()
+        try:
+            ready = native.wait_for_sockets(sockets, blocked, timeout)
+        finally:
+            self._sleeping = self._idle = False
+            self._call(self._owner.after_sleep)
         self._run_inbox()  # a response may be for a call that is in the inbox
         if bell.fileno() in ready:
             with contextlib.suppress(BlockingIOError):

@@ -134,7 +134,7 @@ class Hold:
         # Calls that go on until the hold is lost, so that `close` must not wait.
         self.loss_waiters: list[None] = []
         self._ends: list[Loss] = []
-        self._watchers: list[Callable[[], object]] = []
+        self.watchers: list[Callable[[], object]] = []
 
     def loss(self) -> Loss | None:
         """Return why the hold has ended, or None while it is held."""
@@ -171,18 +171,18 @@ class Hold:
 
     def watch(self, wake: Callable[[], object]) -> None:
         """Call `wake`, which must not block, when the hold ends or if it has."""
-        self._watchers.append(wake)
+        self.watchers.append(wake)
         if self.loss():
             wake()
 
     def unwatch(self, wake: Callable[[], object]) -> None:
         """Undo `watch`."""
         try:
-            self._watchers.remove(wake)
+            self.watchers.remove(wake)
         except ValueError:
             pass
 
     def wake_watchers(self) -> None:
         """Report the end. A watcher may be called more than once."""
-        for wake in self._watchers[:]:
+        for wake in self.watchers[:]:
             wake()

@@ -15,6 +15,7 @@ from .._runtime.time import now
 from .._runtime.worker import Worker
 from ..errors import Invalid, Unavailable
 from .lease import CLOSED, Hold
+from .loan import LoanOffer
 from .queues import LocalQueues
 from .request import Request
 from .session import Session
@@ -55,6 +56,7 @@ class ProcessState:
         self.identity = process_identity()
         self.worker = Worker(self)
         self.shortcuts = ShortcutOffer(self.worker)
+        self.loans = LoanOffer()
         self.closed = False
         self.current: Session | None = None
         self.requests: dict[Request, None] = {}
@@ -168,13 +170,17 @@ class ProcessState:
         else:
             signal.set()
 
-    def before_sleep(self) -> None:
-        """Offer a shortcut, unless a new request might have to queue or fail."""
-        if self.current and not (self.requests or self.closed):
+    def before_sleep(self, skips_ticks: bool) -> None:
+        """Offer a loan or a shortcut, unless a request might have to queue or fail."""
+        if self.current is None or self.requests or self.closed:
+            return
+        # The next tick is what finishes the call of a borrower that has stalled.
+        if skips_ticks or not self.loans.offer(self, self.current):
             self.shortcuts.offer(self.current)
 
     def after_sleep(self) -> None:
-        """Take the shortcut back."""
+        """Take the loan or the shortcut back."""
+        self.loans.retract()
         self.shortcuts.retract()
 
     def before_stop(self) -> None:

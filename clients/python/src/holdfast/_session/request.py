@@ -4,6 +4,7 @@ import math
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from .._rpc.replies import Message
 from .._rpc.transport import Result
 from .._runtime.callbacks import warn_once
 from .._runtime.scope import Scope
@@ -62,14 +63,53 @@ class Request:
         self._long_wait: Timer | None = None
 
     def submit(self) -> None:
-        """Hand the request to the worker. Only this runs on the caller's thread."""
-        state = self._state
-        if state.settings.max_waits is None and (shortcut := state.shortcuts.take()):
-            session, waits = shortcut.session, self._wants_to_wait()
-            fields = acquire_fields(session, shortcut.lane[1], self._want, waits)
-            shortcut.send("Acquire", fields, self._start, shortcut)
+        """Send the request or hand it to the worker, on the caller's thread."""
+        state, signal = self._state, self._signal
+        may_send = state.settings.max_waits is None
+        is_plain = may_send and len(self._wants) == 1 and not self._want.has_outcome
+        loan = state.loans.for_call(signal, is_plain)
+        if loan and signal and loan.acquire(self, signal):
+            return
+        if may_send and (shortcut := state.shortcuts.take()):
+            fields = self.first_fields(shortcut.session, shortcut.lane[1])
+            shortcut.send("Acquire", fields, self.start, shortcut)
         else:
-            state.worker.post_for(self._signal, self._start, None)
+            state.worker.post_for(signal, self.start, None)
+
+    def first_fields(self, session: Session, request_id: str) -> str:
+        """Return the fields of the first acquire, for a caller that sends it."""
+        return acquire_fields(session, request_id, self._want, self._wants_to_wait())
+
+    def new_hold(self, session: Session, grant: Message) -> Hold:
+        """Return the hold for a grant that the caller has read itself."""
+        return Hold(session.lease, self._want, grant, self._scope)
+
+    def succeed(self, session: Session, hold: Hold) -> None:
+        """End a request that never needed `start`. Any thread may repeat this."""
+        self.session = session
+        self.holds = [hold]
+
+    def start(self, shortcut: Shortcut | None) -> None:
+        """Begin the request. With a shortcut, the caller sends its first acquire."""
+        state, self._shortcut = self._state, shortcut
+        self._is_pending, self._started_at = True, now()
+        if self._wait and (limit := state.settings.max_waits):
+            self._over_limit = len(state.waiting) >= limit
+            if not self._over_limit:
+                state.waiting.add(self)
+        state.requests[self] = None
+        if state.closed:
+            if shortcut and not shortcut.session.has_ended:
+                # The service may grant what the caller has sent, so withdraw it.
+                self.session = shortcut.session
+                self.session.requests[self] = None
+                self.ask()
+            return self.fail(Invalid("the client is closed"))
+        if 0 < self._wait < math.inf:
+            self._timer = state.worker.call_later(self._wait, self._end_wait)
+        if self._wait and "onceFor" in self._want.fields:
+            self._long_wait = state.worker.call_later(long_wait.SECONDS, self._explain)
+        self._begin_lock()
 
     def ask(self) -> None:
         """Ask for the next lock, as soon as the session is open."""
@@ -123,22 +163,6 @@ class Request:
             del session.requests[self]
             self.session = None
             self.ask()
-
-    def _start(self, shortcut: Shortcut | None) -> None:
-        state, self._shortcut = self._state, shortcut
-        self._is_pending, self._started_at = True, now()
-        if self._wait and (limit := state.settings.max_waits):
-            self._over_limit = len(state.waiting) >= limit
-            if not self._over_limit:
-                state.waiting.add(self)
-        state.requests[self] = None
-        if state.closed:
-            return self.fail(Invalid("the client is closed"))
-        if 0 < self._wait < math.inf:
-            self._timer = state.worker.call_later(self._wait, self._end_wait)
-        if self._wait and "onceFor" in self._want.fields:
-            self._long_wait = state.worker.call_later(long_wait.SECONDS, self._explain)
-        self._begin_lock()
 
     def _explain(self) -> None:
         if session := self.session or self._state.current:

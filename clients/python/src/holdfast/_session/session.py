@@ -6,7 +6,16 @@ from typing import TYPE_CHECKING
 
 from .._config.settings import Settings
 from .._rpc.replies import Message, SessionLost
-from .._rpc.transport import Call, Channel, Result, Slot, Transport, members
+from .._rpc.transport import (
+    Call,
+    Channel,
+    Lender,
+    LentConnection,
+    Result,
+    Slot,
+    Transport,
+    members,
+)
 from .._runtime.callbacks import warn
 from .._runtime.scope import Scope, Stack
 from .._runtime.time import now
@@ -36,7 +45,7 @@ class Session:
         self.worker = worker
         self.lease = Lease(settings.ttl - settings.margin)
         self.lanes = Lanes()
-        self.spare_lanes: list[tuple[int, str]] = []  # taken for shortcuts
+        self.spare_lanes: list[tuple[int, str]] = []  # taken for shortcuts and loans
         self.waits = 0  # asks that the service may have queued
         self.without_lane: "OrderedDict[Ask, None]" = OrderedDict()
         self.requests: "dict[Request, None]" = {}  # in the order of their arrival
@@ -48,6 +57,7 @@ class Session:
         self.failure: HoldfastError | None = None  # why it could not be opened
         self._transport = transport
         self._channel: Channel | None = None
+        self._lender: Lender | None = None  # the channel, if it is one
         self._releases: dict[Hold, list[Callable[[], None]]] = {}
         self._cleanups = 0  # releases and withdrawals that are under way
         self._when_settled: list[Callable[[], None]] = []
@@ -101,9 +111,26 @@ class Session:
         if self.has_ended or self._channel is None or self.lanes.exhausted:
             return None
         if slot := self._channel.reserve():
-            lane = self.spare_lanes.pop() if self.spare_lanes else self.lanes.take()
-            return Shortcut(self, slot, lane)
+            return Shortcut(self, slot, self.take_spare_lane())
         return None
+
+    def lend_connection(self) -> LentConnection | None:
+        """Leave the connection to callers, if it is idle and a lane is free."""
+        if self.has_ended or self._lender is None or self.lanes.exhausted:
+            return None
+        return self._lender.lend()
+
+    def take_spare_lane(self) -> tuple[int, str]:
+        """Return a lane with an unused request ID."""
+        return self.spare_lanes.pop() if self.spare_lanes else self.lanes.take()
+
+    def adopt(self, acquired: Iterable[Hold], released: Iterable[Hold]) -> None:
+        """Record the calls that callers have completed on the lent connection."""
+        self._used_at = now()
+        for hold in released:
+            self._unlist(hold)
+        for hold in acquired:
+            self.holds_by_name.setdefault(hold.want.name, []).append(hold)
 
     def add_hold(self, want: Terms, grant: Message, scope: Scope | None) -> Hold:
         """Record a new grant."""
@@ -296,6 +323,8 @@ class Session:
         self.is_open = self._transport.in_session = True
         self.cluster_version = self._transport.cluster_version()
         self._channel = self._transport.channel(result, self._renewal.renew_now)
+        if isinstance(self._channel, Lender):
+            self._lender = self._channel
         for request in list(self.requests):
             request.ask()
 
@@ -404,5 +433,5 @@ class Session:
         if not self.has_ended:
             self.end(CLOSED)
         if channel := self._channel:
-            self._channel = None
+            self._channel = self._lender = None
             channel.close()
