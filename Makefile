@@ -125,6 +125,8 @@ required-deps:
 	@$(REQUIRE_MYSQL)
 	@internal/tools/require-venv
 	@internal/tools/require-oldest
+	@# Hundreds of test programs import the client, and many may not write its bytecode.
+	@'$(VENV)/python' -m compileall -q clients/python/src
 	$(NODE_CLIENT_DEPS)
 	internal/tools/web/install
 	internal/tools/web/install $(ETCD_CLIENTS)
@@ -144,7 +146,7 @@ export GORACE = atexit_sleep_ms=10
 test-all: ## run make test and make test-integration
 	@$(MAKE) --no-print-directory -j1 test test-integration
 
-# internal/tools/testrun has the phases. It calls deps, the three parts of check, and the targets below.
+# internal/tools/testrun has the phases. It calls deps, the parts of check, and the targets below.
 test-integration: test-runner ## run make check and all other tests, with real servers, a browser and the race detector
 	@bin/testrun $(TESTRUN_FLAGS) integration $(STAGES)
 	@echo "make test-integration: all passed"
@@ -199,13 +201,14 @@ compat lint-go check-sources test-simulator: export GOMEMLIMIT = 3GiB
 
 CLIENT_SCRIPTS := $(addprefix clients/,java/build java/bench/worker java/conformance/adapter java/ormtest/runner ormtest/node/build ormtest/node/install recipetest/install)
 
-.PHONY: lint-go check-sources
-check: compat check-sources lint-go ## check compatibility, formatting, lint, types, other platforms, imports, generated code and docs
+.PHONY: lint-go lint-java lint-python check-sources
+check: compat check-sources lint-java lint-python lint-go ## check compatibility, formatting, lint, types, other platforms, imports, generated code and docs
 
 lint-go:
 	$(GO) build -C internal/tools -o ../../bin/lint ./lint
 	@for m in $(filter-out $(CLIENTGO),$(MODULES)); do echo "== lint of $$m"; (cd $$m && '$(CURDIR)/bin/lint' -tags integration ./...) || exit 1; done
 	bin/lint -tags planted,integration ./cmd/internal/cli/simcmd ./sim/... ./cmd/holdfast
+	$(GO) mod verify
 
 check-sources:
 	@internal/tools/require 'make check' jq=jq gcc=gcc git=git protoc=protobuf-compiler node=nodejs npm=npm
@@ -226,18 +229,24 @@ check-sources:
 	cd internal/tools && $(INTEGRATION) -count 1 ./sourcecheck
 	@internal/tools/require 'make check (scripts)' shellcheck=shellcheck
 	shellcheck .ci/run internal/tools/api-docs deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/release/packagetest/{run,guest,arm64} internal/testkit/mariatest/mysqld internal/tools/require-* $(CLIENT_SCRIPTS)
-	cd clients/python && '$(VENV)/mypy' --strict --cache-dir /dev/null && '$(VENV)/flake8' && PYTHONPATH=src '$(VENV)/lint-imports' --no-cache
-	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null examples/python clients/conformance/adapters cmd/internal/commandtest/testdata clients/ormtest/python bench/clients internal/compat/clients
-	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null bench/fleet
+	internal/tools/generate --check
+
+lint-java:
+	@internal/tools/require 'make check (Java)' $(JAVA_NEEDS)
+	$(MAVEN) -Pcheck,bench test-compile
+
+# The runs of mypy that have the same settings share their analysis of the libraries.
+lint-python:
+	@internal/tools/require-venv
+	@rm -rf bin/mypy-cache
+	cd clients/python && '$(VENV)/mypy' --strict --cache-dir '$(CURDIR)/bin/mypy-cache' && '$(VENV)/flake8' && PYTHONPATH=src '$(VENV)/lint-imports' --no-cache
+	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir '$(CURDIR)/bin/mypy-cache' examples/python clients/conformance/adapters cmd/internal/commandtest/testdata clients/ormtest/python bench/clients internal/compat/clients
+	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir '$(CURDIR)/bin/mypy-cache' bench/fleet
 	'$(VENV)/flake8' --max-line-length 88 clients/conformance clients/ormtest/python clients/recipetest/dynamodb.py bench/clients bench/fleet examples/python internal/compat/clients
 	'$(VENV)/mypy' --strict --ignore-missing-imports --cache-dir /dev/null clients/recipetest/dynamodb.py
 	'$(VENV)/flake8' --max-line-length 88 cmd/internal/commandtest
 	'$(VENV)/mypy' --strict --cache-dir /dev/null $(ETCD_CLIENTS)/client.py
 	'$(VENV)/flake8' --max-line-length 88 $(ETCD_CLIENTS)/client.py
-	@internal/tools/require 'make check (Java)' $(JAVA_NEEDS)
-	$(MAVEN) -Pcheck,bench test-compile
-	internal/tools/generate --check
-	$(GO) mod verify
 
 .PHONY: api-docs
 api-docs: venv ## write the Python and TypeScript API references to bin/api

@@ -25,7 +25,7 @@ import (
 // returns a unique host name to publish under. The real cache is used because its
 // location is part of the build cache's keys; what the test adds to it is removed.
 func offline(t *testing.T) (host, proxy string) {
-	cache := sh(t, root, "go mod download; go -C adaptor/gocronlock mod download; go env GOMODCACHE")
+	cache := sh(t, root, "go mod download; GOWORK=off go -C adaptor/gocronlock mod download; go env GOMODCACHE")
 	host, proxy = strings.ToLower(rand.Text())+".test", t.TempDir()
 	t.Setenv("GOPROXY", "file://"+proxy+",file://"+cache+"/cache/download")
 	t.Setenv("GONOPROXY", "none")

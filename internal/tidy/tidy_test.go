@@ -204,7 +204,7 @@ func TestWords(t *testing.T) {
 			}
 			t.Fatal(err)
 		}
-		if bytes.IndexByte(text, 0) >= 0 || strings.HasSuffix(name, "go.sum") {
+		if bytes.IndexByte(text, 0) >= 0 || strings.HasSuffix(name, ".sum") {
 			continue
 		}
 		for _, re := range banned {

@@ -110,4 +110,3 @@ func declaredNames(node ast.Decl) (names []string) {
 	}
 	return names
 }
-

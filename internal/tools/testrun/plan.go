@@ -49,6 +49,8 @@ type plan struct {
 
 	compile, background  job
 	stallProof, realTime []job
+	// lastInBackground can use every processor, should the tests end first.
+	lastInBackground job
 }
 
 func (p *plan) add(importPath string, commands ...command) {
@@ -65,7 +67,7 @@ func (p *plan) phases(besideCompilers ...job) []phase {
 	return []phase{
 		{name: "phase 1: compilation", jobs: append(besideCompilers, p.compile), required: true},
 		{name: "phase 1: work that a stall cannot fail", jobs: p.stallProof},
-		{name: "phase 2: tests in real time", jobs: p.realTime, background: p.background},
+		{name: "phase 2: tests in real time", jobs: p.realTime, background: slices.Concat(p.background, p.lastInBackground)},
 	}
 }
 
@@ -138,7 +140,8 @@ func (p *plan) integration() ([]phase, error) {
 func (p *plan) addMakeTargets() {
 	if p.selected.has("check") {
 		p.stallProof = append(p.stallProof, job{makeTarget("check", "check-sources")}, job{makeTarget("check", "compat")})
-		p.background = job{makeTarget("check", "lint-go")}
+		p.background = job{makeTarget("check", "lint-java"), makeTarget("check", "lint-python")}
+		p.lastInBackground = job{makeTarget("check", "lint-go")}
 	}
 	if p.selected.has("core") {
 		p.stallProof = append(p.stallProof, job{makeTarget("core", "test-simulator")})
@@ -184,7 +187,7 @@ func (p *plan) usesRace(importPath string) bool {
 	case programs.has(importPath):
 		return p.raceAll
 	}
-	return !p.required || p.tiers.race.has(importPath)
+	return !p.required || p.tiers.race.has(importPath) && !p.tiers.noRace.has(importPath)
 }
 
 func (p *plan) addMainModule() error {

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -21,6 +23,10 @@ func TestEachPlanRunsItsTests(t *testing.T) {
 			plan{tiers: tiers{fast: all.fast, race: group{"."}, fullTests: all.fullTests}, required: true},
 			[]string{"-run=^TestPasses$|^TestSkips$|^TestFails$|^TestCrashes$"},
 		},
+		"required, as an exception to the race detector": {
+			plan{tiers: tiers{fast: all.fast, race: group{"."}, noRace: group{"."}, fullTests: all.fullTests}, required: true},
+			[]string{"-run=^TestCrashes$"},
+		},
 		"full":      {plan{tiers: all}, nil},
 		"one stage": {plan{tiers: all, selected: selection{"other"}}, nil},
 	} {
@@ -33,6 +39,25 @@ func TestEachPlanRunsItsTests(t *testing.T) {
 		got := slices.DeleteFunc(c.plan.realTime[0][0].args, func(arg string) bool { return !strings.HasPrefix(arg, "-run=") })
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestRequiredTierRunsEveryPartOfMakeCheck(t *testing.T) {
+	makefile, err := os.ReadFile(root + "/Makefile")
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := plan{required: true}
+	p.addMakeTargets()
+	var commands job
+	for _, phase := range p.phases() {
+		commands = slices.Concat(commands, slices.Concat(phase.jobs...), phase.background)
+	}
+	parts := regexp.MustCompile(`(?m)^check: (.+) ##`).FindSubmatch(makefile)[1]
+	for part := range strings.FieldsSeq(string(parts)) {
+		if !slices.ContainsFunc(commands, func(c command) bool { return c.name == "make "+part }) {
+			t.Errorf("the plan lacks make %s", part)
 		}
 	}
 }

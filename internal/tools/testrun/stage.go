@@ -32,10 +32,10 @@ var stages = []stage{
 	{"java", nil, 0}, // the required tier runs it as part of spring
 	{"spring", group{"clients/java"}, 300},
 	{"conformance", group{"clients/conformance"}, 180},
-	{"orms", group{"clients"}, 200},
+	{"orms", group{"clients"}, 130},
 	{"gates", group{"gate", "fence", "idempotency"}, 220},
 	{"engines", group{"engine", "driver", "adaptor", "internal/foreign"}, 150},
-	{"cli", group{"cmd"}, 250},
+	{"cli", group{"cmd"}, 380},
 	{"compat", group{"internal/compat"}, 170},
 	{"release", group{"internal/release", "deploy"}, 30},
 	{"other", nil, 90},

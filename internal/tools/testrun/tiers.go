@@ -13,7 +13,7 @@ var tiersText string
 
 // tiers is the content of tiers.txt, which explains each kind of entry.
 type tiers struct {
-	fast, race, full group
+	fast, race, noRace, full group
 	// These have names of tests, by import path.
 	fullTests, rows map[string][]string
 }
@@ -33,6 +33,8 @@ func parseTiers(text string) (tiers, error) {
 			t.fast = append(t.fast, words[1:]...)
 		case "race":
 			t.race = append(t.race, words[1:]...)
+		case "no-race":
+			t.noRace = append(t.noRace, words[1:]...)
 		case "full":
 			t.full = append(t.full, words[1:]...)
 		case "full-tests":

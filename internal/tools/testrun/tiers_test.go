@@ -43,7 +43,7 @@ func TestRequiredTests(t *testing.T) {
 
 func TestTiersNameExistingFolders(t *testing.T) {
 	all := readTiers(t)
-	folders := slices.Concat(all.fast, all.race, all.full)
+	folders := slices.Concat(all.fast, all.race, all.noRace, all.full)
 	for _, byPackage := range []map[string][]string{all.fullTests, all.rows} {
 		for path := range byPackage {
 			folders = append(folders, path[len(module):])
