@@ -41,14 +41,38 @@ func TestGettingStarted(t *testing.T) {
 			}
 		}
 	}
+	dir := t.TempDir()
+	stdout, stderr := runWithOwnServer(t, dir, blocks["sh"])
+	if stdout != blocks["text"] || !strings.Contains(stderr, "stale") {
+		t.Errorf("stdout:\n%s\nwant:\n%s\nstderr, which should report a stale token:\n%s", stdout, blocks["text"], stderr)
+	}
+	if shown, err := os.ReadFile(filepath.Join(dir, "lock.txt")); !strings.Contains(string(shown), "waiting") {
+		t.Errorf("lock get showed no waiter: %s, %v", shown, err)
+	}
+}
+
+func TestReadmeTakesALockWithoutADatabase(t *testing.T) {
+	t.Parallel()
+	_, section, _ := strings.Cut(readFile("../../README.md"), "\n## When to run the server\n")
+	// On a busy machine, the server can take longer to start than run waits for it.
+	script := strings.Replace(block(t, section, "sh"), "&\n", "&\nuntil holdfast lock list >/dev/null; do sleep 0.1; done\n", 1)
+	stdout, stderr := runWithOwnServer(t, t.TempDir(), script+"\nkill %1; wait")
+	if !strings.Contains(stdout, "I hold the lock\n") {
+		t.Errorf("the command did not run:\n%s%s", stdout, stderr)
+	}
+}
+
+// runWithOwnServer runs a script that starts and stops a server, on a free port. It returns
+// the script's standard output and standard error.
+func runWithOwnServer(t *testing.T, dir, script string) (string, string) {
 	bin := t.TempDir()
 	noError(t, os.Symlink(binary(t), filepath.Join(bin, "holdfast")))
 
 	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
 	defer cancel()
 	addr := port.For(t)
-	cmd := exec.CommandContext(ctx, "bash", "-ec", blocks["sh"])
-	cmd.Dir = t.TempDir()
+	cmd := exec.CommandContext(ctx, "bash", "-ec", script)
+	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "HOLDFAST_LISTEN="+addr, "HOLDFAST_SERVER="+addr)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
@@ -58,10 +82,5 @@ func TestGettingStarted(t *testing.T) {
 		_ = cmd.Cancel() // the script did not stop its server
 		t.Errorf("script failed: %v", err)
 	}
-	if stdout.String() != blocks["text"] || !strings.Contains(stderr.String(), "stale") {
-		t.Errorf("stdout:\n%s\nwant:\n%s\nstderr, which should report a stale token:\n%s", &stdout, blocks["text"], &stderr)
-	}
-	if shown, err := os.ReadFile(filepath.Join(cmd.Dir, "lock.txt")); !strings.Contains(string(shown), "waiting") {
-		t.Errorf("lock get showed no waiter: %s, %v", shown, err)
-	}
+	return stdout.String(), stderr.String()
 }

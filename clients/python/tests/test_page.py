@@ -59,12 +59,17 @@ def test_a_git_url_installs_and_runs_the_first_example(checkout):
     assert re.match(r"holding \d+@", run("env/bin/python", "-Ic", page.SCRIPT[0]))
 
 
-def test_a_clone_installs_and_runs_the_example_of_the_readme(checkout):
+def test_a_clone_installs_and_runs_the_example_of_the_readme(
+    checkout, database, monkeypatch
+):
+    monkeypatch.setenv("DATABASE_URL", page.plain_url(database))
     readme = (REPOSITORY / "README.md").read_text()
     install(checkout / re.search(r"pip install (\S+)", readme)[1])
     (example,) = re.findall(r"```python\n(.*?)```", readme, re.S)
     page.write("example.py", example)
     assert re.match(r"holding \d+@", run("env/bin/python", "example.py"))
+    with psycopg.connect(database) as connection:
+        assert connection.execute("TABLE holdfast.holdfast_lock_domain").fetchall()
 
 
 def test_the_gates_import_no_framework(monkeypatch):
