@@ -16,8 +16,8 @@ const (
 	requeuePause = 100 * time.Millisecond
 	// outcomePause spaces the requests for a running key on a server that cannot wait for its outcome.
 	outcomePause = 2 * time.Second
-	// tryTimeout is how long --no-wait waits for an answer, whatever the TTL.
-	tryTimeout = holdfast.DefaultTTL
+	// minTryTimeout is how long --no-wait waits for an answer, unless its TTL is longer.
+	minTryTimeout = holdfast.DefaultTTL
 )
 
 // An acquisition is one run's effort to get its lock. It gathers the facts for [decide], and
@@ -48,8 +48,8 @@ func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 	if a.wait > 0 {
 		a.deadline = a.host.now().Add(a.wait - a.spent)
 	} else if a.acquire.Try && a.schedule == nil {
-		// A scheduled job chooses with its TTL how long an outage it survives. The locker ends its try.
-		a.deadline = a.host.now().Add(tryTimeout)
+		// A job chooses with its TTL how long a stall it survives. The locker ends a scheduled job's try.
+		a.deadline = a.host.now().Add(max(minTryTimeout, a.options.TTL))
 	}
 	a.checkSchedule(ctx)
 	for {
