@@ -73,3 +73,33 @@ CREATE TABLE written (id int); UPDATE holdfast_gate_mark SET raised_at = raised_
 	must(g.db.Exec(fmt.Sprint("KILL ", id)))(t)
 	check(t, g.job(testbin.Holdfast(t), user).Run())
 }
+
+// The install dropped holdfast_arm with its grants, and so locked out a released holder.
+func TestInstallKeepsGrantsOnSingleMySQLProcedures(t *testing.T) {
+	g := newOlderMySQLGate(t)
+	user := "app" + g.name
+	var names string
+	must(g.db.Exec(fmt.Sprintf(`CREATE USER %[1]s; GRANT SELECT, INSERT, UPDATE, DELETE ON %[2]s.* TO %[1]s`, user, g.name)))(t)
+	check(t, g.db.QueryRow(`SELECT GROUP_CONCAT(routine_name) FROM information_schema.ROUTINES WHERE routine_schema = DATABASE()`).Scan(&names))
+	for procedure := range strings.SplitSeq(names, ",") {
+		must(g.db.Exec(fmt.Sprintf("GRANT EXECUTE ON PROCEDURE %s TO %s WITH GRANT OPTION", procedure, user)))(t)
+	}
+	check(t, g.job(withEngineRuns.binary(t), user).Run())
+	run(t, nil, testbin.Holdfast(t), "gate", "sql", "install", "--dsn", g.server.URL(g.name))
+	check(t, g.job(withEngineRuns.binary(t), user).Run())
+	check(t, g.job(testbin.Holdfast(t), user).Run())
+}
+
+// An ordinary owner cannot read grants, but the marks show that another user arms the gate.
+func TestOwnersRunSparesAMySQLGateThatOthersUse(t *testing.T) {
+	g := newOlderMySQLGate(t)
+	owner := "owner" + g.name
+	must(g.db.Exec(fmt.Sprintf(`CREATE USER %[1]s; GRANT ALL ON %[2]s.* TO %[1]s; DROP PROCEDURE holdfast_arm`, owner, g.name)))(t)
+	check(t, g.job(withEngineRuns.binary(t), owner).Run())
+	check(t, g.job(withEngineRuns.binary(t), "root").Run())
+	job := g.job(testbin.Holdfast(t), owner)
+	check(t, job.Run())
+	if !strings.Contains(job.Output(), "its owner should run") {
+		t.Errorf("the run has upgraded the gate: %s", job.Output())
+	}
+}

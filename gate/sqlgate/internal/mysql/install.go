@@ -111,8 +111,18 @@ func replace(ctx context.Context, conn *sql.Conn, name, create string) error {
 	// A cancellation must not leave the procedure dropped.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), replaceTime)
 	defer cancel()
+	grants, err := grantsOn(ctx, conn, name)
+	if err != nil {
+		return err
+	}
 	for _, statement := range []string{"SET lock_wait_timeout = 1", dropOnMySQL(name), "SET lock_wait_timeout = 10", create} {
 		if err := core.Exec(ctx, conn, statement); err != nil {
+			return err
+		}
+	}
+	for _, grant := range grants {
+		// An installer needs no right to grant, so the server's refusal does not fail the install.
+		if err := core.Exec(ctx, conn, grant); err != nil && errorNumber(err) == 0 {
 			return err
 		}
 	}
