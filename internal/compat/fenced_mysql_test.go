@@ -4,7 +4,9 @@ package compat
 
 import (
 	"fmt"
+	"os"
 	"path"
+	"path/filepath"
 	"regexp"
 	"testing"
 
@@ -78,6 +80,8 @@ func TestReleasedCommandOnTheUpgradedMySQLGate(t *testing.T) {
 			db, database := openDB(t, "mysql", dsn+"?multiStatements=true"), path.Base(dsn)
 			must(db.Exec(fmt.Sprintf("CREATE TABLE written (id int); CREATE USER app%[1]s; GRANT SELECT, INSERT, UPDATE, DELETE, EXECUTE ON %[1]s.* TO app%[1]s", database)))(t)
 			const write = "INSERT INTO written VALUES (1)"
+			script := filepath.Join(t.TempDir(), "migration.sql")
+			check(t, os.WriteFile(script, run(t, nil, released, "gate", "sql", "install", "--print", "--dsn", server.URL(database)), 0o600))
 			for i, step := range []struct{ binary, user, statement, output string }{
 				{released, "root", write, "installed"},
 				{current, "app" + database, write, "its owner should run"},
@@ -87,6 +91,8 @@ func TestReleasedCommandOnTheUpgradedMySQLGate(t *testing.T) {
 				{current, "app" + database, write, "^$"},
 				{released, "root", "DROP TABLE holdfast_gate, holdfast_gate_mark, holdfast_gate_connection, holdfast_suspect", "installed"},
 				{released, "root", write, "^$"},
+				{current, "root", write, "upgraded the gate"},
+				{current, "root", "source " + script, "^$"}, // the gate refused a migration with the release's script
 				{current, "root", write, "upgraded the gate"},
 			} {
 				job := &proc.Program{

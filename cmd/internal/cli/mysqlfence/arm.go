@@ -6,7 +6,6 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"holdfast/cmd/internal/cli/gateopen"
@@ -38,9 +37,9 @@ type gate struct {
 	database string
 }
 
-// mustWait returns the error for an obstacle that goes away by itself. It ends as the gate's own do.
+// mustWait returns the error for an obstacle that goes away by itself.
 func mustWait(token fence.Token, obstacle string) error {
-	return &fence.UndrainedError{Gate: "mysql", Offered: token, By: obstacle, Err: errors.New("the gate is not ready: try again")}
+	return &fence.UndrainedError{Gate: "mysql", Offered: token, By: obstacle, Err: mysqlsetup.Passing.Wrap(errors.New("the gate is not ready: try again"))}
 }
 
 // Arm arms the gate, after it has installed it if necessary. Repeat it after [fence.ErrUndrained].
@@ -71,10 +70,10 @@ func (d *Database) advise(err error) error {
 	blocked, ok := errors.AsType[*fence.UndrainedError](err)
 	switch {
 	case !ok:
-	case strings.HasSuffix(blocked.By, "logging in"): // all obstacles have one code, on which released clients rely
+	case mysqlsetup.ObstacleOf(err) == mysqlsetup.Hidden:
 		// MySQL never ends a TLS handshake that has stalled, so this one may not go away by itself.
 		blocked.By += " (ending it needs CONNECTION_ADMIN, or the end of the earlier holdfast run)"
-		blocked.Err = nil
+		blocked.Err = mysqlsetup.Denied.Wrap(errors.New("the server has refused to end it"))
 	case d.restoredBefore == blocked.Offered:
 		blocked.By += " (a run that restored the gate has no records)"
 	}
@@ -179,7 +178,7 @@ func mayLoseGrants(ctx context.Context, db *sql.DB) bool {
 		return false // without the procedure, there is no grant to lose
 	}
 	if err := db.QueryRowContext(ctx, armGrantsSQL).Scan(&hasGrants); err != nil {
-		return !isOwn // whoever has installed the gate knows its grants
+		return !isOwn // nothing shows that another user has one
 	}
 	return hasGrants
 }

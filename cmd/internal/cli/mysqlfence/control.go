@@ -15,9 +15,9 @@ import (
 )
 
 // A recorder keeps a relay's records in the gate, over a control connection. While the gate's
-// tables are locked or replaced, connections get no record. The next holder then waits until
-// the records are complete again. If the control connection ends first, it waits for the
-// statements that were running then.
+// tables are locked or replaced, connections get no record. The next holder then completes the
+// records from the [idList], or waits until they are complete. If the control connection ends
+// first, it waits for the statements that were running then.
 //
 // Methods that take a context are called under mu, through do or ifConnected.
 type recorder struct {
@@ -34,6 +34,7 @@ type recorder struct {
 	closed   []uint32        // those that ended while the tables were locked, at most maxClosed
 	obstacle error           // why the records are incomplete
 	lockedAt time.Time       // when catchUp last found the tables locked
+	list     idList
 }
 
 func (r *recorder) exec(ctx context.Context, statement string) error {
@@ -124,12 +125,16 @@ func (r *recorder) join(ctx context.Context, socket *greetedConn) error {
 		r.started, r.open, r.closed = started, map[uint32]bool{}, nil
 	}
 	r.obstacle = r.recordAll(ctx)
-	return r.obstacle
+	if r.obstacle != nil {
+		return r.obstacle
+	}
+	return r.exec(ctx, relayKeySQL)
 }
 
 func (r *recorder) disconnect() {
 	if r.control != nil {
 		r.control.Close()
 		r.control = nil
+		r.list = idList{}
 	}
 }

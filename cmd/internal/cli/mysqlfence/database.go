@@ -53,8 +53,11 @@ func (d *Database) Open(ctx context.Context) error {
 	return err
 }
 
-// Close closes the control connection.
-func (d *Database) Close() { d.recorder.disconnect() }
+// Close deletes the relay's records if its connections have ended, and closes the control connection.
+func (d *Database) Close() {
+	_ = d.recorder.ifConnected(d.recorder.signOff) // or the next holder deletes them
+	d.recorder.disconnect()
+}
 
 // hostVariable stands for the environment variables of the mysql client.
 const hostVariable = "MYSQL_HOST"

@@ -23,6 +23,7 @@ const (
 	// addEvidenceSQL makes the next arming of a lock wait for the statements that are running then.
 	addEvidenceSQL    = `INSERT IGNORE INTO %s.holdfast_suspect (lock_name, conn) VALUES (x'%x', CONNECTION_ID())`
 	removeEvidenceSQL = `DELETE FROM %s.holdfast_suspect WHERE lock_name = x'%x'`
+	signOffSQL        = `CALL %s.holdfast_sign_off(x'%x', x'%x', x'%x', '%s')`
 
 	// maxClosed limits the records that wait to be deleted. The next holder deletes any others.
 	maxClosed = 1000
@@ -30,6 +31,10 @@ const (
 	probePause = 100 * time.Millisecond
 	// endWait limits the wait for a killed connection to end.
 	endWait = 2 * time.Second
+	// signOffWait limits the delay of an exit by a silent server.
+	signOffWait = 3 * time.Second
+	// sendTime is enough to send a statement whose result is not needed.
+	sendTime = 500 * time.Millisecond
 )
 
 // admit records a connection, or decides whether to serve it without a record.
@@ -41,14 +46,7 @@ func (r *recorder) admit(ctx context.Context, id uint32, lease supervise.Lease) 
 		return r.obstacle
 	}
 	if r.obstacle != nil {
-		// The next holder must see that a record is missing before the program can send anything.
-		if err := r.exec(ctx, "DO RELEASE_LOCK(@holdfast_complete)"); err != nil {
-			return err
-		}
-	}
-	if isLocked(r.obstacle) {
-		// Other errors do not count: an older gate lacks the procedure, and a restore can block it.
-		if err := r.call(ctx, "holdfast_admit_unrecorded", id); isStale(err) {
+		if err := r.admitUnrecorded(ctx, id); err != nil {
 			return err
 		}
 	}
@@ -68,6 +66,9 @@ func (r *recorder) recordAll(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := r.unpublish(ctx); err != nil {
+		return err
+	}
 	for len(r.closed) > 0 {
 		if err := r.call(ctx, "holdfast_dismiss", r.closed[0]); err != nil {
 			return err
@@ -86,6 +87,10 @@ func (r *recorder) catchUp(ctx context.Context) error {
 	if err := r.exec(ctx, fmt.Sprintf(probeLockSQL, r.gate)); isLocked(err) {
 		r.lockedAt = time.Now()
 		return nil
+	}
+	// The records look incomplete during recordAll, which the next backup can interrupt.
+	if err := r.publish(ctx, r.socket.id); err != nil {
+		return err
 	}
 	r.obstacle = r.recordAll(ctx)
 	if !isStale(r.obstacle) {
@@ -174,13 +179,40 @@ func (r *recorder) end(started string, id uint32) {
 	}
 }
 
-// signOff deletes the relay's own record, which would tell the next holder that others may be missing.
+// signOff deletes the relay's last records, which would tell the next holder that others may be missing.
 func (r *recorder) signOff(ctx context.Context) error {
 	if len(r.open) > 0 {
 		return errNotEnded
 	}
-	if err := r.call(ctx, "holdfast_dismiss", r.socket.id); err != nil {
+	ctx, cancel := context.WithTimeout(ctx, signOffWait)
+	defer cancel()
+	if isLocked(r.obstacle) || len(r.closed) > 0 {
+		return r.signOffLater(ctx)
+	}
+	err := r.call(ctx, "holdfast_dismiss", r.socket.id)
+	if isLocked(err) {
+		return r.signOffLater(ctx)
+	}
+	if err != nil {
 		return err
 	}
 	return r.exec(ctx, fmt.Sprintf(removeEvidenceSQL, r.gate, r.token.Lock))
+}
+
+// signOffLater leaves the deletion to the server, so that the exit does not wait for a backup.
+func (r *recorder) signOffLater(ctx context.Context) error {
+	ids := fmt.Sprint(r.socket.id)
+	for _, id := range r.closed {
+		ids += fmt.Sprint(",", id)
+	}
+	// The next holder would kill the control connection.
+	conn, _, err := connect(ctx, r.config)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(ctx, sendTime)
+	defer cancel()
+	_, err = conn.ExecContext(ctx, fmt.Sprintf(signOffSQL, r.gate, r.token.Lock, r.token.String(), r.started, ids))
+	return err
 }

@@ -91,7 +91,6 @@ func (r *run) leave(ctx context.Context) error {
 			r.Report(fmt.Sprintf("connection %d outlived the command, and is left to the next holder: %v", id, err))
 		}
 	}
-	_ = rec.signOff(ctx) // or the next holder deletes the record
 	return nil
 }
 

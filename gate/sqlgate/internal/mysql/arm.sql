@@ -20,6 +20,7 @@ END//
 -- Raises the mark, in one commit if no older token is in use. Otherwise it announces the token, so that
 -- older ones cannot be used again, waits one second, and then kills their connections. It gives up after
 -- about three seconds. The message ends with "try again" if the obstacle will go away by itself.
+-- Released clients rely on that ending, and on one error code for all obstacles.
 CREATE PROCEDURE holdfast_arm(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
 COMMENT 'holdfast revision 5'
 arming: BEGIN
@@ -72,6 +73,11 @@ arming: BEGIN
         -- A relay admits nothing after that announcement. If its records are complete now, its end is no evidence of missing ones.
         IF IS_USED_LOCK({{key relay}}) THEN
           CALL holdfast_identify();
+          BEGIN
+            DECLARE EXIT HANDLER FOR 1305, 1370 BEGIN END;  -- grants on single procedures may lack this one
+            CALL holdfast_adopt(guarded);
+            COMMIT AND CHAIN;
+          END;
           CALL holdfast_find_relay(guarded, d, n, relay);
           SET @holdfast_complete_for = IF(relay IS NULL AND IS_USED_LOCK({{key relay}}), offered, NULL);
         END IF;
@@ -90,6 +96,8 @@ arming: BEGIN
         IF joined = CONNECTION_ID() THEN
           SIGNAL SQLSTATE 'ZHF30' SET MESSAGE_TEXT = 'ZHF30: this connection has joined an older token of the lock: leave it before arming';
         ELSEIF joined IS NULL AND (IS_USED_LOCK({{key relay}}) OR EXISTS (SELECT 1 FROM holdfast_gate_connection WHERE lock_name = guarded)) THEN
+          -- holdfast_sign_off is about to delete records that would look like those of a dead relay.
+          IF IS_USED_LOCK(CONCAT(token_key, '/leaving')) THEN LEAVE attempt; END IF;
           CALL holdfast_identify();
           SELECT MIN(conn) INTO dead_relay FROM holdfast_gate_connection
             WHERE lock_name = guarded AND started = @holdfast_started AND relayed IS NOT NULL AND NOT @holdfast_complete_for <=> offered;

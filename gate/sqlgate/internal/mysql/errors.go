@@ -6,6 +6,7 @@ import (
 
 	"holdfast/gate/sqlgate/internal/core"
 	"holdfast/gate/sqlgate/internal/mariadb"
+	"holdfast/internal/mysqlsetup"
 )
 
 // The SQLSTATEs of the procedures that are not refusals of a token.
@@ -53,6 +54,35 @@ func isOutdated(err error, procedure string) bool {
 		return strings.Contains(err.Error(), procedure)
 	}
 	return SQLState(err) == stateOutdated
+}
+
+// parseObstacle classifies and describes the reason why holdfast_arm has given up. It must read the message,
+// because released clients and installed gates use one SQLSTATE and one number for all obstacles.
+func parseObstacle(err error) (obstacle mysqlsetup.Obstacle, by string) {
+	const unknown = "an older transaction"
+	if SQLState(err) != stateUndrained {
+		return mysqlsetup.Unknown, unknown
+	}
+	message, isTemporary := strings.CutSuffix(err.Error(), ": try again")
+	_, blocker, hasBlocker := strings.Cut(message, "has not ended: connection ")
+	id, state, _ := strings.Cut(blocker, " ")
+	by = "connection " + id + ", which " + state
+	switch {
+	case isTemporary && !hasBlocker:
+		return mysqlsetup.Passing, "a backup or another session that has locked the gate's tables"
+	case !hasBlocker || id == "unknown":
+		return mysqlsetup.Unknown, unknown
+	case strings.HasPrefix(state, "(ending it needs"):
+		return mysqlsetup.Denied, unknown + " on connection " + blocker
+	case !isTemporary:
+		return mysqlsetup.Unknown, unknown + " on connection " + blocker
+	case strings.HasPrefix(state, "may be left"):
+		return mysqlsetup.Suspect, by
+	case strings.HasSuffix(state, "logging in"):
+		return mysqlsetup.Hidden, by
+	default:
+		return mysqlsetup.Passing, by
+	}
 }
 
 // advise wraps ErrCannotFence and a remedy around an error of the gate's own statements

@@ -21,10 +21,11 @@ import (
 // procedureTime is added to the deadline of a call that limits its own waits in the server.
 const procedureTime = 5 * time.Second
 
-// temporary ends the message of holdfast_arm about an obstacle that will go away by itself.
-const temporary = ": try again"
-
 const restoreWait = "SET lock_wait_timeout = @holdfast_wait"
+
+// keepEvidence makes the next arming wait for a dead relay's statements, although a move deletes its records.
+const keepEvidence = `INSERT IGNORE INTO %[1]sholdfast_suspect (lock_name, conn)
+SELECT lock_name, CONNECTION_ID() FROM %[1]sholdfast_gate_connection WHERE lock_name = x'%[2]x' AND relayed IS NOT NULL LIMIT 1`
 
 // A Gate implements sqlgate.MySQL.
 type Gate struct {
@@ -140,7 +141,7 @@ func (g *Gate) arm(ctx context.Context, t fence.Token, use fence.Use) error {
 	for first := true; ; first = false {
 		err := g.armWithinBound(ctx, t, use)
 		blocked, ok := errors.AsType[*fence.UndrainedError](err)
-		if !ok || !g.waitsPastBound || !strings.HasSuffix(fmt.Sprint(blocked.Err), temporary) || ctx.Err() != nil {
+		if !ok || !g.waitsPastBound || !mysqlsetup.ObstacleOf(err).IsTemporary() || ctx.Err() != nil {
 			return err
 		}
 		if first {
@@ -181,16 +182,8 @@ func (g *Gate) armWithinBound(ctx context.Context, t fence.Token, use fence.Use)
 }
 
 func (g *Gate) undrained(t fence.Token, err error) error {
-	by := "an older transaction"
-	if _, blocker, found := strings.Cut(err.Error(), "has not ended: connection "); found && blocker != "unknown" {
-		by += " on connection " + blocker
-		if id, obstacle, _ := strings.Cut(blocker, " "); strings.HasSuffix(obstacle, temporary) {
-			by = "connection " + id + ", which " + strings.TrimSuffix(obstacle, temporary)
-		}
-	} else if strings.HasSuffix(err.Error(), temporary) {
-		by = "a backup or another session that has locked the gate's tables"
-	}
-	return &fence.UndrainedError{Gate: g.Guard.Gate, Offered: t, By: by, Err: err}
+	obstacle, by := parseObstacle(err)
+	return &fence.UndrainedError{Gate: g.Guard.Gate, Offered: t, By: by, Err: obstacle.Wrap(err)}
 }
 
 // judge returns the refusal of t by the committed record, with the tokens that do not fit
@@ -251,6 +244,8 @@ func (g *Gate) move(ctx context.Context, conn *sql.Conn, m fence.Move) error {
 		if err := fence.JudgeMove(s, m); err != nil {
 			return err
 		}
+		// An older gate lacks the table. If the connection has failed, the next call reports that.
+		_ = core.Exec(ctx, conn, fmt.Sprintf(keepEvidence, g.at, g.Guard.Lock))
 		err = core.Exec(ctx, conn, fmt.Sprintf(`CALL %sholdfast_move(x'%x', '%s', %s, '%s', %d, x'%x')`,
 			g.at, g.Guard.Lock, m.From, mariadb.SumOfMarks(s), m.To, m.Token.Number, m.Token.String()))
 		switch {

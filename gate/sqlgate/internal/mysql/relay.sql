@@ -47,3 +47,20 @@ BEGIN
   DO RELEASE_LOCK({{key joined id}}), RELEASE_LOCK(CONCAT(token_key, '/', id));
   DELETE FROM holdfast_gate_connection WHERE lock_name = guarded AND started = @holdfast_started AND conn = id;
 END//
+
+-- Deletes the records of a relay that has ended during a backup. ids lists its connections, which are gone, with commas.
+-- The caller disconnects without waiting for the result, and the server finishes the call after the backup.
+CREATE PROCEDURE holdfast_sign_off(guarded varbinary(512), offered blob, its_start varbinary(32), ids blob) SQL SECURITY INVOKER
+BEGIN
+  DECLARE token_key varchar(64) CHARACTER SET ascii DEFAULT {{key offered}};
+  DECLARE deadline datetime DEFAULT UTC_TIMESTAMP() + INTERVAL 1 DAY;
+  DO GET_LOCK(CONCAT(token_key, '/leaving'), 0);  -- see holdfast_arm
+  SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED;
+  SET lock_wait_timeout = 1, innodb_lock_wait_timeout = 1;
+  attempts: WHILE UTC_TIMESTAMP() < deadline DO BEGIN
+    DECLARE EXIT HANDLER FOR 1205, 1213 BEGIN END;
+    DELETE FROM holdfast_gate_connection WHERE lock_name = guarded AND started = its_start AND FIND_IN_SET(conn, ids);
+    COMMIT;
+    LEAVE attempts;
+  END; END WHILE;
+END//

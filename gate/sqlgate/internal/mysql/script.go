@@ -47,7 +47,7 @@ func InstallScript() Script {
 		withSettings(Script{createInspect, "CALL holdfast_inspect(5)"}, read("check")),
 		Script{"CALL holdfast_check(TRUE)"},
 		withSettings(inspect, read("evidence"), mariadb.Tables(),
-			read("tables", "judge", "carry", "guard", "kill", "evict", "move", "suspect", "arm", "join", "relay", "block")),
+			read("tables", "judge", "carry", "guard", "kill", "evict", "move", "suspect", "adopt", "arm", "join", "relay", "block")),
 	)
 }
 

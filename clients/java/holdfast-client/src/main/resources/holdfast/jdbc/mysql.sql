@@ -24,10 +24,20 @@ SET sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', lock_wait_timeout = 1
 CREATE PROCEDURE IF NOT EXISTS holdfast_inspect(revision int) SQL SECURITY INVOKER
 COMMENT 'holdfast revision 5'
 BEGIN
+  DECLARE is_relayed bool DEFAULT FALSE;
   IF EXISTS (SELECT 1 FROM information_schema.ROUTINES WHERE routine_schema = DATABASE()
       AND IF(LOCATE('holdfast revision ', routine_comment) = 1, SUBSTRING(routine_comment, 19), '0') > revision)
     AND (SELECT COUNT(*) FROM information_schema.TABLES WHERE table_schema = DATABASE() AND LOCATE('holdfast_gate', table_name) = 1) >= 7 THEN
-    SIGNAL SQLSTATE 'ZHF33' SET MESSAGE_TEXT = 'ZHF33: a newer release has installed the gate: skip this script';
+    -- holdfast run installs the gate before its command, which may be a migration with an older script. The relay
+    -- works with revision 4, and the next run upgrades the gate again.
+    BEGIN
+      DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN END;  -- an installer needs no right to do this
+      CALL holdfast_identify();
+      SELECT COUNT(relayed) > 0 INTO is_relayed FROM holdfast_gate_connection WHERE started = @holdfast_started AND conn = CONNECTION_ID();
+    END;
+    IF revision < 4 OR NOT is_relayed THEN
+      SIGNAL SQLSTATE 'ZHF33' SET MESSAGE_TEXT = 'ZHF33: a newer release has installed the gate: skip this script';
+    END IF;
   END IF;
   IF EXISTS (SELECT 1 FROM information_schema.TABLES WHERE table_schema = DATABASE() AND LOCATE('holdfast_gate', table_name) = 1 AND engine <> 'InnoDB') THEN
     SIGNAL SQLSTATE 'ZHF30' SET MESSAGE_TEXT = 'ZHF30: a table of the gate cannot lock rows: convert all holdfast_gate tables to InnoDB';
@@ -109,10 +119,20 @@ SET sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', lock_wait_timeout = 1
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_inspect(revision int) SQL SECURITY INVOKER
 COMMENT 'holdfast revision 5'
 BEGIN
+  DECLARE is_relayed bool DEFAULT FALSE;
   IF EXISTS (SELECT 1 FROM information_schema.ROUTINES WHERE routine_schema = DATABASE()
       AND IF(LOCATE('holdfast revision ', routine_comment) = 1, SUBSTRING(routine_comment, 19), '0') > revision)
     AND (SELECT COUNT(*) FROM information_schema.TABLES WHERE table_schema = DATABASE() AND LOCATE('holdfast_gate', table_name) = 1) >= 7 THEN
-    SIGNAL SQLSTATE 'ZHF33' SET MESSAGE_TEXT = 'ZHF33: a newer release has installed the gate: skip this script';
+    -- holdfast run installs the gate before its command, which may be a migration with an older script. The relay
+    -- works with revision 4, and the next run upgrades the gate again.
+    BEGIN
+      DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN END;  -- an installer needs no right to do this
+      CALL holdfast_identify();
+      SELECT COUNT(relayed) > 0 INTO is_relayed FROM holdfast_gate_connection WHERE started = @holdfast_started AND conn = CONNECTION_ID();
+    END;
+    IF revision < 4 OR NOT is_relayed THEN
+      SIGNAL SQLSTATE 'ZHF33' SET MESSAGE_TEXT = 'ZHF33: a newer release has installed the gate: skip this script';
+    END IF;
   END IF;
   IF EXISTS (SELECT 1 FROM information_schema.TABLES WHERE table_schema = DATABASE() AND LOCATE('holdfast_gate', table_name) = 1 AND engine <> 'InnoDB') THEN
     SIGNAL SQLSTATE 'ZHF30' SET MESSAGE_TEXT = 'ZHF30: a table of the gate cannot lock rows: convert all holdfast_gate tables to InnoDB';
@@ -590,6 +610,46 @@ finding: BEGIN
     AND NOT EXISTS (SELECT 1 FROM holdfast_gate_mark m WHERE m.lock_name = guarded AND m.raised_at > s.noted_at);
 END//
 
+-- Records the connections that a relay has served during a backup, because it may be paused now. Call it after
+-- announcing a newer token, so that the relay serves no further ones, and then commit.
+--
+-- The relay holds a named lock for each connection, but the server cannot list named locks. So the relay also holds
+-- one for each prefix of 0, 8, 16 and 24 bits of their IDs, and this procedure searches that tree.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_adopt(guarded varbinary(512)) SQL SECURITY INVOKER
+BEGIN
+  DECLARE relay_key varchar(64) CHARACTER SET ascii DEFAULT LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'relay', 0), 256), 40);
+  DECLARE token_key varchar(64) CHARACTER SET ascii;
+  DECLARE d varbinary(64);
+  DECLARE n, relay, id, open_bits bigint unsigned;
+  DECLARE relays CURSOR FOR SELECT conn, domain, number FROM holdfast_gate_connection
+    WHERE lock_name = guarded AND started = @holdfast_started AND relayed <> 0 AND IS_USED_LOCK(CONCAT('holdfast ids ', conn, '/32/0'));
+  DECLARE EXIT HANDLER FOR NOT FOUND BEGIN END;
+  OPEN relays;
+  LOOP
+    FETCH relays INTO relay, d, n;
+    -- This waits for a holdfast_admit that began before the announcement.
+    SELECT COUNT(*) INTO id FROM holdfast_gate WHERE lock_name = guarded FOR UPDATE;
+    SET token_key = LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, n), 256), 40);
+    SET id = 0, open_bits = 24;
+    WHILE open_bits < 32 DO
+      IF open_bits > 0 AND IS_USED_LOCK(CONCAT('holdfast ids ', relay, '/', open_bits, '/', id >> open_bits)) THEN
+        SET open_bits = open_bits - 8;
+      ELSE
+        IF open_bits = 0 AND IS_USED_LOCK(CONCAT(token_key, '/', id)) THEN
+          INSERT IGNORE INTO holdfast_gate_connection VALUES (guarded, @holdfast_started, id, d, n, id);
+        END IF;
+        SET id = id + (1 << open_bits);
+        WHILE MOD(id >> open_bits, 256) = 0 DO
+          SET open_bits = open_bits + 8;
+        END WHILE;
+      END IF;
+    END WHILE;
+    -- While its tree is complete, the relay holds the named lock that holdfast_find_relay expects for the ID 0.
+    UPDATE holdfast_gate_connection SET relayed = 0
+      WHERE lock_name = guarded AND started = @holdfast_started AND conn = relay AND IS_FREE_LOCK(CONCAT(relay_key, relayed));
+  END LOOP;
+END//
+
 /*!80029 DROP PROCEDURE IF EXISTS holdfast_raise */ /*M! DO 0 */ //
 
 -- Raises the mark inside the open transaction, for tests that roll everything back. It evicts
@@ -617,6 +677,7 @@ END//
 -- Raises the mark, in one commit if no older token is in use. Otherwise it announces the token, so that
 -- older ones cannot be used again, waits one second, and then kills their connections. It gives up after
 -- about three seconds. The message ends with "try again" if the obstacle will go away by itself.
+-- Released clients rely on that ending, and on one error code for all obstacles.
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_arm(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
 COMMENT 'holdfast revision 5'
 arming: BEGIN
@@ -669,6 +730,11 @@ arming: BEGIN
         -- A relay admits nothing after that announcement. If its records are complete now, its end is no evidence of missing ones.
         IF IS_USED_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'relay', 0), 256), 40)) THEN
           CALL holdfast_identify();
+          BEGIN
+            DECLARE EXIT HANDLER FOR 1305, 1370 BEGIN END;  -- grants on single procedures may lack this one
+            CALL holdfast_adopt(guarded);
+            COMMIT AND CHAIN;
+          END;
           CALL holdfast_find_relay(guarded, d, n, relay);
           SET @holdfast_complete_for = IF(relay IS NULL AND IS_USED_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'relay', 0), 256), 40)), offered, NULL);
         END IF;
@@ -687,6 +753,8 @@ arming: BEGIN
         IF joined = CONNECTION_ID() THEN
           SIGNAL SQLSTATE 'ZHF30' SET MESSAGE_TEXT = 'ZHF30: this connection has joined an older token of the lock: leave it before arming';
         ELSEIF joined IS NULL AND (IS_USED_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'relay', 0), 256), 40)) OR EXISTS (SELECT 1 FROM holdfast_gate_connection WHERE lock_name = guarded)) THEN
+          -- holdfast_sign_off is about to delete records that would look like those of a dead relay.
+          IF IS_USED_LOCK(CONCAT(token_key, '/leaving')) THEN LEAVE attempt; END IF;
           CALL holdfast_identify();
           SELECT MIN(conn) INTO dead_relay FROM holdfast_gate_connection
             WHERE lock_name = guarded AND started = @holdfast_started AND relayed IS NOT NULL AND NOT @holdfast_complete_for <=> offered;
@@ -918,6 +986,23 @@ BEGIN
   IF outcome <> 'gone' THEN SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = '55P03: the connection has not ended'; END IF;
   DO RELEASE_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'joined', id), 256), 40)), RELEASE_LOCK(CONCAT(token_key, '/', id));
   DELETE FROM holdfast_gate_connection WHERE lock_name = guarded AND started = @holdfast_started AND conn = id;
+END//
+
+-- Deletes the records of a relay that has ended during a backup. ids lists its connections, which are gone, with commas.
+-- The caller disconnects without waiting for the result, and the server finishes the call after the backup.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_sign_off(guarded varbinary(512), offered blob, its_start varbinary(32), ids blob) SQL SECURITY INVOKER
+BEGIN
+  DECLARE token_key varchar(64) CHARACTER SET ascii DEFAULT LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, LEFT(SUBSTRING_INDEX(offered, '@', -1), 32), SUBSTRING_INDEX(offered, '@', 1)), 256), 40);
+  DECLARE deadline datetime DEFAULT UTC_TIMESTAMP() + INTERVAL 1 DAY;
+  DO GET_LOCK(CONCAT(token_key, '/leaving'), 0);  -- see holdfast_arm
+  SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED;
+  SET lock_wait_timeout = 1, innodb_lock_wait_timeout = 1;
+  attempts: WHILE UTC_TIMESTAMP() < deadline DO BEGIN
+    DECLARE EXIT HANDLER FOR 1205, 1213 BEGIN END;
+    DELETE FROM holdfast_gate_connection WHERE lock_name = guarded AND started = its_start AND FIND_IN_SET(conn, ids);
+    COMMIT;
+    LEAVE attempts;
+  END; END WHILE;
 END//
 
 -- The fenced block of a client both carries and joins its tokens. Carrying shows that the block is one
