@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -29,6 +30,11 @@ type racer struct {
 	holder command
 	revoke func()
 	relay  *sql.DB
+
+	gate string // the gate's database
+	// dumpsItems makes the dump wait for the holder's statement, with the gate's tables locked.
+	dumpsItems bool
+	helped     map[string]int // how often the test has cleared an obstacle for a successor
 }
 
 func (r *racer) startHolder(flags ...string) {
@@ -53,7 +59,7 @@ func writeUntil(ctx context.Context, db *sql.DB, done <-chan struct{}) {
 		select {
 		case <-done:
 			isLast = true
-		case <-time.After(time.Duration(turn) * 10 * time.Millisecond):
+		case <-time.After(time.Duration(turn) * 30 * time.Millisecond):
 		}
 		conn, err := db.Conn(ctx)
 		if err != nil {
@@ -73,8 +79,16 @@ func writeUntil(ctx context.Context, db *sql.DB, done <-chan struct{}) {
 // startBystanders repeats a dump, and keeps an idle session of the holders' user. stop checks that neither was ended.
 func (r *racer) startBystanders() (stop func()) {
 	// The test's own transactions would deadlock with a dump of their tables.
-	dumps := r.sh(`until [ -e "$SCRATCH/stop" ]; do ` + mysqldump + `$GATE_DATABASE --databases --ignore-table="$MYSQL_DATABASE.brake" ` +
-		`--ignore-table="$MYSQL_DATABASE.job" >/dev/null; sleep 0.3; done; rm "$SCRATCH/stop"`)
+	dump := mysqldump + `--databases --ignore-table="$MYSQL_DATABASE.brake" --ignore-table="$MYSQL_DATABASE.job"`
+	// These take most of a small dump's CPU time, and no locks.
+	dump += " --skip-ssl --skip-triggers --no-create-info"
+	if r.gate != r.database {
+		dump += " " + r.gate
+	}
+	if !r.dumpsItems {
+		dump += ` --ignore-table="$MYSQL_DATABASE.item"`
+	}
+	dumps := r.sh(`until [ -e "$SCRATCH/stop" ]; do ` + dump + ` >/dev/null; sleep 1.5; done; rm "$SCRATCH/stop"`)
 	pool := r.open(fmt.Sprintf("%s:%s@tcp(127.0.0.1:%d)/%s?tls=skip-verify", r.name, password, r.server.Port(), r.database))
 	idle, err := pool.Conn(r.t.Context())
 	check(r.t, err)
@@ -87,21 +101,70 @@ func (r *racer) startBystanders() (stop func()) {
 	}
 }
 
+// poll is slower than testwait.Until, whose queries would take most of the server's time.
+func (r *racer) poll(what string, cond func() bool) {
+	r.t.Helper()
+	testwait.Until(r.t, what, func() bool {
+		<-time.After(50 * time.Millisecond)
+		return cond()
+	})
+}
+
+// prolongDump makes the next dump keep the gate's tables locked until finish is called.
+func (r *racer) prolongDump() (finish func()) {
+	finish = r.hold("DELETE FROM " + r.gate + ".last_table")
+	r.poll("a waiting dump", func() bool { return r.sessions("info LIKE 'LOCK TABLES%last_table%' AND state LIKE 'Waiting%'") != "0" })
+	return finish
+}
+
+// awaitSuccessor lets the old holder's statement finish only if the successor keeps waiting for it.
+// That is right if a dump has kept its connection from being recorded, and the relay has ended.
+func (r *racer) awaitSuccessor(state string, id int, release func()) {
+	const patience = 20 * time.Second
+	// A dump that waits for such a statement keeps the successor from noting it.
+	timer := time.AfterFunc(patience, release)
+	isSuspect := fmt.Sprintf("SELECT 1 FROM %s.holdfast_suspect WHERE conn = %d AND noted_at < UTC_TIMESTAMP(6) - INTERVAL 0.5 SECOND", r.gate, id)
+	check(r.t, r.holder.Await("the successor", func() bool {
+		<-time.After(100 * time.Millisecond)
+		if strings.Contains(r.holder.Output(), "port ") {
+			return true
+		}
+		if r.db.QueryRow(isSuspect).Scan(new(int)) != nil {
+			return false
+		}
+		r.helped[state+", suspected"]++
+		release()
+		return true
+	}))
+	if !timer.Stop() {
+		r.helped[state+", slow"]++
+		r.t.Logf("after a %s holder: %s", state, r.holder.Output())
+	}
+	r.awaitHolder()
+}
+
 // takeOver replaces a holder that has an open transaction, a waiting statement and a busy writer.
-func (r *racer) takeOver(state string) {
+func (r *racer) takeOver(state string, connectsDuringDump bool) {
 	ctx, old, revoke, relay := r.t.Context(), r.holder, r.revoke, r.relay
 	defer relay.Close()
-	stopBystanders := r.startBystanders()
 	open, err := relay.Begin()
 	check(r.t, err)
 	_, err = open.Exec("UPDATE job SET turns = turns + 1")
 	check(r.t, err)
 	insert, release := r.brake()
 	release = sync.OnceFunc(release)
+	defer release()
+	finishDump := func() {}
+	if connectsDuringDump {
+		finishDump = r.prolongDump()
+	}
 	var writers sync.WaitGroup
 	armed := make(chan struct{})
 	writers.Go(func() { _, _ = relay.Exec(insert) })
-	r.awaitSession("info LIKE 'INSERT INTO item SELECT%'")
+	var id int
+	r.poll("the statement", func() bool {
+		return r.db.QueryRow("SELECT id FROM information_schema.PROCESSLIST WHERE db = DATABASE() AND info = '"+insert+"'").Scan(&id) == nil
+	})
 	writers.Go(func() { writeUntil(ctx, relay, armed) })
 
 	r.startHolder()
@@ -112,24 +175,15 @@ func (r *racer) takeOver(state string) {
 		check(r.t, old.Signal(syscall.SIGKILL))
 	}
 	revoke()
-	// If a dump has kept a connection from being recorded, the successor can only wait.
-	progress, err := r.holder.AwaitOutput(regexp.MustCompile(`port \d|waiting for an earlier holder`))
-	check(r.t, err)
-	if strings.HasPrefix(progress, "waiting") {
-		r.t.Logf("after a %s holder: %s", state, r.holder.Output())
-		release()
-		if state == "paused" {
-			check(r.t, old.Process().Resume())
-		}
-	}
-	r.awaitHolder()
+	finishDump()
+	r.awaitSuccessor(state, id, release)
 	// The rollback begins with the last row, so the first is free last.
 	r.want("SELECT COUNT(*) FROM (SELECT id FROM job WHERE id = 1 FOR UPDATE SKIP LOCKED) AS free", "1")
 	before := r.query("SELECT COUNT(*) FROM item")
 
 	// A run that resumed at once would end its own connections.
 	release()
-	testwait.Until(r.t, "the end of the statement", func() bool { return r.sessions("info LIKE 'INSERT INTO item SELECT%'") == "0" })
+	r.poll("the end of the statement", func() bool { return r.sessions("info LIKE 'INSERT INTO item SELECT%'") == "0" })
 	if state == "paused" {
 		check(r.t, old.Process().Resume())
 	}
@@ -139,38 +193,64 @@ func (r *racer) takeOver(state string) {
 	}
 	writers.Wait()
 	old.Kill()
-	stopBystanders()
 	r.want("SELECT COUNT(*) FROM item", before)
+}
+
+func newRacer(s *mysqlShop, isGateApart, dumpsItems bool) *racer {
+	r := &racer{mysqlShop: s, gate: s.database, dumpsItems: dumpsItems, helped: map[string]int{}}
+	if isGateApart {
+		r.keepGateApart()
+		r.gate += "_holdfast"
+	}
+	r.exec("ALTER USER " + r.name + " REQUIRE NONE")
+	r.exec("CREATE TABLE " + r.gate + ".last_table (id int)") // a dump locks tables in the order of their names
+	r.exec("CREATE TABLE job (id int AUTO_INCREMENT PRIMARY KEY, turns int); INSERT INTO job (turns) VALUES (0)" + strings.Repeat(", (0)", 299))
+	r.startHolder()
+	return r
 }
 
 func TestMySQLRacingTakeovers(t *testing.T) {
 	eachFlavor(t, func(t *testing.T, f *flavor) {
-		const locks, roundsPerRestart = 8, 25
-		first := f.newPrivateShop(t)
+		const locks, takeoversPerRestart = 8, 200
+		server := f.newPrivateShop(t).server
 		var racers []*racer
 		for i := range locks {
-			r := &racer{mysqlShop: newMySQLShop(t, first.server)}
-			if i%2 == 1 {
-				r.keepGateApart()
-				r.setenv("GATE_DATABASE=" + r.database + "_holdfast")
-			}
-			r.exec("CREATE TABLE job (id int AUTO_INCREMENT PRIMARY KEY, turns int); INSERT INTO job (turns) VALUES (0)" + strings.Repeat(", (0)", 2999))
-			r.startHolder()
-			r.awaitHolder()
-			racers = append(racers, r)
+			racers = append(racers, newRacer(newMySQLShop(t, server), i%2 == 1, i >= locks/2))
 		}
-		for round := 0; round*locks < *mysqlTakeovers && !t.Failed(); round++ {
-			if round%roundsPerRestart == 1 {
-				check(t, first.server.End())
-				check(t, first.server.Run())
+		for _, r := range racers {
+			r.awaitHolder()
+		}
+		for done := 0; done < *mysqlTakeovers && !t.Failed(); {
+			count := locks
+			if done > 0 {
+				check(t, server.End())
+				check(t, server.Run())
+				count = min(takeoversPerRestart, *mysqlTakeovers-done)
 			}
-			var running sync.WaitGroup
-			for i, r := range racers {
-				running.Go(func() { r.takeOver([]string{"running", "paused", "killed"}[(round+i)%3]) })
-			}
-			running.Wait()
+			race(racers, count)
+			done += count
+			t.Log(done, "takeovers")
+		}
+		for _, r := range racers {
+			t.Log(r.gate, "had to release the statement:", r.helped)
 		}
 	})
+}
+
+// race shares a number of takeovers among the racers.
+func race(racers []*racer, count int) {
+	var begun atomic.Int64
+	var running sync.WaitGroup
+	for i, r := range racers {
+		running.Go(func() {
+			stopBystanders := r.startBystanders()
+			for turn := i; begun.Add(1) <= int64(count) && !r.t.Failed(); turn++ {
+				r.takeOver([]string{"running", "paused", "killed"}[turn%3], !r.dumpsItems && turn%4 < 3)
+			}
+			stopBystanders()
+		})
+	}
+	running.Wait()
 }
 
 // After a restart, other clients get the IDs that the gate has recorded.
