@@ -138,7 +138,6 @@ func (r *racer) awaitSuccessor(state string, id int, release func()) {
 	}))
 	if !timer.Stop() {
 		r.helped[state+", slow"]++
-		r.t.Logf("after a %s holder: %s", state, r.holder.Output())
 	}
 	r.awaitHolder()
 }
@@ -229,7 +228,9 @@ func TestMySQLRacingTakeovers(t *testing.T) {
 			}
 			race(racers, count)
 			done += count
-			t.Log(done, "takeovers")
+			if !t.Failed() {
+				t.Log(done, "takeovers on", f.name)
+			}
 		}
 		for _, r := range racers {
 			t.Log(r.gate, "had to release the statement:", r.helped)

@@ -158,3 +158,18 @@ func TestMySQLMoveKeepsTheEvidenceOfAKilledRun(t *testing.T) {
 		testwait.Until(s.t, "the arming", func() bool { return gate.Arm(ctx, token) == nil })
 	})
 }
+
+// The relay refused the connection after one lock timeout.
+func TestMySQLLostControlConnectionDuringABackup(t *testing.T) {
+	onBoth(t, func(s *mysqlShop) {
+		job := s.client(`echo started;` + awaitFile("go") + `(sleep 4; echo waited) & ` + mysql + `-e 'INSERT INTO item VALUES (1)'`)
+		job.awaitText("started")
+		finish := s.startBackup()
+		s.exec("KILL " + s.query("SELECT conn FROM holdfast_gate_connection"))
+		s.signal("go")
+		job.awaitText("waited")
+		finish()
+		job.expect(0)
+		s.want("SELECT COUNT(*) FROM item", "1")
+	})
+}

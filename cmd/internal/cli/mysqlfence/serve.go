@@ -118,7 +118,12 @@ func (w checkedWriter) Write(p []byte) (int, error) {
 
 // handle gives the program no greeting, so that it can send nothing, before its connection is recorded.
 func (r *run) handle(ctx context.Context, program net.Conn, admitted func()) {
+	deadline := time.Now().Add(relay.LoginTimeout)
 	database, started, err := r.open(ctx, program)
+	// A lost control connection cannot be replaced during a backup. Each attempt waits a second for its end.
+	for isLocked(err) && r.isHeld() && ctx.Err() == nil && time.Now().Before(deadline) {
+		database, started, err = r.open(ctx, program)
+	}
 	admitted()
 	if err != nil {
 		r.listener.Report("refused a connection: " + err.Error())
