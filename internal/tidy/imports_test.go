@@ -121,7 +121,7 @@ var allowedInTests = map[string][]string{
 	"adaptor":                  {"server", "gate"},
 	"clients":                  {"elect", "engine/cluster", "gate", "idempotency", "internal/sessionconn", "server", "wire"},
 	"cmd/holdfast":             allowedImports["cmd/internal/cli"],
-	"cmd/internal/commandtest": {"idempotency"},
+	"cmd/internal/commandtest": {"gate/sqlgate", "idempotency"},
 	"deploy":                   {"engine/cluster", "server/tlsfiles"},
 	"driver/drivertest":        {"engine/memlock"},
 	"elect":                    {"engine", "server"},
