@@ -6,6 +6,7 @@ import subprocess
 
 import psycopg
 import pytest
+from engine import VARIANTS
 from postgres import Forwarder, PgBouncer, Postgres, program, sql
 from support import PATIENCE, finish, in_full_tier, start_python, until
 
@@ -52,6 +53,7 @@ def missing_standby(lockdb):
         lockdb.cluster.configure("synchronous_standby_names", "")
 
 
+@pytest.mark.parametrize("backend", VARIANTS)
 def test_a_commit_that_no_standby_confirms_grants_nothing(lockdb, client, pool):
     for default in ("client_min_messages = error", "synchronous_commit = off"):
         lockdb.sql(f"ALTER DATABASE {lockdb.database} SET {default}")
@@ -187,7 +189,7 @@ grant = holdfast.Client(ttl=3).acquire("a", wait=120, arm=[gate])
 input("holding\\n")
 for token in (grant, grant.token):
     try:
-        with gate.fenced(token):
+        with gate.transaction(token):
             print("accepted")
     except holdfast.HoldfastError as error:
         print(error.kind)

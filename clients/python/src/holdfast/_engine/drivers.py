@@ -166,6 +166,9 @@ class Psycopg2:
     def advance(self) -> Progress:
         try:
             progress = Progress(self._connection.poll())
+            if progress is Progress.DONE and self._cursor:
+                # Only the next poll reports a warning that came with the result.
+                self._connection.poll()
         except self._error as error:
             self._cursor = None
             raise self._failure(error) from None
