@@ -84,11 +84,13 @@ def test_an_untrusted_server_is_refused(secure, connect, monkeypatch, query):
     connect(engine=address).acquire("a").release()
 
 
-def test_only_libpq_parameters_reach_libpq():
+def test_only_libpq_parameters_reach_libpq(monkeypatch):
+    monkeypatch.setenv("PGUSER", "ann")
     address = addresses.parse(
         "jdbc:postgresql://a,[::1]:7/shop?password=x+y&currentSchema=s&pool=1&role=r"
     )
     keywords = {"host": "a,::1", "port": ",7", "dbname": "shop", "password": "x y"}
+    keywords["user"] = "ann"
     assert address == addresses.PostgresAddress(keywords, {"role": "r"}, "s")
 
 

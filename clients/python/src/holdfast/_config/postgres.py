@@ -45,6 +45,7 @@ _TRANSPORT_KEYWORD = re.compile(
 )
 _SERVER_SETTING = re.compile(r"role|search_path|synchronous_commit|\w+(\.\w+)+")
 _SSL_MODES = ("disable", "allow", "prefer", "require", "verify-ca", "verify-full")
+_PLACE = ("host", "port", "dbname", "user")
 _SECRETS = ("password", "sslpassword")
 _NOT_POSTGRES = (
     "engine is not a PostgreSQL address, and Python has no other engine: "
@@ -92,6 +93,9 @@ def parse(text: str) -> PostgresAddress:
     scheme = url[1] if url else ""
     written = _split_url(scheme, text.partition("://")[2]) if url else _split(text)
     given = {_ALIASES.get(key, key): value for key, value in written.items()}
+    if not _setting(given, "service"):  # a service outranks the variables
+        # A later change of the environment must not move the locks.
+        given |= {key: _setting(given, key) for key in _PLACE}
     _check_values(given)
     _translate_ssl_mode(scheme, given)
     _locate_ssl_files(given)

@@ -2,6 +2,7 @@
 
 import _socket
 import contextlib
+import encodings.idna  # noqa: F401 (a fork must not find the resolver importing it)
 import json
 import re
 from collections import deque
