@@ -40,6 +40,8 @@ func comparisons(interpreter string) []comparison {
 		{"Python, `with`, 16 threads", "redis-py `Lock`", 16, python, "holdfast", "redis", redis, short, false},
 		{"Python, `async with`, 1 task", "redis-py `Lock`", 1, python, "holdfast-async", "redis-async", redis, short, false},
 		{"Python, `async with`, 64 tasks", "redis-py `Lock`", 64, python, "holdfast-async", "redis-async", redis, short, false},
+		{"Python, PostgreSQL engine, 1 thread", "redis-py `Lock`", 1, python, engineMode, "redis", redis, short, false},
+		{"Python, PostgreSQL engine, 16 threads", "redis-py `Lock`", 16, python, engineMode, "redis", redis, short, false},
 		{"Node.js, 1 task", "redlock 5", 1, node, "holdfast", "redis", redis, short, false},
 		{"Node.js, 64 tasks", "redlock 5", 64, node, "holdfast", "redis", redis, short, false},
 		{"Java, 1 thread", "Redisson `RLock`", 1, java, "holdfast", "redis", redis, jvm, false},

@@ -34,6 +34,7 @@ import (
 	"holdfast/bench/internal/testbed"
 	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/harness/venv"
+	"holdfast/internal/testkit/pgtest"
 )
 
 var (
@@ -115,6 +116,13 @@ func lockTables(ctx context.Context, out io.Writer, selected []comparison) error
 func compare(ctx context.Context, c comparison) (own, other *client, err error) {
 	own, other = &client{mode: c.mode, tree: "."}, &client{mode: c.peerMode, tree: "."}
 	for side, server := range map[*client]localcluster.Server{own: systems.Holdfast{Binary: *holdfastProgram}, other: c.peer.server} {
+		if side.mode == engineMode {
+			if side.engine, err = pgtest.StartOnDisk(); err != nil {
+				return nil, nil, err
+			}
+			defer side.engine.Stop()
+			continue
+		}
 		if side.servers, err = testbed.Start(ctx, server, testbed.Config{Size: c.peer.nodes}, ""); err != nil {
 			return nil, nil, err
 		}

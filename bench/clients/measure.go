@@ -9,6 +9,7 @@ import (
 	"holdfast/bench/internal/load"
 	"holdfast/bench/internal/report"
 	"holdfast/bench/internal/testbed"
+	"holdfast/internal/testkit/pgtest"
 )
 
 // A client is one side of a comparison, with its results.
@@ -16,6 +17,7 @@ type client struct {
 	mode    string
 	tree    string           // the source tree of Holdfast's client
 	servers *testbed.Cluster // nil if the database provides the lock
+	engine  *pgtest.Cluster  // set if the PostgreSQL engine does
 	dsn     string           // of the database that jobs update
 
 	rates     []float64 // pairs per second, in each round
@@ -31,6 +33,16 @@ func (c *client) microsPerPair() float64 {
 	return float64(c.serverCPU.Microseconds()) / float64(c.pairs)
 }
 
+func (c *client) serverPIDs() ([]int, error) {
+	switch {
+	case c.servers != nil:
+		return c.servers.PIDs(), nil
+	case c.engine != nil:
+		return databasePIDs(c.engine)
+	}
+	return nil, nil
+}
+
 func measurePairs(workers []*worker, warmup time.Duration) error {
 	for _, w := range workers {
 		if _, err := w.countPairs(warmup); err != nil {
@@ -39,9 +51,9 @@ func measurePairs(workers []*worker, warmup time.Duration) error {
 	}
 	for range *rounds {
 		for _, w := range workers {
-			var servers []int
-			if w.servers != nil {
-				servers = w.servers.PIDs()
+			servers, err := w.serverPIDs()
+			if err != nil {
+				return err
 			}
 			_, cpu, err := load.CPU(servers, func() error {
 				began := time.Now()

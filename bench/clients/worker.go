@@ -37,6 +37,8 @@ func withWorkers(ctx context.Context, program []string, arguments func(*client) 
 				return err
 			}
 			address = leader.Client
+		} else if c.engine != nil {
+			address = fmt.Sprint("127.0.0.1:", c.engine.Port())
 		}
 		args := slices.Concat(program, []string{c.mode, address}, arguments(c))
 		cmd := exec.CommandContext(ctx, args[0], args[1:]...)

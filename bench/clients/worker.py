@@ -1,7 +1,7 @@
 """Acquire and release locks for the benchmark. See worker.go.
 
 Usage: worker.py MODE HOST:PORT LOCK CALLERS
-MODE is holdfast, redis or etcd. The first two may end with -async.
+MODE is holdfast, redis, etcd or engine. The first two may end with -async.
 """
 
 import sys
@@ -28,6 +28,8 @@ def connect(mode: str, address: str) -> Callable[[str], Any]:
         return partial(kind(host=host, port=int(port)).lock, timeout=15)
     import holdfast
 
+    if mode == "engine":
+        return holdfast.Client(engine=f"postgres://postgres@{address}/postgres").lock
     return holdfast.Client(address).lock
 
 

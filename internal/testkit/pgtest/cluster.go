@@ -119,6 +119,9 @@ func (c *Cluster) TCP(database string) string {
 // Port returns the server's port, on the loopback.
 func (c *Cluster) Port() int { return c.port }
 
+// PID returns the ID of the server's main process.
+func (c *Cluster) PID() int { return c.server.Process().PID() }
+
 // Log returns what the server wrote so far.
 func (c *Cluster) Log() string { return c.server.Output() }
 
