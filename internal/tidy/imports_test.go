@@ -97,6 +97,7 @@ var allowedImports = map[string][]string{
 	"internal/browsertest":                  {"internal/harness", "internal/testkit/testbin"},
 	"internal/release":                      nil,
 	"clients":                               nil,
+	"clients/python/tests/goholder":         {"", "engine/pglock", "gate"},
 	"internal/compat":                       nil,
 	"internal/planted":                      nil,
 	"internal/tidy":                         nil,
