@@ -190,6 +190,17 @@ def test_a_silent_host_is_passed_over(lockdb, connect):
         connect(engine=lockdb.direct.replace("@", f"@{silent},")).acquire("a").release()
 
 
+@pytest.mark.parametrize("backend", in_full_tier("psycopg"))
+def test_a_wait_that_ends_in_an_outage_names_the_database(lockdb, client):
+    client.acquire("a").release()
+    lockdb.cluster.crash()
+    try:
+        with pytest.raises(holdfast.Unavailable, match="wait: PostgreSQL at 127.0.0.1"):
+            client.acquire("a", wait=3)
+    finally:
+        lockdb.cluster.start()
+
+
 def test_missing_rights_are_named(lockdb, connect, other):
     client = connect(engine=lockdb.entrance.url(lockdb.database, f"app:{PASSWORD}"))
     assert client.inspect("a") == holdfast.LockInfo("a")

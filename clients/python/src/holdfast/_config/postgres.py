@@ -85,7 +85,10 @@ def matches(text: str) -> bool:
 def parse(text: str) -> PostgresAddress:
     """Return an address, without the parameters that only other drivers know."""
     if not isinstance(text, str):
-        raise Invalid(f"engine has the type {type(text).__name__}: want a URL as str")
+        raise Invalid(
+            f"engine has the type {type(text).__name__}: want a URL as str, "
+            "such as SQLAlchemy's url.render_as_string(hide_password=False)"
+        )
     text = clean(text)
     if not text:
         raise Invalid("engine is empty: want postgres://user@host/database")

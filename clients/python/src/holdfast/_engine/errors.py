@@ -8,7 +8,7 @@ from .drivers import Failure
 
 READ_ONLY = "the database cannot be written: name the primary in the address"
 
-_MISSING_OBJECT = ("3F000", "42P01", "42883")  # a schema, a table, a function
+_MISSING_OBJECT = ("3F000", "42P01", "42883", "42704")  # schema, table, function, type
 _NO_PRIVILEGE = "42501"
 _READ_ONLY_TRANSACTION = "25006"
 _BROKEN_CONNECTION = ("08", "25", "26", "42P05", "57P", "58", "XX")

@@ -59,6 +59,7 @@ class Request:
         self._shortcut: Shortcut | None = None  # used for the first ask
         self._is_withdrawing = False
         self._was_queued = False  # whether the service has confirmed a whole wait
+        self._wait_failure = ""  # of the last attempt of a wait that was withdrawn
         self._timer: Timer | None = None
         self._long_wait: Timer | None = None
 
@@ -250,7 +251,7 @@ class Request:
         self._may_wait = False
         ask, worker = self._ask, self._state.worker
         if ask and ask.waits:
-            queued = ask.queued
+            queued, self._wait_failure = ask.queued, ask.failure
 
             def try_once() -> None:
                 self._is_withdrawing, self._was_queued = False, queued
@@ -278,6 +279,8 @@ class Request:
         problem = "the service did not answer within the wait"
         if self._ask and self._ask.failure:
             problem = f"not granted within the wait: {self._ask.failure}"
+        elif self._wait_failure:
+            problem += f": {self._wait_failure}"
         self.fail(Unavailable(f"acquire {self._want.name!r}: {problem}"))
 
     def _timed_out(self, refusal: HoldfastError | None) -> Busy:
