@@ -83,6 +83,36 @@ def test_sessions_that_wait_for_a_standby_do_not_pile_up(lockdb, client, pool):
     waiter.result(PATIENCE).release()
 
 
+def borrow(client):
+    """Lock until the caller has run a whole acquire itself, and return that grant."""
+
+    def attempt():
+        for _ in range(10):
+            client.acquire("a").release()
+        grant = client.acquire("a")
+        return grant if client._state().loans.new_holds("a") else grant.release()
+
+    return until(attempt)
+
+
+def test_a_lone_caller_learns_of_losses_and_survives_faults(lockdb, connect):
+    client = connect(ttl=9)
+    with psycopg.connect(lockdb.direct, autocommit=True) as admin:
+        for waits_for_keepalive in (True, False):
+            grant = borrow(client)
+            admin.execute(f"UPDATE {REQUESTS} SET state = 'over'")
+            assert not waits_for_keepalive or grant.wait_lost(PATIENCE)
+            grant.release()
+            with pytest.raises(holdfast.LockLost, match="revoked"):
+                grant.check()
+    grant = borrow(client)
+    assert lockdb.backends("pg_terminate_backend(pid)")
+    grant.release()
+    with pytest.raises(holdfast.LockLost, match="it was released"):
+        grant.check()
+    until(lambda: lockdb.is_free("a"))
+
+
 def test_a_keepalive_finds_lost_grants_and_lost_releases(lockdb, connect):
     client = connect(ttl=9)
     with client.lock("kept"):

@@ -16,6 +16,7 @@ from .._runtime.worker import Timer, Worker
 from ..errors import Denied, Unavailable
 from .calls import Calls, Outcome, Step
 from .errors import Missing
+from .lending import LentLink, QueryExchange
 from .pool import Pool
 from .schedule import Statement
 
@@ -74,9 +75,20 @@ class EngineChannel:
             self._delayed[call.lock].append(operation)
         else:
             self._begin(operation)
+        if isinstance(call.slot, QueryExchange):
+            call.slot.statement = operation.statement
 
     def reserve(self) -> None:
         return None
+
+    def lend(self) -> LentLink | None:
+        if self._operations:
+            return None
+        # The worker ends a loan whenever it wakes.
+        connection = self._pool.lend(lambda: self._worker.post(lambda: None))
+        if connection is None:
+            return None
+        return LentLink(self._worker, self._pool, connection, self._calls)
 
     def forget(self, call: Call) -> None:
         operation = self._operations.pop(call, None)

@@ -58,6 +58,8 @@ class Pool:
         self._waker: native.Socket | None = None  # set while the thread runs
         self._is_ticking = False  # whether the thread will soon check the time limits
         self._used_at = 0.0
+        # The connection that a caller has, and how to ask for it back.
+        self._lent: dict[Connection, Callable[[], None]] = {}
 
     def join(self, user: object) -> None:
         """Keep the connections open until the user leaves."""
@@ -69,6 +71,7 @@ class Pool:
         with self._mutex:
             self._users.discard(user)
             if not self._users:
+                self._lent.clear()
                 for connection in self._running:
                     self._dialer.abandon(connection)
                 for connection in [*self._idle, *self._running]:
@@ -80,6 +83,8 @@ class Pool:
         with self._mutex:
             if not statement.is_cancelled:
                 self._schedule.add(statement)
+                for recall in self._lent.values():
+                    recall()
                 self._dispatch()
                 if not self._is_ticking:
                     self._wake()
@@ -90,10 +95,44 @@ class Pool:
             statement.is_cancelled = True
             self._schedule.remove(statement)
 
+    def lend(self, recall: Callable[[], None]) -> Connection | None:
+        """Give an idle connection to the only session. Statements then wait for it."""
+        with self._mutex:
+            is_busy = self._lent or self._schedule or self._running
+            if is_busy or not self._idle or len(self.listeners) > 1:
+                return None
+            connection = self._idle.pop()
+            self._lent[connection] = recall
+            self._wake()
+            return connection
+
+    def take_back(self, connection: Connection, sent: Statement | None) -> None:
+        """Undo `lend`. The borrower may have sent one of the waiting statements."""
+        with self._mutex:
+            if self._lent.pop(connection, None) is None:  # all users have left
+                return connection.link.close()
+            if sent:
+                self._schedule.remove(sent)
+                self._running[connection] = Transaction([sent], now())
+            else:
+                self._idle.append(connection)
+            self._advance(connection)
+            self._dispatch()
+            self._wake()
+
+    def write_off(self, connection: Connection, sent: Statement | None) -> None:
+        """Like `take_back`, for a connection in an unknown state. It is not closed."""
+        with self._mutex:
+            self._lent.pop(connection, None)
+            if sent:
+                self._report([sent], Retry(f"{self.address}: the call was interrupted"))
+            self._dispatch()
+            self._wake()
+
     def _dispatch(self) -> None:
         """Start the transactions that are due."""
         running = self._running.values()
-        while self._schedule:
+        while self._schedule and not self._lent:
             time = self._used_at = now()
             if not self._idle and not self._may_dial(time):
                 return
@@ -142,7 +181,7 @@ class Pool:
 
     def _dial_failed(self, error: Retry) -> None:
         self._redial_at = now() + _REDIAL_SECONDS
-        if not self._idle and not self._running:
+        if not (self._idle or self._running or self._lent):
             self._report(self._schedule.statements(), error)
 
     def _start(self, connection: Connection, transaction: Transaction) -> None:
