@@ -138,6 +138,9 @@ func WarnOfGuesses(cmd *cobra.Command) {
 // to do.
 func EngineError(system *foreign.System, err error) error {
 	code := exit.Code(err)
+	if code == exit.Failure && errors.Is(err, holdfast.ErrUnavailable) {
+		code = exit.Unreachable // a call that was never answered has no error of the driver
+	}
 	switch {
 	case errors.Is(err, holdfast.ErrInvalid):
 		return exit.WithCode(exit.Usage, exit.Explain(err))
