@@ -17,6 +17,7 @@ import (
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/mysqlsetup"
 	"holdfast/internal/pgsetup"
 	"holdfast/internal/sleep"
 )
@@ -102,15 +103,15 @@ func (j *job) armGate(ctx context.Context, g holdfast.Gate, token fence.Token) e
 		if !errors.Is(err, fence.ErrUndrained) || ctx.Err() != nil {
 			return err
 		}
-		// The MySQL gate ends its message in this way if the obstacle will go away by itself.
-		now, building := time.Now(), errors.Is(err, sqlgate.ErrIndexBuild) || errors.Is(err, pgsetup.ErrRestoring) || strings.HasSuffix(err.Error(), ": try again")
+		obstacle := mysqlsetup.ObstacleOf(err)
+		now, building := time.Now(), errors.Is(err, sqlgate.ErrIndexBuild) || errors.Is(err, pgsetup.ErrRestoring) || obstacle.IsTemporary()
 		if building {
 			deadline = now.Add(drainWait)
 		}
-		lacksPrivilege := strings.Contains(err.Error(), "(ending it needs") // from the MySQL gate
+		lacksPrivilege := obstacle == mysqlsetup.Denied
 		expired := !j.waitUntil.IsZero() && now.After(j.waitUntil)
 		blocked, ok := errors.AsType[*fence.UndrainedError](err)
-		if ok && strings.HasSuffix(blocked.By, "may be left from an earlier holdfast run") && now.Sub(start) < suspectWait {
+		if obstacle == mysqlsetup.Suspect && now.Sub(start) < suspectWait {
 			expired = false // it may as well be the application's statement, which must not cost a job its run
 		}
 		if now.After(deadline) || (building || lacksPrivilege) && expired {
