@@ -69,6 +69,8 @@ class Ask:
                 then()
             return
         self._session.forget(self._call)
+        # The ask and its call form a cycle, which would keep a replaced socket open.
+        self._call.slot = None
         self._cancel()
 
     def _answered(self, result: Result) -> None:
