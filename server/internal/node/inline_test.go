@@ -130,3 +130,23 @@ func TestStopWaitsForAnInlineAppend(t *testing.T) {
 		<-n.Done()
 	})
 }
+
+// Input that arrives during a turn wakes no worker, and neither does any input after it.
+func TestInputDuringTheLastInlineTurnIsServed(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		n := startTestNode(t, nil)
+		holder := n.open("holder", time.Hour)
+		pulses := make(chan nodeloop.Pulse, 1)
+		renew := func(bool) { n.Keepalive(holder, func(p nodeloop.Pulse) { pulses <- p }) }
+		synctest.Wait()
+		n.SubmitInline(nodeloop.Request{
+			Command:  core.Open{ID: n.NewSessionID(), SecretHash: [32]byte{1}, TTL: time.Hour},
+			OnAnswer: func(nodeloop.Answer) { n.AfterAnswers(renew) },
+		}, func() {})
+		synctest.Wait()
+		if len(pulses) == 0 {
+			t.Error("the keepalive has no answer")
+			signal(n.in.signal) // or the node could not stop
+		}
+	})
+}
