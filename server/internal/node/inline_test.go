@@ -144,8 +144,8 @@ func TestInputDuringTheLastInlineTurnIsServed(t *testing.T) {
 			OnAnswer: func(nodeloop.Answer) { n.AfterAnswers(renew) },
 		}, func() {})
 		synctest.Wait()
-		if len(pulses) == 0 {
-			t.Error("the keepalive has no answer")
+		if len(pulses) == 0 || n.in.wanted.Load() {
+			t.Error("the loop sleeps although it has input")
 			signal(n.in.signal) // or the node could not stop
 		}
 	})
