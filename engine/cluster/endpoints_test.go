@@ -33,7 +33,7 @@ func TestBadAddresses(t *testing.T) {
 		{"http://127.0.0.1:7433", "scheme \"http\""},
 		{"::1:7433", "too many colons"},
 		{"a b:1", "invalid characters in the host name"},
-		{"user@host:1", "invalid characters in the host name"},
+		{"user@host:1", "has credentials"},
 		{"127.0.0.1:1,", "is empty"},
 		{"127.0.0.1:1,127.0.0.1:1", "twice"},
 		{strings.Repeat("h:1,", 64) + "h:2", "twice"},
