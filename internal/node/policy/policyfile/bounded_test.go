@@ -19,11 +19,12 @@ func numbered(format string, n int) string {
 	return text.String()
 }
 
-// The cost of these files grew with the square of their size.
+// The cost of these files grew with the square of their size. They have few lines, because each
+// line meets regular expressions, whose pooled memory the race detector discards.
 func TestRepetitionsAreRefusedCheaply(t *testing.T) {
 	long := strings.Repeat("a", 50_000)
 	for _, c := range [][2]string{
-		{"roles:\n" + strings.Repeat("  a: []\n", 2000), `line 3: mapping key "a" already defined at line 2`},
+		{"roles: {\n a: [],\n" + strings.Repeat(" a: [],", 2000) + "}", `line 3: mapping key "a" already defined at line 2`},
 		{"identities: {a: {tokens: {" + strings.Repeat("a,", 2000) + "}}}", "already defined"},
 		{"roles:\n" + strings.Repeat("  ? "+long+"\n", 2), "line 3: mapping key"},
 		{"identities: {a: {certificates: [&a " + long + strings.Repeat(", *a", 2000) + "]}}", "aliases expand"},
