@@ -54,7 +54,8 @@ func DialEnv(ctx context.Context, o *Options) (*Client, error) {
 }
 
 // engineIgnored omits the variable's value, which may contain a password.
-const engineIgnored = "HOLDFAST_ENGINE is set, but this client ignores it and uses the default server, which does not share the engine's locks: set HOLDFAST_SERVER to choose a server"
+const engineIgnored = "HOLDFAST_ENGINE is set, but this client ignores it and uses the default server, " +
+	"which does not share the engine's locks: set HOLDFAST_SERVER to choose a server"
 
 // readEnv fills in the credentials that o lacks, and returns the endpoints.
 func (o *Options) readEnv() (endpoints string, err error) {

@@ -116,7 +116,8 @@ func (f *runFlags) register(cmd *cobra.Command) {
 	fs.StringVar(&f.onceFor, "once-for", "", "run at most once for this `key` across all hosts, such as a date; at most 128 bytes")
 	durationFlag(cmd, &f.remember, "remember", time.Second, maxPeriod, "with --schedule or --once-for: how long this run is remembered (default 45d, or what suits the schedule)")
 	flags.AddBool(fs, &f.retryFailed, "retry-failed", "with --schedule, --once-for or --once-per: a run that failed may be repeated")
-	durationFlag(cmd, &f.maxHold, "max-hold", time.Millisecond, maxPeriod, "end the command after this long; checked at each renewal, so up to ttl/6 late, and not during an outage of the service")
+	durationFlag(cmd, &f.maxHold, "max-hold", time.Millisecond, maxPeriod,
+		"end the command after this long; checked at each renewal, so up to ttl/6 late, and not during an outage of the service")
 	fs.Var(flags.Int(&f.conflictCode, 0, 255), "conflict-exit-code", "exit code to use instead of 75 if the lock is held or closed, 0 to 255; with 0, a skipped run prints nothing")
 }
 
