@@ -147,6 +147,11 @@ func (l *Loop) NextWake() time.Duration {
 	return at
 }
 
+// HasCommands reports whether a command is queued, or is proposed and not yet applied.
+func (l *Loop) HasCommands() bool {
+	return l.proposals.queued() > 0 || len(l.proposals.inFlight) > 0
+}
+
 // earliest returns the earlier of two times, where 0 means never.
 func earliest(a, b time.Duration) time.Duration {
 	if a == 0 || b == 0 {

@@ -27,7 +27,8 @@ const (
 func (n *Node) SubmitInline(r nodeloop.Request, newReader func()) (replaced bool) {
 	s := &n.in.scheduler
 	r.Arrived = n.now()
-	inline := n.cfg.Tick <= maxInlineTick && n.disk.idleAndFast() && s.beginInline(&newReader)
+	// Behind other commands r must wait anyway, and a worker takes many requests in one turn.
+	inline := !s.busy.Load() && n.cfg.Tick <= maxInlineTick && n.disk.idleAndFast() && s.beginInline(&newReader)
 	n.in.put(r)
 	if !inline {
 		return false

@@ -98,6 +98,41 @@ func TestReaderDoesNotWaitWithASlowDiskOrALongTick(t *testing.T) {
 	}
 }
 
+// A turn for each request would slow down a node that has many clients.
+func TestReaderRunsNoTurnWhileOtherCommandsWait(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		var holdTurns atomic.Bool
+		resume := make(chan struct{})
+		n := startTestNode(t, func(c *Config) {
+			c.hooks.BeforeTurn = func() {
+				if holdTurns.Load() {
+					<-resume
+				}
+			}
+		})
+		// After a large entry, the loop gathers commands for the next one, while the disk is idle.
+		batch := make([]nodeloop.Request, 64)
+		for i := range batch {
+			batch[i].Command = core.Open{ID: n.NewSessionID(), SecretHash: [32]byte{1}, TTL: time.Hour}
+			batch[i].OnAnswer = func(nodeloop.Answer) {}
+		}
+		n.SubmitBatch(batch)
+		first := n.openInline()
+		if len(first.answer) != 0 {
+			t.Fatal("the first command should wait for others")
+		}
+		holdTurns.Store(true)
+		second := n.openInline()
+		if len(second.replaced) == 0 {
+			t.Error("the second reader runs a turn")
+		}
+		close(resume)
+		if err := errors.Join(n.next(first.answer).Err, n.next(second.answer).Err); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestFailedInlineAppendEndsTheNode(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		s := &faultdisk.Store{}

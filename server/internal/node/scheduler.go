@@ -20,6 +20,7 @@ type scheduler struct {
 	signal    chan struct{} // capacity 1; wakes an idle worker
 	wanted    atomic.Bool   // there is input that no turn has seen
 	tickDue   atomic.Bool
+	busy      atomic.Bool            // the last turn left commands unanswered
 	newReader atomic.Pointer[func()] // set while a reader acts as a worker
 
 	mu      sync.Mutex
@@ -183,6 +184,7 @@ func (n *Node) turn() bool {
 		n.loop.Stop()
 	}
 	n.loop.Turn()
+	n.in.busy.Store(n.loop.HasCommands())
 	n.publish()
 	now := n.now()
 	n.met.turns.Observe((now - began).Seconds())
