@@ -6,6 +6,7 @@ import gc
 import select
 import sys
 import threading
+import weakref
 
 import pytest
 from support import PACKAGE, PATIENCE, finish, server_in_memory, start_python, until
@@ -109,6 +110,35 @@ def test_an_exception_at_every_line_leaves_nothing_held(any_transport, connect, 
         client.acquire(name, wait=PATIENCE).release()
     anchor.check()
     anchor.release()
+
+
+def test_interrupted_acquires_do_not_pile_up_sockets(client, name, monkeypatch):
+    """A withdrawn acquire is in a reference cycle, which must not hold the socket."""
+    sockets, write = weakref.WeakSet(), lent_stream.FrameExchange.write
+
+    def interrupt(exchange, method, fields):
+        if method != "Acquire":
+            return write(exchange, method, fields)
+        sockets.add(exchange.stream.socket)
+        raise TimeoutError
+
+    def is_interrupted():
+        try:
+            client.acquire(name).release()
+        except TimeoutError:
+            return True
+        return False
+
+    gc.disable()
+    try:
+        for _ in range(5):
+            borrow(client, name)
+            with monkeypatch.context() as patch:
+                patch.setattr(lent_stream.FrameExchange, "write", interrupt)
+                until(is_interrupted)
+        until(lambda: len(sockets) <= 1)  # the worker refers to its last timer
+    finally:
+        gc.enable()
 
 
 @pytest.mark.full
