@@ -43,6 +43,7 @@ import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.provider.jdbctemplate.JdbcTemplateLockProvider;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
@@ -63,6 +64,7 @@ import org.springframework.transaction.support.TransactionTemplate;
  * Runs each scenario on ShedLock's JDBC provider and on the starter. The databases must end up the
  * same, except for stale commits.
  */
+@Tag("full")
 class ComparisonTest {
   enum Writer {
     TRANSACTIONAL_JOB,

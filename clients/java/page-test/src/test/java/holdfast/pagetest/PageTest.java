@@ -31,6 +31,7 @@ import org.junit.jupiter.params.provider.CsvSource;
 /**
  * Follows the Java and Spring guides as a new user would, in a Maven project outside the checkout.
  */
+@Tag("full")
 @TestInstance(TestInstance.Lifecycle.PER_CLASS)
 class PageTest {
   private static final Path CLIENT = Path.of("..").toAbsolutePath().normalize();
@@ -111,7 +112,6 @@ class PageTest {
 
   /** The examples are compiled once, so this also checks binary compatibility. */
   @ParameterizedTest
-  @Tag("full")
   @CsvSource({
     "377cdad, docs/java.md",
     "2d2ddea, docs/clients/java.md docs/clients/spring.md",
