@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -55,10 +56,31 @@ func run(t *testing.T, env []string, args ...string) string {
 	program := proc.Program{Args: args, Env: env}
 	testutil.Check(t, program.Start())
 	if err := program.Process().Wait(); err != nil {
-		t.Fatalf("%s: %v\n%s", args[0], err, program.Output())
+		t.Errorf("%s: %v\n%s", args[0], err, program.Output())
+		repeatFailures(t, program.Output())
+		t.FailNow()
 	}
 	t.Log(program.Output())
 	return program.Output()
+}
+
+var (
+	// failedTest matches a line of Surefire's summary, which starts with the class and the method.
+	failedTest = regexp.MustCompile(`(?m)^\[ERROR\]   ([A-Z][\w.$>]*).*`)
+	failedGoal = regexp.MustCompile(`Failed to execute goal.*(\n.*){0,3}`)
+)
+
+// repeatFailures ends the output with a failing subtest for each JUnit test that failed, or else
+// with the goal that failed. Maven's own last lines are only general advice.
+func repeatFailures(t *testing.T, output string) {
+	failures := failedTest.FindAllStringSubmatch(output, -1)
+	if len(failures) == 0 {
+		t.Log(failedGoal.FindString(output))
+	}
+	for _, failure := range failures {
+		line, name := failure[0], failure[1]
+		t.Run(name, func(t *testing.T) { t.Error(line) })
+	}
 }
 
 // noteSources lists the source directories. The test cache records that, and so does not
