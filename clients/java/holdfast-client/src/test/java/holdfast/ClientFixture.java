@@ -95,9 +95,9 @@ abstract class ClientFixture {
     return made;
   }
 
-  /** Returns a client that learns of a revocation within two seconds. */
+  /** Returns a client that learns of a revocation within five seconds. */
   final HoldfastClient attentiveClient() {
-    return connect(builder().ttl(Duration.ofSeconds(12)));
+    return connect(builder().ttl(Renewals.TTL));
   }
 
   final LockInfo state(String lock) {

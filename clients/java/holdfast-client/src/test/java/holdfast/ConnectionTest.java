@@ -46,14 +46,7 @@ class ConnectionTest extends ClientFixture {
                 () -> attentive.withLock(name, DEFAULTS.shared(), Grant::tokenNumber)));
       }
       awaitWaiters(waiters.size());
-      Duration[] previous = {held.remaining()};
-      TestServer.until(
-          "a renewal",
-          () -> {
-            Duration before = previous[0];
-            previous[0] = held.remaining();
-            return previous[0].compareTo(before) > 0;
-          });
+      assertTrue(Renewals.awaitNext(held));
     }
     for (Background<Long> waiter : waiters) {
       assertTrue(waiter.result() > 0);
@@ -85,8 +78,7 @@ class ConnectionTest extends ClientFixture {
   @Test
   void aFrozenServerIsUnavailableAndNeverBusy() throws Exception {
     try (TestServer own = TestServer.start();
-        HoldfastClient paused =
-            builder().environment(own.environment()).ttl(Duration.ofSeconds(12)).build()) {
+        HoldfastClient paused = builder().environment(own.environment()).build()) {
       Grant anchor = paused.acquire(name + "/anchor");
       own.pause();
       LockOptions brief = LockOptions.waitAtMost(Duration.ofMillis(100));

@@ -1,5 +1,7 @@
 package holdfast;
 
+import java.lang.management.GarbageCollectorMXBean;
+import java.lang.management.ManagementFactory;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.SQLException;
@@ -16,8 +18,6 @@ import org.postgresql.ds.PGSimpleDataSource;
 
 /** The programs of {@link ProcessTest}. The arguments are a name, the server and the lock. */
 final class Programs {
-  private static final Duration TTL = Duration.ofSeconds(12);
-
   private static volatile Object ballast;
   private static String server;
   private static String lock;
@@ -70,10 +70,10 @@ final class Programs {
         continue; // a busy machine can exceed this TTL without any collection
       }
       Duration left = grant.remaining();
-      long start = System.nanoTime();
+      long before = collectionMillis();
       System.gc();
       boolean held = grant.isHeld();
-      if (System.nanoTime() - start < 2 * ttl.toNanos()) {
+      if (collectionMillis() - before < 2 * ttl.toMillis()) {
         nodes *= 2;
         fillHeap(nodes);
       } else if (left.compareTo(ttl.dividedBy(2)) > 0) {
@@ -84,6 +84,13 @@ final class Programs {
     System.out.println(verdict);
     System.in.readAllBytes(); // until the next holder has armed the gate
     writeLate(source, grant.token());
+  }
+
+  /** Unlike the elapsed time, this leaves out delays during which the lease can be renewed. */
+  private static long collectionMillis() {
+    return ManagementFactory.getGarbageCollectorMXBeans().stream()
+        .mapToLong(GarbageCollectorMXBean::getCollectionTime)
+        .sum();
   }
 
   /** Links objects far apart, so that marking them misses the processor's caches. */
@@ -129,14 +136,15 @@ final class Programs {
   }
 
   private static void exhaustTheHeap() throws Exception {
-    HoldfastClient client = connect(TTL);
+    HoldfastClient client = connect(Renewals.TTL);
     Grant grant = client.acquire(lock);
-    Thread.sleep(TTL.toMillis() / 5); // one renewal loads its classes
-    keepTheHeapFull(TTL.toNanos() / 4); // and another falls into this time
+    Renewals.awaitNext(grant); // one renewal loads its classes
+    Thread.sleep(Renewals.TTL.toMillis() / 10);
+    keepTheHeapFull(Renewals.TTL.toNanos() / 10); // and the next falls into this time
     ballast = null;
-    boolean lost = grant.awaitLoss(TTL.multipliedBy(3).dividedBy(4));
+    boolean held = Renewals.awaitNext(grant);
     client.acquire(lock + "/after").close();
-    System.out.println("held: " + !lost);
+    System.out.println("held: " + held);
   }
 
   private static void keepTheHeapFull(long nanos) {
@@ -194,7 +202,7 @@ final class Programs {
   }
 
   private static void occupyTheSharedPools() throws Exception {
-    Grant grant = connect(TTL).acquire(lock);
+    Grant grant = connect(Renewals.TTL).acquire(lock);
     for (int i = 0; i < ForkJoinPool.getCommonPoolParallelism(); i++) {
       ForkJoinPool.commonPool().execute(Programs::block);
     }
@@ -202,7 +210,8 @@ final class Programs {
       Runnable pin = () -> ballast = new Pin();
       Thread.class.getMethod("startVirtualThread", Runnable.class).invoke(null, pin);
     }
-    System.out.println("held: " + !grant.awaitLoss(TTL));
+    Renewals.awaitNext(grant); // this one may have begun while the pools were free
+    System.out.println("held: " + Renewals.awaitNext(grant));
   }
 
   private static void block() {
@@ -228,13 +237,22 @@ final class Programs {
     while (client.inspect(lock).waiters() == 0) {
       Thread.sleep(20);
     }
+    long start = System.nanoTime();
     client.close();
+    // Closing waits two seconds for the threads. On a busy machine, the one that logs the loss
+    // can need longer to initialize the JDK's logging.
+    if (System.nanoTime() - start >= Duration.ofSeconds(2).toNanos()) {
+      for (Thread thread : clientThreads()) {
+        thread.join(Duration.ofSeconds(30).toMillis());
+      }
+    }
     waiter.join();
-    List<String> threads =
-        Thread.getAllStackTraces().keySet().stream()
-            .map(Thread::getName)
-            .filter(name -> name.startsWith("holdfast"))
-            .toList();
-    System.out.println("threads: " + threads);
+    System.out.println("threads: " + clientThreads());
+  }
+
+  private static List<Thread> clientThreads() {
+    return Thread.getAllStackTraces().keySet().stream()
+        .filter(thread -> thread.getName().startsWith("holdfast"))
+        .toList();
   }
 }

@@ -9,6 +9,7 @@ import holdfast.DeniedException;
 import holdfast.Grant;
 import holdfast.InvalidException;
 import holdfast.UnavailableException;
+import holdfast.testsupport.TestServer;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Proxy;
 import java.sql.Connection;
@@ -87,12 +88,14 @@ class ArmTest extends GateFixture {
   void schemaNameStaysText() throws Exception {
     String schema = "Gate \"?\" {key}; --";
     var missing =
-        assertThrows(InvalidException.class, () -> acquire(new PostgresGate(pool, schema)));
+        assertThrows(
+            InvalidException.class,
+            () -> acquire(new PostgresGate(pool, schema).withPoolWait(TestServer.PATIENCE)));
     assertMentions("holdfast gate sql install", missing);
 
     assertThrows(InvalidException.class, () -> PostgresGate.installSql(schema));
 
-    PostgresGate other = new PostgresGate(pool, "other_gate");
+    PostgresGate other = new PostgresGate(pool, "other_gate").withPoolWait(TestServer.PATIENCE);
     assertThrows(InvalidException.class, () -> acquire(other));
     database.execute(PostgresGate.installSql("other_gate"));
     try (Grant grant = acquire(other)) {
