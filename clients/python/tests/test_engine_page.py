@@ -37,7 +37,9 @@ REPLICAS = {
     "gunicorn": [f"{GUNICORN} web:app"],
     "gunicorn --preload": [f"{GUNICORN} --preload -c hooks.py billing:bill"],
     "celery": [
-        "celery -A tasks worker --pool prefork -c3 --without-mingle --without-gossip",
+        # Without a limit, Celery may give every task to the same child.
+        "celery -A tasks worker --pool prefork -c3 --without-mingle --without-gossip"
+        " --max-tasks-per-child 3",
         "celery -A tasks beat -s first",
         "celery -A tasks beat -s second",
     ],
