@@ -37,12 +37,14 @@ def fast_server(resources):
         yield server
 
 
+@pytest.mark.full
 def test_10000_tasks_are_served_in_order(connect, fast_server, name):
     with connect(fast_server.address, ttl=30) as client:
         served = asyncio.run(serve_in_order(client, fast_server, name, 10_000))
     assert served == list(range(10_000))
 
 
+@pytest.mark.full
 def test_more_timed_waits_than_a_session_has_lanes(connect, fast_server, name):
     client = connect(fast_server.address)
 

@@ -71,6 +71,7 @@ def background(*args, **options):
             os.killpg(process.pid, signal.SIGKILL)
 
 
+@pytest.mark.full
 def test_django_runs_its_tests(project):
     assert "Ran 25 tests" in manage("test", "--noinput")
 
@@ -185,6 +186,7 @@ def serving_api():
             yield lambda path, count: asyncio.run(post(path, count))
 
 
+@pytest.mark.full
 def test_fastapi_serves_200_concurrent_requests(database):
     """Waiters that had read the database held all of the pool's connections."""
     page.write_example("api.py")

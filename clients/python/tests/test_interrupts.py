@@ -9,7 +9,7 @@ import sys
 import time
 
 import pytest
-from support import PACKAGE, finish, server_in_memory, start_python, until
+from support import PACKAGE, finish, in_full_tier, server_in_memory, start_python, until
 
 import holdfast
 
@@ -90,7 +90,9 @@ def use_handle(acquire):
 
 @pytest.mark.filterwarnings("error:the grant of:ResourceWarning")
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-@pytest.mark.parametrize("kind", ["block", "async", "set", "handle", "busy", "new"])
+@pytest.mark.parametrize(
+    "kind", ["block", "async", *in_full_tier("set", "handle", "busy", "new")]
+)
 def test_an_exception_at_every_line_leaves_nothing_held(
     connect, other, server, name, kind
 ):

@@ -115,6 +115,7 @@ def new_token(client, name):
     ["", "import pymysql; pymysql.install_as_MySQLdb()"],
     ids=["mysqlclient", "pymysql"],
 )
+@pytest.mark.full
 def test_a_django_shop_moves_from_postgresql(setup):
     adopt()
     with open("project/settings.py", "a") as settings:

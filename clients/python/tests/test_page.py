@@ -51,6 +51,7 @@ def checkout(monkeypatch):
     return Path("checkout").resolve()
 
 
+@pytest.mark.full
 def test_a_git_url_installs_and_runs_the_first_example(checkout):
     git = ("git", "-C", checkout, "-c", "user.name=t", "-c", "user.email=t@t.invalid")
     for command in (["init"], ["add", "."], ["commit", "--no-gpg-sign", "-m", "t"]):

@@ -13,6 +13,7 @@ import java.net.Socket;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
@@ -36,6 +37,7 @@ class ConnectionTest extends ClientFixture {
   }
 
   @Test
+  @Tag("full")
   void moreThanAThousandWaitsDoNotStopRenewal() throws Exception {
     HoldfastClient attentive = attentiveClient();
     List<Background<Long>> waiters = new ArrayList<>();

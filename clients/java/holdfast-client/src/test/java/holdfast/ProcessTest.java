@@ -17,6 +17,7 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
@@ -34,6 +35,7 @@ class ProcessTest extends ClientFixture {
   }
 
   @Test
+  @Tag("full")
   void aRealCollectionOutlastsTheLeaseAndOnlyTheGateStopsTheLateWrite() throws Exception {
     try (TestDatabase database = TestDatabase.guardedBy(name)) {
       PGSimpleDataSource source = new PGSimpleDataSource();
@@ -58,6 +60,7 @@ class ProcessTest extends ClientFixture {
   // Each of these steps allocates, and an error used to skip it for good.
   @ParameterizedTest
   @EnumSource(names = {"PASSES", "REFUSES"})
+  @Tag("full")
   void cleanUpThatMeetsAFullHeapIsMadeUpFor(TestProxy.Upgrade upgrade) throws Exception {
     try (TestProxy proxy = new TestProxy(server.address(), upgrade);
         Grant held = other.acquire(name)) {
