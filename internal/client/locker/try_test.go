@@ -73,3 +73,19 @@ func TestTryHasOneDeadline(t *testing.T) {
 		})
 	}
 }
+
+// Only a try is limited to one more session: the caller of Acquire has chosen to wait.
+func TestWaitOutlastsTheDeadlineOfATry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		clock := func() time.Duration { return time.Since(began) }
+		l, err := holdfast.NewEfficiencyLocker(refusingEngine{began.Add(3 * holdfast.DefaultTTL)}, &holdfast.Options{Clock: clock})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close(t.Context())
+		if _, err := l.Acquire(t.Context(), "a", holdfast.UntilClose()); err != nil {
+			t.Errorf("got %v after %v, want the lock when the outage ends", err, clock())
+		}
+	})
+}
