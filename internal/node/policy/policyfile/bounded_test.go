@@ -28,6 +28,7 @@ func TestRepetitionsAreRefusedCheaply(t *testing.T) {
 		{"identities: {a: {tokens: {" + strings.Repeat("a,", 2000) + "}}}", "already defined"},
 		{"roles:\n" + strings.Repeat("  ? "+long+"\n", 2), "line 3: mapping key"},
 		{"identities: {a: {certificates: [&a " + long + strings.Repeat(", *a", 2000) + "]}}", "aliases expand"},
+		{"roles: {a: [&a {allow: read, keys: [" + long + "]}" + strings.Repeat(", *a", 200) + "]}", "aliases expand"},
 		{"roles: {a: [{allow: read, keys: " + long + "}]}\nidentities: {i: {roles: " + strings.Repeat("a ", 2000) + "b}}", "not defined"},
 		{numbered("f%d: 1\n", 200), "line 1: unknown field"},
 		{"roles:\n" + numbered("  r%d: []\n", 200) + "  z: [{deny: a}]", "line 202: unknown field"},
