@@ -144,6 +144,18 @@ func TestLimits(t *testing.T) {
 	}
 }
 
+// The frames before and after an unknown field are decoded separately, but share one limit.
+func TestFrameLimitSpansAnUnknownField(t *testing.T) {
+	frame := []byte{bytesTag(1), 0}
+	for after, want := range map[int]error{1: nil, 2: errTooManyFrames} {
+		b := append(bytes.Repeat(frame, wire.MaxFramesPerRequest-1), varintTag(15), 0)
+		b = append(b, bytes.Repeat(frame, after)...)
+		if _, err := withPrefix(len(b), b).ReadRequest(); !errors.Is(err, want) {
+			t.Errorf("%d frames after the field: got %v, want %v", after, err, want)
+		}
+	}
+}
+
 func TestAllocationBudget(t *testing.T) {
 	var pipe bytes.Buffer
 	r, w := NewReader(&pipe), NewWriter(&pipe)
