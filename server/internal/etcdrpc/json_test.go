@@ -63,6 +63,7 @@ func TestJSON(t *testing.T) {
 			{"POST /v3/kv/put", `{"key":"YQ=="`, 400, "malformed"},
 			{"POST /v3/kv/put", `{"key":"YQ=="} x`, 400, "malformed"},
 			{"POST /v3/kv/txn", `{"compare":[{"key":"YQ==","target":"CREATED"}],"success":[{"request_put":{"key":"YQ=="}}]}`, 400, "CREATED"},
+			{"POST /v3/kv/txn", `{"success":[{"requestRange":{"key":"YQ==","sortOrder":"DESCENDING"}}]}`, 400, "DESCENDING"},
 			{"POST /v3/kv/txn", strings.Repeat(`{"success":[{"request_txn":`, 20_000), 400, "malformed"},
 			{"POST /v3/kv/put", `{"key":"YQ==","value":"` + strings.Repeat("A", 2<<20) + `"}`, 400, `"limit":"a request may have at most 1.5 MiB"`},
 			{"POST /v3/kv/put", `{"key":"YQ==","value":"` + strings.Repeat("A", 6<<20) + `"}`, 400, "request is too large"},
