@@ -40,6 +40,14 @@ func TestTryOutlastsAStallWithinItsTTL(t *testing.T) {
 	run(t, exit.OK, nil, "run", "a", "--no-wait", "--ttl", "5m", "--engine", "redis://"+server.Addr, "--", "true")
 }
 
+// A deadline of one TTL left the second session no time for its answer.
+func TestTryOutlastsAStallThatEndsItsFirstSession(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	testutil.Must(server.Do("CLIENT", "PAUSE", "16500", "WRITE"))(t)
+	run(t, exit.OK, nil, "run", "a", "--no-wait", "--engine", "redis://"+server.Addr, "--", "true")
+}
+
 func TestTryEndsWhilePostgreSQLCannotGrant(t *testing.T) {
 	t.Parallel()
 	postgres, _ := startDatabase(t)

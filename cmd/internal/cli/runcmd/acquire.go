@@ -16,8 +16,8 @@ const (
 	requeuePause = 100 * time.Millisecond
 	// outcomePause spaces the requests for a running key on a server that cannot wait for its outcome.
 	outcomePause = 2 * time.Second
-	// minTryTimeout is how long --no-wait waits for an answer, unless its TTL is longer.
-	minTryTimeout = holdfast.DefaultTTL
+	// minTryTimeout bounds the wait of --no-wait for an answer, unless two of its TTLs are longer.
+	minTryTimeout = 2 * holdfast.DefaultTTL
 )
 
 // An acquisition is one run's effort to get its lock. It gathers the facts for [decide], and
@@ -48,8 +48,9 @@ func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 	if a.wait > 0 {
 		a.deadline = a.host.now().Add(a.wait - a.spent)
 	} else if a.acquire.Try && a.schedule == nil {
-		// A job chooses with its TTL how long a stall it survives. The locker ends a scheduled job's try.
-		a.deadline = a.host.now().Add(max(minTryTimeout, a.options.TTL))
+		// A stall can end the first session, so the deadline leaves time for an answer in a second one.
+		// The locker ends a scheduled job's try.
+		a.deadline = a.host.now().Add(max(minTryTimeout, 2*a.options.TTL))
 	}
 	a.checkSchedule(ctx)
 	for {
