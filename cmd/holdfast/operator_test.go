@@ -146,6 +146,8 @@ func TestAdvisedBackupKeepsTheRuns(t *testing.T) {
 	_, grants, _ := strings.Cut(k.start("--", "true").expect(0).stderr.String(), "needs: ")
 	testutil.Must(testutil.OpenDB(t, "pgx", source).Exec("CREATE ROLE backup_role;" + grants))(t)
 	k.start("--once-for", "k", "--", "false").expect(1).quiet() // its tables need no further grant
+	k.env = append(k.env, "DATABASE_URL="+source)
+	k.start("--fence", "DATABASE_URL", "--", "true").expect(0) // nor do the gate's
 	for _, target := range []string{source, postgres.Database(t)} {
 		const script = `pg_dump --role backup_role -Fc -f "$0" "$1"; pg_restore --clean --if-exists -e -d "$2" "$0"`
 		if out, err := exec.CommandContext(t.Context(), "sh", "-ec", script, dump, source, target).CombinedOutput(); err != nil {

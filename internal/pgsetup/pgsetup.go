@@ -57,9 +57,12 @@ func SkipExisting(script string) string {
 }
 
 // BackupAdvice says what a new schema means for backups. pg_dump fails if it cannot read one table.
+// The engine and the gate share the schema, so the grants also cover whichever is installed later.
 func BackupAdvice(schema string) string {
 	return fmt.Sprintf("keep the schema in your backups, whose role needs: GRANT USAGE ON SCHEMA %[1]s TO backup_role; "+
-		"GRANT SELECT ON ALL TABLES IN SCHEMA %[1]s TO backup_role; GRANT SELECT ON ALL SEQUENCES IN SCHEMA %[1]s TO backup_role", schema)
+		"GRANT SELECT ON ALL TABLES IN SCHEMA %[1]s TO backup_role; GRANT SELECT ON ALL SEQUENCES IN SCHEMA %[1]s TO backup_role; "+
+		"ALTER DEFAULT PRIVILEGES IN SCHEMA %[1]s GRANT SELECT ON TABLES TO backup_role; "+
+		"ALTER DEFAULT PRIVILEGES IN SCHEMA %[1]s GRANT SELECT ON SEQUENCES TO backup_role", schema)
 }
 
 // SQLState returns the code of a server's error, or "" if err is not one.
