@@ -164,6 +164,10 @@ compile-test-programs: build releases
 test-page:
 	node --test $$(find lab/page_test -name '*.test.js')
 
+NODE_TESTS := $(subst clients/node/,,$(wildcard clients/node/test/*.test.mjs))
+NODE_FULL_TIER := $(patsubst %,test/%.test.mjs,bursts mariadb-gate package)
+
+test-node: export HOLDFAST_TEST_FILES = $(filter-out $(if $(REQUIRED_TIER),$(NODE_FULL_TIER)),$(NODE_TESTS))
 test-node: build releases ## test the TypeScript client
 	cd clients/node && export HOLDFAST_TEST_BINARY='$(CURDIR)/$(BIN)' && npm run --silent build && npm test
 

@@ -96,6 +96,7 @@ def web_traffic(pool):
             payments.result(PATIENCE)
 
 
+@pytest.mark.full
 def test_a_shop_adopts_holdfast(shop, database, server, pool):
     assert "Ran 6 tests" in manage("test", "--noinput")
     adopt()
