@@ -14,11 +14,16 @@ func Try(t T, h Harness, name string) string {
 	if i < 0 {
 		t.Fatalf("there is no check %q", name)
 	}
+	return failureOf(t, func(t T) { checks[i].run(newWorld(t, h)) })
+}
+
+// failureOf calls run and returns what it failed with, or "".
+func failureOf(t T, run func(T)) string {
 	r := &recorder{T: t}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		checks[i].run(newWorld(r, h))
+		run(r)
 	}()
 	<-done
 	for _, f := range slices.Backward(r.cleanups) {

@@ -2,6 +2,7 @@ package fencetest
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 
 	"holdfast/fence"
@@ -21,11 +22,12 @@ type storm struct {
 	best map[uint32]fence.Token
 }
 
-// cut says that after the first entries of the ledger no token below t may
-// stand in its slot.
+// cut is the ledger as it was after Arm(t) had returned. No further entry in the slot of t
+// may have a lower token. A count of the entries would not do, because a SQL ledger is
+// ordered by insertion, and writes in different slots can commit in another order.
 type cut struct {
 	t       fence.Token
-	entries int
+	entries []Entry
 }
 
 const (
@@ -33,8 +35,12 @@ const (
 	stormCalls   = 12
 )
 
+func newStorm(w *world) *storm {
+	return &storm{world: w, accepted: map[string]fence.Token{}, refused: map[string]error{}, best: map[uint32]fence.Token{}}
+}
+
 func checkStorm(w *world) {
-	s := &storm{world: w, accepted: map[string]fence.Token{}, refused: map[string]error{}, best: map[uint32]fence.Token{}}
+	s := newStorm(w)
 	var calls []func()
 	for worker := range stormWorkers {
 		g := w.open(Options{Slots: w.slots()})
@@ -61,7 +67,7 @@ func (s *storm) work(g Gate, worker int) {
 	for i := range stormCalls {
 		t := but(exclusive(1+uint64(i)/2+next(5)), func(t *fence.Token) { t.Slot = uint32(next(uint64(s.slots()))) })
 		if next(3) == 0 {
-			s.armed(g, t, g.Arm(s.ctx, t))
+			s.armed(t, g.Arm(s.ctx, t))
 			continue
 		}
 		value := fmt.Sprintf("%d.%d", worker, i)
@@ -77,11 +83,11 @@ func (s *storm) work(g Gate, worker int) {
 	}
 }
 
-func (s *storm) armed(g Gate, t fence.Token, err error) {
+func (s *storm) armed(t fence.Token, err error) {
 	if err != nil {
 		return
 	}
-	entries := len(s.resource.Ledger(s))
+	entries := slices.Clone(s.resource.Ledger(s))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.cuts = append(s.cuts, cut{t, entries})
@@ -114,9 +120,9 @@ func (s *storm) verify() {
 		s.Fatalf("%d writes were accepted, and %d are in the ledger", len(s.accepted), len(seen))
 	}
 	for _, c := range s.cuts {
-		for i, e := range ledger[min(c.entries, len(ledger)):] {
-			if e.Token.Slot == c.t.Slot && e.Token.Number < c.t.Number {
-				s.Fatalf("Arm(%s) had returned when the ledger had %d entries, and entry %d has token %s", c.t, c.entries, c.entries+i, e.Token)
+		for i, e := range ledger {
+			if e.Token.Slot == c.t.Slot && e.Token.Number < c.t.Number && !slices.Contains(c.entries, e) {
+				s.Fatalf("entry %d of the ledger has token %s, and appeared after Arm(%s) had returned", i, e.Token, c.t)
 			}
 		}
 	}
