@@ -1,0 +1,130 @@
+//go:build integration
+
+package modeltest
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"holdfast/internal/client/runs"
+)
+
+// An answer is the reply of either side, in the engine's words.
+type answer struct{ state, detail string }
+
+func (a answer) String() string { return join(a.state, a.detail) }
+
+// A lockView is the state of a lock and its job on either side.
+type lockView struct {
+	holder      uint64 // the number of its grant, or 0
+	heldFor     time.Duration
+	revokeCause string
+	queue       []requestID
+	runs        []runs.Run // the latest attempt at each key
+	keyCount    int
+	lastSuccess *runs.Run
+	job         *jobView // nil if the lock is no job
+}
+
+type jobView struct {
+	schedule         string // "" unless it is declared
+	rule             string
+	sinceAgo         time.Duration
+	succeeded        bool
+	retired, running bool
+	lastRun          *runs.Run
+	failedCount      int
+	failed           []runs.Run
+}
+
+// grantNames gives the request of each grant of one lock, because the two sides number them differently.
+type grantNames map[uint64]requestID
+
+func (n grantNames) of(number uint64) string {
+	if id, known := n[number]; known {
+		return id.String()
+	}
+	return fmt.Sprint("unknown grant ", number)
+}
+
+// numberOf returns the number of a request's grant, or 0.
+func (n grantNames) numberOf(id requestID) uint64 {
+	for number, owner := range n {
+		if owner == id {
+			return number
+		}
+	}
+	return 0
+}
+
+func hours(d time.Duration) string { return fmt.Sprintf("%dh", d/tick) }
+
+// brief names a run and its outcome.
+func (n grantNames) brief(r *runs.Run) string {
+	switch {
+	case r == nil:
+		return "none"
+	case r.Outcome == "not-started":
+		return fmt.Sprintf("%s not-started by %s", r.Key, r.Label)
+	}
+	return fmt.Sprintf("%s attempt %d %s as %s", r.Key, r.Attempts, r.Outcome, n.of(r.Grant))
+}
+
+// detailed describes a run with its earlier attempts.
+func (n grantNames) detailed(r *runs.Run) string {
+	text := join(n.brief(r), when(r.Cause != "", "cause "+r.Cause), "by "+r.Label+" on "+r.Host, when(r.Schedule != "", "scheduled"),
+		"started "+hours(r.StartedAgo)+" ago")
+	if r.Outcome != "running" {
+		text = join(text, "ended "+hours(r.EndedAgo)+" ago", "forgotten in "+hours(r.ForgetIn))
+	}
+	if r.Exit != nil {
+		text = join(text, fmt.Sprint("exit ", r.Exit.Code))
+	}
+	for p := r.Previous; p != nil; p = p.Previous {
+		text += "; after " + n.brief(p)
+	}
+	return text
+}
+
+// lines describes a view. Two views agree if their lines are equal.
+func (n grantNames) lines(v lockView) (lines []string) {
+	if v.holder != 0 {
+		lines = append(lines, join("held by "+n.of(v.holder)+" for "+hours(v.heldFor), when(v.revokeCause != "", "revoked by "+v.revokeCause)))
+	}
+	if len(v.queue) > 0 {
+		lines = append(lines, fmt.Sprint("queue ", v.queue))
+	}
+	for _, r := range byKey(v.runs) {
+		lines = append(lines, "run "+n.detailed(&r))
+	}
+	if v.keyCount > 0 || v.lastSuccess != nil {
+		lines = append(lines, fmt.Sprintf("%d keys, last success: %s", v.keyCount, n.brief(v.lastSuccess)))
+	}
+	j := v.job
+	if j == nil {
+		return lines
+	}
+	lines = append(lines, join("job", when(j.retired, "retired"), when(j.running, "running"),
+		fmt.Sprint(j.failedCount, " failed keys"), "last run: "+n.brief(j.lastRun)))
+	if j.schedule != "" {
+		lines = append(lines, join("declared "+j.schedule, j.rule, "expected since "+hours(j.sinceAgo)+" ago", when(j.succeeded, "when it succeeded")))
+	}
+	for _, r := range byKey(j.failed) {
+		lines = append(lines, "failed key "+n.brief(&r))
+	}
+	return lines
+}
+
+func byKey(list []runs.Run) []runs.Run {
+	return slices.SortedFunc(slices.Values(list), func(a, b runs.Run) int { return strings.Compare(a.Key, b.Key) })
+}
+
+// describeHeld is the part of a keepalive's answer about one grant.
+func describeHeld(id requestID, contended bool, revokeCause string) string {
+	if revokeCause != "" {
+		return fmt.Sprint(id, " revoked by ", revokeCause)
+	}
+	return fmt.Sprint(id, " held", when(contended, " and contended"))
+}
