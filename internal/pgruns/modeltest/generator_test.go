@@ -107,6 +107,9 @@ func (g *generator) next() {
 		}
 	}
 	h.take(s)
+	if s.action == cancelEarly {
+		h.take(step{action: repeat, request: s.request}) // the request that was overtaken
+	}
 }
 
 // actTooLate lets some of the former holders go on, before another call has come across their loss.
