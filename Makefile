@@ -13,6 +13,7 @@ SIMWORLDS ?= 300
 PROGRESS_SEEDS ?= 39
 PLANTED_TESTS ?= ./sim/internal/bugs ./cmd/holdfast ./cmd/internal/cli/simcmd
 CHAOSTIME ?= 3m
+CHAOSFAULTS ?= 100
 STEADYTIME ?= 90m
 ENGINES ?= $(patsubst engine/%/doc.go,%,$(wildcard engine/*/doc.go))
 DIST    ?= dist
@@ -345,13 +346,25 @@ bench-runner: build
 bench-programs: bench-runner
 	$(GO) build -C internal/tools -o ../../bin/etcd go.etcd.io/etcd/server/v3
 
-chaos: build ## inject faults into 3- and 5-node clusters for CHAOSTIME (3m); some faults need root
+.PHONY: chaos-cluster chaos-engine
+chaos: ## run chaos-cluster, then chaos-engine
+	@$(MAKE) --no-print-directory -j1 chaos-cluster chaos-engine
+
+chaos-cluster: build ## inject faults into 3- and 5-node clusters for CHAOSTIME (3m); some faults need root
 	@internal/tools/require 'make chaos' ip=iproute2 nft=nftables strace=strace initdb=postgresql
 	$(GO) build -o bin/chaos ./chaos
 	@echo "== control run with gates off and paused clients: the checkers must find corruption"
 	bin/chaos -no-gate -servers 3 -for 30s
 	@echo "== gates on: the checkers must find no violation"
 	bin/chaos -for $(CHAOSTIME)
+
+chaos-engine: ## inject CHAOSFAULTS (100) faults into the PostgreSQL engine (10 minutes)
+	@internal/tools/require 'make chaos' initdb=postgresql pgbouncer=pgbouncer
+	$(GO) build -o bin/chaos ./chaos
+	@echo "== control run with gates off and paused clients: the checkers must find late writes"
+	bin/chaos -engine -no-gate -faults 10
+	@echo "== gates on: the checkers must find no violation"
+	bin/chaos -engine -faults $(CHAOSFAULTS)
 
 steady: build ## hold one lock for STEADYTIME (90m) under light load and faults, and check that no resource grows
 	$(GO) run ./chaos/steady -holdfast $(BIN) -for $(STEADYTIME)

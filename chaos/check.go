@@ -23,6 +23,9 @@ type evidence struct {
 	// events are those that a watcher was told, in their order; nil if it
 	// missed some.
 	events []grantEvent
+	// engine says that the PostgreSQL engine kept the locks. It has no events, and its
+	// numbers rise for each lock separately.
+	engine bool
 
 	grantOf map[*hold]uint64 // the number of its own grant, as far as it is known
 }
@@ -49,6 +52,7 @@ func (e *evidence) judgeAll(j *judge) {
 	e.ledgersHold(j)
 	e.revokedAreStopped(j)
 	e.lawfulAreNotRefused(j)
+	e.keysRunOnce(j)
 	for _, p := range e.problems {
 		j.object("ledger", "%s", p)
 	}
@@ -61,7 +65,9 @@ func (e *evidence) judgeAll(j *judge) {
 func (e *evidence) grantsAreKnown(j *judge) {
 	e.grantOf = map[*hold]uint64{}
 	if e.events == nil {
-		j.undecided = append(j.undecided, "whether the watcher saw every grant: it missed some events")
+		if !e.engine {
+			j.undecided = append(j.undecided, "whether the watcher saw every grant: it missed some events")
+		}
 		for _, o := range e.history.holds {
 			if o.granted != 0 && !o.shared {
 				e.grantOf[o] = o.number // a holder that is alone has its own number as its token's
@@ -95,11 +101,25 @@ func (e *evidence) grantsAreKnown(j *judge) {
 }
 
 // tokensRise checks that each number was granted once, and that a try that
-// began after another had its grant gets a higher one, whatever the locks.
+// began after another had its grant gets a higher one. On a cluster that holds across locks.
 func (e *evidence) tokensRise(j *judge) {
+	if !e.engine {
+		e.tokensRiseAmong(e.history.holds, j)
+		return
+	}
+	byLock := map[string][]*hold{}
+	for _, o := range e.history.holds {
+		byLock[o.lock] = append(byLock[o.lock], o)
+	}
+	for _, holds := range byLock {
+		e.tokensRiseAmong(holds, j)
+	}
+}
+
+func (e *evidence) tokensRiseAmong(holds []*hold, j *judge) {
 	byNumber := map[uint64]*hold{}
 	var asked, granted []*hold
-	for _, o := range e.history.holds {
+	for _, o := range holds {
 		n := e.grantOf[o]
 		if o.granted == 0 || n == 0 {
 			continue
@@ -143,7 +163,7 @@ func (e *evidence) entitled(o *hold) (from, to int64) {
 	if n == 0 {
 		return o.granted, o.granted // it is not known who revoked it
 	}
-	for _, v := range e.history.byGrant[n] {
+	for _, v := range e.history.byGrant[grantID{o.lock, n}] {
 		if v.now {
 			to = min(to, v.asked)
 		}

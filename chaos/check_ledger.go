@@ -1,5 +1,8 @@
 package main
 
+// lateWrite names the check that no write follows one with a higher token.
+const lateWrite = "stale write accepted"
+
 // ledgersHold checks the resources: no write below an accepted one, no lost
 // update, no acknowledged write missing, no refused one there.
 func (e *evidence) ledgersHold(j *judge) {
@@ -17,7 +20,7 @@ func (e *evidence) ledgersHold(j *judge) {
 				continue
 			}
 			if before := all[i-1]; w.number < before.number {
-				j.object("stale write accepted", "%s: %s with number %d came after %s with %d", name, w.name, w.number, before.name, before.number)
+				j.object(lateWrite, "%s: %s with number %d came after %s with %d", name, w.name, w.number, before.name, before.number)
 			}
 			if before := all[i-1]; w.version != before.version+1 {
 				j.object("lost update", "%s: %s wrote version %d after %s wrote version %d", name, w.name, w.version, before.name, before.version)
@@ -63,7 +66,7 @@ func (e *evidence) lawfulAreNotRefused(j *judge) {
 			continue
 		}
 		revoked := false
-		for _, v := range e.history.byGrant[e.grantOf[w.by]] {
+		for _, v := range e.history.byGrant[grantID{w.by.lock, e.grantOf[w.by]}] {
 			revoked = revoked || v.asked < w.ended
 		}
 		if !revoked {

@@ -95,19 +95,31 @@ func (b *blow) over() {
 
 const halfOfClients = "SIGSTOP: half of the clients"
 
-// faults are all kinds. The weight says how often one is drawn.
-var faults = []fault{
+// A faultPlan has the kinds of faults of one backend.
+type faultPlan struct {
+	drawn []fault // by weight, and sometimes two at once
+	// These take turns, and come alone.
+	lasting, changes []fault
+}
+
+var clusterPlan = faultPlan{slices.Concat(clientFaults, clusterFaults), lastingFaults, memberFaults}
+
+// clientFaults apply to every backend.
+var clientFaults = []fault{
+	{"kill -9: a client", 3, false, killClient},
+	{"SIGSTOP: one client", 5, false, func(ctx context.Context, b *blow) error { return b.stopClients(ctx, 1) }},
+	{halfOfClients, 3, false, func(ctx context.Context, b *blow) error { return b.stopClients(ctx, len(b.clients)/2) }},
+	{"SIGSTOP: all clients", 2, false, func(ctx context.Context, b *blow) error { return b.stopClients(ctx, len(b.clients)) }},
+}
+
+var clusterFaults = []fault{
 	{"kill -9: the leader", 4, false, killLeader},
 	{"kill -9: one server", 2, false, func(ctx context.Context, b *blow) error { return b.killServers(ctx, 1) }},
 	{"kill -9: a majority", 2, false, func(ctx context.Context, b *blow) error { return b.killServers(ctx, len(b.servers)/2+1) }},
 	{"kill -9: all servers", 2, false, func(ctx context.Context, b *blow) error { return b.killServers(ctx, len(b.servers)) }},
-	{"kill -9: a client", 3, false, killClient},
 	{"SIGSTOP: the leader", 3, false, stopLeader},
 	{"SIGSTOP: one server", 2, false, func(ctx context.Context, b *blow) error { return b.stopServers(ctx, 1) }},
 	{"SIGSTOP: all servers", 2, false, func(ctx context.Context, b *blow) error { return b.stopServers(ctx, len(b.servers)) }},
-	{"SIGSTOP: one client", 5, false, func(ctx context.Context, b *blow) error { return b.stopClients(ctx, 1) }},
-	{halfOfClients, 3, false, func(ctx context.Context, b *blow) error { return b.stopClients(ctx, len(b.clients)/2) }},
-	{"SIGSTOP: all clients", 2, false, func(ctx context.Context, b *blow) error { return b.stopClients(ctx, len(b.clients)) }},
 	{"partition: the leader alone", 4, true, cutLeader(isolateLeader)},
 	{"partition: two halves", 4, true, halves},
 	{"partition: one pair of servers", 2, true, pair},

@@ -22,6 +22,11 @@ type record struct {
 	Lock string `json:"lock,omitempty"`
 	// Shared: the lock is asked for to read.
 	Shared bool `json:"shared,omitempty"`
+	// Key is the request's run-once key.
+	Key string `json:"key,omitempty"`
+	// Succeeded says that the service reported a success of the key: that of this grant for a
+	// release, and that of the grant Number for a refusal.
+	Succeeded bool `json:"succeeded,omitempty"`
 	// Number and Slot are the token's: of the grant, or of the revocation.
 	Number uint64 `json:"number,omitempty"`
 	Slot   uint32 `json:"slot,omitempty"`
@@ -46,6 +51,7 @@ const (
 	kindAcquire  = "acquire"  // asked for
 	kindGranted  = "granted"  // and got, armed
 	kindFailed   = "failed"   // or did not; the service may have granted it all the same
+	kindUsed     = "used"     // or was refused, because its key has run
 	kindWrite    = "write"    // begins
 	kindWrote    = "wrote"    // ended
 	kindSaw      = "saw"      // the resource was read by one who holds the lock to read
@@ -80,6 +86,9 @@ type hold struct {
 	released       int64
 	result         string // of the release
 	saw            []sight
+	key            string
+	used           bool   // it was refused, because its key has run
+	success        uint64 // the grant whose run of the key was reported as a success, or 0
 }
 
 // A write is one write in a hold.
@@ -113,6 +122,12 @@ type revoke struct {
 	armed    int64 // 0: the gate was not told
 }
 
+// A grantID names a grant. The PostgreSQL engine numbers each lock's grants separately.
+type grantID struct {
+	lock   string
+	number uint64
+}
+
 // A history is what all clients noted.
 type history struct {
 	holds   []*hold
@@ -123,15 +138,15 @@ type history struct {
 	byRead   map[string]*read
 	byWrite  map[string]*write
 	byRevoke map[string]*revoke
-	byGrant  map[uint64][]*revoke // of that grant
-	latest   map[string]int64     // task → the instant of its last grant
-	grants   []int64              // instants, in no order
+	byGrant  map[grantID][]*revoke // of that grant
+	latest   map[string]int64      // task → the instant of its last grant
+	grants   []int64               // instants, in no order
 }
 
 func newHistory() *history {
 	return &history{
 		byOp: map[string]*hold{}, byRead: map[string]*read{}, byWrite: map[string]*write{}, byRevoke: map[string]*revoke{},
-		byGrant: map[uint64][]*revoke{}, latest: map[string]int64{},
+		byGrant: map[grantID][]*revoke{}, latest: map[string]int64{},
 	}
 }
 
@@ -139,7 +154,7 @@ func newHistory() *history {
 func (h *history) add(r record) error {
 	switch r.Kind {
 	case kindAcquire:
-		o := &hold{op: r.Op, task: r.Task, lock: r.Lock, shared: r.Shared, asked: r.At, result: resultUnknown}
+		o := &hold{op: r.Op, task: r.Task, lock: r.Lock, shared: r.Shared, key: r.Key, asked: r.At, result: resultUnknown}
 		if h.byOp[r.Op] != nil {
 			return fmt.Errorf("two attempts are named %s", r.Op)
 		}
@@ -188,6 +203,14 @@ func (h *history) follow(o *hold, r record) {
 		o.release = r.At
 	case kindReleased:
 		o.released, o.result = r.At, r.Result
+		if r.Succeeded {
+			o.success = o.number
+		}
+	case kindUsed:
+		o.used = true
+		if r.Succeeded {
+			o.success = r.Number
+		}
 	}
 }
 
@@ -197,7 +220,8 @@ func (h *history) followRevoke(r record) {
 		v := &revoke{op: r.Op, lock: r.Lock, grant: r.Grant, now: r.Now, asked: r.At}
 		h.revokes = append(h.revokes, v)
 		h.byRevoke[r.Op] = v
-		h.byGrant[r.Grant] = append(h.byGrant[r.Grant], v)
+		id := grantID{r.Lock, r.Grant}
+		h.byGrant[id] = append(h.byGrant[id], v)
 		return
 	}
 	v := h.byRevoke[r.Op]

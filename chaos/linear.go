@@ -66,7 +66,7 @@ func (e *evidence) end(o *hold, t turn) (from, to int64) {
 			to = min(to, o.released)
 		}
 	}
-	for _, v := range e.history.byGrant[t.grant] {
+	for _, v := range e.history.byGrant[grantID{t.lock, t.grant}] {
 		if v.now && v.done != 0 {
 			to = min(to, v.done)
 		}
@@ -95,6 +95,9 @@ func (s *story) model() porcupine.Model {
 
 // linearizable checks each lock, for so long at most.
 func (e *evidence) linearizable(j *judge, patience time.Duration) (decided int) {
+	if e.engine {
+		return 0 // the search needs the order of the events
+	}
 	if e.events == nil {
 		j.undecided = append(j.undecided, "linearizability: the watcher missed some events")
 		return 0

@@ -12,11 +12,21 @@ const ttl = 2 * time.Second
 // locksPrefix begins the names of all locks of the clients.
 const locksPrefix = "chaos/"
 
-// locks are what the clients work under. The name says what a lock guards, and
+// clusterLocks are what a cluster's clients work under. The name says what a lock guards, and
 // how it is held: by one, by one writer or many readers, or by so many at once.
-var locks = []string{
+var clusterLocks = []string{
 	locksPrefix + "pg/plain", locksPrefix + "pg/shared", locksPrefix + "pg/permits", locksPrefix + "file/plain", locksPrefix + "file/shared",
 }
+
+// engineLocks are those of the PostgreSQL engine, which has no shared locks or permits. The last
+// two run a job once for each key, and the last one repeats a key until it has succeeded.
+var engineLocks = []string{locksPrefix + "pg/plain", locksPrefix + "file/plain", locksPrefix + "pg/once", locksPrefix + "pg/retry"}
+
+// hasKeys reports whether each request for the lock has a run-once key.
+func hasKeys(lock string) bool { return strings.HasSuffix(lock, "/once") || retriesFailed(lock) }
+
+// retriesFailed reports whether a key of the lock may run again after a run that did not succeed.
+func retriesFailed(lock string) bool { return strings.HasSuffix(lock, "/retry") }
 
 // isFile says which of the two kinds of resource a lock guards.
 func isFile(lock string) bool { return strings.HasPrefix(lock, locksPrefix+"file/") }

@@ -42,53 +42,51 @@ func childProcess(args []string) func() error {
 	return nil
 }
 
-// chaos reads the flags and runs each size of cluster for its share of the time.
+// chaos reads the flags, and runs the engine or each size of cluster.
 func chaos() error {
-	lasts := flag.Duration("for", 3*time.Minute, "total duration")
+	s := settings{prefix: prefixOf(os.Getpid()), out: os.Stdout, unlock: 10 * time.Second}
+	flag.DurationVar(&s.lasts, "for", 3*time.Minute, "total duration")
+	flag.IntVar(&s.faults, "faults", 0, "end each run after this many faults, instead of after a duration")
+	flag.BoolVar(&s.engine, "engine", false, "keep the locks in the PostgreSQL engine, instead of a cluster")
+	flag.BoolVar(&s.inTurn, "in-turn", false, "inject one kind of fault after the other, instead of drawing them")
+	flag.IntVar(&s.clients, "clients", 4, "number of client processes")
+	flag.Uint64Var(&s.seed, "seed", rand.Uint64N(1e9), "seed for the faults and their durations")
 	sizes := flag.String("servers", "3,5", "cluster sizes to run, in order")
-	clients := flag.Int("clients", 4, "number of client processes")
-	seed := flag.Uint64("seed", rand.Uint64N(1e9), "seed for the faults and their durations")
 	binary := flag.String("holdfast", "bin/holdfast", "path of the server binary")
 	noGate := flag.Bool("no-gate", false, "bypass the gates and only pause clients; succeeds if the checkers detect the damage")
 	keep := flag.Bool("keep", false, "keep the directories of the runs")
 	only := flag.String("only", "", "inject only faults whose names contain one of these comma-separated texts")
 	flag.Parse()
+	if s.faults < 0 || s.clients < 1 {
+		return errors.New("-faults must not be negative, and -clients must be at least 1")
+	}
+	var err error
+	if s.binary, err = filepath.Abs(*binary); err != nil {
+		return err
+	}
+	if s.only, err = matchingFaults(s.engine, *only); err != nil {
+		return err
+	}
+	s.gated, s.real = !*noGate, os.Getuid() == 0 && !s.engine
+	if *noGate {
+		s.only = []string{halfOfClients}
+	}
+	runs, err := s.eachSize(*sizes)
+	if err != nil {
+		return err
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	if err := sweep(); err != nil {
 		return fmt.Errorf("cleaning up after an earlier run: %w", err)
 	}
-	path, err := filepath.Abs(*binary)
-	if err != nil {
-		return err
-	}
-	s := settings{
-		binary: path, prefix: prefixOf(os.Getpid()), clients: *clients, seed: *seed, gated: !*noGate, real: os.Getuid() == 0,
-		out: os.Stdout, unlock: 10 * time.Second,
-	}
-	fmt.Printf("chaos: %v, seed %d\n", *lasts, *seed)
-	for _, f := range slices.Concat(faults, lastingFaults, memberFaults) {
-		if *only != "" && slices.ContainsFunc(strings.Split(*only, ","), func(text string) bool { return strings.Contains(f.kind, text) }) {
-			s.only = append(s.only, f.kind)
-		}
-	}
-	if *only != "" && s.only == nil {
-		return fmt.Errorf("no fault's name contains %q", *only)
-	}
-	if !s.real {
+	fmt.Printf("chaos: seed %d\n", s.seed)
+	if !s.real && !s.engine {
 		fmt.Println("not running as root: skipping namespaces, network faults and disk faults")
 	}
-	if *noGate {
-		s.only = []string{halfOfClients}
-	}
-	list := strings.Split(*sizes, ",")
 	var t table
-	for _, text := range list {
-		if s.servers, err = strconv.Atoi(text); err != nil {
-			return err
-		}
-		s.lasts = *lasts / time.Duration(len(list))
-		r, err := once(ctx, s, *keep)
+	for _, one := range runs {
+		r, err := once(ctx, one, *keep)
 		if err != nil {
 			return err
 		}
@@ -98,12 +96,60 @@ func chaos() error {
 		}
 	}
 	t.print(os.Stdout)
-	return t.verdict(*noGate)
+	return t.verdict(s)
 }
 
-// once is one cluster from its start to its end.
+// matchingFaults returns the kinds whose names contain one of the comma-separated texts, or nil for all.
+func matchingFaults(engine bool, texts string) (kinds []string, err error) {
+	if texts == "" {
+		return nil, nil
+	}
+	plan := clusterPlan
+	if engine {
+		plan = new(postgresBackend).faultPlan()
+	}
+	for _, f := range slices.Concat(plan.drawn, plan.lasting, plan.changes) {
+		if slices.ContainsFunc(strings.Split(texts, ","), func(text string) bool { return strings.Contains(f.kind, text) }) {
+			kinds = append(kinds, f.kind)
+		}
+	}
+	if kinds == nil {
+		return nil, fmt.Errorf("no fault's name contains %q", texts)
+	}
+	return kinds, nil
+}
+
+// eachSize returns the settings for each size of cluster, which share the time. The engine has one run.
+func (s settings) eachSize(sizes string) (runs []settings, err error) {
+	if s.engine {
+		return []settings{s}, nil
+	}
+	list := strings.Split(sizes, ",")
+	s.lasts /= time.Duration(len(list))
+	for _, text := range list {
+		if s.servers, err = strconv.Atoi(text); err != nil {
+			return nil, err
+		}
+		runs = append(runs, s)
+	}
+	return runs, nil
+}
+
+// heading describes a run.
+func (s settings) heading() string {
+	keeper, length := fmt.Sprint(s.servers, " servers"), s.lasts.String()
+	if s.engine {
+		keeper = "PostgreSQL engine"
+	}
+	if s.faults > 0 {
+		length = fmt.Sprint(s.faults, " faults")
+	}
+	return fmt.Sprintf("%s, %d clients, for %s", keeper, s.clients, length)
+}
+
+// once is one backend from its start to its end.
 func once(ctx context.Context, s settings, keep bool) (*run, error) {
-	fmt.Fprintf(s.out, "%d servers, %d clients, for %v\n", s.servers, s.clients, s.lasts)
+	fmt.Fprintln(s.out, s.heading())
 	r, err := newRun(ctx, s)
 	if err == nil {
 		err = r.live(ctx)

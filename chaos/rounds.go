@@ -3,15 +3,10 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"sync"
 	"syscall"
@@ -38,10 +33,13 @@ const lastingEvery = 4
 // must be served again.
 func (r *run) rounds(ctx context.Context) {
 	rng := rand.New(rand.NewPCG(r.seed, uint64(r.settings.servers)))
-	all, lasting, changes := r.selected(faults), r.selected(lastingFaults), r.selected(memberFaults)
+	all, lasting, changes := r.selected(r.plan.drawn), r.selected(r.plan.lasting), r.selected(r.plan.changes)
+	if r.inTurn {
+		all, lasting, changes = nil, nil, slices.Concat(all, lasting, changes)
+	}
 	rng.Shuffle(len(lasting), func(i, j int) { lasting[i], lasting[j] = lasting[j], lasting[i] })
 	end := now() + int64(r.lasts)
-	for round := 1; now() < end && ctx.Err() == nil && !r.broken() && len(all)+len(lasting)+len(changes) > 0; round++ {
+	for round := 1; !r.hasEnded(end) && ctx.Err() == nil && len(all)+len(lasting)+len(changes) > 0; round++ {
 		var chosen []fault
 		switch {
 		case len(changes) > 0 && (round%lastingEvery == 2 || len(all)+len(lasting) == 0):
@@ -66,6 +64,18 @@ func (r *run) rounds(ctx context.Context) {
 		r.calm(ctx, first)
 		sleep.For(ctx, time.Duration(rng.IntN(1000))*time.Millisecond)
 	}
+}
+
+// hasEnded reports whether the run has had its faults or its time. A control run continues after
+// the first damage, so that each checker has something to find.
+func (r *run) hasEnded(end int64) bool {
+	switch {
+	case r.gated && r.broken():
+		return true
+	case r.faults > 0:
+		return len(r.strikes) >= r.faults
+	}
+	return now() >= end
 }
 
 // selected returns the faults that this run can and shall inject.
@@ -149,15 +159,9 @@ func (r *run) finish(ctx context.Context) error {
 		}
 	}
 	r.look()
-	if err := r.sameStates(ctx); err != nil {
-		r.judge.object("equal states", "%v", err)
-	}
-	e := evidence{history: r.history, ledgers: map[string][]entry{}, problems: r.view.wrong}
+	e := evidence{history: r.history, ledgers: map[string][]entry{}, problems: r.view.wrong, engine: r.engine}
 	var err error
-	if e.events, err = r.watcher.end(ctx); err != nil {
-		r.judge.object("grants", "the watcher: %v", err)
-	}
-	if err := r.keepEvents(e.events); err != nil {
+	if r.tells, err = r.backend.collect(ctx, &e); err != nil {
 		return err
 	}
 	if err := readPostgres(ctx, r.db, e.ledgers); err != nil {
@@ -165,52 +169,6 @@ func (r *run) finish(ctx context.Context) error {
 	}
 	r.view.ledgers(e.ledgers)
 	e.judgeAll(&r.judge)
-	r.tells = r.tellsOf()
 	r.decided = e.linearizable(&r.judge, r.unlock)
-	return nil
-}
-
-// keepEvents writes what the watcher was told, for a look at a run that is kept.
-func (r *run) keepEvents(events []grantEvent) error {
-	var text bytes.Buffer
-	for _, ev := range events {
-		fmt.Fprintf(&text, "%+v\n", ev)
-	}
-	return os.WriteFile(filepath.Join(r.dir, "events.txt"), text.Bytes(), 0o644)
-}
-
-// sameStates asks the servers for the hashes of their states.
-func (r *run) sameStates(ctx context.Context) error {
-	cert, key := r.cluster.CA.Files(hubCert)
-	argv := inNamespace(r.net.hub, r.binary, "cluster", "status", "--hash", "-o", "json", "--server", r.cluster.Endpoints(),
-		"--ca", r.cluster.CA.CertFile(), "--cert", cert, "--key", key)
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	out, err := cmd.Output()
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		return fmt.Errorf("%w: %s", err, exit.Stderr)
-	}
-	if err != nil {
-		return err
-	}
-	var seen struct {
-		HashesEqual *bool `json:"hashes_equal"`
-		Members     []struct {
-			Hash string `json:"state_hash"`
-		} `json:"members"`
-	}
-	if err := json.Unmarshal(out, &seen); err != nil {
-		return err
-	}
-	hashes := 0
-	for _, m := range seen.Members {
-		if m.Hash != "" {
-			hashes++
-		}
-	}
-	if seen.HashesEqual == nil || !*seen.HashesEqual || hashes != len(r.servers) {
-		return fmt.Errorf("%d servers, %d hashes: %s", len(r.servers), hashes, out)
-	}
 	return nil
 }

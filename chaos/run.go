@@ -12,23 +12,25 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
-	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/sleep"
 	"holdfast/internal/testkit/pgtest"
-	"holdfast/server/tlsfiles"
 )
 
 // Settings are those of one run.
 type settings struct {
 	binary  string // holdfast
 	prefix  string // of all that is made
+	engine  bool   // the PostgreSQL engine keeps the locks, instead of a cluster
 	servers int
 	clients int
 	lasts   time.Duration
+	faults  int  // if not 0, the run ends after so many faults instead
+	inTurn  bool // inject the kinds one after the other, instead of drawing them
 	seed    uint64
 	gated   bool
 	real    bool     // namespaces
@@ -40,20 +42,35 @@ type settings struct {
 // patience is how long after a fault it may take until everybody is served again.
 const patience = 40 * time.Second
 
-// A run is one cluster and what is done to it.
+// A backend keeps the locks of a run: a Holdfast cluster, or the PostgreSQL engine.
+type backend interface {
+	start(context.Context) error
+	// address tells the i-th client how to reach the backend.
+	address(i int, spec *workerSpec)
+	// supervise objects to processes that have exited without a fault. The caller holds the run's mutex.
+	supervise(*judge)
+	// ready waits until the backend has recovered from a fault.
+	ready(ctx context.Context, patience time.Duration) error
+	// collect adds what only the backend knows, after the clients have ended. It returns the
+	// report's line about the logs.
+	collect(context.Context, *evidence) (logs string, err error)
+	close() error
+}
+
+// A run is one backend with its clients, and what is done to them.
 type run struct {
 	settings
+	clusterState
+	backend backend
+	locks   []string
+	plan    faultPlan
 	dir     string
 	net     *network
-	cluster *localcluster.Cluster
-	tls     *tlsfiles.Set
-	pg      *pgtest.Cluster
+	pg      *pgtest.Cluster // has the ledgers, and suffers no faults
 	db      *sql.DB
-	servers []*server
+	servers []*server // of a cluster
 	clients []*client
-	watcher *watcher
 	began   int64
-	moves   int // of servers to new addresses
 
 	mu      sync.Mutex
 	history *history
@@ -73,6 +90,12 @@ const observeEvery = 100 * time.Millisecond
 // newRun starts everything. After an error the caller closes what there is.
 func newRun(ctx context.Context, s settings) (r *run, err error) {
 	r = &run{settings: s, history: newHistory()}
+	if s.engine {
+		p := &postgresBackend{run: r}
+		r.backend, r.locks, r.plan = p, engineLocks, p.faultPlan()
+	} else {
+		r.backend, r.locks, r.plan = clusterBackend{r}, clusterLocks, clusterPlan
+	}
 	if r.dir, err = os.MkdirTemp("", s.prefix); err != nil {
 		return r, err
 	}
@@ -99,25 +122,13 @@ func newRun(ctx context.Context, s settings) (r *run, err error) {
 	return r, r.populate(ctx)
 }
 
-// populate starts servers, watcher and clients.
-func (r *run) populate(ctx context.Context) (err error) {
-	if err := r.newServers(); err != nil {
-		return err
-	}
-	if err := r.mount(); err != nil {
-		return err
-	}
-	if err := r.cluster.Start(ctx, r.cluster.Nodes...); err != nil {
-		return err
-	}
-	if r.watcher, err = r.newWatcher(ctx); err != nil {
+// populate starts the backend and the clients.
+func (r *run) populate(ctx context.Context) error {
+	if err := r.backend.start(ctx); err != nil {
 		return err
 	}
 	for _, s := range r.net.sites[r.settings.servers:] {
 		c := &client{site: s}
-		if err := r.cluster.CA.Issue(s.name, s.name, s.ip, 24*time.Hour); err != nil {
-			return err
-		}
 		r.clients = append(r.clients, c)
 		if err := r.begin(c); err != nil {
 			return err
@@ -132,7 +143,7 @@ func (r *run) openLedger(ctx context.Context) (err error) {
 	if r.pg, err = pgtest.Start(); err != nil {
 		return err
 	}
-	if err := r.mark(); err != nil {
+	if err := r.mark(r.pg.Dir()); err != nil {
 		return err
 	}
 	if r.db, err = sql.Open("pgx", r.pg.DSN("postgres")); err != nil {
@@ -141,7 +152,7 @@ func (r *run) openLedger(ctx context.Context) (err error) {
 	if _, err := r.db.ExecContext(ctx, ledgerTables); err != nil {
 		return err
 	}
-	for _, lock := range locks {
+	for _, lock := range r.locks {
 		for slot := range permits(lock) {
 			if _, err := r.db.ExecContext(ctx, `INSERT INTO head VALUES ($1, 0)`, resource(lock, slot)); err != nil {
 				return err
@@ -163,11 +174,13 @@ type client struct {
 func (r *run) begin(c *client) error {
 	c.life++
 	name := fmt.Sprintf("%s.%d", c.name, c.life)
-	spec, err := json.Marshal(workerSpec{
-		Name: name, Notes: filepath.Join(r.dir, "notes", name+".jsonl"), Endpoints: r.cluster.Endpoints(), Certs: r.dir, Site: c.name,
-		DSN: r.pg.DSN("postgres"), Dir: filepath.Join(r.dir, "ledger"), Locks: locks, TTL: ttl, Gated: r.gated, Seed: rand.Uint64(),
+	spec := workerSpec{
+		Name: name, Notes: filepath.Join(r.dir, "notes", name+".jsonl"), Site: c.name,
+		DSN: r.pg.DSN("postgres"), Dir: filepath.Join(r.dir, "ledger"), Locks: r.locks, TTL: ttl, Gated: r.gated, Seed: rand.Uint64(),
 		AcquireTimeout: 10 * ttl, Last: 10 * time.Second,
-	})
+	}
+	r.backend.address(slices.Index(r.clients, c), &spec)
+	text, err := json.Marshal(spec)
 	if err != nil {
 		return err
 	}
@@ -175,7 +188,7 @@ func (r *run) begin(c *client) error {
 	if err != nil {
 		return err
 	}
-	c.Args, c.LogFile = inNamespace(c.ns, self, "worker", string(spec)), filepath.Join(r.dir, name+".log")
+	c.Args, c.LogFile = inNamespace(c.ns, self, "worker", string(text)), filepath.Join(r.dir, name+".log")
 	return c.Start()
 }
 
@@ -193,17 +206,10 @@ func (r *run) look() {
 	if err := r.tail.read(r.history); err != nil {
 		r.judge.object("notes", "%v", err)
 	}
-	if err := r.view.look(locks); err != nil {
+	if err := r.view.look(r.locks); err != nil {
 		r.judge.object("ledger", "%v", err)
 	}
-	for _, v := range r.servers {
-		if !v.Running() && !v.claimed.Load() {
-			r.judge.object("processes", "server %s exited unexpectedly: %s", v.name, v.Tail())
-			if err := v.Start(); err != nil {
-				r.judge.object("processes", "%v", err)
-			}
-		}
-	}
+	r.backend.supervise(&r.judge)
 }
 
 // served waits until every task had a grant after an instant, and every server
@@ -217,7 +223,7 @@ func (r *run) served(ctx context.Context, since int64, patience time.Duration) (
 		took = 0
 		r.mu.Lock()
 		for _, c := range r.clients {
-			for i := range locks {
+			for i := range r.locks {
 				name := fmt.Sprintf("%s/%d", c.name, i)
 				at := r.history.latest[name]
 				if at <= since {
@@ -234,22 +240,16 @@ func (r *run) served(ctx context.Context, since int64, patience time.Duration) (
 			return 0, fmt.Errorf("without a grant for %v:%s", patience, late)
 		}
 	}
-	return time.Duration(took), r.ready(ctx, patience)
+	return time.Duration(took), r.backend.ready(ctx, patience)
 }
 
 // close ends and removes everything.
 func (r *run) close() error {
 	var all error
-	if r.watcher != nil {
-		r.watcher.stop()
-		<-r.watcher.done
-	}
 	for _, c := range r.clients {
 		all = errors.Join(all, c.Stop())
 	}
-	if r.cluster != nil {
-		r.cluster.Close()
-	}
+	all = errors.Join(all, r.backend.close())
 	if r.db != nil {
 		all = errors.Join(all, r.db.Close())
 	}

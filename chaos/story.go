@@ -148,5 +148,5 @@ func (e *evidence) endIsLawful(s *story, ev grantEvent, j *judge) {
 
 // wanted reports whether an operator had asked for a grant when it ended.
 func (e *evidence) wanted(ev grantEvent, now bool) bool {
-	return slices.ContainsFunc(e.history.byGrant[ev.grant], func(v *revoke) bool { return v.now == now && v.lock == ev.lock && v.asked <= ev.at })
+	return slices.ContainsFunc(e.history.byGrant[grantID{ev.lock, ev.grant}], func(v *revoke) bool { return v.now == now && v.asked <= ev.at })
 }

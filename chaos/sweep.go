@@ -5,7 +5,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,13 +18,9 @@ func prefixOf(pid int) string { return fmt.Sprintf("%s%d-", allPrefix, pid) }
 
 const allPrefix = "hfchaos-"
 
-// mark notes where PostgreSQL's files are, for a later sweep.
-func (r *run) mark() error {
-	u, err := url.Parse(r.pg.DSN("postgres"))
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(filepath.Join(r.dir, "postgresql"), []byte(u.Query().Get("host")), 0o600)
+// mark notes a directory of package pgtest, for a later sweep.
+func (r *run) mark(dir string) error {
+	return os.Symlink(dir, filepath.Join(r.dir, filepath.Base(dir)))
 }
 
 // sweep removes what runs that were killed left behind: their processes ended
@@ -79,8 +74,11 @@ func removeNamespace(name string) error {
 // removeRun removes a run's directory, and PostgreSQL's.
 func removeRun(dir string) error {
 	err := unmountBelow(dir)
-	if text, readErr := os.ReadFile(filepath.Join(dir, "postgresql")); readErr == nil && strings.HasPrefix(filepath.Base(string(text)), "pgtest-") {
-		err = errors.Join(err, os.RemoveAll(string(text)))
+	marks, _ := filepath.Glob(filepath.Join(dir, "pgtest-*")) // the pattern is valid
+	for _, mark := range marks {
+		if target, readErr := os.Readlink(mark); readErr == nil && filepath.Base(target) == filepath.Base(mark) {
+			err = errors.Join(err, os.RemoveAll(target))
+		}
 	}
 	return errors.Join(err, os.RemoveAll(dir))
 }

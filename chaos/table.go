@@ -57,59 +57,16 @@ func (t *table) add(r *run) {
 		f.gap = append(f.gap, longestGap(r.history.grants, s.from, s.next))
 		f.served = append(f.served, s.served)
 	}
-	results := map[string]int{}
-	for _, w := range r.history.byWrite {
-		results[w.result]++
+	if r.engine {
+		t.lines = append(t.lines, "PostgreSQL engine: "+r.operations(), "  "+r.keys(), "  "+r.revokes())
+	} else {
+		t.lines = append(t.lines,
+			fmt.Sprintf("%d servers: %s; %d sessions' grants expired", r.settings.servers, r.operations(), r.watcher.expired),
+			"  "+r.revokes(), "  "+r.sharedAndDecided())
 	}
-	reads := 0
-	for _, g := range r.history.reads {
-		if g.ended != 0 {
-			reads++
-		}
-	}
-	ops := len(r.history.holds) + len(r.history.byWrite) + len(r.history.reads)
-	t.lines = append(t.lines, fmt.Sprintf(
-		"%d servers: %d faults, %d operations: %d grants, %d reads, %d writes accepted, %d stale ones refused, %d failed, %d unknown; %d sessions' grants expired",
-		r.settings.servers, len(r.strikes), ops, len(r.history.grants), reads, results[resultDone], results[resultRefused], results[resultFailed], results[resultUnknown], r.watcher.expired))
-	t.lines = append(t.lines, "  "+r.revokesAndReaders(), "  in the servers' logs: "+r.tells)
+	t.lines = append(t.lines, fmt.Sprintf("  at least %d writes accepted between a fault and the next", r.leastProgress()), "  in the servers' logs: "+r.tells)
 	t.violations = append(t.violations, r.judge.violations...)
 	t.undecided = append(t.undecided, r.judge.undecided...)
-}
-
-// revokesAndReaders is a line about grants that are not one holder's until he
-// gives them back, and about the histories that were decided.
-func (r *run) revokesAndReaders() string {
-	readers, shares, atOnce, polite, armed, freed := 0, 0, 0, 0, 0, 0
-	for _, o := range r.history.holds {
-		switch {
-		case o.granted == 0:
-		case o.shared:
-			readers++
-		case permits(o.lock) > 1:
-			shares++
-		}
-	}
-	for _, v := range r.history.revokes {
-		switch {
-		case v.done == 0:
-		case v.now:
-			atOnce++
-		default:
-			polite++
-		}
-		if v.armed != 0 {
-			armed++
-		}
-	}
-	asked := map[uint64]bool{}
-	for _, ev := range r.watcher.events {
-		asked[ev.grant] = asked[ev.grant] || ev.kind == eventRevoked
-		if ev.kind == eventReleased && ev.cause == causeOperator && asked[ev.grant] {
-			freed++
-		}
-	}
-	return fmt.Sprintf("%d shared grants, %d permits; %d immediate revokes, %d graceful ones (%d unacknowledged), %d armed at gates; %d histories checked",
-		readers, shares, atOnce, polite, freed, armed, r.decided)
 }
 
 func (t *table) print(w io.Writer) {
@@ -137,18 +94,23 @@ func (t *table) print(w io.Writer) {
 			fmt.Fprintf(w, "VIOLATION: %s: %s\n", v.check, v.what)
 		}
 	}
+	for _, check := range slices.Sorted(maps.Keys(seen)) {
+		fmt.Fprintf(w, "%6d × %s\n", seen[check], check)
+	}
 	fmt.Fprintf(w, "violations: %d\n", len(t.violations))
 }
 
-// verdict is an error if something was violated; without gates, if nothing was.
-func (t *table) verdict(blind bool) error {
+// verdict is an error if something was violated; without gates, if no data was damaged.
+func (t *table) verdict(s settings) error {
+	damage := []string{lateWrite, "lost update", "ledger", "readers"}
+	if s.engine {
+		damage = []string{lateWrite}
+	}
 	switch {
-	case !blind && len(t.violations) > 0:
+	case s.gated && len(t.violations) > 0:
 		return errors.New("violated")
-	case blind && !slices.ContainsFunc(t.violations, func(v violation) bool {
-		return v.check == "lost update" || v.check == "stale write accepted" || v.check == "ledger" || v.check == "readers"
-	}):
-		return errors.New("the checkers detected no damage although gates were off and clients were paused")
+	case !s.gated && !slices.ContainsFunc(t.violations, func(v violation) bool { return slices.Contains(damage, v.check) }):
+		return fmt.Errorf("the checkers found none of %q, although gates were off and clients were paused", damage)
 	}
 	return nil
 }

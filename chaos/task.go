@@ -23,6 +23,7 @@ type task struct {
 	ledger     ledger
 	rng        *rand.Rand
 	tries      int
+	lastKey    string // of its latest grant
 }
 
 func (w *worker) task(ctx context.Context, db *sql.DB, i int, lock string) (err error) {
@@ -69,6 +70,9 @@ func (t *task) begin(kind string) record {
 func (t *task) try(ctx context.Context) error {
 	r := t.begin(kindAcquire)
 	r.Shared = isShared(t.lock) && t.rng.IntN(2) == 0
+	if hasKeys(t.lock) {
+		r.Key = t.drawKey()
+	}
 	if err := t.note(r); err != nil {
 		return err
 	}
@@ -77,14 +81,18 @@ func (t *task) try(ctx context.Context) error {
 		opts = append(opts, holdfast.Arm(g))
 	}
 	asking, cancel := context.WithTimeout(ctx, t.AcquireTimeout)
-	g, err := t.client.Acquire(asking, t.lock, cluster.AcquireOptions{Shared: r.Shared, Limit: permits(t.lock), Value: []byte(r.Op)}, opts...)
+	g, err := t.client.acquire(asking, r, opts)
 	cancel()
+	if run := cluster.RunOf(err); run != nil {
+		return t.note(record{Kind: kindUsed, Op: r.Op, Number: run.Grant, Succeeded: run.Outcome == cluster.RunSucceeded})
+	}
 	if err != nil {
 		return t.note(record{Kind: kindFailed, Op: r.Op, Text: err.Error()})
 	}
 	if err := t.note(record{Kind: kindGranted, Op: r.Op, Number: g.Token().Number, Slot: g.Token().Slot, Until: believes(g)}); err != nil {
 		return err
 	}
+	t.lastKey = r.Key
 	if t.rng.IntN(50) == 0 { // some take their time, and do not listen when they are asked to stop
 		sleep.For(ctx, t.TTL/2+time.Duration(t.rng.Int64N(int64(t.TTL*3/2))))
 	}
@@ -96,16 +104,46 @@ func (t *task) try(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := t.note(record{Kind: kindRelease, Op: r.Op, Until: believes(g)}); err != nil {
+	return t.release(r, g)
+}
+
+// keyPeriod is how often a job has a new key. All clients have the same schedule.
+const keyPeriod = 200 * time.Millisecond
+
+// drawKey returns the current key, a recent one, or the task's last one, whose outcome a crash
+// or a promotion is the most likely to have lost.
+func (t *task) drawKey() string {
+	occurrence := now() / int64(keyPeriod)
+	switch t.rng.IntN(4) {
+	case 0:
+		if t.lastKey != "" {
+			return t.lastKey
+		}
+	case 1:
+		occurrence -= t.rng.Int64N(50)
+	}
+	return fmt.Sprint(occurrence)
+}
+
+// release ends the grant of a request. One job in three reports a failure.
+func (t *task) release(request record, g *holdfast.Grant) error {
+	if err := t.note(record{Kind: kindRelease, Op: request.Op, Until: believes(g)}); err != nil {
 		return err
 	}
-	err = g.Release(context.Background())
-	// Of a grant that was lost only the service knows how long it held on.
-	result := resultUnknown
-	if g.State() == holdfast.StateReleased {
-		result = resultDone
+	succeeds := request.Key != ""
+	var opts []holdfast.ReleaseOption
+	if succeeds && t.rng.IntN(3) == 0 {
+		succeeds, opts = false, append(opts, holdfast.Failed())
 	}
-	return t.note(record{Kind: kindReleased, Op: r.Op, Result: result, Text: text(err)})
+	err := g.Release(context.Background(), opts...)
+	r := record{Kind: kindReleased, Op: request.Op, Result: resultUnknown, Text: text(err)}
+	// Of a grant that was lost only the service knows how long it held on.
+	if g.State() == holdfast.StateReleased {
+		r.Result = resultDone
+	}
+	// This is how a program learns that its success was recorded.
+	r.Succeeded = succeeds && err == nil && g.Cause() == nil
+	return t.note(r)
 }
 
 // believes is the instant until which the client is entitled to go on, or 0 if

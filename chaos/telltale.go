@@ -8,13 +8,15 @@ import (
 	"strings"
 )
 
-// telltales are what servers log when faults hit them: a fault of which no log
+// A telltale is what servers log when faults hit them: a fault of which no log
 // tells has perhaps hit nothing.
 // A line of the log counts if it has all of the texts.
-var telltales = []struct {
+type telltale struct {
 	what  string
 	texts []string
-}{
+}
+
+var clusterTelltales = []telltale{
 	{"elections won", []string{"msg=leading "}},
 	{"early elections started", []string{"starting an early election"}},
 	{"snapshots sent", []string{snapshotSent}},
@@ -25,22 +27,40 @@ var telltales = []struct {
 
 const snapshotSent = "a snapshot was sent"
 
-// tellsOf counts them.
-func (r *run) tellsOf() string {
+var postgresTelltales = []telltale{
+	{"crash recoveries", []string{"automatic recovery in progress"}},
+	{"promotions", []string{"selected new timeline"}},
+	{"connections terminated", []string{"terminating connection due to administrator command"}},
+	{"statements canceled", []string{"canceling statement due to user request"}},
+	{"waits for the standby canceled", []string{"canceling", "wait for synchronous replication"}},
+	{"deadlocks", []string{"deadlock detected"}},
+}
+
+// countTelltales returns a line of the report.
+func countTelltales(telltales []telltale, logs []string) string {
 	var all []string
 	for _, tell := range telltales {
-		all = append(all, fmt.Sprintf("%d %s", r.linesWith(tell.texts...), tell.what))
+		n := 0
+		for _, log := range logs {
+			n += countLines(log, tell.texts)
+		}
+		all = append(all, fmt.Sprintf("%d %s", n, tell.what))
 	}
 	return strings.Join(all, ", ")
 }
 
-// linesWith counts the lines of the servers' logs that have all of the texts.
+// linesWith counts the lines of a cluster's logs that have all of the texts.
 func (r *run) linesWith(texts ...string) (n int) {
 	for _, v := range r.servers {
-		for line := range strings.Lines(v.Output()) {
-			if !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(line, text) }) {
-				n++
-			}
+		n += countLines(v.Output(), texts)
+	}
+	return n
+}
+
+func countLines(log string, texts []string) (n int) {
+	for line := range strings.Lines(log) {
+		if !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(line, text) }) {
+			n++
 		}
 	}
 	return n

@@ -12,15 +12,13 @@ import (
 	"sync"
 	"syscall"
 	"time"
-
-	"holdfast/engine/cluster"
-	"holdfast/internal/sleep"
 )
 
 // A workerSpec says what a client process is to do.
 type workerSpec struct {
 	Name, Notes          string // Notes is the file for its records
-	Endpoints            string
+	Endpoints            string // of a cluster
+	Engine               string // the PostgreSQL engine's address, instead
 	Certs                string // directory; its own certificate is called as Site
 	Site                 string
 	DSN, Dir             string // of the ledgers
@@ -35,7 +33,7 @@ type workerSpec struct {
 // lock.
 type worker struct {
 	workerSpec
-	client *cluster.Client
+	client *lockClient
 	notes  *os.File
 	mu     sync.Mutex // of notes
 }
@@ -53,17 +51,13 @@ func runWorker(text string) error {
 		return err
 	}
 	defer w.notes.Close()
-	set, err := openCerts(w.Certs, w.Site)
-	if err != nil {
-		return err
-	}
 	db, err := sql.Open("pgx", w.DSN)
 	if err != nil {
 		return err
 	}
 	defer db.Close()
 	db.SetMaxOpenConns(6)
-	if w.client, err = w.dial(ctx, &cluster.Options{TTL: w.TTL, Label: w.Name, TLSNow: set.Client, Clock: clock}); err != nil {
+	if w.client, err = w.dial(ctx); err != nil {
 		return err
 	}
 	var all sync.WaitGroup
@@ -74,21 +68,8 @@ func runWorker(text string) error {
 	all.Wait()
 	last, cancel := context.WithTimeout(context.Background(), w.Last)
 	defer cancel()
-	_ = w.client.Close(last) // what is left ends with its session
+	_ = w.client.close(last) // what is left ends with its session
 	return errors.Join(fails...)
-}
-
-// dial tries until a server answers: they may all be out of reach.
-func (w *worker) dial(ctx context.Context, o *cluster.Options) (*cluster.Client, error) {
-	for {
-		c, err := cluster.Dial(ctx, w.Endpoints, o)
-		if err == nil {
-			return c, nil
-		}
-		if !sleep.For(ctx, 100*time.Millisecond) {
-			return nil, err
-		}
-	}
 }
 
 // note writes a record, in one call of the system, so that a kill leaves it

@@ -119,6 +119,12 @@ func (c *Cluster) TCP(database string) string {
 // Port returns the server's port, on the loopback.
 func (c *Cluster) Port() int { return c.port }
 
+// Dir returns the directory that Stop removes.
+func (c *Cluster) Dir() string { return c.dir }
+
+// Err returns an error if the server has exited by itself.
+func (c *Cluster) Err() error { return c.server.Err() }
+
 // PID returns the ID of the server's main process.
 func (c *Cluster) PID() int { return c.server.Process().PID() }
 

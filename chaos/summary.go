@@ -1,0 +1,109 @@
+//go:build linux
+
+package main
+
+import (
+	"fmt"
+	"slices"
+)
+
+// operations is the report's line about what the clients did.
+func (r *run) operations() string {
+	results := map[string]int{}
+	for _, w := range r.history.byWrite {
+		results[w.result]++
+	}
+	reads := 0
+	for _, g := range r.history.reads {
+		if g.ended != 0 {
+			reads++
+		}
+	}
+	ops := len(r.history.holds) + len(r.history.byWrite) + len(r.history.reads)
+	return fmt.Sprintf("%d faults, %d operations: %d grants, %d reads, %d writes accepted, %d stale ones refused, %d failed, %d unknown",
+		len(r.strikes), ops, len(r.history.grants), reads, results[resultDone], results[resultRefused], results[resultFailed], results[resultUnknown])
+}
+
+// revokes is the report's line about revocations.
+func (r *run) revokes() string {
+	immediate, graceful, armed := 0, 0, 0
+	for _, v := range r.history.revokes {
+		switch {
+		case v.done == 0:
+		case v.now:
+			immediate++
+		default:
+			graceful++
+		}
+		if v.armed != 0 {
+			armed++
+		}
+	}
+	return fmt.Sprintf("%d immediate revokes, %d graceful ones, %d armed at gates", immediate, graceful, armed)
+}
+
+// sharedAndDecided is the report's line about what only a cluster has.
+func (r *run) sharedAndDecided() string {
+	readers, shares, freed := 0, 0, 0
+	for _, o := range r.history.holds {
+		switch {
+		case o.granted == 0:
+		case o.shared:
+			readers++
+		case permits(o.lock) > 1:
+			shares++
+		}
+	}
+	asked := map[uint64]bool{}
+	for _, ev := range r.watcher.events {
+		asked[ev.grant] = asked[ev.grant] || ev.kind == eventRevoked
+		if ev.kind == eventReleased && ev.cause == causeOperator && asked[ev.grant] {
+			freed++
+		}
+	}
+	return fmt.Sprintf("%d shared grants, %d permits, %d unacknowledged revokes; %d histories checked", readers, shares, freed, r.decided)
+}
+
+// keyCounts says how much the check of run-once keys had to look at.
+type keyCounts struct{ ran, succeeded, retried, refusals int }
+
+func (h *history) countKeys() (n keyCounts) {
+	for _, k := range h.runsByKey() {
+		n.ran += min(len(k.runs), 1)
+		n.succeeded += min(len(k.successes), 1)
+		if len(k.runs) > 1 {
+			n.retried++
+		}
+	}
+	for _, o := range h.holds {
+		if o.used {
+			n.refusals++
+		}
+	}
+	return n
+}
+
+// keys is the report's line about run-once keys.
+func (r *run) keys() string {
+	n := r.history.countKeys()
+	return fmt.Sprintf("%d keys ran, %d succeeded, %d were retried; %d requests refused for a used key", n.ran, n.succeeded, n.retried, n.refusals)
+}
+
+// leastProgress returns the fewest writes that were accepted between the end of a round's faults
+// and the next round.
+func (r *run) leastProgress() int {
+	var counts []int
+	for _, s := range r.strikes {
+		n := 0
+		for _, w := range r.history.byWrite {
+			if w.result == resultDone && s.to < w.ended && w.ended <= s.next {
+				n++
+			}
+		}
+		counts = append(counts, n)
+	}
+	if len(counts) == 0 {
+		return 0
+	}
+	return slices.Min(counts)
+}
