@@ -1,6 +1,6 @@
-// Command chaos injects faults into a cluster of real processes, and checks the
-// results from outside. Run it with make chaos; README.md describes the faults
-// and the checks.
+// Command chaos injects faults into a cluster of real processes, or into the
+// PostgreSQL engine, and checks the results from outside. Run it with make chaos;
+// README.md describes the faults and the checks.
 //
 // It starts three and then five servers, and several clients, each in its own network
 // namespace. The clients take exclusive, shared and permit locks, revoke each other's
@@ -10,23 +10,29 @@
 // histories, the ledger, the events that a watcher received and the servers' state
 // hashes.
 //
+// With -engine, a PostgreSQL primary and its synchronous standby keep the locks instead,
+// and the clients also run jobs with keys. The run reaches either through the interface
+// backend, and a client through a lockClient.
+//
 // The files have these jobs:
 //
 //   - main.go, run.go: the flags, and one run from setup to report.
+//   - cluster.go, postgres.go: the two backends.
 //   - network.go, cable.go, process.go, server.go, output.go, disk.go: the parts of
 //     the cluster, and the means of breaking them.
 //   - faults.go, faults_load.go, faults_net.go, faults_state.go: each fault, and how
 //     it is undone. rounds.go applies them in turn.
+//   - faults_postgres.go: the faults of the PostgreSQL engine.
 //   - faults_members.go: replacing members, and changing their addresses.
 //   - faults_lasting.go, witness.go, progress.go: the lasting faults, the healthy
 //     clients that must be served meanwhile, and the checks of their progress.
-//   - worker.go, task.go, locks.go, ledger.go: a client process, which is this
-//     program run as "chaos worker SPEC".
+//   - worker.go, lockclient.go, task.go, locks.go, ledger.go: a client process, which
+//     is this program run as "chaos worker SPEC".
 //   - history.go, watch.go, readback.go: collecting the clients' histories, the
 //     service's events and the resources' contents.
-//   - check.go, check_ledger.go, story.go, linear.go: the checks, which are pure
-//     functions of what was collected.
-//   - table.go, telltale.go: the report.
+//   - check.go, check_ledger.go, check_keys.go, story.go, linear.go: the checks, which
+//     are pure functions of what was collected.
+//   - table.go, summary.go, telltale.go: the report.
 //
 // Network namespaces need root. Without it, all processes use loopback, and the
 // report says that the network faults were left out. Everything that a run creates is

@@ -21,6 +21,7 @@ type strike struct {
 	from, to int64
 	next     int64         // when the next one began, or the run ended
 	served   time.Duration // from its end until every task had a grant again
+	writes   int           // accepted in that time
 }
 
 // lastingEvery is how many rounds there are to one with a lasting fault, and to one that
@@ -125,9 +126,9 @@ func (r *run) calm(ctx context.Context, first int) {
 	if err != nil && ctx.Err() == nil {
 		r.judge.object("recovery", "after %s: %v", r.strikes[len(r.strikes)-1].kind, err)
 	}
-	kinds := ""
+	kinds, writes := "", r.history.acceptedAfter(since)
 	for i := first; i < len(r.strikes); i++ {
-		r.strikes[i].served = took
+		r.strikes[i].served, r.strikes[i].writes = took, writes
 		kinds += ", " + r.strikes[i].kind
 	}
 	fmt.Fprintf(r.out, "%6.1fs  %d grants, recovered in %v from: %s\n", float64(now()-r.began)/1e9, len(r.history.grants), took.Round(time.Millisecond), kinds[2:])

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -89,21 +90,20 @@ func (r *run) keys() string {
 	return fmt.Sprintf("%d keys ran, %d succeeded, %d were retried; %d requests refused for a used key", n.ran, n.succeeded, n.retried, n.refusals)
 }
 
-// leastProgress returns the fewest writes that were accepted between the end of a round's faults
-// and the next round.
-func (r *run) leastProgress() int {
-	var counts []int
-	for _, s := range r.strikes {
-		n := 0
-		for _, w := range r.history.byWrite {
-			if w.result == resultDone && s.to < w.ended && w.ended <= s.next {
-				n++
-			}
+// acceptedAfter counts the accepted writes that began after an instant.
+func (h *history) acceptedAfter(instant int64) (n int) {
+	for _, w := range h.byWrite {
+		if w.result == resultDone && w.began > instant {
+			n++
 		}
-		counts = append(counts, n)
 	}
-	if len(counts) == 0 {
+	return n
+}
+
+// leastProgress returns the fewest writes that were accepted between two rounds of faults.
+func (r *run) leastProgress() int {
+	if len(r.strikes) == 0 {
 		return 0
 	}
-	return slices.Min(counts)
+	return slices.MinFunc(r.strikes, func(a, b strike) int { return cmp.Compare(a.writes, b.writes) }).writes
 }

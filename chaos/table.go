@@ -64,7 +64,7 @@ func (t *table) add(r *run) {
 			fmt.Sprintf("%d servers: %s; %d sessions' grants expired", r.settings.servers, r.operations(), r.watcher.expired),
 			"  "+r.revokes(), "  "+r.sharedAndDecided())
 	}
-	t.lines = append(t.lines, fmt.Sprintf("  at least %d writes accepted between a fault and the next", r.leastProgress()), "  in the servers' logs: "+r.tells)
+	t.lines = append(t.lines, fmt.Sprintf("  at least %d writes accepted after each round of faults", r.leastProgress()), "  in the servers' logs: "+r.tells)
 	t.violations = append(t.violations, r.judge.violations...)
 	t.undecided = append(t.undecided, r.judge.undecided...)
 }
