@@ -72,7 +72,7 @@ def test_a_commit_that_no_standby_confirms_grants_nothing(lockdb, client, pool):
     waiter.result(PATIENCE).release()
 
 
-@pytest.mark.parametrize("backend", in_full_tier("psycopg", "psycopg2"))
+@pytest.mark.parametrize("backend", ["psycopg", *in_full_tier("psycopg2")])
 def test_sessions_that_wait_for_a_standby_do_not_pile_up(lockdb, client, pool):
     client.acquire("a").release()
     with missing_standby(lockdb):
@@ -145,7 +145,6 @@ def test_waiters_survive_a_changed_queue(lockdb, connect, other, pool, fault):
         waiter.result(PATIENCE).release()
 
 
-@pytest.mark.full
 def test_a_holder_and_its_waiter_outlast_a_crash(lockdb, client, other, pool):
     with client.lock("a", once_for="monday") as grant:
         waiter = pool.submit(other.acquire, "a")
@@ -157,7 +156,7 @@ def test_a_holder_and_its_waiter_outlast_a_crash(lockdb, client, other, pool):
     assert not other.run_once_for("a", "monday", pytest.fail)
 
 
-@pytest.mark.parametrize("backend", in_full_tier("psycopg", "psycopg2"))
+@pytest.mark.parametrize("backend", ["psycopg", *in_full_tier("psycopg2")])
 def test_the_client_follows_a_failover_that_loses_commits(lockdb, connect):
     with Forwarder(1) as second:
         hosts = f"127.0.0.1:{second.port},localhost:{lockdb.cluster.port}"
@@ -226,7 +225,6 @@ for token in (grant, grant.token):
 """
 
 
-@pytest.mark.full
 def test_a_paused_holder_is_refused(lockdb, client):
     lockdb.sql(PostgresGate.install_sql())
     gate = PostgresGate(lambda: psycopg.connect(lockdb.direct))

@@ -1,4 +1,4 @@
-"""Python, Go and a released command line take locks from each other's paused holders.
+"""Python, Go and the command line take locks from each other's paused holders.
 
 For each line of input, a contender takes its lock, arms the gate, and writes until a
 write fails. It then prints a line. HOLDFAST_TEST_TAKEOVERS sets the length of the test.
@@ -110,10 +110,15 @@ class Lock:
             holder = successor
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("backend", ["psycopg"])
-def test_tokens_rise_and_no_write_is_late(lockdb, pooler, monkeypatch, tmp_path):
-    takeovers = int(os.getenv("HOLDFAST_TEST_TAKEOVERS", 500))
+@pytest.mark.parametrize(
+    "takeovers, release",
+    [(24, None), pytest.param(500, "0a285e96", marks=pytest.mark.full)],
+)
+def test_tokens_rise_and_no_write_is_late(
+    lockdb, pooler, monkeypatch, tmp_path, takeovers, release
+):
+    takeovers = int(os.getenv("HOLDFAST_TEST_TAKEOVERS", takeovers))
     build = ["go", "build", "-o", tmp_path / "goholder", "./tests/goholder"]
     subprocess.run(build, cwd=PACKAGE, check=True)
     monkeypatch.setenv("PYTHONPATH", str(PACKAGE / "src"))
@@ -125,7 +130,7 @@ def test_tokens_rise_and_no_write_is_late(lockdb, pooler, monkeypatch, tmp_path)
         "psycopg": [*python, "psycopg", lockdb.direct],
         "psycopg2": [*python, "psycopg2", pooler.url(lockdb.database)],
         "go": [tmp_path / "goholder"],
-        "cli": ["sh", "-c", RUN, executable("0a285e96"), WRITE, program("psql")],
+        "cli": ["sh", "-c", RUN, executable(release), WRITE, program("psql")],
     }
     with ThreadPoolExecutor(LOCKS) as pool, contextlib.ExitStack() as cleanup:
         locks = [Lock(f"l{i}", lockdb.direct, commands, cleanup) for i in range(LOCKS)]
@@ -153,7 +158,7 @@ def inject_faults(lockdb, runs):
             return counts
         time.sleep(1)
         counts["killed connections"] += len(lockdb.sql(kill))
-        if second % 20 == 5:
+        if second % 20 == 2:
             lockdb.cluster.crash()
             lockdb.cluster.start()
             counts["restarts"] += 1
