@@ -137,7 +137,7 @@ required-deps:
 	clients/java/build
 
 REQUIRED_TIER := $(filter required,$(HOLDFAST_TEST_TIER))
-TIMEOUT := $(if $(REQUIRED_TIER),15m,60m)
+TIMEOUT := $(if $(REQUIRED_TIER),20m,60m)
 INTEGRATION = $(GO) test -tags integration -vet=off -timeout $(TIMEOUT)
 
 # By default the race detector delays every exit by a second, and tests start hundreds
@@ -153,7 +153,7 @@ test-integration: test-runner ## run make check and all other tests, with real s
 	@echo "make test-integration: all passed"
 
 test-required: test-runner ## run what every change must pass after make test: a subset of test-integration
-	@SIMWORLDS=30 PROGRESS_SEEDS=3 PLANTED_TESTS=./sim/internal/bugs bin/testrun required
+	@SIMWORLDS=30 PROGRESS_SEEDS=3 PLANTED_TESTS=./sim/internal/bugs bin/testrun required $(STAGES)
 	@echo "make test-required: all passed"
 
 releases: ## build the earlier releases' servers into bin/releases, for the clients' tests

@@ -17,7 +17,7 @@ concurrency:
 
 jobs:
   test:
-    name: ${{ matrix.stage || 'required' }}
+    name: ${{ matrix.stage }}
     runs-on: ubuntu-latest
     timeout-minutes: 180
     container:
@@ -25,9 +25,10 @@ jobs:
       # Tests trace processes and mount file systems, and need an init that reaps orphans.
       options: --init --privileged
     strategy:
+      fail-fast: false
       matrix:
-        # A change runs the required tier, and each night runs everything.
-        stage: ["${{ github.event_name == 'schedule' && 'full' || '' }}"]
+        # Together these are a whole tier. The stage spring includes java.
+        stage: [drill, fast, check, core, server, go, python, node, spring, conformance, orms, gates, engines, cli, compat, release, other]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -37,7 +38,18 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: .ci/run ${{ matrix.stage }}
+      # A change runs the required tier, and each night runs everything.
+      - run: .ci/run ${{ github.event_name == 'schedule' && 'full' || 'required' }} ${{ matrix.stage }}
+
+  # One status for branch protection to require.
+  required:
+    needs: test
+    if: always()
+    runs-on: ubuntu-latest
+    steps:
+      - run: test "$RESULT" = success
+        env:
+          RESULT: ${{ needs.test.result }}
 
   vulnerabilities:
     runs-on: ubuntu-latest

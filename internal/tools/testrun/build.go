@@ -17,7 +17,7 @@ var raceFlags = []string{
 
 // These end a package in which a test hangs, and print its goroutines.
 const (
-	requiredTimeout = "-timeout=15m"
+	requiredTimeout = "-timeout=20m"
 	fullTimeout     = "-timeout=60m"
 )
 
@@ -48,7 +48,7 @@ func (b build) test(p testPackage, tests []string, flags ...string) command {
 	}
 	args = append(args, flags...)
 	rows := slices.DeleteFunc(slices.Clone(tests), func(name string) bool { return !strings.Contains(name, "/") })
-	return command{name: b.label(p.path), stage: stageOf(p.path), args: append(args, p.path), rows: rows}
+	return command{name: b.label(p.path), stage: stageOf(p.path), args: append(args, p.path), isGoTest: true, rows: rows}
 }
 
 func (b build) label(name string) string {

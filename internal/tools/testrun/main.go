@@ -1,7 +1,7 @@
 // Command testrun runs the repository's tests in phases, and reports where the time went.
 // Compilers, checks and the simulator come first, because a stall cannot fail them. Tests
 // that use the real clock follow, and only work of the lowest priority runs beside them.
-// No test is ever retried.
+// No test is ever retried. The variable GOMAXPROCS limits how many cores the run uses.
 //
 // Run it from the repository's root, through make test, test-virtual, test-required, test-integration or stress.
 package main
@@ -11,6 +11,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"runtime"
 )
 
 func main() {
@@ -21,11 +22,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "testrun:", err)
 		os.Exit(2)
 	}
-	var budgets []stage
-	if flag.Arg(0) == "required" {
-		budgets = stages
-	}
-	if !run(os.Stdout, phases, budgets) {
+	if !run(os.Stdout, phases, runtime.GOMAXPROCS(0)) {
 		os.Exit(1)
 	}
 }
@@ -38,6 +35,12 @@ func choosePlan(args []string, raceAll bool) ([]phase, error) {
 	switch {
 	case len(args) > 0 && args[0] == "integration":
 		return (&plan{tiers: tiers, selected: args[1:], raceAll: raceAll}).integration()
+	case len(args) > 0 && args[0] == "required":
+		// The variable reaches the tests that have their own rows or test runner.
+		if err := os.Setenv("HOLDFAST_TEST_TIER", "required"); err != nil {
+			return nil, err
+		}
+		return (&plan{tiers: tiers, selected: args[1:], required: true}).integration()
 	case len(args) >= 3 && args[0] == "stress":
 		return stressPlan(args[1], args[2], args[3:])
 	case len(args) != 1:
@@ -45,12 +48,6 @@ func choosePlan(args []string, raceAll bool) ([]phase, error) {
 		return fastPlan(tiers)
 	case args[0] == "virtual":
 		return virtualPlan()
-	case args[0] == "required":
-		// The variable reaches the tests that have their own rows or test runner.
-		if err := os.Setenv("HOLDFAST_TEST_TIER", "required"); err != nil {
-			return nil, err
-		}
-		return (&plan{tiers: tiers, required: true}).integration()
 	}
-	return nil, errors.New("usage: testrun [-race] fast|virtual|required|integration [STAGE...]|stress COMMIT COUNT [FOLDER...]")
+	return nil, errors.New("usage: testrun [-race] fast|virtual|required [STAGE...]|integration [STAGE...]|stress COMMIT COUNT [FOLDER...]")
 }

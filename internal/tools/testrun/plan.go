@@ -111,8 +111,8 @@ func virtualPlan() ([]phase, error) {
 	return p.phases()[:2], nil
 }
 
-// integration runs the checks and tests of the selected stages. Without a selection it runs
-// all, except what [fastPlan] runs in the same way.
+// integration runs the checks and tests of the selected stages. The required tier, and a run of
+// all stages, leave out what [fastPlan] runs in the same way.
 func (p *plan) integration() ([]phase, error) {
 	if err := p.selected.validate(); err != nil {
 		return nil, err
@@ -210,7 +210,7 @@ func (p *plan) addMainModule() error {
 		b, list := plain, &plainPackages
 		if p.usesRace(pkg.path) {
 			b, list = race, &racePackages
-		} else if len(p.selected) == 0 { // a single stage cannot rely on make test
+		} else if len(p.selected) == 0 || p.required { // a stage of the full tier stands alone
 			tests = without(tests, testsOf(fast, pkg.path))
 		}
 		if len(tests) == 0 {

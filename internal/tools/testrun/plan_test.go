@@ -27,13 +27,14 @@ func TestEachPlanRunsItsTests(t *testing.T) {
 			plan{tiers: tiers{fast: all.fast, race: group{"."}, noRace: group{"."}, fullTests: all.fullTests}, required: true},
 			[]string{"-run=^TestCrashes$"},
 		},
-		"full":      {plan{tiers: all}, nil},
-		"one stage": {plan{tiers: all, selected: selection{"other"}}, nil},
+		"a stage of the required tier": {plan{tiers: all, required: true, selected: selection{"other"}}, []string{"-run=^TestCrashes$"}},
+		"full":                         {plan{tiers: all}, nil},
+		"one stage":                    {plan{tiers: all, selected: selection{"other"}}, nil},
 	} {
 		if err := c.plan.addMainModule(); err != nil || len(c.plan.realTime) != 1 {
 			t.Fatalf("%s: got %v and %v, want one job", name, c.plan.realTime, err)
 		}
-		if args := c.plan.realTime[0][0].args; slices.Contains(args, "-timeout=15m") != c.plan.required {
+		if args := c.plan.realTime[0][0].args; slices.Contains(args, "-timeout=20m") != c.plan.required {
 			t.Errorf("%s: the wrong timeout in %q", name, args)
 		}
 		got := slices.DeleteFunc(c.plan.realTime[0][0].args, func(arg string) bool { return !strings.HasPrefix(arg, "-run=") })

@@ -35,27 +35,21 @@ func (r *report) addToStage(name string, took, cpu time.Duration) {
 	r.stages[name] = usage{r.stages[name].took + took, r.stages[name].cpu + cpu}
 }
 
-func (r *report) print(budgets []stage) {
+func (r *report) print() {
 	r.printTimes("Slowest tests", slowest(r.tests))
 	r.printTimes("Slowest packages and commands", slowest(r.commands))
-	r.printStages(budgets)
+	r.printStages()
 	r.printTimes("Phases", r.phases)
 	if len(r.failed) > 0 {
 		fmt.Fprintf(r.out, "\nFailed:\n  %s\n", strings.Join(r.failed, "\n  "))
 	}
 }
 
-func (r *report) printStages(budgets []stage) {
-	fmt.Fprintf(r.out, "\nStages, in seconds:\n%8s %8s %8s\n", "running", "CPU", "budget")
+func (r *report) printStages() {
+	fmt.Fprintf(r.out, "\nStages, in seconds:\n%8s %8s\n", "running", "CPU")
 	for _, name := range slices.Sorted(maps.Keys(r.stages)) {
-		used, budget, remark := r.stages[name], "", ""
-		if i := slices.IndexFunc(budgets, func(s stage) bool { return s.name == name }); i >= 0 {
-			budget = fmt.Sprint(budgets[i].budget)
-			if used.cpu.Seconds() > float64(budgets[i].budget) {
-				remark = " (over its budget)"
-			}
-		}
-		fmt.Fprintf(r.out, "%8.0f %8.0f %8s  %s%s\n", used.took.Seconds(), used.cpu.Seconds(), budget, name, remark)
+		used := r.stages[name]
+		fmt.Fprintf(r.out, "%8.0f %8.0f  %s\n", used.took.Seconds(), used.cpu.Seconds(), name)
 	}
 }
 

@@ -5,13 +5,22 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 )
 
-// workers is the number of jobs that run at once.
-const workers = 2
+// testsPerCore is how many tests run at once for each core. They often wait, but with more of
+// them the servers that they start miss short leases.
+const testsPerCore = 2
+
+// concurrency returns how many of a phase's jobs run at once, and how many parallel tests each
+// may run. A job runs on each core, and fewer jobs get more parallel tests.
+func concurrency(cores, jobs int) (workers, parallel int) {
+	workers = max(min(cores, jobs), testsPerCore)
+	return workers, min(cores, testsPerCore*cores/workers)
+}
 
 // A phase starts when the one before it has ended.
 type phase struct {
@@ -31,35 +40,40 @@ type job []command
 type command struct {
 	name, stage string
 	args        []string
+	isGoTest    bool
 	// rows are subtests that must run. A pattern that matches none would otherwise pass.
 	rows []string
 }
 
 // run runs the phases in order, and reports whether every command succeeded.
-func run(out io.Writer, phases []phase, budgets []stage) bool {
+func run(out io.Writer, phases []phase, cores int) bool {
 	r := &report{out: out, stages: map[string]usage{}}
 	for _, p := range phases {
-		r.runPhase(p)
+		r.runPhase(p, cores)
 		if p.required && len(r.failed) > 0 {
 			break
 		}
 	}
-	r.print(budgets)
+	r.print()
 	return len(r.failed) == 0
 }
 
-func (r *report) runPhase(p phase) {
+func (r *report) runPhase(p phase, cores int) {
 	fmt.Fprintln(r.out, "==", p.name)
 	began := time.Now()
 	if p.loaded {
 		stop := startLoad()
 		defer stop()
 	}
+	workers, parallel := concurrency(cores, len(p.jobs))
 	queue := make(chan job)
 	var running sync.WaitGroup
 	work := func() {
 		for j := range queue {
 			for _, c := range j {
+				if c.isGoTest {
+					c.args = append(slices.Clone(c.args), fmt.Sprint("-parallel=", parallel))
+				}
 				r.runCommand(c)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -48,7 +49,7 @@ func TestReport(t *testing.T) {
 	}{
 		"success": {
 			phase{jobs: []job{{b.compile([]testPackage{pkg}), b.test(pkg, []string{"TestPasses", "TestSkips"})}}}, true,
-			[]string{"s  holdfast TestPasses", "SKIP             holdfast TestSkips", "s  later phase", " 77  check\n"}, []string{"noise", "Failed"},
+			[]string{"s  holdfast TestPasses", "SKIP             holdfast TestSkips", "s  later phase", "0  check\n"}, []string{"noise", "Failed"},
 		},
 		"failed test": {
 			phase{jobs: []job{{b.test(pkg, pkg.tests)}}}, false,
@@ -79,12 +80,33 @@ func TestReport(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out strings.Builder
-			ok := run(&out, []phase{c.first, later}, []stage{{name: "check", budget: 77}})
+			ok := run(&out, []phase{c.first, later}, 2)
 			printed := func(text string) bool { return strings.Contains(out.String(), text) }
 			if ok != c.ok || slices.ContainsFunc(c.absent, printed) || slices.ContainsFunc(c.want, func(text string) bool { return !printed(text) }) {
 				t.Errorf("got %v; want %v, with %q and without %q:\n%s", ok, c.ok, c.want, c.absent, &out)
 			}
 		})
+	}
+}
+
+func TestConcurrency(t *testing.T) {
+	for _, c := range []struct{ cores, jobs, workers, parallel int }{
+		{1, 90, 2, 1}, {2, 90, 2, 2}, {2, 1, 2, 2}, {4, 90, 4, 2}, {16, 90, 16, 2}, {16, 4, 4, 8}, {16, 1, 2, 16}, {16, 0, 2, 16},
+	} {
+		if workers, parallel := concurrency(c.cores, c.jobs); workers != c.workers || parallel != c.parallel {
+			t.Errorf("got %d workers with %d tests each, want %+v", workers, parallel, c)
+		}
+	}
+}
+
+// Each job ends only once all of them have started.
+func TestAJobRunsOnEachCore(t *testing.T) {
+	const cores = 5
+	const script = `touch "$0/$$"; for _ in $(seq 1200); do [ $(ls "$0" | wc -l) = $1 ] && exit; sleep 0.05; done; exit 1`
+	jobs := slices.Repeat([]job{{{args: []string{"sh", "-c", script, t.TempDir(), strconv.Itoa(cores)}}}}, cores)
+	var out strings.Builder
+	if !run(&out, []phase{{jobs: jobs}}, cores) {
+		t.Error(out.String())
 	}
 }
 

@@ -10,9 +10,6 @@ import (
 type stage struct {
 	name     string
 	packages group
-	// budget is the processor time that the stage should take in the required tier, in seconds and
-	// with empty caches. Exceeding it fails nothing, because machines differ.
-	budget int
 }
 
 // All stages share the work that is reported under these names.
@@ -23,22 +20,22 @@ const (
 
 // A package belongs to the first stage that has it, or else to the last.
 var stages = []stage{
-	{"check", group{"internal/tidy", "internal/tools"}, 600},
-	{"core", slices.Concat(stateMachines, group{"server/internal/progresstest"}), 180},
-	{"server", group{"server", "internal/node"}, 280},
-	{"go", group{"engine/cluster", "internal/client", "elect", "shard", "examples"}, 120},
-	{"python", group{"clients/python"}, 190},
-	{"node", nil, 190},
-	{"java", nil, 0}, // the required tier runs it as part of spring
-	{"spring", group{"clients/java"}, 300},
-	{"conformance", group{"clients/conformance"}, 180},
-	{"orms", group{"clients"}, 130},
-	{"gates", group{"gate", "fence", "idempotency"}, 220},
-	{"engines", group{"engine", "driver", "adaptor", "internal/foreign"}, 150},
-	{"cli", group{"cmd"}, 380},
-	{"compat", group{"internal/compat"}, 170},
-	{"release", group{"internal/release", "deploy"}, 30},
-	{"other", nil, 90},
+	{"check", group{"internal/tidy", "internal/tools"}},
+	{"core", slices.Concat(stateMachines, group{"server/internal/progresstest"})},
+	{"server", group{"server", "internal/node"}},
+	{"go", group{"engine/cluster", "internal/client", "elect", "shard", "examples"}},
+	{"python", group{"clients/python"}},
+	{"node", nil},
+	{"java", nil}, // spring includes it
+	{"spring", group{"clients/java"}},
+	{"conformance", group{"clients/conformance"}},
+	{"orms", group{"clients"}},
+	{"gates", group{"gate", "fence", "idempotency"}},
+	{"engines", group{"engine", "driver", "adaptor", "internal/foreign"}},
+	{"cli", group{"cmd"}},
+	{"compat", group{"internal/compat"}},
+	{"release", group{"internal/release", "deploy"}},
+	{"other", nil},
 }
 
 // A selection holds names of stages. An empty one selects all.

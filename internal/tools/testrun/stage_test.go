@@ -2,6 +2,8 @@ package main
 
 import (
 	"os"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -25,11 +27,20 @@ func TestEachPackageHasOneStage(t *testing.T) {
 	}
 }
 
-func TestWorkflowRunsTheFullTierEveryNight(t *testing.T) {
+func TestWorkflowRunsEveryStageOfBothTiers(t *testing.T) {
 	workflow, err := os.ReadFile(root + "/.github/workflows/ci.yml")
-	for _, want := range []string{` * * *"`, "github.event_name == 'schedule' && 'full'", ".ci/run ${{ matrix.stage }}"} {
+	for _, want := range []string{` * * *"`, ".ci/run ${{ github.event_name == 'schedule' && 'full' || 'required' }} ${{ matrix.stage }}"} {
 		if !strings.Contains(string(workflow), want) {
 			t.Errorf("the workflow lacks %s (%v)", want, err)
 		}
+	}
+	matrix := regexp.MustCompile(`stage: \[(.+)\]`).FindSubmatch(workflow)
+	if matrix == nil {
+		t.Fatal("the workflow lists no stages")
+	}
+	got := strings.Split(string(matrix[1]), ", ")
+	want := append([]string{"drill", "fast"}, without(stageNames(), []string{"java"})...) // spring includes java
+	if !slices.Equal(got, want) {
+		t.Errorf("the workflow runs %q, want %q", got, want)
 	}
 }
