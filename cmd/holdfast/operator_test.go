@@ -120,7 +120,7 @@ func startDatabase(t *testing.T) (*pgtest.Cluster, runKeeper) {
 	postgres := testutil.Must(pgtest.Start())(t)
 	t.Cleanup(func() { noError(t, postgres.Stop()) })
 	k := runKeeper{t: t, env: []string{"HOLDFAST_ENGINE=" + postgres.TCP("postgres")}, lock: "first"}
-	k.start("--once-for", "k", "--", "true").expect(0).says("created the tables", "GRANT USAGE")
+	k.start("--once-for", "k", "--", "true").expect(0).says("created the tables", "engine install --read-role")
 	return postgres, k
 }
 
@@ -143,8 +143,9 @@ func TestAdvisedBackupKeepsTheRuns(t *testing.T) {
 	postgres, _ := startDatabase(t)
 	source, dump := postgres.Database(t), filepath.Join(t.TempDir(), "dump")
 	k := runKeeper{t: t, env: []string{"HOLDFAST_ENGINE=" + source}, lock: "job"}
-	_, grants, _ := strings.Cut(k.start("--", "true").expect(0).stderr.String(), "needs: ")
-	testutil.Must(testutil.OpenDB(t, "pgx", source).Exec("CREATE ROLE backup_role;" + grants))(t)
+	_, advice, _ := strings.Cut(k.start("--", "true").expect(0).stderr.String(), "needs: holdfast ")
+	testutil.Must(testutil.OpenDB(t, "pgx", source).Exec("CREATE ROLE backup_role"))(t)
+	start(t, k.env, strings.Fields(advice)...).expect(0)
 	k.start("--once-for", "k", "--", "false").expect(1).quiet() // its tables need no further grant
 	k.env = append(k.env, "DATABASE_URL="+source)
 	k.start("--fence", "DATABASE_URL", "--", "true").expect(0) // nor do the gate's

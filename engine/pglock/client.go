@@ -92,7 +92,7 @@ func Engine(ctx context.Context, db *sql.DB, schema string) (driver.Fenced, erro
 	e.open, e.end = context.WithCancel(context.Background())
 	if err := e.prepare(ctx); err != nil {
 		e.end()
-		return nil, fmt.Errorf("pglock: %w", classifySetup(err))
+		return nil, fmt.Errorf("pglock: %w", classifySetup(e.withAdvice(err)))
 	}
 	e.share, e.leave = shareOf(db)
 	e.bell = newBell(e.open, e.route.Load, e.command.FewConnections)

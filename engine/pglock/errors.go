@@ -20,18 +20,32 @@ const (
 
 // classify classifies the error of a call. A server that refuses a statement has
 // rolled it back, but if the call is repeated, an earlier copy may have committed.
-func classify(err error, repeated bool) error {
+func (e *engine) classify(err error, repeated bool) error {
 	outcome := driver.No
 	if repeated {
 		outcome = driver.Unknown
 	}
 	switch {
+	case pgruns.LacksSetup(err):
+		return &driver.Error{Kind: driver.Denied, Outcome: outcome, Err: e.withAdvice(err)}
 	case pgruns.IsDenied(err):
-		return &driver.Error{Kind: driver.Denied, Outcome: outcome, Err: fmt.Errorf("%w; check the login, and its rights on the engine's tables", err)}
+		return &driver.Error{Kind: driver.Denied, Outcome: outcome, Err: fmt.Errorf("%w; check the login", err)}
 	case pgruns.IsTemporary(err):
 		return &driver.Error{Kind: driver.Unavailable, Err: err}
 	}
 	return &driver.Error{Kind: driver.Internal, Outcome: outcome, Err: err}
+}
+
+// withAdvice adds the remedy to an error about a missing object or right.
+func (e *engine) withAdvice(err error) error {
+	if !pgruns.LacksSetup(err) {
+		return err
+	}
+	role := ""
+	if config := e.config.Load(); config != nil {
+		role = config.User
+	}
+	return fmt.Errorf("%w; %s", err, pgruns.JobAdvice(e.schema, role))
 }
 
 // A setupError is an error of [Engine] that also matches one of package holdfast.

@@ -64,7 +64,7 @@ func (e *engine) prepareRuns(ctx context.Context) error {
 	case err == nil:
 		return nil
 	case pgruns.IsDenied(err):
-		err = fmt.Errorf("cannot create the table %s.holdfast_run: %w; run one job with a key as a role that has CREATE on the schema", e.schema, err)
+		err = fmt.Errorf("cannot create the table %s.holdfast_run, which needs CREATE on the schema: %w", e.schema, e.withAdvice(err))
 		return &driver.Error{Kind: driver.Denied, Outcome: driver.No, Err: err}
 	case errors.Is(err, pgsetup.ErrPublished):
 		return &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Err: err}

@@ -79,7 +79,7 @@ func (e *engine) call(ctx context.Context, function string, repeated bool, args 
 	}
 	r, err := e.query(ctx, leave, query, values)
 	if err != nil {
-		return a, classify(err, repeated)
+		return a, e.classify(err, repeated)
 	}
 	if r.text == nil {
 		return a, &driver.Error{Kind: driver.Unavailable, Msg: "the session ended during the call"}

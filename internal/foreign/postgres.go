@@ -21,7 +21,6 @@ import (
 	"holdfast/internal/client/endpoint"
 	"holdfast/internal/input/pgaddr"
 	"holdfast/internal/pgruns"
-	"holdfast/internal/pgsetup"
 )
 
 // postgres is a database.
@@ -122,7 +121,7 @@ func (p *postgres) open(ctx context.Context, place string, o *holdfast.Options) 
 		ctx = pgruns.CommandOptions{Origin: p.origin, Created: store.Created, Upgrade: true, FewConnections: true, OneServer: p.oneServer(ctx)}.Attach(ctx)
 	}
 	l, err := pglock.New(ctx, db, &pglock.Options{Options: *o, Schema: schema(place)})
-	line, err := fenced(l, explained(err), db.Close)
+	line, err := fenced(l, p.explained(err, store.Schema), db.Close)
 	if err == nil {
 		line.Runs = &store
 	}
@@ -133,7 +132,7 @@ func (p *postgres) store(db *sql.DB, place string) pgruns.Store {
 	s := pgruns.Store{DB: db, Schema: cmp.Or(schema(place), pglock.DefaultSchema), Origin: p.origin}
 	if notify := p.system.Notify; notify != nil {
 		s.Created = func() {
-			notify("created the tables of schema %s in this database; %s", s.Schema, pgsetup.BackupAdvice(s.Schema))
+			notify("created the tables of schema %s in this database; %s", s.Schema, pgruns.BackupAdvice(s.Schema))
 		}
 	}
 	return s
@@ -162,6 +161,15 @@ func (s *System) WithRuns(use func(pgruns.Store) error) error {
 	return use(p.store(db, ""))
 }
 
+// NotifyOfWarnings passes the warnings of a system that keeps runs to s.Notify.
+func (s *System) NotifyOfWarnings() {
+	s.kind.(*postgres).config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
+		if n.SeverityUnlocalized == "WARNING" {
+			s.Notify("warning: %s", strings.TrimPrefix(n.Message, "holdfast: "))
+		}
+	}
+}
+
 func (p *postgres) connectToPrimary() *sql.DB {
 	primary := postgres{config: p.config.Copy(), secure: p.secure}
 	primary.config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
@@ -172,12 +180,16 @@ func (p *postgres) connectToPrimary() *sql.DB {
 }
 
 // explained tells a database that does not let us in from one that is not there.
-func explained(err error) error {
+func (p *postgres) explained(err error, schema string) error {
 	if err == nil || errors.Is(err, holdfast.ErrInvalid) {
 		return err
 	}
 	if said, ok := errors.AsType[*pgconn.PgError](err); ok && errors.Is(err, holdfast.ErrDenied) {
-		return denied(fmt.Errorf("%s (SQLSTATE %s)", said.Message, said.Code))
+		advice := ""
+		if pgruns.LacksSetup(err) {
+			advice = "; " + pgruns.JobAdvice(schema, p.config.User)
+		}
+		return denied(fmt.Errorf("%s (SQLSTATE %s)%s", said.Message, said.Code, advice))
 	}
 	return away(err)
 }

@@ -175,7 +175,7 @@ func TestRoleThatCannotUpgrade(t *testing.T) {
 	testutil.Check(t, app.RetireJob(ctx, "job", ""))
 
 	d.exec(`REVOKE ALL ON @.holdfast_job, @.holdfast_job_note, @.holdfast_job_unstarted, @.holdfast_job_revocation FROM {name}`)
-	wantUnsupported(t, app.RetireJob(ctx, "job", ""), "GRANT SELECT, INSERT")
+	wantUnsupported(t, app.RetireJob(ctx, "job", ""), "holdfast engine install --job-role "+d.name)
 	g := d.acquire(line, "b")
 	testutil.Must(app.Store.Look(ctx, "job", "b"))(t)
 	testutil.Must(d.Revoke(ctx, "job", g.Token().Number, cluster.RevokeOptions{}))(t)
@@ -206,7 +206,9 @@ func TestDamagedUpgradeIsRepaired(t *testing.T) {
 	for i, damage := range []string{
 		`DROP TABLE @.holdfast_job, @.holdfast_job_note, @.holdfast_job_revocation`,
 		`DROP TRIGGER holdfast_job_run_ended ON @.holdfast_run`,
-		`DROP FUNCTION @.holdfast_lock_keepalive`,
+		`CREATE OR REPLACE FUNCTION @.holdfast_lock_keepalive(of_session text) RETURNS json LANGUAGE sql
+AS $$SELECT json_build_object('state', 'open', 'held', json_agg(json_build_object('grant', lane || '.' || n)))
+FROM @.holdfast_lock_request WHERE session = of_session AND state = 'held'$$`,
 	} {
 		d.exec(damage)
 		testutil.Check(t, d.Store.Install(t.Context(), pgruns.Locks))

@@ -40,10 +40,7 @@ func classify(err error) error {
 	if _, done := errors.AsType[*driver.Error](err); done || err == nil {
 		return err
 	}
-	e := &driver.Error{Kind: driver.Internal, Err: err}
-	if said, ok := errors.AsType[*pgconn.PgError](err); ok {
-		e.Msg = fmt.Sprintf("%s (SQLSTATE %s)", said.Message, said.Code)
-	}
+	e := &driver.Error{Kind: driver.Internal, Err: err, Msg: serverMessage(err)}
 	const readOnlyTransaction = "25006"
 	if IsDenied(err) || pgsetup.SQLState(err) == readOnlyTransaction {
 		e.Kind = driver.Denied
@@ -51,4 +48,12 @@ func classify(err error) error {
 		e.Kind = driver.Unavailable
 	}
 	return e
+}
+
+// serverMessage returns what the server has said, or "" if err is not its error.
+func serverMessage(err error) string {
+	if said, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return fmt.Sprintf("%s (SQLSTATE %s)", said.Message, said.Code)
+	}
+	return ""
 }

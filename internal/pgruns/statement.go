@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/stdlib"
 
+	"holdfast/driver"
 	"holdfast/internal/pgsetup"
 )
 
@@ -54,11 +55,14 @@ func (s Store) Query(ctx context.Context, result any, query string, args ...any)
 	defer conn.Close()
 	query = InSchema(query, s.Schema)
 	var row [][]byte
-	wrapped := false
+	wrapped, role := false, ""
 	err = conn.Raw(func(raw any) (err error) {
 		c, ok := raw.(*stdlib.Conn)
 		if ok {
 			row, err = ReadCommitted(ctx, c.Conn().PgConn(), query, args)
+			if err != nil {
+				role = c.Conn().Config().User
+			}
 		}
 		wrapped = !ok
 		return err
@@ -66,6 +70,9 @@ func (s Store) Query(ctx context.Context, result any, query string, args ...any)
 	if wrapped { // pglock.Runs only reads, and accepts a driver that wraps pgx
 		row = make([][]byte, 1)
 		err = conn.QueryRowContext(ctx, query, append([]any{pgx.QueryExecModeExec}, args...)...).Scan(&row[0])
+	}
+	if LacksSetup(err) {
+		return &driver.Error{Kind: driver.Denied, Err: err, Msg: serverMessage(err) + "; " + eitherAdvice(s.Schema, role)}
 	}
 	if err != nil || len(row) == 0 || len(row[0]) == 0 {
 		return classify(err)

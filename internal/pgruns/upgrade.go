@@ -30,22 +30,26 @@ func (s Store) Access(ctx context.Context) (a Access, err error) {
 func (s Store) RequireJobs(ctx context.Context, write bool) error {
 	a, err := s.Access(ctx)
 	if err == nil && !a.HasJobs {
-		if err = classify(s.upgrade(ctx, a)); err == nil {
+		if err = classify(s.addJobs(ctx, a, write)); err == nil {
 			a, err = s.Access(ctx)
 		}
 	}
 	if err != nil || a.ReadsJobs && (a.WritesJobs || !write) {
 		return err
 	}
-	rights := "SELECT"
-	if write {
-		rights = "SELECT, INSERT, UPDATE, DELETE"
-	}
-	return unsupported("role %[1]s lacks rights on the tables %[2]s.holdfast_job*; their owner can run: "+
-		"GRANT %[3]s ON ALL TABLES IN SCHEMA %[2]s TO %[1]s; GRANT EXECUTE ON ALL ROUTINES IN SCHEMA %[2]s TO %[1]s", a.Role, s.Schema, rights)
+	return unsupported("role %s lacks rights on the tables %s.holdfast_job*; as their owner, run: %s", a.Role, s.Schema, s.installCommand(a, write))
 }
 
-func (s Store) upgrade(ctx context.Context, a Access) error {
+// installCommand returns the command that lets the role read [Jobs], or also write it.
+func (s Store) installCommand(a Access, write bool) string {
+	if write {
+		return pgsetup.InstallCommand(s.Schema, pgsetup.JobRoleFlag, a.Role)
+	}
+	return pgsetup.InstallCommand(s.Schema, pgsetup.ReadRoleFlag, a.Role)
+}
+
+// addJobs is the first use of [Jobs].
+func (s Store) addJobs(ctx context.Context, a Access, write bool) error {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
 	var found struct {
@@ -58,16 +62,18 @@ func (s Store) upgrade(ctx context.Context, a Access) error {
 	case err != nil:
 		return err
 	case a.HasLocks && !found.Allowed:
-		return unsupported("%s, and role %s cannot upgrade it; run 'holdfast job list' once as the owner of its tables (%s), with CREATE on the schema", missing, a.Role, found.Owners)
+		return unsupported("%s, and role %s cannot upgrade it; as the owner of its tables (%s), run: %s", missing, a.Role, found.Owners, s.installCommand(a, write))
 	case found.Publication != "":
-		err = pgsetup.Published(found.Publication)
-	default:
-		err = s.installAll(ctx)
+		return unsupported("%s, and cannot be upgraded: publication %q would include the new tables, and %v: run '%s' on each subscriber first, "+
+			"and then here with PGOPTIONS='-c holdfast.publish=on'", missing, found.Publication, pgsetup.ErrPublished, pgsetup.InstallCommand(s.Schema, "", ""))
 	}
-	const noPrivilege = "42501"
-	forbidden := pgsetup.SQLState(err) == noPrivilege || InClass(err, "P0") // an event trigger raises the latter
-	if errors.Is(err, pgsetup.ErrPublished) || errors.Is(err, pgsetup.ErrRestoring) || forbidden {
+	switch err = s.installAll(ctx); {
+	case errors.Is(err, pgsetup.ErrPublished), errors.Is(err, pgsetup.ErrRestoring):
 		return unsupported("%s, and cannot be upgraded: %v", missing, err)
+	case pgsetup.SQLState(err) == stateNoPrivilege, InClass(err, "P0"): // an event trigger raises the latter
+		return unsupported("%s, and cannot be upgraded: %v; as an administrator, run: %s", missing, err, s.installCommand(a, write))
+	case pgsetup.SQLState(err) == stateTablesInUse:
+		return unsupported("%s, and another transaction has locked its tables; try again later, or run: %s", missing, pgsetup.InstallCommand(s.Schema, "", ""))
 	}
 	return err
 }
@@ -82,13 +88,7 @@ func (s Store) installAll(ctx context.Context) error {
 			return err
 		}
 	}
-	const lockTimeout, attempts = "55P03", 3 // see jobs_begin.sql
-	for range attempts {
-		if err := s.Install(ctx, Jobs); pgsetup.SQLState(err) != lockTimeout {
-			return err
-		}
-	}
-	return unsupported("schema %s cannot be upgraded while another transaction has locked its tables; try again later", s.Schema)
+	return s.Install(ctx, Jobs)
 }
 
 func unsupported(format string, args ...any) error {

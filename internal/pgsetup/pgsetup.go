@@ -52,7 +52,9 @@ func Published(publication string) error {
 // SkipExisting turns a script into PL/pgSQL that creates only the objects that are missing, as after
 // a restore that was cut short. Only the script's own statements may begin a line with CREATE or ALTER.
 func SkipExisting(script string) string {
-	const end = "EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;\n"
+	// The last condition stands for its whole class, which includes lock timeouts.
+	const end = "EXCEPTION WHEN lock_not_available THEN RAISE;\n" +
+		"WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;\n"
 	return "BEGIN\n" + strings.NewReplacer("\nCREATE ", "\n"+end+"BEGIN\nCREATE ", "\nALTER ", "\n"+end+"BEGIN\nALTER ").Replace(script) + end
 }
 

@@ -136,7 +136,7 @@ var allowedInTests = map[string][]string{
 	"internal/compat":          with(product, "idempotency", "internal/node/policy"),
 	"internal/foreign":         {"server/tlsfiles"},
 	"internal/pgoperator":      {"engine/pglock", "internal/client/runs", "internal/foreign"},
-	"internal/pgruns":          {"internal/jobhealth", "server/core"},
+	"internal/pgruns":          {"gate/sqlgate", "internal/jobhealth", "server/core"},
 	"server":                   {"engine/cluster"},
 	"shard":                    {"server", "gate"},
 	"sim":                      {"engine/memlock"},

@@ -6,10 +6,11 @@ import traceback
 import psycopg
 import pytest
 from postgres import PASSWORD, Postgres, sql
-from support import PATIENCE, finish, in_full_tier, start_python
+from support import PATIENCE, cli, finish, in_full_tier, start_python
 
 import holdfast
 from holdfast._config import postgres as addresses
+from holdfast.gates import PostgresGate
 
 UNUSED = f"postgres://app:{PASSWORD}@127.0.0.1:1/shop"
 LOGIN = "user=app&password=SECRET"
@@ -204,17 +205,17 @@ def test_a_wait_that_ends_in_an_outage_names_the_database(lockdb, client):
 def test_missing_rights_are_named(lockdb, connect, other):
     client = connect(engine=lockdb.entrance.url(lockdb.database, f"app:{PASSWORD}"))
     assert client.inspect("a") == holdfast.LockInfo("a")
-    with pytest.raises(holdfast.Denied, match="CREATE on the database"):
+    with pytest.raises(holdfast.Denied, match="engine install --job-role"):
         client.acquire("a")
     other.acquire("a").release()
-    with pytest.raises(holdfast.Denied, match="USAGE on the schema") as caught:
+    with pytest.raises(holdfast.Denied, match="engine install --job-role") as caught:
         client.acquire("a")
     assert_no_password(caught.value)
     lockdb.sql(
         """GRANT USAGE ON SCHEMA holdfast TO app;
         GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO app"""
     )
-    with pytest.raises(holdfast.Denied, match="first key"):
+    with pytest.raises(holdfast.Denied, match="first key.*engine install"):
         client.run_once_for("a", "monday", pytest.fail)
     client.acquire("a").release()
     assert other.run_once_for("a", "monday", print)
@@ -269,3 +270,28 @@ def test_a_repair_waits_for_a_restore(lockdb, client, damage):
     assert grant.wait_lost(0)
     grant.release()
     client.acquire("b", wait=PATIENCE).release()
+
+
+def test_the_migration_is_the_whole_set_up(lockdb, connect):
+    lockdb.sql(holdfast.engine_install_sql(job_roles=["app"]))
+    address = lockdb.entrance.url(lockdb.database, f"app:{PASSWORD}")
+    gate = PostgresGate(lambda: psycopg.connect(address))
+
+    def work(grant):
+        with gate.transaction(grant) as cursor:
+            cursor.execute("SELECT 1")
+
+    assert connect(engine=address).run_once_for("a", "monday", work, arm=[gate])
+
+
+@pytest.mark.parametrize("role", ["app", "it's $install$ @ {{gate}} %s \\ :ö 😀"])
+def test_the_migration_is_that_of_the_command(role):
+    printed = cli("engine", "install", "--print", "--job-role", role, "--read-role=b")
+    script = holdfast.engine_install_sql(job_roles=[role], read_roles=iter(["b"]))
+    assert script == printed.stdout
+
+
+@pytest.mark.parametrize("roles", ["app", None, [""], [1], ["a\0"], ["ö" * 32]])
+def test_invalid_roles_are_refused(roles):
+    with pytest.raises(holdfast.Invalid, match="job_roles"):
+        holdfast.engine_install_sql(job_roles=roles)

@@ -17,6 +17,7 @@ import (
 	"holdfast/cmd/internal/cli/buildinfo"
 	"holdfast/cmd/internal/cli/clustercmd"
 	"holdfast/cmd/internal/cli/drillcmd"
+	"holdfast/cmd/internal/cli/enginecmd"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/gatecmd"
@@ -91,7 +92,7 @@ Some commands have more; see their --help.`
 func addAllCommands(root *cobra.Command) {
 	addGroup(root, "Locks", runcmd.NewRun(), runcmd.NewElect(), lockcmd.New(runcmd.HoldCommands()...), jobcmd.New(), valuecmd.New(), sessioncmd.New())
 	addGroup(root, "Fencing", gatecmd.New(), tokencmd.NewToken(), tokencmd.NewSequencer(), auditcmd.NewRefusals())
-	addGroup(root, "Operations", servecmd.NewServe(), clustercmd.New(), authcmd.New(), topcmd.New(), auditcmd.NewAudit(),
+	addGroup(root, "Operations", servecmd.NewServe(), clustercmd.New(), enginecmd.New(), authcmd.New(), topcmd.New(), auditcmd.NewAudit(),
 		backupcmd.NewBackup(), backupcmd.NewRestore(), backupcmd.NewRecover())
 	addGroup(root, "Learning and testing", servecmd.NewDev(), drillcmd.New(), labcmd.New(), simcmd.New())
 	root.AddCommand(stagecmd.NewWorker(), stagecmd.NewSweeper(), initcmd.NewCopyKeys(), versionCmd())

@@ -11,37 +11,41 @@ import (
 
 	"holdfast/internal/jobtime"
 	"holdfast/internal/pgruns"
-	"holdfast/internal/pgsetup"
 )
 
 const (
-	copyPath = "clients/python/src/holdfast/_engine/engine.sql"
-	schema   = "holdfast"
+	pythonFolder = "clients/python/src/holdfast/_engine/"
+	schema       = "holdfast"
 )
 
 //go:embed engine.sql.tmpl
 var source string
 
 func main() {
-	text, err := script()
-	if err == nil {
-		err = os.WriteFile(copyPath, []byte(text), 0o644)
-	}
+	texts, err := copies()
 	if err != nil {
 		log.Fatal(err)
 	}
+	for path, text := range texts {
+		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+			log.Fatal(err)
+		}
+	}
 }
 
-func script() (string, error) {
+// copies returns the generated files by their paths.
+func copies() (map[string]string, error) {
+	text, err := queries()
+	return map[string]string{
+		pythonFolder + "engine.sql":  text,
+		pythonFolder + "install.sql": pgruns.InSchema(pgruns.Installer(), schema),
+	}, err
+}
+
+func queries() (string, error) {
 	t, err := template.New("engine").Funcs(template.FuncMap{
-		"file":          include,
-		"createMissing": pgruns.CreateMissing,
-		"count": func(p pgruns.Part) string {
-			return include("query/objects", "$1", quote(schema), "$2", quote(p.Prefix))
-		},
-		"restorer":       func() string { return pgsetup.Restorer },
-		"published":      func() string { return pgsetup.PublishedTables },
-		"publishedError": func() string { return quote(pgsetup.Published("%").Error()) },
+		"file":  include,
+		"count": func(p pgruns.Part) string { return p.CountSQL("'" + schema + "'") },
 	}).Parse(source)
 	if err != nil {
 		return "", err
@@ -58,5 +62,3 @@ func script() (string, error) {
 func include(name string, replacements ...string) string {
 	return strings.NewReplacer(replacements...).Replace(strings.TrimSpace(pgruns.SQL(name)))
 }
-
-func quote(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }

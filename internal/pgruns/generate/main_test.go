@@ -7,12 +7,14 @@ import (
 )
 
 func TestCopiesAreCurrent(t *testing.T) {
-	want, err := script()
+	texts, err := copies()
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := os.ReadFile(filepath.Join("../../..", copyPath))
-	if err != nil || string(got) != want {
-		t.Errorf("%s is out of date (%v): run make generate", copyPath, err)
+	for path, want := range texts {
+		got, err := os.ReadFile(filepath.Join("../../..", path))
+		if err != nil || string(got) != want {
+			t.Errorf("%s is out of date (%v): run make generate", path, err)
+		}
 	}
 }

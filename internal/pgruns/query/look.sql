@@ -1,5 +1,15 @@
 -- The latest attempt at key $2 of lock $1. The timeline comes from the same statement, so that no
 -- failover can lie between them.
-SELECT json_build_object('Run', run, 'Home', @.holdfast_lock_home(), 'SearchPath', current_setting('search_path'),
-	'Confirmed', (SELECT outcome <> 'starting' FROM @.holdfast_run WHERE lock = $1::text AND key = $2::text AND attempt = (run->>'Attempts')::int))
-FROM @.holdfast_run_describe($1::text, $2::text, (SELECT max(attempt) FROM @.holdfast_run WHERE lock = $1::text AND key = $2::text)) AS run
+SELECT json_build_object(
+	'Run', run,
+	'Home', @.holdfast_lock_home(),
+	'SearchPath', current_setting('search_path'),
+	'Confirmed', (
+		SELECT outcome <> 'starting' FROM @.holdfast_run
+		WHERE lock = $1::text
+			AND key = $2::text
+			AND attempt = (run->>'Attempts')::int))
+FROM @.holdfast_run_describe($1::text, $2::text, (
+	SELECT max(attempt) FROM @.holdfast_run
+	WHERE lock = $1::text
+		AND key = $2::text)) AS run

@@ -12,6 +12,7 @@ another check of `grant.token` at the resource, stops its writes.
 from ._block import Block
 from ._campaign import Campaign
 from ._client import Client
+from ._engine.install import engine_install_sql
 from ._grant import Grant, LockSet, Member
 from ._info import Holder, LockInfo, Run
 from ._want import Gate, Want
@@ -56,5 +57,6 @@ __all__ = [
     "Stamp",
     "Unavailable",
     "Want",
+    "engine_install_sql",
     "stamp",
 ]

@@ -113,7 +113,7 @@ func (d *Database) upgradeGuards(ctx context.Context) {
 		return
 	}
 	if _, err := d.repair(ctx); err != nil {
-		d.Report("warning: the gate is outdated, so guarded tables will refuse the command's writes; its owner must run 'holdfast gate sql install': " + err.Error())
+		d.Report("warning: the gate is outdated, so guarded tables will refuse the command's writes: " + err.Error() + "; " + d.advice(upgradeAdvice))
 		return
 	}
 	d.Report("upgraded the outdated gate, whose guards would have refused the command's writes")

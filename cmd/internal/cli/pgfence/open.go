@@ -20,6 +20,8 @@ import (
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/input/pgaddr"
+	"holdfast/internal/pgruns"
 	"holdfast/internal/pgsetup"
 )
 
@@ -56,6 +58,26 @@ const (
 
 const neededRights = "USAGE on the gate's schema, SELECT, INSERT, UPDATE and DELETE on all its tables, and EXECUTE on all its routines"
 
+const upgradeAdvice = "its owner must run 'holdfast gate sql install'"
+
+// advice says how this role gets a gate that it can use. Users of the PostgreSQL engine need only
+// one command. The others should not get its tables, and are told withoutEngine.
+func (d *Database) advice(withoutEngine string) string {
+	if !d.isBesideEngine() {
+		return withoutEngine
+	}
+	role := ""
+	if config, err := pgaddr.Config(d.Target.DSN()); err == nil {
+		role = config.User
+	}
+	return fmt.Sprintf("in the database of %s, %s", d.Variable, pgruns.JobAdvice(d.db.Schema, role))
+}
+
+// isBesideEngine reports whether the gate may share its schema with the engine's tables.
+func (d *Database) isBesideEngine() bool {
+	return d.MayKeepLock && d.db.Schema == sqlgate.DefaultSchema
+}
+
 // Open finds the mistakes that need no token, so that a standby candidate does not learn of
 // them at its first failover. The caller calls Close, also after an error.
 func (d *Database) Open(ctx context.Context) error {
@@ -72,7 +94,10 @@ func (d *Database) Open(ctx context.Context) error {
 	d.db.DB.SetConnMaxIdleTime(time.Second) // the wait for the lock may take days
 	d.gate, err = d.db.OpenGate(ctx, d.Gate)
 	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && refused.Code == stateNoPrivilege {
-		return fmt.Errorf("%s; the database's owner must run 'holdfast gate sql install', and grant this role %s", refused.Message, neededRights)
+		if strings.Contains(refused.Message, "holdfast engine install") { // the installer has its own advice
+			return errors.New(strings.TrimPrefix(refused.Message, "holdfast: "))
+		}
+		return fmt.Errorf("%s; %s", refused.Message, d.advice("the database's owner must run 'holdfast gate sql install', and grant this role "+neededRights))
 	}
 	switch {
 	case errors.Is(err, fence.ErrRecord):
@@ -80,10 +105,17 @@ func (d *Database) Open(ctx context.Context) error {
 	case err != nil:
 		return err
 	case firstUse:
-		d.Report("installed the gate in this database; it fences the sessions that begin from now on; " + pgsetup.BackupAdvice(d.db.Schema))
+		d.Report("installed the gate in this database; it fences the sessions that begin from now on; " + d.backupAdvice())
 		d.warnAboutBackupRoles(ctx)
 	}
 	return d.checkInstalled(ctx)
+}
+
+func (d *Database) backupAdvice() string {
+	if d.isBesideEngine() {
+		return pgruns.BackupAdvice(d.db.Schema)
+	}
+	return pgsetup.BackupAdvice(d.db.Schema)
 }
 
 // Close closes the connections.
@@ -126,9 +158,9 @@ coalesce(has_function_privilege(to_regproc($1), 'EXECUTE') AND has_table_privile
 	case err != nil:
 		return err
 	case !installed:
-		return fmt.Errorf("the gate in schema %s is outdated; its owner must run 'holdfast gate sql install'", schema)
+		return fmt.Errorf("the gate in schema %s is outdated; %s", schema, d.advice(upgradeAdvice))
 	case !allowed:
-		return fmt.Errorf("permission denied for the gate in schema %s; grant this role %s", schema, neededRights)
+		return fmt.Errorf("permission denied for the gate in schema %s; %s", schema, d.advice("grant this role "+neededRights))
 	}
 	return nil
 }

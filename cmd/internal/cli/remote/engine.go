@@ -44,6 +44,7 @@ var anyEngine = []string{
 	"rest", "stop-on-success", "stop-on-failure", "health-listen", // elect
 	"fencing", "gate", "dsn", "endpoint", "a", "b", // drill
 	"kind", "path", "lock", "schema", "slots", "trust-locks", "all", // gate move
+	"job-role", "read-role", "print", // engine install
 }
 
 // runFlags lists the flags that also work with an engine that keeps runs.

@@ -124,6 +124,8 @@ func readSchema(ctx context.Context, q core.Queryer, schema string) (map[string]
 	return have, rows.Err()
 }
 
+const engineAdvice = " (with the PostgreSQL engine, 'holdfast engine install --job-role ROLE' does all that)"
+
 func (g *Gate) create(ctx context.Context, conn *sql.Conn) error {
 	err := g.inTx(ctx, conn, func(tx *sql.Tx) error {
 		if err := g.limitToBound(ctx, tx); err != nil {
@@ -149,13 +151,13 @@ func (g *Gate) create(ctx context.Context, conn *sql.Conn) error {
 	case "":
 		return err
 	case statePrivilege:
-		return core.CannotFence("this user may not create the gate's tables in schema %s: run 'holdfast gate sql install' as a user with CREATE privilege, and grant this user USAGE on the schema and SELECT, INSERT, UPDATE and DELETE on its tables: %w", g.schema, err)
+		return core.CannotFence("this user may not create the gate's tables in schema %s: run 'holdfast gate sql install' as a user with CREATE privilege, and grant this user USAGE on the schema and SELECT, INSERT, UPDATE and DELETE on its tables%s: %w", g.schema, engineAdvice, err)
 	}
 	return core.CannotFence("cannot create the gate's tables in schema %s: %w", g.schema, err)
 }
 
 func (g *Gate) lacksRights(err error) error {
-	return core.CannotFence("this user may not use the gate's tables: grant USAGE on schema %s and SELECT, INSERT, UPDATE and DELETE on its tables, and EXECUTE on its routines: %w", g.schema, err)
+	return core.CannotFence("this user may not use the gate's tables: grant USAGE on schema %s and SELECT, INSERT, UPDATE and DELETE on its tables, and EXECUTE on its routines%s: %w", g.schema, engineAdvice, err)
 }
 
 // addLock creates a lock's row if it is missing.

@@ -14,6 +14,7 @@ from .._rpc.transport import encode
 from .._runtime import native
 from .._runtime.time import now
 from .drivers import Failure, Link, Progress
+from .install import first_use_sql
 
 # The functions must see what was committed while they waited for a row.
 _ISOLATION = "TRANSACTION ISOLATION LEVEL READ COMMITTED"
@@ -28,7 +29,10 @@ def queries() -> dict[str, str]:
     """Return the text of each query by its name."""
     file = importlib.resources.files(__package__) / "engine.sql"
     sections = file.read_text("utf-8").split("\n-- query: ")[1:]
-    return dict(section.split("\n", 1) for section in sections)
+    texts = dict(section.split("\n", 1) for section in sections)
+    for part in ("locks", "runs"):
+        texts[f"install {part}"] = texts["begin install"] + first_use_sql(part)
+    return texts
 
 
 def installs(query: str) -> bool:

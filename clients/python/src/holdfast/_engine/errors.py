@@ -23,14 +23,11 @@ _WRONG_SETTING = re.compile(
     r"invalid .*(option|value)|certificate|does not support SSL|private key"
     r"|(unrecognized configuration|unsupported startup) parameter|service .*not found"
 )
-_RIGHTS_TO_INSTALL = (
-    "the first lock and the first key each create tables, so take them as a role "
-    "that has CREATE on the database, or on its schema holdfast if that exists"
+_SET_UP = (
+    "as the owner of the schema or the database, run holdfast engine install "
+    "--job-role ROLE, or holdfast.engine_install_sql(job_roles=[ROLE]) in a migration"
 )
-_RIGHTS_TO_LOCK = (
-    "the role needs USAGE on the schema holdfast, EXECUTE on its functions, and "
-    "SELECT, INSERT, UPDATE and DELETE on its tables"
-)
+_CANNOT_INSTALL = "the first lock and the first key each create tables"
 
 
 class Missing(Retry):
@@ -57,9 +54,10 @@ def of_statement(database: object, failure: Failure, installs: bool) -> Holdfast
     """Return the error for a transaction. After a `Retry`, it may have committed."""
     text, sqlstate = f"{database}: {failure}", failure.sqlstate
     if sqlstate in _MISSING_OBJECT:
-        return Missing(text)
+        return Missing(f"{text}; unless a restore is running, {_SET_UP}")
     if sqlstate == _NO_PRIVILEGE:
-        return Denied(f"{text}; {_RIGHTS_TO_INSTALL if installs else _RIGHTS_TO_LOCK}")
+        cause = f"{text} ({_CANNOT_INSTALL})" if installs else text
+        return Denied(f"{cause}; {_SET_UP}")
     if sqlstate == _READ_ONLY_TRANSACTION:
         return Misconfigured(f"{database}: {READ_ONLY}")
     if breaks_connection(failure) or sqlstate.startswith(_TEMPORARY):

@@ -1,5 +1,5 @@
 DO $holdfast$
--- Creates or upgrades Holdfast's PostgreSQL gate. This is one statement, and it can be repeated.
+-- Installs revision {{revision}} of Holdfast's PostgreSQL gate. This is one statement, and it can be repeated.
 DECLARE
 	previous_timeout text := current_setting('lock_timeout');
 	namespace oid := (SELECT oid FROM pg_namespace WHERE nspname = btrim('"holdfast"', '"'));
@@ -9,7 +9,12 @@ DECLARE
 	previous_messages text := current_setting('client_min_messages');
 	routines name[] := '{{names}}';
 	existing oid[] := ARRAY(SELECT oid FROM pg_proc WHERE pronamespace = namespace);
+	revision_line text := '-- Holdfast gate revision ([0-9]+)';
+	newest_revision int;
 	evicts boolean;
+	differs boolean;
+	is_older boolean;
+	may_replace boolean;
 BEGIN
 PERFORM set_config('lock_timeout', '3s', true), set_config('client_min_messages', 'warning', true);
 PERFORM pg_advisory_xact_lock(7525352680829580148); -- one installer at a time
@@ -17,6 +22,13 @@ IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = btrim('"holdfast"', '"')
 	CREATE SCHEMA "holdfast";
 ELSIF gate_owner IS NOT NULL AND NOT has_schema_privilege(namespace, 'USAGE') THEN
 	RAISE EXCEPTION 'holdfast: permission denied for schema "holdfast": install as its owner or as a superuser%', advice USING ERRCODE = 'insufficient_privilege';
+ELSIF gate_owner IS NULL
+	AND NOT has_schema_privilege(namespace, 'CREATE')
+	AND btrim('"holdfast"', '"') = 'holdfast' -- the command adds a gate to no other schema
+	AND EXISTS (SELECT FROM pg_class WHERE relname = 'holdfast_lock' AND relnamespace = namespace)
+THEN
+	RAISE insufficient_privilege USING MESSAGE = format('holdfast: permission denied for schema "holdfast", which has no gate; as its owner %s, run: holdfast engine install --job-role %s',
+		(SELECT nspowner::regrole FROM pg_namespace WHERE oid = namespace), CASE WHEN current_user ~ '[^A-Za-z0-9_.-]' THEN 'ROLE' ELSE current_user END);
 END IF;
 -- A restore that was cut short may have left any part of the four tables, five functions and five triggers.
 IF (SELECT count(*) FROM (SELECT relname, relnamespace FROM pg_class WHERE relkind = 'r' UNION ALL SELECT proname, pronamespace FROM pg_proc
@@ -30,14 +42,29 @@ END IF;
 
 {{repair}}
 evicts := (SELECT count(*) FROM pg_constraint WHERE conname = 'holdfast_evict' AND connamespace = to_regnamespace('"holdfast"')) = 3;
--- Only their owner may replace the functions, and other roles install guards too. So compare them first.
-IF NOT evicts OR to_regclass('"holdfast".holdfast_join_lock') IS NULL OR to_regclass('"holdfast".holdfast_join_session') IS NULL OR to_regclass('"holdfast".holdfast_guard_lock') IS NULL
-OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('"holdfast".holdfast_guard_snapshot_queue'))
-OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('"holdfast".holdfast_guard_carried')) OR (
-	SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex')
-	FROM pg_proc, replace(replace(prosrc, '"holdfast"', ''), chr(13), '') AS body
-	WHERE pronamespace = to_regnamespace('"holdfast"') AND proname = ANY (routines)
-) IS DISTINCT FROM '{{checksum}}' THEN
+-- Only their owner may replace the functions, and other roles install guards too. So compare them
+-- first, without the lines that name their revision.
+SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex') IS DISTINCT FROM '{{checksum}}',
+	min(coalesce(substring(prosrc FROM revision_line)::int, 0)) < {{revision}},
+	bool_and(pg_has_role(proowner, 'USAGE') AND has_schema_privilege(pronamespace, 'CREATE'))
+INTO differs, is_older, may_replace
+FROM pg_proc, regexp_replace(replace(replace(prosrc, '"holdfast"', ''), chr(13), ''), chr(10) || revision_line, '') AS body
+WHERE pronamespace = to_regnamespace('"holdfast"')
+	AND proname = ANY (routines);
+-- Unlike pg_proc, pg_get_functiondef shows the last installer's work at any isolation level.
+newest_revision := (SELECT max(substring(pg_get_functiondef(to_regproc('"holdfast".' || routine_name)) FROM revision_line)::int)
+	FROM unnest(routines) AS routine_name);
+IF newest_revision > {{revision}} THEN -- no installer lowers a revision
+	RAISE WARNING 'holdfast: a later release has installed revision % of the gate, so its functions stay', newest_revision;
+ELSIF differs
+	OR (is_older AND may_replace)
+	OR NOT evicts
+	OR to_regclass('"holdfast".holdfast_join_lock') IS NULL
+	OR to_regclass('"holdfast".holdfast_join_session') IS NULL
+	OR to_regclass('"holdfast".holdfast_guard_lock') IS NULL
+	OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('"holdfast".holdfast_guard_snapshot_queue'))
+	OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('"holdfast".holdfast_guard_carried'))
+THEN
 BEGIN
 IF gate_owner IS NOT NULL AND to_regproc('"holdfast".holdfast_fence') IS NULL THEN
 	RAISE WARNING 'holdfast: this upgrade removes the default time limits of fenced transactions in current clients. The next holder ends an older transaction instead, which needs the same login role or pg_signal_backend. Set an idle limit while older releases take the same locks.';

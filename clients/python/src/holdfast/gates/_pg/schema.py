@@ -219,7 +219,8 @@ class Schema:
     def _not_installed(self) -> Invalid:
         return Invalid(
             f"the database has no gate in schema {self._name!r}: run holdfast gate "
-            "sql install, or PostgresGate.install_sql() in a migration"
+            "sql install, or PostgresGate.install_sql() in a migration; with engine=, "
+            "holdfast engine install --job-role ROLE adds it too"
         )
 
 

@@ -1,0 +1,37 @@
+package pgruns
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"holdfast/internal/pgsetup"
+)
+
+// LacksSetup reports whether a statement has failed for want of an object or a right, which
+// "holdfast engine install" provides.
+func LacksSetup(err error) bool {
+	state := pgsetup.SQLState(err)
+	return !isLoginError(err) && (state == stateNoPrivilege || slices.Contains(missingObject, state))
+}
+
+func isLoginError(err error) bool {
+	_, ok := errors.AsType[*pgconn.ConnectError](err)
+	return ok
+}
+
+// JobAdvice says how a role gets the tables and rights to run jobs. role is empty if it is unknown.
+func JobAdvice(schema, role string) string {
+	return "as the owner of the schema or the database, run: " + pgsetup.InstallCommand(schema, pgsetup.JobRoleFlag, role)
+}
+
+// BackupAdvice says what a new schema means for backups. pg_dump fails if it cannot read one table.
+func BackupAdvice(schema string) string {
+	return "keep the schema in your backups, whose role needs: " + pgsetup.InstallCommand(schema, pgsetup.ReadRoleFlag, "backup_role")
+}
+
+// eitherAdvice is [JobAdvice] for a role that may be a monitor.
+func eitherAdvice(schema, role string) string {
+	return JobAdvice(schema, role) + " (for a monitor, use " + pgsetup.ReadRoleFlag + " instead)"
+}

@@ -1,0 +1,121 @@
+DO $install$
+-- Installs revision {{revision}} of Holdfast's PostgreSQL engine. This is one statement, and it can be repeated.
+DECLARE
+	-- The caller's choices.
+	parts text[] := '{{parts}}'; -- of locks, runs and jobs
+	upgrades boolean := {{upgrades}}; -- false for a first use, which only adds what is missing
+	avoids_restores boolean := {{avoids_restores}}; -- add nothing while pg_restore is connected
+	job_roles text[] := ARRAY[{{job_roles}}]::text[];
+	read_roles text[] := ARRAY[{{read_roles}}]::text[];
+
+	schema_name text := btrim('@', '"');
+	-- Matches the tables and functions of the engine and the gate. Others may share the schema.
+	own_names text := '^holdfast_(lock|run|job|gate|guard|join|evict|arm|carry|fence|leave|unguarded)';
+	previous_timeout text := current_setting('lock_timeout');
+	schema_id oid;
+	existing_relations oid[];
+	existing_functions oid[];
+	lock_objects int;
+	incomplete_parts text[];
+	functions_to_write text[];
+	published_before int;
+BEGIN
+-- Installers of all releases take turns under these locks. The second is the gate's.
+PERFORM set_config('lock_timeout', CASE WHEN upgrades THEN '1min' ELSE '0' END, true);
+PERFORM pg_advisory_xact_lock(hashtext('holdfast_lock'));
+IF upgrades THEN
+	PERFORM pg_advisory_xact_lock(7525352680829580148);
+	PERFORM set_config('lock_timeout', '3s', true); -- clients queue behind a wait for a table
+END IF;
+
+schema_id := (SELECT oid FROM pg_namespace WHERE nspname = schema_name);
+IF upgrades THEN
+{{install/check_rights}}
+END IF;
+
+{{install/plan}}
+
+-- IF NOT EXISTS alone would need the right to create a schema even if it exists.
+IF schema_id IS NULL THEN
+	CREATE SCHEMA IF NOT EXISTS @;
+	schema_id := (SELECT oid FROM pg_namespace WHERE nspname = schema_name);
+END IF;
+
+-- A gate is added only for roles that run jobs, because pg_restore --clean fails on a schema that has
+-- more than its dump. A second gate would leave the command line in doubt which one to arm.
+IF upgrades
+	AND (to_regclass('@.holdfast_gate') IS NOT NULL
+		OR (cardinality(job_roles) > 0
+			AND schema_name = 'holdfast'
+			AND NOT EXISTS (SELECT FROM pg_class WHERE relname = 'holdfast_gate')))
+THEN
+{{gate}}
+END IF;
+
+IF 'locks' = ANY (incomplete_parts) THEN
+{{missing schema/locks_tables}}
+END IF;
+{{functions schema/locks}}
+{{functions schema/locks_sessions}}
+IF 'locks' = ANY (parts) THEN
+{{install/domain}}
+END IF;
+
+IF 'runs' = ANY (incomplete_parts) THEN
+{{missing schema/runs_tables}}
+END IF;
+{{functions schema/runs}}
+
+-- Adding jobs locks tables that are in use, so it comes last. Each wait is short, because keepalives
+-- queue behind it, and so that it is the one to end in a deadlock.
+FOR tries_left IN REVERSE CASE WHEN upgrades THEN 20 ELSE 2 END .. 0 LOOP
+BEGIN
+PERFORM set_config('lock_timeout', '300ms', true);
+IF 'jobs' = ANY (incomplete_parts) THEN
+LOCK TABLE @.holdfast_run IN SHARE ROW EXCLUSIVE MODE;
+{{missing schema/jobs_tables}}
+END IF;
+{{functions schema/jobs}}
+{{functions schema/jobs_status}}
+{{functions schema/jobs_revoke}}
+{{functions schema/jobs_triggers}}
+IF 'jobs' = ANY (incomplete_parts) THEN
+{{install/jobs_adopt}}
+{{missing schema/jobs_attach}}
+-- Every holder must learn of a revocation, even one that is later granted only the older functions.
+GRANT EXECUTE ON FUNCTION @.holdfast_job_revoked TO PUBLIC;
+END IF;
+IF upgrades THEN
+{{install/jobs_enable}}
+END IF;
+EXIT;
+EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+	IF tries_left = 0 THEN
+		RAISE lock_not_available USING MESSAGE = format(
+			'schema %s cannot be upgraded while another transaction has locked its tables; try again later', schema_name);
+	END IF;
+	PERFORM pg_sleep(0.2); -- the exception has released the tables, so clients catch up
+END;
+END LOOP;
+
+{{install/inherit_rights}}
+
+{{install/grant_rights}}
+
+-- A publication can take in new tables by its definition, or through an event trigger.
+DECLARE
+	published_after int;
+	publication_name text;
+BEGIN
+	{{published}} INTO published_after, publication_name;
+	IF published_after > published_before THEN
+		RAISE USING ERRCODE = 'ZHE01', MESSAGE = format(
+			'publication "%s" would include the new tables, and a logical replica that lacks them would stop: '
+			'run ''holdfast engine install'' on each subscriber first, and then here with PGOPTIONS=''-c holdfast.publish=on''', publication_name);
+	END IF;
+END;
+-- A client tells its user about a new schema, because backups need rights on it.
+PERFORM set_config('holdfast.created', (lock_objects = 0 AND 'locks' = ANY (parts))::text, true);
+PERFORM set_config('lock_timeout', previous_timeout, true);
+END
+$install$;

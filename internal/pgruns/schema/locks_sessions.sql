@@ -1,0 +1,135 @@
+-- Opens, renews and ends sessions. locks_tables.sql has the rules.
+
+-- Deletes the given sessions if they have expired. It skips a locked row, whose session is being
+-- renewed or ended, because waiting for it could deadlock.
+CREATE OR REPLACE FUNCTION @.holdfast_lock_reap(ids text[])
+RETURNS void LANGUAGE plpgsql AS $body$
+BEGIN
+	-- The clock was set back. Without this, a dead session would last until the clock catches up.
+	WITH in_future AS (
+		SELECT id FROM @.holdfast_lock_session
+		WHERE id = ANY (ids)
+			AND heard > clock_timestamp()
+		FOR UPDATE SKIP LOCKED
+	)
+	UPDATE @.holdfast_lock_session AS s
+	SET heard = clock_timestamp()
+	FROM in_future
+	WHERE s.id = in_future.id;
+
+	WITH expired AS (
+		SELECT id FROM @.holdfast_lock_session
+		WHERE id = ANY (ids)
+			AND clock_timestamp() - heard > ttl
+		FOR UPDATE SKIP LOCKED
+	)
+	DELETE FROM @.holdfast_lock_session AS s
+	USING expired
+	WHERE s.id = expired.id;
+END
+$body$;
+
+-- Opens a session.
+CREATE OR REPLACE FUNCTION @.holdfast_lock_open(new_id text, new_ttl_ms bigint, new_channel text, new_label text, new_host text)
+RETURNS json LANGUAGE plpgsql AS $body$
+BEGIN
+	PERFORM @.holdfast_lock_durably();
+
+	-- No other call removes the rows of a dead client whose locks nobody wants. The limits keep this
+	-- call short.
+	PERFORM @.holdfast_lock_reap(ARRAY(
+		SELECT id FROM @.holdfast_lock_session
+		WHERE clock_timestamp() - heard > ttl
+		LIMIT 100));
+	WITH orphan AS (
+		SELECT session, lane, n FROM @.holdfast_lock_request AS r
+		WHERE NOT EXISTS (SELECT FROM @.holdfast_lock_session AS s WHERE s.id = r.session)
+		LIMIT 1000
+		FOR UPDATE SKIP LOCKED
+	)
+	DELETE FROM @.holdfast_lock_request AS r
+	USING orphan
+	WHERE r.session = orphan.session
+		AND r.lane = orphan.lane
+		AND r.n = orphan.n;
+
+	INSERT INTO @.holdfast_lock_session (id, ttl, heard, channel, label, host)
+	VALUES (new_id, new_ttl_ms * interval '1 ms', clock_timestamp(), new_channel, new_label, new_host);
+	RETURN json_build_object('state', 'open');
+END
+$body$;
+
+-- Renews a session and lists its grants. The client must stop using a grant that is not listed.
+-- Clients look for holdfast_job in this body, to tell that it leaves out revoked grants.
+CREATE OR REPLACE FUNCTION @.holdfast_lock_keepalive(of_session text)
+RETURNS json LANGUAGE plpgsql AS $body$
+DECLARE
+	revoked jsonb := '{}';
+BEGIN
+	PERFORM @.holdfast_lock_durably();
+
+	-- A late renewal counts: while the session's row exists, none of its locks has been passed on.
+	UPDATE @.holdfast_lock_session SET heard = clock_timestamp() WHERE id = of_session;
+	IF NOT FOUND THEN
+		RETURN json_build_object('state', 'lost');
+	END IF;
+
+	-- The tables of jobs are optional, and this lookup is much cheaper than catching the error.
+	IF to_regproc('@.holdfast_job_revoked') IS NOT NULL THEN
+		BEGIN
+			revoked := @.holdfast_job_revoked(of_session);
+		EXCEPTION WHEN syntax_error_or_access_rule_violation THEN
+			NULL; -- a missing object, as during a restore, must not cost every holder its lease
+		END;
+	END IF;
+
+	RETURN json_build_object(
+		'state', 'open',
+		'revoked', revoked,
+		'held', (
+			SELECT json_agg(json_build_object(
+				'grant', concat_ws('.', holder.lane, holder.n),
+				'contended', EXISTS (
+					SELECT FROM @.holdfast_lock_request AS waiter
+					WHERE waiter.lock = holder.lock
+						AND waiter.state = 'waiting')))
+			FROM @.holdfast_lock_request AS holder
+			WHERE holder.session = of_session
+				AND holder.state = 'held'
+				-- Leaving a grant out stops its work in the clients of every release.
+				AND revoked->concat_ws('.', holder.lane, holder.n) IS NULL));
+END
+$body$;
+
+-- Ends a session, and passes its locks to their waiters.
+CREATE OR REPLACE FUNCTION @.holdfast_lock_end(of_session text)
+RETURNS json LANGUAGE plpgsql AS $body$
+DECLARE
+	lock_names text[];
+	lock_name text;
+BEGIN
+	PERFORM @.holdfast_lock_durably();
+
+	lock_names := ARRAY(
+		SELECT name FROM @.holdfast_lock
+		WHERE name IN (
+			SELECT lock FROM @.holdfast_lock_request
+			WHERE session = of_session
+				AND state IN ('waiting', 'held'))
+		ORDER BY name -- or two sessions that end together could deadlock
+		FOR UPDATE);
+
+	DELETE FROM @.holdfast_lock_session WHERE id = of_session;
+	-- A request that has arrived meanwhile stays, because its lock's row is not locked. The next call
+	-- for that lock removes it.
+	DELETE FROM @.holdfast_lock_request
+	WHERE session = of_session
+		AND (lock = ANY (lock_names)
+			OR state IN ('refused', 'over'));
+
+	FOREACH lock_name IN ARRAY lock_names LOOP
+		PERFORM @.holdfast_lock_advance(lock_name, '');
+	END LOOP;
+	RETURN json_build_object('state', 'over');
+END
+$body$;

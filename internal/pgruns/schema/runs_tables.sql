@@ -1,0 +1,31 @@
+-- The table of the runs of jobs.
+--
+-- The functions for runs wrap those for locks, so clients that know nothing of runs share the
+-- locks. The rules:
+--
+--  1. A run is written in the transaction in which its client learns of the grant. A waiter that
+--     has died never asks, so it uses no key.
+--  2. A run that is 'starting' has not used its key yet. It is deleted if its grant ends.
+--  3. A run that is 'running' is lost if its grant ends by anything but holdfast_run_release. The
+--     next request with a key records that.
+--  4. The runs of a lock change only under the lock's own row, except that anyone may delete
+--     forgotten ones. Only the newest run of a lock can be without an end.
+CREATE TABLE @.holdfast_run (
+	lock text COLLATE "C" NOT NULL,
+	key text COLLATE "C" NOT NULL,
+	attempt int NOT NULL, -- from 1; a key keeps its last four
+	number bigint NOT NULL, -- of the grant
+	outcome text NOT NULL CHECK (outcome IN ('starting', 'running', 'succeeded', 'failed', 'lost')),
+	label text NOT NULL,
+	host text NOT NULL,
+	schedule text NOT NULL,
+	remember interval NOT NULL,
+	started timestamptz NOT NULL,
+	ended timestamptz,
+	forget timestamptz, -- null until it has ended
+	exit_code int,
+	signal text
+);
+ALTER TABLE @.holdfast_run ADD PRIMARY KEY (lock, key, attempt);
+CREATE INDEX holdfast_run_order ON @.holdfast_run (lock, number);
+CREATE INDEX holdfast_run_expiry ON @.holdfast_run (forget);

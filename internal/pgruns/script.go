@@ -1,0 +1,120 @@
+package pgruns
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"unicode"
+
+	"holdfast/internal/lazyregexp"
+	"holdfast/internal/pgsetup"
+)
+
+// UpgradeOptions are the choices of "holdfast engine install".
+type UpgradeOptions struct {
+	JobRoles  []string // get the rights to run jobs
+	ReadRoles []string // get the rights to monitor and back up
+	Gate      string   // the gate's install script for the same schema
+}
+
+// UpgradeSQL returns one statement that installs or upgrades all parts in a schema.
+func UpgradeSQL(schema string, o UpgradeOptions) string {
+	return script(schema, "{locks,runs,jobs}", true, o)
+}
+
+// firstUseSQL returns one statement that creates the missing objects of a part.
+func firstUseSQL(schema string, p Part) string {
+	return script(schema, "{"+p.name+"}", false, UpgradeOptions{})
+}
+
+// script fills in the choices after the schema, because they may contain an @ of their own.
+func script(schema, parts string, upgrades bool, o UpgradeOptions) string {
+	return strings.NewReplacer(
+		"{{parts}}", parts,
+		"{{upgrades}}", strconv.FormatBool(upgrades),
+		// A Go program's first use may be a job that starts during a restore of other tables.
+		"{{avoids_restores}}", strconv.FormatBool(upgrades),
+		"{{job_roles}}", literals(o.JobRoles),
+		"{{read_roles}}", literals(o.ReadRoles),
+		"{{gate}}", cmp.Or(o.Gate, "NULL;"),
+	).Replace(InSchema(Installer(), schema))
+}
+
+// literals returns a list of SQL strings. Their punctuation is escaped, so that it can neither
+// end the script's dollar quotes nor look like a parameter to a migration tool.
+func literals(texts []string) string {
+	var list []string
+	for _, text := range texts {
+		var escaped strings.Builder
+		for _, r := range text {
+			if r > unicode.MaxASCII || r == '_' || r == '-' || unicode.IsLetter(r) || unicode.IsDigit(r) {
+				escaped.WriteRune(r)
+			} else {
+				fmt.Fprintf(&escaped, `\x%02x`, r)
+			}
+		}
+		list = append(list, "E'"+escaped.String()+"'")
+	}
+	return strings.Join(list, ", ")
+}
+
+// Installer returns the script that the clients of all languages run. It lacks only the schema,
+// and the choices that README.md lists.
+func Installer() string { return installer() }
+
+var installer = sync.OnceValue(func() string {
+	var checksums []string
+	text := directive().ReplaceAllStringFunc(source("install/install"), func(match string) string {
+		fields := directive().FindStringSubmatch(match)
+		switch file := source(fields[2]); fields[1] {
+		case "missing ":
+			return strings.TrimSpace(pgsetup.SkipExisting(file + "\n"))
+		case "functions ":
+			guarded, rows := guardFunctions(file)
+			checksums = append(checksums, rows...)
+			return guarded
+		default:
+			return file
+		}
+	})
+	values := []string{
+		"{{revision}}", strconv.Itoa(Revision),
+		"{{version}}", strconv.Itoa(Version),
+		"{{checksums}}", strings.Join(checksums, ",\n\t\t\t"),
+		"{{published}}", pgsetup.PublishedTables,
+		"{{restorer}}", pgsetup.Restorer,
+	}
+	for _, p := range parts {
+		values = append(values, "{{count "+p.name+"}}", p.CountSQL("schema_name"), "{{objects "+p.name+"}}", strconv.Itoa(p.Objects))
+	}
+	return strings.NewReplacer(values...).Replace(text) + "\n"
+})
+
+var (
+	directive = lazyregexp.New(`\{\{(missing |functions |)(\w+/\w+)\}\}`)
+	// The groups are the header, the name, the part's prefix and the body.
+	definition = lazyregexp.New(`(?ms)^(CREATE OR REPLACE FUNCTION @\.((holdfast_[a-z]+)\w+)\(.*?)\$body\$(.*?)\$body\$;`)
+)
+
+func source(name string) string { return strings.TrimSpace(strings.ReplaceAll(SQL(name), "\r", "")) }
+
+// guardFunctions puts the revision into each function of a file, and makes its definition depend
+// on plan.sql. It also returns the rows by which plan.sql recognizes the functions.
+func guardFunctions(file string) (guarded string, rows []string) {
+	guarded = definition().ReplaceAllStringFunc(file, func(match string) string {
+		fields := definition().FindStringSubmatch(match)
+		header, name, prefix := fields[1], fields[2], fields[3]
+		body := fmt.Sprintf("\n-- Holdfast engine revision %d%s", Revision, fields[4])
+		checksum := sha256.Sum256([]byte(strings.ReplaceAll(body, "@", "")))
+		for _, p := range parts {
+			if p.Prefix == prefix {
+				rows = append(rows, fmt.Sprintf("('%s', '%s', '%x')", p.name, name, checksum[:8]))
+			}
+		}
+		return fmt.Sprintf("IF '%s' = ANY (functions_to_write) THEN\n%s$body$%s$body$;\nEND IF;", name, header, body)
+	})
+	return guarded, rows
+}
