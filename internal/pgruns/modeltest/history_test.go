@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"holdfast/internal/client/runs"
 )
 
 // A history gives the same steps to both sides.
@@ -31,7 +29,7 @@ func newHistory(db *database) *history {
 
 // take gives a step to both sides and compares them. It ignores a step that is impossible now.
 func (h *history) take(s step) {
-	if h.failure != "" || !h.clients.allow(s) || h.leavesOut(s) || h.confirmsUnstartedKey(s) {
+	if h.failure != "" || !h.clients.allow(s) || h.leavesOut(s) {
 		return
 	}
 	h.steps = append(h.steps, s)
@@ -41,9 +39,6 @@ func (h *history) take(s step) {
 	h.engine.reapBefore(s)
 	want, wantWoken := h.server.take(s)
 	got, gotWoken := h.engine.take(s)
-	// The engine's reports of an unrecorded loss and of a forgotten success are not compared yet.
-	h.engine.recordLosses()
-	h.engine.db.exec(`DELETE FROM @.holdfast_run WHERE outcome = 'succeeded' AND forget <= now()`)
 	wantLines := h.answerLines(compared(want), wantWoken)
 	if !h.agree("answers", wantLines, h.answerLines(compared(got), gotWoken)) {
 		return
@@ -55,14 +50,6 @@ func (h *history) take(s step) {
 		h.clients.call(id).learn(a)
 	}
 	h.compareLocks(false)
-}
-
-// confirmsUnstartedKey finds a case that is not compared yet. The server then drops the key's failure
-// to start, and the engine keeps it until the run ends.
-func (h *history) confirmsUnstartedKey(s step) bool {
-	return s.action == confirm && slices.ContainsFunc(h.server.runs(h.server.state.Failures(s.lock, len(keys))), func(r runs.Run) bool {
-		return r.Key == s.key && r.Outcome == "not-started"
-	})
 }
 
 func (h *history) answerLines(a answer, woken map[requestID]answer) (lines []string) {
