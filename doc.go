@@ -14,6 +14,7 @@
 // lease expires. Expiry is detected by the local clock alone. Loss is final, and
 // cancels [Grant.Context] with the cause.
 //
-// Most programs need only [FencedLocker.Run] and [Grant]. Work that needs several
-// locks at once uses [FencedLocker.RunAll] and [Set].
+// Most programs need only [FencedLocker.Run] and [Grant]. A scheduled job uses
+// [FencedLocker.RunOnceFor]. Work that needs several locks at once uses
+// [FencedLocker.RunAll] and [Set].
 package holdfast

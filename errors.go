@@ -113,6 +113,9 @@ func (e *Error) Error() string {
 		c.Msg = e.Kind.Error() // the kind says it all
 		text = c.Error()
 	}
+	if errors.Is(e.Err, locker.ErrNoConnection) { // the service is not to blame
+		return b.String() + ": " + text
+	}
 	if e.Kind != nil && !strings.HasPrefix(text, e.Kind.Error()) {
 		b.WriteString(": ")
 		b.WriteString(e.Kind.Error())
@@ -228,6 +231,9 @@ func (c Cause) words() string {
 	return c.String()
 }
 
+// notRenewed replaces the words of CauseUnreachable if the cause is in the application.
+const notRenewed = "the lease could not be renewed: "
+
 // Lost describes the loss of a grant. Loss is final, even if a keepalive response
 // arrives later. It is the cause of the grant's context and wraps [ErrLost], plus
 // [ErrSessionLost] if the whole session ended.
@@ -242,6 +248,9 @@ type Lost struct {
 func (l *Lost) Error() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "lock lost: %q: ", l.Lock)
+	if l.Cause == CauseUnreachable && errors.Is(l.Err, locker.ErrNoConnection) {
+		return b.String() + notRenewed + l.Err.Error()
+	}
 	b.WriteString(l.Cause.words())
 	if l.Cause == CauseRevoked && l.By != "" {
 		fmt.Fprintf(&b, " by %q", l.By)
@@ -299,6 +308,9 @@ type waitLost struct {
 }
 
 func (e *waitLost) Error() string {
+	if e.cause == CauseUnreachable && errors.Is(e.err, locker.ErrNoConnection) {
+		return fmt.Sprintf("%v while waiting for the lock: %s%v", ErrSessionLost, notRenewed, e.err)
+	}
 	text := fmt.Sprintf("%v while waiting for the lock: %s", ErrSessionLost, e.cause.words())
 	if e.err != nil {
 		text += fmt.Sprintf(" (%v)", e.err)

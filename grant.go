@@ -89,7 +89,7 @@ func (g *Grant) Contended() <-chan struct{} { return g.h.Contended() }
 // returns nil from then on, although a service without a leader may take longer to
 // free the lock. [StateReleased] confirms that it was freed.
 //
-// The release of a job (OnceFor or RetryFailed in package cluster) carries its outcome,
+// The release of a job (a grant with a key, or with RetryFailed) carries its outcome,
 // so the first call waits for as long as the lease lasts. It fails with
 // [ErrReleasePending] or [ErrLost] if the outcome may not have been recorded. For a grant
 // that was lost before the call, see [Grant.Cause].
@@ -152,9 +152,8 @@ func reportsFailure(opts []ReleaseOption) bool {
 	return o.failed
 }
 
-// Failed reports that the guarded work failed. The Holdfast service records that, and
-// a period or key that was acquired with RetryFailed can run again immediately. Other
-// engines ignore it.
+// Failed reports that the guarded work failed. A key or period then counts as failed, and
+// can run again at once with RetryFailed. It has no effect on a grant that has neither.
 func Failed() ReleaseOption { return failedOption{} }
 
 // A Gate guards one resource for one lock. Arm raises the gate's mark, the highest

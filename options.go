@@ -11,6 +11,7 @@ import (
 	"holdfast/driver"
 	"holdfast/fence"
 	"holdfast/internal/client/locker"
+	"holdfast/internal/client/terms"
 	"holdfast/internal/client/watchdog"
 )
 
@@ -146,7 +147,7 @@ func RunTiming(ttl, grace time.Duration) (Options, time.Duration, error) {
 	return Options{TTL: s.TTL, Margin: s.Margin, KeepaliveInterval: s.Interval, CallTimeout: s.CallTimeout}, grace, nil
 }
 
-// An AcquireOption configures a call to [FencedLocker.Acquire], TryAcquire or Run.
+// An AcquireOption configures a call to [FencedLocker.Acquire], TryAcquire, Run or RunOnceFor.
 type AcquireOption interface {
 	apply(*acquireOptions)
 }
@@ -161,7 +162,8 @@ type HoldOption interface {
 // acquireOptions collects the options of one call.
 type acquireOptions struct {
 	locker.Request
-	err error
+	once *onceOptions // nil outside of RunOnceFor
+	err  error
 }
 
 type optionFunc func(*acquireOptions)
@@ -211,16 +213,36 @@ func Alive(every time.Duration, failures int, fn func() error) HoldOption {
 	})
 }
 
+// MaxHold revokes the grant once it has been held for d, so that work that hangs cannot keep
+// the lock. The grant is then lost with [CauseMaxHold]. The range is 1 ms to 400 days, and 0
+// sets no limit. It works on the Holdfast server, pglock and memlock.
+func MaxHold(d time.Duration) HoldOption { return WithExtension(&terms.Terms{MaxHold: d}) }
+
 // WithExtension passes engine-specific options. It is intended for the engines'
-// client types. Other engines reject the options with [ErrUnsupported] or
+// client types. An engine rejects those that it does not support with [ErrUnsupported] or
 // [ErrInvalid].
 func WithExtension(x driver.Extension) HoldOption {
-	return holdOptionFunc(func(o *acquireOptions) {
-		if o.Extension != nil && x != nil {
-			o.err = fmt.Errorf("%w: options of engine %s given twice", ErrInvalid, x.Engine())
-		}
+	return holdOptionFunc(func(o *acquireOptions) { o.extend(x) })
+}
+
+// extend adds an extension. Only those of this module can be combined.
+func (o *acquireOptions) extend(x driver.Extension) {
+	earlier, earlierKnown := o.Extension.(*terms.Terms)
+	added, addedKnown := x.(*terms.Terms)
+	switch {
+	case x == nil:
+	case o.Extension == nil:
 		o.Extension = x
-	})
+	case earlierKnown && addedKnown:
+		merged, err := terms.Merge(earlier, added)
+		if err != nil {
+			o.err = fmt.Errorf("%w: %w", ErrInvalid, err)
+			return
+		}
+		o.Extension = merged
+	default:
+		o.err = fmt.Errorf("%w: options of engines %s and %s cannot be combined", ErrInvalid, o.Extension.Engine(), x.Engine())
+	}
 }
 
 // Queued sends on c when the service confirms that the request is queued. Nothing is
@@ -264,17 +286,33 @@ func applyOptions[O AcquireOption](req locker.Request, opts []O) (locker.Request
 		return req, nil // without the allocation of o
 	}
 	o := acquireOptions{Request: req}
+	if err := collectOptions(&o, opts); err != nil {
+		return req, err
+	}
+	return o.Request, o.check()
+}
+
+func collectOptions[O AcquireOption](o *acquireOptions, opts []O) error {
 	for i, opt := range opts {
 		if AcquireOption(opt) == nil {
-			return req, fmt.Errorf("%w: option %d is nil", ErrInvalid, i+1)
+			return fmt.Errorf("%w: option %d is nil", ErrInvalid, i+1)
 		}
-		opt.apply(&o)
+		opt.apply(o)
 	}
+	return nil
+}
+
+// check validates the collected options and the lock's name.
+func (o *acquireOptions) check() error {
 	if o.err != nil {
-		return req, o.err
+		return o.err
 	}
-	if err := fence.ValidateLockName(req.Lock); err != nil {
-		return req, &nameError{err}
+	if err := fence.ValidateLockName(o.Lock); err != nil {
+		return &nameError{err}
 	}
-	return o.Request, nil
+	t := terms.Of(o.Extension)
+	if err := t.Check(); err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	return nil
 }

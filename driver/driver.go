@@ -129,7 +129,7 @@ type Grant struct {
 // ReleaseRequest identifies the grant to release.
 type ReleaseRequest struct {
 	Grant string // Grant.ID
-	// Failed reports that the guarded work failed. Engines without once-per ignore it.
+	// Failed reports that the guarded work failed. It matters only to a grant with a key or a period.
 	Failed bool
 }
 

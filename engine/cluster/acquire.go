@@ -4,16 +4,13 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"holdfast"
 	"holdfast/engine/cluster/internal/mux"
 	"holdfast/internal/client/runs"
-	"holdfast/internal/runoption"
-	"holdfast/wire"
-	"holdfast/wire/holdfastv1"
+	"holdfast/internal/client/terms"
 )
 
 // AcquireOptions selects features specific to the Holdfast service. The zero value
@@ -47,7 +44,8 @@ type AcquireOptions struct {
 	// [holdfast.ErrClosed], and [RunOf] describes that run. The release records the
 	// outcome, which is a success unless it has [holdfast.Failed]. An acquire that fails,
 	// for example at a gate, leaves the key unused, and so does a caller that dies before
-	// the acquire returns.
+	// the acquire returns. A deferred Release records even a panic as a success, so prefer
+	// [holdfast.FencedLocker.RunOnceFor].
 	//
 	// It cannot be combined with OncePer, Shared or Limit. Until every member of the
 	// cluster supports it, the acquire fails with [holdfast.ErrUnsupported].
@@ -65,120 +63,45 @@ func (c *Client) Acquire(ctx context.Context, name string, o AcquireOptions, opt
 	if o.Try {
 		op = "try"
 	}
-	if err := o.check(); err != nil {
+	t, err := o.terms()
+	if err != nil {
 		return nil, &holdfast.Error{Op: op, Lock: name, Kind: holdfast.ErrInvalid, Err: err}
 	}
-	o.Value = bytes.Clone(o.Value) // the request may be sent again later
-	x := newExtension(o)
-	opts = slices.DeleteFunc(slices.Clone(opts), func(opt holdfast.AcquireOption) bool {
-		run, ok := opt.(runoption.Option)
-		if ok {
-			x.run = run.Request
-		}
-		return ok
-	})
-	opts = append(opts, holdfast.WithExtension(x))
+	opts = append(slices.Clip(opts), holdfast.WithExtension(t))
 	if o.Try {
 		return c.locker.TryAcquire(ctx, name, opts...)
 	}
 	return c.locker.Acquire(ctx, name, opts...)
 }
 
-// Option converts the options for use with this engine's portable locker, for example
-// in an adaptor or elect.Options.Acquire. It rejects invalid options and Try; use
-// TryAcquire instead.
+// Option converts the options for use with any locker, for example in an adaptor or
+// elect.Options.Acquire. Another engine refuses, by name, the fields that it does not
+// support. Option rejects invalid options and Try; use TryAcquire instead.
 func (o AcquireOptions) Option() (holdfast.HoldOption, error) {
-	err := o.check()
+	t, err := o.terms()
 	if o.Try {
 		err = errors.New("option Try: call the locker's TryAcquire instead")
 	}
 	if err != nil {
 		return nil, &holdfast.Error{Op: "acquire", Kind: holdfast.ErrInvalid, Err: err}
 	}
-	o.Value = bytes.Clone(o.Value)
-	return holdfast.WithExtension(newExtension(o)), nil
+	return holdfast.WithExtension(t), nil
 }
 
-// maxValue is the longest value of a lock, in bytes (docs/reference/api.md).
-const maxValue = 4096
-
-// check refuses what makes no sense together, where the client can say it
-// better than the service, and what no frame could carry: that would break the
-// stream, again and again, on which all sessions of the client are kept alive.
-// The service checks everything.
-func (o *AcquireOptions) check() error {
-	for _, d := range []struct {
-		name  string
-		value time.Duration
-	}{{"LockDelay", o.LockDelay}, {"OncePer", o.OncePer}, {"MaxHold", o.MaxHold}} {
-		if d.value < 0 || (d.value > 0 && d.value < time.Millisecond) {
-			return fmt.Errorf("%s %v: want 0, or at least 1ms", d.name, d.value)
-		}
+// terms converts and validates the options.
+func (o AcquireOptions) terms() (*terms.Terms, error) {
+	t := &terms.Terms{
+		Shared: o.Shared, Limit: o.Limit, LockDelay: o.LockDelay, OncePer: o.OncePer, MaxHold: o.MaxHold,
+		Value:  bytes.Clone(o.Value), // the request may be sent again later
+		Source: mux.EngineName,
 	}
 	switch {
-	case len(o.Value) > maxValue:
-		return fmt.Errorf("value of %d bytes: at most %d are allowed", len(o.Value), maxValue)
-	case o.Shared && o.Limit > 1:
-		return fmt.Errorf("option Shared with Limit %d: a lock with permits has no shared holders; choose one", o.Limit)
-	case o.RetryFailed && o.OncePer == 0 && o.OnceFor == "":
-		return fmt.Errorf("option RetryFailed without OncePer or OnceFor: set a period or a key")
+	case o.OnceFor != "":
+		t.Run = &runs.Request{Key: o.OnceFor, RetryFailed: o.RetryFailed, Remember: o.Remember}
+	case o.Remember != 0:
+		return nil, errors.New("option Remember without OnceFor: set a key")
+	default:
+		t.RetryFailed = o.RetryFailed
 	}
-	return o.checkRun()
-}
-
-// extension carries AcquireOptions through the portable locker.
-type extension struct {
-	o   AcquireOptions
-	run *runs.Request // nil without a key
-}
-
-func newExtension(o AcquireOptions) *extension {
-	if o.OnceFor == "" {
-		return &extension{o: o}
-	}
-	return &extension{o, &runs.Request{Key: o.OnceFor, RetryFailed: o.RetryFailed, Remember: o.Remember}}
-}
-
-// Engine implements driver.Extension.
-func (*extension) Engine() string { return mux.EngineName }
-
-// CheckSetMember implements driver.SetExtension.
-func (x *extension) CheckSetMember() error {
-	if x.o.OncePer > 0 {
-		return errors.New("option OncePer in a lock set: a set that fails would use up the period; acquire this lock by itself")
-	}
-	if x.run != nil {
-		return x.run.CheckSetMember()
-	}
-	return nil
-}
-
-// LockDelay tells the locker how long to keep others out if it gives up the grant without
-// its owner.
-func (x *extension) LockDelay() time.Duration { return x.o.LockDelay }
-
-// HasValue tells the locker not to try the lock ahead of its turn in a set.
-func (x *extension) HasValue() bool { return x.o.Value != nil }
-
-// RunRequest implements [runs.Extension].
-func (x *extension) RunRequest() *runs.Request { return x.run }
-
-// RecordsOutcome tells the locker that the release decides whether the work runs again.
-func (x *extension) RecordsOutcome() bool { return x.run != nil || x.o.RetryFailed }
-
-// Apply implements [mux.Extension]. Durations are rounded up to the wire's
-// milliseconds.
-func (x *extension) Apply(m *holdfastv1.AcquireRequest) {
-	m.Shared = x.o.Shared
-	m.Limit = x.o.Limit
-	if x.o.Value != nil {
-		m.Value = x.o.Value
-	}
-	m.LockDelayMs = wire.MillisUp(x.o.LockDelay)
-	m.OncePerMs = wire.MillisUp(x.o.OncePer)
-	m.RetryFailed = x.o.RetryFailed
-	m.MaxHoldMs = wire.MillisUp(x.o.MaxHold)
-	if r := x.run; r != nil {
-		m.OnceFor, m.RememberMs, m.AwaitOutcome, m.Schedule = &r.Key, wire.MillisUp(r.Remember), r.AwaitOutcome, r.Schedule
-	}
+	return t, t.Check()
 }

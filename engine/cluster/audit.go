@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/mux"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -49,6 +50,6 @@ func (c *Client) Audit(ctx context.Context, limit uint32) (records []AuditRecord
 func auditCall(m *holdfastv1.AuditCall) *AuditCall {
 	return &AuditCall{
 		Call: m.GetCall(), By: m.GetBy(), Credential: m.GetCredential(), Peer: m.GetPeer(), On: m.GetOn(),
-		Outcome: m.GetOutcome(), Kind: driver.ParseKind(m.GetKind()), Count: m.GetCount(), Told: parseTime(m.GetTold()),
+		Outcome: m.GetOutcome(), Kind: driver.ParseKind(m.GetKind()), Count: m.GetCount(), Told: mux.ParseTime(m.GetTold()),
 	}
 }

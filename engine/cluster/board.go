@@ -21,11 +21,11 @@ func (c *Client) Board() *Board { return &Board{c} }
 // [AcquireOptions].Value does, for an acquire through a portable locker. It
 // refuses a value that is too long.
 func (b *Board) Value(value []byte) (holdfast.AcquireOption, error) {
-	o := AcquireOptions{Value: bytes.Clone(value)}
-	if err := o.check(); err != nil {
+	t, err := AcquireOptions{Value: value}.terms()
+	if err != nil {
 		return nil, &holdfast.Error{Op: "publish", Kind: holdfast.ErrInvalid, Err: err}
 	}
-	return holdfast.WithExtension(newExtension(o)), nil
+	return holdfast.WithExtension(t), nil
 }
 
 // Put updates the value published with the token's grant. If the token is not

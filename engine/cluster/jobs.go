@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/mux"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -69,7 +70,7 @@ func (c *Client) SetJob(ctx context.Context, name string, s Schedule, by string)
 	}
 	var occurrences []time.Time
 	for _, text := range res.GetOccurrences() {
-		occurrences = append(occurrences, parseTime(text))
+		occurrences = append(occurrences, mux.ParseTime(text))
 	}
 	return jobOf(res.GetJob()), occurrences, nil
 }
@@ -154,14 +155,14 @@ func (c *Client) ReportStartFailure(ctx context.Context, name string, f StartFai
 func jobOf(m *holdfastv1.Job) *Job {
 	j := &Job{
 		Name: m.GetLock(), Retired: m.GetRetired(), Running: m.GetRunning(), Overdue: m.GetOverdue(),
-		NextDue: parseTime(m.GetNextDue()), Deadline: parseTime(m.GetDeadline()), Succeeded: parseTime(m.GetSucceeded()),
-		LastRun: runOf(m.GetLastRun()), FailedKeyCount: int(m.GetFailedKeyCount()), Missed: parseTime(m.GetMissed()),
+		NextDue: mux.ParseTime(m.GetNextDue()), Deadline: mux.ParseTime(m.GetDeadline()), Succeeded: mux.ParseTime(m.GetSucceeded()),
+		LastRun: mux.DecodeRun(m.GetLastRun()), FailedKeyCount: int(m.GetFailedKeyCount()), Missed: mux.ParseTime(m.GetMissed()),
 	}
 	if s := m.GetSchedule(); s != nil {
 		j.Schedule = &Schedule{s.GetCron(), s.GetTimeZone(), wire.FromMillis(s.GetEveryMs()), wire.FromMillis(s.GetGraceMs()), s.GetAutomaticGrace(), s.GetFailures()}
 	}
 	for _, r := range m.GetFailedKeys() {
-		j.FailedKeys = append(j.FailedKeys, *runOf(r))
+		j.FailedKeys = append(j.FailedKeys, *mux.DecodeRun(r))
 	}
 	return j
 }

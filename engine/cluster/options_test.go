@@ -10,6 +10,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/client/terms"
 	"holdfast/internal/testkit/virtual"
 )
 
@@ -307,7 +308,7 @@ func TestListsAndStatus(t *testing.T) {
 
 func TestOptionsOfAPortableLocker(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
-		for _, o := range []AcquireOptions{{Try: true}, {OncePer: time.Microsecond}, {RetryFailed: true}, {Value: make([]byte, maxValue+1)}} {
+		for _, o := range []AcquireOptions{{Try: true}, {OncePer: time.Microsecond}, {RetryFailed: true}, {Value: make([]byte, terms.MaxValue+1)}} {
 			if _, err := o.Option(); !errors.Is(err, holdfast.ErrInvalid) {
 				t.Errorf("%+v: %v", o, err)
 			}

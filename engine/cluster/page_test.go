@@ -6,6 +6,7 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
+	"holdfast/internal/client/terms"
 	"holdfast/internal/testkit/virtual"
 )
 
@@ -48,7 +49,7 @@ func TestSessionPages(t *testing.T) {
 		c := newClient(t, s.addr, nil)
 		for range 3 {
 			own := newClient(t, s.addr, nil)
-			if _, err := own.Locker().Acquire(t.Context(), "shared", holdfast.WithExtension(newExtension(AcquireOptions{Shared: true}))); err != nil {
+			if _, err := own.Locker().Acquire(t.Context(), "shared", holdfast.WithExtension(&terms.Terms{Shared: true})); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -337,7 +337,7 @@ func (c *Client) Refusals(ctx context.Context, limit uint32) (records []RefusalR
 func refusedToken(m *holdfastv1.RefusedToken) *RefusedToken {
 	t := &RefusedToken{
 		Lock: m.GetLock(), Gate: m.GetGate(), Use: m.GetUse(), Kind: fence.Kind(m.GetKind()), Place: m.GetPlace(), From: m.GetFrom(),
-		Count: m.GetCount(), New: m.GetNew(), Peer: m.GetPeer(), Ahead: m.GetAhead(), First: parseTime(m.GetFirst()), Last: parseTime(m.GetLast()),
+		Count: m.GetCount(), New: m.GetNew(), Peer: m.GetPeer(), Ahead: m.GetAhead(), First: mux.ParseTime(m.GetFirst()), Last: mux.ParseTime(m.GetLast()),
 	}
 	// What makes no sense stays zero.
 	t.Offered, _ = fence.ParseToken(m.GetOffered())

@@ -2,13 +2,11 @@ package cluster
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"time"
 	"unicode/utf8"
 
 	"holdfast"
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/mux"
 	"holdfast/internal/client/runs"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
@@ -66,32 +64,9 @@ func (c *Client) SetExit(g *holdfast.Grant, e Exit) error {
 // [holdfast.ErrClosed], or nil if err has another cause.
 func RunOf(err error) *Run {
 	if r := wire.RemoteOf(err); r != nil {
-		return runOf(r.Info.GetRun())
+		return mux.DecodeRun(r.Info.GetRun())
 	}
 	return runs.Of(err)
-}
-
-// parseTime returns the zero time for an absent one.
-func parseTime(text string) time.Time {
-	t, _ := time.Parse(time.RFC3339, text)
-	return t
-}
-
-func runOf(m *holdfastv1.Run) *Run {
-	if m == nil {
-		return nil
-	}
-	var exit *Exit
-	if m.ExitCode != nil {
-		exit = &Exit{Code: int(m.GetExitCode()), Signal: m.GetSignal()}
-	}
-	return &Run{
-		Key: m.GetKey(), Outcome: m.GetOutcome(), Attempts: int(m.GetAttempts()), Grant: m.GetGrant(),
-		SessionID: m.GetSessionId(), Label: m.GetLabel(), Host: m.GetHost(), Started: parseTime(m.GetStarted()), Ended: parseTime(m.GetEnded()),
-		StartedAgo: wire.FromMillis(m.GetStartedAgoMs()), EndedAgo: wire.FromMillis(m.GetEndedAgoMs()),
-		ForgetIn: wire.FromMillis(m.GetForgetInMs()), Exit: exit, Cause: m.GetCause(), Reason: m.GetReason(), Previous: runOf(m.GetPrevious()),
-		Schedule: m.GetSchedule(),
-	}
 }
 
 // CheckJobs fails with kind [driver.Unsupported] until every member supports
@@ -123,20 +98,5 @@ func (c *Client) ClearRun(ctx context.Context, name, key, by string) (*Run, erro
 	if res.GetRun() == nil {
 		return nil, &driver.Error{Kind: driver.Internal, Outcome: driver.Yes, Lock: name, Msg: "cleared, but the response describes no run"}
 	}
-	return runOf(res.GetRun()), nil
-}
-
-// checkRun validates OnceFor and Remember.
-func (o *AcquireOptions) checkRun() error {
-	switch {
-	case o.OnceFor == "" && o.Remember != 0:
-		return errors.New("option Remember without OnceFor: set a key")
-	case o.OnceFor == "":
-		return nil
-	case o.OncePer > 0 || o.Shared || o.Limit > 1:
-		return errors.New("option OnceFor with OncePer, Shared or Limit: a key needs a plain, exclusive lock")
-	case o.Remember != 0 && o.Remember < time.Second:
-		return fmt.Errorf("option Remember %v: want 0, or at least 1s", o.Remember)
-	}
-	return runs.CheckKey(o.OnceFor)
+	return mux.DecodeRun(res.GetRun()), nil
 }

@@ -122,7 +122,7 @@ func TestOnceForIsNotGrantedByAnOlderServer(t *testing.T) {
 
 		// A request that gets past that check is caught by its grant.
 		req := request("job", 0, 1)
-		req.Extension = newExtension(o)
+		req.Extension, _ = o.terms()
 		if _, err := openOne(t, startMux(t, f.Addr)).Acquire(t.Context(), req); driver.KindOf(err) != driver.Unsupported {
 			t.Fatalf("got %v, want unsupported", err)
 		}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/mux"
 	"holdfast/fence"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
@@ -156,10 +157,10 @@ func (d *decoder) lock(m *holdfastv1.Lock, r *holdfastv1.ReadInfo) Lock {
 		HasValue: m != nil && m.Value != nil, Value: m.GetValue(), ValueSession: m.GetValueSession(),
 		Limit: m.GetLimit(), Waiters: int(m.GetWaiters()),
 		Sealed: m.GetSealed(), Closed: m.GetClosed(), ClosedCause: m.GetClosedCause(), OpensIn: wire.FromMillis(m.GetOpensInMs()),
-		Read: readInfo(r), RunCount: int(m.GetRunCount()), LastSuccess: runOf(m.GetLastSuccess()), ForgottenEarly: int(m.GetForgottenEarly()),
+		Read: readInfo(r), RunCount: int(m.GetRunCount()), LastSuccess: mux.DecodeRun(m.GetLastSuccess()), ForgottenEarly: int(m.GetForgottenEarly()),
 	}
 	for _, run := range m.GetRuns() {
-		l.Runs = append(l.Runs, *runOf(run))
+		l.Runs = append(l.Runs, *mux.DecodeRun(run))
 	}
 	if by := m.GetClosedBy(); by != nil {
 		l.ClosedBy = &Closer{SessionID: by.GetSessionId(), Label: by.GetLabel(), Host: by.GetHost()}

@@ -6,9 +6,11 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"strconv"
+	"sync/atomic"
 
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/client/runs"
 	"holdfast/server/core"
 	"holdfast/server/lease"
 )
@@ -39,13 +41,17 @@ func (c *client) Open(ctx context.Context, req driver.OpenRequest) (driver.Sessi
 	if r.Status != core.Done {
 		return nil, s.failure("", r)
 	}
-	return &session{s: s, id: r.Session}, nil
+	return &session{s: s, id: r.Session, jobs: make(map[uint64]string)}, nil
 }
 
 // session is one client's session.
 type session struct {
 	s  *Service
 	id core.SessionID
+	// jobs has the key, if any, of each grant whose release records an outcome. s.mu guards it.
+	jobs map[uint64]string
+	// confirmsRuns stays false behind a driver that wraps this one, which cannot confirm.
+	confirmsRuns atomic.Bool
 }
 
 // Keepalive extends the lease from its arrival, which is now.
@@ -122,23 +128,18 @@ func grantID(n uint64) string { return strconv.FormatUint(n, 10) }
 
 // Acquire asks for a lock and waits for it.
 func (x *session) Acquire(ctx context.Context, req driver.AcquireRequest) (driver.Grant, error) {
-	if req.Extension != nil {
-		return driver.Grant{}, &driver.Error{
-			Kind: driver.Invalid, Outcome: driver.No, Lock: req.Lock,
-			Msg: fmt.Sprintf("options of engine %s do not work here: memlock takes no engine options", req.Extension.Engine()),
-		}
-	}
-	if err := core.ValidateLockName(req.Lock); err != nil {
-		return driver.Grant{}, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Lock: req.Lock, Err: err}
+	cmd, err := x.acquireCommand(req)
+	if err != nil {
+		return driver.Grant{}, err
 	}
 	s := x.s
-	key := waitKey{x.id, core.Request{Lane: req.ID.Lane, N: req.ID.N}}
+	key := waitKey{x.id, cmd.Request}
 	s.mu.Lock()
 	if err := s.check(ctx); err != nil {
 		s.mu.Unlock()
 		return driver.Grant{}, err
 	}
-	r := s.commit(s.now(), core.Acquire{Session: x.id, Request: key.request, Lock: req.Lock, Try: req.Try})
+	r := s.commit(s.now(), cmd)
 	answer := make(chan core.Result, 1)
 	if r.Status == core.Waiting {
 		if older := s.mu.waits[key]; older != nil {
@@ -159,6 +160,9 @@ func (x *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if r.Status == core.Granted && !r.Ended {
+			if cmd.OnceFor != "" || cmd.RetryFailed {
+				x.jobs[r.Grant.Number] = cmd.OnceFor
+			}
 			return s.granted(r.Grant), nil
 		}
 		return driver.Grant{}, s.failure(req.Lock, r)
@@ -190,7 +194,8 @@ func (s *Service) token(g *core.Grant) fence.Token {
 
 // Cancel settles a request.
 func (x *session) Cancel(ctx context.Context, id driver.RequestID) error {
-	return x.do(ctx, core.Cancel{Session: x.id, Request: core.Request{Lane: id.Lane, N: id.N}})
+	_, err := x.do(ctx, core.Cancel{Session: x.id, Request: core.Request{Lane: id.Lane, N: id.N}})
+	return err
 }
 
 // Release gives a grant back.
@@ -199,26 +204,38 @@ func (x *session) Release(ctx context.Context, req driver.ReleaseRequest) error 
 	if err != nil {
 		return &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Msg: fmt.Sprintf("%q is not a grant of this service", req.Grant)}
 	}
-	return x.do(ctx, core.Release{Session: x.id, Grant: n, Failed: req.Failed})
+	r, err := x.do(ctx, core.Release{Session: x.id, Grant: n, Failed: req.Failed})
+	if err != nil {
+		return err
+	}
+	x.s.mu.Lock()
+	defer x.s.mu.Unlock()
+	_, isJob := x.jobs[n]
+	delete(x.jobs, n)
+	if isJob && r.Ended {
+		return &driver.Error{Kind: driver.NotHeld, Outcome: driver.No, Msg: "the grant was revoked before its release"}
+	}
+	return nil
 }
 
 // End ends the session.
 func (x *session) End(ctx context.Context) error {
-	return x.do(ctx, core.End{ID: x.id})
+	_, err := x.do(ctx, core.End{ID: x.id})
+	return err
 }
 
 // do applies a command whose answer is done or not.
-func (x *session) do(ctx context.Context, cmd core.Command) error {
+func (x *session) do(ctx context.Context, cmd core.Command) (core.Result, error) {
 	x.s.mu.Lock()
 	defer x.s.mu.Unlock()
 	if err := x.s.check(ctx); err != nil {
-		return err
+		return core.Result{}, err
 	}
 	switch r := x.s.apply(cmd); r.Status {
 	case core.Done, core.Cancelled, core.Settled:
-		return nil
+		return r, nil
 	default:
-		return x.s.failure("", r)
+		return r, x.s.failure("", r)
 	}
 }
 
@@ -251,6 +268,10 @@ func (s *Service) failure(lock string, r core.Result) error {
 	e := &driver.Error{Kind: kind, Outcome: driver.No, Lock: lock, Msg: f.Msg, Waiters: f.Waiters}
 	if f.Holder != nil {
 		e.Holder = s.holder(f.Holder)
+	}
+	if f.Run != nil {
+		e.Err = &runs.UsedError{Run: s.describeRun(f.Run)}
+		e.Msg = e.Err.Error()
 	}
 	if f.OpensAt != 0 {
 		e.OpensIn = max(0, timeUntil(f.OpensAt, s.mu.lease.Clock(s.now())))

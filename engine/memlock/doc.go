@@ -1,6 +1,7 @@
 // Package memlock runs the Holdfast lock service in memory, using the server's lock
 // and lease state machines without a log, disk or network. Use it in tests, or for
-// fenced locks between goroutines.
+// fenced locks between goroutines. It supports [holdfast.FencedLocker.RunOnceFor], and every
+// field of cluster.AcquireOptions except Value.
 //
 // State is not persistent. By default each service has a new token domain, so
 // existing gates refuse its tokens until an operator moves them.

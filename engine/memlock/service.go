@@ -25,7 +25,7 @@ type Options struct {
 }
 
 // A Service is an in-memory lock service. It is safe for concurrent use. It has no
-// goroutines, only a timer that stops when there are no locks or sessions.
+// goroutines, only a timer that stops when there are no locks, runs or sessions.
 type Service struct {
 	start time.Time
 
@@ -80,6 +80,7 @@ func New(o *Options) *Service {
 	s.mu.state = core.New(core.Config{
 		Domain: opts.Domain, Incarnation: uint64(opts.Incarnation),
 		Members: []core.Member{{ID: 1, Name: "memlock"}},
+		Version: core.NewestVersion(),
 	})
 	s.mu.lease = lease.New(lease.Config{})
 	s.mu.lease.Lead(s.now(), 1, s.mu.state)

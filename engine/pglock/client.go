@@ -33,8 +33,11 @@ type Options struct {
 }
 
 // New returns a locker that stores its locks in PostgreSQL 13 or newer (tested with
-// 13, 15 and 18). db must use pgx's database/sql driver, and may connect through a
-// transaction-mode pooler. Close db after the locker. A nil o selects the defaults.
+// 13, 15 and 18). db must use pgx's database/sql driver without a wrapper, and may connect
+// through a transaction-mode pooler. Close db after the locker. A nil o selects the defaults.
+//
+// Prefer [Connect]. Here leases are renewed through db, so they are lost if the application
+// keeps all of its connections busy.
 //
 // New creates its tables if necessary, which requires CREATE on the database. After
 // that, the user needs only USAGE on the schema and SELECT, INSERT, UPDATE and DELETE
@@ -51,10 +54,14 @@ func New(ctx context.Context, db *sql.DB, o *Options) (*holdfast.FencedLocker, e
 	if o == nil {
 		o = &Options{}
 	}
-	e, err := Engine(ctx, db, o.Schema)
+	e, err := newEngine(ctx, db, o.Schema)
 	if err != nil {
 		return nil, err
 	}
+	return newLocker(e, o)
+}
+
+func newLocker(e *engine, o *Options) (*holdfast.FencedLocker, error) {
 	l, err := holdfast.NewFencedLocker(e, &o.Options)
 	if err != nil {
 		_ = e.Close()
@@ -64,7 +71,7 @@ func New(ctx context.Context, db *sql.DB, o *Options) (*holdfast.FencedLocker, e
 
 // engine implements [driver.Fenced].
 type engine struct {
-	db      *sql.DB // the caller's
+	db      *sql.DB // the caller's, unless closesPool is set
 	schema  string
 	command pgruns.CommandOptions
 	bell    *bell
@@ -72,6 +79,8 @@ type engine struct {
 	leave   func()
 	open    context.Context // ends with the engine
 	end     context.CancelFunc
+
+	closesPool bool
 
 	route         atomic.Pointer[route]
 	config        atomic.Pointer[pgconn.Config] // of db; nil until known
@@ -84,6 +93,14 @@ type engine struct {
 // Engine returns the driver used by [New], for [holdfast.NewFencedLocker] or
 // [holdfast.NewEfficiencyLocker]. An empty schema means DefaultSchema.
 func Engine(ctx context.Context, db *sql.DB, schema string) (driver.Fenced, error) {
+	e, err := newEngine(ctx, db, schema)
+	if err != nil {
+		return nil, err // no nil pointer in the interface
+	}
+	return e, nil
+}
+
+func newEngine(ctx context.Context, db *sql.DB, schema string) (*engine, error) {
 	schema, err := checkSchema(schema)
 	if err != nil {
 		return nil, err
@@ -178,11 +195,14 @@ func (e *engine) install(ctx context.Context, p pgruns.Part) error {
 // Fenced implements driver.Fenced.
 func (e *engine) Fenced() {}
 
-// Close implements driver.Driver. The pool is the caller's.
+// Close implements driver.Driver.
 func (e *engine) Close() error {
 	e.end()
 	e.bell.close()
 	e.leave()
+	if e.closesPool {
+		return e.db.Close()
+	}
 	return nil
 }
 

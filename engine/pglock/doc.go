@@ -1,7 +1,6 @@
 // Package pglock provides fenced locks with FIFO queues, stored in four PostgreSQL tables.
 //
-//	db, err := sql.Open("pgx", "postgres://…")
-//	locker, err := pglock.New(ctx, db, nil)
+//	locker, err := pglock.Connect(ctx, "postgres://…", nil)
 //	err = locker.Run(ctx, "invoices", func(ctx context.Context, g *holdfast.Grant) error { … })
 //
 // A lease is a row, independent of any connection, so the engine works through
@@ -12,5 +11,5 @@
 // Waiters are woken by NOTIFY on one dedicated connection. Behind a pooler, where
 // that is not possible, they poll ten times a second.
 //
-// [OnceFor] runs a job once for each key, and keeps the runs in a fifth table.
+// The runs of [holdfast.FencedLocker.RunOnceFor] and [OnceFor] are kept in a fifth table.
 package pglock

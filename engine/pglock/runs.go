@@ -8,6 +8,7 @@ import (
 
 	"holdfast"
 	"holdfast/internal/client/runs"
+	"holdfast/internal/client/terms"
 	"holdfast/internal/pgruns"
 )
 
@@ -23,10 +24,12 @@ type RunOptions struct {
 
 // OnceFor makes an acquire run one occurrence of a job, such as a date. The key has at most 128
 // bytes, with the characters of a lock name. A key that has run is refused with
-// [holdfast.ErrClosed], and [RunOf] describes that run.
+// [holdfast.ErrClosed], and [RunOf] describes that run. The option also works on the Holdfast
+// server and in memlock. [holdfast.FencedLocker.RunOnceFor] is easier to use.
 //
-// The release records the outcome, which is a success unless it has [holdfast.Failed]. A run
-// whose session ends is lost. An acquire that fails leaves the key unused.
+// The release records the outcome, which is a success unless it has [holdfast.Failed], so a
+// deferred Release records even a panic as a success. A run whose session ends is lost.
+// An acquire that fails leaves the key unused.
 //
 // The first use creates the table holdfast_run, which requires CREATE on the engine's schema. A
 // nil o selects the defaults.
@@ -34,7 +37,8 @@ func OnceFor(key string, o *RunOptions) holdfast.HoldOption {
 	if o == nil {
 		o = &RunOptions{}
 	}
-	return holdfast.WithExtension(&runs.Request{Key: key, RetryFailed: o.RetryFailed, Remember: o.Remember})
+	run := &runs.Request{Key: key, RetryFailed: o.RetryFailed, Remember: o.Remember}
+	return holdfast.WithExtension(&terms.Terms{Source: "pglock", Run: run})
 }
 
 // A Run is the latest attempt at one key of a lock. It is the same type as in package cluster,

@@ -70,7 +70,7 @@ func (e *engine) prepareRuns(ctx context.Context) error {
 		return &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Err: err}
 	}
 	e.search()
-	return &driver.Error{Kind: driver.Unavailable, Err: err}
+	return e.blamePool(&driver.Error{Kind: driver.Unavailable, Err: err}, false)
 }
 
 // askForRun is [session.ask] for a request with a key.

@@ -14,7 +14,10 @@ import (
 
 	"holdfast/driver"
 	"holdfast/engine/internal/plain"
+	"holdfast/internal/client/locker"
 	"holdfast/internal/client/runs"
+	"holdfast/internal/client/terms"
+	"holdfast/internal/jobtime"
 	"holdfast/internal/pgruns"
 	"holdfast/internal/sleep"
 )
@@ -75,9 +78,13 @@ func (e *engine) call(ctx context.Context, function string, repeated bool, args 
 	query, values := e.statement(function, args)
 	leave, err := e.share.enter(ctx, function)
 	if err != nil {
-		return a, &driver.Error{Kind: driver.Unavailable, Err: fmt.Errorf("waiting for one of the pool's connections: %w", err)}
+		err = &driver.Error{Kind: driver.Unavailable, Err: fmt.Errorf("waiting for one of the pool's connections: %w", err)}
+		return a, e.blamePool(err, false)
 	}
 	r, err := e.query(ctx, leave, query, values)
+	if errors.Is(err, locker.ErrNoConnection) {
+		return a, err
+	}
 	if err != nil {
 		return a, e.classify(err, repeated)
 	}
@@ -114,6 +121,7 @@ func (e *engine) query(ctx context.Context, leave func(), text string, args []an
 	}
 	inner, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline.Add(late))
 	via := e.route.Load()
+	var connected atomic.Bool
 	closed := context.AfterFunc(via.ctx, cancel)
 	go func() {
 		defer leave()
@@ -121,6 +129,9 @@ func (e *engine) query(ctx context.Context, leave func(), text string, args []an
 		defer closed()
 		defer time.AfterFunc(slowStatement, e.search).Stop()
 		err := withConn(inner, via.db, func(conn *pgx.Conn) (err error) {
+			connected.Store(true)
+			e.share.calls.Add(1)
+			defer e.share.calls.Add(-1)
 			r, err = e.commit(inner, conn, text, args)
 			return err
 		})
@@ -133,7 +144,10 @@ func (e *engine) query(ctx context.Context, leave func(), text string, args []an
 	case err := <-ended:
 		return r, err
 	case <-ctx.Done():
-		return result{}, ctx.Err()
+		if connected.Load() {
+			return result{}, ctx.Err()
+		}
+		return result{}, e.blamePool(ctx.Err(), true)
 	}
 }
 
@@ -183,15 +197,12 @@ func (s *session) forget(ctx context.Context, ghosts []string) {
 // Acquire implements driver.Session. It looks at the request again when the
 // bell rings for it, and every so often.
 func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (driver.Grant, error) {
-	var terms pgruns.LimitedHold
-	switch x := req.Extension.(type) {
-	case *runs.Request:
-		terms.Run, req.Extension = x, nil
-	case pgruns.LimitedHold:
-		terms, req.Extension = x, nil
-	}
-	if err := plain.Check("pglock", req); err != nil {
+	if err := plain.Check("pglock", req, terms.OnceFor, terms.MaxHold); err != nil {
 		return driver.Grant{}, err
+	}
+	t := terms.Of(req.Extension)
+	if t.MaxHold > jobtime.MaxPeriod {
+		return driver.Grant{}, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Lock: req.Lock, Msg: fmt.Sprintf("option MaxHold %v: want at most 400 days", t.MaxHold)}
 	}
 	s.mu.Lock()
 	granted, repeated := s.mu.requests[grantID(req.ID)]
@@ -200,7 +211,7 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 	rung, forget := s.e.bell.expect(s.id + "." + grantID(req.ID))
 	defer forget()
 	for began := time.Now(); ; repeated = true {
-		a, err := s.ask(ctx, req, terms, repeated)
+		a, err := s.ask(ctx, req, t, repeated)
 		if driver.OutcomeOf(err) == driver.No {
 			s.forgetRequest(req.ID)
 		}
@@ -213,7 +224,7 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 		if req.Queued != nil {
 			req.Queued()
 		}
-		if terms.Run != nil && terms.Run.Schedule != "" {
+		if t.Run != nil && t.Run.Schedule != "" {
 			// All hosts start a scheduled job at once, so listening would double a burst of connections.
 			sleep.For(ctx, min(unheard+time.Since(began)/10, time.Second))
 			err = ctx.Err()
@@ -239,22 +250,22 @@ func (s *session) bounded(ctx context.Context) (context.Context, context.CancelF
 }
 
 // ask sends a request, or looks at it again.
-func (s *session) ask(ctx context.Context, req driver.AcquireRequest, terms pgruns.LimitedHold, repeated bool) (a answer, err error) {
-	if terms.Max > 0 && !s.limitsHolds.Load() {
+func (s *session) ask(ctx context.Context, req driver.AcquireRequest, t terms.Terms, repeated bool) (a answer, err error) {
+	if t.MaxHold > 0 && !s.limitsHolds.Load() {
 		if err := s.e.store().RequireJobs(ctx, true); err != nil {
-			return a, err
+			return a, s.e.blamePool(err, false)
 		}
 		s.limitsHolds.Store(true)
 	}
 	ctx, cancel := s.bounded(ctx)
 	defer cancel()
-	if terms.Run != nil {
-		a, err = s.askForRun(ctx, req, terms.Run, repeated)
+	if t.Run != nil {
+		a, err = s.askForRun(ctx, req, t.Run, repeated)
 	} else {
 		a, err = s.e.call(ctx, "lock_acquire", repeated, s.id, int64(req.ID.Lane), int64(req.ID.N), req.Lock, req.Try)
 	}
-	if err == nil && a.State == "held" && terms.Max > 0 {
-		_, err = s.e.call(ctx, "job_limit_hold", true, req.Lock, int64(a.Number), terms.Max.Milliseconds())
+	if err == nil && a.State == "held" && t.MaxHold > 0 {
+		_, err = s.e.call(ctx, "job_limit_hold", true, req.Lock, int64(a.Number), t.MaxHold.Milliseconds())
 		s.limitsHolds.Store(err == nil) // a restore may have removed the function
 	}
 	return a, err

@@ -18,6 +18,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/engine/pglock"
 	"holdfast/internal/client/runs"
+	"holdfast/internal/client/terms"
 	"holdfast/internal/foreign"
 	"holdfast/internal/pgoperator"
 	"holdfast/internal/pgruns"
@@ -139,7 +140,7 @@ func TestRevocationSparesTheSession(t *testing.T) {
 	d, ctx := olderDatabase(t), t.Context()
 	line := d.open("postgres", "")
 	other := testutil.Must(line.Fenced.Acquire(ctx, "other"))(t)
-	limit := pgruns.LimitedHold{Max: time.Hour, Run: &runs.Request{Key: "k"}}
+	limit := &terms.Terms{MaxHold: time.Hour, Run: &runs.Request{Key: "k"}}
 	g := testutil.Must(line.Fenced.Acquire(ctx, "job", holdfast.WithExtension(limit)))(t)
 	d.exec(`UPDATE @.holdfast_job_revocation SET due = due - interval '1 h'`)
 	testwait.Until(t, "the loss", func() bool { return g.Cause() != nil })
@@ -168,7 +169,7 @@ func TestRoleThatCannotUpgrade(t *testing.T) {
 	app := pgoperator.Client{Store: *line.Runs}
 	testutil.Check(t, d.acquire(line, "a").Release(ctx, holdfast.Failed()))
 	wantUnsupported(t, app.RetireJob(ctx, "job", ""), "as the owner of its tables (postgres)")
-	_, err := line.Fenced.Acquire(ctx, "job", holdfast.WithExtension(pgruns.LimitedHold{Max: time.Hour}))
+	_, err := line.Fenced.Acquire(ctx, "job", holdfast.MaxHold(time.Hour))
 	wantUnsupported(t, err, "cannot upgrade")
 
 	d.jobs() // the owner's upgrade passes the rights on
@@ -250,7 +251,7 @@ func TestLook(t *testing.T) {
 	for _, parameters := range []string{"schema=staging", "currentSchema=staging,public", "search_path=staging", "options=-csearch_path%3Dstaging"} {
 		var session runs.Session
 		request := &runs.Request{Key: parameters, TakeOver: func(s runs.Session) { session = s }}
-		g := testutil.Must(d.open("postgres", parameters).Fenced.Acquire(ctx, "job", holdfast.WithExtension(request)))(t)
+		g := testutil.Must(d.open("postgres", parameters).Fenced.Acquire(ctx, "job", holdfast.WithExtension(&terms.Terms{Run: request})))(t)
 		for _, confirmed := range []bool{false, true} {
 			l := testutil.Must(d.Store.Look(ctx, "job", parameters))(t)
 			if l.Run.Outcome != cluster.RunRunning || l.Confirmed != confirmed || l.RunSchema != "staging" || l.OwnSchema != "public" || !strings.HasSuffix(l.Timeline, ".00000001") {

@@ -10,7 +10,6 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/fence"
-	"holdfast/internal/pgruns"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -36,7 +35,7 @@ func TestRevokedGrantOutlastsKeepalives(t *testing.T) {
 func TestRevocationDoesNotWaitForTheMaximumHold(t *testing.T) {
 	t.Parallel()
 	d, ctx := olderDatabase(t), t.Context()
-	limit := holdfast.WithExtension(pgruns.LimitedHold{Max: time.Hour})
+	limit := holdfast.MaxHold(time.Hour)
 	g := testutil.Must(d.open("postgres", "").Fenced.Acquire(ctx, "job", limit))(t)
 	defer func() { _ = g.Release(ctx) }() // it is lost
 	testutil.Must(d.Revoke(ctx, "job", g.Token().Number, cluster.RevokeOptions{}))(t)

@@ -1,11 +1,6 @@
 package pgruns
 
-import (
-	"context"
-	"time"
-
-	"holdfast/internal/client/runs"
-)
+import "context"
 
 // CommandOptions are the engine's settings for the command line, which its public options leave out.
 type CommandOptions struct {
@@ -19,6 +14,8 @@ type CommandOptions struct {
 	// OneServer says that the address leads to one server, so a slow login is no reason to open
 	// more connections in search of another.
 	OneServer bool
+	// OwnPool says that no application shares the engine's connections.
+	OwnPool bool
 }
 
 type optionsKey struct{}
@@ -33,18 +30,3 @@ func OptionsOf(ctx context.Context) CommandOptions {
 	o, _ := ctx.Value(optionsKey{}).(CommandOptions)
 	return o
 }
-
-// LimitedHold is the driver extension of an acquire whose grant is revoked after Max.
-type LimitedHold struct {
-	Max time.Duration
-	Run *runs.Request // nil without a key
-}
-
-// Engine implements driver.Extension.
-func (LimitedHold) Engine() string { return "pglock" }
-
-// RunRequest implements [runs.Extension].
-func (h LimitedHold) RunRequest() *runs.Request { return h.Run }
-
-// RecordsOutcome is as for a [runs.Request].
-func (h LimitedHold) RecordsOutcome() bool { return h.Run != nil }

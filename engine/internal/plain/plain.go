@@ -1,4 +1,4 @@
-// Package plain validates the requests of engines that take no options.
+// Package plain validates the requests of engines that keep their locks in other systems.
 package plain
 
 import (
@@ -8,14 +8,17 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/client/terms"
 )
 
-// Check returns the error with which the named engine refuses req, or nil.
-func Check(engine string, req driver.AcquireRequest) error {
+// Check returns the error with which the named engine refuses req, or nil. The engine implements
+// the supported options of package terms.
+func Check(engine string, req driver.AcquireRequest, supported ...string) error {
+	if _, err := terms.Accept(engine, req, supported...); err != nil {
+		return err
+	}
 	e := &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Lock: req.Lock}
 	switch err := fence.ValidateLockName(req.Lock); {
-	case req.Extension != nil:
-		e.Msg = fmt.Sprintf("options of engine %s do not work here: %s takes no engine options", req.Extension.Engine(), engine)
 	case err != nil:
 		e.Err = err
 	case !norm.NFC.IsNormalString(req.Lock):

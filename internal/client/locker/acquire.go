@@ -28,9 +28,6 @@ type Request struct {
 	Queued     chan<- struct{}
 }
 
-// delayExtension is the [driver.Extension] of an engine that has lock-delays.
-type delayExtension interface{ LockDelay() time.Duration }
-
 // Op returns the name of the operation, for errors.
 func (r *Request) Op() string {
 	if r.Try {

@@ -13,13 +13,10 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
+	"holdfast/internal/client/terms"
 )
 
-// lockDelay stands for the options of an engine that has lock-delays.
-type lockDelay time.Duration
-
-func (lockDelay) Engine() string             { return "test" }
-func (d lockDelay) LockDelay() time.Duration { return time.Duration(d) }
+func lockDelay(d time.Duration) *terms.Terms { return &terms.Terms{LockDelay: d} }
 
 // delayEngine accepts lockDelay, and counts the requests to end a session that it sends.
 type delayEngine struct {

@@ -14,9 +14,6 @@ import (
 // An ordinary release is optional, because the end of the session frees the lock too. The
 // release of a job is not: without it the service records a loss, and the job runs again.
 
-// outcomeExtension is the [driver.Extension] of an engine that records how work ended.
-type outcomeExtension interface{ RecordsOutcome() bool }
-
 // deliverOutcome releases the grant, and waits for the service's answer for as long as the
 // lease lasts. s.mu is held, and unlocked during the wait.
 func (h *Handle) deliverOutcome(ctx context.Context, failed bool) error {

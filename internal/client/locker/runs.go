@@ -6,24 +6,25 @@ import (
 	"holdfast/driver"
 	"holdfast/fence"
 	"holdfast/internal/client/runs"
+	"holdfast/internal/client/terms"
 )
 
 // A heldRun is the part of a [Handle] whose request has a key.
 type heldRun struct {
 	*runs.Request
-	session runs.Session
+	session runs.Confirmer
 	token   fence.Token // also for a locker that hides tokens
 }
 
 // runOf returns nil unless x has a key, and the engine remembers runs. Other engines refuse the
 // extension themselves.
 func (s *session) runOf(x driver.Extension) *heldRun {
-	extension, ok := x.(runs.Extension)
-	if !ok || extension.RunRequest() == nil {
+	request := terms.Of(x).Run
+	if request == nil {
 		return nil
 	}
-	if rs, ok := s.ds.(runs.Session); ok {
-		return &heldRun{Request: extension.RunRequest(), session: rs}
+	if confirmer, ok := s.ds.(runs.Confirmer); ok {
+		return &heldRun{Request: request, session: confirmer}
 	}
 	return nil
 }
@@ -53,7 +54,7 @@ func (h *Handle) confirmRun(ctx context.Context, op string) error {
 	case h.run == nil:
 		return nil
 	case h.run.TakeOver != nil:
-		h.run.TakeOver(h.run.session)
+		h.run.TakeOver(h.run.session.(runs.Session))
 		return nil
 	}
 	call, cancel := context.WithCancel(h.context())

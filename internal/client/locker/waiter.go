@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/client/terms"
 	"holdfast/internal/client/watchdog"
 )
 
@@ -189,15 +190,10 @@ func (s *session) awaitSettled(w *waiter) bool {
 // grant completes a waiter with a new handle. s.mu is held.
 func (s *session) grant(a *watchdog.Action, g *driver.Grant) {
 	w := s.takeWaiter(a.Request)
-	w.h = &Handle{s: s, id: g.ID, lock: w.lock, token: g.Token, values: w.values}
-	if x, ok := w.extension.(delayExtension); ok {
-		w.h.lockDelay = x.LockDelay()
-	}
+	t := terms.Of(w.extension)
+	w.h = &Handle{s: s, id: g.ID, lock: w.lock, token: g.Token, values: w.values, lockDelay: t.LockDelay, hasOutcome: t.RecordsOutcome()}
 	if w.h.run = s.runOf(w.extension); w.h.run != nil {
 		w.h.run.token = g.Token
-	}
-	if x, ok := w.extension.(outcomeExtension); ok {
-		w.h.hasOutcome = x.RecordsOutcome()
 	}
 	setAt(&s.mu.handles, a.Slot, w.h)
 	w.wake()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/client/terms"
 )
 
 // A session is the requests of one client. The servers know only keys.
@@ -90,9 +91,8 @@ func (r *request) isOver() bool {
 
 // request returns the request of an acquire, which may have been made before.
 func (s *session) request(req driver.AcquireRequest) (*request, error) {
-	if req.Extension != nil {
-		return nil, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Lock: req.Lock, Msg: fmt.Sprintf(
-			"options of engine %s do not work here: Redis locks take no engine options", req.Extension.Engine())}
+	if _, err := terms.Accept("a Redis lock", req); err != nil {
+		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -2,14 +2,13 @@ package runs
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"holdfast/fence"
 )
 
-// Session is the driver session of an engine that remembers runs.
-type Session interface {
+// Confirmer is the driver session of an engine that remembers runs.
+type Confirmer interface {
 	// CheckRunKeys fails unless the service honours keys. Its caller undertakes to confirm each
 	// run, so that the session can leave a key unused until then.
 	CheckRunKeys(ctx context.Context) error
@@ -17,13 +16,18 @@ type Session interface {
 	ConfirmRun(ctx context.Context, t fence.Token) error
 	// RefundRun leaves the key of a held grant unused. The release must then report a failure.
 	RefundRun(ctx context.Context, t fence.Token) error
+}
+
+// Session is a [Confirmer] with the details of a run that the command line reads and records.
+type Session interface {
+	Confirmer
 	// Attempt returns what the service reported with a held grant.
 	Attempt(t fence.Token) (number, forgottenEarly int)
 	// SetExit adds an exit status to the release of a held grant.
 	SetExit(t fence.Token, code int32, signal string)
 }
 
-// A Request is the driver extension of an acquire with a key.
+// A Request has the options of an acquire with a key.
 type Request struct {
 	Key          string
 	RetryFailed  bool
@@ -33,24 +37,4 @@ type Request struct {
 	// TakeOver, if not nil, receives the session of the grant. The caller then confirms the run
 	// itself, because it has more to prepare than the gates of the acquire.
 	TakeOver func(Session)
-}
-
-// Extension is a driver extension that may ask for a run.
-type Extension interface {
-	// RunRequest returns nil if the acquire has no key.
-	RunRequest() *Request
-}
-
-// RunRequest implements [Extension].
-func (r *Request) RunRequest() *Request { return r }
-
-// Engine implements driver.Extension. Package cluster has an extension of its own.
-func (*Request) Engine() string { return "pglock" }
-
-// RecordsOutcome tells the locker that the release decides whether the work runs again.
-func (*Request) RecordsOutcome() bool { return true }
-
-// CheckSetMember implements driver.SetExtension.
-func (*Request) CheckSetMember() error {
-	return errors.New("option OnceFor in a lock set: a set that fails could use up the key; acquire this lock by itself")
 }

@@ -11,6 +11,14 @@ import (
 	"holdfast/fence"
 )
 
+// The outcomes of a [Run].
+const (
+	Running   = "running"
+	Succeeded = "succeeded"
+	Failed    = "failed"
+	Lost      = "lost"
+)
+
 // A Run is the latest attempt at one key of a lock.
 type Run struct {
 	Key       string
@@ -43,10 +51,19 @@ type Exit struct {
 }
 
 // A UsedError is in the chain of an engine's refusal of a key.
-type UsedError struct{ Run Run }
+type UsedError struct {
+	Run Run
+	Err error // the refusal as the engine received it, or nil
+}
+
+// Unwrap returns Err.
+func (e *UsedError) Unwrap() error { return e.Err }
 
 // Error implements error.
 func (e *UsedError) Error() string {
+	if e.Err != nil {
+		return e.Err.Error()
+	}
 	return fmt.Sprintf("key %q already has a run on %q, with the outcome %q", e.Run.Key, e.Run.Host, e.Run.Outcome)
 }
 

@@ -12,8 +12,8 @@ import (
 	"holdfast/driver"
 	"holdfast/engine/cluster"
 	"holdfast/internal/client/runs"
+	"holdfast/internal/client/terms"
 	"holdfast/internal/pgruns"
-	"holdfast/internal/runoption"
 )
 
 // A Service keeps locks. It has no connection until one is asked for.
@@ -110,7 +110,7 @@ type Request struct {
 func (r Request) options() []holdfast.AcquireOption {
 	opts := []holdfast.AcquireOption{holdfast.Queued(r.Queued)}
 	if r.Run != nil {
-		opts = append(opts, runoption.New(r.Run))
+		opts = append(opts, holdfast.WithExtension(&terms.Terms{Run: r.Run}))
 	}
 	return opts
 }

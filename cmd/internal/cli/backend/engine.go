@@ -116,9 +116,7 @@ func (r Request) engineOptions() []holdfast.AcquireOption {
 	if r.MaxHold == 0 {
 		return r.options()
 	}
-	limit := pgruns.LimitedHold{Max: r.MaxHold, Run: r.Run}
-	r.Run = nil // an acquire takes one extension
-	return append(r.options(), holdfast.WithExtension(limit))
+	return append(r.options(), holdfast.MaxHold(r.MaxHold))
 }
 
 // finalAttempt ends an expired wait. An engine names the holder only in reply to an attempt,

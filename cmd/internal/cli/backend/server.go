@@ -53,7 +53,11 @@ func (c serverConn) Close() { remote.Close(c.client) }
 func (c serverConn) Acquire(ctx context.Context, r Request) (Lock, error) {
 	wait, cancel := r.limit(ctx)
 	defer cancel()
-	grant, err := c.client.Acquire(wait, r.Name, r.AcquireOptions, r.options()...)
+	o := r.AcquireOptions
+	if r.Run != nil { // it has these options too
+		o.OnceFor, o.RetryFailed, o.Remember = "", false, 0
+	}
+	grant, err := c.client.Acquire(wait, r.Name, o, r.options()...)
 	switch {
 	case err == nil:
 		return grant, nil

@@ -7,16 +7,10 @@ import (
 
 	"holdfast/driver"
 	"holdfast/internal/client/asyncdriver"
+	"holdfast/internal/client/runs"
+	"holdfast/internal/client/terms"
 	"holdfast/wire"
-	"holdfast/wire/holdfastv1"
 )
-
-// An Extension carries this engine's acquire options through a portable locker.
-type Extension interface {
-	driver.Extension
-	// Apply sets the options in a request.
-	Apply(*holdfastv1.AcquireRequest)
-}
 
 // StartAcquire implements [asyncdriver.Session]. A place in the queue outlives the
 // stream, because each new one sends the request under the same ID.
@@ -51,10 +45,10 @@ func (c *call) setAcquire(req driver.AcquireRequest) *driver.Error {
 	c.id, c.lock, c.try, c.queued, c.candidate = req.ID, req.Lock, req.Try, req.Queued, req.Candidate
 	switch x := req.Extension.(type) {
 	case nil:
-	case Extension:
+	case *terms.Terms:
 		f := new(outFrame)
 		f.fill(c)
-		x.Apply(&f.acquire)
+		encodeTerms(&f.acquire, x)
 		f.acquire.ConfirmRun = f.acquire.OnceFor != nil && c.sess.confirmsRuns.Load()
 		c.frame = &f.frame
 	default:
@@ -87,6 +81,9 @@ func (c *call) acquired(res response) result {
 		e.Lock = cmp.Or(e.Lock, lock)
 		if e.Kind == driver.Unavailable && c.lane.highestSent >= c.id.N {
 			e.Outcome = driver.Unknown // an earlier call may have delivered the request
+		}
+		if remote := wire.RemoteOf(e.Err); remote != nil && remote.Info.GetRun() != nil {
+			e.Err = &runs.UsedError{Run: *DecodeRun(remote.Info.GetRun()), Err: e.Err}
 		}
 		return result{err: &e}
 	}

@@ -4,20 +4,23 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/driver"
 	"holdfast/internal/client/asyncdriver"
+	"holdfast/internal/client/terms"
 	"holdfast/wire/holdfastv1"
 )
 
 // allOptions sets every option of an acquire.
-type allOptions struct{}
+var allOptions = &terms.Terms{
+	Shared: true, Limit: 2, Value: []byte("value"), RetryFailed: true,
+	LockDelay: 3 * time.Millisecond, OncePer: 4 * time.Millisecond, MaxHold: 5 * time.Millisecond,
+}
 
-func (allOptions) Engine() string { return EngineName }
-
-func (allOptions) Apply(m *holdfastv1.AcquireRequest) {
+func setAllOptions(m *holdfastv1.AcquireRequest) {
 	m.Shared, m.Limit, m.Value, m.RetryFailed = true, 2, []byte("value"), true
 	m.LockDelayMs, m.OncePerMs, m.MaxHoldMs = 3, 4, 5
 }
@@ -31,11 +34,11 @@ type sample struct {
 // samples returns acquires and releases that differ in every field. Their numbers include n.
 func samples(s *Session, n uint64) (all []sample) {
 	session := &holdfastv1.SessionRef{Id: s.id}
-	for i, req := range []driver.AcquireRequest{{}, {Try: true}, {Extension: allOptions{}}, {Try: true, Extension: allOptions{}}} {
+	for i, req := range []driver.AcquireRequest{{}, {Try: true}, {Extension: allOptions}, {Try: true, Extension: allOptions}} {
 		req.ID, req.Lock = driver.RequestID{Lane: uint32(i), N: n}, fmt.Sprint("lock", i, "/", n)
 		want := &holdfastv1.AcquireRequest{Session: session, Request: &holdfastv1.RequestID{Lane: uint32(i), N: n}, Lock: req.Lock, WaitForever: !req.Try}
 		if req.Extension != nil {
-			allOptions{}.Apply(want)
+			setAllOptions(want)
 		}
 		all = append(all, sample{
 			func(r asyncdriver.Receiver, spare asyncdriver.Call) asyncdriver.Call {

@@ -1,0 +1,89 @@
+package memlock
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"holdfast/driver"
+	"holdfast/fence"
+	"holdfast/internal/client/runs"
+	"holdfast/internal/client/terms"
+	"holdfast/server/core"
+)
+
+// acquireCommand validates a request and returns its command.
+func (x *session) acquireCommand(req driver.AcquireRequest) (core.Acquire, error) {
+	// A Value is refused because nothing here could read it.
+	t, err := terms.Accept("memlock", req, terms.Shared, terms.Limit, terms.LockDelay, terms.OncePer, terms.MaxHold, terms.OnceFor)
+	if err != nil {
+		return core.Acquire{}, err
+	}
+	cmd := core.Acquire{
+		Session: x.id, Request: core.Request{Lane: req.ID.Lane, N: req.ID.N}, Lock: req.Lock, Try: req.Try,
+		Shared: t.Shared, Limit: t.Limit, LockDelay: t.LockDelay, OncePer: t.OncePer, MaxHold: t.MaxHold, RetryFailed: t.RetryFailed,
+	}
+	err = core.ValidateLockName(req.Lock)
+	if r := t.Run; r != nil && err == nil {
+		cmd.OnceFor, cmd.RetryFailed, cmd.Remember = r.Key, r.RetryFailed, cmp.Or(r.Remember, core.DefaultRemember)
+		cmd.UnixMilli = time.Now().UnixMilli()
+		cmd.Run = core.RunTerms{Confirm: x.confirmsRuns.Load(), RememberGiven: r.Remember != 0}
+		err = core.ValidateRunKey(r.Key)
+	}
+	if err == nil && cmd.Remember > core.MaxPeriod {
+		err = fmt.Errorf("option Remember %v: want at most 400 days", cmd.Remember)
+	}
+	if err != nil {
+		return cmd, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Lock: req.Lock, Err: err}
+	}
+	return cmd, nil
+}
+
+var _ runs.Confirmer = (*session)(nil)
+
+// CheckRunKeys implements [runs.Confirmer]. The service always has the newest version.
+func (x *session) CheckRunKeys(context.Context) error {
+	x.confirmsRuns.Store(true)
+	return nil
+}
+
+// ConfirmRun implements [runs.Confirmer].
+func (x *session) ConfirmRun(ctx context.Context, t fence.Token) error {
+	_, err := x.do(ctx, core.ConfirmRun{Lock: t.Lock, Grant: t.Number})
+	return err
+}
+
+// RefundRun implements [runs.Confirmer].
+func (x *session) RefundRun(ctx context.Context, t fence.Token) error {
+	x.s.mu.Lock()
+	key := x.jobs[t.Number]
+	x.s.mu.Unlock()
+	_, err := x.do(ctx, core.ClearRun{Lock: t.Lock, Key: key, Grant: t.Number})
+	return err
+}
+
+var (
+	outcomeNames = map[core.RunOutcome]string{
+		core.RunRunning: runs.Running, core.RunSucceeded: runs.Succeeded, core.RunFailed: runs.Failed, core.RunLost: runs.Lost,
+	}
+	causeNames = map[core.Cause]string{
+		core.CauseExpired: "expired", core.CauseEnded: "ended", core.CauseOperator: "operator", core.CauseMaxHold: "max-hold",
+	}
+)
+
+// describeRun converts the run that has refused a key. s.mu is held.
+func (s *Service) describeRun(r *core.Run) runs.Run {
+	now := s.mu.lease.Clock(s.now())
+	run := runs.Run{
+		Key: r.Key, Outcome: outcomeNames[r.Outcome], Attempts: int(r.Attempts), Grant: r.Grant,
+		SessionID: uint64(r.Session), Label: r.Label, Host: r.Host,
+		Started: time.UnixMilli(r.StartedUnixMilli).UTC(), StartedAgo: timeUntil(now, r.Started),
+		Cause: causeNames[r.Cause],
+	}
+	if r.Outcome != core.RunRunning {
+		run.Ended = time.UnixMilli(r.EndedUnixMilli()).UTC()
+		run.EndedAgo, run.ForgetIn = timeUntil(now, r.Ended), max(0, timeUntil(r.ForgetAt(), now))
+	}
+	return run
+}

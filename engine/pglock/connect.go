@@ -1,0 +1,82 @@
+package pglock
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"holdfast"
+	"holdfast/internal/input/pgaddr"
+	"holdfast/internal/pgruns"
+)
+
+// The pool of a locker that owns its connections. Its statements are short, so a few serve many
+// goroutines, and a locker with one job uses one or two.
+const (
+	ownConnections = 10
+	ownIdleTime    = time.Minute
+)
+
+// Connect returns a locker that stores its locks in the PostgreSQL database at address, which is
+// a URL or a list of keywords. It accepts the same forms as the command's --engine. A nil o
+// selects the defaults.
+//
+// The locker has connections of its own, so the application's statements cannot delay the renewal
+// of a lease. It opens at most ten as it needs them, and one more to wait for a lock. Closing the
+// locker closes them.
+//
+// Connect gives up after o.OpenTimeout if ctx has no deadline. [New] lists the rights that it needs.
+func Connect(ctx context.Context, address string, o *Options) (*holdfast.FencedLocker, error) {
+	if strings.TrimSpace(address) == "" { // an unset variable must not select a local database
+		return nil, fmt.Errorf("%w: pglock: the address is empty", holdfast.ErrInvalid)
+	}
+	config, err := pgaddr.Config(address)
+	if err != nil {
+		return nil, fmt.Errorf("%w: pglock: address: %w", holdfast.ErrInvalid, err)
+	}
+	delete(config.RuntimeParams, pgaddr.SchemaKeyword)
+	parsed, _ := pgaddr.Parse(address) // Config has reported any error
+	return connect(ctx, config, o, parsed.ApplicationSchema())
+}
+
+// ConnectConfig is like [Connect], with a configuration from pgx.ParseConfig, which it copies. For
+// the settings of a pgxpool.Pool, pass pool.Config().ConnConfig. The hooks apply to each new
+// connection; stdlib.OptionBeforeConnect, for example, can supply a password that changes.
+func ConnectConfig(ctx context.Context, config *pgx.ConnConfig, o *Options, hooks ...stdlib.OptionOpenDB) (*holdfast.FencedLocker, error) {
+	if config == nil || config.DialFunc == nil { // pgx would panic
+		return nil, fmt.Errorf("%w: pglock: the configuration must come from pgx.ParseConfig", holdfast.ErrInvalid)
+	}
+	return connect(ctx, config.Copy(), o, "", hooks...)
+}
+
+func connect(ctx context.Context, config *pgx.ConnConfig, o *Options, origin string, hooks ...stdlib.OptionOpenDB) (*holdfast.FencedLocker, error) {
+	o = cmp.Or(o, &Options{})
+	timeout := cmp.Or(max(o.OpenTimeout, 0), holdfast.DefaultOpenTimeout)
+	if _, limited := ctx.Deadline(); !limited {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, timeout)
+		defer cancel()
+	}
+	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, timeout)
+	if config.RuntimeParams == nil {
+		config.RuntimeParams = map[string]string{}
+	}
+	config.RuntimeParams["application_name"] = cmp.Or(config.RuntimeParams["application_name"], "holdfast")
+
+	db := stdlib.OpenDB(*config, hooks...)
+	db.SetMaxOpenConns(ownConnections)
+	db.SetMaxIdleConns(ownConnections)
+	db.SetConnMaxIdleTime(ownIdleTime)
+	e, err := newEngine(pgruns.CommandOptions{Origin: origin, OwnPool: true}.Attach(ctx), db, o.Schema)
+	if err != nil {
+		db.Close()
+		return nil, err
+	}
+	e.closesPool = true
+	return newLocker(e, o)
+}

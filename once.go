@@ -1,0 +1,157 @@
+package holdfast
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"holdfast/internal/client/locker"
+	"holdfast/internal/client/runs"
+	"holdfast/internal/client/terms"
+)
+
+// RunOnceFor calls fn under the lock, once for a key among all clients. The key names one
+// occurrence of a job, such as a date, in at most 128 bytes with the characters of a lock name.
+// It works on the Holdfast server, pglock and memlock.
+//
+// The call waits while another key has the lock, and keeps waiting if its session is lost. It
+// skips fn if its own key is running or has run. A skip is not an error, and the result gives
+// its reason. Besides the options of [FencedLocker.Run], it takes [RetryFailed], [Remember] and
+// [WaitAtMost].
+//
+// The run succeeds if fn returns nil while it holds the lock. An error or a panic is recorded as
+// a failure, and then passed on. If fn is not called, the key stays unused.
+//
+// The errors and the context of fn are as for Run. If fn ran, [ErrReleasePending] or [ErrLost]
+// means that its outcome may not have been recorded.
+func (l *FencedLocker) RunOnceFor(ctx context.Context, name, key string, fn func(ctx context.Context, g *Grant) error, opts ...AcquireOption) (RunResult, error) {
+	req, wait, err := onceRequest(name, key, opts)
+	if err == nil && fn == nil {
+		err = fmt.Errorf("%w: RunOnceFor without a function to call", ErrInvalid)
+	}
+	if err != nil {
+		return RunResult{}, wrap("run", name, nil, err)
+	}
+	h, skip, err := l.c.AcquireOnce(ctx, req, wait)
+	switch {
+	case err != nil:
+		return RunResult{}, err
+	case h == nil && skip == nil:
+		return RunResult{Skipped: SkippedBusy}, nil
+	case h == nil:
+		return RunResult{Skipped: SkipReason(skip.Outcome), Run: skip}, nil
+	}
+	g := &Grant{h: h}
+	h.Bind(&g.ctx)
+	return RunResult{Ran: true}, h.Run(ctx, &g.ctx, func(ctx context.Context) error { return fn(ctx, g) })
+}
+
+// A RunResult says what [FencedLocker.RunOnceFor] did. It is zero if an error kept the job from
+// starting.
+type RunResult struct {
+	// Ran reports that the function was called, whether or not it succeeded.
+	Ran bool
+	// Skipped says why the function was not called. It is empty if it was.
+	Skipped SkipReason
+	// Run is the other run of the key, if that is the reason for the skip.
+	Run *Run
+}
+
+// String describes the result for people.
+func (r RunResult) String() string {
+	switch {
+	case r.Ran:
+		return "ran"
+	case r.Skipped == SkippedBusy:
+		return "skipped: the lock stayed busy"
+	case r.Skipped == SkippedRunning:
+		return "skipped: the key is running"
+	case r.Skipped == SkippedLost:
+		return "skipped: the key's run has lost its lock"
+	case r.Skipped != "":
+		return "skipped: the key has already " + string(r.Skipped)
+	}
+	return "did not start"
+}
+
+// A SkipReason says why [FencedLocker.RunOnceFor] did not call its function.
+type SkipReason string
+
+// The reasons for a skip. The last three are also logged as warnings, because the work may
+// never be done.
+const (
+	// SkippedSucceeded means that a run of the key has succeeded.
+	SkippedSucceeded SkipReason = runs.Succeeded
+	// SkippedRunning means that another call is running the key.
+	SkippedRunning SkipReason = runs.Running
+	// SkippedFailed means that the key's run has failed. See [RetryFailed].
+	SkippedFailed SkipReason = runs.Failed
+	// SkippedLost means that the key's run lost its lock, and may not have done its work. See
+	// [RetryFailed].
+	SkippedLost SkipReason = runs.Lost
+	// SkippedBusy means that other work held the lock until the end of [WaitAtMost]. The key
+	// can still run.
+	SkippedBusy SkipReason = "busy"
+)
+
+// A Run is the latest attempt at one key of a lock. Packages cluster and pglock use the same type.
+type Run = runs.Run
+
+// onceOptions collects the options that only RunOnceFor takes.
+type onceOptions struct {
+	run  runs.Request
+	wait time.Duration
+}
+
+// RetryFailed lets [FencedLocker.RunOnceFor] run a key again unless it has succeeded. The call
+// then waits while its key is running, and takes over if that run fails or loses the lock.
+func RetryFailed() AcquireOption {
+	return onceOption("RetryFailed", func(o *onceOptions) error {
+		o.run.RetryFailed = true
+		return nil
+	})
+}
+
+// Remember sets how long the key of [FencedLocker.RunOnceFor] is remembered after its run, from
+// 1 s to 400 days. The default is 45 days. A forgotten key runs again.
+func Remember(d time.Duration) AcquireOption {
+	return onceOption("Remember", func(o *onceOptions) error {
+		o.run.Remember = d
+		return nil
+	})
+}
+
+// WaitAtMost limits how long [FencedLocker.RunOnceFor] waits for the lock, but not the work. If
+// the lock is still busy then, the job is skipped. With 0, the job runs only if the lock is free.
+// A call with this limit also waits for a service that cannot be reached.
+func WaitAtMost(d time.Duration) AcquireOption {
+	return onceOption("WaitAtMost", func(o *onceOptions) error {
+		if d < 0 {
+			return errors.New("the time is negative")
+		}
+		o.wait = d
+		return nil
+	})
+}
+
+func onceOption(name string, set func(*onceOptions) error) AcquireOption {
+	return optionFunc(func(o *acquireOptions) {
+		if o.once == nil {
+			o.err = fmt.Errorf("%w: option %s works only with RunOnceFor", ErrInvalid, name)
+		} else if err := set(o.once); err != nil {
+			o.err = fmt.Errorf("%w: option %s: %w", ErrInvalid, name, err)
+		}
+	})
+}
+
+// onceRequest returns the validated request of a call to RunOnceFor, and the limit of its wait.
+func onceRequest(name, key string, opts []AcquireOption) (locker.Request, time.Duration, error) {
+	once := &onceOptions{run: runs.Request{Key: key}, wait: locker.NoLimit}
+	o := acquireOptions{Request: locker.Request{Lock: name, Fenced: true}, once: once}
+	if err := collectOptions(&o, opts); err != nil {
+		return o.Request, 0, err
+	}
+	o.extend(&terms.Terms{Run: &once.run})
+	return o.Request, once.wait, o.check()
+}

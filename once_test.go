@@ -1,0 +1,129 @@
+package holdfast_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"holdfast"
+	"holdfast/driver/drivertest"
+	"holdfast/engine/memlock"
+	"holdfast/internal/testkit/testutil"
+)
+
+// The rules that depend on an engine are tested on each one in engine/internal/oncetest.
+
+func succeed(context.Context, *holdfast.Grant) error { return nil }
+
+// An onceFixture is a service in virtual time, with a job's locker behind a link that can fail.
+type onceFixture struct {
+	service     *memlock.Service
+	link        drivertest.FencedLink
+	job, holder *holdfast.FencedLocker
+	log         strings.Builder
+}
+
+func newOnceFixture(t *testing.T) *onceFixture {
+	began := time.Now()
+	clock := func() time.Duration { return time.Since(began) }
+	f := &onceFixture{service: memlock.New(nil)}
+	f.link = drivertest.NewFencedLink(f.service.Driver())
+	f.job = testutil.Must(holdfast.NewFencedLocker(f.link, &holdfast.Options{Label: "job", Clock: clock, Logger: slog.New(slog.NewTextHandler(&f.log, nil))}))(t)
+	f.holder = testutil.Must(f.service.Locker(&holdfast.Options{Clock: clock}))(t)
+	t.Cleanup(func() {
+		f.link.Heal()
+		_ = f.job.Close(context.Background())
+		_ = f.holder.Close(context.Background())
+		f.service.Close()
+	})
+	return f
+}
+
+func (f *onceFixture) holdFor(t *testing.T, d time.Duration) {
+	g := testutil.Must(f.holder.Acquire(t.Context(), "billing"))(t)
+	release := time.AfterFunc(d, func() { _ = g.Release(context.Background()) })
+	t.Cleanup(func() { release.Stop() })
+}
+
+func TestRunOnceForDuringAnOutage(t *testing.T) {
+	const never, s = time.Hour, time.Second
+	for name, c := range map[string]struct {
+		begins, ends time.Duration // of the outage; the lock is busy for the first minute
+		wait         []holdfast.AcquireOption
+		ran          bool
+		within       time.Duration
+	}{
+		"a waiter outlasts its lease":         {begins: s, ends: 20 * s, ran: true, within: 61 * s},
+		"a waiter gives up":                   {begins: s, ends: never, within: 40 * s},
+		"a wrong address fails soon":          {ends: never, within: 6 * s},
+		"a limited wait covers a late start":  {ends: 90 * s, wait: []holdfast.AcquireOption{holdfast.WaitAtMost(100 * s)}, ran: true, within: 100 * s},
+		"a limited wait covers a long outage": {begins: s, ends: 90 * s, wait: []holdfast.AcquireOption{holdfast.WaitAtMost(100 * s)}, ran: true, within: 100 * s},
+		"an outage is no skip":                {begins: s, ends: never, wait: []holdfast.AcquireOption{holdfast.WaitAtMost(30 * s)}, within: 40 * s},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f, began := newOnceFixture(t), time.Now()
+				f.holdFor(t, time.Minute)
+				defer time.AfterFunc(c.begins, f.link.Cut).Stop()
+				defer time.AfterFunc(c.ends, f.link.Heal).Stop()
+				synctest.Wait()
+				result, err := f.job.RunOnceFor(t.Context(), "billing", "k", succeed, c.wait...)
+				if took := time.Since(began); result != (holdfast.RunResult{Ran: c.ran}) || took > c.within {
+					t.Errorf("got %v after %v", result, took)
+				}
+				if c.ran && err != nil || !c.ran && !errors.Is(err, holdfast.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
+					t.Errorf("got the error %v", err)
+				}
+			})
+		})
+	}
+}
+
+func TestRunOnceForQueuesAgainWhenItsSessionIsEnded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newOnceFixture(t)
+		f.holdFor(t, time.Minute)
+		time.AfterFunc(time.Second, func() { _ = f.service.Expel(f.service.SessionsOf("job")[0], "test") })
+		result, err := f.job.RunOnceFor(t.Context(), "billing", "k", succeed)
+		if !result.Ran || err != nil || f.job.Stats().Sessions != 2 {
+			t.Errorf("got %v and error %v in %d sessions", result, err, f.job.Stats().Sessions)
+		}
+	})
+}
+
+func TestRunOnceForWarnsOfWorkThatMayNeverBeDone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newOnceFixture(t)
+		testutil.Must(f.job.RunOnceFor(t.Context(), "billing", "done", succeed))(t)
+		_, _ = f.job.RunOnceFor(t.Context(), "billing", "failed", func(context.Context, *holdfast.Grant) error { return errors.New("no paper") })
+		f.holdFor(t, time.Hour)
+		for _, c := range []struct{ key, result, warning string }{
+			{"done", "skipped: the key has already succeeded", ""},
+			{"failed", "skipped: the key has already failed", "RetryFailed would run it again"},
+			{"new", "skipped: the lock stayed busy", "may never run"},
+		} {
+			f.log.Reset()
+			result := testutil.Must(f.job.RunOnceFor(t.Context(), "billing", c.key, succeed, holdfast.WaitAtMost(time.Minute)))(t)
+			if logged := f.log.String(); result.String() != c.result || !strings.Contains(logged, c.warning) || (logged == "") != (c.warning == "") {
+				t.Errorf("key %s: got %q, with the log %q", c.key, result, logged)
+			}
+		}
+	})
+}
+
+func TestOptionsOfRunOnceForAreRefusedElsewhere(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newOnceFixture(t)
+		for name, option := range map[string]holdfast.AcquireOption{
+			"RetryFailed": holdfast.RetryFailed(), "Remember": holdfast.Remember(time.Hour), "WaitAtMost": holdfast.WaitAtMost(0),
+		} {
+			if err := f.job.Run(t.Context(), "billing", succeed, option); !errors.Is(err, holdfast.ErrInvalid) || !strings.Contains(err.Error(), name) {
+				t.Errorf("%s: got %v", name, err)
+			}
+		}
+	})
+}
