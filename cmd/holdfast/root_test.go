@@ -103,6 +103,7 @@ func TestHelpBeginsWithUsageAndExamples(t *testing.T) {
 func TestHelpHasTheExitCodes(t *testing.T) {
 	t.Parallel()
 	code, stdout, _ := execute("run", "--help")
+	stdout = strings.Join(strings.Fields(stdout), " ")
 	for _, want := range []string{"64", "69", "75", "79", "126", "127", "128+n", "--conflict-exit-code", "gate"} {
 		if code != 0 || !strings.Contains(stdout, want) {
 			t.Errorf("run --help does not speak of %s", want)

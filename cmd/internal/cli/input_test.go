@@ -41,7 +41,7 @@ func TestHelpAndSuggestions(t *testing.T) {
 	for line, want := range map[string]string{
 		"--help":               "\nOperations:\n",
 		"help":                 "\n  completion ",
-		"serve --help":         "after bootstrap, used only to find members whose addresses changed",
+		"serve --help":         "only to find members whose addresses changed",
 		"status --server h:1":  `unknown command "status" for holdfast; did you mean 'holdfast cluster status'?`,
 		"put --server h:1":     "did you mean 'holdfast value put'?",
 		"lock ls --help":       "did you mean 'holdfast lock list'?",

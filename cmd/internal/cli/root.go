@@ -73,11 +73,14 @@ func newRoot(addCommands func(root *cobra.Command)) *cobra.Command {
 Start a server with 'holdfast serve', then run a command under a lock with
 'holdfast run NAME -- COMMAND'.
 
+To keep the locks in PostgreSQL instead of a server, set HOLDFAST_ENGINE to the
+database's URL. etcd, ZooKeeper and Redis work too; see 'holdfast run --help'.
+
 ` + exit.Help + `
 Some commands have more; see their --help.`
 	root.SilenceErrors, root.SilenceUsage = true, true
 	addVersionFlag(root)
-	showUsageFirst(root)
+	root.SetHelpFunc(printHelp)
 	addCommands(root)
 	flags.Install(root)
 	checkInput := root.PersistentPreRunE
@@ -109,20 +112,6 @@ func addVersionFlag(root *cobra.Command) {
 		_, err := fmt.Fprintln(cmd.OutOrStdout(), buildinfo.Read())
 		return err
 	}
-}
-
-// showUsageFirst puts a command's usage line and examples before its description, which
-// cobra would print first. A group keeps cobra's order, because its description is short.
-func showUsageFirst(root *cobra.Command) {
-	standard := root.HelpFunc()
-	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
-		usage, options, found := strings.Cut(cmd.UsageString(), "\nFlags:\n")
-		if !found || cmd.Long == "" || cmd.HasSubCommands() {
-			standard(cmd, args)
-			return
-		}
-		fmt.Fprintf(cmd.OutOrStdout(), "%s\n%s\n\nFlags:\n%s", usage, strings.TrimSpace(cmd.Long), options)
-	})
 }
 
 // completeArg returns the completion of a command's first argument, or nil.
