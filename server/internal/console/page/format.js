@@ -43,9 +43,9 @@ export function printable(text = "") {
   return text.replace(/[\p{Cc}\p{Bidi_Control}]/gu, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
-/** Returns a session's label, or its ID. @param {Owner} owner */
+/** Returns a session's label, or else its host or its ID. @param {Owner} owner */
 export function ownerName(owner) {
-  return printable(owner.label) || `session ${owner.sessionId}`;
+  return printable(owner.label) || (owner.host ? `a client on ${printable(owner.host)}` : `session ${owner.sessionId}`);
 }
 
 /** Encodes text as UTF-8 in base64. @param {string} text */

@@ -1,6 +1,6 @@
 /** @import {Child, Lock, Owner} from "./types.js" */
 import { h } from "./dom.js";
-import { count, duration, leaseID, ownerName, printable, time } from "./format.js";
+import { count, duration, leaseID, printable, time } from "./format.js";
 
 /** Returns the address of a view. @param {Record<string, string>} params */
 export function href(params) {
@@ -56,7 +56,8 @@ export function stack(main, detail) {
 
 /** Names a session and its host. @param {Owner} who */
 export function owner(who) {
-  return stack(ownerName(who), printable(who.host));
+  if (who.label) return stack(printable(who.label), printable(who.host));
+  return who.host ? stack(printable(who.host), "No label") : stack("No label", `session ${who.sessionId}`);
 }
 
 /** Builds a titled section. @param {string} title @param {Child} note @param {Child[]} content */
