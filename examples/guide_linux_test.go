@@ -12,7 +12,9 @@ import (
 
 	"holdfast"
 	"holdfast/engine/cluster"
+	"holdfast/gate/memgate"
 	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
 )
@@ -116,17 +118,30 @@ func TestGuideSpanCoversTheWait(t *testing.T) {
 	})
 }
 
-func TestGuideBillsOncePerDay(t *testing.T) {
+// The loop used to end when it could not open a session, 23 s into the outage.
+func TestGuideJobOutlastsAnOutage(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
-		client, failure := guideClient(t), errors.New("no paper")
-		for i, c := range []struct {
-			day          int
-			result, want error
-		}{{1, failure, failure}, {1, nil, nil}, {1, failure, nil}, {2, failure, failure}} {
-			due := time.Date(2027, 1, c.day, 2, 0, 0, 0, time.UTC)
-			if err := billOnce(t.Context(), client, due, func(context.Context, *holdfast.Grant) error { return c.result }); !errors.Is(err, c.want) {
-				t.Errorf("call %d: got %v, want %v", i, err, c.want)
-			}
+		s := servertest.Start(t, server.Config{})
+		client := testutil.Must(cluster.Dial(t.Context(), s.Addr(), &cluster.Options{Dialer: virtual.NetDialer(t), Clock: virtual.Clock(t)}))(t)
+		defer client.Close(t.Context())
+		gate := testutil.Must(memgate.New(memgate.Config{Lock: "invoices"}))(t)
+		attempts, started, done := 0, make(chan struct{}), make(chan error, 1)
+		go func() {
+			done <- runToCompletion(t.Context(), client.Locker(), gate, func(ctx context.Context, _ *holdfast.Grant) error {
+				attempts++
+				if attempts == 1 {
+					close(started)
+					<-ctx.Done()
+				}
+				return ctx.Err()
+			})
+		}()
+		<-started
+		s.Shutdown(t)
+		<-time.After(2 * time.Minute)
+		s.Restart(t)
+		if err := <-done; err != nil || attempts != 2 {
+			t.Errorf("got %d attempts and error %v", attempts, err)
 		}
 	})
 }

@@ -17,28 +17,11 @@ import (
 	"holdfast/gate/memgate"
 )
 
-// This file holds the code of docs/clients/go.md, which internal/tidy compares with the page.
+// This file holds the fragments of docs/clients/go.md, which internal/tidy compares with the page.
 // The tests in guide_linux_test.go run it against a server.
 
 // work is what a program does while it holds a lock.
 type work = func(ctx context.Context, g *holdfast.Grant) error
-
-func connect(ctx context.Context) (*cluster.Client, error) {
-	return cluster.DialEnv(ctx, &cluster.Options{Label: "billing", Logger: slog.Default()})
-}
-
-// billOnce runs the job unless some host has completed it for this day, in UTC.
-func billOnce(ctx context.Context, client *cluster.Client, due time.Time, job work) error {
-	once, err := cluster.AcquireOptions{OnceFor: due.UTC().Format(time.DateOnly), RetryFailed: true}.Option()
-	if err != nil {
-		return err
-	}
-	err = client.Locker().Run(ctx, "billing", job, once)
-	if run := cluster.RunOf(err); run != nil && run.Outcome == cluster.RunSucceeded {
-		return nil
-	}
-	return err
-}
 
 // export runs the job under one of a semaphore's three permits.
 func export(ctx context.Context, client *cluster.Client, job work) error {
@@ -79,15 +62,17 @@ func runIfFree(ctx context.Context, locker *holdfast.FencedLocker, wait time.Dur
 	return job(grant.Context(), grant)
 }
 
-// runToCompletion starts the job again whenever it loses the lock.
+// runToCompletion starts the job again after a lost lock or an outage, until ctx ends.
 func runToCompletion(ctx context.Context, locker *holdfast.FencedLocker, gate holdfast.Gate, job work) error {
 	for {
 		err := locker.Run(ctx, "invoices", job, holdfast.Arm(gate))
-		var stale *fence.StaleError
-		if !errors.Is(err, holdfast.ErrLost) && !errors.As(err, &stale) {
+		_, stale := errors.AsType[*fence.StaleError](err)
+		lost := errors.Is(err, holdfast.ErrLost) || errors.Is(err, holdfast.ErrSessionLost)
+		outage := errors.Is(err, holdfast.ErrUnavailable) || errors.Is(err, holdfast.ErrOverloaded)
+		if !stale && !lost && !outage {
 			return err
 		}
-		slog.Warn("lost the lock; starting again", "error", err)
+		slog.Warn("starting the job again", "error", err)
 		select {
 		case <-time.After(time.Second):
 		case <-ctx.Done():
@@ -100,7 +85,7 @@ func runToCompletion(ctx context.Context, locker *holdfast.FencedLocker, gate ho
 func serve(job work, grace time.Duration) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	client, err := connect(ctx)
+	client, err := cluster.DialEnv(ctx, nil)
 	if err != nil {
 		return err
 	}

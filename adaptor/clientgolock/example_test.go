@@ -30,21 +30,20 @@ func Example() {
 		panic(err)
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	done := make(chan error, 1)
 	leaderelection.RunOrDie(ctx, leaderelection.LeaderElectionConfig{
 		Lock: lock, LeaseDuration: 15 * time.Second, RenewDeadline: 10 * time.Second, RetryPeriod: 2 * time.Second,
 		Callbacks: leaderelection.LeaderCallbacks{
 			OnStartedLeading: func(ctx context.Context) {
-				defer stop()
-				done <- client.Locker().Run(ctx, "controller", func(ctx context.Context, g *holdfast.Grant) error {
+				err := client.Locker().Run(ctx, "controller", func(ctx context.Context, g *holdfast.Grant) error {
 					fmt.Println("host-7 leads, with token", g.Token().Number)
 					return nil // work until ctx ends, and pass the token to the gates
 				})
+				fmt.Println("ended:", err)
+				stop() // cancels the election's context, so that another candidate can lead
 			},
 			OnStoppedLeading: func() {},
 		},
 	})
-	fmt.Println("ended:", <-done)
 	// Output:
 	// host-7 leads, with token 1
 	// ended: <nil>

@@ -12,14 +12,13 @@
 //
 // # Running each occurrence once
 //
-// gocron releases the lock when a run ends. If two machines' clocks differ by more
-// than the job's duration, both run it in turn. gocron does not tell a locker which
-// occurrence is due. To prevent the second run, use no distributed locker, and take the
-// lock inside the job with a key that names the occurrence:
+// gocron releases the lock when a run ends, and does not tell a locker which occurrence is
+// due. If a job ends before another scheduler asks for the lock, both run it, even if their
+// clocks agree. To prevent the second run, use no distributed locker, and take the lock
+// inside the job with a key that names the occurrence:
 //
 //	today := time.Now().UTC().Format(time.DateOnly)
-//	once, err := cluster.AcquireOptions{OnceFor: today}.Option()
-//	err = client.Locker().Run(ctx, "billing", bill, once) // ErrClosed if it has run
+//	result, err := client.Locker().RunOnceFor(ctx, "billing", today, bill)
 //
 // # Keeping a minimum interval
 //

@@ -3,6 +3,10 @@ package gocronlock_test
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/go-co-op/gocron/v2"
 
@@ -16,25 +20,28 @@ import (
 func Example() {
 	service := memlock.New(nil) // in production: cluster.Dial
 	defer service.Close()
-	client, err := service.Locker(nil)
+	locker, err := service.Locker(nil)
 	if err != nil {
 		panic(err)
 	}
-	defer client.Close(context.Background())
+	defer locker.Close(context.Background())
 
-	locker := gocronlock.Fenced(client)
-	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))
+	jobs := gocronlock.Fenced(locker)
+	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(jobs))
 	if err != nil {
 		panic(err)
 	}
-	ended := make(chan struct{})
-	bill := locker.Task("billing", func(ctx context.Context, g *holdfast.Grant) error {
-		defer close(ended)
+	bill := jobs.Task("billing", func(ctx context.Context, g *holdfast.Grant) error {
 		fmt.Printf("%s runs, with token %d\n", g.Lock(), g.Token().Number)
 		return nil // write through a gate: gate.Do(ctx, g.Token(), …)
 	})
+	ended := make(chan struct{})
+	task := func(ctx context.Context) error {
+		defer close(ended) // this job runs only once
+		return bill(ctx)
+	}
 	if _, err := scheduler.NewJob(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()),
-		gocron.NewTask(bill), gocron.WithName("billing")); err != nil {
+		gocron.NewTask(task), gocron.WithName("billing")); err != nil {
 		panic(err)
 	}
 	scheduler.Start()
@@ -43,4 +50,42 @@ func Example() {
 	// Output:
 	// billing runs, with token 1
 	// stopped: <nil>
+}
+
+// scheduleBilling runs bill once a minute among all schedulers.
+func scheduleBilling(scheduler gocron.Scheduler, locker *holdfast.FencedLocker, bill func(context.Context, *holdfast.Grant) error) error {
+	_, err := scheduler.NewJob(gocron.CronJob("* * * * *", false), gocron.NewTask(func(ctx context.Context) error {
+		due := time.Now().UTC().Round(time.Minute) // the same on replicas whose clocks differ slightly
+		_, err := locker.RunOnceFor(ctx, "billing", due.Format(time.RFC3339), bill)
+		return err
+	}))
+	return err
+}
+
+func TestEachOccurrenceRunsOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		service, began := memlock.New(nil), time.Now()
+		defer service.Close()
+		var runs atomic.Int32
+		for range 3 {
+			locker, err := service.Locker(&holdfast.Options{Clock: func() time.Duration { return time.Since(began) }})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer locker.Close(t.Context())
+			scheduler, err := gocron.NewScheduler()
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer scheduler.Shutdown()
+			if err := scheduleBilling(scheduler, locker, func(context.Context, *holdfast.Grant) error { runs.Add(1); return nil }); err != nil {
+				t.Fatal(err)
+			}
+			scheduler.Start()
+		}
+		<-time.After(15*time.Minute + 30*time.Second)
+		if runs.Load() != 15 {
+			t.Errorf("15 occurrences ran %d times", runs.Load())
+		}
+	})
 }

@@ -20,11 +20,11 @@ func Example() {
 	ctx := context.Background()
 	service := memlock.New(nil) // in production: cluster.Dial, and its Locker
 	defer service.Close()
-	client, err := service.Locker(nil)
+	locker, err := service.Locker(nil)
 	if err != nil {
 		panic(err)
 	}
-	defer client.Close(ctx)
+	defer locker.Close(ctx)
 	dir, err := os.MkdirTemp("", "gooselock-example-")
 	if err != nil {
 		panic(err)
@@ -37,11 +37,11 @@ func Example() {
 	defer db.Close()
 	files := fstest.MapFS{"1_price.sql": {Data: []byte("-- +goose Up\nCREATE TABLE price (cents int);")}}
 
-	locker, err := gooselock.New(client, "migrations/shop")
+	migrations, err := gooselock.New(locker, "migrations/shop")
 	if err != nil {
 		panic(err)
 	}
-	provider, err := goose.NewProvider(goose.DialectSQLite3, db, files, goose.WithLocker(locker))
+	provider, err := goose.NewProvider(goose.DialectSQLite3, db, files, goose.WithLocker(migrations))
 	if err != nil {
 		panic(err)
 	}

@@ -53,7 +53,7 @@ func TestGettingStarted(t *testing.T) {
 
 func TestReadmeTakesALockWithoutADatabase(t *testing.T) {
 	t.Parallel()
-	_, section, _ := strings.Cut(readFile("../../README.md"), "\n## When to run the server\n")
+	_, section, _ := strings.Cut(readFile("../../README.md"), "\n## A fenced write in Go\n")
 	// On a busy machine, the server can take longer to start than run waits for it.
 	script := strings.Replace(block(t, section, "sh"), "&\n", "&\nuntil holdfast lock list >/dev/null; do sleep 0.1; done\n", 1)
 	stdout, stderr := runWithOwnServer(t, t.TempDir(), script+"\nkill %1; wait")

@@ -78,11 +78,11 @@ func serve(t *testing.T, binary string, args ...string) string {
 	return addr
 }
 
-// runExample runs the Go guide's first program in the module app, against the installed server.
+// runExample runs the README's program in a new folder of the module app, against the installed server.
 func runExample(t *testing.T, app, modulePath string) {
 	addr := serve(t, os.Getenv("GOBIN")+"/holdfast")
-	program := strings.NewReplacer("127.0.0.1:7433", addr, "\t\"holdfast", "\t\""+modulePath).Replace(pageBlock(t, "docs/clients/go.md", "package main"))
-	contains(t, sh(t, app, `echo "$1" >main.go; go run .`, program), "token 1")
+	program := strings.NewReplacer("127.0.0.1:7433", addr, "\t\"holdfast", "\t\""+modulePath).Replace(pageBlock(t, "README.md", "package main"))
+	contains(t, sh(t, app, `mkdir readme; cd readme; echo "$1" >main.go; go run .`, program), "token 1")
 	contains(t, sh(t, app, `"$GOBIN/holdfast" run next --server "$1" -- printenv HOLDFAST_TOKEN_NUMBER`, addr), "2")
 }
 
@@ -109,6 +109,7 @@ func TestInstallFromGitURL(t *testing.T) {
 	sh(t, t.TempDir(), url.Replace(pageBlock(t, "docs/start/install.md", "go install holdfast/cmd/holdfast")))
 	contains(t, sh(t, app, `"$GOBIN/holdfast" version`), sh(t, repos, "git -C holdfast.git rev-parse --short=12 HEAD"))
 	runExample(t, app, "holdfast")
+	runGoGuide(t, app, os.Getenv("GOBIN")+"/holdfast", "go mod tidy")
 	sh(t, app, `go mod edit -replace "holdfast/$2=$1/holdfast.git/$2@main"; go get "holdfast/$2"; go build "holdfast/$2"`, host, "adaptor/gocronlock")
 }
 

@@ -14,27 +14,30 @@ import (
 
 var codeBlock = regexp.MustCompile("(?ms)^```(\\w+)\\n(.*?)^```$")
 
-// TestGoGuideExamples checks that the Go code of docs/clients/go.md is the code that package
-// examples tests, or the example of package cluster.
+// TestGoGuideExamples checks that the Go code of the README and of docs/clients/go.md is the code
+// that package examples tests, or the example of package cluster. The guide's whole files begin
+// with their names, and internal/release runs them.
 func TestGoGuideExamples(t *testing.T) {
-	page := tracked(t, "docs/clients/go.md")["docs/clients/go.md"]
 	tested := ""
 	for _, name := range []string{"examples/guide_test.go", "engine/cluster/example_invoice_test.go"} {
 		tested += strings.Join(strings.Fields(tracked(t, name)[name]), " ")
 	}
 	asExample := strings.NewReplacer("package main", "package cluster_test", "func main(", "func Example_fencedFile(")
-	shown := 0
-	for _, m := range codeBlock.FindAllStringSubmatch(page, -1) {
-		if m[1] != "go" {
-			continue
+	wholeFile := regexp.MustCompile(`\A// \w+\.go\n`)
+	for _, page := range []string{"README.md", "docs/clients/go.md"} {
+		shown := 0
+		for _, m := range codeBlock.FindAllStringSubmatch(tracked(t, page)[page], -1) {
+			if m[1] != "go" || wholeFile.MatchString(m[2]) {
+				continue
+			}
+			shown++
+			if !strings.Contains(tested, strings.Join(strings.Fields(asExample.Replace(m[2])), " ")) {
+				t.Errorf("the code of %s is in no test or example:\n%s", page, m[2])
+			}
 		}
-		shown++
-		if !strings.Contains(tested, strings.Join(strings.Fields(asExample.Replace(m[2])), " ")) {
-			t.Errorf("the guide's code is in no test or example:\n%s", m[2])
+		if shown == 0 {
+			t.Errorf("%s shows no Go code", page)
 		}
-	}
-	if shown == 0 {
-		t.Error("the guide shows no Go code")
 	}
 }
 

@@ -60,15 +60,14 @@ def test_a_git_url_installs_and_runs_the_first_example(checkout):
     assert re.match(r"holding \d+@", run("env/bin/python", "-Ic", page.SCRIPT[0]))
 
 
-def test_a_clone_installs_and_runs_the_example_of_the_readme(
+def test_a_clone_installs_and_runs_a_job_without_a_server(
     checkout, database, monkeypatch
 ):
     monkeypatch.setenv("DATABASE_URL", page.plain_url(database))
-    readme = (REPOSITORY / "README.md").read_text()
-    install(checkout / re.search(r"pip install (\S+)", readme)[1])
-    (example,) = re.findall(r"```python\n(.*?)```", readme, re.S)
-    page.write("example.py", example)
-    assert re.match(r"holding \d+@", run("env/bin/python", "example.py"))
+    text = (REPOSITORY / "docs/clients/python-without-a-server.md").read_text()
+    install(checkout / "clients/python")
+    page.write("example.py", page.blocks_of(text)[0] + 'bill("monday")\n')
+    assert re.match(r"billing monday with \d+@", run("env/bin/python", "example.py"))
     with psycopg.connect(database) as connection:
         assert connection.execute("TABLE holdfast.holdfast_lock_domain").fetchall()
 
