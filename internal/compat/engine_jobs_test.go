@@ -3,11 +3,8 @@
 package compat
 
 import (
-	"os/exec"
-	"strings"
 	"testing"
 
-	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testwait"
@@ -15,14 +12,12 @@ import (
 
 // The revoke upgrades the schema while the released command holds its lock.
 func TestReleasedCommandOnTheUpgradedEngine(t *testing.T) {
-	dsn, released, current := pgtest.Shared(t).Database(t), withEngineRuns.binary(t), testbin.Holdfast(t)
-	expect := func(binary, args string, code int, text string) {
-		cmd := exec.CommandContext(t.Context(), binary, strings.Fields(args)...)
-		cmd.Env = append(proc.Environ(), "HOLDFAST_ENGINE="+dsn)
-		if out, err := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out), text) {
-			t.Errorf("%s %s: %v, want code %d and %q:\n%s", binary, args, err, code, text, out)
-		}
-	}
+	withEngineRuns.programsFrom(t, testReleasedCommandOnTheUpgradedEngine)
+}
+
+func testReleasedCommandOnTheUpgradedEngine(t *testing.T, r release) {
+	dsn, released, current := pgtest.Shared(t).Database(t), r.binary(t), testbin.Holdfast(t)
+	expect := func(binary, args string, code int, text string) { expectOnEngine(t, binary, dsn, args, code, text) }
 	const yearly = "run job --schedule @yearly --time-zone UTC --no-wait "
 	stopped := make(chan struct{})
 	go func() {

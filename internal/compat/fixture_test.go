@@ -17,7 +17,7 @@ var record = flag.String("record", "", "write the testdata of this release; only
 type release string
 
 // releases lists them from the oldest to the newest.
-var releases = []release{"0cb21a2", withKeys, withClients, withJobs, withMySQL, withSchedules, withEngineRuns}
+var releases = []release{"0cb21a2", withKeys, withClients, withJobs, withMySQL, withSchedules, withEngineRuns, withEngineJobs}
 
 // withKeys is the first release with cluster versions 4 and 5, the etcd API, the access
 // policy and guards for groups of rows.
@@ -40,6 +40,9 @@ const withSchedules release = "0409935"
 // withEngineRuns is the first release with cluster version 10, the PostgreSQL engine's runs and
 // the relay for MySQL.
 const withEngineRuns release = "0a285e96"
+
+// withEngineJobs is the first release with the PostgreSQL engine's tables for jobs.
+const withEngineJobs release = "1663d4ea"
 
 // eachRelease runs a subtest for every release.
 func eachRelease(t *testing.T, test func(*testing.T, release)) { releases[0].andLater(t, test) }

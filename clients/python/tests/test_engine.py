@@ -16,7 +16,9 @@ import holdfast
 LOCK_ROWS = "SELECT FROM holdfast.holdfast_lock WHERE starts_with(name, %s) FOR UPDATE"
 
 
-@pytest.mark.parametrize("release", [None, *in_full_tier("0409935", "0a285e96")])
+@pytest.mark.parametrize(
+    "release", [None, *in_full_tier("0409935", "0a285e96", "1663d4ea")]
+)
 @pytest.mark.parametrize("installer", ["python", "cli"])
 def test_the_cli_and_python_exclude_each_other(
     lockdb, client, pool, release, installer

@@ -86,7 +86,9 @@ def test_the_example_of_a_lost_lock(monkeypatch):
     assert "Ran 1 test" in run(sys.executable, example)
 
 
-@pytest.mark.parametrize("manual", ["current", *in_full_tier("0409935", "0a285e96")])
+@pytest.mark.parametrize(
+    "manual", ["current", *in_full_tier("0409935", "0a285e96", "1663d4ea")]
+)
 def test_the_wheel_runs_every_example(
     manual, checkout, database, http_gate, monkeypatch, tmp_path
 ):

@@ -38,7 +38,8 @@ def pages(request, release, database, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    "release", [*in_full_tier("2db5e9a", "377cdad", "2d2ddea", "0409935"), "0a285e96"]
+    "release",
+    [*in_full_tier("2db5e9a", "377cdad", "2d2ddea", "0409935", "0a285e96"), "1663d4ea"],
 )
 def test_scripts(pages, database):
     script = [b for b in page.blocks_of(pages) if "arm=[gate]" in b and b[0] != "#"]
@@ -48,7 +49,7 @@ def test_scripts(pages, database):
 
 
 @pytest.mark.parametrize(
-    "release", [*in_full_tier("377cdad", "2d2ddea", "0409935"), "0a285e96"]
+    "release", [*in_full_tier("377cdad", "2d2ddea", "0409935", "0a285e96"), "1663d4ea"]
 )
 def test_django_and_fastapi(pages, release, monkeypatch):
     shutil.copytree("clients/python/tests/django_project", ".", dirs_exist_ok=True)

@@ -117,6 +117,8 @@ class PageTest {
     "2d2ddea, docs/clients/java.md docs/clients/spring.md",
     "0409935, docs/clients/java.md docs/clients/spring.md",
     "0a285e96, docs/clients/java.md docs/clients/spring.md docs/guides/whole-job.md"
+        + " docs/guides/older-interfaces.md",
+    "1663d4ea, docs/clients/java.md docs/clients/spring.md docs/guides/whole-job.md"
         + " docs/guides/older-interfaces.md"
   })
   void releasedExamplesRunOnTheCurrentSchemaWithBothClients(
