@@ -200,7 +200,7 @@ func TestForgottenGrant(t *testing.T) {
 	if _, err := db.Exec(`DELETE FROM holdfast.holdfast_lock_request WHERE state = 'held'`); err != nil {
 		t.Fatal(err)
 	}
-	<-g.Context().Done()
+	testwait.Until(t, "the loss", func() bool { return g.Err() != nil })
 	var lost *holdfast.Lost
 	if !errors.As(g.Err(), &lost) || lost.Cause != holdfast.CauseRevoked {
 		t.Errorf("the grant is gone, and its error is %v", g.Err())
