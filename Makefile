@@ -358,7 +358,7 @@ chaos-cluster: build ## inject faults into 3- and 5-node clusters for CHAOSTIME 
 	@echo "== gates on: the checkers must find no violation"
 	bin/chaos -for $(CHAOSTIME)
 
-chaos-engine: ## inject CHAOSFAULTS (100) faults into the PostgreSQL engine (10 minutes)
+chaos-engine: ## inject CHAOSFAULTS (100) faults into the PostgreSQL engine (13 minutes)
 	@internal/tools/require 'make chaos' initdb=postgresql pgbouncer=pgbouncer
 	$(GO) build -o bin/chaos ./chaos
 	@echo "== control run with gates off and paused clients: the checkers must find late writes"
