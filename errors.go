@@ -168,7 +168,7 @@ func advise(op string, kind error) string {
 	case ErrSessionLost:
 		return "stop the guarded work, and acquire again"
 	case ErrReleasePending:
-		return "call Release again, or wait for the lease to expire"
+		return "wait for the lease to expire, or call Release again if you have the grant"
 	case ErrLockerClosed:
 		return "create a new locker"
 	}

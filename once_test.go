@@ -83,6 +83,19 @@ func TestRunOnceForDuringAnOutage(t *testing.T) {
 	}
 }
 
+func TestRunOnceForAwaitsAServiceThatItHasReachedBefore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newOnceFixture(t)
+		testutil.Must(f.job.RunOnceFor(t.Context(), "billing", "monday", succeed))(t)
+		<-time.After(24 * time.Hour) // an idle locker has no session
+		f.link.Cut()
+		time.AfterFunc(8*time.Second, f.link.Heal)
+		if result, err := f.job.RunOnceFor(t.Context(), "billing", "tuesday", succeed); !result.Ran || err != nil {
+			t.Errorf("got %v and error %v", result, err)
+		}
+	})
+}
+
 func TestRunOnceForQueuesAgainWhenItsSessionIsEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newOnceFixture(t)

@@ -82,6 +82,9 @@ func hideOwnDeadline(ctx context.Context, err error) error {
 // service that it has never reached may have a wrong address, so that fails at once.
 func (c *Client) obtainThroughOutages(ctx context.Context, req Request, limited bool) (*Handle, error) {
 	var patientUntil time.Time
+	if c.Stats().Sessions > 0 {
+		patientUntil = time.Now().Add(c.cfg.TTL)
+	}
 	for {
 		h, err := c.obtain(ctx, &req)
 		switch {
