@@ -205,7 +205,7 @@ func TestRefusalsSayWhoMustRunWhat(t *testing.T) {
 	a, b := d.as("{a}"), d.as("{b}")
 	refused := func(s pgruns.Store, want string) {
 		t.Helper()
-		const state = `SELECT md5(concat((SELECT array_agg(p ORDER BY oid) FROM pg_proc AS p WHERE starts_with(proname, 'holdfast')),
+		const state = `SELECT md5(concat((SELECT array_agg(p::text ORDER BY oid) FROM pg_proc AS p WHERE starts_with(proname, 'holdfast')),
 	(SELECT array_agg(concat(oid, relacl) ORDER BY oid) FROM pg_class WHERE starts_with(relname, 'holdfast'))))`
 		before := d.value(state)
 		if err := s.Upgrade(ctx, d.options("{b}")); driver.KindOf(err) != driver.Denied || !strings.Contains(err.Error(), d.fill(want)) {

@@ -1,0 +1,222 @@
+//go:build integration
+
+package compat
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testbin"
+	"holdfast/internal/testkit/testwait"
+)
+
+func installEngine(t *testing.T, binary, dsn string, flags ...string) {
+	t.Helper()
+	run(t, nil, append([]string{binary, "engine", "install", "--engine", dsn}, flags...)...)
+}
+
+// installEverything also adds the gate.
+func installEverything(t *testing.T, binary, dsn string) {
+	installEngine(t, binary, dsn, "--job-role", "postgres")
+}
+
+// definitions returns a dump of the schema's definitions, without what differs between dumps or
+// belongs to a table's guard.
+func definitions(t *testing.T, dsn string) string {
+	dump := string(run(t, nil, "pg_dump", "--schema-only", "--no-acl", "--schema", "holdfast", dsn))
+	return regexp.MustCompile(`(?m)^\\(un)?restrict .*`).ReplaceAllString(dump, "")
+}
+
+func wantDefinitions(t *testing.T, dsn, want string) {
+	t.Helper()
+	if got := definitions(t, dsn); got != want {
+		dir := t.TempDir()
+		writeFiles(t, dir, map[string]string{"want": want, "got": got})
+		diff, _ := exec.Command("diff", "-u", dir+"/want", dir+"/got").Output() // it fails if they differ
+		t.Errorf("the definitions differ:\n%s", diff)
+	}
+}
+
+// freshDefinitions returns those of a new database.
+func freshDefinitions(t *testing.T, binary string) string {
+	dsn := pgtest.Shared(t).Database(t)
+	installEverything(t, binary, dsn)
+	return definitions(t, dsn)
+}
+
+// engineDatabase has the most that the release's fixtures have of the engine.
+func (r release) engineDatabase(t *testing.T) string {
+	name := "pglock"
+	if r.has(withEngineJobs) {
+		name = "pglock-jobs"
+	} else if r.has(withEngineRuns) {
+		name = "pglock-runs"
+	}
+	return r.fixturePostgres(t, name, nil)
+}
+
+// runPrintedScript runs the script that the release's "gate sql install" has printed.
+func (r release) runPrintedScript(t *testing.T, dsn string) {
+	script := append([]byte("CREATE TABLE IF NOT EXISTS guarded (id int);\n"), must(os.ReadFile(r.path("installer.sql")))(t)...)
+	run(t, script, "psql", "--no-psqlrc", "--set", "ON_ERROR_STOP=1", dsn)
+}
+
+// revisedBodies returns the bodies of the functions that name a revision, by their signatures and revisions.
+func revisedBodies(t *testing.T, dsn string) map[string]string {
+	rows := must(openDB(t, "pgx", dsn).Query(`SELECT concat(oid::regprocedure, ' of ', revision), prosrc
+FROM pg_proc, substring(prosrc FROM '-- Holdfast \w+ revision \d+') AS revision WHERE revision IS NOT NULL`))(t)
+	defer rows.Close()
+	bodies := map[string]string{}
+	for rows.Next() {
+		var name, body string
+		check(t, rows.Scan(&name, &body))
+		bodies[name] = body
+	}
+	check(t, rows.Err())
+	return bodies
+}
+
+func TestEngineInstallGivesFreshDefinitions(t *testing.T) {
+	current := testbin.Holdfast(t)
+	fresh := freshDefinitions(t, current)
+	eachRelease(t, func(t *testing.T, r release) {
+		dsn := r.engineDatabase(t)
+		r.runPrintedScript(t, dsn)
+		released := revisedBodies(t, dsn)
+		installEngine(t, current, dsn)
+		wantDefinitions(t, dsn, fresh)
+		for name, body := range revisedBodies(t, dsn) {
+			if before, found := released[name]; found && before != body {
+				t.Errorf("%s differs from the release's: raise the revision", name)
+			}
+		}
+	})
+}
+
+// quietRun runs a command that must succeed and print nothing but want.
+func quietRun(ctx context.Context, binary, dsn, args, want string) error {
+	cmd := exec.CommandContext(ctx, binary, strings.Fields(args)...)
+	cmd.Env = append(proc.Environ(), "HOLDFAST_ENGINE="+dsn, "DATABASE_URL="+dsn)
+	if out, err := cmd.CombinedOutput(); err != nil || string(out) != want {
+		return fmt.Errorf("%s: %v: %q", args, err, out)
+	}
+	return nil
+}
+
+func TestNewClientsNeedNoUpgrade(t *testing.T) {
+	current := testbin.Holdfast(t)
+	withEngineRuns.andLater(t, func(t *testing.T, r release) {
+		dsn := r.engineDatabase(t)
+		r.runPrintedScript(t, dsn)
+		db := openDB(t, "pgx", dsn)
+		// Adding jobs replaces a keepalive that knows no revocations.
+		must(db.Exec(`CREATE TABLE released AS SELECT oid, prosrc FROM pg_proc WHERE pronamespace = 'holdfast'::regnamespace
+AND (proname <> 'holdfast_lock_keepalive' OR strpos(prosrc, 'holdfast_job') > 0)`))(t)
+		dir := t.TempDir()
+		writeFiles(t, dir, map[string]string{"job": `psql "$DATABASE_URL" -Atc "SELECT 'ran'"`})
+		for _, flags := range []string{"", "--once-for k --max-hold 1h", "--schedule @yearly --no-wait", "--fence DATABASE_URL"} {
+			check(t, quietRun(t.Context(), current, dsn, "run new "+flags+" -- sh "+dir+"/job", "ran\n"))
+		}
+		check(t, quietRun(t.Context(), current, dsn, "job check new", ""))
+		var replaced int
+		check(t, db.QueryRow(`SELECT count(*) FROM (TABLE released EXCEPT SELECT oid, prosrc FROM pg_proc) AS gone`).Scan(&replaced))
+		if replaced > 0 {
+			t.Errorf("the clients have replaced %d functions", replaced)
+		}
+	})
+}
+
+func TestReleasedDumpRestoresOverAnUpgrade(t *testing.T) {
+	current := testbin.Holdfast(t)
+	withEngineJobs.andLater(t, func(t *testing.T, r release) {
+		for _, hasGate := range []bool{false, true} {
+			dsn := r.engineDatabase(t)
+			if hasGate {
+				r.runPrintedScript(t, dsn)
+			}
+			released, dump := definitions(t, dsn), run(t, nil, "pg_dump", "--format=custom", dsn)
+			installEngine(t, current, dsn, "--read-role", "pg_monitor")
+			upgraded := definitions(t, dsn)
+			run(t, dump, "pg_restore", "--clean", "--single-transaction", "--dbname", dsn)
+			wantDefinitions(t, dsn, released)
+			expectOnEngine(t, current, dsn, "run nightly --once-for done -- true", 75, "succeeded")
+			installEngine(t, current, dsn)
+			wantDefinitions(t, dsn, upgraded)
+		}
+	})
+}
+
+func TestReleasedHoldersWorkThroughUpgrades(t *testing.T) {
+	current := testbin.Holdfast(t)
+	fresh := freshDefinitions(t, current)
+	withEngineRuns.programsFrom(t, func(t *testing.T, r release) {
+		dsn, released := pgtest.Shared(t).Database(t), r.binary(t)
+		run(t, nil, released, "run", "first", "--once-for", "k", "--engine", dsn, "--", "true")
+		r.runPrintedScript(t, dsn)
+		awaitWork, stop := startReleasedHolders(t, released, dsn)
+		defer stop()
+		for _, step := range []func(){
+			func() { installEngine(t, current, dsn) },
+			func() { r.runPrintedScript(t, dsn) },
+			func() { installEverything(t, current, dsn) },
+		} {
+			awaitWork()
+			step()
+		}
+		awaitWork()
+		wantDefinitions(t, dsn, fresh)
+	})
+}
+
+// startReleasedHolders starts a holder that keeps its lock, and two that take turns at another.
+// awaitWork waits for a renewal and some runs. stop reports their errors.
+func startReleasedHolders(t *testing.T, binary, dsn string) (awaitWork, stop func()) {
+	var holders sync.WaitGroup
+	var runs atomic.Int64
+	var stopping atomic.Bool
+	dir := t.TempDir()
+	script, stopFile := filepath.Join(dir, "hold"), filepath.Join(dir, "stop")
+	check(t, os.WriteFile(script, []byte("until [ -e "+stopFile+" ]; do psql \"$DATABASE_URL\" -qc '' || exit; sleep 0.2; done"), 0o644))
+	work := func(args string) {
+		if err := quietRun(t.Context(), binary, dsn, args, ""); err != nil {
+			t.Error(err)
+			stopping.Store(true)
+		}
+	}
+	holders.Go(func() { work("run long --once-for k --ttl 20s --fence DATABASE_URL -- sh " + script) })
+	for host := range 2 {
+		holders.Go(func() {
+			for key := 0; !stopping.Load(); key++ {
+				work(fmt.Sprintf("run short --once-for %d-%d --ttl 1m --wait 5m -- true", host, key))
+				runs.Add(1)
+			}
+		})
+	}
+	db := openDB(t, "pgx", dsn)
+	awaitWork = func() {
+		var since string
+		check(t, db.QueryRow(`SELECT now()::text`).Scan(&since))
+		target := runs.Load() + 4
+		testwait.Until(t, "the holders' work", func() bool {
+			var renewed bool
+			check(t, db.QueryRow(`SELECT count(*) = 1 FROM holdfast.holdfast_lock_request JOIN holdfast.holdfast_lock_session ON id = session
+WHERE lock = 'long' AND state = 'held' AND heard > greatest(since, $1::timestamptz)`, since).Scan(&renewed))
+			return stopping.Load() || renewed && runs.Load() >= target
+		})
+	}
+	return awaitWork, func() {
+		stopping.Store(true)
+		check(t, os.WriteFile(stopFile, nil, 0o644))
+		holders.Wait()
+	}
+}
