@@ -103,6 +103,27 @@ func TestEngineInstallGivesFreshDefinitions(t *testing.T) {
 	})
 }
 
+// A role that guards its own tables cannot replace the gate's functions. Its installer fails if
+// they differ from its own, even by a comment.
+func TestOtherRolesInstallersSurviveTheUpgrade(t *testing.T) {
+	current, dsn := testbin.Holdfast(t), pgtest.Shared(t).Database(t)
+	db, role := openDB(t, "pgx", dsn), ""
+	check(t, db.QueryRow(`SELECT current_database()`).Scan(&role))
+	run(t, nil, withEngineJobs.binary(t), "gate", "sql", "install", "--dsn", dsn)
+	must(db.Exec(fmt.Sprintf(`CREATE ROLE %[1]s LOGIN; CREATE TABLE guarded (id int); ALTER TABLE guarded OWNER TO %[1]s;
+GRANT USAGE ON SCHEMA holdfast TO %[1]s; GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO %[1]s`, role)))(t)
+	guard := func(binary string) {
+		run(t, nil, binary, "gate", "sql", "install", "--table", "guarded", "--lock", "a", "--dsn", strings.Replace(dsn, "postgres@", role+"@", 1))
+	}
+	guard(current)
+	installEngine(t, current, dsn)
+	guard(withEngineJobs.binary(t))
+	guard(current)
+	if !strings.Contains(definitions(t, dsn), "-- Holdfast gate revision ") {
+		t.Error("the gate names no revision")
+	}
+}
+
 // quietRun runs a command that must succeed and print nothing but want.
 func quietRun(ctx context.Context, binary, dsn, args, want string) error {
 	cmd := exec.CommandContext(ctx, binary, strings.Fields(args)...)

@@ -159,7 +159,7 @@ func TestRacingTakeovers(t *testing.T) {
 // A release's installer puts back its own version of every function that it knows. Since 0.5.0,
 // only those differ that let a guard accept a joined connection, or that check a block's LOCK TABLE.
 func TestEvictionSurvivesOlderInstallers(t *testing.T) {
-	const functions = `SELECT md5(string_agg(regexp_replace(prosrc, '\n-- Holdfast gate revision \d+', ''), ' ' ORDER BY oid)) FROM pg_proc WHERE pronamespace = 'holdfast'::regnamespace
+	const functions = `SELECT md5(string_agg(prosrc, ' ' ORDER BY oid)) FROM pg_proc WHERE pronamespace = 'holdfast'::regnamespace
 AND proname NOT IN ('holdfast_guard', 'holdfast_guard_row', 'holdfast_guard_defer', 'holdfast_join_register', 'holdfast_fence', 'holdfast_guard_enter',
 'holdfast_guard_snapshot_commit', 'holdfast_guard_try_arm')`
 	eachProgram(t, func(t *testing.T, r release) {

@@ -87,7 +87,13 @@ func (d *database) awaitLockWait() {
 // laterRelease returns the script of a release with revision 1000 of the engine and the gate.
 func (d *database) laterRelease() string {
 	script := pgruns.UpgradeSQL(d.Schema, d.options("{a}"))
-	return regexp.MustCompile(`(-- Holdfast \w+ revision )\d+`).ReplaceAllString(script, "${1}1000")
+	return regexp.MustCompile(`(-- Holdfast engine revision )\d+`).ReplaceAllString(script, "${1}1000") + `
+UPDATE pg_proc SET prosrc = prosrc || '-- later' WHERE proname = 'holdfast_fence';
+UPDATE pg_proc SET prosrc = 'SELECT ''{}''::jsonb -- Holdfast gate revision 1000 of ' || (
+	SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex')
+	FROM pg_proc, replace(prosrc, '"holdfast"', '') AS body
+	WHERE pronamespace = 'holdfast'::regnamespace AND proname !~ '^holdfast_(lock|run|job|gate|guard_saved_options)')
+WHERE proname = 'holdfast_guard_saved_options'`
 }
 
 const (
@@ -96,7 +102,8 @@ const (
 	revisions = `SELECT string_agg(DISTINCT substring(prosrc FROM 'Holdfast (\w+ revision \d+)'), ', ') FROM pg_proc WHERE starts_with(proname, 'holdfast')`
 	owners    = `SELECT string_agg(DISTINCT owner::regrole::text, ' ') FROM (SELECT relname, relowner FROM pg_class UNION SELECT proname, proowner FROM pg_proc) AS o (name, owner)
 WHERE starts_with(name, 'holdfast')`
-	later = "engine revision 1000, gate revision 1000"
+	hasLaterGate = `SELECT strpos(prosrc, '-- later') > 0 FROM pg_proc WHERE proname = 'holdfast_fence'`
+	later        = "engine revision 1000, gate revision 1000"
 )
 
 func TestOnlyAnUpgradeReplacesFunctions(t *testing.T) {
@@ -126,6 +133,12 @@ func TestNoInstallerLowersARevision(t *testing.T) {
 	testutil.Check(t, d.Upgrade(ctx, d.options()))
 	testutil.Check(t, sqlgate.Install(ctx, d.DB, sqlgate.Config{}))
 	d.want(later, revisions)
+	d.want("true", hasLaterGate)
+
+	// An installer without revisions puts its own function back.
+	d.exec(`UPDATE pg_proc SET prosrc = prosrc || '-- older' WHERE proname = 'holdfast_carry'`)
+	testutil.Check(t, sqlgate.Install(ctx, d.DB, sqlgate.Config{}))
+	d.want("false", `SELECT bool_or(strpos(prosrc, '-- older') > 0) FROM pg_proc`)
 }
 
 // A migration above read committed has its snapshot from before the later release's commit.
@@ -136,7 +149,7 @@ func TestWaitingInstallerLowersNoRevision(t *testing.T) {
 				d := newDatabase(t)
 				testutil.Check(t, d.Upgrade(t.Context(), d.options("{a}")))
 				// Both installers must find something to replace.
-				d.exec(`UPDATE pg_proc SET prosrc = regexp_replace(prosrc, '\n-- Holdfast \w+ revision \d+', ' ') WHERE starts_with(proname, 'holdfast')`)
+				d.exec(`UPDATE pg_proc SET prosrc = prosrc || ' ' WHERE proname ~ '^holdfast_(lock|run|job|fence)'`)
 				script := pgruns.UpgradeSQL(d.Schema, d.options())
 				if installer == "gate" {
 					script = d.options().Gate
@@ -152,6 +165,7 @@ func TestWaitingInstallerLowersNoRevision(t *testing.T) {
 				testutil.Check(t, <-done)
 				testutil.Check(t, second.Commit())
 				d.want(later, revisions)
+				d.want("true", hasLaterGate)
 			})
 		}
 	}

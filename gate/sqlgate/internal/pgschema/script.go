@@ -20,7 +20,7 @@ var files embed.FS
 const Default = `"holdfast"`
 
 // Revision orders the definitions of the gate's functions. Raise it with the first change to one of
-// them after a release. A function that names no revision has revision 0.
+// them after a release. A gate that names no revision has revision 0.
 const Revision = 1
 
 // Copies lists the clients' copies of the install script, relative to the repository's root.
@@ -39,14 +39,12 @@ func Tables(schema string) string { return strings.ReplaceAll(read("tables"), De
 
 var script = sync.OnceValue(func() string {
 	functions := read("settings", "options", "tokens", "arm", "snapshot", "fence", "carry", "guard", "template", "bypass", "move", "join", "evict")
-	routine := regexp.MustCompile(`(?ms)^(CREATE OR REPLACE \w+ "holdfast"\.(\w+)\(.*?\$body\$)(.*?)(\$body\$)`)
+	routine := regexp.MustCompile(`(?ms)^CREATE OR REPLACE \w+ "holdfast"\.(\w+)\(.*?\$body\$(.*?)\$body\$`)
 	var names, bodies []string
 	for _, m := range routine.FindAllStringSubmatch(functions, -1) {
-		names = append(names, m[2])
-		bodies = append(bodies, strings.ReplaceAll(m[3], Default, ""))
+		names = append(names, m[1])
+		bodies = append(bodies, strings.ReplaceAll(m[2], Default, ""))
 	}
-	// The revision is in the bodies, so that it goes when an older installer replaces them.
-	functions = routine.ReplaceAllString(functions, fmt.Sprintf("${1}\n-- Holdfast gate revision %d${3}${4}", Revision))
 	// Sorting by body gives overloaded names a fixed order too.
 	slices.Sort(bodies)
 	return strings.NewReplacer(

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 )
 
@@ -13,6 +14,12 @@ func TestCopiesAreCurrent(t *testing.T) {
 		if err != nil || string(got) != Install(Default) {
 			t.Errorf("%s is out of date (%v): run make generate", path, err)
 		}
+	}
+}
+
+func TestChangedOptionsKeepALaterRevision(t *testing.T) {
+	if Revision > 1 && !strings.Contains(read("options"), "Holdfast gate revision") {
+		t.Error("holdfast_guard_save_options drops the revision, so an installer of revision 1 could lower it")
 	}
 }
 

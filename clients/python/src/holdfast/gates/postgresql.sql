@@ -9,12 +9,11 @@ DECLARE
 	previous_messages text := current_setting('client_min_messages');
 	routines name[] := '{holdfast_guard_limit,holdfast_guard_durable,holdfast_guard_session,holdfast_guard_save_options,holdfast_guard_configure,holdfast_guard_name,holdfast_guard_parse,holdfast_guard_judge,holdfast_guard_store_intent,holdfast_guard_end,holdfast_guard_drain,holdfast_guard_end_stalled,holdfast_guard_store_mark,holdfast_guard_supersede,holdfast_guard_try_arm,holdfast_arm,holdfast_arm,holdfast_guard_announce,holdfast_guard_raise,holdfast_guard_snapshot_locked,holdfast_guard_snapshot_outdated,holdfast_guard_snapshot_commit,holdfast_guard_snapshot_watch,holdfast_guard_try_admit,holdfast_fence,holdfast_guard_enter,holdfast_carry,holdfast_guard_commit,holdfast_guard_unpinned,holdfast_guard_admit,holdfast_guard_defer,holdfast_guard_fenced_earlier,holdfast_guard,holdfast_guard_family,holdfast_guard_triggers,holdfast_guard_install,holdfast_guard_replace,holdfast_guard_remove,holdfast_guard_row,holdfast_guard_verdict,holdfast_guard_group,holdfast_guard_pattern,holdfast_guard_templated,holdfast_guard_unique,holdfast_guard_rows,holdfast_guard_token_columns,holdfast_unguarded,holdfast_guard_bypassed,holdfast_guard_add_bypass,holdfast_guard_move,holdfast_join_activity,holdfast_join_started,holdfast_join_token,holdfast_join_register,holdfast_join,holdfast_leave,holdfast_evict_limit,holdfast_evict_signal,holdfast_evict_session,holdfast_evict_pause,holdfast_evict_sessions,holdfast_evict_transactions,holdfast_evict_check_snapshot,holdfast_evict_commit,holdfast_evict_defer,holdfast_evict_on_raise,holdfast_evict_on_move,holdfast_evict_own}';
 	existing oid[] := ARRAY(SELECT oid FROM pg_proc WHERE pronamespace = namespace);
-	revision_line text := '-- Holdfast gate revision ([0-9]+)';
-	newest_revision int;
+	revision_line text := '-- Holdfast gate revision 1 of 6ec3de1b3c39aa13ae10fc952f804b9733861f481a9d2f0b12531ad68f538993';
 	evicts boolean;
-	differs boolean;
-	is_older boolean;
-	may_replace boolean;
+	installed_checksum text;
+	installed_revision int;
+	recorded text[]; -- a revision, and the checksum of its functions
 BEGIN
 PERFORM set_config('lock_timeout', '3s', true), set_config('client_min_messages', 'warning', true);
 PERFORM pg_advisory_xact_lock(7525352680829580148); -- one installer at a time
@@ -207,22 +206,23 @@ BEGIN
 END;
 
 evicts := (SELECT count(*) FROM pg_constraint WHERE conname = 'holdfast_evict' AND connamespace = to_regnamespace('"holdfast"')) = 3;
--- Only their owner may replace the functions, and other roles install guards too. So compare them
--- first, without the lines that name their revision.
-SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex') IS DISTINCT FROM '6ec3de1b3c39aa13ae10fc952f804b9733861f481a9d2f0b12531ad68f538993',
-	min(coalesce(substring(prosrc FROM revision_line)::int, 0)) < 1,
-	bool_and(pg_has_role(proowner, 'USAGE') AND has_schema_privilege(pronamespace, 'CREATE'))
-INTO differs, is_older, may_replace
-FROM pg_proc, regexp_replace(replace(replace(prosrc, '"holdfast"', ''), chr(13), ''), chr(10) || revision_line, '') AS body
+-- Only their owner may replace the functions, and other roles install guards too. So compare them first.
+-- Unlike prosrc, pg_get_functiondef shows the last installer's work at any isolation level.
+SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex') INTO installed_checksum
+FROM pg_proc,
+	split_part(pg_get_functiondef(oid), CASE prokind WHEN 'p' THEN '$procedure$' ELSE '$function$' END, 2) AS source_text,
+	replace(replace(source_text, '"holdfast"', ''), chr(13), '') AS body
 WHERE pronamespace = to_regnamespace('"holdfast"')
 	AND proname = ANY (routines);
--- Unlike pg_proc, pg_get_functiondef shows the last installer's work at any isolation level.
-newest_revision := (SELECT max(substring(pg_get_functiondef(to_regproc('"holdfast".' || routine_name)) FROM revision_line)::int)
-	FROM unnest(routines) AS routine_name);
-IF newest_revision > 1 THEN -- no installer lowers a revision
-	RAISE WARNING 'holdfast: a later release has installed revision % of the gate, so its functions stay', newest_revision;
-ELSIF differs
-	OR (is_older AND may_replace)
+recorded := regexp_match(pg_get_functiondef(to_regproc('"holdfast".holdfast_guard_saved_options')), '-- Holdfast gate revision ([0-9]+) of ([0-9a-f]+)');
+installed_revision := CASE
+	WHEN recorded IS NULL THEN 0
+	WHEN recorded[2] <> installed_checksum THEN 0 -- an installer without revisions has put its functions back
+	ELSE recorded[1]::int
+END;
+IF installed_revision > 1 THEN -- no installer lowers a revision
+	RAISE WARNING 'holdfast: a later release has installed revision % of the gate, so its functions stay', installed_revision;
+ELSIF installed_checksum IS DISTINCT FROM '6ec3de1b3c39aa13ae10fc952f804b9733861f481a9d2f0b12531ad68f538993'
 	OR NOT evicts
 	OR to_regclass('"holdfast".holdfast_join_lock') IS NULL
 	OR to_regclass('"holdfast".holdfast_join_session') IS NULL
@@ -240,20 +240,17 @@ END IF;
 
 -- Sets a time limit for this transaction, unless a shorter one is in force.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_limit(setting text, most interval) RETURNS text LANGUAGE sql AS $body$
--- Holdfast gate revision 1
 	SELECT set_config(setting, CASE current_setting(setting) WHEN '0' THEN ceil(date_part('epoch', most) * 1000)::bigint || 'ms'
 		ELSE "holdfast".holdfast_gate_shorter(setting, ceil(date_part('epoch', most) * 1000)::bigint || 'ms') END, true)
 $body$;
 
 -- Makes this transaction's commit synchronous. Otherwise a crash or a failover could lower a mark.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_durable() RETURNS text LANGUAGE sql AS $body$
--- Holdfast gate revision 1
 	SELECT CASE WHEN current_setting('synchronous_commit') IN ('off', 'local') THEN set_config('synchronous_commit', 'on', true) END
 $body$;
 
 -- Describes this session, for the column raised_by.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_session() RETURNS text LANGUAGE sql AS $body$
--- Holdfast gate revision 1
 	SELECT format('%s, session %s from %s', current_setting('application_name'), pg_backend_pid(), coalesce(host(inet_client_addr()), 'this host'))
 $body$;
 
@@ -269,7 +266,6 @@ GRANT SELECT ON "holdfast".holdfast_guard_lock TO PUBLIC;
 -- Copies the options into the function holdfast_guard_saved_options, so that a schema-only dump
 -- has them. Only that function's owner can do so.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_save_options() RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	saved jsonb;
 	options jsonb;
@@ -289,7 +285,6 @@ $body$;
 
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_configure(its_lock text, its_slots bigint, may_share boolean) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 BEGIN
 	INSERT INTO "holdfast".holdfast_gate (lock, active) VALUES (its_lock, '') ON CONFLICT DO NOTHING;
 	INSERT INTO "holdfast".holdfast_guard_lock (lock, slots, shared) VALUES (its_lock, its_slots, may_share)
@@ -302,7 +297,6 @@ $body$;
 
 -- The name in a token's text form, or null if it is not in canonical form.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_name(escaped text) RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	name text := escaped;
 BEGIN
@@ -323,7 +317,6 @@ $body$;
 -- and long counted repeats would make the regular expression several times slower.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_parse(token text, OUT number bigint, OUT domain text, OUT incarnation text,
 	OUT mode text, OUT slot bigint, OUT expired boolean, OUT lock text) LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	digits text := split_part(token, '@', 1);
 	rest text := split_part(token, '@', 2);
@@ -346,7 +339,6 @@ $body$;
 -- equals it, and null if the token is higher.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_judge(guarded text, offered text, arming boolean, OUT its_domain text, OUT its_slot bigint, OUT its_number bigint, OUT seen text)
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	part record := "holdfast".holdfast_guard_parse(offered);
 	kept record;
@@ -398,7 +390,6 @@ $body$;
 
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_store_intent(offered text, its_lock text, its_domain text, its_slot bigint, its_number bigint) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 BEGIN
 	INSERT INTO "holdfast".holdfast_gate_intent AS i (lock, domain, slot, number, token) VALUES (its_lock, its_domain, its_slot, its_number, offered)
 	ON CONFLICT (lock, domain, slot) DO UPDATE SET number = excluded.number, token = excluded.token WHERE i.number < excluded.number;
@@ -408,14 +399,12 @@ $body$;
 -- Ends a session if it is still in this transaction. Sessions belong to login roles, so SET ROLE is undone.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_end(victim text) RETURNS void
 LANGUAGE sql SET search_path = pg_catalog, pg_temp SET role = 'none' SET client_min_messages = error AS $body$
--- Holdfast gate revision 1
 	SELECT pg_terminate_backend(pid) FROM pg_locks WHERE virtualxid = victim AND virtualtransaction = victim LIMIT 1
 $body$;
 
 -- Ends the transactions of older tokens. Call it after the intent is committed and before the mark rises.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_drain(offered text, grace interval) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	part record := "holdfast".holdfast_guard_parse(offered);
 	tag bigint := hashtextextended('"holdfast" ' || part.lock, part.slot); -- tag # 1 marks those with an idle limit
@@ -455,7 +444,6 @@ $body$;
 -- Ends the sessions of holdfast_carry that have a superseded token and wait for their client in
 -- the middle of a statement, as in COPY. No timeout would release their row locks.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_end_stalled(tag bigint) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 BEGIN
 	PERFORM pg_terminate_backend(a.pid) FROM pg_stat_get_activity(NULL) AS a
 	WHERE a.state = 'active' AND a.wait_event_type = 'Client' AND a.pid IN (
@@ -470,7 +458,6 @@ $body$;
 -- or the mark has caught up since. The rows are then locked, and the caller judges the token again.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_store_mark(offered text, its_lock text, its_domain text, its_slot bigint, its_number bigint,
 	max_wait interval, armed_by text) RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	ignored text := "holdfast".holdfast_guard_limit('lock_timeout', max_wait) || "holdfast".holdfast_guard_durable();
 	superseded bigint;
@@ -509,7 +496,6 @@ $body$;
 -- including the grace.
 CREATE OR REPLACE PROCEDURE "holdfast".holdfast_guard_supersede(offered text, its_lock text, its_domain text, its_slot bigint, its_number bigint,
 	grace interval, max_wait interval, armed_by text, INOUT raised boolean) LANGUAGE plpgsql AS $body$
--- Holdfast gate revision 1
 DECLARE
 	deadline timestamptz := clock_timestamp() + max_wait;
 	ignored text;
@@ -531,7 +517,6 @@ $body$;
 -- transaction that begins meanwhile, until the intent is visible.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_try_arm(offered text, armed_by text) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	-- The mark was parsed before it was stored, so only the number needs a check here.
 	digits text := split_part(offered, '@', 1);
@@ -574,7 +559,6 @@ $body$;
 
 -- Arms the gate. Older transactions get the grace to finish. A warning means that the standbys may lack the mark.
 CREATE OR REPLACE PROCEDURE "holdfast".holdfast_arm(token text, grace interval) LANGUAGE plpgsql AS $body$
--- Holdfast gate revision 1
 DECLARE
 	its_lock text;
 	judged record;
@@ -602,7 +586,6 @@ END
 $body$;
 
 CREATE OR REPLACE PROCEDURE "holdfast".holdfast_arm(token text) LANGUAGE plpgsql AS $body$
--- Holdfast gate revision 1
 BEGIN
 	CALL "holdfast".holdfast_arm(token, '1 s');
 END
@@ -610,7 +593,6 @@ $body$;
 
 -- The first and the last step, for a caller that commits each one itself.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_announce(offered text) RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	its_lock text := ("holdfast".holdfast_guard_parse(offered)).lock;
 	judged record := "holdfast".holdfast_guard_judge(its_lock, offered, true);
@@ -623,7 +605,6 @@ END
 $body$;
 
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_raise(offered text) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	its_lock text := ("holdfast".holdfast_guard_parse(offered)).lock;
 	judged record := "holdfast".holdfast_guard_judge(its_lock, offered, true);
@@ -643,7 +624,6 @@ $body$;
 
 -- A table that this transaction has locked against writers, or null.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_snapshot_locked() RETURNS oid LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off AS $body$
--- Holdfast gate revision 1
 BEGIN
 	RETURN (SELECT l.relation FROM pg_locks AS l WHERE l.pid = pg_backend_pid() AND l.locktype = 'relation'
 		AND l.mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
@@ -653,7 +633,6 @@ $body$;
 
 -- Reports whether a transaction has committed that the snapshot hides.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_snapshot_outdated() RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	later bigint := pg_snapshot_xmax(pg_current_snapshot())::text;
 BEGIN
@@ -670,7 +649,6 @@ END
 $body$;
 
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_snapshot_commit() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	locked oid := "holdfast".holdfast_guard_snapshot_locked();
 	message text;
@@ -700,7 +678,6 @@ $body$;
 -- Queues that trigger in the manner of holdfast_guard_admit, unless LOCK TABLE has come first.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_snapshot_watch() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_tidscan = on SET jit = off AS $body$
--- Holdfast gate revision 1
 DECLARE
 	place tid;
 BEGIN
@@ -729,7 +706,6 @@ END IF;
 -- one is being armed. Otherwise it returns false. Its caller fixes the search path.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_try_admit(offered text, its_lock text, its_domain text) RETURNS boolean
 LANGUAGE plpgsql SET enable_seqscan = off SET enable_tidscan = on SET jit = off AS $body$
--- Holdfast gate revision 1
 DECLARE
 	place tid;
 BEGIN
@@ -746,7 +722,6 @@ $body$;
 -- Fences this transaction, and returns its ticket. Rows under a lock template are written under the last token.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_fence(tokens text[], ticket text DEFAULT NULL, idle interval DEFAULT NULL) RETURNS text
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	own text := CASE WHEN current_setting('transaction_read_only')::boolean AND pg_current_xact_id_if_assigned() IS NULL THEN 'read-only'
 		ELSE concat_ws('/', pg_current_xact_id(), pg_backend_pid(), (date_part('epoch', now()) * 1e6)::bigint) END;
@@ -841,7 +816,6 @@ $body$;
 -- Every write calls it and safety does not depend on it, so it saves the cost of a SET clause.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_enter(its_lock text, its_domain text, its_slot bigint, its_number bigint, limited boolean) RETURNS text
 LANGUAGE plpgsql AS $body$
--- Holdfast gate revision 1
 BEGIN
 	PERFORM pg_advisory_xact_lock_shared(hashtextextended('"holdfast" ' || its_lock, its_slot) # limited::int);
 	IF current_setting('transaction_isolation') <> 'read committed' THEN
@@ -865,7 +839,6 @@ $body$;
 -- Adds a token to this transaction, and limits its idle time. A successor does not end an idle
 -- transaction of this kind, because some drivers would continue on a new connection, unfenced.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_carry(token text, silence interval DEFAULT '1.5 s') RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 BEGIN
 	IF coalesce(current_setting('holdfast.token', true), '') = '' THEN -- only the first token: the server's lock table is finite
 		PERFORM pg_try_advisory_xact_lock_shared(hashtextextended('"holdfast".' || token, 0));
@@ -879,7 +852,6 @@ END
 $body$;
 
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_commit() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	admitted text := ' ' || pg_current_xact_id()::text || ' ' || NEW.token;
 	part record;
@@ -907,7 +879,6 @@ $body$;
 
 -- Reports whether a gate has no domain yet, and refuses another domain than its own.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_unpinned(active text, offered text) RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 BEGIN
 	IF active NOT IN ('', offered) THEN
 		RAISE EXCEPTION 'holdfast: the token is of domain %, but this gate serves domain %: connect to the lock service of that domain; if this database is a copy or that service is gone, run holdfast gate move --all --kind postgres --dsn DSN', offered, active USING ERRCODE = 'ZHF12';
@@ -920,7 +891,6 @@ $body$;
 -- delete it by TID: a sequential scan would conflict with every SERIALIZABLE writer.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_admit(guarded text, offered text) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_tidscan = on SET jit = off AS $body$
--- Holdfast gate revision 1
 DECLARE
 	judged record := "holdfast".holdfast_guard_judge(guarded, offered, false);
 	place tid;
@@ -934,7 +904,6 @@ END
 $body$;
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_defer() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_tidscan = on AS $body$
--- Holdfast gate revision 1
 DECLARE
 	carried text := current_setting('holdfast.token', true);
 	place tid;
@@ -966,7 +935,6 @@ END IF;
 -- Reports whether the last token is of another lock, and holdfast_fence has queued the commit check
 -- of a token of this lock. Its caller fixes the search path.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_fenced_earlier(guarded text, last_token text) RETURNS boolean LANGUAGE plpgsql AS $body$
--- Holdfast gate revision 1
 DECLARE
 	fenced text[] := string_to_array(current_setting('holdfast.fenced', true), ' '); -- the ticket, then schema || token
 	entry text;
@@ -986,7 +954,6 @@ $body$;
 
 -- The trigger of guarded tables; its argument is the lock.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	carried text := coalesce(current_setting('holdfast.token', true), '');
 	admitted text := coalesce(current_setting('holdfast.admitted', true), '');
@@ -1028,7 +995,6 @@ $body$;
 
 -- A table, its partitions, and the tables that inherit from it.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_family(root regclass) RETURNS TABLE (member regclass, cloned boolean) LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 	WITH RECURSIVE family AS (
 		SELECT root::oid AS id, 0 AS depth
 		UNION ALL SELECT i.inhrelid, f.depth + 1 FROM pg_inherits AS i JOIN family AS f ON i.inhparent = f.id
@@ -1039,7 +1005,6 @@ $body$;
 -- The triggers fire ALWAYS: also where session_replication_role is replica.
 -- Partitions get the one for rows from their parent, also those made later.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_triggers(root regclass, calls text) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	t record;
 BEGIN
@@ -1057,7 +1022,6 @@ END
 $body$;
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_install(root regclass, its_lock text, its_slots bigint DEFAULT 1, may_share boolean DEFAULT false) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 BEGIN
 	PERFORM "holdfast".holdfast_guard_configure(its_lock, its_slots, may_share);
 	PERFORM "holdfast".holdfast_guard_replace(root, its_lock);
@@ -1066,7 +1030,6 @@ END
 $body$;
 -- Removes a table's guard before another is installed, with a warning if its lock differs.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_replace(root regclass, next_lock text) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	previous text := (SELECT CASE WHEN t.tgnargs = 0 THEN "holdfast".holdfast_guard_pattern(p.prosrc) ELSE convert_from(btrim(t.tgargs, decode('00', 'hex')), getdatabaseencoding()) END
 		FROM pg_trigger AS t JOIN pg_proc AS p ON p.oid = t.tgfoid WHERE t.tgrelid = root AND t.tgname = 'holdfast_guard');
@@ -1078,7 +1041,6 @@ BEGIN
 END
 $body$;
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_remove(root regclass) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	t record;
 	-- Found by its trigger: after a restore the OID in its name is not the table's.
@@ -1104,7 +1066,6 @@ $body$;
 -- Judges the token that this transaction carries or has joined for a row, in the order of
 -- fence.Judge, and returns the row's new mark.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_row(place regclass, its_lock text, seen text) RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	carried text := coalesce(current_setting('holdfast.token', true), '');
 	own text := pg_current_xact_id()::text;
@@ -1121,7 +1082,6 @@ BEGIN
 END
 $body$;
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_verdict(its_lock text, seen text, offered text) RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	now record := "holdfast".holdfast_guard_parse(offered);
 	kept record;
@@ -1163,7 +1123,6 @@ $body$;
 -- The same for a row without a mark. The token is judged against itself, which leaves
 -- staleness and expiry to the commit check.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_group(place regclass, its_lock text) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	offered text := split_part(current_setting('holdfast.token', true), ' ', 2);
 	question text := concat_ws(' ', pg_current_xact_id(), current_setting('holdfast.token', true), its_lock);
@@ -1179,7 +1138,6 @@ $body$;
 -- The format pattern in the source of a generated trigger function. The source is the only
 -- record of a template, so it survives a schema-only dump and goes away with the guard.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_pattern(source text) RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	-- Lock names have no control characters, so one can stand for a doubled quote.
 	rest text := replace(substr(ltrim(split_part(source, '(TG_RELID, format(', 2), 'E'), 2), repeat(chr(39), 2), chr(1));
@@ -1189,7 +1147,6 @@ END
 $body$;
 -- Reports whether a lock's name fits the template of some table.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_templated(its_lock text) RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 BEGIN
 	RETURN EXISTS (SELECT FROM pg_proc AS p
 		WHERE p.proname > 'holdfast_row_' AND p.proname < 'holdfast_row_a' AND p.pronamespace = to_regnamespace('"holdfast"')
@@ -1200,7 +1157,6 @@ $body$;
 -- Reports whether a unique index makes columns a key of a table. PostgreSQL demands the
 -- partition key in every unique index, so its columns may be in the index too.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_unique(root regclass, lock_columns text[]) RETURNS boolean LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 	WITH named AS (
 		SELECT array_agg(a.attnum) FILTER (WHERE a.attname = ANY (lock_columns)) AS own, array_agg(a.attnum) AS allowed
 		FROM pg_attribute AS a WHERE a.attrelid = root AND (a.attname = ANY (lock_columns) OR a.attname IN (
@@ -1219,7 +1175,6 @@ $body$;
 -- holdfast.updating tells that DELETE from a real one.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_rows(root regclass, token_column text, lock_pattern text, VARIADIC lock_columns text[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	trigger_name text := format('"holdfast".holdfast_row_%s', root::oid);
 	new_lock text;
@@ -1294,7 +1249,6 @@ $body$;
 -- The tables with a token column, that column's quoted name, and the source of their trigger function.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_token_columns() RETURNS TABLE (target regclass, mark text, source text)
 LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 	SELECT g.tgrelid::regclass, c.name, p.prosrc
 	FROM pg_trigger AS g JOIN pg_proc AS p ON p.oid = g.tgfoid, substring(p.prosrc FROM 'NEW[.](("[^"]*")+|[^ ]+) := ') AS c (name)
 	WHERE p.pronamespace = to_regnamespace('"holdfast"') AND starts_with(p.proname, 'holdfast_row_')
@@ -1306,7 +1260,6 @@ $body$;
 -- Lets this transaction write the guarded tables that the current role owns, and returns the previous
 -- state. The setting names the transaction, so it cannot outlast it.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_unguarded(enabled boolean DEFAULT true) RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	own text := pg_current_xact_id() || ' ';
 	previous boolean := starts_with(coalesce(current_setting('holdfast.unguarded', true), ''), own);
@@ -1319,7 +1272,6 @@ $body$;
 
 -- The role that asked for the bypass must own the table too, because a cascade runs as the table's owner.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_bypassed(target regclass) RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	setting text := current_setting('holdfast.unguarded');
 BEGIN
@@ -1332,7 +1284,6 @@ $body$;
 
 -- Adds the test for the bypass to this role's generated trigger functions, whichever release made them.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_add_bypass() RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	generated record;
 	prologue text := $code$BEGIN
@@ -1360,7 +1311,6 @@ $body$;
 -- token current again, so it needs a fresh token.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_move(from_domain text, to_domain text) RETURNS bigint
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET row_security = off AS $body$
--- Holdfast gate revision 1
 DECLARE
 	t record;
 	moved bigint;
@@ -1409,7 +1359,6 @@ CREATE UNLOGGED TABLE IF NOT EXISTS "holdfast".holdfast_join_lock (lock text COL
 -- Sessions of other databases are left out, because a copy of a database has the original's rows.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_join_activity(its_pid int) RETURNS TABLE (login oid, started timestamptz, busy_since timestamptz)
 LANGUAGE sql SET search_path = pg_catalog, pg_temp SET role = 'none' ROWS 1 AS $body$
--- Holdfast gate revision 1
 	SELECT a.usesysid, a.backend_start, a.xact_start FROM pg_stat_get_activity(its_pid) AS a
 	WHERE a.datid = (SELECT d.oid FROM pg_database AS d WHERE d.datname = current_database())
 $body$;
@@ -1417,7 +1366,6 @@ $body$;
 -- The start of this session. A setting remembers it, because reading it copies the state of all sessions,
 -- and because holdfast_join_activity cannot run in a cascade or a SECURITY DEFINER function.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_join_started() RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 BEGIN
 	RETURN coalesce(nullif(current_setting('holdfast.started', true), ''), set_config('holdfast.started', encode(timestamptz_send(coalesce(
 		(SELECT a.backend_start FROM pg_stat_get_activity(pg_backend_pid()) AS a), (SELECT a.started FROM "holdfast".holdfast_join_activity(pg_backend_pid()) AS a))), 'hex'), false));
@@ -1427,7 +1375,6 @@ $body$;
 -- The token of a lock that this connection has joined, or null. Guards need no check at the commit then,
 -- because the mark cannot rise while the connection lives. A restored dump may have rows of older tokens.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_join_token(its_lock text) RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	joined record;
 BEGIN
@@ -1441,7 +1388,6 @@ $body$;
 
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_join_register(offered text, login_pid bigint) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	part record := "holdfast".holdfast_guard_parse(offered);
 BEGIN
@@ -1472,7 +1418,6 @@ $body$;
 -- Joins this connection to an armed token. login_pid is the process ID that the driver got at login,
 -- which a pooler invents. Null skips that check. The procedure commits, so no rollback can undo it.
 CREATE OR REPLACE PROCEDURE "holdfast".holdfast_join(token text, login_pid bigint) LANGUAGE plpgsql AS $body$
--- Holdfast gate revision 1
 BEGIN
 	COMMIT;
 	SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE;
@@ -1484,7 +1429,6 @@ $body$;
 
 -- Undoes holdfast_join. After it has returned, no successor ends this connection.
 CREATE OR REPLACE PROCEDURE "holdfast".holdfast_leave(token text) LANGUAGE plpgsql AS $body$
--- Holdfast gate revision 1
 BEGIN
 	COMMIT;
 	SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE;
@@ -1517,7 +1461,6 @@ CREATE UNLOGGED TABLE IF NOT EXISTS "holdfast".holdfast_evict_queue (
 
 -- How long an eviction waits. It is less than the client's limits, so that the client learns the cause.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_limit() RETURNS interval LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 	SELECT least('2.5 s', nullif(current_setting('lock_timeout'), '0')::interval * 0.9, nullif(current_setting('statement_timeout'), '0')::interval / 2)
 $body$;
 
@@ -1525,7 +1468,6 @@ $body$;
 -- leave an invalid index, which the successor's IF NOT EXISTS then skips.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_signal(its_pid int, started timestamptz) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET role = 'none' SET client_min_messages = error AS $body$
--- Holdfast gate revision 1
 BEGIN
 	PERFORM pg_stat_clear_snapshot();
 	-- One statement, so that a build has next to no time to begin between the check and the signal.
@@ -1537,7 +1479,6 @@ $body$;
 -- Tries once to end a joined session. It returns null if the session is gone or has left, and otherwise why not.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_session(victim "holdfast".holdfast_join_session, began timestamptz, grace interval) RETURNS text
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	seen record;
 BEGIN
@@ -1565,7 +1506,6 @@ $body$;
 
 -- Clients take the text after "waiting for" as the name of the blocker.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_pause(blocker text, deadline timestamptz) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 BEGIN
 	IF clock_timestamp() > deadline THEN
 		RAISE EXCEPTION 'holdfast: an older holder is still active: waiting for %', blocker USING ERRCODE = 'lock_not_available', HINT = 'Try again with the same token.';
@@ -1577,7 +1517,6 @@ $body$;
 -- Ends joined sessions, and returns when they are gone. A transaction gets a grace, counted from its start.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_sessions(victims "holdfast".holdfast_join_session[], deadline timestamptz) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	began timestamptz := clock_timestamp();
 	ended timestamptz;
@@ -1608,7 +1547,6 @@ $body$;
 -- busy one keeps its row locks for a while, and the successor's SKIP LOCKED would miss those rows.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_transactions(tag bigint, deadline timestamptz) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	signal_at timestamptz := clock_timestamp() + (deadline - clock_timestamp()) * 0.1;
 	older record;
@@ -1634,7 +1572,6 @@ $body$;
 
 -- Fails with 40001 if this transaction's snapshot hides a join. It leaves no row and no predicate lock.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_check_snapshot(its_lock text) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 BEGIN
 	INSERT INTO "holdfast".holdfast_join_lock VALUES (its_lock) ON CONFLICT DO NOTHING;
 	RAISE no_data_found;
@@ -1645,7 +1582,6 @@ $body$;
 
 -- The deferred trigger. Its transaction has locked the mark or the gate's row, so nobody can join meanwhile.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_commit() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	deadline timestamptz := clock_timestamp() + "holdfast".holdfast_evict_limit();
 	victims "holdfast".holdfast_join_session[];
@@ -1673,7 +1609,6 @@ $body$;
 -- Queues the trigger, in the manner of holdfast_guard_admit.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_defer(entry "holdfast".holdfast_evict_queue) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_tidscan = on SET jit = off AS $body$
--- Holdfast gate revision 1
 DECLARE
 	place tid;
 BEGIN
@@ -1686,7 +1621,6 @@ $body$;
 -- sees every join. It also runs for a row that INSERT ON CONFLICT proposes and then discards.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_on_raise(its_lock text, its_domain text, its_slot bigint, its_number bigint, raised_at timestamptz) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 DECLARE
 	tag bigint;
 	joined bigint;
@@ -1712,7 +1646,6 @@ $body$;
 
 -- The constraint of the gates' rows.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_on_move(its_lock text, its_domain text) RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 BEGIN
 	PERFORM "holdfast".holdfast_evict_defer((its_lock, NULL, NULL, NULL, NULL, NULL)) FROM "holdfast".holdfast_gate AS g WHERE g.lock = its_lock AND g.active NOT IN ('', its_domain);
 	RETURN true;
@@ -1721,7 +1654,6 @@ $body$;
 
 -- Ends the sessions that have joined this very token: those in pids, or all if it is null.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_own(token text, pids bigint[]) RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast gate revision 1
 	SELECT "holdfast".holdfast_evict_sessions(array_agg(j), clock_timestamp() + "holdfast".holdfast_evict_limit())
 	FROM "holdfast".holdfast_guard_parse(token) AS t JOIN "holdfast".holdfast_join_session AS j USING (lock, domain, slot, number) WHERE pids IS NULL OR j.pid = ANY (pids)
 $body$;
@@ -1791,6 +1723,18 @@ END;
 END IF;
 
 PERFORM "holdfast".holdfast_guard_add_bypass(), "holdfast".holdfast_guard_save_options();
+-- Record the revision in the only function whose body no released program compares.
+IF installed_revision <= 1
+	AND has_schema_privilege(to_regnamespace('"holdfast"'), 'CREATE')
+	AND EXISTS (
+		SELECT FROM pg_proc
+		WHERE oid = to_regproc('"holdfast".holdfast_guard_saved_options')
+			AND pg_has_role(proowner, 'USAGE')
+			AND strpos(prosrc, revision_line) = 0)
+THEN
+	EXECUTE format('CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_saved_options() RETURNS jsonb LANGUAGE sql AS %L',
+		format('SELECT %L::jsonb %s', "holdfast".holdfast_guard_saved_options(), revision_line));
+END IF;
 PERFORM set_config('lock_timeout', previous_timeout, true), set_config('client_min_messages', previous_messages, true);
 END
 $holdfast$;

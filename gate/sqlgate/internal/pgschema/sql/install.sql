@@ -9,12 +9,11 @@ DECLARE
 	previous_messages text := current_setting('client_min_messages');
 	routines name[] := '{{names}}';
 	existing oid[] := ARRAY(SELECT oid FROM pg_proc WHERE pronamespace = namespace);
-	revision_line text := '-- Holdfast gate revision ([0-9]+)';
-	newest_revision int;
+	revision_line text := '-- Holdfast gate revision {{revision}} of {{checksum}}';
 	evicts boolean;
-	differs boolean;
-	is_older boolean;
-	may_replace boolean;
+	installed_checksum text;
+	installed_revision int;
+	recorded text[]; -- a revision, and the checksum of its functions
 BEGIN
 PERFORM set_config('lock_timeout', '3s', true), set_config('client_min_messages', 'warning', true);
 PERFORM pg_advisory_xact_lock(7525352680829580148); -- one installer at a time
@@ -42,22 +41,23 @@ END IF;
 
 {{repair}}
 evicts := (SELECT count(*) FROM pg_constraint WHERE conname = 'holdfast_evict' AND connamespace = to_regnamespace('"holdfast"')) = 3;
--- Only their owner may replace the functions, and other roles install guards too. So compare them
--- first, without the lines that name their revision.
-SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex') IS DISTINCT FROM '{{checksum}}',
-	min(coalesce(substring(prosrc FROM revision_line)::int, 0)) < {{revision}},
-	bool_and(pg_has_role(proowner, 'USAGE') AND has_schema_privilege(pronamespace, 'CREATE'))
-INTO differs, is_older, may_replace
-FROM pg_proc, regexp_replace(replace(replace(prosrc, '"holdfast"', ''), chr(13), ''), chr(10) || revision_line, '') AS body
+-- Only their owner may replace the functions, and other roles install guards too. So compare them first.
+-- Unlike prosrc, pg_get_functiondef shows the last installer's work at any isolation level.
+SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex') INTO installed_checksum
+FROM pg_proc,
+	split_part(pg_get_functiondef(oid), CASE prokind WHEN 'p' THEN '$procedure$' ELSE '$function$' END, 2) AS source_text,
+	replace(replace(source_text, '"holdfast"', ''), chr(13), '') AS body
 WHERE pronamespace = to_regnamespace('"holdfast"')
 	AND proname = ANY (routines);
--- Unlike pg_proc, pg_get_functiondef shows the last installer's work at any isolation level.
-newest_revision := (SELECT max(substring(pg_get_functiondef(to_regproc('"holdfast".' || routine_name)) FROM revision_line)::int)
-	FROM unnest(routines) AS routine_name);
-IF newest_revision > {{revision}} THEN -- no installer lowers a revision
-	RAISE WARNING 'holdfast: a later release has installed revision % of the gate, so its functions stay', newest_revision;
-ELSIF differs
-	OR (is_older AND may_replace)
+recorded := regexp_match(pg_get_functiondef(to_regproc('"holdfast".holdfast_guard_saved_options')), '-- Holdfast gate revision ([0-9]+) of ([0-9a-f]+)');
+installed_revision := CASE
+	WHEN recorded IS NULL THEN 0
+	WHEN recorded[2] <> installed_checksum THEN 0 -- an installer without revisions has put its functions back
+	ELSE recorded[1]::int
+END;
+IF installed_revision > {{revision}} THEN -- no installer lowers a revision
+	RAISE WARNING 'holdfast: a later release has installed revision % of the gate, so its functions stay', installed_revision;
+ELSIF installed_checksum IS DISTINCT FROM '{{checksum}}'
 	OR NOT evicts
 	OR to_regclass('"holdfast".holdfast_join_lock') IS NULL
 	OR to_regclass('"holdfast".holdfast_join_session') IS NULL
@@ -78,6 +78,18 @@ END;
 END IF;
 
 PERFORM "holdfast".holdfast_guard_add_bypass(), "holdfast".holdfast_guard_save_options();
+-- Record the revision in the only function whose body no released program compares.
+IF installed_revision <= {{revision}}
+	AND has_schema_privilege(to_regnamespace('"holdfast"'), 'CREATE')
+	AND EXISTS (
+		SELECT FROM pg_proc
+		WHERE oid = to_regproc('"holdfast".holdfast_guard_saved_options')
+			AND pg_has_role(proowner, 'USAGE')
+			AND strpos(prosrc, revision_line) = 0)
+THEN
+	EXECUTE format('CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_saved_options() RETURNS jsonb LANGUAGE sql AS %L',
+		format('SELECT %L::jsonb %s', "holdfast".holdfast_guard_saved_options(), revision_line));
+END IF;
 PERFORM set_config('lock_timeout', previous_timeout, true), set_config('client_min_messages', previous_messages, true);
 END
 $holdfast$;
