@@ -185,7 +185,7 @@ func (l *EfficiencyLocker) acquire(ctx context.Context, name string, try bool, o
 func acquire[O AcquireOption](ctx context.Context, c *locker.Client, req locker.Request, opts []O) (*locker.Handle, error) {
 	req, err := applyOptions(req, opts)
 	if err != nil {
-		return nil, wrap(req.Op(), req.Lock, nil, err)
+		return nil, wrapOptionsError(req.Op(), req.Lock, err)
 	}
 	return c.Acquire(ctx, req)
 }

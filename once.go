@@ -31,7 +31,7 @@ func (l *FencedLocker) RunOnceFor(ctx context.Context, name, key string, fn func
 		err = fmt.Errorf("%w: RunOnceFor without a function to call", ErrInvalid)
 	}
 	if err != nil {
-		return RunResult{}, wrap("run", name, nil, err)
+		return RunResult{}, wrapOptionsError("run", name, err)
 	}
 	h, skip, err := l.c.AcquireOnce(ctx, req, wait)
 	switch {

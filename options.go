@@ -230,8 +230,7 @@ func (o *acquireOptions) extend(x driver.Extension) {
 	earlier, earlierKnown := o.Extension.(*terms.Terms)
 	added, addedKnown := x.(*terms.Terms)
 	switch {
-	case x == nil:
-	case o.Extension == nil:
+	case x == nil || o.Extension == nil:
 		o.Extension = x
 	case earlierKnown && addedKnown:
 		merged, err := terms.Merge(earlier, added)
@@ -312,7 +311,16 @@ func (o *acquireOptions) check() error {
 	}
 	t := terms.Of(o.Extension)
 	if err := t.Check(); err != nil {
-		return fmt.Errorf("%w: %w", ErrInvalid, err)
+		return &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Lock: o.Lock, Err: err}
 	}
 	return nil
+}
+
+// wrapOptionsError describes the error of invalid options. That of an engine's option has the same
+// form as when the engine itself refuses it.
+func wrapOptionsError(op, lock string, err error) error {
+	if driver.KindOf(err) == driver.Invalid {
+		return wrap(op, lock, ErrInvalid, err)
+	}
+	return wrap(op, lock, nil, err)
 }

@@ -61,7 +61,7 @@ func (l *FencedLocker) acquireAll(ctx context.Context, wants []Want, try bool) (
 	for i, w := range wants {
 		req, err := applyOptions(locker.Request{Lock: w.name, Try: try}, w.opts)
 		if err != nil {
-			return nil, wrap(req.Op(), w.name, nil, err)
+			return nil, wrapOptionsError(req.Op(), w.name, err)
 		}
 		reqs[i] = req
 	}

@@ -45,16 +45,16 @@ func Connect(ctx context.Context, address string, o *Options) (*holdfast.FencedL
 }
 
 // ConnectConfig is like [Connect], with a configuration from pgx.ParseConfig, which it copies. For
-// the settings of a pgxpool.Pool, pass pool.Config().ConnConfig. The hooks apply to each new
-// connection; stdlib.OptionBeforeConnect, for example, can supply a password that changes.
-func ConnectConfig(ctx context.Context, config *pgx.ConnConfig, o *Options, hooks ...stdlib.OptionOpenDB) (*holdfast.FencedLocker, error) {
+// the settings of a pgxpool.Pool, pass pool.Config().ConnConfig. If you need the pool's hooks, as for
+// a password that changes, give [New] a separate *sql.DB instead.
+func ConnectConfig(ctx context.Context, config *pgx.ConnConfig, o *Options) (*holdfast.FencedLocker, error) {
 	if config == nil || config.DialFunc == nil { // pgx would panic
 		return nil, fmt.Errorf("%w: pglock: the configuration must come from pgx.ParseConfig", holdfast.ErrInvalid)
 	}
-	return connect(ctx, config.Copy(), o, "", hooks...)
+	return connect(ctx, config.Copy(), o, "")
 }
 
-func connect(ctx context.Context, config *pgx.ConnConfig, o *Options, origin string, hooks ...stdlib.OptionOpenDB) (*holdfast.FencedLocker, error) {
+func connect(ctx context.Context, config *pgx.ConnConfig, o *Options, origin string) (*holdfast.FencedLocker, error) {
 	o = cmp.Or(o, &Options{})
 	timeout := cmp.Or(max(o.OpenTimeout, 0), holdfast.DefaultOpenTimeout)
 	if _, limited := ctx.Deadline(); !limited {
@@ -68,7 +68,7 @@ func connect(ctx context.Context, config *pgx.ConnConfig, o *Options, origin str
 	}
 	config.RuntimeParams["application_name"] = cmp.Or(config.RuntimeParams["application_name"], "holdfast")
 
-	db := stdlib.OpenDB(*config, hooks...)
+	db := stdlib.OpenDB(*config)
 	db.SetMaxOpenConns(ownConnections)
 	db.SetMaxIdleConns(ownConnections)
 	db.SetConnMaxIdleTime(ownIdleTime)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 
@@ -110,14 +111,14 @@ func TestConnectOwnsItsConnections(t *testing.T) {
 			}
 		},
 	}}
-	countLogin := stdlib.OptionBeforeConnect(func(context.Context, *pgx.ConnConfig) error { logins.Add(1); return nil })
+	config.ConnConfig.AfterConnect = func(context.Context, *pgconn.PgConn) error { logins.Add(1); return nil }
 	for name, connect := range map[string]func() (*holdfast.FencedLocker, error){
 		// The server would refuse these parameters of pgxpool and Prisma.
 		"address": func() (*holdfast.FencedLocker, error) {
 			return pglock.Connect(t.Context(), dsn+"&pool_max_conns=3&schema=app", o)
 		},
 		"config": func() (*holdfast.FencedLocker, error) {
-			return pglock.ConnectConfig(t.Context(), config.ConnConfig, o, countLogin)
+			return pglock.ConnectConfig(t.Context(), config.ConnConfig, o)
 		},
 	} {
 		l := testutil.Must(connect())(t)

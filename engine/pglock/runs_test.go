@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/driver"
 	"holdfast/engine/pglock"
 	"holdfast/fence"
 	"holdfast/internal/testkit/pgtest"
@@ -102,7 +103,7 @@ func TestBadKeys(t *testing.T) {
 		pglock.OnceFor("", nil), pglock.OnceFor("a\x00", nil), pglock.OnceFor("e\u0301", nil), pglock.OnceFor(strings.Repeat("k", 129), nil),
 		pglock.OnceFor("k", &pglock.RunOptions{Remember: time.Millisecond}),
 	} {
-		if _, err := l.Acquire(t.Context(), "job", option); !errors.Is(err, holdfast.ErrInvalid) {
+		if _, err := l.Acquire(t.Context(), "job", option); !errors.Is(err, holdfast.ErrInvalid) || driver.OutcomeOf(err) != driver.No {
 			t.Errorf("got %v", err)
 		}
 	}
