@@ -204,7 +204,7 @@ func TestResetWhileSomethingGoesOn(t *testing.T) {
 	a := p.holds(workerA)
 	p.await(a.Seq, kindPulse, workerA)
 	for _, e := range p.events {
-		if a.Token != 33 || e.Token != 0 && e.Token != 33 || e.Kind == kindEnded || e.Kind == kindKilled || e.Kind == kindError {
+		if a.Token != 32 || e.Token != 0 && e.Token != 32 || e.Kind == kindEnded || e.Kind == kindKilled || e.Kind == kindError {
 			t.Errorf("in the new round: %+v", e)
 		}
 	}

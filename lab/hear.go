@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -44,7 +45,7 @@ func (w *world) hear(r *round, s *seat, said stage.Said) {
 		}
 		w.tell(event{Kind: kindLost, Who: s.name, Token: token, Text: said.Text})
 	case stage.SaidError:
-		w.complained(s, said.Text)
+		w.complained(s, cmp.Or(said.Summary, said.Text))
 	case stage.SaidEnded:
 		s.ended = said.Text
 	}

@@ -21,8 +21,9 @@ const (
 	// lockName is what every world is about.
 	lockName = "invoices"
 	// earlierRuns is how many honest runs there were before a round begins,
-	// and earlierName who made them.
-	earlierRuns = 32
+	// and earlierName who made them. The first scene needs 31: A then completes a run
+	// with token 32, and its late write has 33.
+	earlierRuns = 31
 	earlierName = "earlier"
 	// earlierShown is how many of their lines the page shows.
 	earlierShown = 3
@@ -60,8 +61,8 @@ type round struct {
 	turning   *errand // the switch is being turned
 }
 
-// newRound begins a round in a directory of its own: a fresh service, 32
-// honest runs, two fresh workers. Nobody hears of it yet.
+// newRound begins a round in a directory of its own: a fresh service, the
+// earlier runs, two fresh workers. Nobody hears of it yet.
 func newRound(ctx context.Context, l *Lab, dir string, number int, s settings) (_ *round, err error) {
 	ctx, cancel := context.WithTimeout(ctx, beginWithin)
 	defer cancel()

@@ -31,7 +31,7 @@ const (
 type settings struct {
 	setup   string // a key of setups
 	ttl     time.Duration
-	compare bool // the gate compares tokens
+	compare bool // fencing is on
 	values  map[string]string
 }
 

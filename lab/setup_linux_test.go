@@ -125,5 +125,43 @@ func TestCheckFirstAsksTheService(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.refused(doWrite, workerA, "checking the token")
+	p.refused(doWrite, workerA, "checking the token failed, because too few of the lock’s servers answer")
+}
+
+// The page showed the client's whole error chain when an acquire failed for a reason
+// that the visitor had brought about.
+func TestExpectedFailuresAreToldPlainly(t *testing.T) {
+	t.Parallel()
+	binary := testbin.Holdfast(t)
+	for setup, servers := range map[string][]string{"cluster": {"n1", "n2"}, "redlock-report": {"redis1", "redis2", "redis3"}} {
+		t.Run(setup+" without a majority", func(t *testing.T) {
+			t.Parallel()
+			p := open(t, func(c *Config) { c.ServerCommand = []string{binary, "serve"} }).newPage(`{"ttlMs":2000,"setup":"` + setup + `"}`)
+			for _, server := range servers {
+				p.acts(`{"do":"kill-server","server":"` + server + `"}`)
+			}
+			p.act(doAcquire, workerA)
+			p.gaveUp(workerA, "too few of the lock’s servers answer")
+		})
+	}
+	t.Run("a waiter is paused for too long", func(t *testing.T) {
+		t.Parallel()
+		p := open(t).newPage(`{"ttlMs":4000}`)
+		p.holds(workerA)
+		p.act(doAcquire, workerB)
+		p.await(0, kindQueued, workerB)
+		p.act(doPause, workerB)
+		p.await(0, kindServiceLeft, workerB)
+		p.act(doWake, workerB)
+		p.gaveUp(workerB, "its session ")
+	})
+}
+
+// gaveUp waits for the message that the page shows when a worker's acquire fails.
+func (p *page) gaveUp(worker, reason string) {
+	p.t.Helper()
+	want := "it gave up waiting for the lock, because " + reason
+	if got := p.await(0, kindError, worker).Text; !strings.HasPrefix(got, want) || strings.Contains(got, ":") {
+		p.t.Errorf("the visitor is told %q, want %q", got, want)
+	}
 }

@@ -17,8 +17,8 @@ func TestTheWholeStory(t *testing.T) {
 	p := open(t).newPage(`{"ttlMs":5000,"values":{"A":"<img src=x onerror=alert(1)>","B":"zwölf & 12 €"}}`)
 	p.hear()
 	first := p.events[0]
-	if first.Mark != 32 || first.LastToken != 32 || string(first.Lines) != "32" || len(first.Earlier) != 3 || !*first.Signals || *first.Compare ||
-		first.TTLMS != 5000 || first.Earlier[2].Line != 32 || first.Earlier[2].Token != 32 || first.Earlier[2].Worker != earlierName || first.Service == "" {
+	if first.Mark != 31 || first.LastToken != 31 || string(first.Lines) != "31" || len(first.Earlier) != 3 || !*first.Signals || *first.Compare ||
+		first.TTLMS != 5000 || first.Earlier[2].Line != 31 || first.Earlier[2].Token != 31 || first.Earlier[2].Worker != earlierName || first.Service == "" {
 		t.Errorf("the round begins with %+v", first)
 	}
 	for i, name := range cast {
@@ -36,7 +36,7 @@ func TestTheWholeStory(t *testing.T) {
 	if took > 10*time.Second {
 		t.Errorf("a reset took %v", took)
 	}
-	if e := p.events[0]; e.Kind != kindRound || e.Round != 2 || !*e.Compare || e.Values["A"] != "<img src=x onerror=alert(1)>" || e.TTLMS != 5000 || e.Mark != 32 {
+	if e := p.events[0]; e.Kind != kindRound || e.Round != 2 || !*e.Compare || e.Values["A"] != "<img src=x onerror=alert(1)>" || e.TTLMS != 5000 || e.Mark != 31 {
 		t.Errorf("after the reset: %+v", e)
 	}
 	p.disaster(true)
@@ -68,10 +68,10 @@ func (p *page) disaster(compare bool) {
 	} else {
 		w := p.await(from, kindWrote, workerA)
 		c := p.await(from, kindCorrupted, whoGate)
-		if w.Token != 33 || w.Line != 35 || w.Basis != 33 || w.Mark != 34 || *w.Compare {
+		if w.Token != 33 || w.Line != 34 || w.Basis != 32 || w.Mark != 34 || *w.Compare {
 			p.t.Errorf("the zombie wrote %+v", w)
 		}
-		if c.Seq != seq || c.Seq != w.Seq+1 || string(c.Lines) != "[35]" || len(c.Texts) != 2 {
+		if c.Seq != seq || c.Seq != w.Seq+1 || string(c.Lines) != "[34]" || len(c.Texts) != 2 {
 			p.t.Errorf("corrupted: %+v, and wake caused %d", c, seq)
 		}
 	}
@@ -81,37 +81,40 @@ func (p *page) disaster(compare bool) {
 	p.refused(doWrite, workerA, "acquire again")
 	if !compare { // B's next line rests on its last: it is told alone
 		seq := p.act(doWrite, workerB)
-		if c := p.await(seq-1, kindCorrupted, whoGate); c.Seq != seq || string(c.Lines) != "[36]" || len(c.Texts) != 1 {
+		if c := p.await(seq-1, kindCorrupted, whoGate); c.Seq != seq || string(c.Lines) != "[35]" || len(c.Texts) != 1 {
 			p.t.Errorf("after B's second write: %+v", c)
 		}
 	}
 }
 
-// goodDay has A acquire, renew and write, and then stops it before another
-// write. It returns the number of the last event.
+// goodDay has A acquire, renew, write and release, and then stops it before the
+// write of its next grant. It returns the number of the last event.
 func (p *page) goodDay(compare bool) (last uint64) {
 	p.t.Helper()
 	a := p.holds(workerA)
-	if a.Token != 33 || a.Mark != 33 || a.LeftMS == nil || *a.LeftMS <= 0 || *a.LeftMS > 5000 || a.TookMS == nil {
+	if a.Token != 32 || a.Mark != 32 || a.LeftMS == nil || *a.LeftMS <= 0 || *a.LeftMS > 5000 || a.TookMS == nil {
 		p.t.Errorf("A acquired: %+v", a)
 	}
 	pulse := p.await(a.Seq, kindPulse, workerA)
-	if pulse.Token != 33 || *pulse.LeftMS <= 0 || *pulse.LeftMS > 5000 {
+	if pulse.Token != 32 || *pulse.LeftMS <= 0 || *pulse.LeftMS > 5000 {
 		p.t.Errorf("A's pulse: %+v", pulse)
 	}
 	heard := p.await(pulse.Seq, kindHeard, workerA)
-	if heard.Who != whoService || heard.Token != 33 || *heard.TTLLeftMS <= *pulse.LeftMS-500 || *heard.TTLLeftMS > 5000 {
+	if heard.Who != whoService || heard.Token != 32 || *heard.TTLLeftMS <= *pulse.LeftMS-500 || *heard.TTLLeftMS > 5000 {
 		p.t.Errorf("the service's view: %+v, after %+v", heard, pulse)
 	}
 	p.act(doWrite, workerA)
-	if w := p.await(a.Seq, kindWrote, workerA); w.Token != 33 || w.Line != 33 || w.Basis != 32 || w.Mark != 33 || *w.Compare != compare || w.Value != "<img src=x onerror=alert(1)>" {
+	if w := p.await(a.Seq, kindWrote, workerA); w.Token != 32 || w.Line != 32 || w.Basis != 31 || w.Mark != 32 || *w.Compare != compare || w.Value != "<img src=x onerror=alert(1)>" {
 		p.t.Errorf("A wrote %+v", w)
 	}
+	p.act(doRelease, workerA)
+	p.await(a.Seq, kindServiceFreed, workerA)
+	p.holds(workerA)
 	seq := p.act(doPause, workerA)
 	if e := p.events[seq-p.events[0].Seq]; e.Kind != kindPaused || !*e.Poised || e.Token != 33 || e.Value == "" {
 		p.t.Errorf("paused: %+v", e)
 	}
-	if got := p.kinds(a.Seq, workerA); got != "looked wrote looked paused" {
+	if got := p.kinds(a.Seq, workerA); got != "looked wrote released acquired looked paused" {
 		p.t.Errorf("A: %s", got)
 	}
 	for do, says := range map[string]string{doWrite: "wake it first", doRelease: "wake it first", doAcquire: "wake it first", doPause: "already paused"} {
@@ -139,7 +142,7 @@ func (p *page) turnOfB(from uint64) {
 		p.t.Errorf("granted: %+v", granted)
 	}
 	p.act(doWrite, workerB)
-	if w := p.await(b.Seq, kindWrote, workerB); w.Line != 34 || w.Basis != 33 || w.Token != 34 {
+	if w := p.await(b.Seq, kindWrote, workerB); w.Line != 33 || w.Basis != 32 || w.Token != 34 {
 		p.t.Errorf("B wrote %+v", w)
 	}
 }
@@ -160,7 +163,7 @@ func TestWhatCanBeDoneWhen(t *testing.T) {
 	p.acts(`{"do":"value","worker":"A","value":"said while stopped"}`)
 	p.act(doWake, workerA)
 	p.holds(workerA)
-	p.refused(doAcquire, workerA, "holds 33 already")
+	p.refused(doAcquire, workerA, "holds 32 already")
 	p.act(doWrite, workerA)
 	if e := p.await(0, kindWrote, workerA); e.Value != "said while stopped" {
 		t.Errorf("wrote %+v", e)
@@ -229,7 +232,7 @@ func TestTheSwitch(t *testing.T) {
 	p := open(t).newPage("")
 	p.holds(workerA)
 	seq := p.acts(`{"do":"compare","on":true}`)
-	if e := p.events[seq-p.events[0].Seq]; e.Kind != kindCompare || !*e.On || e.Mark != 33 || e.Seq != seq {
+	if e := p.events[seq-p.events[0].Seq]; e.Kind != kindCompare || !*e.On || e.Mark != 32 || e.Seq != seq {
 		t.Errorf("turned: %+v", e)
 	}
 	if again := p.acts(`{"do":"compare","on":true}`); again != seq && p.await(seq, kindPulse, workerA).Seq == 0 {
@@ -242,7 +245,7 @@ func TestTheSwitch(t *testing.T) {
 	p.acts(`{"do":"compare","on":false}`)
 	from := p.last
 	p.act(doWrite, workerA)
-	if e := p.await(from, kindWrote, workerA); *e.Compare || e.Basis != 33 {
+	if e := p.await(from, kindWrote, workerA); *e.Compare || e.Basis != 32 {
 		t.Errorf("wrote %+v", e)
 	}
 	// What is not said stays as it was over a reset.
@@ -303,7 +306,7 @@ func TestInProcess(t *testing.T) {
 	p.act(doPause, workerA)
 	from := p.last
 	p.act(doAcquire, workerB)
-	if b := p.await(from, kindAcquired, workerB); b.Token != 34 {
+	if b := p.await(from, kindAcquired, workerB); b.Token != 33 {
 		t.Errorf("B: %+v", b)
 	}
 	p.act(doWrite, workerB)

@@ -195,7 +195,8 @@ func (w *world) follow(r *round) {
 				w.served(&batch.Events[i])
 			}
 			if err != nil && r.over.Err() == nil {
-				w.tell(event{Kind: kindError, Who: whoLab, Text: fmt.Sprintf("the lab lost its connection to the lock service: %v", err)})
+				r.lab.cfg.Logger.Warn("the lab stopped watching a lock service", "error", err)
+				w.tell(event{Kind: kindError, Who: whoLab, Text: "the lab lost its connection to the lock service"})
 			}
 		})
 	}
@@ -315,7 +316,7 @@ func (w *world) present() settings {
 func (w *world) turn(on bool, reply chan<- outcome) {
 	r := w.round
 	if on && !r.engine.fenced() {
-		reply <- outcome{err: notNowf("this lock has no fencing tokens for the gate to compare")}
+		reply <- outcome{err: notNowf("this lock has no fencing tokens, so fencing cannot be switched on")}
 		return
 	}
 	if r.turning != nil {

@@ -106,18 +106,18 @@ func TestTwoWorldsDoNotMix(t *testing.T) {
 		t.Fatal("one world for two pages")
 	}
 	for _, p := range []*page{one, two} {
-		if a := p.holds(workerA); a.Token != 33 {
+		if a := p.holds(workerA); a.Token != 32 {
 			t.Errorf("A draws %d", a.Token)
 		}
 		p.act(doWrite, workerA)
 	}
 	one.act(doKill, workerA)
 	two.act(doRelease, workerA)
-	if a := two.holds(workerB); a.Token != 34 {
+	if a := two.holds(workerB); a.Token != 33 {
 		t.Errorf("B draws %d", a.Token)
 	}
 	one.hear()
-	if slices.ContainsFunc(one.events, func(e seen) bool { return e.Token == 34 }) {
+	if slices.ContainsFunc(one.events, func(e seen) bool { return e.Token == 33 }) {
 		t.Errorf("one world heard of the other: %v", one.events)
 	}
 	pids := map[int]bool{}

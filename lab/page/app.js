@@ -19,6 +19,7 @@ import { Frames } from './frames.js';
 import { format, parse } from './link.js';
 import { listenToMenu, showMenu } from './menu.js';
 import { can, dos, initial, isName, isRoutine, labelled, reduce } from './model.js';
+import { showNotice } from './notice.js';
 import { sceneOf, scenes } from './scenes/index.js';
 import { ServiceClient } from './service.js';
 import { listen, part, showDownload, showTheme, showTTL } from './tools.js';
@@ -31,7 +32,6 @@ import { Crier, imitation, sentence } from './words.js';
 /** @typedef {import('./types.js').Act} Act */
 /** @typedef {HTMLElement & {ctx: unknown, render: (state: import('./types.js').State) => void, frame: (now: number) => void}} Piece */
 
-const noticeMs = 8000;
 const hiddenMs = 250;
 
 const sceneNames = scenes.map((one) => one.name);
@@ -206,16 +206,10 @@ function refuse(why, turn) {
 	return why;
 }
 
-let noticed = 0;
-
 /** Tells the visitor something that will soon be of no interest. @param {string} text */
 function notice(text) {
-	const place = part('notice', HTMLParagraphElement);
-	say(place, text);
-	put(place, 'hidden', null);
+	showNotice(text);
 	crier.tell(text);
-	clearTimeout(noticed);
-	noticed = setTimeout(() => put(place, 'hidden', true), noticeMs);
 }
 
 /** @param {import('./types.js').State} next @param {boolean} [routine] the change can wait for the next frame */
@@ -277,7 +271,7 @@ function take(event) {
 		retry();
 	}
 	if (event.kind === 'error') {
-		notice(event.text ?? 'something went wrong in the lab');
+		showNotice(sentence(event));
 	}
 }
 

@@ -214,7 +214,7 @@ const steps = {
 	value: ofWorker((state, name, event) => withWorker(state, name, { value: event.value ?? '' })),
 	compare: (state, event) => addMark(
 		raiseMark({ ...state, gate: { ...state.gate, compare: event.on === true } }, event, event.mark),
-		'gate', event, event.on ? 'compare-on' : 'compare-off', event.on ? 'compares' : 'stops comparing'),
+		'gate', event, event.on ? 'compare-on' : 'compare-off', event.on ? 'fencing on' : 'fencing off'),
 	queued: ofWorker(waiting),
 	waiting: ofWorker(waiting),
 	servers: (state, event) => ({ ...state, servers: event.servers ?? [] }),

@@ -95,7 +95,10 @@ export class Tour {
 		if (off || (action?.auto && !this.player.playing)) {
 			return null;
 		}
-		return action?.target ?? (this.progress.finished && this.progress.step < this.scene.steps.length ? 'next' : null);
+		if (!this.progress.finished) {
+			return action?.target ?? null;
+		}
+		return this.progress.step < this.scene.steps.length ? 'next' : this.scene.closing.cue?.(this.#hands.state()) ?? null;
 	}
 
 	/** To the next step, if this one is done. @returns {boolean} */

@@ -12,8 +12,8 @@ const withToken = ({ token }) => (typeof token === 'number' ? ` with token ${tok
 
 /** @type {Record<string, (event: LabEvent) => string>} */
 const sentences = {
-	round: (e) => `A new round: the gate ${e.compare ? 'compares' : 'does not compare'} tokens.`,
-	compare: (e) => `The gate ${e.on ? 'compares tokens now' : 'does not compare tokens any more'}.`,
+	round: (e) => `A new round: fencing is ${e.compare ? 'on' : 'off'}.`,
+	compare: (e) => `Fencing is ${e.on ? 'on' : 'off'}.`,
 	queued: (e) => `${e.who} waits for the lock.`,
 	acquired: (e) => `${e.who} holds the lock${withToken(e)}.`,
 	paused: (e) => (e.poised ? `${e.who} is paused, between its lease check and its write.` : `${e.who} is paused.`),
@@ -26,7 +26,7 @@ const sentences = {
 	killed: (e) => `${e.who} was killed.`,
 	started: (e) => `${e.who} was started.`,
 	ended: (e) => `${e.who}’s process exited unexpectedly: ${e.text ?? ''}`,
-	error: (e) => `Error: ${e.text ?? ''}`,
+	error: (e) => `${e.who === 'lab' ? 'Error' : `Worker ${e.who}`}: ${e.text ?? 'something went wrong'}.`,
 	corrupted: (e) => `The ledger is corrupted. ${e.text ?? ''}`,
 	duplicate: (e) => e.text ?? '',
 	'server-killed': (e) => `Server ${e.server} was killed.`,

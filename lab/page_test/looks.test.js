@@ -13,7 +13,7 @@ const { ticketColours } = await import('../page/elements/ticket.js');
 const { stateWords } = await import('../page/elements/worker.js');
 
 const css = new URL('../page/css/', import.meta.url);
-const numbers = Array.from({ length: 160 }, (_, i) => 33 + i);
+const numbers = Array.from({ length: 160 }, (_, i) => 32 + i);
 
 /** @param {string} hex @returns {number[]} linear light, 0 to 1 */
 function light(hex) {
@@ -80,7 +80,7 @@ test('no ticket is red', () => {
 
 test('a ticket can be read, and its edge be seen on both papers', () => {
 	const [day, night] = /** @type {[string, string]} */ (tokens().get('paper'));
-	for (const n of [32, ...numbers]) {
+	for (const n of [31, ...numbers]) {
 		const { fill, ink, edgeLight, edgeDark } = ticketColours(n);
 		assert.ok(contrast(fill, ink) >= 4.5, `${n}: number ${contrast(fill, ink).toFixed(2)}`);
 		assert.ok(contrast(edgeLight, day) >= 3, `${n}: edge by day ${contrast(edgeLight, day).toFixed(2)}`);

@@ -20,18 +20,18 @@ function until(last, round = 1) {
 
 test('a round begins with the honest runs behind it', () => {
 	const state = until((e) => e.kind === 'started' && e.who === 'B');
-	assert.equal(state.service.lastToken, 32);
-	assert.equal(state.gate.mark, 32);
+	assert.equal(state.service.lastToken, 31);
+	assert.equal(state.gate.mark, 31);
 	assert.equal(state.ledger.earlier.length, 3);
-	assert.equal(state.ledger.lines, 32);
+	assert.equal(state.ledger.lines, 31);
 	assert.equal(state.workers.A.status, 'idle');
 	assert.equal(state.workers.A.value, log.settings.values.A);
 });
 
-test('A holds 33 by both views', () => {
+test('A holds 32 by both views', () => {
 	const state = until((e) => e.kind === 'heard');
-	assert.deepEqual(state.service.holder, { worker: 'A', token: 33 });
-	assert.equal(state.workers.A.token, 33);
+	assert.deepEqual(state.service.holder, { worker: 'A', token: 32 });
+	assert.equal(state.workers.A.token, 32);
 	assert.ok(state.workers.A.leftAt < state.service.leftAt, 'the client is the more cautious one');
 	assert.equal(state.timeline.ticks.length, 2);
 });
@@ -47,14 +47,14 @@ test('while A stands still the service gives its lock away, and A thinks that it
 	assert.equal(state.timeline.overlaps.length, 1);
 	assert.deepEqual(state.timeline.overlaps[0].tokens, [33, 34]);
 	assert.equal(state.timeline.overlaps[0].to, null);
-	assert.equal(state.timeline.serviceBands[0].cause, 'expired');
+	assert.equal(state.timeline.serviceBands[1].cause, 'expired');
 	assert.equal(state.timeline.marks.filter((m) => m.kind === 'last-look').length, 1);
 });
 
 test('without the comparison the late write is in the ledger and breaks it', () => {
 	const state = until((e) => e.kind === 'lost');
 	const row = state.ledger.rows.at(-1);
-	assert.deepEqual([row.token, row.verdict, row.bad, row.line], [33, 'accepted', true, 35]);
+	assert.deepEqual([row.token, row.verdict, row.bad, row.line], [33, 'accepted', true, 34]);
 	assert.equal(state.ledger.corrupted.length, 1);
 	assert.equal(state.workers.A.status, 'lost');
 	assert.equal(state.workers.A.lostToken, 33);
@@ -117,7 +117,7 @@ test('can says why not', () => {
 	assert.equal(dead.workers.A.status, 'dead');
 	assert.equal(can(dead, 'A', 'start'), true);
 	assert.match(String(can(dead, 'A', 'kill')), /dead/);
-	assert.equal(dead.timeline.bands[0].to, 99999);
+	assert.equal(dead.timeline.bands[1].to, 99999);
 	const away = reduce(dead, { kind: 'live', atMs: 0, on: false, text: 'the server is away' });
 	assert.equal(can(away, 'A', 'start'), 'the server is away');
 	const lost = until((e) => e.kind === 'lost');
@@ -127,13 +127,13 @@ test('can says why not', () => {
 
 test('what the public API answered wins over older events, and over no other round', () => {
 	const state = until((e) => e.kind === 'heard');
-	const read = { kind: 'service-read', atMs: state.atMs + 500, round: 1, ok: true, holder: { worker: 'A', token: 33 }, queue: ['B'], ttlLeftMs: 3400 };
+	const read = { kind: 'service-read', atMs: state.atMs + 500, round: 1, ok: true, holder: { worker: 'A', token: 32 }, queue: ['B'], ttlLeftMs: 3400 };
 	const after = reduce(state, read);
 	assert.equal(after.service.leftAt, state.atMs + 3900);
 	assert.deepEqual(after.service.queue, ['B']);
 	assert.equal(after.seq, state.seq);
 	assert.equal(reduce(state, { ...read, round: 7 }), state);
-	const late = reduce(after, { seq: state.seq + 1, atMs: state.atMs + 100, kind: 'heard', who: 'service', worker: 'A', token: 33, ttlLeftMs: 1 });
+	const late = reduce(after, { seq: state.seq + 1, atMs: state.atMs + 100, kind: 'heard', who: 'service', worker: 'A', token: 32, ttlLeftMs: 1 });
 	assert.equal(late.service.leftAt, state.atMs + 3900);
 	assert.equal(reduce(after, { ...read, atMs: state.atMs - 1, holder: null }).service.holder.worker, 'A');
 	assert.equal(reduce(after, { kind: 'service-read', atMs: 0, round: 1, ok: false }).service.fresh, false);

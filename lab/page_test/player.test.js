@@ -11,6 +11,7 @@ const log = JSON.parse(readFileSync(new URL('./fixture-five-steps.json', import.
 /** What each press brings about: the fixture's events up to its last consequence. */
 const until = {
 	'acquire A': (e) => e.kind === 'acquired' && e.who === 'A', 'write A': (e) => e.kind === 'wrote' && e.who === 'A',
+	'release A': (e) => e.kind === 'released',
 	'pause A': (e) => e.kind === 'paused', 'acquire B': (e) => e.kind === 'acquired' && e.who === 'B',
 	'write B': (e) => e.kind === 'wrote' && e.who === 'B', 'wake A': (e) => e.kind === 'lost',
 	reset: (e) => e.kind === 'started' && e.who === 'B', compare: () => true,
@@ -70,8 +71,8 @@ test('it plays steps 1 to 5 on the buttons, each to its end', async () => {
 		assert.equal(pausedHolder.steps[n - 1].done(w.state), true);
 		presses.push([...w.pressed]);
 	}
-	const again = ['acquire A', 'write A', 'pause A', 'acquire B', 'write B', 'wake A'];
-	assert.deepEqual(presses, [again.slice(0, 2), ['pause A'], again.slice(3, 5), ['wake A'], ['reset', ...again]]);
+	const again = ['acquire A', 'write A', 'release A', 'acquire A', 'pause A', 'acquire B', 'write B', 'wake A'];
+	assert.deepEqual(presses, [again.slice(0, 3), again.slice(3, 5), again.slice(5, 7), ['wake A'], ['reset', ...again]]);
 });
 
 test('it points for a while before each click, shorter when it is faster', async () => {
@@ -101,7 +102,7 @@ test('paused, it presses nothing; one click on presses once and stands still aga
 	};
 	assert.equal(await player.play(actions(1)), true);
 	assert.deepEqual(seen, [[], true, ['acquire A'], true]);
-	assert.deepEqual(w.pressed, ['acquire A', 'write A']);
+	assert.deepEqual(w.pressed, ['acquire A', 'write A', 'release A']);
 });
 
 test('started for one click it stands still after it', async () => {
@@ -127,7 +128,7 @@ test('what the visitor does meanwhile is not done again', async () => {
 		if (w.slept > 600 && !done) { done = true; w.feed(until['acquire A']); }
 	};
 	await player.play(actions(1));
-	assert.deepEqual(w.pressed, ['write A']);
+	assert.deepEqual(w.pressed, ['write A', 'release A']);
 });
 
 test('stopped, it presses nothing more, and a second play takes over from the first', async () => {
@@ -137,11 +138,11 @@ test('stopped, it presses nothing more, and a second play takes over from the fi
 	const second = player.play(actions(1));
 	assert.equal(await first, false);
 	assert.equal(await second, true);
-	assert.deepEqual(w.pressed, ['acquire A', 'write A']);
+	assert.deepEqual(w.pressed, ['acquire A', 'write A', 'release A']);
 	const third = player.play(actions(2));
 	player.stop('You took over.');
 	assert.equal(await third, false);
-	assert.deepEqual(w.pressed, ['acquire A', 'write A']);
+	assert.deepEqual(w.pressed, ['acquire A', 'write A', 'release A']);
 	assert.deepEqual([player.playing, player.text], [false, 'You took over.']);
 });
 
@@ -180,7 +181,7 @@ test('the stage is set by a reset and then without delay', async () => {
 	const slept = w.slept;
 	const acts = [...actions(1), ...actions(2)].filter((a) => !a.aside);
 	assert.equal(await player.arrange(acts, async () => w.hands.press('reset')), true, player.text);
-	assert.deepEqual(w.pressed, ['reset', 'acquire A', 'write A', 'pause A']);
+	assert.deepEqual(w.pressed, ['reset', 'acquire A', 'write A', 'release A', 'acquire A', 'pause A']);
 	assert.ok(w.slept - slept < 6000);
 	assert.equal(player.arranging, false);
 });

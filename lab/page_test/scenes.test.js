@@ -4,6 +4,7 @@ import test from 'node:test';
 import { initial, reduce } from '../page/model.js';
 import { atStep, before, beginning, follow, placeOf, restored } from '../page/progress.js';
 import { sceneOf, scenes } from '../page/scenes/index.js';
+import { consensus } from '../page/scenes/consensus.js';
 import { pausedHolder } from '../page/scenes/paused-holder.js';
 import { factsOf } from '../page/scenes/story.js';
 
@@ -49,11 +50,29 @@ test('whoever plays by hand is followed through the five steps', () => {
 test('what a step proved has the measured numbers, and keeps them', () => {
 	const proved = {};
 	walk(log.events, { pick: (p) => { if (p.finished) { proved[p.step] = p.proved; } } });
-	assert.match(proved[1], /token 33 in 3\.6 ms and wrote safely/);
+	assert.match(proved[1], /token 32 in 3\.6 ms, wrote safely and released the lock/);
 	assert.match(proved[2], /2\.99 s of its lease left, and was paused 2\.8 ms later; after 3\.39 s .* holds 33/);
 	assert.match(proved[3], /token 34 while A still has 33/);
 	assert.match(proved[4], /^3\.6 ms after it woke, A replaced B’s “invoice 1041: 310\.00” with “invoice 1041: 250\.00”/);
 	assert.match(proved[5], /^33 < 34/);
+});
+
+test('step 1 ends with the release of a grant that was used', () => {
+	assert.equal(walk(cut((e) => e.kind === 'wrote')).progress.finished, false);
+	const { state, progress } = walk(cut((e) => e.kind === 'released'));
+	assert.deepEqual([progress.step, progress.finished, state.service.holder], [1, true, null]);
+	const unused = walk(cut((e) => e.kind === 'acquired', [{ kind: 'released', who: 'A', token: 32 }]));
+	assert.equal(placeOf(pausedHolder, unused.progress, unused.state).action.label, 'A acquires');
+});
+
+test('the consensus scene ends by pointing at a dead member, and then at “acquire”', () => {
+	const members = (...pids) => ({ kind: 'servers', servers: pids.map((pid, i) => ({ name: `n${i + 1}`, pid })) });
+	const cue = (...more) => consensus.closing.cue(cut((e) => e.kind === 'round', more).reduce(reduce, live));
+	const started = [{ kind: 'server-started', who: 'service', server: 'n2' }, members(7, 8, 0)];
+	assert.equal(cue(members(7, 0, 0)), 'server-1');
+	assert.deepEqual(cue(...started), { do: 'acquire', worker: 'A' });
+	assert.equal(cue(...started, { kind: 'waiting', who: 'A' }), null);
+	assert.equal(cue(...started, { kind: 'acquired', who: 'A', token: 34 }, { kind: 'released', who: 'A', token: 34 }), null);
 });
 
 test('no sentence of an unfinished step says undefined', () => {
@@ -93,7 +112,7 @@ test('before each click the guide names one button that can be pressed', () => {
 });
 
 test('a reset goes back to step 1, from the end of step 4 on to step 5, and within step 5 nowhere', () => {
-	const fresh = { seq: 900, atMs: 0, kind: 'round', who: 'lab', round: 9, ttlMs: 4000, compare: false, mark: 32, lastToken: 32, lines: 32 };
+	const fresh = { seq: 900, atMs: 0, kind: 'round', who: 'lab', round: 9, ttlMs: 4000, compare: false, mark: 31, lastToken: 31, lines: 31 };
 	const atThree = walk(cut((e) => e.kind === 'acquired' && e.who === 'B'));
 	assert.equal(atThree.progress.step, 3);
 	assert.equal(walk([fresh], atThree).progress.step, 1);
@@ -111,10 +130,10 @@ test('who leaves the path is told, and only then', () => {
 	};
 	const started = cut((e) => e.kind === 'started' && e.who === 'B');
 	assert.equal(off(started, 1), '');
-	const acquired = cut((e) => e.kind === 'wrote');
-	assert.match(off([...acquired, { seq: 990, atMs: 9000, kind: 'killed', who: 'A', pid: 1, token: 33 }], 2), /A does not hold the lock/);
-	assert.match(off([...acquired, { seq: 990, atMs: 9000, kind: 'compare', who: 'gate', on: true, mark: 33 }], 2), /compares tokens/);
-	const expired = cut((e) => e.kind === 'svc-freed');
+	const acquired = cut((e) => e.kind === 'acquired' && e.token === 33);
+	assert.match(off([...acquired, { seq: 990, atMs: 9000, kind: 'killed', who: 'A', pid: 1, token: 33 }], 2), /A is dead: start it first/);
+	assert.match(off([...acquired, { seq: 990, atMs: 9000, kind: 'compare', who: 'gate', on: true, mark: 33 }], 2), /Fencing is on/);
+	const expired = cut((e) => e.cause === 'expired');
 	assert.equal(off(expired, 3), '');
 	assert.match(off([...expired, { seq: 990, atMs: 20000, kind: 'killed', who: 'B', pid: 1 }], 3), /B is dead: start it first/);
 	assert.match(off([...expired, { seq: 990, atMs: 20000, kind: 'killed', who: 'A', pid: 1, token: 33 }], 3), /needs A to be paused/);
@@ -150,8 +169,8 @@ test('B, waiting before, may be told of its grant before the service is heard', 
 test('the stage for a step is set by all that the steps before it need', () => {
 	const labels = (n) => before(pausedHolder, n).map((a) => a.label);
 	assert.deepEqual(labels(1), []);
-	assert.deepEqual(labels(2), ['A acquires', 'A writes']);
-	assert.deepEqual(labels(4), ['A acquires', 'A writes', 'A is paused', 'the lease expires', 'B acquires', 'B writes']);
+	assert.deepEqual(labels(2), ['A acquires', 'A writes', 'A releases']);
+	assert.deepEqual(labels(4), [...labels(2), 'A acquires again', 'A is paused', 'the lease expires', 'B acquires', 'B writes']);
 	assert.deepEqual(labels(5), []);
 });
 

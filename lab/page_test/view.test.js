@@ -3,7 +3,7 @@ import { test } from 'node:test';
 
 // The elements extend what only a browser has; nothing here builds one.
 Object.assign(globalThis, { HTMLElement: class {}, matchMedia: () => ({ matches: false }) });
-const { way } = await import('../page/elements/view.js');
+const { clearance, way } = await import('../page/elements/view.js');
 
 const room = { top: 10, bottom: 410 };
 const box = (top, height) => ({ top, bottom: top + height });
@@ -26,4 +26,10 @@ test('of two that do not fit together the first is seen whole, and of the other 
 
 test('of one that is higher than the room the top is seen', () => {
 	assert.equal(way([box(600, 900)], room), 590);
+});
+
+test('controls are scrolled clear of a notice, also those that the scrolling brings behind it', () => {
+	const notice = { top: 400, bottom: 450 };
+	assert.equal(clearance([{ top: 360, bottom: 400 }, { top: 450, bottom: 490 }], notice), 0);
+	assert.equal(clearance([{ top: 460, bottom: 500 }, { top: 390, bottom: 430 }, { top: 600, bottom: 640 }], notice), 100);
 });

@@ -10,10 +10,16 @@ test('main events have a sentence, pulses have none', () => {
 	for (const event of log.events) {
 		const text = sentence(event);
 		assert.doesNotMatch(text, /undefined|null/);
-		assert.equal(text === '', ['pulse', 'heard', 'looked', 'svc-granted'].includes(event.kind) || (event.kind === 'started' && false), event.kind);
+		assert.equal(text === '', ['pulse', 'heard', 'looked', 'svc-granted'].includes(event.kind) || event.cause === 'released', event.kind);
 	}
 	assert.equal(sentence({ kind: 'constructor' }), '');
 	assert.equal(sentence({ kind: '__proto__' }), '');
+});
+
+test('the switch is called fencing, and an error names its worker', () => {
+	assert.equal(sentence({ kind: 'compare', on: true }), 'Fencing is on.');
+	assert.equal(sentence({ kind: 'round', compare: false }), 'A new round: fencing is off.');
+	assert.equal(sentence({ kind: 'error', who: 'B', text: 'it gave up' }), 'Worker B: it gave up.');
 });
 
 test('the crier says quick things together and never all of many', () => {

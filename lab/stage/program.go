@@ -223,7 +223,7 @@ func (p *program) say(s Said) {
 	case SaidPulse:
 		s.Token = p.token
 	}
-	s.Text = clip(s.Text)
+	s.Text, s.Summary = clip(s.Text), clip(s.Summary)
 	p.around.out(s)
 }
 
@@ -310,7 +310,7 @@ func (p *program) answered(ctx context.Context, r acquired) {
 			p.say(Said{Event: SaidGaveUp})
 			return
 		}
-		p.complain("%v", r.err)
+		p.say(Said{Event: SaidError, Text: r.err.Error(), Summary: "it gave up waiting for the lock, because " + reason(r.err)})
 		p.say(Said{Event: SaidGaveUp, Text: r.err.Error()})
 		return
 	}

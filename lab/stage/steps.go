@@ -121,7 +121,7 @@ func (p *program) look(ctx context.Context) bool {
 	if err == nil && p.spec.Verify && p.client != nil {
 		var check *cluster.TokenCheck
 		if check, err = p.client.CheckToken(ctx, tokenOf(p.grant).String()); err != nil {
-			p.complain("checking the token: %v", err)
+			p.fail("checking the token failed", err)
 			return false
 		}
 		if check.State != cluster.TokenCurrent {
@@ -130,7 +130,8 @@ func (p *program) look(ctx context.Context) bool {
 	}
 	p.say(Said{Event: SaidLooked, Token: tokenOf(p.grant), Left: p.grant.Deadline(), Held: err == nil})
 	if err != nil {
-		p.complain("the worker knows that its grant has ended, and does not write: %v", err)
+		const text = "the worker knows that its grant has ended, and does not write"
+		p.say(Said{Event: SaidError, Text: text + ": " + err.Error(), Summary: text})
 	}
 	return err == nil
 }
@@ -207,7 +208,7 @@ func (p *program) wrote(n Line, w Written, err error) {
 func (p *program) release(ctx context.Context) {
 	grant := p.grant
 	if loss := grant.Cause(); loss != nil {
-		p.complain("there is nothing to release: %v", loss)
+		p.fail("there is nothing to release", loss)
 		return
 	}
 	p.grant = nil

@@ -77,7 +77,8 @@ type Said struct {
 	Held     bool          `json:"held,omitzero"`    // looked: it believes that it holds
 	Compared bool          `json:"compare,omitzero"` // wrote: the token was compared
 	Value    string        `json:"value,omitzero"`
-	Text     string        `json:"text,omitzero"` // for people
+	Text     string        `json:"text,omitzero"`    // for people
+	Summary  string        `json:"summary,omitzero"` // error: Text without the chain of causes, if it has one
 }
 
 // A WorkerSpec says who a worker is and where it works. It needs exactly one of Server,

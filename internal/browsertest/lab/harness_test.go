@@ -49,6 +49,7 @@ var pageTests = []struct {
 	{"eight tabs and a ninth", eightTabs},
 	{"five steps by clicks", fiveStepsByClicks},
 	{"five steps by keyboard", fiveStepsByKeyboard},
+	{"the focus follows the guide", focusFollowsGuide},
 	{"small screens", smallScreen},
 	{"accessible in every state", accessible},
 	{"killed server", killedServer},
@@ -70,6 +71,8 @@ var pageTests = []struct {
 	{"a written setting stays", ttlSetting},
 	{"marking an event everywhere", marking},
 	{"an idle page rarely redraws", idlePage},
+	{"the focus is not stolen", focusIsNotStolen},
+	{"notices cover no control", noticesCoverNothing},
 	{"log downloads", logDownloads},
 }
 
@@ -129,7 +132,7 @@ func (p *visitor) ok(err error) {
 func (p *visitor) settled() {
 	p.t.Helper()
 	p.await(`["live", "polling"].includes(document.body.dataset.connection)`)
-	p.await(`document.querySelector("hf-gate")?.dataset.mark === "32"`)
+	p.await(`document.querySelector("hf-gate")?.dataset.mark === "31"`)
 }
 
 // restoreWindow returns to the default size and waits until it is drawn. A resize takes

@@ -77,7 +77,7 @@ func drains(looks []glance) drained {
 func playItForMe(t *testing.T, v *venue) {
 	p := v.visit(t, startLab(t), "#ttl=2&speed=4", browser.Look{Still: true})
 	for n, sign := range []string{
-		`document.querySelectorAll("hf-ledger tr[data-seq][data-token='33'][data-verdict=accepted]").length === 1`,
+		`document.querySelectorAll("hf-ledger tr[data-seq][data-token='32'][data-verdict=accepted]").length === 1`,
 		`document.querySelector("hf-worker[worker=A]").hasAttribute("data-stopped")`,
 		`document.querySelector("hf-worker[worker=B]").dataset.token === "34"`,
 		`document.querySelector("hf-ledger").dataset.verdict === "corrupted"`,
@@ -110,7 +110,7 @@ func pauseStepSpeed(t *testing.T, v *venue) {
 		t.Errorf("before the first step A shows %q", got)
 	}
 	p.click("#play-step")
-	p.shows("A", "33")
+	p.shows("A", "32")
 	p.cued("A", "write")
 	if rows := p.rows(); len(rows) != 0 {
 		t.Errorf("one step also wrote %+v", rows)
@@ -145,7 +145,7 @@ func resetIsQuick(t *testing.T, v *venue) {
 				const from = performance.now();
 				const look = () => {
 					const a = document.querySelector("hf-worker[worker=A]");
-					if (a.dataset.token === "" && !a.hasAttribute("data-stopped") && a.dataset.status === "idle" && document.querySelector("hf-gate").dataset.mark === "32")
+					if (a.dataset.token === "" && !a.hasAttribute("data-stopped") && a.dataset.status === "idle" && document.querySelector("hf-gate").dataset.mark === "31")
 						window.resetMs = performance.now() - from;
 					else requestAnimationFrame(look);
 				};
@@ -244,13 +244,13 @@ func logDownloads(t *testing.T, v *venue) {
 	}
 	wrote := false
 	for i, e := range log.Events {
-		wrote = wrote || e.Kind == "wrote" && e.Token == 33
+		wrote = wrote || e.Kind == "wrote" && e.Token == 32
 		if i > 0 && e.Seq <= log.Events[i-1].Seq {
 			t.Errorf("the log's numbers do not rise: %d after %d", e.Seq, log.Events[i-1].Seq)
 		}
 	}
 	if log.Format != "holdfast-lab-log/1" || !wrote {
-		t.Errorf("the log has format %q and %d events; wrote with 33: %v", log.Format, len(log.Events), wrote)
+		t.Errorf("the log has format %q and %d events; wrote with 32: %v", log.Format, len(log.Events), wrote)
 	}
 }
 
@@ -259,16 +259,16 @@ func freePlay(t *testing.T, v *venue) {
 	p := v.visit(t, startLab(t), "#ttl=2", browser.Look{Still: true})
 	p.click("#free")
 	p.do("A", "acquire")
-	p.shows("A", "33")
+	p.shows("A", "32")
 	p.do("B", "acquire")
 	p.await(`document.querySelector("hf-service").dataset.queue === "1"`)
 	p.do("A", "release")
-	p.shows("B", "34")
+	p.shows("B", "33")
 	p.do("B", "kill")
 	p.await(`document.querySelector("hf-worker[worker=B]").dataset.status === "dead"`)
 	p.do("A", "acquire")
 	// The killed holder's lease must run out first.
-	p.shows("A", "35")
+	p.shows("A", "34")
 	p.do("B", "start")
 	p.await(`document.querySelector("hf-worker[worker=B]").dataset.status === "idle"`)
 	p.can("B", "acquire")
@@ -294,7 +294,7 @@ func reloadKeeps(t *testing.T, v *venue) {
 	pid := p.text("hf-worker[worker=A]")
 	p.ok(p.tab.Reload())
 	p.await(`["live", "polling"].includes(document.body.dataset.connection)`)
-	p.shows("A", "33")
+	p.shows("A", "32")
 	p.awaitRows(1)
 	for _, word := range strings.Fields(pid) {
 		if len(word) > 3 && strings.Trim(word, "0123456789") == "" && !strings.Contains(p.text("hf-worker[worker=A]"), word) {
@@ -308,7 +308,7 @@ func reloadKeeps(t *testing.T, v *venue) {
 func reducedMotion(t *testing.T, v *venue) {
 	p := v.visit(t, startLab(t), "#ttl=2", browser.Look{Still: true})
 	p.do("A", "acquire")
-	p.shows("A", "33")
+	p.shows("A", "32")
 	p.do("A", "write")
 	p.awaitRows(1)
 	moving := eval[[]string](p, `new Promise((done) => {
@@ -352,6 +352,9 @@ func (p *visitor) overlap() {
 	p.do("A", "acquire")
 	p.do("A", "write")
 	p.awaitRows(1)
+	p.do("A", "release")
+	p.do("A", "acquire")
+	p.shows("A", "33")
 	p.do("A", "pause")
 	p.await(`document.querySelector("hf-worker[worker=A]").hasAttribute("data-stopped")`)
 	p.do("B", "acquire")

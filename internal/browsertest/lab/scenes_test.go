@@ -126,7 +126,7 @@ func noExpiryScene(p *visitor, by hand) {
 	p.isShown("hf-worker[worker=B]", "waiting for")
 	p.follow(by, "#next", "#add-expiry", button("A", "kill"))
 	p.concludes("recovers from a crash")
-	p.shows("B", "34")
+	p.shows("B", "33")
 }
 
 func patchesScene(patches ...string) func(*visitor, hand) {
@@ -187,31 +187,32 @@ func redlockScene(p *visitor, by hand) {
 	p.showsServers(5, "B: "+rows[0].Token)
 	p.isShown("hf-gate", "cannot tell which is older: "+rows[0].Token+" or "+rows[1].Token)
 	p.contains("the closing text", p.text("#closing"), "Kleppmann was right", "Sanfilippo, was right")
-	by(p, "#compare")
-	p.isShown("#notice", "no fencing tokens")
+	p.noticeIsClear("no fencing tokens", func() { by(p, "#compare") })
 }
 
 func consensusScene(p *visitor, by hand) {
 	p.showsServers(2, "follower")
 	p.follow(by, button("A", "acquire"), "#kill-leader")
-	p.concludes("A kept its lock and token 33")
+	p.concludes("A kept its lock and token 32")
 	p.ok(p.tab.Reload())
 	p.showsServers(1, "dead")
 	p.showsServers(1, "leader")
-	p.shows("A", "33")
+	p.shows("A", "32")
 	p.follow(by, "#next", button("A", "release"), button("B", "acquire"))
-	p.concludes("issued 33 and the new one 34")
-	p.follow(by, "#next", "#kill-second", button("A", "acquire"))
+	p.concludes("issued 32 and the new one 33")
+	p.noticeIsClear("Worker A: it gave up waiting for the lock, because too few of the lock’s servers answer.", func() {
+		p.follow(by, "#next", "#kill-second", button("A", "acquire"))
+	})
 	p.concludes("1 of 3 members running, nothing was granted")
 	p.isShown("hf-service", "no leader")
 	if token := p.attr("hf-worker[worker=A]", "data-token"); token != "" {
 		p.t.Errorf("A got token %s without a majority", token)
 	}
-	by(p, `[aria-label="`+p.attr(".server[data-status=dead] button", "aria-label")+`"]`)
+	p.follow(by, ".server[data-status=dead] button")
 	p.showsServers(1, "leader")
-	p.press(by, "B", "acquire")
-	p.await(`[...document.querySelectorAll("hf-worker")].some((w) => Number(w.dataset.token) > 34)`)
-	p.await(`Number(document.querySelector("hf-service").dataset.holder) > 34`)
+	p.follow(by, button("A", "acquire"))
+	p.await(`Number(document.querySelector("hf-worker[worker=A]").dataset.token) > 33`)
+	p.await(`Number(document.querySelector("hf-service").dataset.holder) > 33`)
 }
 
 // switchScenes leaves each scene midway. Only the newest world may remain in dir.

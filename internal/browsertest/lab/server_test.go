@@ -19,9 +19,9 @@ func twoTabs(t *testing.T, v *venue) {
 	p := v.visit(t, lab, "#ttl=10", browser.Look{Still: true})
 	q := p.beside(lab, "#ttl=10")
 	p.do("A", "acquire")
-	p.shows("A", "33")
+	p.shows("A", "32")
 	q.do("B", "acquire")
-	q.shows("B", "33")
+	q.shows("B", "32")
 	q.do("B", "write")
 	q.awaitRows(1)
 	if rows := p.rows(); len(rows) != 0 {
@@ -54,7 +54,7 @@ func eightTabs(t *testing.T, v *venue) {
 	streams := 0
 	for i, p := range tabs {
 		p.do("A", "acquire")
-		p.shows("A", "33")
+		p.shows("A", "32")
 		p.do("A", "write")
 		p.awaitRows(1)
 		if p.attr("body", "data-connection") == "live" {
@@ -131,12 +131,12 @@ func killedServer(t *testing.T, v *venue) {
 		t.Fatalf("the lab came back at %s: want %s", again, address)
 	}
 	p.await(`["live", "polling"].includes(document.body.dataset.connection)`)
-	p.await(`document.querySelector("hf-gate").dataset.mark === "32"`)
+	p.await(`document.querySelector("hf-gate").dataset.mark === "31"`)
 	if rows := p.rows(); len(rows) != 0 {
 		t.Errorf("a new world shows rows of the old: %+v", rows)
 	}
 	p.do("A", "acquire")
-	p.shows("A", "33")
+	p.shows("A", "32")
 	p.do("A", "write")
 	p.awaitRows(1)
 	p.await(`document.querySelector("#value-A").value === "kept"`)

@@ -56,8 +56,10 @@ func smallScreen(t *testing.T, v *venue) {
 		p := v.visit(t, startLab(t), "#ttl=2", browser.Look{Width: size[0], Height: size[1], Still: size[0] != 390})
 		p.pressAtSight(button("A", "acquire"))
 		p.pressAtSight(button("A", "write"))
-		p.inSight("hf-ledger")
+		p.pressAtSight(button("A", "release"))
+		p.inSight("hf-service")
 		p.pressAtSight("#next")
+		p.pressAtSight(button("A", "acquire"))
 		p.pressAtSight(button("A", "pause"))
 		p.inSight("hf-lease")
 		p.proved(2)
@@ -146,6 +148,8 @@ func (p *visitor) cut() []string {
 			const who = head.querySelector(".worker-who").getBoundingClientRect(), clock = head.querySelector(".clock").getBoundingClientRect();
 			if (clock.top > who.bottom) bad.push("the clock of " + head.innerText + " lies below the name");
 		}
+		const box = (css) => document.querySelector(css).getBoundingClientRect();
+		if (box("h1").left < box(".brand").right && box("h1").top < box(".brand").bottom - 1) bad.push("the title overlaps the brand");
 		return bad;
 	})()`)
 }
@@ -157,8 +161,12 @@ func forcedColours(t *testing.T, v *venue) {
 	p := v.visit(t, startLab(t), "#ttl=2", browser.Look{Still: true, Forced: true})
 	p.do("A", "acquire")
 	p.do("A", "write")
+	p.awaitRows(1)
+	p.do("A", "release")
 	p.proved(1)
 	p.noBlanks("a step is done")
+	p.do("A", "acquire")
+	p.shows("A", "33")
 	p.do("A", "pause")
 	p.do("B", "acquire")
 	p.shows("B", "34")
@@ -194,11 +202,11 @@ func (p *visitor) noBlanks(when string) {
 func resetOnce(t *testing.T, v *venue) {
 	p := v.visit(t, startLab(t), "#ttl=10", browser.Look{Still: true})
 	p.do("A", "acquire")
-	p.shows("A", "33")
+	p.shows("A", "32")
 	eval[bool](p, `(b => (b.click(), b.click(), b.click(), true))(document.querySelector("#reset"))`)
 	p.await(`document.querySelector("hf-worker[worker=A]").dataset.token === ""`)
 	p.do("A", "acquire") // a second reset would still be under way, or take this away
-	p.shows("A", "33")
+	p.shows("A", "32")
 	log := eval[string](p, `fetch(document.querySelector("#download").href).then((r) => r.text())`)
 	p.contains("the log", log, `"round":2`)
 }
@@ -208,7 +216,7 @@ func resetOnce(t *testing.T, v *venue) {
 func ttlSetting(t *testing.T, v *venue) {
 	p := v.visit(t, startLab(t), "#ttl=10", browser.Look{Still: true})
 	p.do("A", "acquire")
-	p.shows("A", "33")
+	p.shows("A", "32")
 	p.click("#settings summary")
 	p.click("#ttl")
 	p.ok(p.tab.Press("a", chromedp.ModifierCtrl))

@@ -169,16 +169,19 @@ func (p *visitor) happyPath(by hand) {
 	p.t.Helper()
 	p.cued("A", "acquire")
 	p.press(by, "A", "acquire")
-	p.shows("A", "33")
-	p.isShown("hf-service", "33")
+	p.shows("A", "32")
+	p.isShown("hf-service", "32")
 	p.cued("A", "write")
 	p.press(by, "A", "write")
 	rows := p.awaitRows(1)
-	if len(rows) != 1 || rows[0].Token != "33" || rows[0].Verdict != "accepted" || rows[0].Bad {
+	if len(rows) != 1 || rows[0].Token != "32" || rows[0].Verdict != "accepted" || rows[0].Bad {
 		p.t.Fatalf("the happy path's ledger: %+v", rows)
 	}
-	p.contains("the first row", rows[0].Text, "A", "33", "accepted")
-	p.proved(1)
+	p.contains("the first row", rows[0].Text, "A", "32", "accepted")
+	p.cued("A", "release")
+	p.press(by, "A", "release")
+	p.contains("what step 1 proved", p.proved(1), "released the lock")
+	p.await(`(document.querySelector("hf-service").dataset.holder ?? "") === ""`)
 	p.hears("Step 1 is done")
 	by(p, "#next")
 }
@@ -193,6 +196,8 @@ func (p *visitor) pauseAndWatch(by hand) {
 	p.t.Helper()
 	p.onStep(2)
 	p.isShown("#guide-story", "garbage collection")
+	p.cued("A", "acquire")
+	p.press(by, "A", "acquire")
 	p.cued("A", "pause")
 	p.press(by, "A", "pause")
 	p.await(`document.querySelector("hf-worker[worker=A]").hasAttribute("data-stopped")`)
@@ -281,10 +286,11 @@ func (p *visitor) zombieOn(by hand) {
 	p.t.Helper()
 	p.onStep(5)
 	p.await(`document.querySelector("hf-gate").dataset.compare === "on" || document.querySelector("#compare[data-cue], #reset[data-cue]")`)
+	p.isShown("#compare", "fencing")
 	presses := 0
 	p.replay(func(p *visitor, css string) { presses++; by(p, css) })
 	if presses != 3 {
-		p.t.Errorf("step 5 took %d presses: want reset, compare and wake", presses)
+		p.t.Errorf("step 5 took %d presses: want reset, fencing and wake", presses)
 	}
 	p.await(`(e => e.scrollHeight <= e.clientHeight)(document.querySelector(".ledger-paper"))`) // no row is clipped
 	p.await(`document.querySelector("hf-ledger tr[data-verdict=refused]")`)

@@ -1,7 +1,7 @@
 // @ts-check
 /**
  * The gate before the ledger: a slot for tickets, the highest number it has seen, and an arm. The switch on it decides
- * whether it compares; nothing else on the page does.
+ * whether fencing is on; nothing else on the page does.
  */
 
 import { h, Piece, put, s, say, still } from './dom.js';
@@ -50,7 +50,7 @@ export class Gate extends Piece {
 			s('rect', { x: 34, y: 86.5, width: 158, height: 10, rx: 2, class: 'arm-beam' }),
 			...[62, 94, 126, 158].map((x) => s('path', { d: `M${x} 96.5l6 -10h12l-6 10z`, class: 'arm-stripe' })),
 			this.#plate);
-		this.#switch.append(h('span', { class: 'switch-words' }, 'compare tokens'),
+		this.#switch.append(h('span', { class: 'switch-words' }, 'fencing'),
 			h('span', { class: 'switch-track', 'aria-hidden': 'true' }, h('span', { class: 'switch-knob' })), this.#switchState);
 		this.#switch.addEventListener('click', () => this.ctx?.act({ do: 'compare', on: !this.state?.gate.compare }));
 		this.append(

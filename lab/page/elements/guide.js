@@ -1,10 +1,11 @@
 // @ts-check
 /**
  * The guide: what to do now, what to look at meanwhile, and what it proved. It points at the button to press and plays
- * for the visitor, and never takes the focus away. Its markup is in index.html.
+ * for the visitor. Its markup is in index.html.
  */
 
 import { h, put, say } from './dom.js';
+import { FocusLead } from './focus.js';
 import { show } from './view.js';
 
 /** @typedef {import('../types.js').State} State */
@@ -38,6 +39,7 @@ export class Guide extends HTMLElement {
 	/** The place in the story at which something was brought into view last. @type {string|null} */
 	#sighted = null;
 	#closed = false;
+	#focus = new FocusLead();
 
 	/** @param {GuideContext} ctx */
 	set ctx(ctx) {
@@ -217,6 +219,7 @@ export class Guide extends HTMLElement {
 			put(button, 'data-cue', true);
 			put(button, 'data-cue-playing', tour.player.playing && !tour.player.paused);
 		}
+		this.#focus.pointAt(tour.player.playing ? null : button ?? (this.#closed ? this.#part('closing-title') : null));
 	}
 
 	/**

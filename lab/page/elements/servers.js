@@ -40,7 +40,7 @@ export class Servers extends Piece {
 
 	/** @param {number} i the server's index */
 	#card(i) {
-		const button = h('button', { type: 'button', class: 'key' });
+		const button = h('button', { type: 'button', id: `server-${i}`, class: 'key' });
 		button.addEventListener('click', () => {
 			const server = this.state?.servers[i];
 			this.ctx?.act({ do: server?.pid ? 'kill-server' : 'start-server', server: server?.name });

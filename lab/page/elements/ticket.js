@@ -36,7 +36,10 @@ const PLAIN = ['#e4e1d8', '#2b2e33', '#74767a', '#9b9c9a'];
 const PATTERNS = ['stripes', 'dots', 'rules', 'checks', 'waves'];
 
 /** The last number of the runs before the first act; they are plain paper. */
-const LAST_PLAIN = 32;
+const LAST_PLAIN = 31;
+
+/** The number with the first paper and pattern: the token of the first scene's late write. */
+const FIRST_PAPER = 33;
 
 /** The labels of locks without tokens, in order of appearance. @type {string[]} */
 const labels = [];
@@ -45,7 +48,7 @@ const labels = [];
 function colourNumber(token) {
 	if (typeof token === 'number') return token;
 	if (!labels.includes(token)) labels.push(token);
-	return LAST_PLAIN + 1 + labels.indexOf(token);
+	return FIRST_PAPER + labels.indexOf(token);
 }
 
 /**
@@ -55,7 +58,7 @@ function colourNumber(token) {
  */
 export function ticketColours(token) {
 	const n = colourNumber(token);
-	const i = Math.max(0, Math.trunc(n) - LAST_PLAIN - 1);
+	const i = Math.trunc(n) - FIRST_PAPER + PAPERS.length * PATTERNS.length;
 	const plain = !(n > LAST_PLAIN);
 	const [fill, ink, edgeLight, edgeDark] = plain ? PLAIN : PAPERS[i % PAPERS.length];
 	const pattern = plain ? 'plain' : PATTERNS[i % PATTERNS.length];

@@ -18,6 +18,20 @@ export function way(boxes, room) {
 	return by;
 }
 
+/**
+ * How far to scroll down so that none of these boxes lies behind a band that is fixed in the window.
+ * @param {{top: number, bottom: number}[]} boxes @param {{top: number, bottom: number}} band @returns {number}
+ */
+export function clearance(boxes, band) {
+	let by = 0;
+	for (const box of [...boxes].sort((a, b) => a.top - b.top)) {
+		if (box.top - by < band.bottom && box.bottom - by > band.top) {
+			by = Math.ceil(box.bottom - band.top);
+		}
+	}
+	return by;
+}
+
 /** What is left free around what is brought into view, in pixels. */
 const margin = 8;
 

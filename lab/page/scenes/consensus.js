@@ -107,6 +107,15 @@ const killSecond = {
 		+ 'a cluster without a majority stops rather than risk two holders.',
 };
 
+/** What to press until the cluster has granted the lock again. @param {State} state @returns {import('./index.js').Target|null} */
+function recovery(state) {
+	if (noMajority(state)) {
+		return `server-${state.servers.findIndex((server) => server.pid === 0)}`;
+	}
+	const granted = after(state, last(state, 'server-started', 'service'), 'acquired', 'A');
+	return !granted && !state.service.holder && state.workers.A.can.acquire === true ? { do: 'acquire', worker: 'A' } : null;
+}
+
 /** @type {import('./index.js').Scene} */
 export const consensus = {
 	name: 'consensus',
@@ -118,5 +127,6 @@ export const consensus = {
 	closing: {
 		title: 'Bring one back',
 		text: () => ['Press “start” on a dead member. With a majority, the cluster grants locks again. If A has given up by then, acquire once more.'],
+		cue: recovery,
 	},
 };

@@ -54,8 +54,13 @@ import { redlock } from './redlock.js';
  * @property {Step[]} steps
  * @property {(state: State, step: number) => number} [stepAfterReset] the step that a new round belongs to; such a
  *   scene otherwise advances only by “Next step”
- * @property {{title: string, text: (state: State) => string[], moment?: (state: State) => number|null}} closing moment is
- *   the seq of the event that it points at
+ * @property {Closing} closing
+ */
+/** @typedef {object} Closing what the guide shows after the last step
+ * @property {string} title
+ * @property {(state: State) => string[]} text
+ * @property {(state: State) => number|null} [moment] the seq of the event that it points at
+ * @property {(state: State) => Target|null} [cue] the button that the text asks for
  */
 
 /** @type {Scene[]} */

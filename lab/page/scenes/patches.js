@@ -49,7 +49,7 @@ const tryPatch = {
 	done: (state) => patched(state) && countRenewals.done(state) && factsOf(state).late !== null && state.ledger.corrupted.length > 0,
 	off: (state) => {
 		if (state.gate.compare || factsOf(state).late?.kind === 'refused') {
-			return 'Comparing tokens is the real fix. This step tries to do without it.';
+			return 'Fencing is the real fix. This step tries to do without it.';
 		}
 		return factsOf(state).stop && !countRenewals.done(state) ? 'A was paused before its renewals were timed.' : wokeTooEarly(state);
 	},

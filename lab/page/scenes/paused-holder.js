@@ -1,10 +1,35 @@
 // @ts-check
-/** A holder is paused between its lease check and its write. Its late write corrupts the ledger until the gate compares tokens. */
+/** A holder is paused between its lease check and its write. Its late write corrupts the ledger until fencing is switched on. */
 
-import { act, automatic, between, fact, factsOf, renewals, span, wokeTooEarly } from './story.js';
+import { act, after, automatic, between, fact, factsOf, span, wokeTooEarly } from './story.js';
 
 /** @typedef {import('../types.js').State} State */
 /** @typedef {import('./index.js').Step} Step */
+/** @typedef {import('./index.js').Action} Action */
+
+/** A's first grant with which it wrote and which it then released, or null. @param {State} state */
+function completedRun(state) {
+	return state.events.find((grant) => grant.kind === 'acquired' && grant.who === 'A'
+		&& ['wrote', 'released'].every((kind) => after(state, grant, kind, 'A')?.token === grant.token)) ?? null;
+}
+
+/** @param {State} state */
+const hasRun = (state) => completedRun(state) !== null;
+
+/** An action of A's first run, which stays done after the release. @param {Action} action @returns {Action} */
+const ofFirstRun = (action) => ({ ...action, done: (state) => action.done(state) || hasRun(state) });
+
+/** @type {Action} */
+const releaseA = {
+	label: 'A releases', text: 'Press “release” on A.', watch: 'The lock becomes free at once, without waiting for the lease to expire.',
+	sights: ['service', 'ledger'], target: { do: 'release', worker: 'A' }, done: hasRun,
+};
+
+/** @type {Action} */
+const acquireAgain = {
+	...act.acquireA, label: 'A acquires again', text: 'Press “acquire” on A again.', watch: 'A gets a new lease, with the next token.',
+	done: (state) => hasRun(state) && act.acquireA.done(state),
+};
 
 /** @type {Step} */
 const happy = {
@@ -12,23 +37,24 @@ const happy = {
 	story: 'Two billing workers run so that either can fail. A has an invoice to write, and B a later correction to it. A lock makes them take turns.',
 	actions: [
 		{ ...act.acquireA, watch: 'A gets the lock for a limited time (a lease) and a number that rises with every grant (a fencing token).' },
-		act.renewA, act.writeA,
-	],
-	done: (state) => Boolean(factsOf(state).aWrote) && renewals(state).length > 0,
-	off: (state) => comparesAlready(state) || (state.workers.A.stopped ? 'A is paused, but this step needs a running holder.' : ''),
+		act.renewA, act.writeA, releaseA,
+	].map(ofFirstRun),
+	done: hasRun,
+	off: (state) => fencedAlready(state) || (state.workers.A.stopped ? 'A is paused, but this step needs a running holder.' : ''),
 	proved: (state) => {
-		const { a } = factsOf(state);
-		return `A got token ${a?.token} in ${span(a?.tookMs ?? 0)} and wrote safely: a holder keeps the lock as long as it renews its lease.`;
+		const grant = completedRun(state);
+		return `A got token ${grant?.token} in ${span(grant?.tookMs ?? 0)}, wrote safely and released the lock. `
+			+ 'A holder that renews its lease keeps the lock until it is done.';
 	},
 };
 
 /** @type {Step} */
 const pause = {
 	id: 'pause', title: 'The holder pauses',
-	story: 'Real programs freeze without warning: a long garbage collection, a suspended VM, a swapping machine. Here, SIGSTOP does the same to A.',
-	actions: [act.pauseA, act.waitForExpiry],
+	story: 'A runs its job again. Real programs freeze without warning: a long garbage collection, a suspended VM. Here, SIGSTOP does the same to A.',
+	actions: [acquireAgain, act.pauseA, act.waitForExpiry],
 	done: fact((f) => f.expired),
-	off: (state) => comparesAlready(state) || (factsOf(state).a ? '' : 'A does not hold the lock, but this step needs it to.'),
+	off: fencedAlready,
 	proved: (state) => {
 		const { a, look, stop, expired } = factsOf(state);
 		return `A saw ${span(look?.leftMs ?? 0)} of its lease left, and was paused ${between(look, stop)} later; `
@@ -42,7 +68,7 @@ const next = {
 	story: 'To the service, a paused worker looks like a dead one. The lock is free, so B can write its correction.',
 	actions: [act.acquireB, act.writeB],
 	done: fact((f) => f.bWrote),
-	off: (state) => comparesAlready(state) || aNotPaused(state) || wokeTooEarly(state),
+	off: (state) => fencedAlready(state) || aNotPaused(state) || wokeTooEarly(state),
 	proved: (state) => {
 		const { a, b } = factsOf(state);
 		return `B wrote with token ${b?.token} while A still has ${a?.token}: two workers think they hold the lock, and the service did nothing wrong.`;
@@ -55,7 +81,7 @@ const zombie = {
 	story: 'The garbage collection ends. A does not know that any time has passed, and its next instruction is the write.',
 	actions: [act.wakeA],
 	done: (state) => factsOf(state).late?.kind === 'wrote' && state.ledger.corrupted.length > 0,
-	off: (state) => comparesAlready(state) || (factsOf(state).late ? '' : aNotPaused(state) || bHasNotWritten(state)),
+	off: (state) => fencedAlready(state) || (factsOf(state).late ? '' : aNotPaused(state) || bHasNotWritten(state)),
 	proved: (state) => {
 		const { late, woken, bWrote } = factsOf(state);
 		return `${between(woken, late)} after it woke, A replaced B’s “${bWrote?.value}” with “${late?.value}”. `
@@ -74,18 +100,19 @@ const fenced = {
 			target: 'reset', done: (state) => state.ledger.corrupted.length === 0,
 		},
 		{
-			label: 'the gate compares',
-			text: 'Switch on “compare tokens” at the gate.',
+			label: 'fencing on',
+			text: 'Switch on “fencing” at the gate.',
 			watch: 'The gate closes. The lab then repeats steps 1 to 3 for you.',
 			sights: ['gate'],
 			target: 'compare', done: (state) => state.gate.compare || Boolean(factsOf(state).late),
 		},
-		...[act.acquireA, act.writeA, act.pauseA].map(automatic), act.waitForExpiry, ...[act.acquireB, act.writeB].map(automatic),
+		...[ofFirstRun(act.acquireA), ofFirstRun(act.writeA), releaseA, acquireAgain, act.pauseA].map(automatic),
+		act.waitForExpiry, ...[act.acquireB, act.writeB].map(automatic),
 		{ ...act.wakeA, watch: 'The gate’s arm, and the sign on it.', sights: ['gate', 'ledger'] },
 	],
 	done: (state) => factsOf(state).late?.kind === 'refused',
 	off: (state) => (factsOf(state).a && !state.gate.compare && !factsOf(state).late && state.ledger.corrupted.length === 0
-		? 'The gate does not compare tokens: switch it on before A wakes.' : wokeTooEarly(state)),
+		? 'Fencing is off: switch it on before A wakes.' : wokeTooEarly(state)),
 	proved: (state) => {
 		const { late } = factsOf(state);
 		return `${late?.token} < ${late?.mark}, so the gate refused A’s late write. A knew no more than before; the resource made the difference.`;
@@ -93,8 +120,8 @@ const fenced = {
 };
 
 /** @param {State} state @returns {string} */
-function comparesAlready(state) {
-	return state.gate.compare ? 'The gate compares tokens now; this step shows what happens when it does not.' : '';
+function fencedAlready(state) {
+	return state.gate.compare ? 'Fencing is on, but this step shows what happens without it.' : '';
 }
 
 /** @param {State} state @returns {string} */
