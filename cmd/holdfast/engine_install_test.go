@@ -118,6 +118,11 @@ func TestOneCommandCuresARefusal(t *testing.T) {
 		c.run(0, "monitor", database, "job check").quiet()
 	}
 
+	c.createDatabase("reported")
+	for _, step := range [][2]string{{"", "was installed"}, {"--job-role app", "was upgraded"}, {"", "already up to date"}} {
+		c.run(0, "owner", "reported", "engine install "+step[0]).prints(step[1])
+	}
+
 	c.createDatabase("app_first")
 	c.exec("postgres", `GRANT CREATE ON DATABASE app_first TO app`)
 	c.run(0, "app", "app_first", "run first -- true")

@@ -143,7 +143,7 @@ func TestAdvisedBackupKeepsTheRuns(t *testing.T) {
 	postgres, _ := startDatabase(t)
 	source, dump := postgres.Database(t), filepath.Join(t.TempDir(), "dump")
 	k := runKeeper{t: t, env: []string{"HOLDFAST_ENGINE=" + source}, lock: "job"}
-	_, advice, _ := strings.Cut(k.start("--", "true").expect(0).stderr.String(), "needs: holdfast ")
+	_, advice, _ := strings.Cut(k.start("--", "true").expect(0).stderr.String(), "run: holdfast ")
 	testutil.Must(testutil.OpenDB(t, "pgx", source).Exec("CREATE ROLE backup_role"))(t)
 	start(t, k.env, strings.Fields(advice)...).expect(0)
 	k.start("--once-for", "k", "--", "false").expect(1).quiet() // its tables need no further grant

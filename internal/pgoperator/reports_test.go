@@ -36,6 +36,11 @@ func TestReportsOfUnfinishedRuns(t *testing.T) {
 		{"a revocation stays the cause", "lost max-hold 1h0m0s", []string{running, maxHold, expire}},
 		{"also when its row is gone", "lost max-hold 1h0m0s", []string{running, maxHold, expire, cleanUp}},
 		{"a failure to start has the time of the death", "not-started  1h0m0s", []string{starting, expire}},
+		{"clearing a lost run brings no failure back", "", []string{starting, confirm, noStart, expire, `SELECT @.holdfast_run_clear('job', 'k')`}},
+		{"an earlier success dismisses nothing under a new rule", "not-started  0s", []string{
+			strings.Replace(running, "'k'", "'earlier'", 1), `SELECT @.holdfast_run_release('s', 0, 1, 'job', 1, false, '', '')`, noStart,
+			`SELECT @.holdfast_job_declare('job', '', '', 3600000, 0, 'until-success', true, now()); SELECT @.holdfast_job_follow('job')`,
+		}},
 		{"a loss replaces a failure to start", "lost expired 1h0m0s", []string{noStart, running, expire}},
 	} {
 		d.exec(`TRUNCATE @.holdfast_lock, @.holdfast_lock_session, @.holdfast_lock_request, @.holdfast_run,

@@ -28,7 +28,7 @@ func JobAdvice(schema, role string) string {
 
 // BackupAdvice says what a new schema means for backups. pg_dump fails if it cannot read one table.
 func BackupAdvice(schema string) string {
-	return "keep the schema in your backups, whose role needs: " + pgsetup.InstallCommand(schema, pgsetup.ReadRoleFlag, "backup_role")
+	return "keep the schema in your backups; if another role makes them, run: " + pgsetup.InstallCommand(schema, pgsetup.ReadRoleFlag, "backup_role")
 }
 
 // eitherAdvice is [JobAdvice] for a role that may be a monitor.

@@ -58,6 +58,13 @@ func (s Store) Upgrade(ctx context.Context, o UpgradeOptions) error {
 	return classify(err)
 }
 
+// Fingerprint changes with the definitions of Holdfast's functions in the schema. It is empty if
+// the engine has none there.
+func (s Store) Fingerprint(ctx context.Context) (fingerprint string, err error) {
+	err = s.Query(ctx, &fingerprint, SQL("query/fingerprint"), s.Schema)
+	return fingerprint, err
+}
+
 // runInstaller runs a script, and reports whether it has created the engine's first tables.
 func (s Store) runInstaller(ctx context.Context, script string) (created bool, _ error) {
 	tx, err := s.DB.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})

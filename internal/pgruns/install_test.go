@@ -227,7 +227,7 @@ func TestRefusalsSayWhoMustRunWhat(t *testing.T) {
 		}
 		d.want(before, state)
 	}
-	refused(a, "as its owner postgres, run: holdfast engine install --job-role {b}")
+	refused(a, "as postgres, run: holdfast engine install --job-role {b}")
 	d.exec(`CREATE SCHEMA holdfast`)
 	refused(a, "as postgres, run: GRANT USAGE, CREATE ON SCHEMA holdfast TO {a}")
 	d.exec(`GRANT USAGE, CREATE ON SCHEMA holdfast TO {a}`)
@@ -282,4 +282,35 @@ func TestUpgradeAddsNothingToAPublication(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	d.want("true", `SELECT to_regnamespace('holdfast') IS NULL`)
+}
+
+// Release 0.8.0 counted the keepalive, and so took a schema without jobs for a half-restored one.
+func TestFirstUseLeavesNoObjectOfJobs(t *testing.T) {
+	d, ctx := newDatabase(t), t.Context()
+	testutil.Check(t, d.Install(ctx, pgruns.Locks))
+	testutil.Check(t, d.Install(ctx, pgruns.Runs))
+	d.want("0", pgruns.Jobs.CountSQL("'holdfast'"))
+
+	d.exec(`UPDATE pg_proc SET prosrc = regexp_replace(prosrc, 'revision \d+', 'revision 1000') WHERE proname = 'holdfast_lock_keepalive'`)
+	testutil.Check(t, d.RequireJobs(ctx, true))
+	d.want("true", `SELECT strpos(prosrc, 'revision 1000') > 0 FROM pg_proc WHERE proname = 'holdfast_lock_keepalive'`)
+}
+
+func TestFirstUseBesideAnotherRolesGate(t *testing.T) {
+	d, ctx := newDatabase(t), t.Context()
+	d.exec(`GRANT CREATE ON DATABASE {database} TO {a}`)
+	testutil.Check(t, sqlgate.Install(ctx, d.as("{a}").DB, sqlgate.Config{}))
+	testutil.Check(t, d.Install(ctx, pgruns.Locks))
+	d.want("postgres", `SELECT relowner::regrole::text FROM pg_class WHERE relname = 'holdfast_lock'`)
+}
+
+// Programs repeat the gate's install at each start, also where only migrations may run DDL.
+func TestGateWithoutARevisionGetsNoDDL(t *testing.T) {
+	d, ctx := newDatabase(t), t.Context()
+	testutil.Check(t, sqlgate.Install(ctx, d.DB, sqlgate.Config{}))
+	d.want("true", `SELECT strpos(prosrc, 'gate revision') > 0 FROM pg_proc WHERE proname = 'holdfast_guard_saved_options'`)
+	d.exec(`UPDATE pg_proc SET prosrc = split_part(prosrc, ' --', 1) WHERE proname = 'holdfast_guard_saved_options';
+CREATE FUNCTION forbid() RETURNS event_trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'only migrations may do that'; END$$;
+CREATE EVENT TRIGGER forbid ON ddl_command_start EXECUTE FUNCTION forbid()`)
+	testutil.Check(t, sqlgate.Install(ctx, d.DB, sqlgate.Config{}))
 }

@@ -10,6 +10,8 @@ DECLARE
 	routines name[] := '{holdfast_guard_limit,holdfast_guard_durable,holdfast_guard_session,holdfast_guard_save_options,holdfast_guard_configure,holdfast_guard_name,holdfast_guard_parse,holdfast_guard_judge,holdfast_guard_store_intent,holdfast_guard_end,holdfast_guard_drain,holdfast_guard_end_stalled,holdfast_guard_store_mark,holdfast_guard_supersede,holdfast_guard_try_arm,holdfast_arm,holdfast_arm,holdfast_guard_announce,holdfast_guard_raise,holdfast_guard_snapshot_locked,holdfast_guard_snapshot_outdated,holdfast_guard_snapshot_commit,holdfast_guard_snapshot_watch,holdfast_guard_try_admit,holdfast_fence,holdfast_guard_enter,holdfast_carry,holdfast_guard_commit,holdfast_guard_unpinned,holdfast_guard_admit,holdfast_guard_defer,holdfast_guard_fenced_earlier,holdfast_guard,holdfast_guard_family,holdfast_guard_triggers,holdfast_guard_install,holdfast_guard_replace,holdfast_guard_remove,holdfast_guard_row,holdfast_guard_verdict,holdfast_guard_group,holdfast_guard_pattern,holdfast_guard_templated,holdfast_guard_unique,holdfast_guard_rows,holdfast_guard_token_columns,holdfast_unguarded,holdfast_guard_bypassed,holdfast_guard_add_bypass,holdfast_guard_move,holdfast_join_activity,holdfast_join_started,holdfast_join_token,holdfast_join_register,holdfast_join,holdfast_leave,holdfast_evict_limit,holdfast_evict_signal,holdfast_evict_session,holdfast_evict_pause,holdfast_evict_sessions,holdfast_evict_transactions,holdfast_evict_check_snapshot,holdfast_evict_commit,holdfast_evict_defer,holdfast_evict_on_raise,holdfast_evict_on_move,holdfast_evict_own}';
 	existing oid[] := ARRAY(SELECT oid FROM pg_proc WHERE pronamespace = namespace);
 	revision_line text := '-- Holdfast gate revision 1 of 6ec3de1b3c39aa13ae10fc952f804b9733861f481a9d2f0b12531ad68f538993';
+	-- Otherwise a current gate gets no DDL, which an event trigger may refuse.
+	records_revision boolean := current_setting('holdfast.records_revision', true) = 'on';
 	evicts boolean;
 	installed_checksum text;
 	installed_revision int;
@@ -26,7 +28,7 @@ ELSIF gate_owner IS NULL
 	AND btrim('"holdfast"', '"') = 'holdfast' -- the command adds a gate to no other schema
 	AND EXISTS (SELECT FROM pg_class WHERE relname = 'holdfast_lock' AND relnamespace = namespace)
 THEN
-	RAISE insufficient_privilege USING MESSAGE = format('holdfast: permission denied for schema "holdfast", which has no gate; as its owner %s, run: holdfast engine install --job-role %s',
+	RAISE insufficient_privilege USING MESSAGE = format('holdfast: permission denied for schema "holdfast", which has no gate and belongs to role %s; as %1$s, run: holdfast engine install --job-role %2$s',
 		(SELECT nspowner::regrole FROM pg_namespace WHERE oid = namespace), CASE WHEN current_user ~ '[^A-Za-z0-9_.-]' THEN 'ROLE' ELSE current_user END);
 END IF;
 -- A restore that was cut short may have left any part of the four tables, five functions and five triggers.
@@ -235,6 +237,7 @@ IF gate_owner IS NOT NULL AND to_regproc('"holdfast".holdfast_fence') IS NULL TH
 	RAISE WARNING 'holdfast: this upgrade removes the default time limits of fenced transactions in current clients. The next holder ends an older transaction instead, which needs the same login role or pg_signal_backend. Set an idle limit while older releases take the same locks.';
 END IF;
 
+records_revision := true;
 -- Helpers for the settings of a transaction. They have no SET clause, so that the planner
 -- inlines them into their callers, which fix the search path.
 
@@ -1724,7 +1727,8 @@ END IF;
 
 PERFORM "holdfast".holdfast_guard_add_bypass(), "holdfast".holdfast_guard_save_options();
 -- Record the revision in the only function whose body no released program compares.
-IF installed_revision <= 1
+IF records_revision
+	AND installed_revision <= 1
 	AND has_schema_privilege(to_regnamespace('"holdfast"'), 'CREATE')
 	AND EXISTS (
 		SELECT FROM pg_proc

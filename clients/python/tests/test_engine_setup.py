@@ -2,6 +2,7 @@
 
 import socket
 import traceback
+from pathlib import Path
 
 import psycopg
 import pytest
@@ -295,3 +296,13 @@ def test_the_migration_is_that_of_the_command(role):
 def test_invalid_roles_are_refused(roles):
     with pytest.raises(holdfast.Invalid, match="job_roles"):
         holdfast.engine_install_sql(job_roles=roles)
+
+
+def test_a_vendored_copy_finds_its_sql(tmp_path):
+    (tmp_path / "vendored").symlink_to(Path(holdfast.__file__).parent)
+    code = f"""import sys
+sys.modules["holdfast"] = None
+sys.path.insert(0, {str(tmp_path)!r})
+import vendored
+print(vendored.engine_install_sql()[:12])"""
+    assert "DO $install$" in finish(start_python(code))[0]

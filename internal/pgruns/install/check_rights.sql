@@ -53,7 +53,7 @@ BEGIN
 		AND NOT has_database_privilege(current_database(), 'CREATE')
 	THEN
 		RAISE insufficient_privilege USING MESSAGE = format(
-			'nothing was changed, because role %I lacks CREATE on the database; as its owner %s, run: %s',
+			'nothing was changed, because role %I lacks CREATE on the database, which belongs to role %s; as %2$s, run: %3$s',
 			current_user, (SELECT datdba::regrole FROM pg_database WHERE datname = current_database()), command);
 	ELSIF NOT has_schema_privilege(schema_id, 'USAGE')
 		OR NOT has_schema_privilege(schema_id, 'CREATE')

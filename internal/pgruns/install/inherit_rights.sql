@@ -8,7 +8,10 @@ BEGIN
 	SELECT * INTO model
 	FROM pg_class
 	WHERE oid = ANY (existing_relations)
-		AND relname IN ('holdfast_lock_request', 'holdfast_gate_mark')
+		AND (relname = 'holdfast_lock_request'
+			-- The engine of a first use belongs to its creator, whoever owns the gate.
+			OR (relname = 'holdfast_gate_mark'
+				AND upgrades))
 	ORDER BY relname DESC -- the engine's table, if there is one
 	LIMIT 1;
 

@@ -49,6 +49,7 @@ IF upgrades
 			AND schema_name = 'holdfast'
 			AND NOT EXISTS (SELECT FROM pg_class WHERE relname = 'holdfast_gate')))
 THEN
+PERFORM set_config('holdfast.records_revision', 'on', true); -- even if the gate's functions are current
 {{gate}}
 END IF;
 
@@ -57,6 +58,7 @@ IF 'locks' = ANY (incomplete_parts) THEN
 END IF;
 {{functions schema/locks}}
 {{functions schema/locks_sessions}}
+{{install/mark_keepalive}}
 IF 'locks' = ANY (parts) THEN
 {{install/domain}}
 END IF;

@@ -9,13 +9,13 @@ BEGIN
 	published_before := (SELECT total FROM ({{published}}) AS published (total, example));
 
 	lock_objects := ({{count locks}});
-	SELECT coalesce(array_agg(part), '{}'), bool_or(existing > when_absent)
+	SELECT coalesce(array_agg(part), '{}'), bool_or(existing > 0)
 	INTO incomplete_parts, is_damaged
 	FROM (VALUES
-		('locks', lock_objects, 0, {{objects locks}}),
-		('runs', ({{count runs}}), 0, {{objects runs}}),
-		('jobs', ({{count jobs}}), 1, {{objects jobs}}) -- the keepalive counts for both locks and jobs
-	) AS counts (part, existing, when_absent, when_complete)
+		('locks', lock_objects, {{objects locks}}),
+		('runs', ({{count runs}}), {{objects runs}}),
+		('jobs', ({{count jobs}}), {{objects jobs}})
+	) AS counts (part, existing, when_complete)
 	WHERE part = ANY (parts)
 		AND existing < when_complete;
 
@@ -58,7 +58,7 @@ BEGIN
 			WHEN upgrades THEN NOT starts_with(encode(sha256(convert_to(body, 'UTF8')), 'hex'), checksum)
 			-- A first use replaces only a keepalive that would ignore the revocations that it adds.
 			WHEN function_name <> 'holdfast_lock_keepalive' THEN false
-			WHEN strpos(body, 'holdfast_job') > 0 THEN false
+			WHEN strpos(lower(body), 'holdfast_job') > 0 THEN false
 			ELSE 'jobs' = ANY (parts)
 		END)
 	INTO later_revision, functions_to_write

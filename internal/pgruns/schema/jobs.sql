@@ -68,8 +68,13 @@ BEGIN
 		succeeded = job.succeeded,
 		restarted = coalesce(restart, restarted),
 		retired = NULL,
-		-- An operator's new rule for failures applies only to later successes.
-		followed = CASE WHEN if_new THEN followed ELSE @.holdfast_job_last_ended(of_lock) END
+		-- A new rule for failures applies only to later successes.
+		followed = CASE
+			WHEN if_new
+				AND new_failures = ''
+			THEN followed
+			ELSE @.holdfast_job_last_ended(of_lock)
+		END
 	WHERE lock = of_lock;
 END
 $body$;

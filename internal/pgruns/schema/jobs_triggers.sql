@@ -49,6 +49,14 @@ BEGIN
 		DELETE FROM @.holdfast_job_note
 		WHERE lock = OLD.lock
 			AND number = OLD.number;
+		-- A run whose loss was never recorded has replaced its key's failure to start all the same.
+		IF OLD.outcome = 'running'
+			AND NOT @.holdfast_run_held(OLD.lock, OLD.number, true)
+		THEN
+			DELETE FROM @.holdfast_job_unstarted
+			WHERE lock = OLD.lock
+				AND key = OLD.key;
+		END IF;
 		-- The work did not start if the holder never confirmed the run, or takes it back.
 		IF (OLD.outcome = 'starting'
 				OR (OLD.outcome = 'running'

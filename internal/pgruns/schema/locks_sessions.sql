@@ -60,7 +60,8 @@ END
 $body$;
 
 -- Renews a session and lists its grants. The client must stop using a grant that is not listed.
--- Clients look for holdfast_job in this body, to tell that it leaves out revoked grants.
+-- Clients look for holdfast_job in this body, to tell that it leaves out revoked grants. See
+-- install/mark_keepalive.sql.
 CREATE OR REPLACE FUNCTION @.holdfast_lock_keepalive(of_session text)
 RETURNS json LANGUAGE plpgsql AS $body$
 DECLARE

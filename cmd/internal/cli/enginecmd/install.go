@@ -2,6 +2,7 @@
 package enginecmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -68,7 +69,7 @@ func installCmd() *cobra.Command {
 	f := cmd.Flags()
 	f.String("engine", "", "`address` of the PostgreSQL database, as the owner of the engine's tables (default $"+flags.EnvEngine+")")
 	f.StringArrayVar(&o.JobRoles, "job-role", nil, "give this `ROLE` the rights to take locks, and to run and control jobs")
-	f.StringArrayVar(&o.ReadRoles, "read-role", nil, "give this `ROLE` the rights to monitor and back up")
+	f.StringArrayVar(&o.ReadRoles, "read-role", nil, "give this `ROLE` the rights to monitor jobs, and to dump the engine's schema")
 	f.StringVar(&o.schema, "schema", pglock.DefaultSchema, "the schema of the engine's tables; only Go programs can use another one")
 	flags.AddBool(f, &o.print, "print", "print the SQL for a migration, without connecting")
 	remote.AddTLSFlags(cmd)
@@ -78,7 +79,7 @@ func installCmd() *cobra.Command {
 func (o *installOptions) run(cmd *cobra.Command) (err error) {
 	for _, role := range slices.Concat(o.JobRoles, o.ReadRoles) {
 		if role == "" || len(role) > maxRoleBytes || !utf8.ValidString(role) {
-			return exit.Usagef("invalid role %s: want a name of 1 to %d bytes in UTF-8", output.Quote(fmt.Sprintf("%.80s", role)), maxRoleBytes)
+			return exit.Usagef("invalid role %.80q: want a name of 1 to %d bytes in UTF-8", role, maxRoleBytes)
 		}
 	}
 	// The gate accepts the same names as the engine, except that it has a default for the empty one.
@@ -95,9 +96,11 @@ func (o *installOptions) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	system.NotifyOfWarnings()
-	err = system.WithRuns(func(store pgruns.Store) error {
+	var result string
+	err = system.WithRuns(func(store pgruns.Store) (err error) {
 		store.Schema = o.schema
-		return store.Upgrade(cmd.Context(), o.UpgradeOptions)
+		result, err = o.install(cmd.Context(), store)
+		return err
 	})
 	// Only a failure of the database has a cause. A refusal says all that there is to say.
 	if e, ok := errors.AsType[*driver.Error](err); ok && e.Err != nil {
@@ -105,7 +108,26 @@ func (o *installOptions) run(cmd *cobra.Command) (err error) {
 	} else if err != nil {
 		return exit.Explain(err)
 	}
-	return o.report(cmd, system)
+	return o.report(cmd, system, result)
+}
+
+// install returns what has become of the engine, for the report.
+func (o *installOptions) install(ctx context.Context, store pgruns.Store) (result string, _ error) {
+	before, err := store.Fingerprint(ctx)
+	if err != nil {
+		return "", err
+	}
+	if err := store.Upgrade(ctx, o.UpgradeOptions); err != nil {
+		return "", err
+	}
+	if before == "" {
+		return "was installed", nil
+	}
+	after, err := store.Fingerprint(ctx)
+	if after != before {
+		return "was upgraded", err
+	}
+	return "was already up to date", err
 }
 
 func selectDatabase(cmd *cobra.Command) (*foreign.System, error) {
@@ -125,13 +147,13 @@ func selectDatabase(cmd *cobra.Command) (*foreign.System, error) {
 	return system, nil
 }
 
-func (o *installOptions) report(cmd *cobra.Command, system *foreign.System) error {
-	text := fmt.Sprintf("the engine in schema %s of %s is up to date\n", o.schema, system)
+func (o *installOptions) report(cmd *cobra.Command, system *foreign.System, result string) error {
+	text := fmt.Sprintf("the engine in schema %s of %s %s\n", o.schema, system, result)
 	for _, role := range o.JobRoles {
 		text += fmt.Sprintf("role %s can run jobs\n", output.Quote(role))
 	}
 	for _, role := range o.ReadRoles {
-		text += fmt.Sprintf("role %s can monitor and back up\n", output.Quote(role))
+		text += fmt.Sprintf("role %s can monitor jobs, and dump the schema %s\n", output.Quote(role), o.schema)
 	}
 	_, err := fmt.Fprint(cmd.OutOrStdout(), text)
 	return err

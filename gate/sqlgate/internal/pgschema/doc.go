@@ -11,6 +11,6 @@
 // and fail on a difference unless their role may replace them.
 //
 // holdfast_guard_save_options drops that line when a lock's options change, until the next
-// install. Revision 1 has the same functions as release 0.8.0, so nothing can be lowered yet.
-// Revision 2 must make it keep the line.
+// "holdfast engine install". Revision 1 has the same functions as release 0.8.0, so nothing can
+// be lowered yet. Revision 2 must make it keep the line.
 package pgschema

@@ -46,7 +46,8 @@ def _script(**choices: str) -> str:
 
 
 def _read(folder: str, name: str) -> str:
-    return (importlib.resources.files("holdfast") / folder / name).read_text("utf-8")
+    package = __name__.rsplit(".", 2)[0]  # a vendored copy has another name
+    return (importlib.resources.files(package) / folder / name).read_text("utf-8")
 
 
 def _literals(argument: str, roles: Iterable[str]) -> str:

@@ -85,7 +85,7 @@ BEGIN
 		AND NOT has_database_privilege(current_database(), 'CREATE')
 	THEN
 		RAISE insufficient_privilege USING MESSAGE = format(
-			'nothing was changed, because role %I lacks CREATE on the database; as its owner %s, run: %s',
+			'nothing was changed, because role %I lacks CREATE on the database, which belongs to role %s; as %2$s, run: %3$s',
 			current_user, (SELECT datdba::regrole FROM pg_database WHERE datname = current_database()), command);
 	ELSIF NOT has_schema_privilege(schema_id, 'USAGE')
 		OR NOT has_schema_privilege(schema_id, 'CREATE')
@@ -127,10 +127,10 @@ WHERE (starts_with(tablename, 'holdfast') OR starts_with(schemaname, 'holdfast')
 WHERE relname >= 'holdfast_lock'::text::name
 	AND relname < ('holdfast_lock'::text || '~')::name
 	AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = schema_name::text));
-	SELECT coalesce(array_agg(part), '{}'), bool_or(existing > when_absent)
+	SELECT coalesce(array_agg(part), '{}'), bool_or(existing > 0)
 	INTO incomplete_parts, is_damaged
 	FROM (VALUES
-		('locks', lock_objects, 0, 21),
+		('locks', lock_objects, 21),
 		('runs', (SELECT count(*) FROM (
 	SELECT relname, relnamespace FROM pg_class
 	UNION ALL
@@ -138,7 +138,7 @@ WHERE relname >= 'holdfast_lock'::text::name
 ) AS objects
 WHERE relname >= 'holdfast_run'::text::name
 	AND relname < ('holdfast_run'::text || '~')::name
-	AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = schema_name::text)), 0, 11),
+	AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = schema_name::text)), 11),
 		('jobs', (SELECT count(*) FROM (
 	SELECT relname, relnamespace FROM pg_class
 	UNION ALL
@@ -154,8 +154,8 @@ WHERE relname >= 'holdfast_run'::text::name
 ) AS objects
 WHERE relname >= 'holdfast_job'::text::name
 	AND relname < ('holdfast_job'::text || '~')::name
-	AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = schema_name::text)), 1, 35) -- the keepalive counts for both locks and jobs
-	) AS counts (part, existing, when_absent, when_complete)
+	AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = schema_name::text)), 35)
+	) AS counts (part, existing, when_complete)
 	WHERE part = ANY (parts)
 		AND existing < when_complete;
 
@@ -206,7 +206,7 @@ AND (application_name = 'pg_restore' OR application_name = 'psql' AND (pid IN (S
 			('runs', 'holdfast_run_release', '3ea4085b54a6bba4'),
 			('runs', 'holdfast_run_clear', '66751ee349dde0ae'),
 			('jobs', 'holdfast_job_enter', '1912ae9bc572eec5'),
-			('jobs', 'holdfast_job_declare', 'ad02f35b52db98c8'),
+			('jobs', 'holdfast_job_declare', '3b9eb5b7e15d2e90'),
 			('jobs', 'holdfast_job_follow', '51907c9d7a8413be'),
 			('jobs', 'holdfast_job_dismiss', '56a302fe757882e4'),
 			('jobs', 'holdfast_job_retire', 'a4fb96f8ce0f3827'),
@@ -221,7 +221,7 @@ AND (application_name = 'pg_restore' OR application_name = 'psql' AND (pid IN (S
 			('jobs', 'holdfast_job_limit_hold', '8ab3cc44c7f51824'),
 			('jobs', 'holdfast_job_revoke', '47da5ec1fa449ff0'),
 			('jobs', 'holdfast_job_revoked', '876688150c1cd44c'),
-			('jobs', 'holdfast_job_observe', '37af538706dcde4b')
+			('jobs', 'holdfast_job_observe', 'e2ffd7859b310737')
 		) AS known (part, function_name, checksum),
 			pg_get_functiondef(to_regproc('"holdfast".' || function_name)) AS definition
 	)
@@ -232,7 +232,7 @@ AND (application_name = 'pg_restore' OR application_name = 'psql' AND (pid IN (S
 			WHEN upgrades THEN NOT starts_with(encode(sha256(convert_to(body, 'UTF8')), 'hex'), checksum)
 			-- A first use replaces only a keepalive that would ignore the revocations that it adds.
 			WHEN function_name <> 'holdfast_lock_keepalive' THEN false
-			WHEN strpos(body, 'holdfast_job') > 0 THEN false
+			WHEN strpos(lower(body), 'holdfast_job') > 0 THEN false
 			ELSE 'jobs' = ANY (parts)
 		END)
 	INTO later_revision, functions_to_write
@@ -259,6 +259,7 @@ IF upgrades
 			AND schema_name = 'holdfast'
 			AND NOT EXISTS (SELECT FROM pg_class WHERE relname = 'holdfast_gate')))
 THEN
+PERFORM set_config('holdfast.records_revision', 'on', true); -- even if the gate's functions are current
 {{gate}}
 END IF;
 
@@ -720,7 +721,8 @@ $body$;
 END IF;
 
 -- Renews a session and lists its grants. The client must stop using a grant that is not listed.
--- Clients look for holdfast_job in this body, to tell that it leaves out revoked grants.
+-- Clients look for holdfast_job in this body, to tell that it leaves out revoked grants. See
+-- install/mark_keepalive.sql.
 IF 'holdfast_lock_keepalive' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_keepalive(of_session text)
 RETURNS json LANGUAGE plpgsql AS $body$
@@ -799,6 +801,22 @@ BEGIN
 END
 $body$;
 END IF;
+-- Clients count a keepalive with holdfast_job in its text as an object of jobs. If it were the only
+-- one, release 0.8.0 would take the schema for a half-restored one. So the name is in capitals until
+-- jobs are installed, which changes neither what the function does nor its revision.
+DECLARE
+	definition text := pg_get_functiondef(to_regproc('"holdfast".holdfast_lock_keepalive'));
+BEGIN
+	IF 'jobs' = ANY (parts) THEN
+		IF strpos(definition, 'HOLDFAST_JOB_revoked') > 0 THEN
+			EXECUTE replace(definition, 'HOLDFAST_JOB_revoked', 'holdfast_job_revoked');
+		END IF;
+	ELSIF 'holdfast_lock_keepalive' = ANY (functions_to_write)
+		AND to_regproc('"holdfast".holdfast_job_revoked') IS NULL
+	THEN
+		EXECUTE replace(definition, 'holdfast_job_revoked', 'HOLDFAST_JOB_revoked');
+	END IF;
+END;
 IF 'locks' = ANY (parts) THEN
 -- A restore that was cut short may have loaded the gate's rows, but not the domain. The gate then
 -- shows the domain to continue, and the empty home makes the next number higher than its marks.
@@ -1380,8 +1398,13 @@ BEGIN
 		succeeded = job.succeeded,
 		restarted = coalesce(restart, restarted),
 		retired = NULL,
-		-- An operator's new rule for failures applies only to later successes.
-		followed = CASE WHEN if_new THEN followed ELSE "holdfast".holdfast_job_last_ended(of_lock) END
+		-- A new rule for failures applies only to later successes.
+		followed = CASE
+			WHEN if_new
+				AND new_failures = ''
+			THEN followed
+			ELSE "holdfast".holdfast_job_last_ended(of_lock)
+		END
 	WHERE lock = of_lock;
 END
 $body$;
@@ -2063,6 +2086,14 @@ BEGIN
 		DELETE FROM "holdfast".holdfast_job_note
 		WHERE lock = OLD.lock
 			AND number = OLD.number;
+		-- A run whose loss was never recorded has replaced its key's failure to start all the same.
+		IF OLD.outcome = 'running'
+			AND NOT "holdfast".holdfast_run_held(OLD.lock, OLD.number, true)
+		THEN
+			DELETE FROM "holdfast".holdfast_job_unstarted
+			WHERE lock = OLD.lock
+				AND key = OLD.key;
+		END IF;
 		-- The work did not start if the holder never confirmed the run, or takes it back.
 		IF (OLD.outcome = 'starting'
 				OR (OLD.outcome = 'running'
@@ -2191,7 +2222,10 @@ BEGIN
 	SELECT * INTO model
 	FROM pg_class
 	WHERE oid = ANY (existing_relations)
-		AND relname IN ('holdfast_lock_request', 'holdfast_gate_mark')
+		AND (relname = 'holdfast_lock_request'
+			-- The engine of a first use belongs to its creator, whoever owns the gate.
+			OR (relname = 'holdfast_gate_mark'
+				AND upgrades))
 	ORDER BY relname DESC -- the engine's table, if there is one
 	LIMIT 1;
 

@@ -10,6 +10,8 @@ DECLARE
 	routines name[] := '{{names}}';
 	existing oid[] := ARRAY(SELECT oid FROM pg_proc WHERE pronamespace = namespace);
 	revision_line text := '-- Holdfast gate revision {{revision}} of {{checksum}}';
+	-- Otherwise a current gate gets no DDL, which an event trigger may refuse.
+	records_revision boolean := current_setting('holdfast.records_revision', true) = 'on';
 	evicts boolean;
 	installed_checksum text;
 	installed_revision int;
@@ -26,7 +28,7 @@ ELSIF gate_owner IS NULL
 	AND btrim('"holdfast"', '"') = 'holdfast' -- the command adds a gate to no other schema
 	AND EXISTS (SELECT FROM pg_class WHERE relname = 'holdfast_lock' AND relnamespace = namespace)
 THEN
-	RAISE insufficient_privilege USING MESSAGE = format('holdfast: permission denied for schema "holdfast", which has no gate; as its owner %s, run: holdfast engine install --job-role %s',
+	RAISE insufficient_privilege USING MESSAGE = format('holdfast: permission denied for schema "holdfast", which has no gate and belongs to role %s; as %1$s, run: holdfast engine install --job-role %2$s',
 		(SELECT nspowner::regrole FROM pg_namespace WHERE oid = namespace), CASE WHEN current_user ~ '[^A-Za-z0-9_.-]' THEN 'ROLE' ELSE current_user END);
 END IF;
 -- A restore that was cut short may have left any part of the four tables, five functions and five triggers.
@@ -70,6 +72,7 @@ IF gate_owner IS NOT NULL AND to_regproc('"holdfast".holdfast_fence') IS NULL TH
 	RAISE WARNING 'holdfast: this upgrade removes the default time limits of fenced transactions in current clients. The next holder ends an older transaction instead, which needs the same login role or pg_signal_backend. Set an idle limit while older releases take the same locks.';
 END IF;
 
+records_revision := true;
 {{functions}}
 {{upgrade}}
 EXCEPTION WHEN insufficient_privilege THEN
@@ -79,7 +82,8 @@ END IF;
 
 PERFORM "holdfast".holdfast_guard_add_bypass(), "holdfast".holdfast_guard_save_options();
 -- Record the revision in the only function whose body no released program compares.
-IF installed_revision <= {{revision}}
+IF records_revision
+	AND installed_revision <= {{revision}}
 	AND has_schema_privilege(to_regnamespace('"holdfast"'), 'CREATE')
 	AND EXISTS (
 		SELECT FROM pg_proc
