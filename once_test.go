@@ -140,3 +140,52 @@ func TestOptionsOfRunOnceForAreRefusedElsewhere(t *testing.T) {
 		}
 	})
 }
+
+func TestRunOnceForReportsALostRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newOnceFixture(t)
+		for cause, lose := range map[string]func(*holdfast.Grant){
+			"operator": func(g *holdfast.Grant) {
+				testutil.Must(f.service.Revoke("billing", g.Token().Number, true, "test"))(t)
+			},
+			"max-hold": func(*holdfast.Grant) { <-time.After(time.Hour) },
+		} {
+			_, err := f.holder.RunOnceFor(t.Context(), "billing", cause, func(_ context.Context, g *holdfast.Grant) error {
+				lose(g)
+				return nil
+			}, holdfast.MaxHold(time.Minute))
+			if !errors.Is(err, holdfast.ErrLost) {
+				t.Fatalf("%s: the holder got %v", cause, err)
+			}
+			f.log.Reset()
+			result := testutil.Must(f.job.RunOnceFor(t.Context(), "billing", cause, succeed))(t)
+			if result.Skipped != holdfast.SkippedLost || result.Run.Cause != cause {
+				t.Errorf("%s: got %v, with the run %+v", cause, result, result.Run)
+			}
+			if logged := f.log.String(); !strings.Contains(logged, "RetryFailed would run it again") {
+				t.Errorf("%s: got no warning in the log %q", cause, logged)
+			}
+		}
+	})
+}
+
+// A retry that does not wait asks a second time if the lock is busy. That request can get the lock.
+func TestRunOnceForUsesALockThatBecomesFreeDuringATry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newOnceFixture(t)
+		f.holdFor(t, time.Millisecond)
+		f.link.On(func(c drivertest.Call) drivertest.Fault {
+			if c.Op == drivertest.OpAcquire && c.N == 2 {
+				return drivertest.Fault{Before: 2 * time.Millisecond}
+			}
+			return drivertest.Fault{}
+		})
+		result, err := f.job.RunOnceFor(t.Context(), "billing", "k", succeed, holdfast.RetryFailed(), holdfast.WaitAtMost(0))
+		if !result.Ran || err != nil {
+			t.Errorf("got %v and error %v", result, err)
+		}
+		if _, err := f.holder.TryAcquire(t.Context(), "billing"); err != nil {
+			t.Errorf("the lock is not free afterwards: %v", err)
+		}
+	})
+}
