@@ -13,7 +13,7 @@ const ownPoolAdvice = "give the locker its own connections with pglock.Connect"
 
 // A poolError says that a call got no connection from the application's pool.
 type poolError struct {
-	inUse int // 0 if the pool's limit is unknown
+	inUse int // 0 if it is not certain that the application has filled the pool
 	err   error
 }
 
@@ -36,12 +36,15 @@ func (e *engine) blamePool(err error, stillWaiting bool) error {
 	if !timedOut || e.command.OwnPool || e.route.Load().db != e.db || errors.Is(err, locker.ErrNoConnection) {
 		return err
 	}
+	stats := e.db.Stats()
+	atLimit := stats.MaxOpenConnections > 0 && stats.InUse >= stats.MaxOpenConnections
+	// stdlib.OpenDBFromPool keeps no idle connection, so it has closed one by now.
+	mayBePgxpool := stats.MaxIdleClosed > 0 && stats.Idle == 0
 	cause := &poolError{err: err}
-	switch stats := e.db.Stats(); {
-	case stats.MaxOpenConnections > 0 && stats.InUse >= stats.MaxOpenConnections && stats.InUse > e.share.inUse():
+	switch {
+	case atLimit && stats.InUse > int(e.share.calls.Load()): // during an outage, the engine's own calls can fill it
 		cause.inUse = stats.MaxOpenConnections
-	case !stillWaiting || stats.MaxIdleClosed == 0 || stats.Idle > 0:
-		// stdlib.OpenDBFromPool keeps no idle connection, so it has closed one by now.
+	case !stillWaiting || !atLimit && !mayBePgxpool:
 		return err
 	}
 	return &driver.Error{Kind: driver.Unavailable, Err: cause}

@@ -124,14 +124,14 @@ func (e *engine) query(ctx context.Context, leave func(), text string, args []an
 	var connected atomic.Bool
 	closed := context.AfterFunc(via.ctx, cancel)
 	go func() {
+		e.share.calls.Add(1)
+		defer e.share.calls.Add(-1)
 		defer leave()
 		defer cancel()
 		defer closed()
 		defer time.AfterFunc(slowStatement, e.search).Stop()
 		err := withConn(inner, via.db, func(conn *pgx.Conn) (err error) {
 			connected.Store(true)
-			e.share.calls.Add(1)
-			defer e.share.calls.Add(-1)
 			r, err = e.commit(inner, conn, text, args)
 			return err
 		})

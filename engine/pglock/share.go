@@ -14,7 +14,7 @@ import (
 type share struct {
 	takes, gives chan struct{} // nil: the pool has no limit
 	users        int
-	calls        atomic.Int32 // that have a connection
+	calls        atomic.Int32 // that have a connection, or wait for one
 }
 
 // shares are those of the pools that engines use, however many use one.
@@ -47,9 +47,6 @@ func shareOf(db *sql.DB) (s *share, leave func()) {
 		}
 	})
 }
-
-// inUse returns how many of the pool's connections the engines' calls have.
-func (s *share) inUse() int { return int(s.calls.Load()) }
 
 // enter waits until a function may be called, first come, first served, or for the
 // end of ctx. The caller calls leave when its connection is free again.
