@@ -168,7 +168,7 @@ func advise(op string, kind error) string {
 	case ErrSessionLost:
 		return "stop the guarded work, and acquire again"
 	case ErrReleasePending:
-		return "wait for the lease to expire, or call Release again if you have the grant"
+		return "call Release again if you have the grant, or wait for the lease to expire"
 	case ErrLockerClosed:
 		return "create a new locker"
 	}
