@@ -103,6 +103,7 @@ func TestMain(m *testing.M) {
 		runGoRunner(os.Args[1])
 		return
 	}
+	flag.Parse() // first, because the test runner passes its own -parallel
 	// The rows mostly wait, so many run at once.
 	if err := flag.Set("test.parallel", "12"); err != nil {
 		panic(err)
