@@ -140,6 +140,18 @@ for (const where of ["a server", "the test double"]) {
     });
     assert.deepEqual(warn.mock.calls.flatMap((call) => /^key "(\w+)" was skipped/.exec(call.arguments[0])?.[1] ?? []), ["failed", "new"]);
   });
+
+  test(`a key that a failed run has used is skipped with a warning on ${where}`, async (t) => {
+    const [client, other] = connect(t);
+    const warn = t.mock.method(process, "emitWarning", () => {});
+    await assert.rejects(other.runOnceFor("unfinished", "monday", () => Promise.reject(new RangeError())), RangeError);
+    await other.runOnceFor("unfinished", "tuesday", async () => {
+      assert.equal(await client.runOnceFor("unfinished", "tuesday", assert.fail), false);
+    });
+    for (const key of ["monday", "tuesday"]) assert.equal(await client.runOnceFor("unfinished", key, assert.fail), false);
+    const text = 'key "monday" of lock "unfinished" was skipped although its run did not succeed (failed); retryFailed would run it again';
+    assert.deepEqual(warn.mock.calls.map((call) => call.arguments[0]).filter((message) => message.includes("unfinished")), [text]);
+  });
 }
 
 test("runOnceFor warns of a long wait for its own key", async (t) => {
