@@ -60,6 +60,7 @@ def run_or_skip(block: Block[Grant], work: Callable[[Grant], object]) -> bool:
         if isinstance(error, Busy) and _key(block):
             lookup = get_lock(block._state(), block._wants[0].name)
             _report_skip(block, error, lookup)
+        _report_unfinished(block, error)
     return started
 
 
@@ -79,6 +80,7 @@ async def run_or_skip_async(
         if isinstance(error, Busy) and _key(block):
             lookup = await get_lock_async(block._state(), block._wants[0].name)
             _report_skip(block, error, lookup)
+        _report_unfinished(block, error)
     return started
 
 
@@ -104,3 +106,14 @@ def _report_skip(block: Block[Grant], error: Busy, lookup: Result) -> None:
         f"key {key!r} was skipped, and may never run: {error}; "
         "omit the wait argument to wait for the lock"
     )
+
+
+def _report_unfinished(block: Block[Grant], error: Busy | Closed) -> None:
+    """Warn if a failed or lost run has the key. A retry takes a skip for a success."""
+    run = error.run if isinstance(error, Closed) else None
+    if run and run.outcome in ("failed", "lost"):
+        warn(
+            f"key {run.key!r} of lock {block._wants[0].name!r} was skipped although "
+            f"its run did not succeed ({run.outcome}); "
+            "retry_failed=True would run it again"
+        )
