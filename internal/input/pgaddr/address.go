@@ -31,7 +31,7 @@ type parameter struct {
 
 var (
 	schemePattern   = lazyregexp.New(`^([A-Za-z][\w+.:-]*)://`)
-	postgresSchemes = lazyregexp.New(`^(jdbc:postgresql|r2dbc:(pool:)?postgres(ql)?|(postgres|postgresql|postgis|pgsql|psql|pg|pgx[45]?|ecto|timescale(db)?)(\+\w+)?)$`)
+	postgresSchemes = lazyregexp.New(`^(jdbc:postgresql|r2dbc:(pool:)?postgres(ql)?(:failover)?|(postgres|postgresql|postgis|pgsql|psql|pg|pgx[45]?|ecto|timescale(db)?)(\+\w+)?)$`)
 	hostPattern     = lazyregexp.New(`^(?:\[([^\]]+)\]|([^:\[\]]*))(?::(\d*))?$`)
 	keyPattern      = lazyregexp.New(`^[\w.\[\]-]+$`)
 	keywordPair     = lazyregexp.New(`(?s)^([A-Za-z_][\w.]*)\s*=\s*(?:'((?:\\.|[^'\\])*)'|((?:\\.|[^\s'\\])(?:\\.|[^\s\\])*)|$)`)

@@ -81,6 +81,7 @@ func (a *Address) divide() error {
 			a.Kept = append(a.Kept, p.text)
 		}
 	}
+	a.gatherHosts()
 	return a.translateTLS(dialect)
 }
 
