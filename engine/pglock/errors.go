@@ -30,7 +30,7 @@ func (e *engine) classify(err error, repeated bool) error {
 		return &driver.Error{Kind: driver.Denied, Outcome: outcome, Err: e.withAdvice(err)}
 	case pgruns.IsDenied(err):
 		return &driver.Error{Kind: driver.Denied, Outcome: outcome, Err: fmt.Errorf("%w; check the login", err)}
-	case pgruns.IsTemporary(err):
+	case pgruns.IsUnavailable(err):
 		return &driver.Error{Kind: driver.Unavailable, Err: err}
 	}
 	return &driver.Error{Kind: driver.Internal, Outcome: outcome, Err: err}

@@ -1,6 +1,8 @@
 package pgruns
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"slices"
@@ -23,17 +25,51 @@ func InClass(err error, classes ...string) bool {
 // IsDenied reports whether the server refuses the login, the database or the access.
 func IsDenied(err error) bool {
 	if pgsetup.SQLState(err) == protocolViolation { // PgBouncer's code for all of its errors
-		return slices.ContainsFunc([]string{"authentication failed", "no such database", "no such user"}, func(text string) bool {
-			return strings.Contains(err.Error(), text)
-		})
+		return containsAny(err.Error(), "authentication failed", "no such database", "no such user")
 	}
 	return InClass(err, "28", "3D", "3F", "42")
 }
 
 // IsTemporary reports whether a later attempt may succeed, as after a restart or a failover.
+// The cases are in clients/conformance/testdata/postgresql-errors.json.
 func IsTemporary(err error) bool {
+	return IsUnavailable(err) && !isWrongSetting(err)
+}
+
+// IsUnavailable is like [IsTemporary], for a client whose settings have worked before. A wrong
+// certificate may then be one host's, or be replaced soon.
+func IsUnavailable(err error) bool {
 	return !IsDenied(err) && (pgsetup.SQLState(err) == "" || InClass(err, "08", "25", "40", "53", "55", "57", "58", "XX"))
 }
+
+// isWrongSetting reports whether the address and the server disagree about how to connect.
+func isWrongSetting(err error) bool {
+	if code := pgsetup.SQLState(err); code != "" {
+		return code == protocolViolation && containsAny(serverMessage(err), "unsupported startup parameter", "SSL required")
+	}
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	_, unknownAuthority := errors.AsType[x509.UnknownAuthorityError](err)
+	_, wrongName := errors.AsType[x509.HostnameError](err)
+	return untrusted || unknownAuthority || wrongName || lacksRequiredTLS(err)
+}
+
+// lacksRequiredTLS reports whether a server has declined TLS, and the address allows nothing else.
+func lacksRequiredTLS(err error) bool {
+	failed, ok := errors.AsType[*pgconn.ConnectError](err)
+	if !ok || !strings.Contains(failed.Error(), "server refused TLS connection") {
+		return false
+	}
+	triesPlain := slices.ContainsFunc(failed.Config.Fallbacks, func(f *pgconn.FallbackConfig) bool { return f.TLSConfig == nil })
+	return failed.Config.TLSConfig != nil && !triesPlain
+}
+
+func containsAny(text string, parts ...string) bool {
+	return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(text, part) })
+}
+
+// RefusesProbe reports whether a primary lacks or forbids the functions that tokens are made from.
+// Aurora's code for that means an outage anywhere else.
+func RefusesProbe(err error) bool { return InClass(err, "0A", "42", "55", "XX") }
 
 // classify gives the error of a call without a session its kind, unless it has one.
 func classify(err error) error {
@@ -44,7 +80,7 @@ func classify(err error) error {
 	const readOnlyTransaction = "25006"
 	if IsDenied(err) || pgsetup.SQLState(err) == readOnlyTransaction {
 		e.Kind = driver.Denied
-	} else if IsTemporary(err) {
+	} else if IsUnavailable(err) {
 		e.Kind = driver.Unavailable
 	}
 	return e
