@@ -57,6 +57,26 @@ class RunOnceForTest extends ClientFixture {
     assertTrue(client.runOnceFor(name, "monday", job));
   }
 
+  /** The skip was silent, so a scheduler's retry reported a success. */
+  @Test
+  void keyOfFailedRunIsSkippedWithWarning() throws Exception {
+    LockedTask<RuntimeException> failing =
+        grant -> {
+          throw new IllegalStateException();
+        };
+    assertTrue(other.runOnceFor(name, "done", Grant::check));
+    assertThrows(IllegalStateException.class, () -> other.runOnceFor(name, "run", failing));
+    assertThrows(IllegalStateException.class, () -> other.runOnceFor(name, "tried", failing));
+    assertFalse(client.runOnceFor(name, "done", failing));
+    assertFalse(client.runOnceFor(name, "run", failing));
+    assertTrue(client.tryAcquire(name, DEFAULTS.onceFor("tried")).isEmpty());
+    for (String key : new String[] {"run", "tried"}) {
+      until("a warning for " + key, () -> warned(name, "key \"" + key + "\" of lock"));
+    }
+    assertTrue(warned(name, "did not succeed (failed); retryFailed"));
+    assertFalse(warned(name, "key \"done\""));
+  }
+
   @Test
   void limitedWaitWarnsOnlyOfUndoneWork() throws Exception {
     checkWarnings(client, other);

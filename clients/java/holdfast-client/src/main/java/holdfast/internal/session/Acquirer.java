@@ -8,6 +8,7 @@ import holdfast.HeldByYouException;
 import holdfast.HoldfastException;
 import holdfast.InvalidException;
 import holdfast.LockSet;
+import holdfast.Run;
 import holdfast.internal.Checks;
 import holdfast.internal.Clock;
 import holdfast.internal.CurrentGrants;
@@ -38,6 +39,7 @@ public final class Acquirer {
       if (leavesKeyUndone(want, e)) {
         warnOfSkip(want, e);
       }
+      warnIfUnfinished(want, e);
       return null;
     }
   }
@@ -64,6 +66,7 @@ public final class Acquirer {
         }
         warnOfSkip(want, e);
       }
+      warnIfUnfinished(want, e);
       return null;
     }
   }
@@ -90,6 +93,17 @@ public final class Acquirer {
   private void warnOfSkip(Want want, HoldfastException refusal) {
     String key = Checks.quote(want.options().getOnceFor().orElse(""));
     sessions.warn("key " + key + " was skipped, and may never run: " + refusal.getMessage());
+  }
+
+  /** A scheduler's retry of a failed or lost run would take the skip for a success. */
+  private void warnIfUnfinished(Want want, HoldfastException refusal) {
+    Run run = refusal instanceof ClosedException closed ? closed.run().orElse(null) : null;
+    if (run != null && List.of("failed", "lost").contains(run.outcome())) {
+      sessions.warn(
+          "key %s of lock %s was skipped although its run did not succeed (%s)"
+                  .formatted(Checks.quote(run.key()), Checks.quote(want.name()), run.outcome())
+              + "; retryFailed would run it again");
+    }
   }
 
   /** Acquires a set, whose members are in the order of acquisition. */
