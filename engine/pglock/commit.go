@@ -42,7 +42,7 @@ func (e *engine) statement(function string, args []any) (string, []any) {
 		function, strings.Join(holes, ", "))
 	if function == "run_acquire" { // a trigger stores the setting with the run
 		args = append(slices.Clone(args), e.command.Origin)
-		text += fmt.Sprintf(` FROM set_config('holdfast.origin', coalesce(nullif($%d::text, ''), current_setting('search_path')), true)`, len(args))
+		text += ` FROM set_config('holdfast.origin', ` + pgruns.OriginSQL(fmt.Sprintf("$%d::text", len(args))) + `, true)`
 	}
 	return pgruns.InSchema(text, e.schema), args
 }

@@ -1,7 +1,6 @@
 package pgruns
 
 import (
-	"cmp"
 	"context"
 	"strings"
 
@@ -14,7 +13,7 @@ type Look struct {
 	Confirmed bool      // Run has used its key; one that is only starting is also described as running
 	Timeline  string    // changes with a failover or a point-in-time recovery; "" without the locks' tables
 	// RunSchema and OwnSchema are the application's schemas in the address of Run, and in this
-	// store's. Both are empty if the first is unknown.
+	// store's. Both are empty unless they are known to differ.
 	RunSchema, OwnSchema string
 }
 
@@ -22,7 +21,7 @@ type Look struct {
 func (s Store) Look(ctx context.Context, lock, key string) (Look, error) {
 	var found struct {
 		Look
-		Home, SearchPath string
+		Home string
 	}
 	a, err := s.Access(ctx)
 	if err == nil && a.HasRuns {
@@ -35,23 +34,6 @@ func (s Store) Look(ctx context.Context, lock, key string) (Look, error) {
 	if err != nil || found.Run == nil || !a.ReadsJobs {
 		return found.Look, err
 	}
-	var origin string
-	err = s.queryExisting(ctx, &origin, `SELECT to_json(origin) FROM @.holdfast_job_note WHERE lock = $1::text AND number = $2::bigint`, lock, found.Run.Grant)
-	if origin != "" {
-		found.RunSchema, found.OwnSchema = firstSchema(origin), firstSchema(cmp.Or(s.Origin, found.SearchPath))
-	}
+	found.RunSchema, found.OwnSchema, err = s.compareOrigins(ctx, lock, found.Run.Grant)
 	return found.Look, err
-}
-
-// firstSchema returns the schema in which an application with a search path keeps its tables. It
-// passes over "$user", so that the hosts of one environment may have different roles.
-func firstSchema(path string) string {
-	for name := range strings.SplitSeq(path, ",") {
-		switch name = strings.ToLower(strings.Trim(name, ` "'`)); name {
-		case "", "$user", "pg_catalog", "pg_temp":
-		default:
-			return name
-		}
-	}
-	return "public"
 }

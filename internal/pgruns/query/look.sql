@@ -3,7 +3,6 @@
 SELECT json_build_object(
 	'Run', run,
 	'Home', @.holdfast_lock_home(),
-	'SearchPath', current_setting('search_path'),
 	'Confirmed', (
 		SELECT outcome <> 'starting' FROM @.holdfast_run
 		WHERE lock = $1::text

@@ -54,7 +54,7 @@ FROM json_to_recordset($1) AS c (action text, session text, lane bigint, n bigin
 -- query: runs
 SELECT json_build_object('answers', json_agg(CASE
 	-- A trigger stores the setting with the run.
-	WHEN c.action = 'acquire' AND set_config('holdfast.origin', coalesce(nullif(c.origin, ''), current_setting('search_path')), true) IS NOT NULL
+	WHEN c.action = 'acquire' AND set_config('holdfast.origin', coalesce(nullif(c.origin, ''), current_setting('search_path') || CASE WHEN current_schema() = current_user AND current_user <> 'holdfast' AND strpos(current_setting('search_path'), '$user') > 0 THEN ', public, $user=' || current_user ELSE '' END), true) IS NOT NULL
 	THEN "holdfast".holdfast_run_acquire(c.session, c.lane, c.n, c.lock, c.only_try, c.key, c.retry_failed, false, true, coalesce(c.remember_ms, 3888000000), '')
 	WHEN c.action = 'confirm' THEN "holdfast".holdfast_run_confirm(c.lock, c.number, c.used)
 	WHEN c.action = 'release' THEN "holdfast".holdfast_run_release(c.session, c.lane, c.n, c.lock, c.number, c.failed, '', '')

@@ -1,0 +1,43 @@
+//go:build integration
+
+package compat
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testbin"
+	"holdfast/internal/testkit/testutil"
+)
+
+// Two applications whose roles had schemas of their own names took each other's runs in silence.
+func TestWarningOfAnotherRolesSchema(t *testing.T) {
+	withEngineJobs.programsFrom(t, func(t *testing.T, r release) {
+		dsn, released, current := pgtest.Shared(t).Database(t), r.binary(t), testbin.Holdfast(t)
+		db, prefix := openDB(t, "pgx", dsn), "origin"+string(r)
+		for _, role := range []string{"shop", "blog", "plain"} {
+			testutil.Must(db.Exec("CREATE ROLE " + prefix + role + " LOGIN"))(t)
+			expectOnEngine(t, current, dsn, "engine install --job-role "+prefix+role, 0, "")
+		}
+		testutil.Must(db.Exec("CREATE SCHEMA AUTHORIZATION " + prefix + "shop; CREATE SCHEMA AUTHORIZATION " + prefix + "blog"))(t)
+		expect := func(binary, role, job string, warns bool) {
+			t.Helper()
+			output, err := exec.CommandContext(t.Context(), binary, "run", job, "--engine", dsn+"&user="+prefix+role, "--schedule", "@yearly", "--no-wait", "--", "true").CombinedOutput()
+			if err != nil || strings.Contains(string(output), "all schemas of a database share its locks") != warns {
+				t.Errorf("%s as %s: want a warning: %t; got %v: %s", job, role, warns, err, output)
+			}
+		}
+		expect(current, "shop", "new", false)
+		expect(current, "shop", "new", false)
+		expect(current, "blog", "new", true)
+		expect(current, "plain", "new", false)
+		expect(released, "blog", "new", false)
+		expect(released, "plain", "new", false)
+		expect(released, "shop", "old", false)
+		expect(current, "blog", "old", false)
+		testutil.Must(db.Exec("DROP SCHEMA " + prefix + "shop"))(t)
+		expect(current, "blog", "new", false)
+	})
+}
