@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5"
+	"holdfast/internal/pgruns"
 )
 
 // unheard is how often a waiter looks while nobody can tell it: through a
@@ -14,13 +14,16 @@ import (
 const unheard = 100 * time.Millisecond
 
 // A bell wakes those who wait when their request is granted. It listens on a
-// connection of its own, which belongs to no pool, from the first wait on.
+// connection of its own, which belongs to no pool, from the first wait on. With
+// sharing, it listens on the pool's connection, and only while a request waits.
 type bell struct {
 	channel string
 	route   func() *route
 	open    context.Context // ends with the engine
-	brief   bool            // it listens only while a request waits
+	sharing *pgruns.Sharing // may be nil
 	running sync.WaitGroup
+
+	listening sync.Mutex // is held by the listener
 
 	mu struct {
 		sync.Mutex
@@ -30,8 +33,8 @@ type bell struct {
 	}
 }
 
-func newBell(open context.Context, current func() *route, brief bool) *bell {
-	b := &bell{channel: "holdfast_" + newID(), route: current, open: open, brief: brief}
+func newBell(open context.Context, current func() *route, sharing *pgruns.Sharing) *bell {
+	b := &bell{channel: "holdfast_" + newID(), route: current, open: open, sharing: sharing}
 	b.mu.waiters = make(map[chan struct{}]string)
 	return b
 }
@@ -63,7 +66,7 @@ func (b *bell) expect(request string) (rung <-chan struct{}, forget func()) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		delete(b.mu.waiters, c)
-		if b.brief && len(b.mu.waiters) == 0 {
+		if b.sharing != nil && len(b.mu.waiters) == 0 {
 			b.stopListening()
 		}
 	}
@@ -107,66 +110,13 @@ func (b *bell) ring(request string, all bool) {
 	}
 }
 
+// setHears wakes all waiters after a change, because they may have missed a notification.
 func (b *bell) setHears(hears bool) {
 	b.mu.Lock()
+	changed := b.mu.hears != hears
 	b.mu.hears = hears
 	b.mu.Unlock()
-	b.ring("", true)
-}
-
-// listen listens until ctx ends, or there turns out to be a pooler.
-func (b *bell) listen(ctx context.Context) {
-	again := time.NewTicker(time.Second)
-	defer again.Stop()
-	for !b.hear(ctx) {
-		select {
-		case <-again.C:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// hear listens on one connection for as long as it and its route live. It reports
-// whether it makes no sense to try again.
-func (b *bell) hear(listening context.Context) (never bool) {
-	r := b.route()
-	listening, stop := context.WithCancel(listening)
-	defer stop()
-	defer context.AfterFunc(r.ctx, stop)()
-	ctx, cancel := context.WithTimeout(listening, 10*time.Second)
-	defer cancel()
-	var config *pgx.ConnConfig
-	if withConn(ctx, r.db, func(c *pgx.Conn) error { config = c.Config(); return nil }) != nil {
-		return false
-	}
-	config.OnNotification = nil // else that of the pool's connection would get ours
-	conn, err := pgx.ConnectConfig(ctx, config)
-	if err != nil {
-		return false
-	}
-	defer func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
-		_ = conn.Close(ctx) // it goes either way
-	}()
-	var pid uint32
-	if err := conn.QueryRow(ctx, `SELECT pg_backend_pid()`, pgx.QueryExecModeExec).Scan(&pid); err != nil {
-		return false
-	}
-	if pid != conn.PgConn().PID() {
-		return true // a pooler answered our greeting, and a session of its own our question
-	}
-	if _, err := conn.Exec(ctx, "LISTEN "+b.channel); err != nil {
-		return false
-	}
-	b.setHears(true)
-	defer b.setHears(false)
-	for {
-		n, err := conn.WaitForNotification(listening)
-		if err != nil {
-			return false
-		}
-		b.ring(n.Payload, false)
+	if changed {
+		b.ring("", true)
 	}
 }

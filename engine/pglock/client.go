@@ -112,7 +112,7 @@ func newEngine(ctx context.Context, db *sql.DB, schema string) (*engine, error) 
 		return nil, fmt.Errorf("pglock: %w", classifySetup(e.withAdvice(err)))
 	}
 	e.share, e.leave = shareOf(db)
-	e.bell = newBell(e.open, e.route.Load, e.command.FewConnections)
+	e.bell = newBell(e.open, e.route.Load, e.command.Sharing)
 	return e, nil
 }
 
@@ -129,16 +129,20 @@ func checkSchema(schema string) (string, error) {
 // checkServer is the probe for the first route.
 func (e *engine) checkServer(ctx context.Context, conn *pgx.Conn) error {
 	var version int
-	var isolation, readOnly string
+	var isolation string
+	var isReadOnly, isReadOnlyByDefault, isStandby bool
 	err := conn.QueryRow(ctx, `SELECT current_setting('server_version_num')::int, current_setting('default_transaction_isolation'),
-	current_setting('transaction_read_only')`, pgx.QueryExecModeExec).Scan(&version, &isolation, &readOnly)
+	current_setting('transaction_read_only')::boolean, current_setting('default_transaction_read_only')::boolean, pg_is_in_recovery()`,
+		pgx.QueryExecModeExec).Scan(&version, &isolation, &isReadOnly, &isReadOnlyByDefault, &isStandby)
 	switch {
 	case err != nil:
 		return err
 	case version < 130000:
 		return fmt.Errorf("%w: the server's version is %d: want PostgreSQL 13 or newer", holdfast.ErrInvalid, version/10000)
-	case readOnly != "off":
-		return errReadOnly
+	case isReadOnly && isReadOnlyByDefault && !isStandby:
+		return errReadOnlyByDefault
+	case isReadOnly: // also if the promotion has ended since this transaction began
+		return errStandby
 	case isolation != "read committed":
 		e.setsIsolation.Store(true)
 	}
@@ -181,7 +185,7 @@ func (e *engine) prepare(ctx context.Context) error {
 
 // store returns the tables on the current route.
 func (e *engine) store() pgruns.Store {
-	return pgruns.Store{DB: e.route.Load().db, Schema: e.schema, Created: e.command.Created}
+	return pgruns.Store{DB: e.route.Load().db, Schema: e.schema, Created: e.command.Created, Sharing: e.command.Sharing}
 }
 
 func (e *engine) install(ctx context.Context, p pgruns.Part) error {

@@ -31,7 +31,11 @@ const (
 	searchTimeout = 5 * time.Second
 )
 
-var errReadOnly = errors.New("the database cannot be written")
+var (
+	errReadOnly          = errors.New("the database cannot be written")
+	errStandby           = fmt.Errorf("%w: %w: name the primary in the connection string", errReadOnly, pgsetup.ErrStandby)
+	errReadOnlyByDefault = fmt.Errorf("%w: default_transaction_read_only is on: name the primary in the connection string, and a role that may write", errReadOnly)
+)
 
 // A route is the pool that statements use. Normally it is the caller's. But pgx
 // tries hosts strictly in order and takes the first that accepts the login, so
@@ -80,7 +84,7 @@ func (e *engine) connect(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var denial atomic.Pointer[error]
-	var unreachable atomic.Bool
+	var unreachable, readOnlyByDefault atomic.Bool
 	err := e.findPrimary(ctx, e.checkServer, func(err error) error {
 		if code := pgsetup.SQLState(err); errors.Is(err, holdfast.ErrInvalid) || code == invalidPassword || code == unknownDatabase {
 			return endpoint.Final(err)
@@ -90,16 +94,21 @@ func (e *engine) connect(ctx context.Context) error {
 		}
 		if !errors.Is(err, errReadOnly) {
 			unreachable.Store(true)
+		} else if errors.Is(err, errReadOnlyByDefault) {
+			readOnlyByDefault.Store(true)
 		}
 		return err
 	})
 	if denied := denial.Load(); err != nil && denied != nil && !errors.Is(err, holdfast.ErrInvalid) {
 		return *denied
 	}
-	if errors.Is(err, errReadOnly) && !unreachable.Load() && ctx.Err() == nil {
-		return fmt.Errorf("%w: %w: name the primary in the connection string", holdfast.ErrInvalid, errReadOnly)
+	switch {
+	case !errors.Is(err, errReadOnly) || unreachable.Load() || ctx.Err() != nil:
+		return err
+	case readOnlyByDefault.Load(): // no promotion will change that
+		return fmt.Errorf("%w: %w", holdfast.ErrInvalid, errReadOnlyByDefault)
 	}
-	return err
+	return fmt.Errorf("%w: %w", holdfast.ErrInvalid, errStandby)
 }
 
 // search looks for a better route in the background, if there can be one.

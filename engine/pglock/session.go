@@ -129,6 +129,7 @@ func (e *engine) query(ctx context.Context, leave func(), text string, args []an
 		defer leave()
 		defer cancel()
 		defer closed()
+		defer e.command.Sharing.Reserve()()
 		defer time.AfterFunc(slowStatement, e.search).Stop()
 		err := withConn(inner, via.db, func(conn *pgx.Conn) (err error) {
 			connected.Store(true)
@@ -225,7 +226,7 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 			req.Queued()
 		}
 		if t.Run != nil && t.Run.Schedule != "" {
-			// All hosts start a scheduled job at once, so listening would double a burst of connections.
+			// All hosts start a scheduled job at once, and its start is not urgent.
 			sleep.For(ctx, min(unheard+time.Since(began)/10, time.Second))
 			err = ctx.Err()
 		} else {

@@ -118,7 +118,8 @@ func (p *postgres) open(ctx context.Context, place string, o *holdfast.Options) 
 	store := p.store(db, place)
 	if place == "" { // the application may need the database's other connections
 		db.SetMaxIdleConns(1)
-		ctx = pgruns.CommandOptions{Origin: p.origin, Created: store.Created, Upgrade: true, FewConnections: true, OwnPool: true, OneServer: p.oneServer(ctx)}.Attach(ctx)
+		store.Sharing = new(pgruns.Sharing)
+		ctx = pgruns.CommandOptions{Origin: p.origin, Created: store.Created, Upgrade: true, Sharing: store.Sharing, OwnPool: true, OneServer: p.oneServer(ctx)}.Attach(ctx)
 	}
 	l, err := pglock.New(ctx, db, &pglock.Options{Options: *o, Schema: schema(place)})
 	line, err := fenced(l, p.explained(err, store.Schema), db.Close)

@@ -263,7 +263,7 @@ func TestLook(t *testing.T) {
 	}
 }
 
-// A holder that had waited kept the connection on which it had listened.
+// A holder that had waited kept a second connection, on which it had listened.
 func TestHolderKeepsOneConnection(t *testing.T) {
 	t.Parallel()
 	d := olderDatabase(t)
@@ -276,7 +276,7 @@ func TestHolderKeepsOneConnection(t *testing.T) {
 		g, _ := line.Fenced.Acquire(t.Context(), "job")
 		granted <- g
 	}()
-	testwait.Until(t, "the listener", func() bool { return connections("LISTEN%") == 1 })
+	testwait.Until(t, "the waiter", func() bool { return testutil.Must(d.Get(t.Context(), "job", cluster.GetOptions{}))(t).Waiters == 1 })
 	testutil.Check(t, first.Release(t.Context()))
 	testwait.Until(t, "one connection", func() bool { return len(granted) == 1 && connections("%") == 1 })
 	testutil.Check(t, (<-granted).Release(t.Context()))

@@ -9,8 +9,8 @@ type CommandOptions struct {
 	Created func()
 	// Upgrade makes a request with a key install [Jobs], if the role can.
 	Upgrade bool
-	// FewConnections closes the listening connection whenever nobody waits.
-	FewConnections bool
+	// Sharing, if not nil, makes a waiter listen on the pool's idle connection, instead of a second one.
+	Sharing *Sharing
 	// OneServer says that the address leads to one server, so a slow login is no reason to open
 	// more connections in search of another.
 	OneServer bool

@@ -48,6 +48,7 @@ func ReadCommitted(ctx context.Context, conn *pgconn.PgConn, query string, args 
 func (s Store) Query(ctx context.Context, result any, query string, args ...any) error {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
+	defer s.Sharing.Reserve()()
 	conn, err := s.DB.Conn(ctx)
 	if err != nil {
 		return classify(err)

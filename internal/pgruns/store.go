@@ -22,6 +22,8 @@ type Store struct {
 	Origin string
 	// Created, if not nil, is called when this store has created the engine's first tables.
 	Created func()
+	// Sharing is the engine's, if it uses DB too. See [CommandOptions].
+	Sharing *Sharing
 }
 
 // Lock describes a lock with its runs.

@@ -23,6 +23,9 @@ WHERE (starts_with(tablename, 'holdfast') OR starts_with(schemaname, 'holdfast')
 // ErrRestoring is wrapped by errors that last until a restore has ended.
 var ErrRestoring = errors.New("a restore is never interrupted")
 
+// ErrStandby is wrapped by errors that last until the server is promoted.
+var ErrStandby = errors.New("the server is a read-only standby")
+
 // ErrPublished is wrapped by Create if it would stop logical replication.
 var ErrPublished = errors.New("a logical replica that lacks them would stop")
 

@@ -12,6 +12,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/sqlgate/internal/core"
 	"holdfast/gate/sqlgate/internal/opening"
+	"holdfast/internal/mysqlsetup"
 )
 
 // prepare creates the gate's tables or checks those that exist, and probes
@@ -95,7 +96,7 @@ UNION ALL SELECT 'AUTOCOMMIT', @@autocommit`)
 	}
 	switch {
 	case is["READ_ONLY"] != "OFF":
-		return core.CannotFence("the server is read-only: connect to the primary")
+		return core.CannotFence("%w: connect to the primary", mysqlsetup.ErrReadOnly)
 	case is["SLAVES_RUNNING"] != "0" && is["SLAVES_RUNNING"] != "":
 		return core.CannotFence("it replicates from another server, whose writes bypass this gate: connect to the primary")
 	case is["WSREP_ON"] == "ON":

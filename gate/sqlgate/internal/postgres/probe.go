@@ -9,6 +9,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/sqlgate/internal/core"
 	"holdfast/gate/sqlgate/internal/opening"
+	"holdfast/internal/pgsetup"
 )
 
 // oldestPostgres is the first version with pg_current_xact_id.
@@ -108,7 +109,7 @@ func checkServer(ctx context.Context, conn core.Queryer) (version string, err er
 	case number < oldestPostgres:
 		return "", core.CannotFence("server version is %s: the gate needs PostgreSQL 13 or newer", core.Clip(version))
 	case standby:
-		return "", core.CannotFence("the server is a read-only standby: connect to the primary (target_session_attrs=read-write)")
+		return "", core.CannotFence("%w: connect to the primary (target_session_attrs=read-write)", pgsetup.ErrStandby)
 	case readOnly != "off":
 		return "", core.CannotFence("its transactions are read-only by default: set default_transaction_read_only to off")
 	}
