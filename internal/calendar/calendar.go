@@ -106,7 +106,7 @@ func mistake(fields []string) string {
 		alone := strings.Fields("* * * * *")
 		alone[i] = fields[i]
 		if _, err := parser.Parse("TZ=UTC " + strings.Join(alone, " ")); err != nil {
-			return fmt.Sprintf("%q is not a valid %s, or a list, range or step of them", fields[i], want)
+			return fmt.Sprintf("%s is not a valid %s, or a list, range or step of them", input.Quote(fields[i]), want)
 		}
 	}
 	return "its fields cannot be combined"
@@ -131,7 +131,7 @@ func (c *Calendar) String() string { return "TZ=" + c.Zone() + " " + c.Expressio
 func (c *Calendar) Check(now time.Time) error {
 	for _, e := range c.entries {
 		if e.next(now.In(c.zone), false).IsZero() {
-			return fmt.Errorf("schedule %q never occurs: check its day and month", e.text)
+			return fmt.Errorf("schedule %s never occurs: check its day and month", input.Quote(e.text))
 		}
 	}
 	return nil

@@ -1,6 +1,7 @@
 package jobcmd
 
 import (
+	"context"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -9,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"holdfast/cmd/internal/cli/backend"
+	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
@@ -25,7 +27,8 @@ const setHelp = `Declares when the job NAME must succeed. NAME is the lock of it
 occurrence's grace has passed, and no run that began since then has succeeded.
 
 With --grace auto, a run must start within an hour, and succeed within an hour after
-the next occurrence. 'run --schedule' declares a job in that way, if it may.
+the next occurrence. 'run --schedule' declares a job in that way, if it may. It also
+makes such a declaration follow an edited crontab line, unless it has --failures.
 
 --failures per-key reports a failed key until that key succeeds, as billing dates
 need. With until-success, any later success ends the report. The default is
@@ -90,9 +93,16 @@ func setCmd() *cobra.Command {
 		if s.Every == 0 && !fs.Changed("grace") {
 			s.Grace = time.Hour
 		}
+		formerZone := ""
+		if s.Cron != "" && s.TimeZone == "" && !strings.Contains(s.Cron, "TZ=") {
+			formerZone = declaredZone(cmd.Context(), c, args[0])
+		}
 		job, occurrences, err := c.SetJob(cmd.Context(), args[0], s, remote.OperatorName())
 		if err != nil {
 			return "", nil, err
+		}
+		if formerZone != "" && job.Schedule != nil && changesTimes(job.Schedule, formerZone) {
+			diag.Printer(cmd)("warning: the time zone of job %q was %s, and is now UTC; to keep it, repeat this command with --time-zone %[2]s", job.Name, output.Printable(formerZone))
 		}
 		var text strings.Builder
 		p := &output.Page{W: &text}
@@ -103,4 +113,26 @@ func setCmd() *cobra.Command {
 		}
 		return strings.TrimSuffix(text.String(), "\n"), setJSON{render.ToJobJSON(job), occurrences}, nil
 	})
+}
+
+// declaredZone returns the time zone of a job's schedule, or "" if none is known.
+func declaredZone(ctx context.Context, c backend.Operator, name string) string {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	for job, err := range c.Jobs(ctx, cluster.JobFilter{Name: name}) {
+		if err == nil && job.Schedule != nil {
+			return job.Schedule.TimeZone
+		}
+	}
+	return ""
+}
+
+// changesTimes reports whether s differs in another time zone. Etc/UTC, for example, is UTC.
+func changesTimes(s *cluster.Schedule, zone string) bool {
+	declared, err := calendar.Parse(s.Cron, s.TimeZone)
+	if err != nil {
+		return false
+	}
+	other, err := calendar.Parse(s.Cron, zone)
+	return err != nil || !declared.Includes(other, time.Now())
 }
