@@ -4,11 +4,13 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/lockcmd"
@@ -76,6 +78,59 @@ var operatorCases = map[string]func(t *testing.T, k runKeeper){
 		k.jobCommand(0, "list", "-o", "json").prints(`"retired":true`, `"declared":false`, `"failed_key_count":0`)
 		k.start("--once-for", "a", "--", "false").expect(1)
 		k.jobCommand(exit.Failure, "check").prints("1: a")
+	},
+	// The monitor kept the first schedule for ever.
+	"an edited schedule is followed": func(t *testing.T, k runKeeper) {
+		now := time.Now().UTC()
+		scheduled := func(hoursAgo int) (*program, string) {
+			cron := fmt.Sprintf("0 %d * * *", now.Add(-time.Duration(hoursAgo)*time.Hour).Hour())
+			return k.start("--schedule", cron, "--time-zone", "UTC", "--no-wait", "--", "true").expect(0), cron + " in UTC"
+		}
+		declared := func(want string) { k.jobCommand(0, "list", "--declared").prints(want); k.jobCommand(0, "check") }
+		_, first := scheduled(12)
+		edited, second := scheduled(10)
+		if edited.says("now declared as " + second); strings.Count(edited.stderr.String(), "warning") != 1 {
+			t.Errorf("want one warning: %s", edited.stderr)
+		}
+		declared(second + ", grace auto")
+		again, _ := scheduled(10)
+		again.quiet()
+
+		// A line that is only skipped could never be replaced again.
+		scheduled(12)
+		declared(second)
+		k.lockCommand(0, "clear-run", k.get().Runs[1].Key)
+		scheduled(12)
+		declared(first)
+
+		cron, _, _ := strings.Cut(first, " in ")
+		for i, own := range [][]string{{"--schedule", "@yearly", "--grace", "auto"}, {"--schedule", cron, "--grace", "9h"}, {"--schedule", cron, "--grace", "auto", "--failures", "per-key"}} {
+			k.jobCommand(0, "set", own...)
+			p, _ := scheduled(8 - i)
+			p.says("is declared as " + own[1])
+			declared(own[1])
+			k.lockCommand(0, "clear-run", k.get().Runs[0].Key)
+		}
+	},
+	"a change of the zone is pointed out": func(t *testing.T, k runKeeper) {
+		for _, step := range []struct{ flag, advice string }{
+			{"--time-zone=Etc/UTC", ""}, {"--grace=4h", ""}, {"--schedule=TZ=Europe/Berlin @weekly", ""},
+			{"--grace=4h", "--time-zone Europe/Berlin\n"}, {"--time-zone=Asia/Tokyo", ""}, {"--time-zone=UTC", ""},
+		} {
+			if got := k.jobCommand(0, "set", "--schedule=@daily", step.flag).stderr.String(); !strings.HasSuffix(got, step.advice) || (got == "") != (step.advice == "") {
+				t.Errorf("%s: got %q, want %q", step.flag, got, step.advice)
+			}
+		}
+	},
+	"a long value is not repeated": func(t *testing.T, k runKeeper) {
+		long := strings.Repeat("1,", 50_000)
+		for _, flag := range []string{"--schedule=" + long, "--schedule=" + long + "x * * * *", "--schedule=" + long + "1 0 30 2 *", "--schedule=@" + long, "--schedule=TZ=" + long + " @daily", "--time-zone=" + long} {
+			for _, p := range []*program{k.start("--schedule=@daily", flag, "--", "true"), start(t, k.env, "job", "set", k.lock, "--schedule=@daily", flag)} {
+				if text := p.expect(exit.Usage).stderr.String(); len(text) > 1000 {
+					t.Errorf("%.40s: got %d bytes: %.200s", flag, len(text), text)
+				}
+			}
+		}
 	},
 	// The success replaced the time of the declaration with its key, which was older.
 	"success in another zone": func(t *testing.T, k runKeeper) {

@@ -29,7 +29,8 @@ func TestScheduledRunDeclaresItsJob(t *testing.T) {
 	list().prints(" ok ")
 
 	// The advice declares the new schedule, and the job is not overdue for its last occurrence.
-	_, advice, _ := strings.Cut(scheduled(1, "@hourly", "false").says("is declared as 7 0 1 1 *").stderr.String(), "holdfast job set")
+	run(t, 0, on, "job", "set", "job", "--schedule", "8 0 1 1 *", "--time-zone", "Asia/Tokyo", "--grace", "auto")
+	_, advice, _ := strings.Cut(scheduled(1, "@hourly", "false").says("is declared as 8 0 1 1 *").stderr.String(), "holdfast job set")
 	run(t, 0, on, strings.Fields("job set"+strings.ReplaceAll(advice, "'", ""))...).prints("@hourly in Asia/Tokyo, grace auto", "failed")
 
 	// Two crontab lines of one job, whose next success ends the alert.
@@ -61,7 +62,9 @@ identities: {ops: {roles: admin, tokens: ops-0123456789abcdef}, cron: {roles: te
 	run(t, 0, as("cron"), "run", "job", "--schedule", "@yearly", "--", "true").quiet()
 	run(t, 0, as("cron"), "run", "job", "--schedule", "0 0 2 1 *", "--", "true").says("the previous run", "@yearly")
 	run(t, 0, as("ops"), "job", "list").prints("not declared")
-	if audit := run(t, 0, as("ops"), "audit").stdout.String(); strings.Contains(audit, "set-job") {
+	run(t, 0, as("ops"), "run", "job", "--schedule", "0 0 2 1 *", "--", "true")
+	run(t, 0, as("cron"), "run", "job", "--schedule", "0 0 3 1 *", "--", "true").says("is declared as 0 0 2 1 *")
+	if audit := run(t, 0, as("ops"), "audit").stdout.String(); strings.Count(audit, "set-job") != 1 {
 		t.Errorf("each run leaves a refusal in the audit:\n%s", audit)
 	}
 }

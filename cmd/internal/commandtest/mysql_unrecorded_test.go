@@ -26,7 +26,7 @@ func TestMySQLSupersededRelayForwardsNothing(t *testing.T) {
 		s.exec("KILL " + control)
 		s.awaitNoSession("id = " + control)
 		s.signal("wake")
-		job.expect(1, "stale token")
+		job.expect(79, "stale token")
 		s.want("SELECT COUNT(*) FROM item", "0")
 	})
 }

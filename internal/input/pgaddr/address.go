@@ -42,7 +42,7 @@ var (
 // These errors quote nothing, because any part of a malformed address may be a password.
 var (
 	ErrNotPostgres = errors.New("the value is not a PostgreSQL address: want postgres://user@host/database")
-	errMySQL       = errors.New("the value is a MySQL address, and only PostgreSQL is supported here")
+	ErrMySQL       = errors.New("the value is a MySQL address, and only PostgreSQL is supported here")
 	errMalformed   = errors.New("the URL is malformed; check its port, and percent-encode characters such as / ? @ % in its password and database name")
 )
 
@@ -68,7 +68,7 @@ func split(text string) (Address, error) {
 	case m != nil && postgresSchemes().MatchString(m[1]):
 		return parseURL(m[1], text[len(m[0]):])
 	case m != nil && (strings.Contains(m[1], "mysql") || strings.Contains(m[1], "mariadb")), strings.Contains(text, "@tcp("):
-		return Address{}, errMySQL
+		return Address{}, ErrMySQL
 	}
 	a := Address{Settings: map[string]string{}}
 	for text != "" {

@@ -83,6 +83,8 @@ type Runs interface {
 	Newest(ctx context.Context, name string) ([]cluster.Run, error)
 	// Declare gives a job a schedule unless it has one or is retired, and returns the job.
 	Declare(ctx context.Context, name string, s cluster.Schedule) (*cluster.Job, error)
+	// Redeclare replaces the schedule of a declared job.
+	Redeclare(ctx context.Context, name string, s cluster.Schedule) error
 	// ReportStartFailure makes a key count as failed. The key stays free.
 	ReportStartFailure(ctx context.Context, name string, f cluster.StartFailure) error
 }

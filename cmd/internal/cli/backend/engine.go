@@ -161,6 +161,11 @@ func (c engineConn) Declare(ctx context.Context, name string, s cluster.Schedule
 	return pgoperator.Client{Store: *c.line.Runs}.EnsureJob(ctx, name, s, "")
 }
 
+func (c engineConn) Redeclare(ctx context.Context, name string, s cluster.Schedule) error {
+	_, _, err := pgoperator.Client{Store: *c.line.Runs}.SetJob(ctx, name, s, "")
+	return err
+}
+
 func (c engineConn) ReportStartFailure(ctx context.Context, name string, f cluster.StartFailure) error {
 	return pgoperator.Client{Store: *c.line.Runs}.ReportStartFailure(ctx, name, f)
 }

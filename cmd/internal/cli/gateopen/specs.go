@@ -1,6 +1,7 @@
 package gateopen
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
@@ -16,12 +17,22 @@ type Named struct {
 	Name string // for messages; omits a DSN, which may contain a password
 	Gate Gate
 
-	place string
+	place      string
+	inDatabase bool
+}
+
+// MarkOutage is the function [MarkOutage] for a gate in a database server. It returns the error of
+// another gate as it is.
+func (n Named) MarkOutage(err error) error {
+	if n.inDatabase {
+		return MarkOutage(err)
+	}
+	return err
 }
 
 // OpenSpecs opens the gates given as KIND=PLACE arguments of --arm. All settings
 // but the location come from p. The returned function closes the gates.
-func OpenSpecs(cmd *cobra.Command, specs []string, p Config) (gates []Named, closeGates func(), err error) {
+func OpenSpecs(ctx context.Context, cmd *cobra.Command, specs []string, p Config) (gates []Named, closeGates func(), err error) {
 	var closers []func()
 	closeGates = func() {
 		for _, c := range closers {
@@ -37,17 +48,17 @@ func OpenSpecs(cmd *cobra.Command, specs []string, p Config) (gates []Named, clo
 		if err == nil && at == "" {
 			err = exit.Usagef("want %s=PLACE, where PLACE is %s", name, k.want)
 		}
-		var g Gate
+		g := Named{Flag: "--arm", Name: k.label(at), place: at, inDatabase: k.flag == DSNFlag}
 		var closeGate func()
 		if err == nil {
 			p.Place = at
-			g, closeGate, err = k.openAt(cmd.Context(), p)
+			g.Gate, closeGate, err = k.openAt(ctx, p)
 		}
 		if err != nil {
 			closeGates()
-			return nil, nil, fmt.Errorf("--arm %s: %w", name, err)
+			return nil, nil, fmt.Errorf("--arm %s: %w", name, g.MarkOutage(err))
 		}
-		gates, closers = append(gates, Named{"--arm", k.label(at), g, at}), append(closers, closeGate)
+		gates, closers = append(gates, g), append(closers, closeGate)
 	}
 	return gates, closeGates, nil
 }

@@ -25,7 +25,7 @@ func openGatesToArm(cmd *cobra.Command, lock string, specs []string, signed *str
 	if signed != nil {
 		p.Sign = func(context.Context, fence.Token) (string, error) { return *signed, nil }
 	}
-	gates, closeGates, err := gateopen.OpenSpecs(cmd, specs, p)
+	gates, closeGates, err := gateopen.OpenSpecs(cmd.Context(), cmd, specs, p)
 	if err != nil {
 		return nil, nil, fmt.Errorf("nothing revoked: %w", err)
 	}

@@ -30,6 +30,7 @@ type Database struct {
 	config     *mysql.Config
 	socketPath string   // of the server
 	recorder   recorder // set by Arm
+	wasUsed    bool     // the last command has connected through the relay
 
 	restoredBefore fence.Token // the token whose arming has found the gate restored
 	staysOutdated  bool        // the gate could not be upgraded

@@ -63,6 +63,7 @@ func (r *run) maintain(ctx context.Context) {
 func (r *run) finish(end *supervise.Result) {
 	defer r.Close()
 	r.listener.Close(nil)
+	r.wasUsed = r.used
 	r.Conclude(end, r.used || !r.isHeld()) // a paused relay may have missed a connection
 	if !r.isHeld() {
 		return // the next holder ends the connections, and repairs the gate

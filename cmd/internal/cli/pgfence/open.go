@@ -8,7 +8,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -41,11 +43,14 @@ type Database struct {
 	db         gateopen.Database
 	gate       *sqlgate.Postgres // nil while the gate is damaged
 	translated bool              // the server does not see a client's own port
+	tlsWarning sync.Once         // Open is repeated while the server is a standby
 
 	// Arm sets these.
 	objects  string // the result of gateObjects
 	sessions string // the server's process IDs, as an array
 	claim    *claim // nil unless this database keeps the lock
+
+	wasUsed bool // the last command has connected through the relay
 }
 
 // SQLSTATEs.
@@ -54,6 +59,13 @@ const (
 	stateNoPrivilege = "42501"
 	stateTerminated  = "57P01"
 	stateUnarmed     = "ZHF19"
+)
+
+// 1752132709 is the class of the advisory locks that are turns.
+const (
+	turnSQL     = `SELECT set_config('lock_timeout', '%d', true), pg_advisory_lock(1752132709, %d)`
+	turns       = 8
+	maxTurnWait = 10 * time.Second
 )
 
 const neededRights = "USAGE on the gate's schema, SELECT, INSERT, UPDATE and DELETE on all its tables, and EXECUTE on all its routines"
@@ -79,7 +91,7 @@ func (d *Database) isBesideEngine() bool {
 }
 
 // Open finds the mistakes that need no token, so that a standby candidate does not learn of
-// them at its first failover. The caller calls Close, also after an error.
+// them at its first failover. The caller calls Close, also after an error, and may then try again.
 func (d *Database) Open(ctx context.Context) error {
 	firstUse, err := d.checkDirect(ctx)
 	if pgsetup.SQLState(err) == stateNoDatabase {
@@ -91,7 +103,9 @@ func (d *Database) Open(ctx context.Context) error {
 	if d.db, err = gateopen.ConnectPostgres(ctx, d.Gate); err != nil {
 		return err
 	}
-	d.db.DB.SetConnMaxIdleTime(time.Second) // the wait for the lock may take days
+	d.db.DB.SetConnMaxIdleTime(time.Second)
+	defer d.closeIdle() // the wait for the lock may take days, and there may be many waiters
+	d.takeTurn(ctx)
 	d.gate, err = d.db.OpenGate(ctx, d.Gate)
 	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && refused.Code == stateNoPrivilege {
 		if strings.Contains(refused.Message, "holdfast engine install") { // the installer has its own advice
@@ -111,6 +125,25 @@ func (d *Database) Open(ctx context.Context) error {
 	return d.checkInstalled(ctx)
 }
 
+// takeTurn limits how many runs open the gate at once, until the connection is closed. Each needs
+// a second connection for that, and replicas that start together could use up the server's.
+// A turn protects no data, so a run that gets none goes ahead.
+func (d *Database) takeTurn(ctx context.Context) {
+	if d.TrustProxy {
+		return // the proxy may keep the session, and limits the connections itself
+	}
+	ctx, cancel := context.WithTimeout(ctx, maxTurnWait+remote.CallTimeout)
+	defer cancel()
+	_, _ = d.db.DB.ExecContext(ctx, fmt.Sprintf(turnSQL, maxTurnWait.Milliseconds(), rand.N(turns)))
+}
+
+// closeIdle closes the pool's connections, and lets it keep later ones again.
+func (d *Database) closeIdle() {
+	const usual = 2 // as in database/sql
+	d.db.DB.SetMaxIdleConns(0)
+	d.db.DB.SetMaxIdleConns(usual)
+}
+
 func (d *Database) backupAdvice() string {
 	if d.isBesideEngine() {
 		return pgruns.BackupAdvice(d.db.Schema)
@@ -128,7 +161,7 @@ func (d *Database) Close() {
 
 // checkDirect comes before the gate is opened, which can fail behind a pooler in less clear ways.
 func (d *Database) checkDirect(ctx context.Context) (firstUse bool, err error) {
-	conn, err := d.Target.Probe(ctx, d.Report)
+	conn, err := d.Target.Probe(ctx, func(text string) { d.tlsWarning.Do(func() { d.Report(text) }) })
 	if err != nil {
 		return false, err
 	}

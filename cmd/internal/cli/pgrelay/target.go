@@ -82,7 +82,7 @@ func with(settings map[string]string, key, value string) map[string]string {
 // DSN returns the address at which to open the gate. It may contain a password.
 func (t *Target) DSN() string { return pgaddr.Keywords(with(t.Settings, "dbname", t.config.Database)) }
 
-// Probe logs in as the relay will, and adapts the target to the server. Call it once, before Start.
+// Probe logs in as the relay will, and adapts the target to the server. Call it before Start.
 //
 // If the database declines TLS, the relay will too: a program that requires it must not be misled,
 // and one that prefers it runs faster. node-postgres verifies the server in some modes in which libpq

@@ -36,7 +36,7 @@ const notStarted = "the command was not started"
 
 // openGates opens or creates the gates of --arm and --fence, so that a mistake is reported
 // before the lock is acquired.
-func (j *job) openGates(cmd *cobra.Command, f *jobFlags, permits int) (closeGates func(), err error) {
+func (j *job) openGates(ctx context.Context, cmd *cobra.Command, f *jobFlags, permits int) (closeGates func(), err error) {
 	c := gateopen.Config{Lock: j.name, Slots: uint32(permits), Create: true}
 	traits := j.service.Traits()
 	switch {
@@ -52,8 +52,8 @@ func (j *job) openGates(cmd *cobra.Command, f *jobFlags, permits int) (closeGate
 		}
 	}
 	var closeArmed func()
-	if err = j.openFenced(cmd.Context(), f, c); err == nil {
-		j.gates, closeArmed, err = gateopen.OpenSpecs(cmd, f.arm, c)
+	if err = j.openFenced(ctx, f, c); err == nil {
+		j.gates, closeArmed, err = gateopen.OpenSpecs(ctx, cmd, f.arm, c)
 	}
 	if err != nil {
 		j.closeFenced()
@@ -63,7 +63,7 @@ func (j *job) openGates(cmd *cobra.Command, f *jobFlags, permits int) (closeGate
 		return nil, fmt.Errorf("%w; nothing was acquired", err)
 	}
 	for _, g := range j.gates {
-		if cmd.Flags().Lookup("fence") != nil && g.LacksGuard(cmd.Context()) {
+		if cmd.Flags().Lookup("fence") != nil && g.LacksGuard(ctx) {
 			j.stderr.Printf("warning: --arm %s does not fence an unedited program, because this user sees no guarded table in that database; --fence does", g.Name)
 		}
 	}
@@ -79,16 +79,18 @@ func (j *job) arm(ctx context.Context, lock heldLock, consequence string) error 
 	failed := func(flag, name string, err error) error {
 		return fmt.Errorf("%s %s: %w; %s", flag, name, cmp.Or(exit.Explain(context.Cause(lock.Context())), err), consequence)
 	}
+	j.armedAt = time.Now()
 	for _, d := range j.fenced {
 		if err := j.armGate(ctx, d, lock.(*holdfast.Grant).Token()); err != nil {
-			return failed("--fence", d.variable, err)
+			return failed("--fence", d.variable, gateopen.MarkOutage(err))
 		}
 	}
 	for _, g := range j.gates {
 		if err := j.armGate(ctx, g.Gate, lock.(*holdfast.Grant).Token()); err != nil {
-			return failed(g.Flag, g.Name, err)
+			return failed(g.Flag, g.Name, g.MarkOutage(err))
 		}
 	}
+	j.gateOutage = outage{}
 	return nil
 }
 

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"holdfast"
 	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/diag"
@@ -46,8 +48,8 @@ type candidate interface {
 }
 
 // run campaigns until a signal or the command's exit ends the process.
-func (r *campaign) run(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
+func (r *campaign) run(cmd *cobra.Command) error {
+	ctx, cancel := context.WithCancel(cmd.Context())
 	defer cancel()
 	r.cancel = cancel
 	if r.flags.health != "" {
@@ -56,6 +58,12 @@ func (r *campaign) run(ctx context.Context) error {
 		}
 	}
 	go r.dispatch(r.host.signals())
+	closeGates, err := r.awaitGates(ctx, cmd)
+	if err != nil {
+		return r.result(err)
+	}
+	defer closeGates()
+	supervise.ReapIfInit()
 	outages := &remote.OutageReporter{W: r.stderr}
 	if err := r.dialUntilReachable(ctx, backend.Settings{Dial: outages.Dial}); err != nil {
 		return r.result(err)
@@ -149,16 +157,21 @@ const dialPause = time.Second
 func (r *campaign) dialUntilReachable(ctx context.Context, s backend.Settings) error {
 	once := dedupPrinter{next: r.stderr.Printf}
 	for {
-		_, err := r.connect(ctx, s)
-		if err == nil || ctx.Err() != nil || exit.Code(err) != exit.Unreachable {
+		retry, err := r.connect(ctx, s)
+		if err == nil || ctx.Err() != nil || !retry && exit.Code(err) != exit.Unreachable {
 			return err
 		}
-		once.printf("%s; trying again until one answers", exit.Message(err))
-		r.mu.Lock()
-		r.why = err
-		r.mu.Unlock()
+		once.printf("%s; trying again until one answers%s", exit.Message(err), r.serviceOutage.limit())
+		r.setWhy(err)
 		r.host.sleep(ctx, dialPause)
 	}
+}
+
+// setWhy tells the health probes why the candidate has not joined the election yet.
+func (r *campaign) setWhy(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.why = err
 }
 
 // status returns the candidate's state and the result of its health check.
@@ -224,6 +237,9 @@ func (t term) Context() context.Context { return t.ctx }
 func (r *campaign) runTerm(ctx context.Context, lock heldLock) error {
 	if err := r.arm(ctx, lock, notStarted); err != nil {
 		r.stderr.Printf("%v", err)
+		if r.gateOutage.mayEnd(err, r.host.now()) {
+			return elect.ErrSteppedDown // this is no failure, and another candidate may still reach that database
+		}
 		return cmp.Or(context.Cause(ctx), exit.WithCode(exit.Failure, exit.ErrSilent))
 	}
 	signals := make(chan os.Signal, 32)

@@ -13,7 +13,6 @@ import (
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
-	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/fence"
 )
 
@@ -45,7 +44,8 @@ again; with --stop-on-success or --stop-on-failure it exits instead.
 
 A paused primary can overlap with the next. --fence VARIABLE protects a database
 from it, and --arm protects what CMD itself writes through a gate. If either
-fails, CMD is not started, and the term counts as failed.
+fails, CMD is not started, and the term counts as failed. If only the database is
+away, the candidate keeps trying.
 
 --value, such as the primary's address, is published during the term.
 'holdfast elect NAME --show' prints the primary and its value, which may be out of
@@ -92,13 +92,7 @@ func NewElect() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			closeGates, err := r.openGates(cmd, &f.jobFlags, 1)
-			if err != nil {
-				return err
-			}
-			defer closeGates()
-			supervise.ReapIfInit()
-			return r.run(cmd.Context())
+			return r.run(cmd)
 		},
 	}
 	f.register(cmd)

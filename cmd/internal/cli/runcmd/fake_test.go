@@ -16,6 +16,7 @@ import (
 	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/gateopen"
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/driver"
 	"holdfast/engine/cluster"
@@ -35,6 +36,8 @@ type world struct {
 	began  time.Time
 
 	// What the service and the command will do.
+	connectErr func() error
+	gates      []gateopen.Named
 	refusals   []error // of the next acquires
 	confirmErr []error // of the next confirmations
 	refundErr  error
@@ -54,6 +57,7 @@ func inWorld(t *testing.T, name string, test func(*world)) {
 			defer w.locks.Close()
 			w.host = host{clock: w, starter: w, name: "here", zone: func() (string, error) { return "UTC", nil }}
 			w.look = func() (backend.Look, error) { return backend.Look{}, nil }
+			w.connectErr = func() error { return nil }
 			w.host.tryTurn = func(string) func() { return func() {} }
 			test(w)
 		})
@@ -79,7 +83,7 @@ func (w *world) run(flags string, code int, says string) {
 	stderr := diag.NewAsyncWriter(&output)
 	r, err := f.request(cmd, cmd.Flags().Args(), w.host, stderr)
 	if err == nil {
-		r.service = w
+		r.service, r.gates = w, w.gates
 		err = r.spreadStart(w.Context())
 	}
 	if err == nil {
@@ -150,6 +154,9 @@ func (w *world) Traits() backend.Traits { return w.traits }
 func (*world) Unreachable(err error) error { return exit.WithCode(exit.Unreachable, err) }
 
 func (w *world) Connect(_ context.Context, s backend.Settings) (_ *backend.Conn, retry bool, err error) {
+	if err := w.connectErr(); err != nil {
+		return nil, false, err
+	}
 	w.session = s.Session
 	s.Session.Clock = w.elapsed
 	w.locker, err = w.locks.Locker(&s.Session)
@@ -187,6 +194,11 @@ func (*world) Newest(context.Context, string) ([]cluster.Run, error) { return ni
 
 func (*world) Declare(_ context.Context, _ string, s cluster.Schedule) (*cluster.Job, error) {
 	return &cluster.Job{Schedule: &s}, nil
+}
+
+func (w *world) Redeclare(context.Context, string, cluster.Schedule) error {
+	w.step("redeclare")
+	return nil
 }
 
 func (w *world) ReportStartFailure(context.Context, string, cluster.StartFailure) error {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"holdfast"
 	"holdfast/cmd/internal/cli/exit"
@@ -29,8 +30,13 @@ type database interface {
 	holdfast.Gate
 	Open(context.Context) error
 	Serve(c *supervise.Command, token fence.Token, secret string) (finish func(*supervise.Result), err error)
+	// NewerToken returns the number of a token that has superseded the given one within the last
+	// period, or 0 if the gate has no proof of that. Call it after the command has ended.
+	NewerToken(token fence.Token, period time.Duration) uint64
 	Close()
 }
+
+var errSuperseded = errors.New("a newer token has ended its database sessions")
 
 type fencedDatabase struct {
 	variable string
@@ -43,8 +49,24 @@ func (d fencedDatabase) hasReplacedGrant() bool {
 	return ok && postgres.GrantGone
 }
 
-// openFenced opens the gates of --fence. The caller calls closeFenced, also after an error.
+// openFenced opens the gates of --fence. The caller calls closeFenced, also after an error, and
+// may then try again.
 func (j *job) openFenced(ctx context.Context, f *jobFlags, c gateopen.Config) error {
+	if j.fenced == nil {
+		if err := j.lookupFenced(f, c); err != nil {
+			return err
+		}
+	}
+	for _, d := range j.fenced {
+		if err := d.Open(ctx); err != nil {
+			return fmt.Errorf("--fence %s: %w", d.variable, gateopen.MarkOutage(err))
+		}
+	}
+	return nil
+}
+
+// lookupFenced reads the variables of --fence.
+func (j *job) lookupFenced(f *jobFlags, c gateopen.Config) error {
 	switch {
 	case f.trustProxy && len(f.fence) == 0:
 		return exit.Usagef("--trust-proxy needs --fence")
@@ -63,11 +85,6 @@ func (j *job) openFenced(ctx context.Context, f *jobFlags, c gateopen.Config) er
 		j.warnIfExpanded(variable)
 		j.fenced = append(j.fenced, fencedDatabase{variable, d})
 	}
-	for _, d := range j.fenced {
-		if err := d.Open(ctx); err != nil {
-			return fmt.Errorf("--fence %s: %w", d.variable, err)
-		}
-	}
 	return nil
 }
 
@@ -75,7 +92,9 @@ func (j *job) lookupDatabase(variable string, f *jobFlags, c gateopen.Config) (d
 	report := func(text string) { j.stderr.Printf("--fence %s: %s", variable, output.Printable(text)) }
 	if mysqlfence.Address(variable) == "" {
 		target, err := pgrelay.Lookup(variable)
-		if errors.Is(err, pgaddr.ErrNotPostgres) {
+		if errors.Is(err, pgaddr.ErrMySQL) {
+			err = errors.New("this form of a MySQL address is not supported: want mysql://user@host/database")
+		} else if errors.Is(err, pgaddr.ErrNotPostgres) {
 			err = errors.New("the value is not a PostgreSQL or MySQL address: want postgres://user@host/database or mysql://user@host/database")
 		}
 		return &pgfence.Database{
@@ -108,11 +127,27 @@ func (j *job) closeFenced() {
 func (j *job) runFenced(lock heldLock, c supervise.Command) (end supervise.Result) {
 	secret := rand.Text()
 	for _, d := range j.fenced {
-		finish, err := d.Serve(&c, lock.(*holdfast.Grant).Token(), secret)
+		token := lock.(*holdfast.Grant).Token()
+		finish, err := d.Serve(&c, token, secret)
 		if err != nil {
 			return supervise.Result{Err: fmt.Errorf("--fence %s: %w", d.variable, err)}
 		}
-		defer finish(&end)
+		defer func() {
+			finish(&end)
+			j.checkSuperseded(d, token, &end)
+		}()
 	}
 	return j.host.start(c)
+}
+
+// checkSuperseded notices a loss that no renewal has reported yet. A revocation or a successor
+// ends the command's sessions first, and a script may then exit with any code, including 0.
+func (j *job) checkSuperseded(d fencedDatabase, token fence.Token, end *supervise.Result) {
+	// The holders of a shared lock have different tokens, and each raises the mark.
+	if end.Lost != nil || end.Err != nil || token.Mode == fence.Shared {
+		return
+	}
+	if newer := d.NewerToken(token, time.Since(j.armedAt)); newer != 0 {
+		end.Lost = fmt.Errorf("%w (--fence %s, token %s)", errSuperseded, d.variable, output.Number(newer))
+	}
 }

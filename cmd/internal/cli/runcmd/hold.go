@@ -111,7 +111,7 @@ func (f *acquireFlags) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	closeGates, err := r.openGates(cmd, &f.jobFlags, 1)
+	closeGates, err := r.awaitGates(cmd, &f.jobFlags, 1)
 	if err != nil {
 		return err
 	}

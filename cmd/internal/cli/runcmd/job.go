@@ -43,7 +43,10 @@ type job struct {
 	shareSession bool
 	gates        []gateopen.Named
 	fenced       []fencedDatabase
+	armedAt      time.Time // when the arming for the present grant began
 	waitUntil    time.Time // the end of --wait; zero: no limit
+
+	serviceOutage, gateOutage outage
 
 	stderr  *diag.AsyncWriter
 	renewed chan struct{} // receives after each renewal
@@ -148,6 +151,7 @@ func (j *job) connect(ctx context.Context, s backend.Settings) (retry bool, err 
 	s.Session.Label, s.Session.Host, s.Session.OnPulse = j.label, j.host.name, j.onKeepalive
 	for announced := false; ; announced = true {
 		j.conn, retry, err = j.service.Connect(ctx, s)
+		retry = j.serviceOutage.mayEnd(err, j.host.now()) || retry
 		late := !j.waitUntil.IsZero() && j.host.now().After(j.waitUntil)
 		if !errors.Is(err, pgsetup.ErrRestoring) || late || !j.host.sleep(ctx, redialPause) {
 			return retry, err

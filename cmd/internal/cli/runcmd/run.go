@@ -86,8 +86,10 @@ func NewRun() *cobra.Command {
 			if err := r.findCommand(); err != nil {
 				return r.failedToStart(cmd.Context(), "the command is missing or not executable", err)
 			}
-			closeGates, err := r.openGates(cmd, &f.jobFlags, f.limit)
-			if err != nil {
+			closeGates, err := r.awaitGates(cmd, &f.jobFlags, f.limit)
+			if exit.Code(err) > exit.Signal {
+				return err
+			} else if err != nil {
 				return r.failedToStart(cmd.Context(), "a gate of --arm or --fence could not be opened", err)
 			}
 			defer closeGates()
@@ -167,12 +169,19 @@ func (f *runFlags) request(cmd *cobra.Command, args []string, h host, stderr *di
 	return r, nil
 }
 
-// withRequeue repeats try within --wait, for as long as it reports that its grant ended unused.
+// withRequeue repeats try within --wait, for as long as it reports that its grant ended unused, or
+// the database of a gate is away.
 func (r *runRequest) withRequeue(ctx context.Context, try func(context.Context) (again bool, _ error)) error {
-	stopped, _, stop := r.host.interrupts(ctx) // also between the tries
+	stopped, interrupted, stop := r.host.interrupts(ctx) // also between the tries
 	defer stop()
 	for {
 		again, err := try(ctx)
+		// The lock is free meanwhile, because another host may still reach that database.
+		isAway := r.waitsOutGate(stopped, err)
+		if isGateOutage(err) && interrupted() != 0 {
+			return endedBy(interrupted())
+		}
+		again = again || isAway
 		if r.wait > 0 {
 			r.wait = r.waitUntil.Sub(r.host.now()).Round(time.Millisecond)
 			again = again && r.wait > 0
@@ -180,7 +189,9 @@ func (r *runRequest) withRequeue(ctx context.Context, try func(context.Context) 
 		if !again || stopped.Err() != nil {
 			return err
 		}
-		r.note("%s; retrying at the end of the queue", exit.Message(err))
+		if !isAway {
+			r.note("%s; retrying at the end of the queue", exit.Message(err))
+		}
 		ctx, r.record = stopped, nil
 	}
 }
@@ -286,6 +297,8 @@ func (r *runRequest) finish(lock heldLock, end supervise.Result, signals <-chan 
 	switch {
 	case end.Lost != nil && len(end.Survivors) > 0:
 		return exit.WithCode(exit.Lost, fmt.Errorf("lock %q was lost while the command ran, and some of its processes could not be killed: %w", r.name, exit.LossCause(end.Lost)))
+	case errors.Is(end.Lost, errSuperseded):
+		return exit.WithCode(exit.Lost, fmt.Errorf("lock %q was lost while the command ran: %w; the command's exit code was %d", r.name, end.Lost, end.Code))
 	case end.Lost != nil:
 		return exit.WithCode(exit.Lost, fmt.Errorf("lock %q was lost while the command ran; the command was terminated (exit code %d): %w", r.name, end.Code, exit.LossCause(end.Lost)))
 	case end.Code != 0:

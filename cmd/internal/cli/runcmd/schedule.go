@@ -1,7 +1,6 @@
 package runcmd
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -11,23 +10,19 @@ import (
 	"holdfast"
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
-	"holdfast/cmd/internal/cli/output"
-	"holdfast/cmd/internal/cli/remote"
-	"holdfast/cmd/internal/cli/render"
-	"holdfast/driver"
-	"holdfast/engine/cluster"
 	"holdfast/internal/calendar"
 	"holdfast/internal/input"
 )
 
 // A schedule is the calendar of --schedule, with the occurrence that this start belongs to.
 type schedule struct {
-	calendar   *calendar.Calendar
-	occurrence calendar.Occurrence
-	late       bool          // the start is not in the minute of the occurrence
-	delay      time.Duration // see [runRequest.spreadStart]
-	checked    bool          // see [acquisition.checkSchedule]
-	retired    bool
+	calendar    *calendar.Calendar
+	occurrence  calendar.Occurrence
+	late        bool          // the start is not in the minute of the occurrence
+	delay       time.Duration // see [runRequest.spreadStart]
+	checked     bool          // see [acquisition.checkSchedule]
+	awaitsGrant bool          // see [acquisition.declareGranted]
+	retired     bool
 }
 
 // parseSchedule validates --schedule and --time-zone. It returns nil without them.
@@ -89,76 +84,6 @@ func (s *schedule) limitWait(wait time.Duration, now time.Time) time.Duration {
 		return left
 	}
 	return min(wait, left)
-}
-
-// checkSchedule declares the job if it can, and warns if the schedule differs from the declared
-// one or else from that of the previous run. The job runs in any case.
-func (a *acquisition) checkSchedule(ctx context.Context) {
-	s := a.schedule
-	if s == nil || s.checked {
-		return
-	}
-	s.checked = true
-	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
-	defer cancel()
-	declared, err := a.declare(ctx)
-	if err == nil && declared != nil {
-		a.compareDeclaration(declared)
-	} else if err == nil {
-		err = a.comparePreviousRun(ctx)
-	}
-	// The acquire reports an outage or a missing right itself.
-	if kind := driver.KindOf(err); err != nil && ctx.Err() == nil && kind != driver.Unavailable && kind != driver.Denied {
-		a.stderr.Printf("warning: the schedule of job %q could not be declared or compared: %s", a.name, exit.Message(err))
-	}
-}
-
-// declare returns the job's declaration, which it makes if possible. That is nil if there is none.
-func (a *acquisition) declare(ctx context.Context) (*cluster.Schedule, error) {
-	c := a.schedule.calendar
-	job, err := a.conn.Declare(ctx, a.name, cluster.Schedule{Cron: c.Expressions(), TimeZone: c.Zone(), AutomaticGrace: true})
-	if kind := driver.KindOf(err); kind == driver.Unsupported || kind == driver.Denied {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	a.schedule.retired = job.Retired
-	return job.Schedule, nil
-}
-
-// compareDeclaration accepts a declaration with further expressions, which other crontab lines start.
-func (a *acquisition) compareDeclaration(declared *cluster.Schedule) {
-	own := a.schedule.calendar
-	if c, err := calendar.Parse(declared.Cron, declared.TimeZone); err == nil && c.Includes(own, a.host.now()) {
-		return
-	}
-	flags := []string{"--time-zone", own.Zone(), "--grace", render.GraceFlag(declared)}
-	for expression := range strings.SplitSeq(own.Expressions(), calendar.Separator) {
-		flags = append(flags, "--schedule", output.ShellQuote(expression))
-	}
-	if declared.Failures != "" {
-		flags = append(flags, "--failures", output.ShellQuote(declared.Failures))
-	}
-	a.stderr.Printf("warning: job %q is declared as %s, but this run's schedule differs: %s\n"+
-		"give every host and crontab line all of the job's schedules; if this run's are right, an operator can declare them with: %s",
-		a.name, render.ScheduleText(declared), describeCalendar(own), a.command("job set", flags))
-}
-
-func (a *acquisition) comparePreviousRun(ctx context.Context) error {
-	runs, err := a.conn.Newest(ctx, a.name)
-	for _, r := range runs {
-		previous, unreadable := calendar.Parse(r.Schedule, "")
-		if unreadable != nil {
-			continue // a run with --once-for
-		}
-		if own, now := a.schedule.calendar, a.host.now(); !own.Includes(previous, now) || !previous.Includes(own, now) {
-			a.stderr.Printf("warning: the previous run of job %q, on %s, had the schedule %s, but this run's schedule differs: %s\n"+
-				"give every host and crontab line all of the job's schedules and the same --time-zone, or each runs the job at its own times",
-				a.name, output.Printable(r.Host), describeCalendar(previous), describeCalendar(own))
-		}
-		break
-	}
-	return err
 }
 
 func describeCalendar(c *calendar.Calendar) string {

@@ -11,7 +11,6 @@ import (
 	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
-	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
 )
 
@@ -45,10 +44,8 @@ func (f *waitFlags) check(cmd *cobra.Command) error {
 	return nil
 }
 
-// dial connects. The first attempt has its own timeout, however short --wait is. Further
-// attempts follow until --wait expires.
-func (r *runRequest) dial(ctx context.Context) (*acquisition, error) {
-	a := &acquisition{runRequest: r}
+// startWait makes the wait begin now, and returns that time.
+func (r *runRequest) startWait() time.Time {
 	start := r.host.now()
 	if r.schedule != nil && !r.acquire.Try {
 		r.wait = r.schedule.limitWait(r.wait, start)
@@ -56,6 +53,14 @@ func (r *runRequest) dial(ctx context.Context) (*acquisition, error) {
 	if r.wait > 0 || r.acquire.Try {
 		r.waitUntil = start.Add(r.wait)
 	}
+	return start
+}
+
+// dial connects. The first attempt has its own timeout, however short --wait is. Further
+// attempts follow until --wait expires.
+func (r *runRequest) dial(ctx context.Context) (*acquisition, error) {
+	a := &acquisition{runRequest: r}
+	start := r.startWait()
 	wait, cancel := context.WithTimeout(ctx, r.wait)
 	defer cancel()
 	settings := backend.Settings{Warn: r.stderr.Printf}
@@ -87,11 +92,7 @@ func (a *acquisition) dialOnce(ctx context.Context, s backend.Settings) (retry b
 // reportOutage says once that the service is unreachable, and that the wait goes on.
 func (a *acquisition) reportOutage(err error) {
 	if a.outage == nil {
-		limit := "within --wait " + a.wait.String()
-		if a.waitsForNextOccurrence() {
-			limit = "until the next occurrence"
-		}
-		a.stderr.Printf("still trying, %s: %s", limit, output.Printable(err.Error()))
+		a.sayStillTrying(&a.serviceOutage, err)
 	}
 	a.outage = err
 }

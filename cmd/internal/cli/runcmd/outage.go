@@ -1,0 +1,130 @@
+package runcmd
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/cmd/internal/cli/gateopen"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/internal/pgsetup"
+)
+
+const (
+	// promotionWait is how long a standby is waited for. Its address may as well be a mistake.
+	promotionWait = time.Minute
+	// maxOutagePause is the longest time between two attempts at a gate's database.
+	maxOutagePause = 5 * time.Second
+)
+
+// An outage is the present series of failures to use a database.
+type outage struct {
+	since        time.Time // zero without one
+	standbySince time.Time // zero unless the last attempt has found a standby
+	reported     bool
+}
+
+func isGateOutage(err error) bool {
+	_, ok := errors.AsType[*gateopen.Outage](err)
+	return ok
+}
+
+// mayEnd notes a failure, and reports whether a later attempt may succeed.
+func (o *outage) mayEnd(err error, now time.Time) bool {
+	gate, isOutage := errors.AsType[*gateopen.Outage](err)
+	if o.since.IsZero() {
+		o.since = now
+	}
+	if !errors.Is(err, pgsetup.ErrStandby) && !(isOutage && gate.IsStandby) {
+		o.standbySince = time.Time{}
+		return isOutage
+	}
+	if o.standbySince.IsZero() {
+		o.standbySince = now
+	}
+	return now.Sub(o.standbySince) < promotionWait
+}
+
+// pause returns the time until the next attempt. It grows with the outage, and differs between
+// hosts, because a database that is full or starting needs fewer logins.
+func (o *outage) pause(now time.Time) time.Duration {
+	limit := min(2*redialPause+now.Sub(o.since)/10, maxOutagePause)
+	return limit - rand.N(limit/2)
+}
+
+// limit completes "still trying", if a standby is waited for.
+func (o *outage) limit() string {
+	if o.standbySince.IsZero() {
+		return ""
+	}
+	return " (a standby for at most a minute)"
+}
+
+// inOneLine joins the lines of an error. pgx has one for each address that it has tried.
+func inOneLine(err error) string {
+	return output.Printable(strings.NewReplacer(":\n\t", ": ", "\n\t", "; ", "\n", "; ").Replace(err.Error()))
+}
+
+// awaitGates is [job.openGates], which it repeats within the wait while a gate's database is away.
+func (r *runRequest) awaitGates(cmd *cobra.Command, f *jobFlags, permits int) (closeGates func(), err error) {
+	r.startWait()
+	ctx, interrupted, stop := r.host.interrupts(cmd.Context())
+	defer stop()
+	closeGates, err = r.openGates(ctx, cmd, f, permits)
+	for err != nil && r.waitsOutGate(ctx, err) {
+		r.wait = max(r.waitUntil.Sub(r.host.now()).Round(time.Millisecond), time.Millisecond)
+		closeGates, err = r.openGates(ctx, cmd, f, permits)
+	}
+	r.gateOutage = outage{}
+	if signaled := endedBy(interrupted()); signaled != nil {
+		if err == nil {
+			closeGates()
+		}
+		return nil, signaled
+	}
+	return closeGates, err
+}
+
+// waitsOutGate pauses after an outage of a gate's database, and reports whether to try again. A
+// run without a limit on its wait does not, as it does not wait for its service.
+func (r *runRequest) waitsOutGate(ctx context.Context, err error) bool {
+	o, now := &r.gateOutage, r.host.now()
+	if !isGateOutage(err) || ctx.Err() != nil || r.wait == 0 || !now.Before(r.waitUntil) || !o.mayEnd(err, now) {
+		return false
+	}
+	if !o.reported {
+		o.reported = true
+		r.sayStillTrying(o, err)
+	}
+	return r.host.sleep(ctx, min(o.pause(now), r.waitUntil.Sub(now)))
+}
+
+func (r *runRequest) sayStillTrying(o *outage, err error) {
+	limit := "within --wait " + r.wait.String()
+	if r.waitsForNextOccurrence() {
+		limit = "until the next occurrence"
+	}
+	r.stderr.Printf("still trying, %s%s: %s", limit, o.limit(), inOneLine(err))
+}
+
+// awaitGates is [job.openGates], which it repeats while a gate's database is away. A candidate
+// may boot before that database.
+func (r *campaign) awaitGates(ctx context.Context, cmd *cobra.Command) (closeGates func(), err error) {
+	var o outage
+	for {
+		closeGates, err = r.openGates(ctx, cmd, &r.flags.jobFlags, 1)
+		if ctx.Err() != nil || !o.mayEnd(err, r.host.now()) {
+			return closeGates, err
+		}
+		if !o.reported {
+			o.reported = true
+			r.stderr.Printf("still trying%s: %s", o.limit(), inOneLine(err))
+		}
+		r.setWhy(err)
+		r.host.sleep(ctx, o.pause(r.host.now()))
+	}
+}
