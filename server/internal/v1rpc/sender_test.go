@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"holdfast/internal/sessionconn"
 	"holdfast/internal/testkit/virtual"
 	"holdfast/server/internal/transport"
+	pb "holdfast/wire/holdfastv1"
 )
 
 const senderTimeout = time.Second
@@ -24,11 +26,27 @@ type senderTest struct {
 	out    *outbox
 	client net.Conn
 	ended  chan error // the writer's result
+
+	pauseNextSend chan chan struct{} // until the given channel is closed
+}
+
+type pausingConn struct {
+	*lineConn
+	pause chan chan struct{}
+}
+
+func (c pausingConn) Send(r *pb.SessionResponse) error {
+	select {
+	case resume := <-c.pause:
+		<-resume
+	default:
+	}
+	return c.lineConn.Send(r)
 }
 
 func startSender(t *testing.T) *senderTest {
 	client, server := net.Pipe()
-	s := &senderTest{t: t, out: newOutbox(), client: client, ended: make(chan error, 1)}
+	s := &senderTest{t: t, out: newOutbox(), client: client, ended: make(chan error, 1), pauseNextSend: make(chan chan struct{}, 1)}
 	s.out.schedule = func(func(bool)) {} // the test delivers, in place of the node's loop
 	tracker := transport.NewTracker(transport.Config{Logger: slog.New(slog.DiscardHandler), WriteTimeout: senderTimeout})
 	handoff := transport.NewHandoff(server.LocalAddr())
@@ -43,7 +61,7 @@ func startSender(t *testing.T) *senderTest {
 	})
 	handler := tracker.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		socket := transport.RequestOf(r.Context()).Adopt(tracked)
-		s.ended <- s.out.writeTo(&lineConn{socket: socket, writer: sessionconn.NewLineWriter(socket)})
+		s.ended <- s.out.writeTo(pausingConn{&lineConn{socket: socket, writer: sessionconn.NewLineWriter(socket)}, s.pauseNextSend})
 	})).Handler
 	go handler.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil))
 	return s
@@ -58,7 +76,7 @@ func (s *senderTest) answer(count uint64) {
 	s.out.deliver(true)
 }
 
-func (s *senderTest) expect(count uint64) {
+func (s *senderTest) expect(count uint64) (responses []string) {
 	s.t.Helper()
 	s.client.SetReadDeadline(time.Now().Add(time.Minute))
 	lines := bufio.NewScanner(s.client)
@@ -66,7 +84,9 @@ func (s *senderTest) expect(count uint64) {
 		if !lines.Scan() {
 			s.t.Fatalf("%d of %d responses arrived: %v", n, count, lines.Err())
 		}
+		responses = append(responses, lines.Text())
 	}
+	return responses
 }
 
 // No later response comes that would push this one out.
@@ -75,6 +95,25 @@ func TestWriterFinishesADirectSend(t *testing.T) {
 		s := startSender(t)
 		s.answer(1)
 		s.expect(1)
+	})
+}
+
+// A writer that does not wait may be about to send older responses, which a direct send would overtake.
+func TestDirectSendKeepsTheOrder(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		s := startSender(t)
+		synctest.Wait()
+		resume := make(chan struct{})
+		s.pauseNextSend <- resume
+		s.out.putRelease(1)
+		s.out.deliver(false)
+		synctest.Wait()
+		s.out.putRelease(2)
+		s.out.deliver(true)
+		close(resume)
+		if got := s.expect(2); !strings.Contains(got[0], "1") || !strings.Contains(got[1], "2") {
+			t.Errorf("got %q", got)
+		}
 	})
 }
 

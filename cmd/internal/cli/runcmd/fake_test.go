@@ -132,6 +132,8 @@ func runThat(outcome string) *cluster.Run {
 
 var errStaysQueued = errors.New("the request stays in the queue for two hours")
 
+var errGrantedWhenCanceled = errors.New("the request stays in the queue, and its grant overtakes its cancellation")
+
 var errDown = &holdfast.Error{Kind: holdfast.ErrUnavailable, Err: &driver.Error{Kind: driver.Unavailable, Msg: "down"}}
 
 // The starter.
@@ -175,6 +177,10 @@ func (w *world) Acquire(ctx context.Context, r backend.Request) (backend.Lock, e
 		if !w.sleep(ctx, 2*time.Hour) {
 			return nil, ctx.Err()
 		}
+	} else if errors.Is(err, errGrantedWhenCanceled) {
+		r.Queued <- struct{}{}
+		<-ctx.Done()
+		ctx = context.WithoutCancel(ctx)
 	} else if err != nil {
 		return nil, err
 	}

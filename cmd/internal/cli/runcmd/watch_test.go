@@ -78,6 +78,17 @@ func TestQueuedHostLeavesWhenItsKeyRuns(t *testing.T) {
 	})
 }
 
+// A request can be granted just as it is withdrawn. The host then holds the lock, and must not
+// go back to waiting with it.
+func TestGrantOutranksAWithdrawal(t *testing.T) {
+	inWorld(t, "granted while it leaves", func(w *world) {
+		w.refusals = []error{errGrantedWhenCanceled}
+		w.changesAt(time.Hour, backend.Look{}, confirmedRun)
+		w.run(nightly, exit.OK, "")
+		w.took(ranOnce)
+	})
+}
+
 func TestWaiterLooksBeforeTheRunIsForgotten(t *testing.T) {
 	inWorld(t, "one second", func(w *world) {
 		w.changesAt(time.Minute, confirmedRun, backend.Look{Run: succeeded})
