@@ -66,7 +66,7 @@ MAVEN = mvn --batch-mode --quiet --file clients/java/pom.xml
 
 dist: ## write archives, .deb packages, the client packages to dist/ (TARGETS=linux/amd64 selects platforms)
 	@$(if $(filter linux/%,$(TARGETS)),internal/tools/require 'make dist' dpkg-deb=dpkg)
-	@$(if $(filter python,$(CLIENTS)),$(if $(PYTHON),,internal/tools/require-venv))
+	@$(if $(filter python,$(CLIENTS)),$(if $(PYTHON),,internal/tools/require-setuptools))
 	@$(if $(filter node,$(CLIENTS)),$(NODE_CLIENT_DEPS))
 	@$(if $(filter java,$(CLIENTS)),internal/tools/require 'the Java client' $(JAVA_NEEDS))
 	@GO='$(GO)' CLIENTS='$(CLIENTS)' internal/release/dist '$(DIST)' '$(VERSION)' $(TARGETS)

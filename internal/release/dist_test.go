@@ -97,6 +97,9 @@ func TestDist(t *testing.T) {
 		t.Errorf("make dist asks for programs that it has:\n%s", out)
 	}
 	contains(t, sh(t, dir, "sha256sum --check SHA256SUMS"), ".tar.gz: OK", ".deb: OK", ".whl: OK", ".tgz: OK")
+	if got := sh(t, root, "bin/wheel-venv/bin/python -m pip freeze --all --exclude pip | cut -d= -f1"); got != "setuptools" {
+		t.Errorf("the wheel needs only setuptools, and was built with: %s", got)
+	}
 
 	t.Run("archive", func(t *testing.T) {
 		files := t.TempDir()
