@@ -106,6 +106,16 @@ class Postgres(_Server):
         rules = data / "pg_hba.conf"
         rules.write_text("host all app 127.0.0.1/32 md5\n" + rules.read_text())
 
+    def start_without_logins(self):
+        """Recover without end, so that each login is told that the server starts."""
+        self.run("touch", "data/standby.signal")
+        earlier = self.log()
+        self.process = self._spawn(*self.command, "--hot_standby=off")
+        until(lambda: "entering standby mode" in self.log().removeprefix(earlier))
+
+    def promote(self):
+        self.run("pg_ctl", "promote", "-sD", "data")
+
     def configure(self, setting, value):
         sql(self.url(), f"ALTER SYSTEM SET {setting} = '{value}'")
         sql(self.url(), "SELECT pg_reload_conf()")

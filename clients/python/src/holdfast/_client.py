@@ -4,13 +4,15 @@ import functools
 import math
 import os
 import ssl as _ssl
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Sequence
+from dataclasses import replace
 from typing import Self, TypeVar
 
 from . import names
 from ._block import Block
 from ._campaign import Campaign, lead, lead_async
 from ._config import settings as _settings
+from ._config.database import Database, DjangoSettings
 from ._config.input import StrPath
 from ._engine.calls import check_options
 from ._engine.transport import Engine
@@ -19,13 +21,13 @@ from ._info import LockInfo, lock_info_of
 from ._network.network import Network
 from ._rpc.transport import Result, Transport
 from ._runtime.callbacks import await_callbacks
-from ._runtime.native import process_identity, refuse_eventlet
 from ._runtime.scope import Stack
 from ._runtime.signals import Signal, TaskSignal, blocking_signal, can_wait
 from ._runtime.time import Duration, seconds
 from ._runtime.worker import Worker
 from ._session.process import ProcessState
 from ._session.reads import get_lock, get_lock_async
+from ._session.states import States
 from ._want import Gate, Want, merge
 from ._work import run_or_skip, run_or_skip_async
 from .errors import HoldfastError, Invalid
@@ -42,8 +44,11 @@ class Client:
     Args:
         servers: "host:port", or several in a list or separated by commas.
             Default: HOLDFAST_SERVER, or 127.0.0.1:7433.
-        engine: The address of a PostgreSQL database that keeps the locks, instead
-            of servers. It needs psycopg or psycopg2. HOLDFAST_ENGINE is not read.
+        engine: A PostgreSQL database that keeps the locks, instead of servers: its
+            address, or Django's `settings.DATABASES[alias]`. It needs psycopg or
+            psycopg2. HOLDFAST_ENGINE is not read.
+        password: Returns the engine's current password. A thread of the client
+            calls it before a login.
         ttl: How long locks outlive the last contact with this process.
         label: Describes this holder to operators and to other clients.
             Default: the program's name and the process ID.
@@ -57,7 +62,8 @@ class Client:
         self,
         servers: str | Sequence[str] | None = None,
         *,
-        engine: str | None = None,
+        engine: str | DjangoSettings | None = None,
+        password: Callable[[], str] | None = None,
         ttl: Duration = 15,
         label: str = "",
         ssl: _ssl.SSLContext | None = None,
@@ -65,10 +71,15 @@ class Client:
         max_waits: int | None = None,
     ) -> None:
         if engine is not None:
-            address = _settings.engine_address(engine, servers, ssl, auth_token_file)
-            settings = _settings.without_servers(ttl, label, max_waits, str(address))
-            self._start(settings, functools.partial(Engine, settings, address))
+            database = Database(engine, password)
+            self._settings = _settings.for_engine(
+                database, ttl, label, max_waits, servers, ssl, auth_token_file
+            )
+            create = functools.partial(_engine_state, self._settings, database)
+            self._use(create, database.place)
             return
+        if password is not None:
+            raise Invalid("password needs engine: a server takes auth_token_file")
         settings = _settings.load(servers, ttl, label, ssl, auth_token_file, max_waits)
         contents = settings.files.read()
         self._start(settings, functools.partial(Network, settings, contents))
@@ -371,7 +382,8 @@ class Client:
         await self.close_async()
 
     def __repr__(self) -> str:
-        servers = ",".join(map(str, self._settings.addresses)) or self._settings.engine
+        settings = self._state().settings
+        servers = ",".join(map(str, settings.addresses)) or settings.engine
         return f"<holdfast.Client of {servers or 'a test double'}>"
 
     def __reduce__(self) -> str:
@@ -381,18 +393,14 @@ class Client:
         self, settings: _settings.Settings, connect: Callable[[Worker], Transport]
     ) -> None:
         self._settings = settings
-        self._connect = connect
-        # Inherited entries stay, so that a child finalizes nothing of its parent's.
-        self._states: dict[tuple[int, int], ProcessState] = {}
-        self._state()
+        self._use(functools.partial(ProcessState, settings, connect), lambda: None)
 
-    def _state(self) -> ProcessState:
-        identity = process_identity()
-        if state := self._states.get(identity):
-            return state
-        refuse_eventlet()
-        state = ProcessState(self._settings, self._connect)
-        return self._states.setdefault(identity, state)
+    def _use(
+        self, create: Callable[[], ProcessState], place: Callable[[], Hashable]
+    ) -> None:
+        self._states = States(create, place)
+        self._state = self._states.current
+        self._state()
 
     def _check_options(self, *wants: Want) -> None:
         if self._settings.engine:
@@ -447,13 +455,21 @@ class Client:
 
     def _begin_close(self, grace: Duration, signal: Signal) -> bool:
         """Return whether there is anything to wait for."""
-        limit, state = seconds("grace", grace, 0, math.inf), self._state()
-        state.closed = True
-        if not state.worker.running:
-            return False
-        stack = Stack(blocks_thread=not isinstance(signal, TaskSignal))
-        state.worker.post(state.close, stack, limit, signal)
-        return True
+        limit, current = seconds("grace", grace, 0, math.inf), self._state()
+        stack, waits = Stack(blocks_thread=not isinstance(signal, TaskSignal)), False
+        for state in self._states.of_this_process():
+            state.closed = True
+            if state.worker.running:
+                own = signal if state is current else blocking_signal()
+                state.worker.post(state.close, stack, limit, own)
+                waits |= state is current
+        return waits
+
+
+def _engine_state(settings: _settings.Settings, database: Database) -> ProcessState:
+    address = database.address()
+    settings = replace(settings, engine=str(address))
+    return ProcessState(settings, functools.partial(Engine, settings, address))
 
 
 def _lock_info(name: str, result: Result) -> LockInfo:

@@ -1,5 +1,6 @@
 """Calls the application's function under a lock."""
 
+import asyncio
 import inspect
 import math
 from collections.abc import Awaitable, Callable
@@ -10,10 +11,14 @@ from ._config.input import check_function
 from ._grant import Grant
 from ._rpc.transport import Result
 from ._runtime.callbacks import warn
+from ._runtime.signals import blocking_signal
+from ._runtime.time import Backoff, now
 from ._session.reads import get_lock, get_lock_async
 from .errors import Busy, Closed, HoldfastError, Invalid
 
 T = TypeVar("T")
+
+_MAX_PAUSE_SECONDS = 2.0
 
 
 def check_work(work: Callable[[Grant], object], is_awaited: bool) -> None:
@@ -46,22 +51,66 @@ async def call_async(work: Callable[[Grant], Awaitable[T]], grant: Grant) -> T:
     return cast(T, await result if inspect.isawaitable(result) else result)
 
 
+class _Starts:
+    """The attempts to start one run.
+
+    If a gate's database is down, the lock and the key go back, so that a replica that
+    can reach it is not kept waiting. The next attempt has the rest of the wait.
+    """
+
+    def __init__(self, block: Block[Grant]) -> None:
+        self.has_started = False
+        self._first = block
+        self._deadline = now() + block._wait
+        self._pauses: Backoff | None = None
+
+    def block(self) -> Block[Grant]:
+        """Return the block for the next attempt."""
+        if self._pauses is None:
+            return self._first
+        left = max(self._deadline - now(), 0)
+        return Block(self._first._state, Grant, self._first._wants, left)
+
+    def pause_after(self, error: Exception) -> float | None:
+        """Return the time until the next attempt, or None if the error is final."""
+        left, want = self._deadline - now(), self._first._wants[0]
+        if self.has_started or not 0 < left < math.inf:
+            return None
+        checks = [getattr(gate, "_is_outage", None) for gate in want.gates]
+        if not any(is_outage(error) for is_outage in checks if is_outage):
+            return None
+        if self._pauses is None:
+            self._pauses = Backoff(_MAX_PAUSE_SECONDS)
+            cause = " ".join(str(error).split())
+            warn(
+                f"a gate of lock {want.name!r} cannot be armed: {cause}; "
+                "trying again until the wait is over"
+            )
+        return min(self._pauses.next_pause(), left)
+
+
 def run_or_skip(block: Block[Grant], work: Callable[[Grant], object]) -> bool:
     """Return whether the work ran."""
     check_work(work, is_awaited=False)
-    started = False
-    try:
-        with block as grant:
-            started = True
-            call(work, grant)
-    except (Busy, Closed) as error:
-        if started or not _is_skip(block, error):
-            raise
-        if isinstance(error, Busy) and _key(block):
-            lookup = get_lock(block._state(), block._wants[0].name)
-            _report_skip(block, error, lookup)
-        _report_unfinished(block, error)
-    return started
+    starts = _Starts(block)
+    while True:
+        try:
+            with starts.block() as grant:
+                starts.has_started = True
+                call(work, grant)
+            return True
+        except (Busy, Closed) as error:
+            if starts.has_started or not _is_skip(block, error):
+                raise
+            if isinstance(error, Busy) and _key(block):
+                lookup = get_lock(block._state(), block._wants[0].name)
+                _report_skip(block, error, lookup)
+            _report_unfinished(block, error)
+            return False
+        except Exception as error:
+            if (pause := starts.pause_after(error)) is None:
+                raise
+        blocking_signal().wait(pause)
 
 
 async def run_or_skip_async(
@@ -69,19 +118,25 @@ async def run_or_skip_async(
 ) -> bool:
     """Like `run_or_skip`, for an async function."""
     check_work(work, is_awaited=True)
-    started = False
-    try:
-        async with block as grant:
-            started = True
-            await call_async(work, grant)
-    except (Busy, Closed) as error:
-        if started or not _is_skip(block, error):
-            raise
-        if isinstance(error, Busy) and _key(block):
-            lookup = await get_lock_async(block._state(), block._wants[0].name)
-            _report_skip(block, error, lookup)
-        _report_unfinished(block, error)
-    return started
+    starts = _Starts(block)
+    while True:
+        try:
+            async with starts.block() as grant:
+                starts.has_started = True
+                await call_async(work, grant)
+            return True
+        except (Busy, Closed) as error:
+            if starts.has_started or not _is_skip(block, error):
+                raise
+            if isinstance(error, Busy) and _key(block):
+                lookup = await get_lock_async(block._state(), block._wants[0].name)
+                _report_skip(block, error, lookup)
+            _report_unfinished(block, error)
+            return False
+        except Exception as error:
+            if (pause := starts.pause_after(error)) is None:
+                raise
+        await asyncio.sleep(pause)
 
 
 def _is_skip(block: Block[Grant], error: Busy | Closed) -> bool:

@@ -7,16 +7,20 @@ import os
 import re
 import ssl
 import urllib.parse
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from ..errors import Invalid
 from .input import clean, resolve_path
 
 _SCHEME = re.compile(
-    r"(jdbc:postgresql|r2dbc:(?:pool:)?postgres(?:ql)?|(?:postgres|postgresql|postgis"
-    r"|pgsql|psql|pg|pgx[45]?|ecto|timescale(?:db)?)(?:\+\w+)?)://"
+    r"(jdbc:postgresql|r2dbc:(?:pool:)?postgres(?:ql)?(?::failover)?"
+    r"|(?:postgres|postgresql|postgis|pgsql|psql|pg|pgx[45]?|ecto|timescale(?:db)?)"
+    r"(?:\+\w+)?)://"
 )
 _HOST = re.compile(r"(?:\[([^\]]+)\]|([^:\[\]]*))(?::([0-9]*))?")
+# A bare IPv6 address and a socket's directory may have colons too.
+_HOST_WITH_PORT = re.compile(r"(?:\[([^\]]+)\]|([^:\[\]/]+)):([0-9]+)")
 _PAIR = re.compile(
     r"([A-Za-z_][\w.]*)\s*=\s*"
     r"(?:'((?:\\.|[^'\\])*)'|((?:\\.|[^\s'\\])(?:\\.|[^\s\\])*)|$)\s*",
@@ -64,6 +68,7 @@ class PostgresAddress:
     keywords: dict[str, str]  # libpq's
     server_settings: dict[str, str]
     origin: str  # the application's schema, if a driver's own parameter names it
+    password: Callable[[], str] | None = None  # if it can change; "" keeps the keyword
 
     def get(self, keyword: str) -> str:
         """Return a keyword's value, or else that of its environment variable."""
@@ -87,7 +92,9 @@ def parse(text: str) -> PostgresAddress:
     if not isinstance(text, str):
         raise Invalid(
             f"engine has the type {type(text).__name__}: want a URL as str, "
-            "such as SQLAlchemy's url.render_as_string(hide_password=False)"
+            "such as SQLAlchemy's url.render_as_string(hide_password=False), "
+            'or Django\'s settings.DATABASES["default"]; '
+            "a function that returns the password goes into password="
         )
     text = clean(text)
     if not text:
@@ -95,6 +102,23 @@ def parse(text: str) -> PostgresAddress:
     url = _SCHEME.match(text)
     scheme = url[1] if url else ""
     written = _split_url(scheme, text.partition("://")[2]) if url else _split(text)
+    return _address_of(scheme, written)
+
+
+def of_keywords(keywords: dict[str, str], role: str) -> PostgresAddress:
+    """Return the address for a driver's arguments, without those of the driver itself.
+
+    The session assumes `role`, unless that is empty.
+    """
+    written = {
+        key: value
+        for key, value in keywords.items()
+        if _LIBPQ_KEYWORD.fullmatch(key) or _TRANSPORT_KEYWORD.match(key)
+    }
+    return _address_of("", written | ({"role": role} if role else {}))
+
+
+def _address_of(scheme: str, written: dict[str, str]) -> PostgresAddress:
     given = {_ALIASES.get(key, key): value for key, value in written.items()}
     if not _setting(given, "service"):  # a service outranks the variables
         # A later change of the environment must not move the locks.
@@ -152,12 +176,37 @@ def _split_url(scheme: str, rest: str) -> dict[str, str]:
     }
     if scheme.startswith("jdbc:") or "+" in scheme:
         query = query.replace("+", " ")  # as JDBC and SQLAlchemy do, but not libpq
+    listed: dict[str, list[str]] = {"host": [], "port": []}
     for parameter in filter(None, query.split("&")):
         key, _, value = map(_decode, parameter.partition("="))
         if not re.fullmatch(r"[\w.\[\]-]+", key):
             raise Invalid(_MALFORMED)
         given[key] = value
+        if key in listed:
+            listed[key] += value.split(",")
+    _gather_hosts(scheme, given, listed["host"], listed["port"])
     return given
+
+
+def _gather_hosts(
+    scheme: str, given: dict[str, str], hosts: list[str], ports: list[str]
+) -> None:
+    """Read the lists of SQLAlchemy (host=a:1&host=b:2) and asyncpg (host=a:1,b:2).
+
+    libpq takes only the last of repeated parameters, so its reading stays unless the
+    URL names a driver or has such a port.
+    """
+    pairs = [_HOST_WITH_PORT.fullmatch(host) for host in hosts]
+    if not hosts or not any(pairs) and "+" not in scheme:
+        return
+    if len(ports) == len(hosts):
+        given["port"] = ",".join(ports)
+    else:
+        ports = ["" if "," in given["port"] else given["port"]] * len(hosts)
+    if any(pairs):
+        hosts = [m[1] or m[2] if m else host for m, host in zip(pairs, hosts)]
+        given["port"] = ",".join(m[3] if m else port for m, port in zip(pairs, ports))
+    given["host"] = ",".join(hosts)
 
 
 def _decode(text: str) -> str:
@@ -172,7 +221,11 @@ def _check_values(given: dict[str, str]) -> None:
         has_password = key not in _SECRETS and "password=" in value.lower()
         if has_password or re.search("[\0\ud800-\udfff]", value):
             raise Invalid(_MALFORMED)
-    for port in filter(None, given.get("port", "").split(",")):
+    ports = given.get("port", "").split(",")
+    hosts = given.get("hostaddr") or given.get("host")
+    if hosts and len(ports) not in (1, hosts.count(",") + 1):
+        raise Invalid(_MALFORMED)
+    for port in filter(None, ports):
         if not re.fullmatch("[0-9]{1,5}", port) or not 0 < int(port) < 65536:
             raise Invalid(_MALFORMED)
     if not re.fullmatch("[0-9]{0,6}", given.get("connect_timeout", "")):

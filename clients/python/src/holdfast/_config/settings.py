@@ -1,5 +1,6 @@
 """Combines a client's arguments with the environment, and validates them."""
 
+import math
 import os
 import re
 import socket
@@ -12,12 +13,14 @@ from .._runtime.callbacks import warn_once
 from .._runtime.time import Duration, seconds
 from ..errors import Invalid
 from . import addresses as _addresses
-from . import postgres
 from .credentials import CredentialFiles
+from .database import Database
 from .input import SettingFile, StrPath, clean, getenv
 
 _DEFAULT_SERVER = "127.0.0.1:7433"
 _MAX_LABEL_BYTES = 256
+# Django's tests end with DROP DATABASE, which waits only 5 s for other connections.
+_DJANGO_IDLE_SECONDS = 1.5
 _IGNORED_ENGINE = (
     "HOLDFAST_ENGINE is set, but this client ignores it and uses the server at "
     f"{_DEFAULT_SERVER}, so it shares no locks with that engine: pass a PostgreSQL "
@@ -38,11 +41,17 @@ class Settings:
     domain: str  # the service's required domain, or ""
     engine: str = ""  # describes the database that keeps the locks, if one does
     advice: str = ""  # to append to an error if the service cannot be reached
+    max_idle: float = math.inf
 
     @property
     def interval(self) -> float:
         """The time between keepalives."""
         return self.ttl / 6
+
+    @property
+    def idle(self) -> float:
+        """How long a session stays open without a lock or a request."""
+        return min(self.interval, self.max_idle)
 
     def call_timeout(self, timeouts: int) -> float:
         """The time for one attempt, after `timeouts` attempts that ran out."""
@@ -102,14 +111,23 @@ def load(
     return replace(settings, addresses=addresses, files=files, domain=_domain())
 
 
-def engine_address(engine: str, *server_arguments: object) -> postgres.PostgresAddress:
-    """Return the address of the database that keeps the locks."""
+def for_engine(
+    database: Database,
+    ttl: Duration,
+    label: str,
+    max_waits: int | None,
+    *server_arguments: object,
+) -> Settings:
+    """Return the settings of a client whose locks a database keeps."""
     if any(argument is not None for argument in server_arguments):
         raise Invalid(
             "engine excludes servers, ssl and auth_token_file: "
             "put the database's login and TLS settings into its address"
         )
-    return postgres.parse(engine)
+    settings = without_servers(ttl, label, max_waits, str(database.address()))
+    if database.follows_django:
+        return replace(settings, max_idle=_DJANGO_IDLE_SECONDS)
+    return settings
 
 
 def without_servers(

@@ -127,7 +127,7 @@ class Calls:
 
         opening = Step("open", "", arguments, opened)
         install = Step("install locks", "", {}, lambda _: opening)
-        return Step("parts", "", {}, checked)
+        return Step("probe", "", {}, lambda _: Step("parts", "", {}, checked))
 
     def _keep_alive(self) -> Step:
         """After a failover, the database may lack a grant or a release."""

@@ -22,6 +22,11 @@ _SETTINGS = {
     "statement_timeout": "0",  # the pool has its own limits
     "client_min_messages": "warning",  # only a warning reports an unconfirmed commit
 }
+# Calls the functions that tokens are made from. A standby refuses them with the same
+# SQLSTATE as Aurora, so it must not get that far.
+_PROBE = """SELECT json_build_object('probe', CASE WHEN NOT pg_is_in_recovery()
+    THEN concat(pg_control_system(), pg_walfile_name(pg_current_wal_lsn())) END)::text
+"""
 
 
 @functools.cache
@@ -32,7 +37,7 @@ def queries() -> dict[str, str]:
     texts = dict(section.split("\n", 1) for section in sections)
     for part in ("locks", "runs"):
         texts[f"install {part}"] = texts["begin install"] + first_use_sql(part)
-    return texts
+    return texts | {"probe": _PROBE}
 
 
 def installs(query: str) -> bool:
@@ -53,6 +58,7 @@ class Connection:
         self.progress = Progress.WRITE
         self.backend = ""  # identifies the server's session; empty behind a pooler
         self.target: dict[str, str] = {}  # the keywords that select its server
+        self.is_read_only = False  # by default, at the login
         self._descriptor = -1
         self._prefix = ""
         self._prepared: set[str] = set()

@@ -8,7 +8,7 @@ import re
 from collections import deque
 
 from .._config.postgres import PostgresAddress
-from .._rpc.replies import Misconfigured, NoAnswer, Retry
+from .._rpc.replies import Misconfigured, NoAnswer, Retry, Standby
 from .._runtime.time import now
 from . import errors
 from .connection import Connection, literal
@@ -24,8 +24,12 @@ _DESCRIBE = f"""SET LOCAL statement_timeout = 0; SELECT json_build_object(
     'pid', pid, 'backend', coalesce({_BACKEND}, 'hidden'),
     'version', current_setting('server_version_num')::int / 10000,
     'is_standby', pg_is_in_recovery(),
-    'is_read_only', current_setting('transaction_read_only')::boolean)::text
+    'read_only_by', CASE WHEN current_setting('default_transaction_read_only')::boolean
+        THEN (SELECT source FROM pg_settings
+            WHERE name = 'default_transaction_read_only') END)::text
     FROM pg_stat_get_activity(pg_backend_pid())"""
+# The sources of a setting that concern only one role or address.
+_OWN_SOURCES = ("user", "database user", "client")
 _TERMINATE = f"""SELECT count(pg_terminate_backend(pid))::text FROM pg_stat_activity
     WHERE {_BACKEND} IN """
 
@@ -44,6 +48,7 @@ class Dialer:
         self._primary: _Target | None = None  # is tried first
         self._silent: _Target | None = None  # is tried last
         self._abandoned: deque[str] = deque(maxlen=_MAX_ABANDONED)
+        self._outage_password: str | None = None  # of the last dial, if that may recur
 
     def abandon(self, connection: Connection) -> None:
         """Have the next login end the session of a connection that has timed out.
@@ -57,6 +62,37 @@ class Dialer:
 
     def dial(self, timeout: float) -> Connection | Retry:
         """Return a connection, or why there is none. `timeout` is for each server."""
+        # Reusing it spares a store of secrets the many attempts of an outage.
+        kept, self._outage_password = self._outage_password, None
+        try:
+            password = self._current_password() if kept is None else kept
+            result = self._dial_all(password, timeout)
+            if isinstance(result, Misconfigured) and result.denied:
+                refused, password = password, self._current_password()
+                if password != refused:
+                    result = self._dial_all(password, timeout)
+        except Retry as error:
+            return error
+        if isinstance(result, Standby) or type(result) in (Retry, NoAnswer):
+            self._outage_password = password
+        return result
+
+    def _current_password(self) -> str:
+        if self._address.password is None:
+            return ""
+        try:
+            password: object = self._address.password()
+        except Exception as error:  # its store may be down for a moment
+            cause = f"{type(error).__name__}: {error}"
+            raise Retry(f"{self._address}: the password function raised {cause}")
+        if not isinstance(password, str) or re.search("[\0\ud800-\udfff]", password):
+            raise Misconfigured(
+                f"{self._address}: the password function returned an unusable "
+                f"{type(password).__name__}: want a str of valid text"
+            )
+        return password
+
+    def _dial_all(self, password: str, timeout: float) -> Connection | Retry:
         targets, failures = self._resolve()
         targets.sort(key=lambda each: (each == self._silent, each != self._primary))
         timeout = max(timeout, _MIN_LOGIN_SECONDS)
@@ -65,7 +101,7 @@ class Dialer:
             timeout = max(timeout, int(self._address.get("connect_timeout") or 0))
         for target in targets:
             try:
-                return self._connect(target, is_only, now() + timeout)
+                return self._connect(target, password, is_only, now() + timeout)
             except TimeoutError:
                 failures.append(NoAnswer(f"{self._address} did not answer in time"))
             except Failure as failure:
@@ -100,8 +136,10 @@ class Dialer:
                 targets += [target | {"hostaddr": ip} for ip in ips]
         return targets, failures
 
-    def _connect(self, target: _Target, is_only: bool, deadline: float) -> Connection:
-        connection = Connection(self._driver(self._conninfo(target)))
+    def _connect(
+        self, target: _Target, password: str, is_only: bool, deadline: float
+    ) -> Connection:
+        connection = Connection(self._driver(self._conninfo(target, password)))
         try:
             connection.wait(deadline)
             server = json.loads(connection.execute(_DESCRIBE, deadline))
@@ -110,9 +148,13 @@ class Dialer:
                     f"{self._address} has version {server['version']}: "
                     f"want {_OLDEST_VERSION} or later"
                 )
-            # A role that only inspects locks may be read-only on the primary.
-            if server["is_standby"] or (server["is_read_only"] and not is_only):
-                raise Misconfigured(f"{self._address}: {errors.READ_ONLY}")
+            if server["is_standby"]:
+                raise errors.standby(self._address)
+            # A role that only inspects locks may be read-only on the primary. A server
+            # that is so for everyone may have been replaced by another of the hosts.
+            connection.is_read_only = server["read_only_by"] is not None
+            if server["read_only_by"] not in (None, *_OWN_SOURCES) and not is_only:
+                raise errors.read_only(self._address)
             if server["pid"] == connection.link.process_id():  # a pooler invents one
                 connection.backend = server["backend"]
             self._end_abandoned(connection, deadline)
@@ -131,8 +173,10 @@ class Dialer:
             with contextlib.suppress(Failure):  # the role may lack the right
                 connection.execute(sql, deadline)
 
-    def _conninfo(self, target: _Target) -> str:
+    def _conninfo(self, target: _Target, password: str) -> str:
         keywords = self._address.keywords | target | {"client_encoding": "UTF8"}
+        if password:
+            keywords["password"] = password
         own_name = keywords.get("application_name", "")
         keywords["application_name"] = f"{_APPLICATION_NAME} {own_name}".strip()
         return " ".join(
@@ -143,6 +187,8 @@ class Dialer:
 
 def _rank(error: Retry) -> int:
     """Order the servers' errors. Beside a standby, the primary may yet come back."""
-    if not isinstance(error, Misconfigured):
-        return 1
-    return 2 if str(error).endswith(errors.READ_ONLY) else 0
+    if isinstance(error, Standby):
+        return 3
+    if isinstance(error, errors.ReadOnly):
+        return 2
+    return 0 if isinstance(error, Misconfigured) else 1

@@ -1,12 +1,13 @@
-"""Classifies the database's errors."""
+"""Classifies the database's errors.
+
+The cases are in clients/conformance/testdata/postgresql-errors.json.
+"""
 
 import re
 
-from .._rpc.replies import Misconfigured, Retry
+from .._rpc.replies import Misconfigured, Retry, Standby
 from ..errors import Denied, HoldfastError, Invalid
 from .drivers import Failure
-
-READ_ONLY = "the database cannot be written: name the primary in the address"
 
 _MISSING_OBJECT = ("3F000", "42P01", "42883", "42704")  # schema, table, function, type
 _NO_PRIVILEGE = "42501"
@@ -22,6 +23,17 @@ _REFUSED_LOGIN = re.compile(
 _WRONG_SETTING = re.compile(
     r"invalid .*(option|value)|certificate|does not support SSL|private key"
     r"|(unrecognized configuration|unsupported startup) parameter|service .*not found"
+    r"|SSL required"
+)
+# libpq reports each attempt, and with sslmode=prefer makes two: with and without TLS.
+_NEXT_ATTEMPT = re.compile(r"(?<=.)(?=connection to server )")
+_QUOTED_NAME = re.compile(r'"[^"]*"')
+_UNSUPPORTED = ("0A", "42", "55", "XX")
+_PASSING = ("55P03", "42P05")  # a lock timeout, and a statement that is prepared twice
+_NEEDS_FUNCTIONS = (
+    "the server must allow pg_control_system, pg_current_wal_lsn and pg_walfile_name, "
+    "or tokens could repeat after a failover; on Aurora, set rds.logical_replication "
+    "to 1, so that wal_level is logical"
 )
 _SET_UP = (
     "as the owner of the schema or the database, run holdfast engine install "
@@ -34,6 +46,27 @@ class Missing(Retry):
     """One of the engine's objects does not exist, as during a restore."""
 
 
+class ReadOnly(Misconfigured):
+    """A server that is no standby makes this session's transactions read-only."""
+
+
+def standby(database: object) -> Standby:
+    """Return the error for a server that is in recovery."""
+    return Standby(
+        f"{database}: the database cannot be written, because it is a standby: "
+        "name the primary in the address"
+    )
+
+
+def read_only(database: object) -> ReadOnly:
+    """Return the error for a session that is read-only by default."""
+    return ReadOnly(
+        f"{database}: the database cannot be written, because "
+        "default_transaction_read_only is on: name the primary in the address, "
+        "and a role that may write"
+    )
+
+
 def breaks_connection(failure: Failure) -> bool:
     """Report whether the connection is lost, or may lead to a standby by now."""
     return not failure.sqlstate or failure.sqlstate.startswith(_BROKEN_CONNECTION)
@@ -42,24 +75,43 @@ def breaks_connection(failure: Failure) -> bool:
 def of_login(database: object, failure: Failure) -> Retry:
     """Return the error for a connection that could not be set up."""
     text = f"{database}: {failure}"
-    is_refused = bool(_REFUSED_LOGIN.search(str(failure)))
-    if not is_refused and not _WRONG_SETTING.search(str(failure)):
+    # A host or a database may have any name, such as "certificates".
+    attempts = _NEXT_ATTEMPT.split(_QUOTED_NAME.sub('""', str(failure)))
+    refused = [each for each in attempts if _REFUSED_LOGIN.search(each)]
+    wrong = [each for each in attempts if _WRONG_SETTING.search(each)]
+    others = [each for each in attempts if each not in refused + wrong]
+    # A server that allows only one of the attempts refuses the other for good.
+    if not refused + wrong or any("FATAL:" in each for each in others):
         return Retry(text)
     error = Misconfigured(text)
-    error.denied = is_refused
+    error.denied = bool(refused)
     return error
 
 
-def of_statement(database: object, failure: Failure, installs: bool) -> HoldfastError:
-    """Return the error for a transaction. After a `Retry`, it may have committed."""
+def of_probe(database: object, failure: Failure) -> HoldfastError:
+    """Return the error for the query "probe". Elsewhere, 55000 is temporary."""
+    if failure.sqlstate.startswith(_UNSUPPORTED) and failure.sqlstate not in _PASSING:
+        kind = Denied if failure.sqlstate == _NO_PRIVILEGE else Invalid
+        return kind(f"{database}: {failure}; {_NEEDS_FUNCTIONS}")
+    return of_statement(database, failure, installs=False, is_read_only=False)
+
+
+def of_statement(
+    database: object, failure: Failure, installs: bool, is_read_only: bool
+) -> HoldfastError:
+    """Return the error for a transaction. After a `Retry`, it may have committed.
+
+    `is_read_only` is the session's default. If a session that could write no longer
+    can, the server has changed, and the next login finds out how.
+    """
     text, sqlstate = f"{database}: {failure}", failure.sqlstate
     if sqlstate in _MISSING_OBJECT:
         return Missing(f"{text}; unless a restore is running, {_SET_UP}")
     if sqlstate == _NO_PRIVILEGE:
         cause = f"{text} ({_CANNOT_INSTALL})" if installs else text
         return Denied(f"{cause}; {_SET_UP}")
-    if sqlstate == _READ_ONLY_TRANSACTION:
-        return Misconfigured(f"{database}: {READ_ONLY}")
+    if sqlstate == _READ_ONLY_TRANSACTION and is_read_only:
+        return read_only(database)
     if breaks_connection(failure) or sqlstate.startswith(_TEMPORARY):
         return Retry(text)
     return Invalid(f"{text} (SQLSTATE {sqlstate})")

@@ -6,12 +6,14 @@ its holder, and nothing blocks under it. A thread of the pool reads the results.
 
 import contextlib
 import copy
+import math
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 
 from .._config.postgres import PostgresAddress
-from .._rpc.replies import NoAnswer, Retry
+from .._rpc.replies import Misconfigured, NoAnswer, Retry
 from .._runtime import native
+from .._runtime.callbacks import warn
 from .._runtime.time import now
 from ..errors import HoldfastError
 from . import errors
@@ -24,6 +26,7 @@ _MAX_IDLE_CONNECTIONS = 2
 _REDIAL_SECONDS = 0.5  # after the server has refused a further connection
 _BUSY_TICK_SECONDS = SLOW_SECONDS / 4
 _IDLE_TICK_SECONDS = 60.0
+_WARNING_SECONDS = 60.0  # between the warnings of one outage
 
 # Gets the name of a granted request, or "" if notifications may have been lost.
 Listener = Callable[[str], None]
@@ -35,7 +38,9 @@ _pools: dict[object, "Pool"] = {}
 def pool_of(driver: type[Link], address: PostgresAddress) -> "Pool":
     """Return this process's pool for an address."""
     settings = frozenset((address.keywords | address.server_settings).items())
-    key = native.process_identity(), driver, settings
+    function = address.password
+    login = function if isinstance(function, Hashable) else id(function)
+    key = native.process_identity(), driver, settings, login
     return _pools.get(key) or _pools.setdefault(key, Pool(driver, address))
 
 
@@ -55,6 +60,7 @@ class Pool:
         self._running: dict[Connection, Transaction] = {}
         self._is_dialing = False
         self._redial_at = 0.0
+        self._warned_at = -math.inf
         self._waker: native.Socket | None = None  # set while the thread runs
         self._is_ticking = False  # whether the thread will soon check the time limits
         self._used_at = 0.0
@@ -169,6 +175,7 @@ class Pool:
             result = Retry(f"{self.address}: {type(error).__name__}: {error}")
         with self._mutex:
             self._is_dialing = False
+            is_news = self._is_new_outage(result)
             if isinstance(result, Retry):
                 self._dial_failed(result)
             elif self._users:
@@ -178,6 +185,21 @@ class Pool:
             else:
                 result.link.close()
             self._wake()
+        if is_news:
+            warn(f"{result}; trying again")
+
+    def _is_new_outage(self, result: Connection | Retry) -> bool:
+        """Report whether a login has failed in a way that callers wait out unseen."""
+        if isinstance(result, Connection):
+            self._warned_at = -math.inf
+            return False
+        if isinstance(result, Misconfigured) or not self._schedule:
+            return False
+        is_connected = self._idle or self._running or self._lent
+        if is_connected or now() < self._warned_at + _WARNING_SECONDS:
+            return False
+        self._warned_at = now()
+        return True
 
     def _dial_failed(self, error: Retry) -> None:
         self._redial_at = now() + _REDIAL_SECONDS
@@ -278,7 +300,15 @@ class Pool:
                 for statement in transaction.statements:
                     statement.is_isolated = True
                 return self._schedule.put_back(transaction.statements)
-        error = errors.of_statement(self.address, failure, installs(transaction.query))
+        if transaction.query == "probe":
+            error = errors.of_probe(self.address, failure)
+        else:
+            error = errors.of_statement(
+                self.address,
+                failure,
+                installs(transaction.query),
+                connection.is_read_only,
+            )
         self._report(transaction.statements, error)
 
     def _time_out(self, connection: Connection, transaction: Transaction) -> None:

@@ -48,6 +48,10 @@ class Misconfigured(Retry):
     denied = False
 
 
+class Standby(Misconfigured):
+    """The database is a standby. The address is wrong, or a promotion is under way."""
+
+
 class Superseded(Retry):
     """The client's service is gone, and one that was restored from it answers."""
 

@@ -10,6 +10,7 @@ from .._rpc.replies import (
     NoAnswer,
     Retry,
     SessionLost,
+    Standby,
     Superseded,
 )
 from .._rpc.transport import Caller, Result, encode
@@ -33,6 +34,7 @@ class Renewal:
         on_loss: Callable[[], None],
     ) -> None:
         self.failure: HoldfastError | None = None  # of the last attempt to open
+        self.met_standby = False  # in that attempt
         self._settings = settings
         self._caller = caller
         self._lease = lease
@@ -85,6 +87,7 @@ class Renewal:
                 request["secret"] = os.urandom(32).hex()
             except Retry as error:
                 self.failure = Unavailable(f"no server is available: {error}")
+                self.met_standby = isinstance(error, Standby)
                 if isinstance(error, NoAnswer):
                     # A server that is reached, but slow, gets a whole TTL.
                     weight = min(_OPEN_SECONDS / settings.ttl, 1)

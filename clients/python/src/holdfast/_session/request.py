@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from .._rpc.replies import Message
 from .._rpc.transport import Result
-from .._runtime.callbacks import warn_once
+from .._runtime.callbacks import warn, warn_once
 from .._runtime.scope import Scope
 from .._runtime.signals import Signal
 from .._runtime.time import now
@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 
 _MIN_OPEN_SECONDS = 1.0
 _POLL_SECONDS = 1.0  # between tries, while the session can take no further wait
+_PROMOTION_SECONDS = 60.0  # a standby that stays one for longer is a wrong address
+_PROMOTION_POLL_SECONDS = 0.5
 
 
 class Request:
@@ -60,6 +62,8 @@ class Request:
         self._is_withdrawing = False
         self._was_queued = False  # whether the service has confirmed a whole wait
         self._wait_failure = ""  # of the last attempt of a wait that was withdrawn
+        self._open_failure: HoldfastError | None = None  # of its last session
+        self._standby_since: float | None = None
         self._timer: Timer | None = None
         self._long_wait: Timer | None = None
 
@@ -152,10 +156,13 @@ class Request:
         if session is None or not self._is_pending:
             return
         self._ask, self._is_withdrawing = None, False
+        self._open_failure = session.failure
         # A wait without a limit is the default, and must not hide a wrong address.
         awaits_server = self._may_wait and self._wait < math.inf
         if self.holds:
             self._check_members()
+        elif session.failure and awaits_server and session.met_standby():
+            self._await_promotion(session)
         elif session.failure and not (awaits_server and session.may_open_later()):
             self.fail(session.opening_failure())
         else:
@@ -164,6 +171,18 @@ class Request:
             del session.requests[self]
             self.session = None
             self.ask()
+
+    def _await_promotion(self, session: Session) -> None:
+        if self._standby_since is None:
+            self._standby_since = now()
+            if not session.has_warned:
+                session.has_warned = True
+                warn(f"{session.failure}; waiting up to a minute for its promotion")
+        if now() - self._standby_since >= _PROMOTION_SECONDS:
+            return self.fail(session.opening_failure())
+        del session.requests[self]
+        self.session = None
+        self._state.worker.call_later(_PROMOTION_POLL_SECONDS, self.ask)
 
     def _explain(self) -> None:
         if session := self.session or self._state.current:
@@ -269,7 +288,7 @@ class Request:
 
     def _end_opening(self) -> None:
         if self.session and not self.session.is_open:
-            return self.fail(self.session.opening_failure())
+            return self.fail(self.session.opening_failure(self._open_failure))
         patience = self._state.settings.patience
         self._timer = self._state.worker.call_later(patience, self._give_up)
 

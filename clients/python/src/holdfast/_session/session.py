@@ -55,6 +55,7 @@ class Session:
         self.has_ended = False  # whether the end of the lease has been handled
         self.finished = False  # whether nothing is left to tell the service
         self.failure: HoldfastError | None = None  # why it could not be opened
+        self.has_warned = False  # whether a request has logged that
         self._transport = transport
         self._channel: Channel | None = None
         self._lender: Lender | None = None  # the channel, if it is one
@@ -81,9 +82,9 @@ class Session:
         """Return the holds whose work may still be running."""
         return [hold for holds in self.holds_by_name.values() for hold in holds]
 
-    def opening_failure(self) -> HoldfastError:
-        """Describe why the session is not open."""
-        error = self.failure or self._renewal.failure
+    def opening_failure(self, earlier: HoldfastError | None = None) -> HoldfastError:
+        """Describe why the session is not open, or else why an `earlier` one failed."""
+        error = self.failure or self._renewal.failure or earlier
         if error is None:
             servers = ", ".join(map(str, self.settings.addresses))
             service = servers or self.settings.engine
@@ -95,6 +96,10 @@ class Session:
     def may_open_later(self) -> bool:
         """Report whether the opening failed for lack of a server, not for a mistake."""
         return self.failure is self._renewal.failure
+
+    def met_standby(self) -> bool:
+        """Report whether the opening failed because the database is a standby."""
+        return self._renewal.met_standby
 
     def send(self, call: Call) -> None:
         """Start a call. It gets no result if the session ends first."""
@@ -302,7 +307,7 @@ class Session:
             self.worker.call_later(left, self.check)
         if self.requests or self.holds_by_name or self._cleanups:
             self._used_at = now()
-        elif now() - self._used_at > self.settings.interval:
+        elif now() - self._used_at > self.settings.idle:
             self.end(CLOSED)
 
     def quiet_seconds(self) -> float:
@@ -312,7 +317,7 @@ class Session:
         left = self.lease.remaining()
         if self.holds_by_name:
             return left
-        return min(left, self._used_at + self.settings.interval - now())
+        return min(left, self._used_at + self.settings.idle - now())
 
     def _opened(self, result: Result) -> None:
         if isinstance(result, HoldfastError):

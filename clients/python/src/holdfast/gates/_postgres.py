@@ -135,5 +135,8 @@ class PostgresGate(SQLGate):
     def _arming(self, grant: Holder) -> Work[None]:
         return functools.partial(self._schema.arm, token=token_of(grant))
 
+    def _is_outage(self, error: Exception) -> bool:
+        return errors.is_outage(error)
+
     def _cursor_refusals(self) -> contextlib.AbstractContextManager[None]:
         return errors.refusals()

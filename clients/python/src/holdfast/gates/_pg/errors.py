@@ -1,8 +1,13 @@
 """Reads the errors of PostgreSQL's drivers and ORMs without importing them."""
 
 import contextlib
+import re
+import socket
 from collections.abc import Iterator
 
+from ..._engine.drivers import Failure
+from ..._engine.errors import of_login
+from ..._rpc.replies import Misconfigured
 from ...errors import HoldfastError, Refused
 from .._sql import verdicts
 
@@ -19,6 +24,11 @@ UNCERTAIN = ("08", "40003", "53", "57", "58", "XX")
 
 _LIBRARIES = ("psycopg.", "psycopg2.", "asyncpg.", "sqlalchemy.", "django.db.")
 _MAX_WRAPPERS = 4
+_OUTAGE = ("08", "53300", "57P")
+# The failures of a connection, to which libpq gives no SQLSTATE.
+_NO_CONNECTION = re.compile(
+    r"connect(ion)? to server|(resolve|translate) host|timeout expired|server closed"
+)
 
 
 def from_database(error: BaseException) -> bool:
@@ -45,6 +55,18 @@ def with_hint(error: BaseException) -> str:
     source = getattr(inner, "diag", inner)
     hint = getattr(source, "message_hint", None) or getattr(source, "hint", None)
     return f"{message(error)}. {hint}" if hint else message(error)
+
+
+def is_outage(error: BaseException) -> bool:
+    """Report whether the database is stopped, starting or full."""
+    if isinstance(error, ConnectionError | socket.gaierror):  # asyncpg passes them on
+        return True
+    code, text = state(error), str(error)
+    if not from_database(error):
+        return False
+    if not (code.startswith(_OUTAGE) if code else _NO_CONNECTION.search(text)):
+        return False
+    return not isinstance(of_login("", Failure(text)), Misconfigured)
 
 
 def refusal(error: BaseException) -> Refused | None:
