@@ -6,12 +6,17 @@ import re
 import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import page
+import psycopg
 import pytest
-from support import REPOSITORY, resource, until
+from postgres import PASSWORD
+from support import PATIENCE, REPOSITORY, resource, until
 from test_page import OFFLINE, checkout, install  # noqa: F401
+
+import holdfast
 
 TEXT = (REPOSITORY / "docs/clients/python-without-a-server.md").read_text()
 # The job is due every second, and the test decides which day it is.
@@ -27,23 +32,31 @@ def today():
     assert len(real_today()) == 10
     return os.readlink("day")
 
-def bill(day):
-    ran = real_bill(day)
+def bill(day, **options):
+    ran = real_bill(day, **options)
     with open("calls", "a") as calls:
         print(day, os.getpid(), ran, file=calls)
 """
 GUNICORN = "gunicorn -w3 -b unix:socket --no-control-socket"
+# Without a limit, Celery may give every task to the same child.
+WORKER = (
+    "celery -A tasks worker --pool prefork -c3 --without-mingle --without-gossip"
+    " --max-tasks-per-child 3 --loglevel info --logfile worker.log"
+)
 REPLICAS = {
     "gunicorn": [f"{GUNICORN} web:app"],
     "gunicorn --preload": [f"{GUNICORN} --preload -c hooks.py billing:bill"],
-    "celery": [
-        # Without a limit, Celery may give every task to the same child.
-        "celery -A tasks worker --pool prefork -c3 --without-mingle --without-gossip"
-        " --max-tasks-per-child 3",
-        "celery -A tasks beat -s first",
-        "celery -A tasks beat -s second",
-    ],
+    "celery": [WORKER, "celery -A tasks beat -s first", "celery -A tasks beat -s next"],
+    "django-celery-beat": [WORKER, "celery -A tasks beat --scheduler django"],
 }
+BEAT_SETTINGS = """
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "beat.db"}}
+INSTALLED_APPS = ["django_celery_beat"]
+TIME_ZONE = "Europe/Berlin"
+"""
+RUNS = "SELECT key || ' ' || outcome FROM holdfast.holdfast_run ORDER BY 1"
+FAIL_ONCE = """CREATE SEQUENCE attempt;
+    ALTER TABLE invoice ADD CHECK (billed IS NULL OR nextval('attempt') > 1)"""
 
 pytestmark = pytest.mark.full
 
@@ -67,10 +80,9 @@ def calls_of(day):
     return [line[1:] for line in lines if line[0] == day]
 
 
-@pytest.mark.usefixtures("checkout")
-@pytest.mark.parametrize("backend", ["psycopg", "psycopg2-pooled"])
-@pytest.mark.parametrize("runner", REPLICAS)
-def test_a_job_runs_once_among_replicas(lockdb, backend, runner):
+@pytest.fixture
+def examples(checkout, lockdb, backend):  # noqa: F811
+    """Install the package, the examples and the gate. Return their variables."""
     source = "checkout/clients/python"
     page.run(sys.executable, "-m", "pip", "wheel", "--no-deps", *OFFLINE, source)
     install(*Path().glob("holdfast_client-*.whl"))
@@ -78,29 +90,98 @@ def test_a_job_runs_once_among_replicas(lockdb, backend, runner):
     for written, changed in CHANGES.items():
         assert written in text
         text = text.replace(written, changed)
-    for name, code in re.findall(r"```python\n# (\S+)\n(.*?)```", text, re.S):
-        page.write(name, code + (BILLING_SUFFIX if name == "billing.py" else ""))
-    page.write("web.py", "import scheduler\napp = print")
-    page.write("hooks.py", "def post_worker_init(worker):\n    import scheduler")
-    page.write("calls", "")
     if backend.startswith("psycopg2"):
         page.write("psycopg.py", "raise ImportError")
+        text = text.replace("import psycopg\n", "import psycopg2 as psycopg\n")
+        text = text.replace("connection.execute", "connection.cursor().execute")
+    for name, code in re.findall(r"```python\n# (\S+)\n(.*?)```", text, re.S):
+        page.write(name, code)
+    lockdb.sql("CREATE TABLE invoice (billed text); INSERT INTO invoice VALUES (NULL)")
     env = {
         "PATH": "",
         "DATABASE_URL": lockdb.address,
         "CELERY_BROKER_URL": resource("REDIS") + "/9",
+        "CELERY_RESULT_BACKEND": resource("REDIS") + "/9",
     }
+    run_python("import install, tasks; tasks.app.control.purge()", env)
+    return env
+
+
+def run_python(code, env):
+    command = ["env/bin/python", "-c", code]
+    return subprocess.check_output(command, env=env, text=True, timeout=3 * PATIENCE)
+
+
+def module(command, env):
+    return running(["env/bin/python", "-m", *command.split()], env)
+
+
+@pytest.mark.parametrize("backend", ["psycopg", "psycopg2-pooled"])
+@pytest.mark.parametrize("runner", REPLICAS)
+def test_a_job_runs_once_among_replicas(examples, lockdb, runner):
+    env = examples
+    page.write("billing.py", Path("billing.py").read_text() + BILLING_SUFFIX)
+    page.write("web.py", "import scheduler\napp = print")
+    page.write("hooks.py", "def post_worker_init(worker):\n    import scheduler")
+    page.write("calls", "")
+    if runner == "django-celery-beat":
+        page.write("settings.py", BEAT_SETTINGS)
+        env["DJANGO_SETTINGS_MODULE"] = "settings"
+        migrate = "django.core.management.execute_from_command_line(['', 'migrate'])"
+        run_python(f"import django.core.management; {migrate}", env)
     set_day("sunday")
     with contextlib.ExitStack() as cleanup:
         for command in REPLICAS[runner]:
-            replica = running(["env/bin/python", "-m", *command.split()], env)
-            cleanup.enter_context(replica)
+            cleanup.enter_context(module(command, env))
         for day in ("monday", "tuesday"):
             set_day(day)
             until(lambda: len({pid for pid, _ in calls_of(day)}) >= 2)
             until(lambda: "True" in [ran for _, ran in calls_of(day)])
     for day in ("monday", "tuesday"):
         assert [ran for _, ran in calls_of(day)].count("True") == 1
+    assert lockdb.sql("SELECT billed FROM invoice") in (["sunday"], ["monday"])
+
+
+@pytest.mark.parametrize("backend", ["psycopg"])
+def test_celerys_retry_finishes_the_job(examples, lockdb):
+    lockdb.sql(FAIL_ONCE)
+    with module(WORKER, examples):
+        send = "import tasks; print(tasks.bill.delay('monday').get())"
+        assert [run_python(send, examples) for _ in range(2)] == ["True\n", "False\n"]
+    assert lockdb.sql("SELECT billed FROM invoice") == ["monday"]
+    assert lockdb.sql(RUNS) == ["monday failed", "monday succeeded"]
+
+
+@pytest.mark.parametrize("backend", ["psycopg"])
+def test_jobs_survive_a_restart_of_a_minute(examples, lockdb, pool):
+    send = "import tasks; print(tasks.bill.delay('monday').get())"
+    start = "import billing; print(billing.bill('tuesday'))"
+    blocker = psycopg.connect(lockdb.direct)
+    with module(WORKER, examples), contextlib.closing(blocker):
+        blocker.execute("SELECT FROM invoice FOR UPDATE")
+        interrupted = pool.submit(run_python, send, examples)
+        blocked = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'transactionid'"
+        until(lambda: lockdb.sql(blocked))
+        lockdb.cluster.crash()
+        try:
+            late = pool.submit(run_python, start, examples)
+            time.sleep(60)
+        finally:
+            lockdb.cluster.start()
+        assert interrupted.result(PATIENCE) == late.result(PATIENCE) == "True\n"
+    assert lockdb.sql("SELECT billed FROM invoice") != [None]
+    # A run that had not kept its lock would be recorded as lost.
+    expected = ["monday failed", "monday succeeded", "tuesday succeeded"]
+    assert lockdb.sql(RUNS) == expected
+
+
+@pytest.mark.parametrize("backend", ["psycopg"])
+def test_the_password_comes_from_a_file(examples, lockdb):
+    lockdb.sql(holdfast.engine_install_sql(job_roles=["app"]))
+    page.write("db-password", PASSWORD + "\n")
+    env = examples | {"DATABASE_URL": lockdb.cluster.url(lockdb.database, "app")}
+    code = "import rotating; print(rotating.client.run_once_for('a', 'monday', id))"
+    assert run_python(code, env) == "True\n"
 
 
 @pytest.mark.parametrize("backend", ["psycopg"])

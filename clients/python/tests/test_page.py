@@ -66,9 +66,13 @@ def test_a_clone_installs_and_runs_a_job_without_a_server(
     monkeypatch.setenv("DATABASE_URL", page.plain_url(database))
     text = (REPOSITORY / "docs/clients/python-without-a-server.md").read_text()
     install(checkout / "clients/python")
-    page.write("example.py", page.blocks_of(text)[0] + 'bill("monday")\n')
-    assert re.match(r"billing monday with \d+@", run("env/bin/python", "example.py"))
-    with psycopg.connect(database) as connection:
+    for name, code in re.findall(r"```python\n# (\S+)\n(.*?)```", text, re.S):
+        page.write(name, code)
+    with psycopg.connect(database, autocommit=True) as connection:
+        connection.execute("ALTER TABLE invoice ADD billed text")
+        run("env/bin/python", "-c", "import billing, install; billing.bill('monday')")
+        (billed,) = connection.execute("SELECT billed FROM invoice").fetchone()
+        assert billed == "monday"
         assert connection.execute("TABLE holdfast.holdfast_lock_domain").fetchall()
 
 
