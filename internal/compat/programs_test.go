@@ -6,10 +6,11 @@ import (
 	"fmt"
 	"hash/crc32"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"holdfast/internal/testkit/testbin"
 )
 
 // runnable returns the releases whose programs the tests run. The required tier builds only the newest.
@@ -38,29 +39,15 @@ func (r release) binary(t *testing.T) string { return r.programs(t).holdfast }
 // releasePrograms has the paths of the programs that are built from a release.
 type releasePrograms struct{ holdfast, gateWriter string }
 
-// programs builds them unoptimized to save time, and keeps them in bin/releases.
 func (r release) programs(t *testing.T) releasePrograms {
 	if !slices.Contains(runnable(), r) {
 		t.Fatalf("the required tier does not build %s: list this test in internal/tools/testrun/tiers.txt", r)
 	}
-	dir := must(filepath.Abs(filepath.Join(root, "bin", "releases", string(r))))(t)
-	writer := readFile(t, "testdata/gatewriter", "main.go")
-	p := releasePrograms{dir + "/holdfast", fmt.Sprintf("%s/gatewriter-%08x", dir, crc32.ChecksumIEEE([]byte(writer)))}
-	tree := ""
-	for binary, source := range map[string]string{p.holdfast: "./cmd/holdfast", p.gateWriter: "./gatewriter"} {
-		if _, err := os.Stat(binary); err == nil {
-			continue
-		}
-		if tree == "" {
-			tree = t.TempDir()
-			run(t, run(t, nil, "git", "-C", root, "archive", string(r)), "tar", "-x", "-C", tree)
-			check(t, os.CopyFS(tree+"/gatewriter", os.DirFS("testdata/gatewriter")))
-		}
-		partial := fmt.Sprint(binary, ".", os.Getpid())
-		run(t, nil, "go", "-C", tree, "build", "-trimpath", "-buildvcs=false", "-gcflags=holdfast/...=-N -l -dwarf=false", "-ldflags=-w", "-o", partial, source)
-		check(t, os.Rename(partial, binary))
+	writer := fmt.Sprintf("gatewriter-%08x", crc32.ChecksumIEEE([]byte(readFile(t, "testdata/gatewriter", "main.go"))))
+	return releasePrograms{
+		holdfast:   testbin.Released(t, string(r)),
+		gateWriter: testbin.ReleasedProgram(t, string(r), writer, "gatewriter", os.DirFS("testdata/gatewriter")),
 	}
-	return p
 }
 
 // TestReleasesBuild lets a run compile the releases before it starts any test in real time.
