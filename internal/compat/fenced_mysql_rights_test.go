@@ -53,7 +53,7 @@ GRANT EXECUTE ON PROCEDURE %[1]s.holdfast_arm TO app%[1]s`, g.name)))(t)
 	}
 }
 
-// A user that cannot upgrade the gate keeps the protection of its release.
+// A gate that nobody has upgraded keeps the protection of its release.
 func TestRestoredOlderMySQLGateWaitsForStatements(t *testing.T) {
 	g := newOlderMySQLGate(t)
 	user := "app" + g.name
@@ -88,18 +88,4 @@ func TestInstallKeepsGrantsOnSingleMySQLProcedures(t *testing.T) {
 	run(t, nil, testbin.Holdfast(t), "gate", "sql", "install", "--dsn", g.server.URL(g.name))
 	check(t, g.job(withEngineRuns.binary(t), user).Run())
 	check(t, g.job(testbin.Holdfast(t), user).Run())
-}
-
-// An ordinary owner cannot read grants, but the marks show that another user arms the gate.
-func TestOwnersRunSparesAMySQLGateThatOthersUse(t *testing.T) {
-	g := newOlderMySQLGate(t)
-	owner := "owner" + g.name
-	must(g.db.Exec(fmt.Sprintf(`CREATE USER %[1]s; GRANT ALL ON %[2]s.* TO %[1]s; DROP PROCEDURE holdfast_arm`, owner, g.name)))(t)
-	check(t, g.job(withEngineRuns.binary(t), owner).Run())
-	check(t, g.job(withEngineRuns.binary(t), "root").Run())
-	job := g.job(testbin.Holdfast(t), owner)
-	check(t, job.Run())
-	if !strings.Contains(job.Output(), "its owner should run") {
-		t.Errorf("the run has upgraded the gate: %s", job.Output())
-	}
 }

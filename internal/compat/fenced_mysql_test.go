@@ -79,26 +79,31 @@ func TestReleasedCommandOnTheUpgradedMySQLGate(t *testing.T) {
 			dsn := server.Database(t)
 			db, database := openDB(t, "mysql", dsn+"?multiStatements=true"), path.Base(dsn)
 			must(db.Exec(fmt.Sprintf("CREATE TABLE written (id int); CREATE USER app%[1]s; GRANT SELECT, INSERT, UPDATE, DELETE, EXECUTE ON %[1]s.* TO app%[1]s", database)))(t)
-			const write = "INSERT INTO written VALUES (1)"
+			const write, install = "INSERT INTO written VALUES (1)", ""
 			script := filepath.Join(t.TempDir(), "migration.sql")
 			check(t, os.WriteFile(script, run(t, nil, released, "gate", "sql", "install", "--print", "--dsn", server.URL(database)), 0o600))
 			for i, step := range []struct{ binary, user, statement, output string }{
 				{released, "root", write, "installed"},
 				{current, "app" + database, write, "its owner should run"},
-				{current, "root", write, "upgraded the gate"},
+				{current, "root", write, "its owner should run"},
+				{current, "root", install, "is ready"},
 				{released, "app" + database, write, "^$"},
 				{released, "root", write, "^$"},
 				{current, "app" + database, write, "^$"},
 				{released, "root", "DROP TABLE holdfast_gate, holdfast_gate_mark, holdfast_gate_connection, holdfast_suspect", "installed"},
 				{released, "root", write, "^$"},
-				{current, "root", write, "upgraded the gate"},
-				{current, "root", "source " + script, "^$"}, // the gate refused a migration with the release's script
-				{current, "root", write, "upgraded the gate"},
+				{current, "root", write, "its owner should run"},
+				{current, "root", install, "is ready"},
+				{current, "root", "source " + script, "installed it again"}, // the gate refused a migration with the release's script
+				{current, "root", write, "^$"},
 			} {
 				job := &proc.Program{
 					Args: []string{step.binary, "run", t.Name(), "--server", servers, "--ttl", "5m", "--fence", "MYSQL_HOST", "--",
 						"mariadb", "--no-defaults", "-u", step.user, database, "-e", step.statement},
 					Env: []string{"MYSQL_HOST=127.0.0.1", fmt.Sprint("MYSQL_TCP_PORT=", server.Port()), "MYSQL_USER=" + step.user, "MYSQL_DATABASE=" + database},
+				}
+				if step.statement == install {
+					job.Args = []string{step.binary, "gate", "sql", "install", "--dsn", server.URL(database)}
 				}
 				check(t, job.Run())
 				output := regexp.MustCompile(`.*performance_schema is off.*\n`).ReplaceAllString(job.Output(), "")

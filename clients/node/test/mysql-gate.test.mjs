@@ -10,6 +10,7 @@ import { startMySQL } from "./support/mysql.mjs";
 import { installOrms, ormDir } from "./support/orms.mjs";
 import { packageDir, patienceMs, until } from "./support/processes.mjs";
 import { Project, examplesOf } from "./support/project.mjs";
+import { checkOut } from "./support/releases.mjs";
 import { Server } from "./support/server.mjs";
 
 const [server, database] = await Promise.all([Server.start(), startMySQL(), installOrms()]);
@@ -58,6 +59,26 @@ test("installing again does not disturb a running block", async (t) => {
   const { fenced } = await setUp(t);
   await fenced((tx) => new MySQLGate(admin).install().then(() => tx.query(insertion(1))));
   assert.deepEqual(await ids(), [1]);
+});
+
+// Both releases give holdfast_arm the same revision.
+test("install upgrades the gate of release 0.8.0, whose own install then leaves it", async (t) => {
+  const released = createRequire(join(await checkOut("1663d4ea"), "clients/node/package.json"))("holdfast-client");
+  await admin.query("CREATE DATABASE mixed");
+  const pool = load("mysql2/promise").createPool({ ...connectionOptions, database: "mixed" });
+  t.after(() => pool.end());
+  const arming = () =>
+    knex("information_schema.ROUTINES")
+      .where("routine_schema", "mixed")
+      .whereIn("routine_name", ["holdfast_arm", "holdfast_read_promise", "holdfast_find_suspect_copy"])
+      .orderBy("routine_name")
+      .select({ body: "routine_definition" });
+  await new released.MySQLGate(pool).install();
+  await new MySQLGate(pool).install();
+  const upgraded = await arming();
+  assert.match(upgraded[0].body, /holdfast_read_promise/);
+  await new released.MySQLGate(pool).install();
+  assert.deepEqual(await arming(), upgraded);
 });
 
 // The calls missed such a gate, and `install` then created a second one.

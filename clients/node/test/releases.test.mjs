@@ -7,8 +7,9 @@ import { PostgresGate } from "holdfast-client";
 import { startHttpGate } from "./support/http-gate.mjs";
 import { installOrms, ormDir } from "./support/orms.mjs";
 import { startPostgres } from "./support/postgres.mjs";
-import { packageDir, run, temporaryDirectory } from "./support/processes.mjs";
+import { packageDir, run } from "./support/processes.mjs";
 import { Project, compiled, continuedProgram, createExampleTables, examplesOf, repositoryDir } from "./support/project.mjs";
+import { checkOut, git } from "./support/releases.mjs";
 import { Server } from "./support/server.mjs";
 
 const [server, postgres] = await Promise.all([Server.start(), startPostgres(), installOrms()]);
@@ -17,17 +18,6 @@ await createExampleTables(postgres);
 await postgres.install("--table", "invoice", "--lock", "invoices");
 const env = { HOLDFAST_SERVER: server.address, DATABASE_URL: postgres.url };
 const releases = join(repositoryDir, "bin/releases"); // make releases builds them
-const git = (...args) => run("git", args, { cwd: repositoryDir });
-
-/** Returns a directory with a release's pages and its built client. */
-async function checkOut(release) {
-  const tree = temporaryDirectory();
-  await git("archive", "--output", join(tree, "release.tar"), release, "clients/node", "docs/*typescript*.md");
-  await run("tar", ["-xf", "release.tar"], { cwd: tree });
-  symlinkSync(join(packageDir, "node_modules"), join(tree, "node_modules"));
-  await run(process.execPath, ["scripts/build.mjs", "--no-types"], { cwd: join(tree, "clients/node") });
-  return tree;
-}
 
 /** Returns a release's whole programs. The first one includes the examples that continue it. */
 function programsOf(tree) {

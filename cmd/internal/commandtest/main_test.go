@@ -3,6 +3,7 @@
 package commandtest
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -80,6 +81,8 @@ type shop struct {
 	name string
 	db   *sql.DB // as a superuser
 	env  []string
+
+	program string // of its runs, if that is not binary
 }
 
 func newShop(t *testing.T) *shop {
@@ -173,7 +176,7 @@ func (s *shop) fenced(script string, flags ...string) command {
 }
 
 func (s *shop) run(script string, flags ...string) command {
-	return s.start(slices.Concat([]string{binary, "run", s.name, "--ttl", "5m"}, flags, []string{"--", "sh", "-ec", script})...)
+	return s.start(slices.Concat([]string{cmp.Or(s.program, binary), "run", s.name, "--ttl", "5m"}, flags, []string{"--", "sh", "-ec", script})...)
 }
 
 func (s *shop) sh(script string) command { return s.start("sh", "-ec", script) }

@@ -68,7 +68,7 @@ func TestMySQLKilledWithoutRecords(t *testing.T) {
 				s.signal("go")
 				s.awaitSession("info LIKE 'INSERT INTO item%'")
 				check(s.t, old.Signal(syscall.SIGKILL))
-				s.awaitNoSession("db IS NULL OR info LIKE '%holdfast_gate%'")
+				s.awaitNoSession("db IS NULL OR info LIKE '%holdfast_gate%' AND NOT " + leavesEvidence)
 				finishBackup()
 				revoke()
 				if c.isFresh && c.successor == arm {
@@ -82,7 +82,7 @@ func TestMySQLKilledWithoutRecords(t *testing.T) {
 					s.want("SELECT COUNT(*) FROM item", "1")
 					return
 				}
-				next.awaitText("may be left from an earlier holdfast run")
+				next.awaitText(waitsForALeftover)
 
 				// A statement that begins later is neither awaited nor ended.
 				s.sh(`exec ` + mysql + `-e 'DO SLEEP(3600)'`)

@@ -30,6 +30,9 @@ type racer struct {
 	holder command
 	revoke func()
 	relay  *sql.DB
+	// releases has the shop of each release whose relay holds the lock, in turn.
+	releases []*mysqlShop
+	holders  int
 
 	gate string // the gate's database
 	// dumpsItems makes the dump wait for the holder's statement, with the gate's tables locked.
@@ -38,7 +41,12 @@ type racer struct {
 }
 
 func (r *racer) startHolder(flags ...string) {
-	r.holder, r.revoke = r.stubborn(`echo "port $MYSQL_TCP_PORT."; exec sleep 3600`, append(flags, "--fence=MYSQL_HOST")...)
+	shop := r.mysqlShop
+	if r.releases != nil {
+		shop = r.releases[r.holders%len(r.releases)]
+	}
+	r.holders++
+	r.holder, r.revoke = shop.stubborn(`echo "port $MYSQL_TCP_PORT."; exec sleep 3600`, append(flags, "--fence=MYSQL_HOST")...)
 }
 
 // awaitHolder returns once the holder has armed the gate.
@@ -195,7 +203,7 @@ func (r *racer) takeOver(state string, connectsDuringDump bool) {
 	r.want("SELECT COUNT(*) FROM item", before)
 }
 
-func newRacer(s *mysqlShop, isGateApart, dumpsItems bool) *racer {
+func newRacer(s *mysqlShop, isGateApart, dumpsItems bool, first int) *racer {
 	r := &racer{mysqlShop: s, gate: s.database, dumpsItems: dumpsItems, helped: map[string]int{}}
 	if isGateApart {
 		r.keepGateApart()
@@ -204,6 +212,9 @@ func newRacer(s *mysqlShop, isGateApart, dumpsItems bool) *racer {
 	r.exec("ALTER USER " + r.name + " REQUIRE NONE")
 	r.exec("CREATE TABLE " + r.gate + ".last_table (id int)") // a dump locks tables in the order of their names
 	r.exec("CREATE TABLE job (id int AUTO_INCREMENT PRIMARY KEY, turns int); INSERT INTO job (turns) VALUES (0)" + strings.Repeat(", (0)", 299))
+	r.install()
+	// Five is prime to the cycles of the holders' states and of the dumps, so all combinations occur.
+	r.releases, r.holders = []*mysqlShop{s, s, s.released(), s, s.released()}, first
 	r.startHolder()
 	return r
 }
@@ -214,7 +225,7 @@ func TestMySQLRacingTakeovers(t *testing.T) {
 		server := f.newPrivateShop(t).server
 		var racers []*racer
 		for i := range locks {
-			racers = append(racers, newRacer(newMySQLShop(t, server), i%2 == 1, i >= locks/2))
+			racers = append(racers, newRacer(newMySQLShop(t, server), i%2 == 1, i >= locks/2, i))
 		}
 		for _, r := range racers {
 			r.awaitHolder()

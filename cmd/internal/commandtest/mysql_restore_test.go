@@ -72,7 +72,7 @@ func TestMySQLConnectionDuringABackup(t *testing.T) {
 
 		// The relay is paused before it can make the record, so the next holder must wait for it.
 		check(s.t, old.Process().Pause(s.t.Context()))
-		testwait.Until(s.t, "the end of its attempt", func() bool { return s.sessions("command = 'Query'") == "0" })
+		testwait.Until(s.t, "the end of its attempt", func() bool { return s.sessions("command = 'Query' AND NOT "+leavesEvidence) == "0" })
 		_, err = backup.ExecContext(s.t.Context(), "UNLOCK TABLES")
 		check(s.t, err)
 		isIncomplete := func() (is bool) {

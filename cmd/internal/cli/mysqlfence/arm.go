@@ -3,10 +3,8 @@ package mysqlfence
 import (
 	"context"
 	"database/sql"
-	_ "embed"
 	"errors"
 	"fmt"
-	"time"
 
 	"holdfast/cmd/internal/cli/gateopen"
 	"holdfast/fence"
@@ -14,21 +12,7 @@ import (
 	"holdfast/internal/mysqlsetup"
 )
 
-var (
-	//go:embed sql/gate_state.sql
-	gateStateSQL string
-	//go:embed sql/arm_definer.sql
-	armDefinerSQL string
-	//go:embed sql/arm_grants.sql
-	armGrantsSQL string
-)
-
-const (
-	// upgradeTime limits the upgrade of a gate that works without it. A paused holder can block that.
-	upgradeTime = 5 * time.Second
-
-	lockedByBackup = "a backup or another session that has locked the gate's tables"
-)
+const lockedByBackup = "a backup or another session that has locked the gate's tables"
 
 // A gate is an open gate, whose user closes db.
 type gate struct {
@@ -57,7 +41,7 @@ func (d *Database) Arm(ctx context.Context, token fence.Token) error {
 		return d.advise(err)
 	}
 	g.db.SetMaxIdleConns(0) // the user may have a connection limit
-	d.recorder = recorder{config: d.config, gate: mysqlsetup.Quote(g.database), token: token}
+	d.recorder = recorder{config: d.config, database: g.database, gate: mysqlsetup.Quote(g.database), token: token}
 	err = d.recorder.withMutex(d.recorder.reconnect)
 	if isLocked(err) {
 		return mustWait(token, lockedByBackup)
@@ -127,58 +111,4 @@ func (d *Database) openGate(ctx context.Context, token fence.Token) (*gate, erro
 	}
 	outliveCreation(ctx, db)
 	return g, nil
-}
-
-// install installs, repairs or upgrades the gate in the named database, if necessary.
-func (d *Database) install(ctx context.Context, db *sql.DB, name string) error {
-	var exists, isUsable, isCurrent, hasSecond bool
-	if err := db.QueryRowContext(ctx, gateStateSQL).Scan(&exists, &isUsable, &isCurrent, &hasSecond); err != nil {
-		return err
-	}
-	if hasSecond {
-		d.Report(fmt.Sprintf("warning: both %q and %q have a gate, and the holders of one do not fence those of the other; this run uses the first", name, name+mysqlsetup.Suffix))
-	}
-	if isUsable {
-		if !isCurrent && !d.staysOutdated {
-			d.upgrade(ctx, db, name)
-		}
-		return nil
-	}
-	// A user without EXECUTE sees no procedures.
-	if _, err := db.ExecContext(ctx, "CALL holdfast_check(FALSE)"); hasNumber(err, procedureDenied) {
-		return fmt.Errorf("this user needs EXECUTE on database %q: %w", name, err)
-	}
-	if err := sqlgate.InstallMySQL(ctx, db); err != nil {
-		return fmt.Errorf("the gate in database %q is missing or outdated: %w", name, err)
-	}
-	d.Report(fmt.Sprintf("installed the missing or outdated gate in database %q, so an earlier holder's connections may remain", name))
-	if !exists && name == d.config.DBName {
-		d.Report(mysqlsetup.BackupNotice(name))
-	}
-	return nil
-}
-
-// upgrade only warns if it fails, because the job's user needs no right to install.
-func (d *Database) upgrade(ctx context.Context, db *sql.DB, name string) {
-	ctx, cancel := context.WithTimeout(ctx, upgradeTime)
-	defer cancel()
-	if mayLoseGrants(ctx, db) || sqlgate.InstallMySQL(ctx, db) != nil {
-		d.staysOutdated = true
-		d.Report(fmt.Sprintf("warning: the gate in database %q is outdated, and can miss a statement of a run that was killed during a backup or restore; its owner should run 'holdfast gate sql install', and repeat any grants on single procedures", name))
-		return
-	}
-	d.Report(fmt.Sprintf("upgraded the gate in database %q; on MySQL, repeat any grants on the procedure holdfast_arm", name))
-}
-
-// mayLoseGrants reports whether an upgrade could lock other users out. MySQL must drop a procedure
-// to replace it, and its grants go with it.
-func mayLoseGrants(ctx context.Context, db *sql.DB) bool {
-	var isMariaDB, isOwn, hasGrants bool
-	if err := db.QueryRowContext(ctx, armDefinerSQL).Scan(&isMariaDB, &isOwn); err != nil || isMariaDB {
-		return false // without the procedure, there is no grant to lose
-	}
-	if err := db.QueryRowContext(ctx, armGrantsSQL).Scan(&hasGrants); err != nil {
-		return !isOwn // nothing shows that another user has one
-	}
-	return hasGrants
 }

@@ -17,12 +17,13 @@ import (
 // A recorder keeps a relay's records in the gate, over a control connection. While the gate's
 // tables are locked or replaced, connections get no record. The next holder then completes the
 // records from the [idList], or waits until they are complete. If the control connection ends
-// first, it waits for the statements that were running then.
+// first, it waits for the statements that were running then, unless a [promise] shows that no record is missing.
 //
 // Methods that take a context are called under mu, through do or ifConnected.
 type recorder struct {
 	config       *mysql.Config
-	gate         string // the quoted name of its database
+	database     string // of the gate
+	gate         string // the same name, quoted
 	token        fence.Token
 	isSuperseded atomic.Bool // the gate has refused a new control connection as stale
 
@@ -35,6 +36,7 @@ type recorder struct {
 	obstacle error           // why the records are incomplete
 	lockedAt time.Time       // when catchUp last found the tables locked
 	list     idList
+	promise  promise
 }
 
 func (r *recorder) exec(ctx context.Context, statement string) error {

@@ -33,7 +33,7 @@ type Database struct {
 	wasUsed    bool     // the last command has connected through the relay
 
 	restoredBefore fence.Token // the token whose arming has found the gate restored
-	staysOutdated  bool        // the gate could not be upgraded
+	level          gateLevel   // of the gate, at the last arming
 	suspects       string      // the connections for which the arming of such a gate waits
 }
 
@@ -58,6 +58,7 @@ func (d *Database) Open(ctx context.Context) error {
 func (d *Database) Close() {
 	_ = d.recorder.ifConnected(d.recorder.signOff) // or the next holder deletes them
 	d.recorder.disconnect()
+	d.recorder.promise.abandonCall()
 }
 
 // hostVariable stands for the environment variables of the mysql client.

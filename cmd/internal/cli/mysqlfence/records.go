@@ -56,6 +56,10 @@ func (r *recorder) admit(ctx context.Context, id uint32, lease supervise.Lease) 
 
 // recordAll makes the records match the open connections.
 func (r *recorder) recordAll(ctx context.Context) error {
+	key, err := r.promiseKey(ctx)
+	if err != nil {
+		return err
+	}
 	ids := []uint32{r.socket.id}
 	for id := range r.open {
 		ids = append(ids, id)
@@ -75,7 +79,7 @@ func (r *recorder) recordAll(ctx context.Context) error {
 		}
 		r.closed = r.closed[1:]
 	}
-	return nil
+	return r.addPromise(ctx, key)
 }
 
 // catchUp completes the records once a backup has unlocked the tables.
@@ -107,8 +111,18 @@ func (r *recorder) catchUp(ctx context.Context) error {
 
 // maintain completes the records. If they have been erased, it leaves evidence of that for the next holder.
 func (r *recorder) maintain(ctx context.Context) error {
-	if err := r.catchUp(ctx); err != nil || isLocked(r.obstacle) {
+	if err := r.catchUp(ctx); err != nil {
 		return err
+	}
+	if r.obstacle == nil {
+		if err := r.renewPromise(ctx); isLocked(err) {
+			r.obstacle = err
+		}
+	} else if r.promise.isDue {
+		_ = r.keepPromise(ctx) // its call may have been killed
+	}
+	if isLocked(r.obstacle) {
+		return nil
 	}
 	var hasTrace bool
 	err := r.control.QueryRowContext(ctx, fmt.Sprintf(hasTraceSQL, r.gate, r.token.Lock)).Scan(&hasTrace)
@@ -192,6 +206,9 @@ func (r *recorder) signOff(ctx context.Context) error {
 	err := r.call(ctx, "holdfast_dismiss", r.socket.id)
 	if isLocked(err) {
 		return r.signOffLater(ctx)
+	}
+	if err == nil {
+		err = r.removePromise(ctx)
 	}
 	if err != nil {
 		return err

@@ -52,7 +52,7 @@ func (d *Database) checkRestored(ctx context.Context, g *gate, token fence.Token
 	case hasRelay:
 		d.suspects = ""
 		return mustWait(token, "a holdfast run whose command has replaced the gate (resume or end that process; KILL does not stop it)")
-	case d.staysOutdated:
+	case d.level == hasRelays:
 		return d.checkUnrecorded(ctx, conn, token)
 	}
 	if _, err := conn.ExecContext(ctx, fmt.Sprintf(addEvidenceSQL, mysqlsetup.Quote(g.database), token.Lock)); err != nil {

@@ -23,6 +23,11 @@ type idList struct {
 
 // admitUnrecorded prepares to serve a connection without a record.
 func (r *recorder) admitUnrecorded(ctx context.Context, id uint32) error {
+	// The statements that follow show that no successor had passed when the evidence became certain.
+	if err := r.keepPromise(ctx); err != nil {
+		return err
+	}
+	r.promise.isDue = true
 	if err := r.publish(ctx, id); err != nil {
 		return err
 	}

@@ -27,13 +27,17 @@ arming: BEGIN
   DECLARE n, seen, joined, blocker decimal(20);
   DECLARE relay, dead_relay, suspect bigint unsigned;
   DECLARE d, predecessor varbinary(512);
+  DECLARE verdict varbinary(8);
   DECLARE token_key varchar(64) CHARACTER SET ascii;
   DECLARE why varchar(256) CHARACTER SET utf8mb4;
   DECLARE contended, is_locked, has_evicted, may_not_evict bool DEFAULT FALSE;
   DECLARE pause decimal(4, 3) DEFAULT 0.002;
   DECLARE row_wait, table_wait bigint;
   DECLARE evict_at, deadline datetime(6);
-  IF guarded IS NULL AND offered = 'probe' THEN LEAVE arming; END IF;  -- see holdfast_require_current
+  IF guarded IS NULL AND offered = 'probe' THEN  -- see holdfast_require_current
+    SET @holdfast_reads_promises = TRUE;
+    LEAVE arming;
+  END IF;
   BEGIN
     DECLARE EXIT HANDLER FOR 1568 SIGNAL SQLSTATE '2D000' SET MESSAGE_TEXT = '2D000: arm before the transaction';
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED;  -- fails inside a transaction, and leaves it open
@@ -61,7 +65,7 @@ arming: BEGIN
     DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; SET innodb_lock_wait_timeout = row_wait, lock_wait_timeout = table_wait; RESIGNAL; END;
     attempt: BEGIN
       DECLARE EXIT HANDLER FOR 1205, 1213 BEGIN END;
-      SET dead_relay = NULL, suspect = NULL;
+      SET dead_relay = NULL, suspect = NULL, verdict = NULL;
       CALL holdfast_judge(guarded, offered, FALSE, n, d);
       SELECT IFNULL(MAX(number), 0), MAX(raised_by) INTO seen, predecessor FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0;
       -- The first arming of a lock finds no row to lock, so another may have overtaken it.
@@ -101,15 +105,23 @@ arming: BEGIN
           CALL holdfast_identify();
           SELECT MIN(conn) INTO dead_relay FROM holdfast_gate_connection
             WHERE lock_name = guarded AND started = @holdfast_started AND relayed IS NOT NULL AND NOT @holdfast_complete_for <=> offered;
+          IF dead_relay THEN BEGIN
+            DECLARE EXIT HANDLER FOR 1305, 1370 BEGIN END;  -- without a verdict, assume that records are missing
+            CALL holdfast_read_promise(guarded, d, seen, verdict);
+          END; END IF;
+          IF verdict = 'pending' THEN LEAVE attempt; END IF;
+          IF verdict = 'complete' THEN SET dead_relay = NULL; END IF;
           CALL holdfast_sweep(guarded, d, n, joined);
         END IF;
         IF joined THEN LEAVE attempt; END IF;
         BEGIN
           -- An older dump lacks these objects, and so do grants on single ones.
           DECLARE EXIT HANDLER FOR 1142, 1146, 1305, 1370 BEGIN END;
-          IF dead_relay OR EXISTS (SELECT 1 FROM holdfast_suspect WHERE lock_name IN (guarded, '')) THEN
-            CALL holdfast_find_suspect(guarded, d, n, dead_relay, suspect);
-          END IF;
+          IF dead_relay OR EXISTS (SELECT 1 FROM holdfast_suspect WHERE lock_name IN (guarded, '')) THEN BEGIN
+            DECLARE EXIT HANDLER FOR 1305, 1370 CALL holdfast_find_suspect(guarded, d, n, dead_relay, suspect);
+            SET @holdfast_has_evidence = verdict <=> 'missing';
+            CALL holdfast_find_suspect_copy(guarded, d, n, dead_relay, suspect);
+          END; END IF;
         END;
         IF suspect THEN
           COMMIT;  -- so that the next attempt does not wait for newer statements

@@ -37,6 +37,8 @@ type Gate struct {
 	// waitsPastBound lets arming outlast an obstacle that will go away by itself.
 	waitsPastBound bool
 	warned         sync.Once
+	// armsWithCopy is set if an older installer has replaced holdfast_arm. See copyOf.
+	armsWithCopy atomic.Bool
 }
 
 // New checks db, installs the gate if necessary, and opens it for c.Lock.
@@ -56,6 +58,8 @@ func New(ctx context.Context, db *sql.DB, c core.Config) (*Gate, error) {
 			}
 			if isOutdated(core.Exec(ctx, conn, `CALL holdfast_require_current()`), "holdfast_require_current") {
 				g.warnOutdated(ctx)
+			} else if !mysqlsetup.ReadsPromises(ctx, conn, armProcedure) {
+				g.armsWithCopy.Store(mysqlsetup.ReadsPromises(ctx, conn, armProcedure+copySuffix))
 			}
 			if err := addLock(ctx, conn, c); err != nil {
 				return advise(err)
@@ -159,9 +163,9 @@ func (g *Gate) armWithinBound(ctx context.Context, t fence.Token, use fence.Use)
 		if err := g.judge(ctx, conn, t, use); err != nil {
 			return err
 		}
-		err := core.Exec(ctx, conn, g.call("holdfast_arm", t))
+		err := g.callArm(ctx, conn, t)
 		for SQLState(err) == stateUndrained && time.Now().Before(deadline) {
-			err = core.Exec(ctx, conn, g.call("holdfast_arm", t))
+			err = g.callArm(ctx, conn, t)
 		}
 		switch state := SQLState(err); {
 		case err == nil:
@@ -179,6 +183,16 @@ func (g *Gate) armWithinBound(ctx context.Context, t fence.Token, use fence.Use)
 		// An interrupted procedure leaves its transaction open.
 		return &core.BrokenConnError{Err: g.wrap(advise(err))}
 	})
+}
+
+func (g *Gate) callArm(ctx context.Context, conn *sql.Conn, t fence.Token) error {
+	if g.armsWithCopy.Load() {
+		if err := core.Exec(ctx, conn, g.call(armProcedure+copySuffix, t)); errorNumber(err) != noProcedure {
+			return err
+		}
+		g.armsWithCopy.Store(false)
+	}
+	return core.Exec(ctx, conn, g.call(armProcedure, t))
 }
 
 func (g *Gate) undrained(t fence.Token, err error) error {

@@ -97,7 +97,8 @@ FROM information_schema.ROUTINES WHERE routine_schema = DATABASE() AND routine_n
 		case errors.Is(err, sql.ErrNoRows):
 			err = core.Exec(ctx, conn, create)
 		case err != nil:
-		case isUnknown || comment != revisionComment().FindString(create) || !strings.HasSuffix(codeOf(create), codeOf(body.String)):
+		case isUnknown || comment != revisionComment().FindString(create) || !strings.HasSuffix(codeOf(create), codeOf(body.String)),
+			name == armProcedure && !mysqlsetup.ReadsPromises(ctx, conn, name):
 			err = replace(ctx, conn, name, create)
 		}
 		if errorNumber(err) != lockTimeout || time.Now().After(deadline) {

@@ -28,9 +28,10 @@ BEGIN
   END;
   -- MyISAM, Aria and MEMORY cannot roll back, and a killed OPTIMIZE or REPAIR leaves the table crashed.
   -- The server does not show which tables a statement uses, so any that is not blocked may use these.
-  SELECT MAX(IFNULL(state, '')), MAX(db) INTO activity, its_database FROM information_schema.PROCESSLIST
-    WHERE id = victim AND command IN ('Query', 'Execute', 'Bulk_execute');
-  SET is_repair = activity REGEXP 'repair|sorting index|saving state',
+  -- MariaDB shows Busy when it cannot look at a connection just now, which may then be doing anything.
+  SELECT MAX(IF(command = 'Busy', 'unknown', IFNULL(state, ''))), MAX(db) INTO activity, its_database FROM information_schema.PROCESSLIST
+    WHERE id = victim AND command IN ('Query', 'Execute', 'Bulk_execute', 'Busy');
+  SET is_repair = activity REGEXP '^unknown|repair|sorting index|saving state',
     may_write = activity NOT REGEXP '^(waiting for .*lock|sending to client|writing to net)';
   IF may_write AND NOT is_repair THEN
     SELECT COUNT(*) > 0 INTO may_write FROM information_schema.TABLES

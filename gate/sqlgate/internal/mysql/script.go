@@ -47,8 +47,28 @@ func InstallScript() Script {
 		withSettings(Script{createInspect, "CALL holdfast_inspect(5)"}, read("check")),
 		Script{"CALL holdfast_check(TRUE)"},
 		withSettings(inspect, read("evidence"), mariadb.Tables(),
-			read("tables", "judge", "carry", "guard", "kill", "evict", "move", "suspect", "adopt", "arm", "join", "relay", "block")),
+			read("tables", "judge", "carry", "guard", "kill", "evict", "move", "adopt", "promise"),
+			copyOf("suspect", "holdfast_find_suspect"), copyOf("arm", armProcedure),
+			read("arm", "suspect", "join", "relay", "block")),
 	)
+}
+
+const (
+	armProcedure = "holdfast_arm"
+	copySuffix   = "_copy"
+)
+
+// copyOf defines the last procedure of a file again, under a name that release 0.8.0 does not know.
+//
+// That release's script must pass on this gate, so the revision stays 5, and its installers may put their own
+// procedures back. Those are correct, but wait after every killed run, and only in the application's database.
+// Its Node.js client replaces holdfast_find_suspect on MariaDB, so holdfast_arm calls the copy. Its script and
+// its Go client also replace holdfast_arm, and [Gate] then calls the copy of that.
+func copyOf(file, procedure string) Script {
+	statements := read(file)
+	_, definition, _ := strings.Cut(statements[len(statements)-1], createProcedure+procedure)
+	definition = strings.Replace(definition, "COMMENT 'holdfast revision 5'\n", "", 1)
+	return Script{"-- A copy of " + procedure + ", which no older installer replaces.\n" + createProcedure + procedure + copySuffix + definition}
 }
 
 const restoreSettings = "SET sql_mode = @holdfast_mode, lock_wait_timeout = @holdfast_wait"
@@ -68,7 +88,8 @@ func withSettings(parts ...Script) Script {
 
 // MariaDB replaces a procedure atomically, and keeps its grants. MySQL must drop it first, and a
 // script cannot make that conditional. It therefore drops only those that have a revision in
-// their comment. A release that changes a procedure gives it the next revision, also in InstallScript.
+// their comment. A release that changes a procedure gives it the next revision, also in InstallScript,
+// unless the last release's script must still pass: see copyOf.
 const (
 	createProcedure = "CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ "
 	dropProcedure   = "/*!80029 DROP PROCEDURE IF EXISTS "

@@ -39,5 +39,13 @@ async function isCurrent(connection: MySQLConnection, statement: string): Promis
   const condition = revision === undefined ? "LOCATE('MariaDB', VERSION()) = 0" : `routine_comment = ${revision}`;
   const [rows] = (await connection.query(`SELECT 1 FROM information_schema.ROUTINES
     WHERE routine_schema = DATABASE() AND routine_name = '${procedure}' AND ${condition}`)) as [unknown[]];
+  return rows.length > 0 && (procedure !== "holdfast_arm" || (await readsPromises(connection)));
+}
+
+/** Tells this release's holdfast_arm from that of 0.8.0, which has the same revision. */
+async function readsPromises(connection: MySQLConnection): Promise<boolean> {
+  await connection.query("SET @holdfast_reads_promises = FALSE");
+  await connection.query("CALL holdfast_arm(NULL, 'probe')");
+  const [rows] = (await connection.query("SELECT 1 FROM DUAL WHERE @holdfast_reads_promises")) as [unknown[]];
   return rows.length > 0;
 }

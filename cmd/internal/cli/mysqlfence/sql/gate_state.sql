@@ -1,5 +1,5 @@
 -- Whether the current database has any procedure of a gate, whether a relay can use that gate,
--- whether it is this release's, and whether there is a second gate.
+-- whether it knows suspects, and whether there is a second gate.
 SELECT routines.total > 0,
   found.of_gate >= 7 AND routines.for_relays >= 9,
   found.of_suspects = 1 AND routines.for_suspects = 5,

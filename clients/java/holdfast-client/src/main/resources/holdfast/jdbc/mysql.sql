@@ -397,9 +397,10 @@ BEGIN
   END;
   -- MyISAM, Aria and MEMORY cannot roll back, and a killed OPTIMIZE or REPAIR leaves the table crashed.
   -- The server does not show which tables a statement uses, so any that is not blocked may use these.
-  SELECT MAX(IFNULL(state, '')), MAX(db) INTO activity, its_database FROM information_schema.PROCESSLIST
-    WHERE id = victim AND command IN ('Query', 'Execute', 'Bulk_execute');
-  SET is_repair = activity REGEXP 'repair|sorting index|saving state',
+  -- MariaDB shows Busy when it cannot look at a connection just now, which may then be doing anything.
+  SELECT MAX(IF(command = 'Busy', 'unknown', IFNULL(state, ''))), MAX(db) INTO activity, its_database FROM information_schema.PROCESSLIST
+    WHERE id = victim AND command IN ('Query', 'Execute', 'Bulk_execute', 'Busy');
+  SET is_repair = activity REGEXP '^unknown|repair|sorting index|saving state',
     may_write = activity NOT REGEXP '^(waiting for .*lock|sending to client|writing to net)';
   IF may_write AND NOT is_repair THEN
     SELECT COUNT(*) > 0 INTO may_write FROM information_schema.TABLES
@@ -546,70 +547,6 @@ BEGIN
   SET innodb_lock_wait_timeout = saved;
 END//
 
--- Finds a connection whose statement a dead relay may have left without a record. It may be that of any other
--- client, so the caller only waits for it. Call it while the row of the gate is locked, and then commit.
--- dead_relay is the lowest ID that such a relay has recorded, or NULL.
-CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_find_suspect(guarded varbinary(512), d varbinary(64), n decimal(19), dead_relay bigint unsigned, OUT suspect bigint unsigned)
-SQL SECURITY INVOKER
-finding: BEGIN
-  DECLARE application varchar(64) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin DEFAULT TRIM(TRAILING '_holdfast' FROM DATABASE());
-  DECLARE token_key varchar(64) CHARACTER SET ascii;
-  DECLARE affected varbinary(512);
-  DECLARE noted, busy_id, began, newer_than bigint;
-  DECLARE writers mediumblob DEFAULT '';
-  DECLARE has_procedures bool;
-  -- The server does not say whether a statement writes, so all may. But one that is delivering rows, as a dump
-  -- mostly is, has a client that lives or else fails.
-  DECLARE busy CURSOR FOR SELECT id, UNIX_TIMESTAMP() - time
-    FROM information_schema.PROCESSLIST
-    WHERE command IN ('Query', 'Execute', 'Bulk_execute') AND id <> CONNECTION_ID() AND (db IS NULL OR db = application) AND user <> 'system user'
-      AND IFNULL(state, '') NOT IN ('Sending to client', 'Writing to net');
-
-  SELECT COUNT(*), MIN(IF(began_by IS NULL, lock_name, NULL)) INTO noted, affected
-    FROM holdfast_suspect FORCE INDEX (PRIMARY) WHERE lock_name IN (guarded, '') FOR UPDATE;
-  IF affected IS NOT NULL THEN
-    SET newer_than = 0;
-  ELSEIF dead_relay IS NOT NULL THEN
-    SET affected = guarded, newer_than = dead_relay;
-  ELSEIF noted = 0 THEN
-    LEAVE finding;
-  END IF;
-
-  CALL holdfast_identify();
-  -- IDs are used again after a restart.
-  DELETE FROM holdfast_suspect WHERE lock_name IN (guarded, '') AND (started <> @holdfast_started OR began_by IS NULL AND newer_than = 0);
-  SELECT COUNT(*) > 0 INTO has_procedures
-    FROM information_schema.ROUTINES WHERE routine_schema = application AND routine_type = 'PROCEDURE' AND LEFT(routine_name, 9) <> 'holdfast_';
-
-  OPEN busy;
-  BEGIN
-    DECLARE EXIT HANDLER FOR NOT FOUND BEGIN END;
-    LOOP
-      FETCH busy INTO busy_id, began;
-      SET writers = CONCAT(writers, ',', busy_id);
-      IF busy_id > newer_than THEN
-        REPLACE INTO holdfast_suspect VALUES (affected, busy_id, @holdfast_started, UTC_TIMESTAMP(6), UNIX_TIMESTAMP(), 0);
-      END IF;
-      -- The process list counts whole seconds, so began can be one too high.
-      UPDATE holdfast_suspect SET began_by = UNIX_TIMESTAMP(), later = later + 1
-        WHERE lock_name IN (guarded, '') AND conn = busy_id AND began > began_by + 1;
-    END LOOP;
-  END;
-
-  -- A client that never pauses must not keep the successor waiting. But the next statement of a batch can
-  -- still begin after its client has died, and so can many in a procedure, which looks the same from here.
-  DELETE FROM holdfast_suspect WHERE lock_name IN (guarded, '') AND began_by IS NOT NULL
-    AND (NOT FIND_IN_SET(conn, writers) OR later > IF(has_procedures, 10, 1));
-
-  -- A relay that repairs the gate after its own command knows its connections, and has ended them.
-  SET token_key = LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, n), 256), 40);
-  IF IS_USED_LOCK(CONCAT(token_key, '/', IFNULL(IS_USED_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'relay', 0), 256), 40)), 0))) THEN
-    LEAVE finding;
-  END IF;
-  SELECT MIN(s.conn) INTO suspect FROM holdfast_suspect s WHERE s.lock_name IN (guarded, '')
-    AND NOT EXISTS (SELECT 1 FROM holdfast_gate_mark m WHERE m.lock_name = guarded AND m.raised_at > s.noted_at);
-END//
-
 -- Records the connections that a relay has served during a backup, because it may be paused now. Call it after
 -- announcing a newer token, so that the relay serves no further ones, and then commit.
 --
@@ -650,47 +587,143 @@ BEGIN
   END LOOP;
 END//
 
-/*!80029 DROP PROCEDURE IF EXISTS holdfast_raise */ /*M! DO 0 */ //
+-- A dead relay may have served a connection without a record, while a backup had locked the tables. Its successor
+-- must then wait for statements that could be those of any client. A relay spares it that wait with a promise: before
+-- it serves such a connection, it starts holdfast_leave_evidence, which the server finishes even if the relay dies.
+--
+-- Each relay of a token has a row for this in holdfast_gate_connection, written before it serves anything. Its column
+-- relayed is NULL for a promise, 1 for evidence, and 0 if the relay cannot promise. Its column started is not that of
+-- any server, so every release deletes the row together with the records, and kills nothing for it. That value also
+-- depends on when the table was created, because a restore brings back a promise without the newer records.
 
--- Raises the mark inside the open transaction, for tests that roll everything back. It evicts
--- nobody. holdfast_arm does not call it, because its callers may lack that grant.
-CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_raise(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
-COMMENT 'holdfast revision 4'
-BEGIN
-  DECLARE n, seen, joined decimal(20);
-  DECLARE d varbinary(64);
-  CALL holdfast_judge(guarded, offered, FALSE, n, d);
-  INSERT INTO holdfast_gate VALUES (guarded, d) ON DUPLICATE KEY UPDATE active = IF(active = '', d, active);
-  CALL holdfast_judge(guarded, offered, FALSE, n, d);
-  SELECT IFNULL(MAX(number), 0) INTO seen FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0 FOR UPDATE;
-  IF seen < n THEN
-    SELECT MAX(IS_USED_LOCK(CONCAT(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, seen), 256), 40), seat))) INTO joined FROM holdfast_gate_seat;
-    IF joined IS NULL THEN CALL holdfast_sweep(guarded, d, n, joined); END IF;
-    IF joined THEN SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = '55P03: a connection has joined an older token'; END IF;
-    INSERT INTO holdfast_gate_mark VALUES (guarded, d, 0, n, offered, UTC_TIMESTAMP(6), USER())
-    ON DUPLICATE KEY UPDATE number = n, token = offered, raised_at = UTC_TIMESTAMP(6), raised_by = USER();
+-- Runs on a connection of its own, for as long as the backup takes. The relay serves the connection only after it has
+-- seen the named lock, which proves that the call has begun, and after it has then used its control connection.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_leave_evidence(guarded varbinary(512), promise varbinary(32), id bigint unsigned) SQL SECURITY INVOKER
+leaving: BEGIN
+  IF guarded IS NULL THEN LEAVE leaving; END IF;  -- the relay tests its right to call this
+  IF GET_LOCK(CONCAT('holdfast evidence ', id), 0) IS NOT TRUE THEN
+    SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = '55P03: an earlier call has not ended';
   END IF;
+  SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED;
+  SET lock_wait_timeout = 1, innodb_lock_wait_timeout = 1;
+  attempts: LOOP BEGIN
+    DECLARE EXIT HANDLER FOR 1205, 1213 BEGIN END;
+    UPDATE holdfast_gate_connection SET relayed = 1 WHERE lock_name = guarded AND started = promise AND conn = id;
+    COMMIT;
+    LEAVE attempts;
+  END; END LOOP;
+  DO RELEASE_LOCK(CONCAT('holdfast evidence ', id));
 END//
 
-/*!80029 DROP PROCEDURE IF EXISTS holdfast_arm */ /*M! DO 0 */ //
+-- Says whether the records of the dead relays of the token seen are complete, are missing a connection, or have
+-- evidence pending. The verdict is NULL without a promise, as after a relay of release 0.8.0.
+--
+-- Call it at READ COMMITTED, after finding that no connection has joined that token. The order of the three checks is
+-- the proof. The control connections are gone, so each call for a served connection has taken its named lock. If that
+-- lock is free afterwards, the call has committed, and the last query sees its evidence. Only a relay that has since
+-- recorded all its connections removes that.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_read_promise(guarded varbinary(512), d varbinary(64), seen decimal(19), OUT verdict varbinary(8)) SQL SECURITY INVOKER
+BEGIN
+  DECLARE promise varbinary(32);
+  DECLARE pending int;
+  SELECT MAX(CONCAT('promise ', LEFT(SHA2(CONCAT(@holdfast_started, FLOOR(UNIX_TIMESTAMP(create_time))), 256), 24))) INTO promise
+    FROM information_schema.TABLES WHERE table_schema = DATABASE() AND table_name = 'holdfast_gate_connection';
+  SELECT COUNT(IS_USED_LOCK(CONCAT('holdfast evidence ', conn))) INTO pending
+    FROM holdfast_gate_connection WHERE lock_name = guarded AND started = promise;
+  SELECT CASE
+      WHEN pending THEN 'pending'
+      WHEN MAX(started = promise AND relayed = 1) THEN 'missing'
+      WHEN MAX(started = promise) AND MIN(domain = d AND number = seen AND (started = @holdfast_started OR started = promise AND relayed IS NULL)) THEN 'complete'
+    END INTO verdict
+    FROM holdfast_gate_connection WHERE lock_name = guarded AND (started = @holdfast_started OR LEFT(started, 8) = 'promise ');
+END//
 
--- Raises the mark, in one commit if no older token is in use. Otherwise it announces the token, so that
--- older ones cannot be used again, waits one second, and then kills their connections. It gives up after
--- about three seconds. The message ends with "try again" if the obstacle will go away by itself.
--- Released clients rely on that ending, and on one error code for all obstacles.
-CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_arm(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
-COMMENT 'holdfast revision 5'
+-- A copy of holdfast_find_suspect, which no older installer replaces.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_find_suspect_copy(guarded varbinary(512), d varbinary(64), n decimal(19), dead_relay bigint unsigned, OUT suspect bigint unsigned)
+SQL SECURITY INVOKER
+finding: BEGIN
+  DECLARE application varchar(64) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin DEFAULT TRIM(TRAILING '_holdfast' FROM DATABASE());
+  DECLARE token_key varchar(64) CHARACTER SET ascii;
+  DECLARE affected, holder, its_user varbinary(512);
+  DECLARE noted, busy_id, began, newer_than bigint;
+  DECLARE writers mediumblob DEFAULT '';
+  DECLARE has_procedures, is_here, is_of_holder bool;
+  -- The server does not say whether a statement writes, so all may. But one that is delivering rows, as a dump
+  -- mostly is, has a client that lives or else fails. MariaDB shows Busy when it cannot look at a connection just now.
+  DECLARE busy CURSOR FOR SELECT id, UNIX_TIMESTAMP() - time, db IS NULL OR db = application, user
+    FROM information_schema.PROCESSLIST
+    WHERE command IN ('Query', 'Execute', 'Bulk_execute', 'Busy') AND id <> CONNECTION_ID() AND user <> 'system user'
+      AND IFNULL(state, '') NOT IN ('Sending to client', 'Writing to net');
+
+  SELECT COUNT(*), MIN(IF(began_by IS NULL, lock_name, NULL)) INTO noted, affected
+    FROM holdfast_suspect FORCE INDEX (PRIMARY) WHERE lock_name IN (guarded, '') FOR UPDATE;
+  IF affected IS NOT NULL THEN
+    SET newer_than = 0;
+  ELSEIF dead_relay IS NOT NULL THEN
+    SET affected = guarded, newer_than = dead_relay;
+  ELSEIF noted = 0 THEN
+    LEAVE finding;
+  END IF;
+
+  CALL holdfast_identify();
+  -- IDs are used again after a restart.
+  DELETE FROM holdfast_suspect WHERE lock_name IN (guarded, '') AND (started <> @holdfast_started OR began_by IS NULL AND newer_than = 0);
+  SELECT COUNT(*) > 0 INTO has_procedures
+    FROM information_schema.ROUTINES WHERE routine_schema = application AND routine_type = 'PROCEDURE' AND LEFT(routine_name, 9) <> 'holdfast_';
+  SELECT MAX(SUBSTRING_INDEX(raised_by, '@', 1)) INTO holder FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0;
+
+  OPEN busy;
+  BEGIN
+    DECLARE EXIT HANDLER FOR NOT FOUND BEGIN END;
+    LOOP
+      FETCH busy INTO busy_id, began, is_here, its_user;
+      SET writers = CONCAT(writers, ',', busy_id);
+      -- If the tables were dropped or restored, the mark may not name the holder. Most successors have its user.
+      SET is_of_holder = its_user = holder OR newer_than = 0 AND its_user = CAST(SUBSTRING_INDEX(USER(), '@', 1) AS BINARY);
+      -- A procedure runs in its own database. Only evidence justifies waiting for statements in others.
+      IF busy_id > newer_than AND (is_here OR is_of_holder AND (newer_than = 0 OR @holdfast_has_evidence)) THEN
+        REPLACE INTO holdfast_suspect VALUES (affected, busy_id, @holdfast_started, UTC_TIMESTAMP(6), UNIX_TIMESTAMP(), 0);
+      END IF;
+      -- The process list counts whole seconds, so began can be one too high.
+      UPDATE holdfast_suspect SET began_by = UNIX_TIMESTAMP(), later = later + 1
+        WHERE lock_name IN (guarded, '') AND conn = busy_id AND began > began_by + 1;
+      IF NOT is_here AND NOT has_procedures THEN
+        SELECT COUNT(*) > 0 INTO has_procedures FROM holdfast_suspect WHERE lock_name IN (guarded, '') AND conn = busy_id;
+      END IF;
+    END LOOP;
+  END;
+
+  -- A client that never pauses must not keep the successor waiting. But the next statement of a batch can
+  -- still begin after its client has died, and so can many in a procedure, which looks the same from here.
+  DELETE FROM holdfast_suspect WHERE lock_name IN (guarded, '') AND began_by IS NOT NULL
+    AND (NOT FIND_IN_SET(conn, writers) OR later > IF(has_procedures, 10, 1));
+
+  -- A relay that repairs the gate after its own command knows its connections, and has ended them.
+  SET token_key = LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, n), 256), 40);
+  IF IS_USED_LOCK(CONCAT(token_key, '/', IFNULL(IS_USED_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'relay', 0), 256), 40)), 0))) THEN
+    LEAVE finding;
+  END IF;
+  SELECT MIN(s.conn) INTO suspect FROM holdfast_suspect s WHERE s.lock_name IN (guarded, '')
+    AND NOT EXISTS (SELECT 1 FROM holdfast_gate_mark m WHERE m.lock_name = guarded AND m.raised_at > s.noted_at);
+END//
+
+-- A copy of holdfast_arm, which no older installer replaces.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_arm_copy(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
 arming: BEGIN
   DECLARE n, seen, joined, blocker decimal(20);
   DECLARE relay, dead_relay, suspect bigint unsigned;
   DECLARE d, predecessor varbinary(512);
+  DECLARE verdict varbinary(8);
   DECLARE token_key varchar(64) CHARACTER SET ascii;
   DECLARE why varchar(256) CHARACTER SET utf8mb4;
   DECLARE contended, is_locked, has_evicted, may_not_evict bool DEFAULT FALSE;
   DECLARE pause decimal(4, 3) DEFAULT 0.002;
   DECLARE row_wait, table_wait bigint;
   DECLARE evict_at, deadline datetime(6);
-  IF guarded IS NULL AND offered = 'probe' THEN LEAVE arming; END IF;  -- see holdfast_require_current
+  IF guarded IS NULL AND offered = 'probe' THEN  -- see holdfast_require_current
+    SET @holdfast_reads_promises = TRUE;
+    LEAVE arming;
+  END IF;
   BEGIN
     DECLARE EXIT HANDLER FOR 1568 SIGNAL SQLSTATE '2D000' SET MESSAGE_TEXT = '2D000: arm before the transaction';
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED;  -- fails inside a transaction, and leaves it open
@@ -718,7 +751,7 @@ arming: BEGIN
     DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; SET innodb_lock_wait_timeout = row_wait, lock_wait_timeout = table_wait; RESIGNAL; END;
     attempt: BEGIN
       DECLARE EXIT HANDLER FOR 1205, 1213 BEGIN END;
-      SET dead_relay = NULL, suspect = NULL;
+      SET dead_relay = NULL, suspect = NULL, verdict = NULL;
       CALL holdfast_judge(guarded, offered, FALSE, n, d);
       SELECT IFNULL(MAX(number), 0), MAX(raised_by) INTO seen, predecessor FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0;
       -- The first arming of a lock finds no row to lock, so another may have overtaken it.
@@ -758,15 +791,23 @@ arming: BEGIN
           CALL holdfast_identify();
           SELECT MIN(conn) INTO dead_relay FROM holdfast_gate_connection
             WHERE lock_name = guarded AND started = @holdfast_started AND relayed IS NOT NULL AND NOT @holdfast_complete_for <=> offered;
+          IF dead_relay THEN BEGIN
+            DECLARE EXIT HANDLER FOR 1305, 1370 BEGIN END;  -- without a verdict, assume that records are missing
+            CALL holdfast_read_promise(guarded, d, seen, verdict);
+          END; END IF;
+          IF verdict = 'pending' THEN LEAVE attempt; END IF;
+          IF verdict = 'complete' THEN SET dead_relay = NULL; END IF;
           CALL holdfast_sweep(guarded, d, n, joined);
         END IF;
         IF joined THEN LEAVE attempt; END IF;
         BEGIN
           -- An older dump lacks these objects, and so do grants on single ones.
           DECLARE EXIT HANDLER FOR 1142, 1146, 1305, 1370 BEGIN END;
-          IF dead_relay OR EXISTS (SELECT 1 FROM holdfast_suspect WHERE lock_name IN (guarded, '')) THEN
-            CALL holdfast_find_suspect(guarded, d, n, dead_relay, suspect);
-          END IF;
+          IF dead_relay OR EXISTS (SELECT 1 FROM holdfast_suspect WHERE lock_name IN (guarded, '')) THEN BEGIN
+            DECLARE EXIT HANDLER FOR 1305, 1370 CALL holdfast_find_suspect(guarded, d, n, dead_relay, suspect);
+            SET @holdfast_has_evidence = verdict <=> 'missing';
+            CALL holdfast_find_suspect_copy(guarded, d, n, dead_relay, suspect);
+          END; END IF;
         END;
         IF suspect THEN
           COMMIT;  -- so that the next attempt does not wait for newer statements
@@ -808,6 +849,249 @@ arming: BEGIN
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED; START TRANSACTION;
   END; END LOOP;
   SET innodb_lock_wait_timeout = row_wait, lock_wait_timeout = table_wait;
+END//
+
+/*!80029 DROP PROCEDURE IF EXISTS holdfast_raise */ /*M! DO 0 */ //
+
+-- Raises the mark inside the open transaction, for tests that roll everything back. It evicts
+-- nobody. holdfast_arm does not call it, because its callers may lack that grant.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_raise(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
+COMMENT 'holdfast revision 4'
+BEGIN
+  DECLARE n, seen, joined decimal(20);
+  DECLARE d varbinary(64);
+  CALL holdfast_judge(guarded, offered, FALSE, n, d);
+  INSERT INTO holdfast_gate VALUES (guarded, d) ON DUPLICATE KEY UPDATE active = IF(active = '', d, active);
+  CALL holdfast_judge(guarded, offered, FALSE, n, d);
+  SELECT IFNULL(MAX(number), 0) INTO seen FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0 FOR UPDATE;
+  IF seen < n THEN
+    SELECT MAX(IS_USED_LOCK(CONCAT(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, seen), 256), 40), seat))) INTO joined FROM holdfast_gate_seat;
+    IF joined IS NULL THEN CALL holdfast_sweep(guarded, d, n, joined); END IF;
+    IF joined THEN SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = '55P03: a connection has joined an older token'; END IF;
+    INSERT INTO holdfast_gate_mark VALUES (guarded, d, 0, n, offered, UTC_TIMESTAMP(6), USER())
+    ON DUPLICATE KEY UPDATE number = n, token = offered, raised_at = UTC_TIMESTAMP(6), raised_by = USER();
+  END IF;
+END//
+
+/*!80029 DROP PROCEDURE IF EXISTS holdfast_arm */ /*M! DO 0 */ //
+
+-- Raises the mark, in one commit if no older token is in use. Otherwise it announces the token, so that
+-- older ones cannot be used again, waits one second, and then kills their connections. It gives up after
+-- about three seconds. The message ends with "try again" if the obstacle will go away by itself.
+-- Released clients rely on that ending, and on one error code for all obstacles.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_arm(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
+COMMENT 'holdfast revision 5'
+arming: BEGIN
+  DECLARE n, seen, joined, blocker decimal(20);
+  DECLARE relay, dead_relay, suspect bigint unsigned;
+  DECLARE d, predecessor varbinary(512);
+  DECLARE verdict varbinary(8);
+  DECLARE token_key varchar(64) CHARACTER SET ascii;
+  DECLARE why varchar(256) CHARACTER SET utf8mb4;
+  DECLARE contended, is_locked, has_evicted, may_not_evict bool DEFAULT FALSE;
+  DECLARE pause decimal(4, 3) DEFAULT 0.002;
+  DECLARE row_wait, table_wait bigint;
+  DECLARE evict_at, deadline datetime(6);
+  IF guarded IS NULL AND offered = 'probe' THEN  -- see holdfast_require_current
+    SET @holdfast_reads_promises = TRUE;
+    LEAVE arming;
+  END IF;
+  BEGIN
+    DECLARE EXIT HANDLER FOR 1568 SIGNAL SQLSTATE '2D000' SET MESSAGE_TEXT = '2D000: arm before the transaction';
+    SET TRANSACTION ISOLATION LEVEL READ COMMITTED;  -- fails inside a transaction, and leaves it open
+  END;
+  IF @holdfast_refused IS TRUE THEN SET SESSION TRANSACTION READ WRITE; SET @holdfast_refused = FALSE; END IF;  -- see holdfast_join
+  START TRANSACTION;
+  BEGIN
+    DECLARE CONTINUE HANDLER FOR 1318 BEGIN END;  -- wrong number of arguments
+    DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN
+      -- Programs that installed holdfast_commit themselves need no other procedure, and never had these checks.
+      IF NOT EXISTS (SELECT 1 FROM information_schema.ROUTINES WHERE routine_schema = DATABASE() AND routine_name = 'holdfast_commit' AND routine_comment = '') THEN
+        ROLLBACK;
+        RESIGNAL;
+      END IF;
+    END;
+    -- These calls only show that the procedures exist, much faster than information_schema does.
+    CALL holdfast_carry(); CALL holdfast_evict(); CALL holdfast_seal(NULL);
+    CALL holdfast_check(TRUE);
+    IF LENGTH(@holdfast_block_keys) THEN CALL holdfast_release(NULL); END IF;  -- an ORM has abandoned a block
+  END;
+  SET row_wait = @@innodb_lock_wait_timeout, table_wait = @@lock_wait_timeout,
+    evict_at = UTC_TIMESTAMP(6) + INTERVAL 1 SECOND, deadline = evict_at + INTERVAL 2 SECOND;
+  SET innodb_lock_wait_timeout = 1, lock_wait_timeout = 1;
+  attempts: LOOP BEGIN
+    DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; SET innodb_lock_wait_timeout = row_wait, lock_wait_timeout = table_wait; RESIGNAL; END;
+    attempt: BEGIN
+      DECLARE EXIT HANDLER FOR 1205, 1213 BEGIN END;
+      SET dead_relay = NULL, suspect = NULL, verdict = NULL;
+      CALL holdfast_judge(guarded, offered, FALSE, n, d);
+      SELECT IFNULL(MAX(number), 0), MAX(raised_by) INTO seen, predecessor FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0;
+      -- The first arming of a lock finds no row to lock, so another may have overtaken it.
+      IF seen >= n THEN CALL holdfast_judge(guarded, offered, FALSE, n, d);
+      ELSEIF contended THEN
+        INSERT INTO holdfast_gate_intent VALUES (guarded, d, 0, n, offered)
+          ON DUPLICATE KEY UPDATE token = IF(n > number, offered, token), number = GREATEST(number, n);
+        COMMIT AND CHAIN;
+        -- A relay admits nothing after that announcement. If its records are complete now, its end is no evidence of missing ones.
+        IF IS_USED_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'relay', 0), 256), 40)) THEN
+          CALL holdfast_identify();
+          BEGIN
+            DECLARE EXIT HANDLER FOR 1305, 1370 BEGIN END;  -- grants on single procedures may lack this one
+            CALL holdfast_adopt(guarded);
+            COMMIT AND CHAIN;
+          END;
+          CALL holdfast_find_relay(guarded, d, n, relay);
+          SET @holdfast_complete_for = IF(relay IS NULL AND IS_USED_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'relay', 0), 256), 40)), offered, NULL);
+        END IF;
+      ELSE
+        SELECT COUNT(*) INTO is_locked FROM holdfast_gate WHERE lock_name = guarded AND active = d FOR UPDATE SKIP LOCKED;
+        IF seen > 0 AND NOT is_locked THEN LEAVE attempt; END IF;
+      END IF;
+      IF seen < n AND (contended OR seen = 0) THEN  -- no lock has kept the verdict valid
+        INSERT INTO holdfast_gate VALUES (guarded, d) ON DUPLICATE KEY UPDATE active = IF(active = '', d, active);  -- waits for the writers
+        CALL holdfast_judge(guarded, offered, FALSE, n, d);
+        SELECT IFNULL(MAX(number), 0) INTO seen FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0;
+      END IF;
+      IF seen < n THEN  -- Nobody can join while the row of the gate is locked.
+        SET token_key = LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, seen), 256), 40);
+        SELECT MAX(IS_USED_LOCK(CONCAT(token_key, seat))) INTO joined FROM holdfast_gate_seat;
+        IF joined = CONNECTION_ID() THEN
+          SIGNAL SQLSTATE 'ZHF30' SET MESSAGE_TEXT = 'ZHF30: this connection has joined an older token of the lock: leave it before arming';
+        ELSEIF joined IS NULL AND (IS_USED_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'relay', 0), 256), 40)) OR EXISTS (SELECT 1 FROM holdfast_gate_connection WHERE lock_name = guarded)) THEN
+          -- holdfast_sign_off is about to delete records that would look like those of a dead relay.
+          IF IS_USED_LOCK(CONCAT(token_key, '/leaving')) THEN LEAVE attempt; END IF;
+          CALL holdfast_identify();
+          SELECT MIN(conn) INTO dead_relay FROM holdfast_gate_connection
+            WHERE lock_name = guarded AND started = @holdfast_started AND relayed IS NOT NULL AND NOT @holdfast_complete_for <=> offered;
+          IF dead_relay THEN BEGIN
+            DECLARE EXIT HANDLER FOR 1305, 1370 BEGIN END;  -- without a verdict, assume that records are missing
+            CALL holdfast_read_promise(guarded, d, seen, verdict);
+          END; END IF;
+          IF verdict = 'pending' THEN LEAVE attempt; END IF;
+          IF verdict = 'complete' THEN SET dead_relay = NULL; END IF;
+          CALL holdfast_sweep(guarded, d, n, joined);
+        END IF;
+        IF joined THEN LEAVE attempt; END IF;
+        BEGIN
+          -- An older dump lacks these objects, and so do grants on single ones.
+          DECLARE EXIT HANDLER FOR 1142, 1146, 1305, 1370 BEGIN END;
+          IF dead_relay OR EXISTS (SELECT 1 FROM holdfast_suspect WHERE lock_name IN (guarded, '')) THEN BEGIN
+            DECLARE EXIT HANDLER FOR 1305, 1370 CALL holdfast_find_suspect(guarded, d, n, dead_relay, suspect);
+            SET @holdfast_has_evidence = verdict <=> 'missing';
+            CALL holdfast_find_suspect_copy(guarded, d, n, dead_relay, suspect);
+          END; END IF;
+        END;
+        IF suspect THEN
+          COMMIT;  -- so that the next attempt does not wait for newer statements
+          LEAVE attempt;
+        END IF;
+        INSERT INTO holdfast_gate_mark VALUES (guarded, d, 0, n, offered, UTC_TIMESTAMP(6), USER())
+    ON DUPLICATE KEY UPDATE number = n, token = offered, raised_at = UTC_TIMESTAMP(6), raised_by = USER();
+        DELETE w FROM holdfast_gate_writer w FORCE INDEX (PRIMARY) WHERE lock_name = guarded;
+      END IF;
+      COMMIT;
+      LEAVE attempts;
+    END;
+    ROLLBACK;
+    IF UTC_TIMESTAMP(6) > deadline AND (has_evicted OR (seen < n) IS NOT TRUE) THEN
+      SET why = LEFT(CONCAT('55P03: ', CASE
+        WHEN suspect THEN CONCAT('an older transaction has not ended: connection ', suspect, ' may be left from an earlier holdfast run: try again')
+        WHEN may_not_evict THEN 'an older transaction has not ended: ending it needs EXECUTE on holdfast_evict'
+        WHEN blocker IS NULL THEN 'a backup or another session has locked the tables of the gate: try again'
+        ELSE CONCAT('an older transaction has not ended: connection ', blocker, CASE
+          WHEN @holdfast_obstacle = 'spared' THEN ' is running a statement that may not roll back: try again'
+          WHEN @holdfast_obstacle = 'relay' THEN ' is a relay (end its holdfast run, do not KILL it): try again'
+          WHEN NOT @holdfast_denied THEN ' was killed and is rolling back: try again'
+          WHEN SUBSTRING_INDEX(predecessor, '@', 1) = CAST(SUBSTRING_INDEX(USER(), '@', 1) AS BINARY) THEN ' is running as another definer or user, or logging in: try again'
+          ELSE CONCAT(' (ending it needs the same user or CONNECTION', IF(LOCATE('MariaDB', VERSION()), ' ', '_'), 'ADMIN)')
+        END)
+      END), 128);
+      SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = why;
+    END IF;
+    IF seen < n AND UTC_TIMESTAMP(6) >= evict_at THEN BEGIN
+      DECLARE EXIT HANDLER FOR 1370 SET may_not_evict = TRUE;
+      DECLARE EXIT HANDLER FOR 1205 ROLLBACK;
+      SET has_evicted = TRUE, evict_at = UTC_TIMESTAMP(6) + INTERVAL 500000 MICROSECOND;
+      CALL holdfast_evict(guarded, d, n, blocker);
+    END; ELSEIF contended THEN
+      DO SLEEP(pause);
+      SET pause = LEAST(2 * pause, 0.05);
+    END IF;
+    SET contended = TRUE;
+    SET TRANSACTION ISOLATION LEVEL READ COMMITTED; START TRANSACTION;
+  END; END LOOP;
+  SET innodb_lock_wait_timeout = row_wait, lock_wait_timeout = table_wait;
+END//
+
+-- Finds a connection whose statement a dead relay may have left without a record. It may be that of any other
+-- client, so the caller only waits for it. Call it while the row of the gate is locked, and then commit.
+-- dead_relay is the lowest ID that such a relay has recorded, or NULL. @holdfast_has_evidence says that it has left some.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_find_suspect(guarded varbinary(512), d varbinary(64), n decimal(19), dead_relay bigint unsigned, OUT suspect bigint unsigned)
+SQL SECURITY INVOKER
+finding: BEGIN
+  DECLARE application varchar(64) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin DEFAULT TRIM(TRAILING '_holdfast' FROM DATABASE());
+  DECLARE token_key varchar(64) CHARACTER SET ascii;
+  DECLARE affected, holder, its_user varbinary(512);
+  DECLARE noted, busy_id, began, newer_than bigint;
+  DECLARE writers mediumblob DEFAULT '';
+  DECLARE has_procedures, is_here, is_of_holder bool;
+  -- The server does not say whether a statement writes, so all may. But one that is delivering rows, as a dump
+  -- mostly is, has a client that lives or else fails. MariaDB shows Busy when it cannot look at a connection just now.
+  DECLARE busy CURSOR FOR SELECT id, UNIX_TIMESTAMP() - time, db IS NULL OR db = application, user
+    FROM information_schema.PROCESSLIST
+    WHERE command IN ('Query', 'Execute', 'Bulk_execute', 'Busy') AND id <> CONNECTION_ID() AND user <> 'system user'
+      AND IFNULL(state, '') NOT IN ('Sending to client', 'Writing to net');
+
+  SELECT COUNT(*), MIN(IF(began_by IS NULL, lock_name, NULL)) INTO noted, affected
+    FROM holdfast_suspect FORCE INDEX (PRIMARY) WHERE lock_name IN (guarded, '') FOR UPDATE;
+  IF affected IS NOT NULL THEN
+    SET newer_than = 0;
+  ELSEIF dead_relay IS NOT NULL THEN
+    SET affected = guarded, newer_than = dead_relay;
+  ELSEIF noted = 0 THEN
+    LEAVE finding;
+  END IF;
+
+  CALL holdfast_identify();
+  -- IDs are used again after a restart.
+  DELETE FROM holdfast_suspect WHERE lock_name IN (guarded, '') AND (started <> @holdfast_started OR began_by IS NULL AND newer_than = 0);
+  SELECT COUNT(*) > 0 INTO has_procedures
+    FROM information_schema.ROUTINES WHERE routine_schema = application AND routine_type = 'PROCEDURE' AND LEFT(routine_name, 9) <> 'holdfast_';
+  SELECT MAX(SUBSTRING_INDEX(raised_by, '@', 1)) INTO holder FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0;
+
+  OPEN busy;
+  BEGIN
+    DECLARE EXIT HANDLER FOR NOT FOUND BEGIN END;
+    LOOP
+      FETCH busy INTO busy_id, began, is_here, its_user;
+      SET writers = CONCAT(writers, ',', busy_id);
+      -- If the tables were dropped or restored, the mark may not name the holder. Most successors have its user.
+      SET is_of_holder = its_user = holder OR newer_than = 0 AND its_user = CAST(SUBSTRING_INDEX(USER(), '@', 1) AS BINARY);
+      -- A procedure runs in its own database. Only evidence justifies waiting for statements in others.
+      IF busy_id > newer_than AND (is_here OR is_of_holder AND (newer_than = 0 OR @holdfast_has_evidence)) THEN
+        REPLACE INTO holdfast_suspect VALUES (affected, busy_id, @holdfast_started, UTC_TIMESTAMP(6), UNIX_TIMESTAMP(), 0);
+      END IF;
+      -- The process list counts whole seconds, so began can be one too high.
+      UPDATE holdfast_suspect SET began_by = UNIX_TIMESTAMP(), later = later + 1
+        WHERE lock_name IN (guarded, '') AND conn = busy_id AND began > began_by + 1;
+      IF NOT is_here AND NOT has_procedures THEN
+        SELECT COUNT(*) > 0 INTO has_procedures FROM holdfast_suspect WHERE lock_name IN (guarded, '') AND conn = busy_id;
+      END IF;
+    END LOOP;
+  END;
+
+  -- A client that never pauses must not keep the successor waiting. But the next statement of a batch can
+  -- still begin after its client has died, and so can many in a procedure, which looks the same from here.
+  DELETE FROM holdfast_suspect WHERE lock_name IN (guarded, '') AND began_by IS NOT NULL
+    AND (NOT FIND_IN_SET(conn, writers) OR later > IF(has_procedures, 10, 1));
+
+  -- A relay that repairs the gate after its own command knows its connections, and has ended them.
+  SET token_key = LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, n), 256), 40);
+  IF IS_USED_LOCK(CONCAT(token_key, '/', IFNULL(IS_USED_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'relay', 0), 256), 40)), 0))) THEN
+    LEAVE finding;
+  END IF;
+  SELECT MIN(s.conn) INTO suspect FROM holdfast_suspect s WHERE s.lock_name IN (guarded, '')
+    AND NOT EXISTS (SELECT 1 FROM holdfast_gate_mark m WHERE m.lock_name = guarded AND m.raised_at > s.noted_at);
 END//
 
 -- A connection joins a token by holding a named lock, which survives commits and rollbacks. It takes

@@ -1,0 +1,185 @@
+//go:build integration
+
+package commandtest
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"holdfast/internal/testkit/testbin"
+)
+
+const (
+	lastRelease = "1663d4ea"
+	// releasedScript runs the last release's printed script. Call useRelease first.
+	releasedScript = `"$RELEASED" gate sql install --kind mysql --print >"$SCRATCH/script";` + mysql + `<"$SCRATCH/script"`
+	// scriptOf070 runs the scripts of release 0.7.0 that follow its dump in a fixture.
+	scriptOf070 = `sed -n '/^DELIMITER \/\//,$p' ../../../../internal/compat/testdata/0a285e96/guards-mysql.sql | sed '/^CALL holdfast_check_column\|^CREATE TRIGGER/,$d' | ` + mysql
+
+	armInSQL = mysql + `-e "CALL holdfast_arm('$HOLDFAST_LOCK', '$HOLDFAST_TOKEN')"`
+	// schemaSQL changes with any procedure or table of the database.
+	schemaSQL = `SELECT CONCAT_WS(' ',
+  (SELECT SUM(CRC32(CONCAT_WS(' ', routine_name, definer, created, routine_definition))) FROM information_schema.ROUTINES WHERE routine_schema = DATABASE()),
+  (SELECT SUM(CRC32(CONCAT(table_name, create_time))) FROM information_schema.TABLES WHERE table_schema = DATABASE()))`
+	readsPromisesSQL = `SELECT COUNT(*) FROM information_schema.ROUTINES
+WHERE routine_schema = DATABASE() AND routine_name = 'holdfast_arm' AND routine_definition LIKE '%holdfast_read_promise%'`
+)
+
+var buildsRelease sync.Mutex
+
+// useRelease returns the last release's command, which scripts then find in RELEASED.
+func (s *mysqlShop) useRelease() string {
+	buildsRelease.Lock()
+	defer buildsRelease.Unlock()
+	program := testbin.Released(s.t, lastRelease)
+	s.setenv("RELEASED=" + program)
+	return program
+}
+
+func (s *mysqlShop) clone() *mysqlShop {
+	inner, outer := *s.shop, *s
+	inner.env, outer.shop = slices.Clone(s.env), &inner
+	return &outer
+}
+
+// released returns the same shop, whose runs are the last release's.
+func (s *mysqlShop) released() *mysqlShop {
+	old := s.clone()
+	old.program = old.useRelease()
+	return old
+}
+
+// as returns the same shop for a new user, who has some rights on its database.
+func (s *mysqlShop) as(role, rights string) *mysqlShop {
+	user, other := role+s.database, s.clone()
+	s.exec(fmt.Sprintf(`CREATE USER %[1]s IDENTIFIED BY "%[2]s"; GRANT %[3]s ON %[4]s.* TO %[1]s`, user, password, rights, s.database))
+	url := strings.Replace(s.url("mysql"), s.name, user, 1)
+	other.setenv("MYSQL_USER="+user, "DATABASE_URL="+url, "HOLDFAST_DSN="+url)
+	return other
+}
+
+// The run upgraded the gate. On MySQL other clients then missed holdfast_arm, and on MariaDB the
+// procedures got another definer, which failed the owner's backup. --arm is the control.
+func TestMySQLRunChangesNoWorkingGate(t *testing.T) {
+	t.Parallel()
+	for release, script := range map[string]string{"0.7.0": scriptOf070, "0.8.0": releasedScript} {
+		t.Run(release, func(t *testing.T) {
+			onBoth(t, func(owner *mysqlShop) {
+				owner.useRelease()
+				owner.sh(script).expect(0)
+				before := owner.query(schemaSQL)
+				job := owner.as("job", "ALL")
+				job.run("true", "--arm=mysql").expect(0)
+				for _, user := range []*mysqlShop{job, owner} {
+					output := user.client(mysql + `-e 'INSERT INTO item VALUES (1)'`).expect(0)
+					owner.want(schemaSQL, before)
+					if strings.Contains(output, "its owner should run") != (release == "0.7.0") {
+						owner.t.Errorf("want a warning only for a gate before 0.8.0:\n%s", output)
+					}
+				}
+				job.sh(`holdfast lock revoke ` + owner.name + ` --now --arm mysql || true; holdfast gate show --kind mysql --lock ` + owner.name).expect(0)
+				owner.want(schemaSQL, before)
+				owner.sh(mysqldump+`--routines`).expect(0, "holdfast_arm")
+			})
+		})
+	}
+}
+
+func TestMySQLRunUndoesItsCommandsDowngrade(t *testing.T) {
+	t.Parallel()
+	for release, script := range map[string]string{"0.7.0": scriptOf070, "0.8.0": releasedScript} {
+		t.Run(release, func(t *testing.T) {
+			onBoth(t, func(s *mysqlShop) {
+				s.useRelease()
+				s.install()
+				s.client(script).expect(0, "installed it again")
+				s.want(readsPromisesSQL, "1")
+				s.client("true").lacks(0, "gate")
+			})
+		})
+	}
+}
+
+// An operator's script during a run is no work of its command.
+func TestMySQLRunLeavesAnotherUsersDowngrade(t *testing.T) {
+	onBoth(t, func(owner *mysqlShop) {
+		owner.useRelease()
+		owner.install()
+		job := owner.as("job", "ALL").client(mysql + `-e 'SELECT "started"';` + awaitFile("exit"))
+		job.awaitText("started")
+		owner.sh(releasedScript).expect(0)
+		before := owner.query(schemaSQL)
+		owner.signal("exit")
+		job.expect(0, "its owner should run")
+		owner.want(schemaSQL, before)
+
+		// This user cannot read the procedure, whose revision is the current one.
+		owner.as("admin", "ALL").install()
+		owner.want(readsPromisesSQL, "1")
+	})
+}
+
+// A routine is what the operators of a database do with separate users.
+type routine struct{ owner, job, backup *mysqlShop }
+
+// clientsWork writes through this release and the last, with the relay and with a fenced block.
+func (r routine) clientsWork(when string) {
+	r.owner.t.Log(when)
+	const block = `-e "BEGIN; CALL holdfast_carry('$HOLDFAST_LOCK', '$HOLDFAST_TOKEN'); INSERT INTO item VALUES (1); CALL holdfast_seal(); COMMIT"`
+	r.owner.exec("DELETE FROM item")
+	before := r.owner.query(schemaSQL)
+	for _, job := range []*mysqlShop{r.job, r.job.released()} {
+		job.client(mysql+`-e 'INSERT INTO item VALUES (1)'`).lacks(0, "gate")
+		job.run(mysql+block, "--arm=mysql").expect(0)
+	}
+	r.owner.want("SELECT COUNT(*) FROM item", "4")
+	r.owner.want(schemaSQL, before)
+}
+
+// backUp calls during while the backup user's dump is under way.
+func (r routine) backUp(name, options string, during func()) {
+	file := `"$SCRATCH/` + name + `.sql"`
+	dump := r.backup.sh(`(` + mysqldump + `--routines ` + options + ` && touch ` + file + `.ok) |
+(dd bs=1000 count=100 iflag=fullblock 2>/dev/null; echo begun >&2;` + awaitFile(name) + `cat) >` + file + `; test -e ` + file + `.ok`)
+	dump.awaitText("begun")
+	during()
+	r.owner.signal(name)
+	dump.expect(0)
+}
+
+func TestMySQLOperatorsRoutineAcrossReleases(t *testing.T) {
+	eachFlavor(t, func(t *testing.T, f *flavor) {
+		owner := f.newShop(t)
+		owner.useRelease()
+		r := routine{owner, owner.as("job", "SELECT, INSERT, UPDATE, DELETE, EXECUTE"), owner.as("backup", "SELECT, LOCK TABLES, SHOW VIEW, TRIGGER")}
+		readRoutines := map[string]string{"MySQL": "SHOW_ROUTINE ON *.*", "MariaDB": "SELECT ON mysql.proc"}
+		owner.exec("GRANT " + readRoutines[f.name] + " TO backup" + owner.database)
+		owner.exec("CREATE TABLE archive (content longblob); INSERT INTO archive VALUES (REPEAT('x', 1000000))")
+
+		owner.sh(releasedScript).expect(0)
+		r.backUp("old", "--single-transaction", func() { r.clientsWork("during a backup of the last release's gate") })
+		owner.install()
+		r.backUp("new", "--single-transaction", func() { r.clientsWork("during a backup of the upgraded gate") })
+
+		job := r.job.client(`echo started;` + awaitFile("go") + countItems + `;` + mysql + `-e 'INSERT INTO item VALUES (1)'`)
+		job.awaitText("started")
+		r.backUp("locking", "", func() {
+			owner.signal("go")
+			job.awaitText("4 rows")
+		})
+		job.expect(0)
+		owner.want("SELECT COUNT(*) FROM item", "5")
+
+		owner.sh(releasedScript).expect(0)
+		r.clientsWork("after the last release's script")
+		owner.install()
+		for _, name := range []string{"old", "new", "locking"} {
+			owner.sh(mysql + `<"$SCRATCH/` + name + `.sql"`).expect(0)
+			r.clientsWork("after restoring the backup " + name)
+		}
+		owner.sh(mysqldump+`--routines`).expect(0, "holdfast_arm")
+	})
+}
