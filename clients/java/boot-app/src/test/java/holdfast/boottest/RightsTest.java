@@ -2,6 +2,7 @@ package holdfast.boottest;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import holdfast.boottest.Node.Database;
 import java.sql.Connection;
@@ -146,8 +147,35 @@ class RightsTest {
     assertFalse(log.getAll().contains("falling back"));
   }
 
+  @Test
+  void roleThatWritesAllDataSlowsJobsDownUntilItMayEndThem(CapturedOutput log) {
+    String url = Database.POSTGRES.create();
+    String application = createUser(Database.POSTGRES, url, "");
+    String other = "writer_" + UUID.randomUUID().toString().substring(0, 8);
+    Runnable job =
+        () ->
+            Node.run(
+                true,
+                url,
+                () -> Node.hikari(application, 1),
+                UnaryOperator.identity(),
+                node -> node.job(() -> node.write("a")));
+    JdbcTemplate admin = Node.direct(url);
+    admin.execute("CREATE ROLE " + other + " LOGIN IN ROLE pg_write_all_data");
+    try {
+      job.run();
+      String before = log.getAll();
+      assertTrue(before.contains("falling back"));
+      admin.execute("GRANT pg_signal_backend, pg_read_all_stats TO " + other);
+      job.run();
+      assertFalse(log.getAll().substring(before.length()).contains("falling back"));
+    } finally {
+      admin.execute("DROP ROLE " + other); // it has its rights in every database
+    }
+  }
+
   /** Returns the address for a new user who may use the gate and the table note. */
-  private static String createUser(Database database, String url, String rights) {
+  static String createUser(Database database, String url, String rights) {
     String name = "node_" + UUID.randomUUID().toString().substring(0, 8);
     JdbcTemplate admin = Node.direct(url);
     if (database == Database.POSTGRES) {

@@ -42,6 +42,7 @@ import org.springframework.util.function.SingletonSupplier;
 final class DataSourceGate implements Gate, TransactionExecutionListener {
   private final HoldfastProperties.Databases settings;
   private final boolean inMemory;
+  private final boolean keepsAutoCommit;
   private final DataSourceFencing fencing;
   private final SingletonSupplier<Optional<FencedSource>> primary;
   private final Optional<PersistenceContexts> jpa = Jpa.contexts(dataSource -> true);
@@ -73,6 +74,7 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
       Set<HoldfastProperties.Legacy> legacy,
       ListableBeanFactory beans) {
     this.settings = settings;
+    keepsAutoCommit = legacy.contains(HoldfastProperties.Legacy.PROCEDURES);
     inMemory = beans.getBeanNamesForType(TestService.class, false, false).length > 0;
     Unfenced unfenced = inMemory ? Unfenced.IGNORE : isRequired() ? Unfenced.REFUSE : Unfenced.WARN;
     // Only ShedLock's jobs overrun. The client's own blocks report a loss when they end.
@@ -206,6 +208,6 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
         ? List.of(new UnguardedDialect(gate, settings.schema()))
         : List.of(
             new PostgresDialect(grant -> gate, settings.schema(), idleLimit != null),
-            new MySqlDialect(new MySqlGate(dataSource), /* mayJoin= */ true));
+            new MySqlDialect(new MySqlGate(dataSource), /* mayJoin= */ true, keepsAutoCommit));
   }
 }

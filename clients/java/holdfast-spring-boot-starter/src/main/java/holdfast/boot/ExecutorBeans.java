@@ -66,7 +66,8 @@ final class ExecutorBeans {
     fencing.warn(
         "cannot fence the tasks of the executor "
             + name
-            + ": if a job writes through it, use a ThreadPoolTaskExecutor without a priority queue");
+            + ": if a job writes through it, declare it by its interface, or make its pool a bean;"
+            + " a pool with a priority queue cannot be fenced");
     return executor;
   }
 

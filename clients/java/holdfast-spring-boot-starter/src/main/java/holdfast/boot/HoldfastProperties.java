@@ -30,7 +30,7 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * @param authTokenFile File with a bearer token.
  * @param serviceDomain Fence domain that the service must have.
  * @param inMemory Whether to keep locks in memory, for tests. They then exclude no other process.
- * @param legacy Behaviors of release 0.5.0 to keep.
+ * @param legacy Behaviors of earlier releases to keep.
  * @param fencing Settings for databases.
  * @param shedlock Settings for jobs.
  */
@@ -62,7 +62,9 @@ record HoldfastProperties(
     /** A refusal is an exception that Spring considers worth a retry. */
     EXCEPTIONS,
     /** The health check waits for the service, and an outage is DOWN. */
-    HEALTH
+    HEALTH,
+    /** A MySQL procedure in a job's task keeps autocommit, and a takeover does not stop it. */
+    PROCEDURES
   }
 
   enum Mode {

@@ -104,7 +104,7 @@ public final class FencedTransactions
     this.gate = requireNonNull(gate, "gate");
     this.dialect =
         gate instanceof MySqlGate mySql
-            ? new MySqlDialect(mySql, /* mayJoin= */ false)
+            ? new MySqlDialect(mySql, /* mayJoin= */ false, /* keepsAutoCommit= */ false)
             : new PostgresDialect(
                 grant -> (PostgresGate) armedGate(grant).orElse(gate), null, false);
     this.dataSource = DataSources.resource(gate.dataSource());

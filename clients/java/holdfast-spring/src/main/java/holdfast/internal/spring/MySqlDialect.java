@@ -21,8 +21,10 @@ import java.util.Set;
  * Fences with the gate for MySQL and MariaDB.
  *
  * @param mayJoin whether connections join if they can
+ * @param keepsAutoCommit whether a procedure runs unfenced rather than in a transaction, if it may
  */
-public record MySqlDialect(MySqlGate gate, boolean mayJoin) implements Dialect {
+public record MySqlDialect(MySqlGate gate, boolean mayJoin, boolean keepsAutoCommit)
+    implements Dialect {
   private static final int TABLE_NOT_LOCKED = 1100;
   private static final int NO_SUCH_TABLE = 1146;
   private static final Set<Integer> DENIED = Set.of(1142, 1370); // to a table or a procedure

@@ -5,6 +5,8 @@ import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.util.HashSet;
+import java.util.List;
+import java.util.Locale;
 import java.util.Set;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
@@ -34,10 +36,22 @@ final class MySqlProcedures {
     return controlsTransactions(connection, sql, null, new HashSet<>());
   }
 
+  /** Returns the names in lower case, because the server ignores their case. */
+  static List<String> calledBy(String sql) {
+    return CALL.matcher(codeOf(sql))
+        .results()
+        .map(call -> call.group(2).replace("`", "").toLowerCase(Locale.ROOT))
+        .toList();
+  }
+
+  private static String codeOf(String source) {
+    return TEXT.matcher(source).replaceAll(" $1");
+  }
+
   private static boolean controlsTransactions(
       Connection connection, String source, @Nullable String database, Set<String> seen)
       throws SQLException {
-    String code = TEXT.matcher(source).replaceAll(" $1");
+    String code = codeOf(source);
     boolean found = CONTROL.matcher(code).find();
     Matcher call = CALL.matcher(code);
     while (!found && call.find()) {

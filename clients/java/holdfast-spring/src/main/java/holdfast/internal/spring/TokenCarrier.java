@@ -3,6 +3,7 @@ package holdfast.internal.spring;
 import holdfast.Grant;
 import holdfast.HoldfastException;
 import holdfast.RefusedException;
+import holdfast.internal.Checks;
 import holdfast.internal.CurrentGrants.Binding;
 import holdfast.internal.MySqlSession;
 import holdfast.internal.spring.DataSourceFencing.Unfenced;
@@ -226,14 +227,34 @@ final class TokenCarrier {
     if (word.isRowStatement() && (mySql || !sql.contains(";"))) {
       return true;
     }
-    if (mySql) {
-      return word == FirstWord.PROCEDURE
-          && (mustCarry(tokens)
-              || tokens.stream().anyMatch(Token::guarded)
-              || !MySqlProcedures.needAutoCommit(connection, sql));
+    if (dialect instanceof MySqlDialect settings) {
+      return word == FirstWord.PROCEDURE && callGetsTransaction(settings, sql, tokens);
     }
     // A COMMIT in a procedure's text may never be reached, so it is no reason to refuse the call.
     return mustCarry(tokens) || !PostgresStatements.needAutoCommit(connection, sql);
+  }
+
+  /** The transaction refuses a stale call, but it can change what a healthy one does. */
+  private boolean callGetsTransaction(MySqlDialect settings, String sql, List<Token> tokens)
+      throws SQLException {
+    boolean needed = mustCarry(tokens) || tokens.stream().anyMatch(Token::guarded);
+    if (!needed
+        && (settings.keepsAutoCommit() || MySqlProcedures.needAutoCommit(connection, sql))) {
+      return false;
+    }
+    if (settings.mayJoin()) { // otherwise there is no remedy
+      for (String procedure : MySqlProcedures.calledBy(sql)) {
+        source.fencing.warn(
+            "procedure "
+                + Checks.quote(procedure)
+                + " runs in one transaction instead of autocommit mode, so its ROLLBACK undoes more,"
+                + " its rows stay locked, and SET TRANSACTION fails: call it on the job's thread"
+                + (needed
+                    ? ", with a direct connection and a current gate"
+                    : ", or set holdfast.legacy=procedures, which leaves the call unfenced"));
+      }
+    }
+    return true;
   }
 
   /** Returns whether a statement must fail rather than run without a transaction. */
