@@ -147,8 +147,9 @@ func (e *engine) checkServer(ctx context.Context, conn *pgx.Conn) error {
 		e.setsIsolation.Store(true)
 	}
 	_, err = conn.Exec(ctx, `SELECT pg_control_system(), pg_walfile_name(pg_current_wal_lsn())`)
-	if pgruns.InClass(err, "0A", "42", "55", "XX") {
-		return fmt.Errorf("%w: the server must allow pg_control_system, pg_current_wal_lsn and pg_walfile_name, or tokens could repeat after a failover: %w", holdfast.ErrInvalid, err)
+	if pgruns.RefusesProbe(err) {
+		return fmt.Errorf("%w: the server must allow pg_control_system, pg_current_wal_lsn and pg_walfile_name, or tokens could repeat after a failover "+
+			"(on Aurora, set rds.logical_replication to 1, so that wal_level is logical): %w", holdfast.ErrInvalid, err)
 	}
 	return err
 }

@@ -11,10 +11,13 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"holdfast/driver"
+	"holdfast/internal/lazyregexp"
 	"holdfast/internal/pgsetup"
 )
 
 const protocolViolation = "08P01"
+
+var refusedLogin = lazyregexp.New(`(role|database) ".*" (does not exist|is not permitted to log in)|permission denied for database|no pg_hba.conf entry`)
 
 // InClass reports whether err has an SQLSTATE of one of the classes.
 func InClass(err error, classes ...string) bool {
@@ -24,8 +27,8 @@ func InClass(err error, classes ...string) bool {
 
 // IsDenied reports whether the server refuses the login, the database or the access.
 func IsDenied(err error) bool {
-	if pgsetup.SQLState(err) == protocolViolation { // PgBouncer's code for all of its errors
-		return containsAny(err.Error(), "authentication failed", "no such database", "no such user")
+	if pgsetup.SQLState(err) == protocolViolation { // PgBouncer's code for its own errors, and for the server's refusals
+		return containsAny(err.Error(), "authentication failed", "no such database", "no such user") || refusedLogin().MatchString(serverMessage(err))
 	}
 	return InClass(err, "28", "3D", "3F", "42")
 }

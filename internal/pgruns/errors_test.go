@@ -16,7 +16,6 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"holdfast/internal/input/pgaddr"
 	"holdfast/internal/pki"
 	"holdfast/internal/testkit/testutil"
 )
@@ -125,9 +124,9 @@ func connectTo(t *testing.T, settings string, serve func(net.Conn)) error {
 			conn.Close()
 		}
 	}()
-	config := testutil.Must(pgaddr.Config(fmt.Sprintf("host=db port=%d user=app %s", listener.Addr().(*net.TCPAddr).Port, settings)))(t)
+	config := testutil.Must(pgconn.ParseConfig(fmt.Sprintf("host=db port=%d user=app %s", listener.Addr().(*net.TCPAddr).Port, settings)))(t)
 	config.LookupFunc = func(context.Context, string) ([]string, error) { return []string{"127.0.0.1"}, nil }
-	_, err := pgconn.ConnectConfig(t.Context(), &config.Config)
+	_, err := pgconn.ConnectConfig(t.Context(), config)
 	if err == nil {
 		t.Fatal("the login succeeded")
 	}

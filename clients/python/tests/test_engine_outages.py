@@ -119,6 +119,12 @@ def test_a_job_waits_behind_a_pooler(primary, connect, pool, name, caplog, outag
         client.close()
 
 
+def test_a_wrong_database_fails_at_once_behind_a_pooler(primary, connect):
+    with PgBouncer(primary) as pooler:
+        with pytest.raises(holdfast.Denied, match="does not exist"):
+            connect(engine=pooler.url("missing", LOGIN)).acquire("a", wait=3600)
+
+
 @pytest.mark.full
 def test_a_standby_gets_a_minute(primary, connect, pool):
     client = connect(engine=primary.url(login=LOGIN))

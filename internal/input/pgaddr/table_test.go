@@ -57,7 +57,7 @@ func checkRefused(t *testing.T, c addressCase) {
 	if err == nil || strings.Contains(err.Error(), "hunter2") {
 		t.Fatalf("got %v, want an error without the password", err)
 	}
-	if isOther := errors.Is(err, ErrNotPostgres) || errors.Is(err, errMySQL); isOther != (c.Refused == "not-postgresql") {
+	if isOther := errors.Is(err, ErrNotPostgres) || errors.Is(err, ErrMySQL); isOther != (c.Refused == "not-postgresql") {
 		t.Errorf("got %v, want %s", err, c.Refused)
 	}
 }
