@@ -18,6 +18,7 @@ import (
 	"holdfast/cmd/internal/cli/relay"
 	"holdfast/cmd/internal/cli/sockets"
 	"holdfast/internal/input/pgaddr"
+	"holdfast/internal/pgsetup"
 )
 
 // libpqVariable stands for all of libpq's environment variables.
@@ -88,7 +89,7 @@ func (t *Target) DSN() string { return pgaddr.Keywords(with(t.Settings, "dbname"
 // and one that prefers it runs faster. node-postgres verifies the server in some modes in which libpq
 // does not. The relay therefore does if it can, and otherwise Probe warns.
 func (t *Target) Probe(ctx context.Context, warn func(string)) (*pgconn.PgConn, error) {
-	conn, err := connect(ctx, t.config.Copy())
+	conn, err := t.connectToPrimary(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -107,6 +108,29 @@ func (t *Target) Probe(ctx context.Context, warn func(string)) (*pgconn.PgConn, 
 	t.Settings["sslmode"] = "verify-full"
 	t.config, err = parseConfig(t.Settings)
 	return conn, err
+}
+
+// connectToPrimary logs in. Only a host that can be written can be fenced, so among several it
+// selects that one for all later connections, unless the address has a rule of its own.
+func (t *Target) connectToPrimary(ctx context.Context) (*pgconn.PgConn, error) {
+	isOther := func(f *pgconn.FallbackConfig) bool { return f.Host != t.config.Host || f.Port != t.config.Port }
+	if t.config.ValidateConnect != nil || !slices.ContainsFunc(t.config.Fallbacks, isOther) {
+		return connect(ctx, t.config.Copy())
+	}
+	settings := with(t.Settings, "target_session_attrs", "read-write")
+	config, err := parseConfig(settings)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := connect(ctx, config.Copy())
+	if err == nil {
+		t.Settings, t.config = settings, config
+		return conn, nil
+	}
+	if _, isDown := errors.AsType[net.Error](err); isDown || pgsetup.SQLState(err) != "" {
+		return nil, err
+	}
+	return connect(ctx, t.config.Copy()) // all have answered, and the gate will say what is wrong
 }
 
 // Leads reports whether a connection goes to the server of the target, by any of its names.
