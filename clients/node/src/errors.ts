@@ -152,6 +152,36 @@ export class OutcomeUnknownError extends HoldfastError {
   override readonly code = "outcome-unknown";
 }
 
+// A bundler such as Next.js can load several copies of this package, and one client then serves the callers of all.
+// So `instanceof` also accepts the same class of another copy, by a symbol on its prototype.
+const classes = {
+  HoldfastError,
+  BusyError,
+  HeldByYouError,
+  ClosedError,
+  UnavailableError,
+  DeniedError,
+  LimitError,
+  InvalidError,
+  LockLostError,
+  RefusedError,
+  OutcomeUnknownError,
+};
+const brands = new Map<object, symbol>();
+for (const [name, errorClass] of Object.entries(classes)) {
+  const brand = Symbol.for(`holdfast-client.${name}`);
+  brands.set(errorClass, brand);
+  Object.defineProperty(errorClass.prototype, brand, { value: true });
+}
+
+function isInstance(this: object, value: unknown): boolean {
+  // A user's subclass inherits this method but has no brand, so only its own instances match.
+  const brand = brands.get(this);
+  const isBranded = brand !== undefined && typeof value === "object" && value !== null && brand in value;
+  return isBranded || Function.prototype[Symbol.hasInstance].call(this, value);
+}
+Object.defineProperty(HoldfastError, Symbol.hasInstance, { value: isInstance, configurable: true, writable: true });
+
 /** Returns the message of a thrown value. */
 export function messageOf(error: unknown): string {
   // A failed connection to a name with several addresses has no message of its own.
