@@ -63,7 +63,8 @@ jobs:
           - language: Python
             command: pipx run pip-audit clients/python
           - language: TypeScript
-            command: npm audit --prefix clients/node
+            # The build embeds pg and its dependencies, which are development packages to npm.
+            command: npm audit --prefix clients/node --include=dev
           - language: Java
             command: go run github.com/google/osv-scanner/v2/cmd/osv-scanner@latest scan source clients/java/holdfast-*/
     name: vulnerabilities (${{ matrix.language }})

@@ -3,6 +3,8 @@
 export { Client } from "./client.js";
 export type { CloseOptions } from "./client.js";
 export type { ClientOptions, TlsOptions } from "./config/settings.js";
+export { engineInstallSql } from "./engine/install.js";
+export type { EngineInstallOptions } from "./engine/install.js";
 export {
   BusyError,
   ClosedError,

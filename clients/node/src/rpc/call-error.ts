@@ -72,7 +72,10 @@ export class CallError extends Error {
 }
 
 /** A call has given up for lack of a server, and not because of a mistake in the settings. */
-export class OutageError extends CallError {}
+export class OutageError extends CallError {
+  /** How long a caller may wait for the end of this kind of outage. */
+  maxWaitMs = Infinity;
+}
 
 /** Reports whether `error` is a failed call of one of these kinds. */
 export function failedAs(error: unknown, ...kinds: string[]): error is CallError {

@@ -66,6 +66,8 @@ class Acquisition implements Caller {
   #quickRetries = 0;
   /** Why the last session could not be opened. */
   #outage: OutageError | undefined;
+  /** When the caller gives up, if that kind of outage goes on. */
+  #outageEndsAt = Infinity;
 
   constructor(
     private readonly sessions: Sessions,
@@ -90,6 +92,7 @@ class Acquisition implements Caller {
   }
 
   queued(): void {
+    this.#outage = undefined;
     if (this.#expired) this.#timeOut();
   }
 
@@ -101,8 +104,9 @@ class Acquisition implements Caller {
   refused(error: CallError): void {
     const { lock } = this.terms;
     if (error instanceof OutageError && this.#attempt.session.id === undefined && this.budget.outlastsOutage()) {
+      if (error.maxWaitMs !== this.#outage?.maxWaitMs) this.#outageEndsAt = monotonicMs() + error.maxWaitMs;
       this.#outage = error;
-      return this.#restart();
+      return monotonicMs() < this.#outageEndsAt ? this.#restart() : this.#fail(error.toPublic(lock));
     }
     // With time left, the request was a try only because of maxWaits.
     if (this.#attempt.waits || this.budget.spent || !failedAs(error, "busy", "held-by-you", "closed")) return this.#fail(error.toPublic(lock));

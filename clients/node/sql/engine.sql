@@ -1,0 +1,137 @@
+-- Generated from internal/pgruns by make generate. Do not edit.
+--
+-- Each query takes a JSON array of calls, makes them in that order, and selects an answer for each.
+
+-- query: parts
+SELECT json_build_object('answers', json_agg(json_build_object(
+	'locks', (SELECT count(*) FROM (
+	SELECT relname, relnamespace FROM pg_class
+	UNION ALL
+	SELECT proname, pronamespace FROM pg_proc
+) AS objects
+WHERE relname >= 'holdfast_lock'::text::name
+	AND relname < ('holdfast_lock'::text || '~')::name
+	AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = 'holdfast'::text)) >= 21,
+	'runs', (SELECT count(*) FROM (
+	SELECT relname, relnamespace FROM pg_class
+	UNION ALL
+	SELECT proname, pronamespace FROM pg_proc
+) AS objects
+WHERE relname >= 'holdfast_run'::text::name
+	AND relname < ('holdfast_run'::text || '~')::name
+	AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = 'holdfast'::text)) >= 11)))::text
+FROM json_array_elements($1)
+
+-- query: open
+SELECT json_build_object('answers', json_agg(CASE
+	WHEN d.version = 2 THEN "holdfast".holdfast_lock_open(c.session, c.ttl_ms, c.channel, c.label, c.host)
+	ELSE json_build_object('state', 'unusable') END),
+	'wrote', pg_current_xact_id_if_assigned() IS NOT NULL, 'has_standbys', current_setting('synchronous_standby_names') <> '')::text
+FROM json_to_recordset($1) AS c (session text, ttl_ms bigint, channel text, label text, host text),
+	(SELECT max(version) FROM "holdfast".holdfast_lock_domain) AS d (version)
+
+-- query: keepalive
+SELECT json_build_object('answers', json_agg("holdfast".holdfast_lock_keepalive(c.session)),
+	'wrote', pg_current_xact_id_if_assigned() IS NOT NULL, 'has_standbys', current_setting('synchronous_standby_names') <> '')::text
+FROM json_to_recordset($1) AS c (session text)
+
+-- query: end
+SELECT json_build_object('answers', json_agg("holdfast".holdfast_lock_end(c.session)),
+	'wrote', pg_current_xact_id_if_assigned() IS NOT NULL, 'has_standbys', current_setting('synchronous_standby_names') <> '')::text
+FROM json_to_recordset($1) AS c (session text)
+
+-- query: locks
+SELECT json_build_object('answers', json_agg(CASE c.action
+	WHEN 'acquire' THEN "holdfast".holdfast_lock_acquire(c.session, c.lane, c.n, c.lock, c.only_try)
+	-- The subqueries see the rows as they were before the statement.
+	WHEN 'drop' THEN json_build_object('dropped', "holdfast".holdfast_lock_drop(c.session, c.lane, c.n),
+		'was', (SELECT state FROM "holdfast".holdfast_lock_request WHERE session = c.session AND lane = c.lane AND n = c.n),
+		'state', coalesce((SELECT 'over' FROM "holdfast".holdfast_lock_session WHERE id = c.session), 'lost'))
+	END),
+	'wrote', pg_current_xact_id_if_assigned() IS NOT NULL, 'has_standbys', current_setting('synchronous_standby_names') <> '')::text
+FROM json_to_recordset($1) AS c (action text, session text, lane bigint, n bigint, lock text, only_try boolean)
+
+-- query: runs
+SELECT json_build_object('answers', json_agg(CASE
+	-- A trigger stores the setting with the run.
+	WHEN c.action = 'acquire' AND set_config('holdfast.origin', coalesce(nullif(c.origin, ''), current_setting('search_path') || CASE WHEN current_schema() = current_user AND current_user <> 'holdfast' AND strpos(current_setting('search_path'), '$user') > 0 THEN ', public, $user=' || current_user ELSE '' END), true) IS NOT NULL
+	THEN "holdfast".holdfast_run_acquire(c.session, c.lane, c.n, c.lock, c.only_try, c.key, c.retry_failed, false, true, coalesce(c.remember_ms, 3888000000), '')
+	WHEN c.action = 'confirm' THEN "holdfast".holdfast_run_confirm(c.lock, c.number, c.used)
+	WHEN c.action = 'release' THEN "holdfast".holdfast_run_release(c.session, c.lane, c.n, c.lock, c.number, c.failed, '', '')
+	END),
+	'wrote', pg_current_xact_id_if_assigned() IS NOT NULL, 'has_standbys', current_setting('synchronous_standby_names') <> '')::text
+FROM json_to_recordset($1) AS c (action text, session text, lane bigint, n bigint, lock text, only_try boolean,
+	key text, retry_failed boolean, remember_ms bigint, origin text, number bigint, used boolean, failed boolean)
+
+-- query: read lock
+SELECT json_build_object('answers', json_agg((-- The holder of lock c.lock, and the length of its queue. An expired session counts as ended.
+SELECT json_build_object(
+	'Holder', (
+		SELECT json_build_object(
+			'Label', s.label,
+			'Host', s.host,
+			'Number', r.number,
+			'Incarnation', r.incarnation,
+			'Domain', (SELECT domain FROM "holdfast".holdfast_lock_domain),
+			'Held', (extract(epoch FROM now() - r.since) * 1e9)::bigint,
+			'LastHeard', (extract(epoch FROM now() - s.heard) * 1e9)::bigint,
+			'TTL', (extract(epoch FROM s.ttl) * 1e9)::bigint)
+		FROM "holdfast".holdfast_lock_request AS r
+		JOIN "holdfast".holdfast_lock_session AS s ON s.id = r.session
+		WHERE r.lock = c.lock::text
+			AND r.state = 'held'
+			AND now() - s.heard <= s.ttl),
+	'Waiters', (
+		SELECT count(*)
+		FROM "holdfast".holdfast_lock_request AS r
+		JOIN "holdfast".holdfast_lock_session AS s ON s.id = r.session
+		WHERE r.lock = c.lock::text
+			AND r.state = 'waiting'
+			AND now() - s.heard <= s.ttl))::text)::json))::text
+FROM json_to_recordset($1) AS c (lock text)
+
+-- query: read runs
+SELECT json_build_object('answers', json_agg((-- The newest c.most runs of lock c.lock. With false, also its last success and the number of its keys.
+SELECT json_build_object(
+	'Runs', (
+		SELECT json_agg(run ORDER BY number DESC) FROM (
+			SELECT number, "holdfast".holdfast_run_describe(lock, key, attempt) AS run FROM (
+				-- A key has at most four rows. Limiting them first gives an index scan even without statistics.
+				SELECT * FROM (SELECT * FROM "holdfast".holdfast_run WHERE lock = c.lock::text ORDER BY number DESC LIMIT 4 * c.most::bigint) AS r
+				WHERE attempt = (
+					SELECT max(attempt) FROM "holdfast".holdfast_run
+					WHERE lock = r.lock
+						AND key = r.key)
+				ORDER BY number DESC
+				LIMIT c.most::bigint
+			) AS newest
+		) AS described
+		WHERE run IS NOT NULL),
+	'LastSuccess', (
+		SELECT "holdfast".holdfast_run_describe(lock, key, attempt) FROM (
+			SELECT * FROM "holdfast".holdfast_run
+			WHERE false::boolean
+				AND lock = c.lock::text
+				AND outcome = 'succeeded'
+				AND forget > now()
+			ORDER BY number DESC
+			LIMIT 1
+		) AS success),
+	'RunCount', (
+		SELECT count(DISTINCT key) FROM "holdfast".holdfast_run
+		WHERE false::boolean
+			AND lock = c.lock::text
+			AND CASE
+				WHEN outcome = 'starting' THEN "holdfast".holdfast_run_held(lock, number, true) -- otherwise its key is free
+				WHEN forget IS NULL THEN true
+				ELSE forget > now()
+			END))::text)::json))::text
+FROM json_to_recordset($1) AS c (lock text, most int)
+
+-- query: begin install
+-- Precedes install.sql in a client's transaction. Without the idle limit, a paused client would keep
+-- the advisory lock from all others. The role's other limits are meant for short statements, and the
+-- client has a deadline of its own.
+SET LOCAL idle_in_transaction_session_timeout = '5s';
+SET LOCAL statement_timeout = 0;
+SET LOCAL lock_timeout = 0;

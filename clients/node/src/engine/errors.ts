@@ -1,0 +1,77 @@
+// Classifies the database's errors, as clients/conformance/testdata/postgresql-errors.json demands.
+import { messageOf, stringProperty } from "../errors.js";
+import { CallError, OutageError } from "../rpc/call-error.js";
+
+/** What a connection was doing. The probe calls the functions that tokens depend on. */
+export type Phase = "login" | "probe" | "statement";
+
+/** A later attempt may succeed. `missing` is an absent object, as during a restore. */
+const temporaryKinds = ["network", "timeout", "unavailable", "standby", "missing"];
+/** A setting is wrong. A client with a session still retries, because a failover or a change of password may be under way. */
+const settingKinds = ["login-denied", "misconfigured"];
+/** How long a caller goes on waiting for the promotion of a standby. With the first 5 s of attempts, that is a minute. */
+const promotionWaitMs = 55_000;
+
+/** The kinds of a statement's errors by their SQLSTATE. The first match counts. */
+const statementKinds = [
+  ["missing", /^(3F000|42P01|42883|42704)/],
+  ["denied", /^42501/],
+  ["read-only", /^25006/],
+  // These cost the connection, which may lead to a standby by now.
+  ["network", /^(08|25|57P|58|XX)/],
+  // With the last two, the gate's installer has just created the schema too.
+  ["unavailable", /^(40|53|55|57|23505|42P06)/],
+] as const;
+
+/** PgBouncer's own refusals of a login, and those that it passes on from the server. */
+const poolerDenial = /authentication failed|no such (database|user)|(role|database) ".*" does not exist|not permitted to log in|no pg_hba\.conf entry/;
+
+const setUp =
+  "as the owner of the schema or the database, run holdfast engine install --job-role ROLE, or engineInstallSql({ jobRoles: [ROLE] }) in a migration";
+const probeAdvice =
+  "the server must allow pg_control_system, pg_current_wal_lsn and pg_walfile_name, or tokens could repeat after a failover; " +
+  "Aurora needs wal_level=logical, which rds.logical_replication=1 sets";
+
+/** Classifies an error of the driver. `server` names the database for the message. */
+export function classify(server: string, phase: Phase, error: unknown): CallError {
+  const code = stringProperty(error, "code") ?? "";
+  const text = messageOf(error).trim() || code;
+  const message = `${server}: ${text}`;
+  // Only the server's errors have a severity, and only their code is an SQLSTATE.
+  if (stringProperty(error, "severity") === undefined) {
+    const isTlsSetting = /CERT|^UNABLE_TO_|^INVALID_(CA|PURPOSE)|^ERR_OSSL_|ALERT_UNKNOWN_CA/.test(code) || lacksTls(error);
+    return isTlsSetting ? new CallError("misconfigured", `${message}: check sslmode and its files`) : new CallError("network", message);
+  }
+  // PgBouncer has one code for all of its errors, and may refuse a login only at the first statement.
+  if (code === "08P01" && poolerDenial.test(text)) return new CallError("login-denied", message);
+  if (code === "08P01" && /^(unsupported startup parameter|SSL required)/.test(text)) return new CallError("misconfigured", message);
+  if (phase === "login") {
+    if (/^(28|3D000|42501)/.test(code)) return new CallError("login-denied", message);
+    return new CallError(/^(08|25|40|53|55|57|58|XX)/.test(code) ? "network" : "invalid", message);
+  }
+  if (phase === "probe" && /^(0A|42|55000|XX)/.test(code)) return new CallError("invalid", `${message}; ${probeAdvice}`);
+
+  const kind = statementKinds.find(([, codes]) => codes.test(code))?.[0];
+  if (kind === "missing") return new CallError(kind, `${message}; unless a restore is running, ${setUp}`);
+  if (kind === "denied") return new CallError(kind, `${message} (the first lock and the first key each create tables); ${setUp}`);
+  return kind ? new CallError(kind, message) : new CallError("invalid", `${message} (SQLSTATE ${code})`);
+}
+
+/** Reports whether the server has declined TLS. The driver has no code for that. */
+export function lacksTls(error: unknown): boolean {
+  return messageOf(error) === "The server does not support SSL connections";
+}
+
+/** Reports whether a failed attempt should be repeated. */
+export function isRetried({ kind }: CallError, hasSession: boolean): boolean {
+  return temporaryKinds.includes(kind) || (hasSession && settingKinds.includes(kind));
+}
+
+/** Returns the error with which a call gives up. After an outage, a caller with a limited wait tries again. */
+export function finalError(error: CallError): CallError {
+  if (error.kind === "login-denied") return new CallError("denied", error.message);
+  if (!temporaryKinds.includes(error.kind)) return error;
+  const outage = new OutageError("unavailable", error.message);
+  if (error.kind === "standby") outage.maxWaitMs = promotionWaitMs;
+  return outage;
+}

@@ -1,0 +1,103 @@
+import { randomBytes } from "node:crypto";
+import { Cancellation } from "../cancellation.js";
+import { monotonicMs } from "../clock.js";
+import type { EngineSettings, Timing } from "../config/settings.js";
+import { renewer } from "../renewal/renewer.js";
+import { CallError, failedAs } from "../rpc/call-error.js";
+import { backoffMs, sleep } from "../timers.js";
+import { warn } from "../warning.js";
+import { finalError, isRetried } from "./errors.js";
+import { firstUseSql } from "./install.js";
+import { passwordIdOf } from "./password.js";
+import type { Answer, Answers, Statement, Target } from "./protocol.js";
+
+/** How long a call without a session may keep failing. */
+const openPatienceMs = 5000;
+const warningIntervalMs = 60_000;
+/** All clients of this thread have one channel, so that they can share a connection. */
+let sharedChannel: string | undefined;
+
+interface RetryOptions {
+  /** A call of a session may fail for a whole TTL. */
+  readonly hasSession?: boolean;
+  /** Whether a caller is waiting for a lock, and should learn why it is late. */
+  readonly warns?: boolean;
+}
+
+/** Has the worker run a client's queries, repeats them, and installs the tables that they need. */
+export class Queries {
+  /** A {@link Target} as JSON. */
+  readonly target: string;
+  /** Where the database announces grants. */
+  readonly channel = (sharedChannel ??= `holdfast_${randomBytes(16).toString("hex")}`);
+  readonly #closed = new Cancellation();
+  /** Which tables are known to exist. */
+  #parts: Answers["parts"] = { locks: false, runs: false };
+  #warnedAt = -Infinity;
+
+  constructor(
+    private readonly engine: EngineSettings,
+    readonly timing: Timing,
+  ) {
+    const { address, password } = engine;
+    const passwordId = password && passwordIdOf(password);
+    this.target = address ? JSON.stringify({ address, passwordId, timing, channel: this.channel } satisfies Target) : "";
+  }
+
+  get origin(): string {
+    return this.engine.address?.origin ?? "";
+  }
+
+  /** Makes one attempt. A statement that is cancelled may still take effect. */
+  async run<Q extends keyof Answers>(query: Q, args: Statement["args"], cancellation: Cancellation): Promise<Answer<Q>> {
+    if (!this.target) throw new CallError("invalid", "engine is empty or undefined: want postgres://user@host/database");
+    if (query === "runs" && !(await this.has("runs", cancellation))) await this.install("runs", cancellation);
+    cancellation.throwIfCancelled();
+    this.#closed.throwIfCancelled();
+    try {
+      return (await renewer.query(this.target, { query, args }, cancellation)) as Answer<Q>;
+    } catch (error) {
+      if (failedAs(error, "missing")) this.#parts = { locks: false, runs: false };
+      throw error;
+    }
+  }
+
+  /** Reports whether the tables of a part exist. */
+  async has(part: keyof Answers["parts"], cancellation: Cancellation): Promise<boolean> {
+    if (!this.#parts[part]) this.#parts = await this.run("parts", {}, cancellation);
+    return this.#parts[part];
+  }
+
+  async install(part: keyof Answers["parts"], cancellation: Cancellation): Promise<void> {
+    await this.run("install", { script: firstUseSql(part) }, cancellation);
+    this.#parts = { ...this.#parts, [part]: true };
+  }
+
+  /** Repeats `attempt` while it fails in a way that a retry may fix. */
+  async retry<T>(attempt: (isFirst: boolean) => Promise<T>, cancellation: Cancellation, { hasSession = false, warns }: RetryOptions = {}): Promise<T> {
+    const deadline = monotonicMs() + (hasSession ? this.timing.ttlMs : openPatienceMs);
+    for (let failures = 1; ; failures++) {
+      try {
+        return await attempt(failures === 1);
+      } catch (error) {
+        if (!(error instanceof CallError)) throw error;
+        // The time may have passed in a blocked event loop, and one failure may be only a stale connection.
+        const isRepeated = failures > 1;
+        if (!isRetried(error, hasSession) || (isRepeated && monotonicMs() > deadline)) throw finalError(error);
+        if (warns && isRepeated) this.#warn(error);
+      }
+      await sleep(backoffMs(failures, this.timing.maxBackoffMs), cancellation, { ref: false });
+    }
+  }
+
+  /** Keeps late retries from starting the worker again. */
+  close(): void {
+    this.#closed.cancel(new CallError("invalid", "the client is closed"));
+  }
+
+  #warn({ message }: CallError): void {
+    if (monotonicMs() - this.#warnedAt < warningIntervalMs) return;
+    this.#warnedAt = monotonicMs();
+    warn(`${message}; trying again`);
+  }
+}
