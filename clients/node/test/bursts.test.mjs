@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
+import { serverTest, startBackend } from "./support/backend.mjs";
 import { startProxy } from "./support/proxy.mjs";
-import { Server } from "./support/server.mjs";
 
-const server = await Server.start();
+const server = await startBackend();
 after(() => server.stop());
 
 const range = (length) => Array.from({ length }, (_, i) => i);
@@ -25,7 +25,7 @@ describe("bursts", { concurrency: true }, () => {
   // Together with the holders, that is more than the service allows one session.
   test("10,000 tasks are served in order, while a holder keeps its lock", (t) => checkBurst(server.client(t), "hot", 10_000));
 
-  test("without frames, more tasks than connections are served in order", async (t) => {
+  serverTest("without frames, more tasks than connections are served in order", async (t) => {
     const { address } = await startProxy(server.address);
     await checkBurst(server.client(t, { servers: address }), "unary", 300);
   });
@@ -36,7 +36,7 @@ describe("bursts", { concurrency: true }, () => {
     assert.deepEqual(results, range(11_000));
   });
 
-  test("without frames, waits for more names than connections leave room for a free lock", async (t) => {
+  serverTest("without frames, waits for more names than connections leave room for a free lock", async (t) => {
     const names = range(270).map((i) => `crowd/${i}`);
     const held = await server.client(t).acquireAll(names);
     const client = server.client(t, { servers: (await startProxy(server.address)).address });
@@ -52,7 +52,7 @@ describe("bursts", { concurrency: true }, () => {
     const order = [];
     const tasks = range(50).map((i) => client.withLock("expelled", () => order.push(i)));
     await server.untilWaiters("expelled", 50);
-    await server.call("ExpelSession", { sessionId: (await server.lock("expelled")).queue[0].sessionId });
+    await server.expel((await server.lock("expelled")).queue[0].sessionId);
     await server.untilWaiters("expelled", 50);
     await grant.release();
     await Promise.all(tasks);

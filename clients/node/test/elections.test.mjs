@@ -2,25 +2,27 @@ import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, RefusedError } from "holdfast-client";
+import { onServer, serverTest, startBackend } from "./support/backend.mjs";
 import { start, until, unusedAddress } from "./support/processes.mjs";
 import { Server, binary } from "./support/server.mjs";
 import { warning } from "./support/warnings.mjs";
 
-const server = await Server.start();
+const server = await startBackend();
 after(() => server.stop());
 
 const untilStopped = (grant) => sleep(3_600_000, undefined, { signal: grant.signal });
 
 describe("lead", { concurrency: true }, () => {
   test("it shares an election with holdfast elect", async (t) => {
-    const args = ["elect", "shared", "--server", server.address, "--ttl", "2m", "--value", "go:80", "--", "sh", "-c", "echo primary; exec sleep 600"];
+    const args = ["elect", "shared", ...server.flags, "--ttl", "2m", ...(onServer ? ["--value", "go:80"] : []), "--", "sh", "-c", "echo primary; exec sleep 600"];
     const rival = await start(binary, args, /primary/, { stopSignal: "SIGTERM" });
     const client = server.client(t, { label: "node candidate" });
-    await until("the primary's value", async () => (await client.inspect("shared")).value === "go:80");
-    const shown = client.lead("shared", () => server.cli("elect", "shared", "--show"), { value: "node:80" });
+    if (onServer) await until("the primary's value", async () => (await client.inspect("shared")).value === "go:80");
+    const show = onServer ? ["elect", "shared", "--show"] : ["lock", "get", "shared"];
+    const shown = client.lead("shared", () => server.cli(...show), { value: onServer ? "node:80" : undefined });
     await server.untilWaiters("shared", 1);
     await rival.stop();
-    assert.match(await shown, /node:80/);
+    assert.match(await shown, onServer ? /node:80/ : /node candidate/);
     await server.untilFree("shared");
   });
 
@@ -53,7 +55,7 @@ describe("lead", { concurrency: true }, () => {
     assert.equal(await server.client(t).lead("refused", () => terms.shift()()), "second");
   });
 
-  test("it outlasts an outage, and so does a wait with a limit", async (t) => {
+  serverTest("it outlasts an outage, and so does a wait with a limit", async (t) => {
     const servers = await unusedAddress();
     const client = new Client({ servers, ttlMs: 120_000 });
     const logged = warning(/campaign for "late" continues/);
@@ -69,16 +71,22 @@ describe("lead", { concurrency: true }, () => {
 test("inspect describes a lock, and tryAcquire returns null while it is taken", async (t) => {
   const client = server.client(t, { label: "owner" });
   assert.deepEqual(await client.inspect("seen"), { lock: "seen", holders: [], value: undefined, valueBytes: undefined, waiters: 0, opensInMs: 0 });
-  const grant = await client.tryAcquire("seen", { value: "grün", oncePerMs: 3_600_000 });
-  const { holders, value, valueBytes, opensInMs } = await client.inspect("seen");
+  const grant = await client.tryAcquire("seen");
+  const { holders } = await client.inspect("seen");
   assert.deepEqual([holders[0].label, holders[0].token, holders[0].tokenNumber], ["owner", grant.token, grant.tokenNumber]);
   assert.equal(grant.tokenNumber, BigInt((await server.lock("seen")).holders[0].tokenNumber));
   assert.deepEqual(JSON.parse(JSON.stringify(holders)), [{ ...holders[0], tokenNumber: String(grant.tokenNumber) }]);
   assert.deepEqual(globalThis.structuredClone(holders), holders);
+  assert.equal(await client.tryAcquire("seen"), null);
+});
+
+serverTest("inspect shows a value and a period, during which tryAcquire returns null", async (t) => {
+  const client = server.client(t);
+  const grant = await client.tryAcquire("period", { value: "grün", oncePerMs: 3_600_000 });
+  const { value, valueBytes, opensInMs } = await client.inspect("period");
   assert.deepEqual([value, valueBytes.length, opensInMs > 0], ["grün", 5, true]);
-  assert.equal(await client.tryAcquire("seen"), null);
   await grant.release();
-  assert.equal(await client.tryAcquire("seen"), null);
+  assert.equal(await client.tryAcquire("period"), null);
 });
 
 test("a key runs again after rememberMs", async (t) => {

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { after, test } from "node:test";
-import { Server } from "./support/server.mjs";
+import { onServer, startBackend } from "./support/backend.mjs";
 
-const server = await Server.start();
+const server = await startBackend();
 after(() => server.stop());
 
 test("a set is merged, sorted by UTF-8 bytes, and armed once all of it is held", async (t) => {
@@ -14,10 +14,10 @@ test("a set is merged, sorted by UTF-8 bytes, and armed once all of it is held",
       armed.push(`${name} ${lock}`);
     },
   });
-  const entries = ["\u{1F600}", "\uFF5E", { name: "a", shared: true, arm: [gate("own")] }, "\uFF5E"];
+  const entries = ["\u{1F600}", "\uFF5E", { name: "a", shared: onServer, arm: [gate("own")] }, "\uFF5E"];
   await server.client(t).withLocks(entries, { arm: [gate("set")] }, (locks) => {
     assert.deepEqual(Array.from(locks, ({ lock }) => lock), ["a", "\uFF5E", "\u{1F600}"]);
-    assert.match(locks.get("a").token, /\.s0\.a$/);
+    assert.match(locks.get("a").token, onServer ? /\.s0\.a$/ : /\.x0\.a$/);
     assert.equal(locks.get("a").release, undefined);
     assert.throws(() => locks.get("b"), { code: "invalid" });
   });
@@ -62,7 +62,7 @@ for (const position of [0, 1, 2]) {
 
 const losses = {
   revoked: (name) => server.revoke(name),
-  "session-ended": async (name) => server.call("ExpelSession", { sessionId: (await server.lock(name)).holders[0].sessionId }),
+  "session-ended": async (name) => server.expel((await server.lock(name)).holders[0].sessionId),
 };
 for (const [reason, lose] of Object.entries(losses)) {
   test(`losing an earlier member ends the wait: ${reason}`, async (t) => {

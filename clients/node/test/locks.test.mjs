@@ -4,18 +4,19 @@ import { once } from "node:events";
 import { after, test } from "node:test";
 import { BusyError, LockLostError } from "holdfast-client";
 import { TestService } from "holdfast-client/testing";
+import { onServer, serverTest, startBackend } from "./support/backend.mjs";
 import { packageDir, until } from "./support/processes.mjs";
 import { binary, Server } from "./support/server.mjs";
 
-const server = await Server.start();
+const server = await startBackend();
 after(() => server.stop());
 
 test("withLock returns the callback's result and releases", async (t) => {
   const client = server.client(t, { label: "billing" });
-  const grant = await client.withLock("basic", { value: "grün" }, async (held) => {
+  const grant = await client.withLock("basic", { value: onServer ? "grün" : undefined }, async (held) => {
     const { holders, value } = await server.lock("basic");
     assert.deepEqual([holders[0].label, holders[0].token], ["billing", held.token]);
-    assert.equal(Buffer.from(value, "base64").toString(), "grün");
+    assert.equal(value, onServer ? Buffer.from("grün").toString("base64") : undefined);
     assert.deepEqual(held.headers, { "Fencing-Token": held.token });
     assert.ok(held.remainingMs() > 0 && held.remainingMs() <= 108_000);
     assert.equal(held.signal.aborted, false);
@@ -98,7 +99,7 @@ test("maxWaits limits waiting, but not taking free locks", async (t) => {
   assert.deepEqual(await Promise.all(waits), [1, 2]);
 });
 
-test("runOnce runs once per period, and again after a failure with retryFailed", async (t) => {
+serverTest("runOnce runs once per period, and again after a failure with retryFailed", async (t) => {
   const client = server.client(t);
   const options = { periodMs: 3_600_000, retryFailed: true };
   const busy = new BusyError("the callback's own error", { lock: "once" });
@@ -109,10 +110,10 @@ test("runOnce runs once per period, and again after a failure with retryFailed",
   await assert.rejects(client.acquire("once", { oncePerMs: 3_600_000 }), (error) => error.code === "closed" && error.opensInMs > 0);
 });
 
-for (const where of ["a server", "the test double"]) {
+for (const where of onServer ? ["a server", "the test double"] : ["the engine"]) {
   const connect = (t) => {
     const service = new TestService();
-    return where === "a server" ? [server.client(t), server.client(t)] : [service.client(), service.client()];
+    return where !== "the test double" ? [server.client(t), server.client(t)] : [service.client(), service.client()];
   };
 
   // It did not wait by default, so queued dates were skipped and looked done.
@@ -167,14 +168,14 @@ test("runOnceFor warns of a long wait for its own key", async (t) => {
 });
 
 test("runOnceFor fails inside a command that runs the same key", () => {
-  const code = `new (require("holdfast-client").Client)().runOnceFor("wrapped", "monday", () => {})`;
-  const args = ["run", "wrapped", "--ttl=5m", "--once-for=monday", "--", process.execPath, "-e", code];
-  const { status, stderr } = spawnSync(binary, args, { cwd: packageDir, env: { HOLDFAST_SERVER: server.address }, encoding: "utf8" });
+  const code = `new (require("holdfast-client").Client)(${JSON.stringify(server.options)}).runOnceFor("wrapped", "monday", () => {})`;
+  const args = ["run", "wrapped", "--ttl=5m", "--once-for=monday", ...server.flags, "--", process.execPath, "-e", code];
+  const { status, stderr } = spawnSync(binary, args, { cwd: packageDir, env: {}, encoding: "utf8" });
   assert.match(stderr, /not reentrant/);
   assert.equal(status, 1);
 });
 
-test("runOnceFor skips a used key, and fails on a closed lock", async (t) => {
+test("runOnceFor skips a used key", async (t) => {
   const client = server.client(t);
   await assert.rejects(client.runOnceFor("keys", undefined, assert.fail), { code: "invalid" });
   await assert.rejects(client.runOnceFor("keys", "monday", async function* () {}), /generator/);
@@ -182,14 +183,21 @@ test("runOnceFor skips a used key, and fails on a closed lock", async (t) => {
   assert.equal(await client.runOnceFor("keys", "monday", assert.fail), false);
   const nested = async () => assert.equal(await client.runOnceFor("keys", "monday", { retryFailed: true }, assert.fail), false);
   assert.equal(await client.runOnceFor("keys", "monday", { retryFailed: true }, nested), true);
+});
+
+serverTest("runOnceFor fails on a closed lock", async (t) => {
+  const client = server.client(t);
   await client.runOnce("keys", { periodMs: 3_600_000 }, () => {});
   await assert.rejects(client.runOnceFor("keys", "tuesday", assert.fail), { code: "closed", run: undefined });
 });
 
-test("a gate that fails to arm gives back the lock and the period", async (t) => {
+test("a gate that fails to arm gives back the lock, and its key or period", async (t) => {
   const client = server.client(t);
   const failure = new Error("no gate");
   const arm = [{ arm: () => Promise.reject(failure) }];
+  await assert.rejects(client.runOnceFor("refund", "monday", { arm }, assert.fail), failure);
+  assert.equal(await client.runOnceFor("refund", "monday", () => {}), true);
+  if (!onServer) return;
   await assert.rejects(client.runOnce("refund", { periodMs: 3_600_000, arm }, assert.fail), failure);
   assert.equal(await client.runOnce("refund", { periodMs: 3_600_000 }, () => {}), true);
 });
@@ -210,7 +218,7 @@ test("a loss is reported in every way, with the callback's error as its cause", 
 
 test("disposal throws if the session ended before the client heard of it", async (t) => {
   const grant = await server.client(t).acquire("expelled");
-  await server.call("ExpelSession", { sessionId: (await server.lock("expelled")).holders[0].sessionId });
+  await server.expel((await server.lock("expelled")).holders[0].sessionId);
   await assert.rejects(grant[Symbol.asyncDispose](), { code: "lock-lost", reason: "session-ended" });
 });
 
@@ -218,7 +226,7 @@ test("a waiter whose session ends queues again", async (t) => {
   const grant = await server.client(t).acquire("requeue");
   const waiter = server.client(t).acquire("requeue");
   await server.untilWaiters("requeue", 1);
-  await server.call("ExpelSession", { sessionId: (await server.lock("requeue")).queue[0].sessionId });
+  await server.expel((await server.lock("requeue")).queue[0].sessionId);
   await server.untilWaiters("requeue", 1);
   await grant.release();
   await (await waiter).release();
@@ -243,7 +251,7 @@ test("an idle session ends, and the next call opens another", async (t) => {
   await client.withLock("idle", (grant) => grant.check());
 });
 
-test("a wait that ends names a full quota", async (t) => {
+serverTest("a wait that ends names a full quota", async (t) => {
   const full = await Server.start("--max-state-bytes", "100");
   const client = full.client(t);
   t.after(() => full.stop());

@@ -4,11 +4,11 @@ import { once } from "node:events";
 import { after, describe, test } from "node:test";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
+import { serverTest, startBackend } from "./support/backend.mjs";
 import { runScript, until } from "./support/processes.mjs";
-import { Server } from "./support/server.mjs";
 import { warning } from "./support/warnings.mjs";
 
-const server = await Server.start();
+const server = await startBackend();
 after(() => server.stop());
 
 describe("nothing is silent", { concurrency: true }, () => {
@@ -65,7 +65,7 @@ describe("close", { concurrency: true }, () => {
       await client.close({ graceMs: Infinity });
       signal.throwIfAborted();
     });
-    assert.equal((await server.lock("inside")).runs[0].outcome, "succeeded");
+    assert.equal((await server.runs("inside"))[0].outcome, "succeeded");
   });
 
   test("any other callback can await it too", async (t) => {
@@ -73,7 +73,7 @@ describe("close", { concurrency: true }, () => {
     await client.withLock("plain", () => client.inspect("plain").then(() => client.close({ graceMs: Infinity })));
   });
 
-  test("a callback that does not end keeps its lock-delay, and the other locks are freed", async (t) => {
+  serverTest("a callback that does not end keeps its lock-delay, and the other locks are freed", async (t) => {
     const client = server.client(t, { ttlMs: 8000 });
     await new Promise((resolve) => client.withLock("stuck", { lockDelayMs: 3_600_000 }, () => new Promise(() => resolve())));
     const other = await client.acquire("beside");
@@ -88,7 +88,7 @@ describe("close", { concurrency: true }, () => {
       const workers = [];
       process.on("worker", (worker) => workers.push(worker));
       const running = () => workers.filter((worker) => worker.threadId >= 0).length;
-      const create = () => new Client({ servers: "${server.address}", ttlMs: 120_000 });
+      const create = () => new Client({ ...${JSON.stringify(server.options)}, ttlMs: 120_000 });
       const [first, second] = [create(), create()];
       await Promise.all([first.withLock("thread", () => {}), second.acquire("thread/2")]);
       await first.close();

@@ -6,7 +6,7 @@ import { after, test } from "node:test";
 import { build } from "esbuild";
 import { installOrms } from "./support/orms.mjs";
 import { startPostgres } from "./support/postgres.mjs";
-import { packageDir, run, temporaryDirectory } from "./support/processes.mjs";
+import { packageDir, run, runtimeProgram, temporaryDirectory } from "./support/processes.mjs";
 import { Project, createExampleTables, examplesOf, patient, repositoryDir } from "./support/project.mjs";
 import { Server } from "./support/server.mjs";
 
@@ -49,8 +49,20 @@ test("a git URL installs a package that runs the page's first example", async ()
   const fromGit = await new Project().install(`git+file://${repository}`);
   assert.match(await fromGit.run("example.mjs", pageExample, env), /^holding \d+@/);
   await assertShipsScript(fromGit);
+  await fromGit.run("engine.mjs", pageExample.replace("new Client()", "new Client({ engine: process.env.DATABASE_URL })"), { DATABASE_URL: postgres.url });
+  assert.match(readFileSync(join(fromGit.dir, "node_modules/holdfast-client/clients/node/dist/THIRD-PARTY-NOTICES.txt"), "utf8"), /==== pg /);
   await fromGit.run("testing.mjs", `import { TestService } from "holdfast-client/testing"; new TestService();`);
   assert.match(readFileSync(join(fromGit.dir, "node_modules/holdfast-client/clients/node/dist/index.d.ts"), "utf8"), /Client/);
+});
+
+test("Bun installs the tarball, and runs the page's first example", async () => {
+  const bun = runtimeProgram("@oven", "bin/bun");
+  const withBun = new Project();
+  withBun.write("package.json", "{}");
+  withBun.write("example.mjs", pageExample);
+  const options = { cwd: withBun.dir, env: { ...env, BUN_INSTALL_CACHE_DIR: temporaryDirectory(), DO_NOT_TRACK: "1" } };
+  await run(bun, ["add", await withBun.pack()], options);
+  assert.match(await run(bun, ["--no-install", "example.mjs"], options), /^holding \d+@/);
 });
 
 test("the repository's root describes the same package", () => {

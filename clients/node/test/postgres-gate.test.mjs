@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { after, beforeEach, test } from "node:test";
 import { PostgresGate } from "holdfast-client";
 import pg from "pg";
+import { startBackend } from "./support/backend.mjs";
 import { startPostgres } from "./support/postgres.mjs";
 import { blockUntil, patienceMs, until } from "./support/processes.mjs";
-import { Server } from "./support/server.mjs";
 
-const [server, postgres] = await Promise.all([Server.start(), startPostgres()]);
+const [server, postgres] = await Promise.all([startBackend(), startPostgres()]);
 after(() => Promise.all([server.stop(), postgres.stop()]));
 const { pool } = postgres;
 await pool.query(`

@@ -1,10 +1,11 @@
 // Each case has a process of its own, so that they can block their event loops at the same time.
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
+import { serverTest, startBackend } from "./support/backend.mjs";
 import { runScript } from "./support/processes.mjs";
 import { Server, binary } from "./support/server.mjs";
 
-const server = await Server.start();
+const server = await startBackend();
 after(() => server.stop());
 
 /** Long enough that a busy machine does not miss a renewal. */
@@ -16,9 +17,10 @@ function check(source) {
     import { execFileSync } from "node:child_process";
     import { once } from "node:events";
     import { block, blockUntil } from "./test/support/processes.mjs";
-    const cli = (...args) => execFileSync(${JSON.stringify(binary)}, [...args, "--server", "${server.address}"], { stdio: "pipe", encoding: "utf8" });
+    const flags = ${JSON.stringify(server.flags)};
+    const cli = (...args) => execFileSync(${JSON.stringify(binary)}, [...args, ...flags], { stdio: "pipe", encoding: "utf8" });
     const revoke = ({ lock, token }) => cli("lock", "revoke", lock, "--token", token.split("@")[0]);
-    const options = { servers: "${server.address}", ttlMs: ${ttlMs} };`;
+    const options = ${JSON.stringify({ ...server.options, ttlMs })};`;
   return runScript(`${prelude} ${source}; console.log("done");`).then((output) => assert.equal(output, "done\n"));
 }
 
@@ -57,7 +59,7 @@ function testBlockedLoop() {
       const grant = await client.acquire("hung");
       blockUntil("the loss", () => grant.remainingMs() === 0);
       assert.throws(() => grant.check(), { reason: "stalled" });
-      execFileSync(${JSON.stringify(binary)}, ["run", "hung", "--server", options.servers, "--", "true"]);
+      execFileSync(${JSON.stringify(binary)}, ["run", "hung", ...flags, "--", "true"]);
       await client.withLock("hung", (next) => assert.notEqual(next.token, grant.token))`));
 
   test("a loop that is blocked while connecting does not take the service for unavailable", () =>
@@ -100,7 +102,7 @@ describe("renewal", { concurrency: true }, () => {
 });
 
 describe("exit", { concurrency: true }, () => {
-  const options = (label) => JSON.stringify({ servers: server.address, ttlMs: 3_600_000, label });
+  const options = (label) => JSON.stringify({ ...server.options, ttlMs: 3_600_000, label });
 
   test("a finished script exits by itself and ends its session, even with a lock held", async () => {
     await runScript(`await new Client(${options("finished")}).acquire("finished");`);
@@ -115,7 +117,7 @@ describe("exit", { concurrency: true }, () => {
     assert.equal(await output, "granted\n");
   });
 
-  test("a frozen server does not keep the process alive", async (t) => {
+  serverTest("a frozen server does not keep the process alive", async (t) => {
     const frozen = await Server.start();
     t.after(() => frozen.stop());
     const output = await runScript(`

@@ -2,6 +2,8 @@
 const assert = require("node:assert/strict");
 const { execFile } = require("node:child_process");
 
+const options = JSON.parse(process.env.CLIENT_OPTIONS);
+
 /** Waits in real time, whatever has replaced the timers. */
 function pause(seconds) {
   return new Promise((resolve, reject) => execFile("sleep", [String(seconds)], (error) => (error ? reject(error) : resolve())));
@@ -10,7 +12,7 @@ function pause(seconds) {
 /** Holds a lock for longer than its TTL while another client waits. `meanwhile` runs in the callback. */
 async function holdAndRelease({ Client }, lock, meanwhile = () => {}) {
   const ttlMs = 10_000;
-  const [client, other] = [new Client({ ttlMs }), new Client({ ttlMs: 120_000 })];
+  const [client, other] = [new Client({ ...options, ttlMs }), new Client({ ...options, ttlMs: 120_000 })];
   // In an older process, the clocks of the threads differ by more.
   await pause(2);
   let next;
@@ -44,4 +46,4 @@ async function useDouble({ TestService }, advance) {
   await client.close();
 }
 
-module.exports = { holdAndRelease, useDouble };
+module.exports = { holdAndRelease, options, useDouble };

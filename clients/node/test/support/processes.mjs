@@ -10,6 +10,7 @@ import { promisify } from "node:util";
 
 /** Only a failing test waits this long. */
 export const patienceMs = 120_000;
+export const inFullTier = process.env.HOLDFAST_TEST_TIER !== "required";
 export const packageDir = fileURLToPath(new URL("../..", import.meta.url));
 
 const children = new Map();
@@ -37,6 +38,12 @@ export function temporaryDirectory({ inMemory = false } = {}) {
 export async function run(program, args, options = {}) {
   const { stdout } = await promisify(execFile)(program, args, { timeout: patienceMs, ...options, env: { ...process.env, ...options.env } });
   return stdout;
+}
+
+/** Finds Bun or Deno in its package for this platform. The install scripts, which would link it, are not run. */
+export function runtimeProgram(scope, path) {
+  const dir = join(packageDir, "test/runtimes/node_modules", scope);
+  return readdirSync(dir).sort().map((name) => join(dir, name, path)).find(existsSync);
 }
 
 /** Runs an ES module in a process of its own, with the package's exports in scope. */

@@ -42,10 +42,14 @@ export class Project {
     return this;
   }
 
-  /** Installs a tarball of the present build, which other tests are using. */
-  async installTarball() {
+  /** Puts a tarball of the present build, which other tests are using, into the project. It returns its path from there. */
+  async pack() {
     const packed = await run("npm", ["pack", "--json", "--ignore-scripts", "--pack-destination", this.dir], { cwd: packageDir });
-    return this.install(`./${JSON.parse(packed)[0].filename}`);
+    return `./${JSON.parse(packed)[0].filename}`;
+  }
+
+  async installTarball() {
+    return this.install(await this.pack());
   }
 
   /** Makes packages that are installed elsewhere available. */

@@ -12,8 +12,36 @@ function build() {
   return path;
 }
 
+/** What the tests of behaviour need from a server or the engine. A subclass has `options`, `flags` and `lock`. */
+export class Backend {
+  /** Returns a client that is closed after the test. By default its lease outlasts any stall of the machine. */
+  client(t, options = {}) {
+    const client = new Client({ ...this.options, ttlMs: 120_000, ...options });
+    t.after(() => client.close({ graceMs: 0 }));
+    return client;
+  }
+
+  /** Runs a command of the CLI, with the event loop blocked. */
+  cli(...args) {
+    return execFileSync(binary, [...args, ...this.flags], { encoding: "utf8", stdio: ["ignore", "pipe", "pipe"] });
+  }
+
+  untilWaiters(name, count) {
+    return until(`${count} waiters on ${name}`, async () => (await this.lock(name)).waiters === count);
+  }
+
+  async untilFree(...names) {
+    for (const name of names) {
+      await until(`${name} to be free`, async () => {
+        const { holders, waiters } = await this.lock(name);
+        return holders.length + waiters === 0;
+      });
+    }
+  }
+}
+
 /** A real single-node lock service. */
-export class Server {
+export class Server extends Backend {
   static start(...flags) {
     return Server.startProgram(binary, ...flags);
   }
@@ -24,16 +52,14 @@ export class Server {
     return Object.assign(new Server(), { address: match[1], child, stop });
   }
 
-  /** Returns a client that is closed after the test. By default its lease outlasts any stall of the machine. */
-  client(t, options = {}) {
-    const client = new Client({ servers: this.address, ttlMs: 120_000, ...options });
-    t.after(() => client.close({ graceMs: 0 }));
-    return client;
+  /** The options of a client that select it. */
+  get options() {
+    return { servers: this.address };
   }
 
-  /** Runs a command of the CLI, with the event loop blocked. */
-  cli(...args) {
-    return execFileSync(binary, [...args, "--server", this.address], { encoding: "utf8", stdio: ["ignore", "pipe", "pipe"] });
+  /** The same for the CLI. */
+  get flags() {
+    return ["--server", this.address];
   }
 
   async call(method, request) {
@@ -51,6 +77,10 @@ export class Server {
     return { holders: [], waiters: 0, ...(await this.call("GetLock", { lock: name })).lock };
   }
 
+  async runs(name) {
+    return (await this.lock(name)).runs;
+  }
+
   async sessions(label) {
     const { sessions = [] } = await this.call("ListSessions", {});
     return sessions.filter((session) => session.label === label);
@@ -61,16 +91,7 @@ export class Server {
     await this.call("RevokeGrant", { lock: name, grant, now, by: "ann" });
   }
 
-  untilWaiters(name, count) {
-    return until(`${count} waiters on ${name}`, async () => (await this.lock(name)).waiters === count);
-  }
-
-  async untilFree(...names) {
-    for (const name of names) {
-      await until(`${name} to be free`, async () => {
-        const { holders, waiters } = await this.lock(name);
-        return holders.length + waiters === 0;
-      });
-    }
+  async expel(sessionId) {
+    await this.call("ExpelSession", { sessionId });
   }
 }

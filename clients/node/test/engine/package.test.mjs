@@ -1,0 +1,100 @@
+// Uses the package as an application with only PostgreSQL does: outside the checkout, and with no holdfast program.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { after, describe, test } from "node:test";
+import { build } from "esbuild";
+import { Cluster } from "../support/engine.mjs";
+import { packageDir, run, start, until } from "../support/processes.mjs";
+import { Project, examplesOf } from "../support/project.mjs";
+
+/** Installs the tarball with nothing beside it, not even pg. */
+async function bareProject() {
+  const project = new Project();
+  project.write("package.json", "{}");
+  await run("npm", ["install", "--offline", "--no-audit", "--no-fund", await project.pack()], { cwd: project.dir });
+  return project;
+}
+
+const [cluster, bare, application] = await Promise.all([Cluster.start(), bareProject(), bareProject()]);
+after(() => cluster.stop());
+const PATH = "";
+
+/** Blocks the event loop for longer than the TTL, and then ends with a lock held and the client open. */
+const blocking = `
+  const client = new Client({ engine: process.env.DATABASE_URL, ttlMs: 10_000 });
+  client.withLock("blocked", async (grant) => {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 12_000);
+    grant.check();
+    const { holders } = await client.inspect("blocked");
+    console.log(holders[0].token === grant.token);
+  }).then(() => client.acquire("left"));`;
+const sources = { esm: `import { Client } from "holdfast-client"; ${blocking}`, cjs: `const { Client } = require("holdfast-client"); ${blocking}` };
+
+function testFormats() {
+  for (const [format, extension] of [["esm", "mjs"], ["cjs", "cjs"]]) {
+    for (const isBundled of [false, true]) {
+      test(`a blocked loop keeps its lock, and the script exits by itself: ${format}${isBundled ? ", bundled" : ""}`, async () => {
+        const engine = await cluster.emptyEngine();
+        const stdin = { contents: sources[format], resolveDir: bare.dir };
+        const text = isBundled ? (await build({ stdin, format, bundle: true, minify: true, platform: "node", write: false })).outputFiles[0].text : stdin.contents;
+        assert.equal(await (isBundled ? new Project() : bare).run(`app.${extension}`, text, { PATH, DATABASE_URL: engine.direct }), "true\n");
+        await engine.untilFree("blocked", "left");
+      });
+    }
+  }
+}
+
+function testPage() {
+  const examples = new Map(examplesOf("docs/clients/typescript-without-a-server.md").map((code) => [/^\/\/ (\w+)\.mjs/.exec(code)[1], code]));
+  application.link(packageDir, ["pg", "node-cron", "@types/pg", "@types/node"]);
+
+  test("the page's examples have correct types", async () => {
+    const files = Array.from(examples.keys(), (name) => `${name}.mts`);
+    for (const [name, code] of examples) application.write(`${name}.mts`, code);
+    const options = ["--strict", "--noEmit", "--skipLibCheck", "--module", "node16", "--target", "es2022", "--lib", "es2022"];
+    const tsc = join(packageDir, "node_modules/typescript/bin/tsc");
+    assert.equal(await run(process.execPath, [tsc, ...options, ...files], { cwd: application.dir, timeout: 0 }).catch((error) => error.stdout || error), "");
+  });
+
+  test("the page's examples run, as a role that cannot create tables", async (t) => {
+    assert.deepEqual([...examples.keys()], ["locks", "migrate", "pay", "billing"]);
+    const engine = await cluster.emptyEngine();
+    await engine.sql("CREATE ROLE app LOGIN; CREATE TABLE invoice (paid boolean); INSERT INTO invoice VALUES (false); GRANT UPDATE ON invoice TO app");
+    const env = { PATH, OWNER_URL: engine.direct, DATABASE_URL: engine.url({ login: "app" }) };
+    application.write("locks.mjs", examples.get("locks"));
+    await application.run("migrate.mjs", examples.get("migrate"), env);
+    assert.equal(await application.run("pay.mjs", examples.get("pay"), env), "1 paid\n");
+
+    // Each replica fires every second, and reports when a call has ended.
+    const billing = examples.get("billing").replace("0 3 * * *", "* * * * * *").replace("\n}, { timezone", 'console.log("ended");$&');
+    application.write("billing.mjs", billing);
+    const replicas = await Promise.all([1, 2, 3].map(() => start(process.execPath, ["billing.mjs"], /^.*ended/s, { cwd: application.dir, env })));
+    t.after(() => Promise.all(replicas.map(({ stop }) => stop())));
+    const days = replicas.flatMap(({ match }) => match[0].match(/billing \d{4}-\d\d-\d\d/g) ?? []);
+    assert.ok(days.length > 0 && new Set(days).size === days.length, String(days));
+    await until("the outcome", async () => (await engine.runs("billing")).some(({ outcome }) => outcome === "succeeded"));
+  });
+}
+
+describe("the installed package", { concurrency: true }, () => {
+  testFormats();
+  testPage();
+
+  test("it has the licence of each embedded package, in the version that the workflow audits", () => {
+    const read = (...path) => readFileSync(join(...path), "utf8");
+    const { packages } = JSON.parse(read(packageDir, "package-lock.json"));
+    const notices = read(bare.dir, "node_modules/holdfast-client/dist/THIRD-PARTY-NOTICES.txt").split(/^==== /m).slice(1);
+    const listed = new Set();
+    for (const notice of notices) {
+      const [name, version] = notice.split(" ");
+      assert.equal(packages[`node_modules/${name}`].version, version, name);
+      assert.match(notice, /Copyright.*Permission/is, name);
+      listed.add(name);
+    }
+    // The bundle names each CommonJS file that it contains.
+    const embedded = read(bare.dir, "node_modules/holdfast-client/dist/library.js").matchAll(/node_modules\/([\w.-]+)\//g);
+    assert.deepEqual(new Set(Array.from(embedded, ([, name]) => name)), listed);
+    assert.ok(listed.has("pg"));
+  });
+});

@@ -1,0 +1,199 @@
+// The rules that the client adds to the engine's SQL. Each case has a database of its own, and runs directly and through PgBouncer.
+import assert from "node:assert/strict";
+import { after, describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { PostgresGate } from "holdfast-client";
+import pg from "pg";
+import { Cluster, requests, routes } from "../support/engine.mjs";
+import { startForwarder } from "../support/forwarder.mjs";
+import { patienceMs, runScript, until } from "../support/processes.mjs";
+import { binary } from "../support/server.mjs";
+
+const cluster = await Cluster.start();
+after(() => cluster.stop());
+
+/** For cases that wait for a keepalive. */
+const ttlMs = 15_000;
+const range = (length) => Array.from({ length }, (_, i) => i);
+const rules = new Map();
+
+/** Returns a relay to the engine, and the options of a client that uses it. */
+async function observe(engine) {
+  const forwarder = await startForwarder(engine.address);
+  return [forwarder, { engine: engine.url({ address: forwarder.address }) }];
+}
+
+/** Locks the row of a lock, until the result is called. */
+async function stickRow(t, engine, lock) {
+  await engine.client(t).withLock(lock, () => {});
+  const blocker = await engine.connect(t);
+  await blocker.query("BEGIN");
+  await blocker.query("SELECT FROM holdfast.holdfast_lock WHERE name = $1 FOR UPDATE", [lock]);
+  return () => blocker.query("COMMIT");
+}
+
+// Only a commit that has written waits until the standbys have the grant.
+rules.set("a grant counts only after a write", async (t, engine) => {
+  const lastLocker = () => engine.sql("SELECT xmax::text FROM holdfast.holdfast_lock");
+  await engine.client(t).acquire("a");
+  // This stops a poll after it has decided to write nothing.
+  await engine.sql(`
+    ALTER FUNCTION holdfast.holdfast_lock_answer RENAME TO answer;
+    CREATE FUNCTION holdfast.holdfast_lock_answer(text, bigint, bigint, text) RETURNS json LANGUAGE plpgsql SET lock_timeout = 0
+    AS $$ BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN holdfast.answer($1, $2, $3, $4); END $$`);
+  const waiter = engine.client(t).acquire("a");
+  await engine.untilWaiters("a", 1);
+  const { holders } = await engine.lock("a");
+  const blocker = await engine.connect(t);
+  await blocker.query("SELECT pg_advisory_lock(1)");
+  await until("a poll", async () => (await engine.backends("pid", "wait_event = 'advisory'")).length > 0);
+  await blocker.query("SELECT holdfast.holdfast_lock_end($1)", [holders[0].sessionId]);
+  const { rows } = await blocker.query("SELECT xmax::text, pg_advisory_unlock(1) FROM holdfast.holdfast_lock");
+  await waiter;
+  assert.notDeepEqual(await lastLocker(), [rows[0].xmax]);
+});
+
+rules.set("a keepalive finds lost grants and lost releases", async (t, engine) => {
+  const client = engine.client(t, { ttlMs });
+  const [kept, forgotten] = [await client.acquire("kept"), await client.acquire("forgotten")];
+  await client.withLock("released", () => {});
+  await engine.sql(`DELETE FROM ${requests} WHERE lock = 'forgotten'`);
+  assert.deepEqual(await engine.sql(`UPDATE ${requests} SET state = 'held' WHERE lock = 'released' RETURNING 1`), [1]);
+  assert.ok(await forgotten.waitLost());
+  assert.throws(() => forgotten.check(), /no longer knows the grant/);
+  await engine.untilFree("released");
+  kept.check();
+});
+
+for (const [fault, change, wanted] of [
+  ["reordered", `UPDATE ${requests} SET place = DEFAULT WHERE place = (SELECT min(place) FROM ${requests} WHERE state = 'waiting')`, [1, 0]],
+  ["lost", `DELETE FROM ${requests} WHERE state = 'waiting'`, [0, 1]],
+]) {
+  rules.set(`waiters are served after their queue was ${fault}`, async (t, engine) => {
+    const grant = await engine.client(t).acquire("a");
+    const [client, order] = [engine.client(t, { ttlMs }), []];
+    const waiters = range(2).map((i) => client.withLock("a", () => order.push(i)));
+    await engine.untilWaiters("a", 2);
+    await engine.sql(change);
+    await grant.release();
+    await Promise.all(waiters);
+    assert.deepEqual(order, wanted);
+  });
+}
+
+rules.set("a lock takes two messages, and nothing outlasts a transaction but LISTEN", async (t, engine, route) => {
+  const [forwarder, options] = await observe(engine);
+  const client = engine.client(t, { ...options, ttlMs: 3_600_000 });
+  await client.withLock("warm-up", () => {});
+  for (const i of range(10)) await client.withLock(`pair/${i}`, () => {});
+  const firstPair = forwarder.messages.findIndex((message) => message.includes("pair/0"));
+  // A stall can make an attempt run out, and its repetition needs a login.
+  if (forwarder.logins === 1) assert.equal(forwarder.messages.length - firstPair, 20);
+  assert.deepEqual(forwarder.messages.filter((message) => !message.startsWith("Q")), []);
+  assert.deepEqual(forwarder.queries(/\b(BEGIN|PREPARE)\b|\bSET (?!LOCAL|TRANSACTION)|set_config\([^()]*, false\)/), []);
+  assert.equal(forwarder.queries(/LISTEN/).length > 0, route === "direct");
+});
+
+rules.set("clients share a connection, and an idle process has none", async (t, engine) => {
+  const [forwarder, options] = await observe(engine);
+  const grants = await Promise.all(range(20).map((i) => engine.client(t, { ...options, ttlMs }).acquire(`a/${i}`)));
+  await until("one connection", () => forwarder.open.size === 1);
+  await Promise.all(grants.map((grant) => grant.release()));
+  await until("no connection", () => forwarder.open.size === 0);
+  assert.deepEqual(await engine.sql("SELECT id FROM holdfast.holdfast_lock_session"), []);
+  await engine.client(t, { ...options, ttlMs }).inspect("a");
+  await until("no connection after a read", () => forwarder.open.size === 0);
+});
+
+// With strict priority, another keepalive was due after each batch.
+rules.set("the keepalives of many clients leave turns for calls", async (t, engine) => {
+  const [forwarder, options] = await observe(engine);
+  const grants = [];
+  for (const i of range(50)) grants.push(engine.client(t, { ...options, ttlMs }).acquire(`held/${i}`), await sleep(ttlMs / 6 / 50));
+  await Promise.all(grants);
+  forwarder.delayMs = 400;
+  await engine.client(t, { ...options, ttlMs }).withLock("a", { signal: AbortSignal.timeout(patienceMs) }, () => {});
+  forwarder.delayMs = 0;
+});
+
+rules.set("a batch locks names in byte order, and a failing call fails alone", async (t, engine) => {
+  const [forwarder, options] = await observe(engine);
+  await engine.sql("ALTER TABLE holdfast.holdfast_lock ADD CONSTRAINT allowed CHECK (name <> 'bad')");
+  const client = engine.client(t, options);
+  await client.acquire("anchor");
+  // While the worker awaits an answer, these gather.
+  forwarder.delayMs = 300;
+  const busy = client.inspect("anchor");
+  await until("the read", () => forwarder.queries(/LastHeard/).length > 0);
+  const results = await Promise.allSettled(["\u{1F600}", "bad", "\uFF5E"].map((name) => client.acquire(name)));
+  forwarder.delayMs = 0;
+  await busy;
+  assert.deepEqual(results.map(({ reason }) => reason?.code), [undefined, "invalid", undefined]);
+  assert.ok(forwarder.queries(/"bad".*\uFF5E.*\u{1F600}/u).length > 0);
+});
+
+rules.set("a stuck row costs no lease, and its acquires keep their order", async (t, engine) => {
+  const [forwarder, options] = await observe(engine);
+  const unstick = await stickRow(t, engine, "stuck");
+  const [client, order] = [engine.client(t, { ...options, ttlMs }), []];
+  const bystander = await client.acquire("bystander");
+  const waiters = range(5).map((i) => client.withLock("stuck", () => order.push(i)));
+  const logins = forwarder.logins;
+  await until("four attempts", () => forwarder.queries(/"stuck"/).length >= 4);
+  const keepalives = forwarder.queries(/_keepalive/).length;
+  await until("two keepalives", () => forwarder.queries(/_keepalive/).length >= keepalives + 2);
+  await unstick();
+  await Promise.all(waiters);
+  assert.deepEqual(order, range(5));
+  bystander.check();
+  assert.ok(forwarder.logins - logins < 3, "the attempts ran out, in place of their waits for the row");
+});
+
+rules.set("the connection's name tells it from an unfenced writer", async (t, engine) => {
+  await engine.client(t, { engine: engine.url({ query: "application_name=shop" }) }).acquire("a");
+  assert.ok((await engine.backends("application_name")).includes("holdfast engine shop"));
+});
+
+rules.set("tokens are exact, names stay text, and the gate accepts both", async (t, engine) => {
+  await engine.sql(`ALTER DATABASE ${engine.database} SET standard_conforming_strings = off`);
+  const pool = new pg.Pool({ connectionString: engine.direct });
+  t.after(() => pool.end());
+  const gate = new PostgresGate(pool, { idleTimeoutMs: patienceMs });
+  const client = engine.client(t, { label: "12345678901234567890 \\'\"" });
+  for (const name of ["$& $1 $` $'", "it's a\\b\\'; --", "a/b!()*~%41", "grün \u{1F600}", '":12345678901234567890', "a.x0.b"]) {
+    const work = async (grant) => {
+      const [number] = await engine.sql("SELECT number::text FROM holdfast.holdfast_lock WHERE name = $1", name);
+      assert.equal(String(grant.tokenNumber), number);
+      assert.ok(grant.tokenNumber > 2n ** 53n);
+      assert.equal((await client.inspect(name)).holders[0].token, grant.token);
+      await gate.transaction(grant, (tx) => tx.query("SELECT 1"));
+    };
+    assert.equal(await client.runOnceFor(name, name, { arm: [gate] }, work), true);
+    assert.deepEqual(await engine.sql("SELECT outcome FROM holdfast.holdfast_run WHERE lock = $1 AND key = $1", name), ["succeeded"]);
+  }
+});
+
+// check() applies the worker's reports at once, but its answers a microtask later.
+rules.set("a grant that was revoked during a stall is not handed over", async (t, engine) => {
+  const output = await runScript(`
+    import { execFileSync } from "node:child_process";
+    import { block, blockUntil } from "./test/support/processes.mjs";
+    const cli = (...args) => execFileSync(${JSON.stringify(binary)}, [...args, ...${JSON.stringify(engine.flags)}], { stdio: "pipe", encoding: "utf8" });
+    const client = new Client(${JSON.stringify({ ...engine.options, ttlMs })});
+    const anchor = await client.acquire("anchor");
+    const pending = client.acquire("a");
+    await new Promise(setImmediate);
+    let revoked;
+    blockUntil("the grant", () => (revoked = /--token (\\d+)/.exec(cli("lock", "get", "a"))?.[1]));
+    cli("lock", "revoke", "a", "--token", revoked);
+    block(${ttlMs / 2});
+    anchor.check();
+    console.log((await pending).tokenNumber > BigInt(revoked));`);
+  assert.equal(output, "true\n");
+});
+
+describe("the client's rules", { concurrency: 8 }, () => {
+  for (const [name, check] of rules) {
+    for (const route of routes) test(`${name}: ${route}`, async (t) => check(t, await cluster.engine(route), route));
+  }
+});

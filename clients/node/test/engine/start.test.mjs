@@ -1,0 +1,135 @@
+// Calls that start while the database cannot serve them.
+import assert from "node:assert/strict";
+import { after, describe, test } from "node:test";
+import { Cluster, routes, sql, startPooler } from "../support/engine.mjs";
+import { startForwarder } from "../support/forwarder.mjs";
+import { inFullTier, until, unusedAddress } from "../support/processes.mjs";
+import { sharedCases } from "../support/shared-cases.mjs";
+import { warning } from "../support/warnings.mjs";
+
+const cluster = await Cluster.start("wal_keep_size=64MB");
+const engine = await cluster.engine();
+await engine.sql(`
+  CREATE ROLE writer LOGIN IN ROLE pg_read_all_data, pg_write_all_data;
+  CREATE ROLE "read-only" LOGIN IN ROLE writer;
+  ALTER ROLE "read-only" SET default_transaction_read_only = on;
+  CREATE ROLE limited LOGIN CONNECTION LIMIT 0 IN ROLE writer`);
+const replicas = [];
+after(() => Promise.all([...replicas, cluster].map((server) => server.stop())));
+
+async function startReplica() {
+  const replica = await cluster.postgres.startReplica();
+  replicas.push(replica);
+  return replica;
+}
+
+async function promote(replica) {
+  await replica.promote();
+  await until("the promotion", async () => (await sql(replica.tcpUrl, "SELECT pg_is_in_recovery()").catch(() => []))[0] === false);
+}
+
+const [standby, frozen] = [await startReplica(), await startReplica()];
+await promote(frozen);
+await frozen.stop();
+await frozen.start("default_transaction_read_only=on");
+const addresses = { primary: cluster.server.address, standby: standby.address, frozen: frozen.address, down: await unusedAddress() };
+const waitMs = 600_000;
+
+/** Each begins an outage, and returns how to reach the server, what the client must say, and how the outage ends. */
+const outages = {
+  async stopped() {
+    const server = await startReplica();
+    await promote(server);
+    await server.stop();
+    return [{ address: server.address }, /ECONNREFUSED/, () => server.start()];
+  },
+  async starting() {
+    const server = await startReplica();
+    await server.stop();
+    await server.start("hot_standby=off");
+    return [{ address: server.address }, /not (yet )?accepting connections|starting up/, () => server.promote()];
+  },
+  full: () => [{ login: "limited" }, /too many connections/, () => engine.sql("ALTER ROLE limited CONNECTION LIMIT -1")],
+  async "a standby"() {
+    const server = await startReplica();
+    return [{ address: server.address }, /is a standby/, () => server.promote()];
+  },
+  async "a standby behind a pooler"() {
+    const server = await startReplica();
+    const pooler = await startPooler(server.address);
+    replicas.push(pooler);
+    return [{ address: pooler.address }, /is a standby/, () => server.promote()];
+  },
+};
+
+function testOutages() {
+  for (const [name, begin] of Object.entries(outages)) {
+    test(`a job with a wait runs once, although the database is ${name}`, async (t) => {
+      const [place, cause, end] = await begin();
+      const said = warning(new RegExp(`${place.address ?? engine.address}.*(${cause.source}).*trying again`));
+      const connect = () => engine.client(t, { engine: engine.url(place) });
+      const jobs = [connect(), connect()].map((client) => client.runOnceFor(name, "monday", { waitMs }, () => {}));
+      const leader = connect().lead(`election ${name}`, () => "primary");
+      await said;
+      // A wait that ends first, and one without a limit, have the errors of a server.
+      const giveUp = (options) => assert.rejects(connect().acquire("a", options), { code: "unavailable", message: cause });
+      await Promise.all([giveUp({ waitMs: 6000 }), giveUp({})]);
+      await end();
+      assert.deepEqual((await Promise.all(jobs)).sort(), [false, true]);
+      assert.equal(await leader, "primary");
+    });
+  }
+}
+
+function testReadOnlyCases() {
+  for (const [index, { hosts, role, read, lock }] of sharedCases("postgresql-read-only").entries()) {
+    test(`role ${role} on ${hosts.join(" and ")}: a read ${read}, and a lock is ${lock}`, async (t) => {
+      const name = `case ${index}`;
+      const held = await engine.client(t).acquire(name);
+      const client = engine.client(t, { engine: engine.url({ login: role, address: hosts.map((host) => addresses[host]).join() }) });
+      const checkRead = async () => {
+        if (read === "fails") return assert.rejects(client.inspect(name), { code: "unavailable" });
+        assert.equal((await client.inspect(name)).holders[0]?.token, hosts.includes("primary") ? held.token : undefined);
+      };
+      const checkLock = async () => {
+        if (lock === "works") return client.withLock(`${name}/2`, async () => assert.equal((await engine.lock(`${name}/2`)).holders.length, 1));
+        const message = { "read-only": /default_transaction_read_only/, standby: /is a standby/, temporary: /ECONNREFUSED/ }[lock];
+        // Only an error that is not waited out can end the long wait.
+        const [start, ownWaitMs] = [Date.now(), lock === "read-only" ? waitMs : 7000];
+        await assert.rejects(client.acquire(`${name}/2`, { waitMs: ownWaitMs }), { code: "unavailable", message });
+        assert.equal(Date.now() - start >= ownWaitMs - 100, lock !== "read-only");
+      };
+      await Promise.all([checkRead(), checkLock()]);
+    });
+  }
+}
+
+describe("a start", { concurrency: true }, () => {
+  testOutages();
+  testReadOnlyCases();
+
+  for (const route of routes) {
+    test(`a wrong database or role fails at once: ${route}`, async (t) => {
+      const address = route === "pooled" ? cluster.pooler.address : cluster.server.address;
+      for (const url of [`postgres://postgres:hunter2@${address}/absent`, `postgres://absent:hunter2@${address}/postgres`]) {
+        await assert.rejects(engine.client(t, { engine: url }).acquire("a", { waitMs }), { code: "denied", message: /^(?!.*hunter2).*absent|authentication/ });
+      }
+    });
+  }
+
+  test("a failed login is followed by a pause, however many clients retry", async (t) => {
+    const forwarder = await startForwarder(standby.address);
+    const clients = Array.from({ length: 100 }, () => engine.client(t, { engine: engine.url({ address: forwarder.address }) }));
+    const start = Date.now();
+    await Promise.all(clients.map((client) => assert.rejects(client.acquire("a"), /is a standby/)));
+    assert.ok(forwarder.logins <= (Date.now() - start) / 95 + 1, `${forwarder.logins} logins`);
+  });
+
+  if (inFullTier) {
+    test("a standby is given up after a minute", async (t) => {
+      const start = Date.now();
+      await assert.rejects(engine.client(t, { engine: engine.url({ address: standby.address }) }).acquire("a", { waitMs }), /is a standby/);
+      assert.ok(Date.now() - start >= 59_000 && Date.now() - start < waitMs);
+    });
+  }
+});
