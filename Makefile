@@ -114,7 +114,7 @@ patroni: ## show Patroni failing PostgreSQL over on three Holdfast nodes (about 
 
 .PHONY: required-deps test-required
 deps: required-deps ## check for the programs that test-all needs; as root on Debian, install them
-	@internal/tools/require 'make test-all' dpkg-deb=dpkg mydumper=mydumper uwsgi_python3=uwsgi-plugin-python3 $(PATRONI_NEEDS)
+	@internal/tools/require 'make test-all' dpkg-deb=dpkg ip=iproute2 mydumper=mydumper uwsgi_python3=uwsgi-plugin-python3 $(PATRONI_NEEDS)
 	@internal/tools/require-conda traefik=traefik helm=kubernetes-helm docker-compose=docker-compose kube-apiserver=kubernetes-server kubectl=kubernetes-client
 	@$(REQUIRE_MYSQL) mongod=mongodb=8
 	clients/recipetest/install
@@ -238,7 +238,7 @@ check-sources:
 	$(INTEGRATION) -count 1 -run '^TestGeneratedTables$$' ./cmd/internal/cli
 	cd internal/tools && $(INTEGRATION) -count 1 ./sourcecheck
 	@internal/tools/require 'make check (scripts)' shellcheck=shellcheck
-	shellcheck .ci/run internal/tools/api-docs deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/release/packagetest/{run,guest,arm64} internal/testkit/mariatest/mysqld internal/tools/require-* $(CLIENT_SCRIPTS)
+	shellcheck .ci/run internal/tools/api-docs deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/release/packagetest/{run,guest,arm64} internal/release/testdata/hosts/* internal/testkit/mariatest/mysqld internal/tools/require-* $(CLIENT_SCRIPTS)
 	internal/tools/generate --check
 
 lint-java:

@@ -117,6 +117,7 @@ func TestDist(t *testing.T) {
 		script := strings.NewReplacer("sudo ", "", "/usr/local/bin", "bin", "amd64", runtime.GOARCH).Replace(pageBlock(t, "docs/start/install.md", "tar -x"))
 		contains(t, sh(t, t.TempDir(), `ln -s "$1"/* .; mkdir bin; `+script+"bin/holdfast version", dir), "v1.2.3-rc1")
 	})
+	t.Run("production page", func(t *testing.T) { followProductionPage(t, dir) })
 	t.Run("maven", func(t *testing.T) {
 		files := t.TempDir()
 		contains(t, sh(t, dir, `tar -xf holdfast-maven-*.tar.gz --strip-components 2 -C "$1"; cd "$1"; echo *`, files), "holdfast-client holdfast-parent holdfast-shedlock holdfast-spring holdfast-spring-boot-starter")

@@ -19,9 +19,8 @@ import (
 	"holdfast/internal/testkit/testbin"
 )
 
-// A page runs the code blocks of docs/operate/production.md in one shell. Only the network is
-// replaced, by a random one on loopback. The rotations for which the page refers to other
-// pages are added from testdata/rotation.md.
+// A page runs the code blocks of testdata/production.md in one shell. Only the network is
+// replaced, by a random one on loopback.
 type page struct {
 	shell    *proc.Program
 	net, dir string // the first three bytes of the addresses; the cluster's directory
@@ -32,9 +31,7 @@ type page struct {
 var headingOrBlock = regexp.MustCompile("(?m)^#+ (.*)$|(?s:^```sh\n(.*?)^```$)")
 
 func openPage(t *testing.T) *page {
-	root, text := t.TempDir(), string(must(os.ReadFile("../../../docs/operate/production.md"))(t))
-	const rotate = "## Rotate credentials\n"
-	text = strings.Replace(text, rotate, string(must(os.ReadFile("testdata/rotation.md"))(t))+rotate, 1)
+	root, text := t.TempDir(), string(must(os.ReadFile("testdata/production.md"))(t))
 	p := &page{net: fmt.Sprintf("127.%d.%d", 1+rand.N(254), rand.N(256)), dir: filepath.Join(root, "holdfast-cluster"), program: filepath.Join(root, "holdfast")}
 	check(t, os.Symlink(testbin.HoldfastLikeTest(t), p.program))
 	script, heading := "set -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n", ""
@@ -99,10 +96,10 @@ func (p *page) holdfast(credential string, args ...string) *proc.Program {
 	return cmd
 }
 
-// TestProductionPage runs the page while four kinds of client hold locks. They start
+// TestProductionRehearsal runs the page while four kinds of client hold locks. They start
 // once the teams exist, are never restarted, and are checked after every block before the
 // restore.
-func TestProductionPage(t *testing.T) {
+func TestProductionRehearsal(t *testing.T) {
 	t.Parallel()
 	p, began := openPage(t), time.Now()
 	var clients *holders

@@ -20,16 +20,16 @@ import (
 // pageBlock takes the blocks of a page that are run, and what each prints.
 var pageBlock = regexp.MustCompile("(?s)<!-- run -->\n```sh\n(.*?)```\n\n<!-- expect -->\n```text\n(.*?)```\n")
 
-// TestThePageOfCertificates runs docs/operate/certificates.md as it stands, in one
+// TestCertificatesRehearsal runs testdata/certificates.md in one
 // shell, with the real binary and openssl. Only the ports are replaced, by free ones.
-func TestThePageOfCertificates(t *testing.T) {
+func TestCertificatesRehearsal(t *testing.T) {
 	t.Parallel()
 	for _, tool := range []string{"openssl", "curl", "bash"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Fatalf("this test needs %s (apt-get install %s): %v", tool, tool, err)
 		}
 	}
-	page, err := os.ReadFile("../../docs/operate/certificates.md")
+	page, err := os.ReadFile("testdata/certificates.md")
 	if err != nil {
 		t.Fatal(err)
 	}

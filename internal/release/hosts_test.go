@@ -1,0 +1,135 @@
+//go:build integration
+
+package release
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/testutil"
+	"holdfast/internal/testkit/testwait"
+)
+
+// A site is an admin machine and hosts. Each has its own network and its own changes to the file
+// system, so the package and its scripts are really installed. testdata/hosts stands in for scp,
+// sudo and systemctl; make test-packages tests the unit under systemd.
+type site struct {
+	t     *testing.T
+	dir   string
+	admin *proc.Program
+	hosts map[int]*proc.Program
+}
+
+// boot starts the first process of a machine. All its others end with it.
+func (s *site) boot(name string) *proc.Program {
+	script := testutil.Must(filepath.Abs("testdata/hosts/boot"))(s.t)
+	machine := &proc.Program{
+		Args:       []string{"unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", script, filepath.Join(s.dir, name)},
+		StopSignal: syscall.SIGKILL,
+	}
+	testutil.Check(s.t, machine.Start())
+	s.t.Cleanup(machine.Kill)
+	testutil.Check(s.t, machine.Await("the machine", func() bool { return strings.Contains(machine.Output(), "booted") }))
+	return machine
+}
+
+// addHost connects the host 10.0.0.n to the admin machine's bridge.
+func (s *site) addHost(n int) {
+	s.hosts[n] = s.boot(fmt.Sprint("10.0.0.", n))
+	sh(s.t, s.dir, `ip link add "host$1" netns "$2" type veth peer name eth0 netns "$3"`, fmt.Sprint(n), fmt.Sprint(s.admin.Process().PID()), fmt.Sprint(s.hosts[n].Process().PID()))
+	s.t.Cleanup(func() {
+		if s.t.Failed() {
+			journal, _ := os.ReadFile(filepath.Join(s.dir, fmt.Sprint("10.0.0.", n), "home/journal"))
+			s.t.Logf("host %d:\n%s", n, journal)
+		}
+	})
+	s.onAdmin(fmt.Sprintf("ip link set host%d master lan up", n))
+	s.onHost(n, fmt.Sprintf("ip address add 10.0.0.%d/24 dev eth0; ip link set eth0 up", n))
+}
+
+// command returns the command line that runs a script in the home directory of a machine.
+func (s *site) command(machine *proc.Program, name, script string) []string {
+	namespaces := fmt.Sprint("/proc/", machine.Process().PID(), "/ns/")
+	return []string{
+		"nsenter", "--mount=" + namespaces + "mnt", "--net=" + namespaces + "net", "--pid=" + namespaces + "pid_for_children",
+		"env", "-i", "PATH=" + testutil.Must(filepath.Abs("testdata/hosts"))(s.t) + ":/usr/bin:/usr/sbin", "SITE=" + s.dir,
+		"bash", "-euo", "pipefail", "-c", `cd "$SITE/` + name + `/home"; ` + script,
+	}
+}
+
+func (s *site) onAdmin(script string) string {
+	s.t.Helper()
+	return sh(s.t, s.dir, `"$@"`, s.command(s.admin, "admin", script)...)
+}
+
+func (s *site) onHost(n int, script string) {
+	s.t.Helper()
+	sh(s.t, s.dir, `"$@"`, s.command(s.hosts[n], fmt.Sprint("10.0.0.", n), script)...)
+}
+
+// awaitOnAdmin repeats a script, as an operator would, until its output matches.
+func (s *site) awaitOnAdmin(script, pattern string) {
+	s.t.Helper()
+	var output string
+	defer func() { s.t.Logf("%s%s", script, output) }()
+	testwait.Until(s.t, pattern, func() bool {
+		output = s.onAdmin("set +e; exec 2>&1; " + script + "true")
+		return regexp.MustCompile(pattern).MatchString(output)
+	})
+}
+
+// followProductionPage runs each block of the page as it is written, with the package in dist.
+func followProductionPage(t *testing.T, dist string) {
+	if os.Geteuid() != 0 {
+		t.Fatal("this test creates namespaces and installs a package in them, which needs root")
+	}
+	blocks := regexp.MustCompile("(?ms)^```sh\n(.*?)^```$").FindAllStringSubmatch(sh(t, root, "cat docs/operate/production.md"), -1)
+	if len(blocks) != 7 {
+		t.Fatalf("the page has %d blocks", len(blocks))
+	}
+	create, start, status, lock, backup, remove, add := blocks[0][1], blocks[1][1], blocks[2][1], blocks[3][1], blocks[4][1], blocks[5][1], blocks[6][1]
+	const asOperator = ". holdfast-cluster/operator/env; " // the page's shell stays open
+	s := &site{t: t, dir: t.TempDir(), hosts: map[int]*proc.Program{}}
+	s.admin = s.boot("admin")
+	s.onAdmin("ip link add lan type bridge; ip address add 10.0.0.100/24 dev lan; ip link set lan up; cp '" + dist + "'/*.deb .; dpkg --install *.deb")
+	for n := 1; n <= 3; n++ {
+		s.addHost(n)
+	}
+
+	s.onAdmin(create)
+	for n := 1; n <= 3; n++ {
+		s.onHost(n, start)
+	}
+	s.awaitOnAdmin(status, `leads in term`)
+	contains(t, s.onAdmin(lock), "I hold the lock")
+	s.onAdmin(backup)
+	testwait.Until(t, "a second backup, taken as cron does", func() bool {
+		return s.onAdmin("env -i PATH=/usr/bin:/bin $PWD/backup.sh >/dev/null || true; ls backups | wc -l") != "1"
+	})
+
+	holder := &proc.Program{Args: s.command(s.admin, "admin", ". holdfast-cluster/client/env; holdfast run held --ttl 5m -- sh -c 'echo holding; until [ -e end ]; do sleep 0.1; done'")}
+	testutil.Check(t, holder.Start())
+	t.Cleanup(holder.Kill)
+	testutil.Check(t, holder.Await("the lock", func() bool { return strings.Contains(holder.Output(), "holding") }))
+	s.hosts[3].Kill()
+	s.awaitOnAdmin(status, `n[12].* leads in term`)
+	s.addHost(4)
+	s.onAdmin(asOperator + remove)
+	s.onHost(4, start)
+	s.onAdmin(asOperator + add)
+	s.awaitOnAdmin(status, `\bn4 .*(leader|voter)`)
+
+	// Without the new member, there would be no majority now.
+	s.hosts[1].Kill()
+	s.awaitOnAdmin(lock, "I hold the lock")
+	s.onAdmin("touch end")
+	if err := holder.Process().WaitOrKill(testwait.Timeout); err != nil || holder.Process().Wait() != nil {
+		t.Errorf("the holder has failed: %v\n%s", err, holder.Output())
+	}
+}
