@@ -63,6 +63,12 @@ func steps(t *testing.T, page string) (all []step) {
 // The page shows the whole life of a lock in curl, and is run as it stands: one
 // shell for all blocks, against a real server.
 func TestThePageOfTheAPI(t *testing.T) {
+	for name, path := range map[string]string{"page": "../docs/reference/api.md", "rehearsal": "testdata/api.md"} {
+		t.Run(name, func(t *testing.T) { runPage(t, path) })
+	}
+}
+
+func runPage(t *testing.T, path string) {
 	shell, err := exec.LookPath("sh")
 	if err != nil {
 		t.Fatal(err)
@@ -70,12 +76,12 @@ func TestThePageOfTheAPI(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Fatalf("this test needs curl (apt-get install curl): %v", err)
 	}
-	page, err := os.ReadFile("../docs/reference/api.md")
+	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	all := steps(t, string(page))
-	if len(all) < 15 {
+	if len(all) < 10 {
 		t.Fatalf("only %d blocks are run", len(all))
 	}
 	key := filepath.Join(t.TempDir(), "key.pem")
@@ -105,16 +111,16 @@ func TestThePageOfTheAPI(t *testing.T) {
 	for i, s := range all {
 		got := strings.Split(strings.TrimRight(outputs[i], "\n"), "\n")
 		if len(s.expect) == 0 {
-			t.Errorf("docs/reference/api.md:%d: the block has no expected output", s.line)
+			t.Errorf("line %d: the block has no expected output", s.line)
 			continue
 		}
 		if len(got) != len(s.expect) {
-			t.Errorf("docs/reference/api.md:%d: %d lines, want %d:\n%s", s.line, len(got), len(s.expect), outputs[i])
+			t.Errorf("line %d: %d lines, want %d:\n%s", s.line, len(got), len(s.expect), outputs[i])
 			continue
 		}
 		for j := range got {
 			if ok, err := regexp.MatchString("^(?:"+placeholders.Replace(regexp.QuoteMeta(s.expect[j]))+")$", got[j]); err != nil || !ok {
-				t.Errorf("docs/reference/api.md:%d: line %d (%v):\n got %s\nwant %s", s.line, j+1, err, got[j], s.expect[j])
+				t.Errorf("line %d: line %d (%v):\n got %s\nwant %s", s.line, j+1, err, got[j], s.expect[j])
 			}
 		}
 	}

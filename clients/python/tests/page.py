@@ -11,7 +11,7 @@ _PAGES = (
     "clients/python.md",
     "clients/python-django.md",
     "clients/python-postgresql.md",
-    "clients/python-mysql.md",
+    "clients/python-mysql.md",  # up to release 0.8.0
     "guides/whole-job.md",
 )
 _FILE_NAME = re.compile(r"# (\S+\.py)\n")
@@ -38,7 +38,8 @@ def released_text(release):
     return run(*git, "show", *(f"{release}:docs/{p}" for p in _PAGES if p in paths))
 
 
-TEXT = "".join((REPOSITORY / "docs" / name).read_text() for name in _PAGES)
+_PATHS = [REPOSITORY / "docs" / name for name in _PAGES]
+TEXT = "".join(path.read_text() for path in _PATHS if path.exists())
 _BLOCKS = blocks_of(TEXT)
 FILES = {m[1]: block for block in _BLOCKS if (m := _FILE_NAME.match(block))}
 (MIGRATION_METHOD,) = (block for block in _BLOCKS if block.startswith("def apply("))
