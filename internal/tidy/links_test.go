@@ -85,7 +85,7 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// releaseTests also read the pages of released commits, which lay directly in docs.
+// releaseTests read the pages of released commits, some of which have moved since.
 var releaseTests = []string{
 	"clients/java/page-test/src/test/java/holdfast/pagetest/PageTest.java",
 	"clients/node/test/releases.test.mjs",
@@ -96,13 +96,10 @@ var releaseTests = []string{
 func TestCitedPagesExist(t *testing.T) {
 	pages := markdown(t)
 	for name, text := range tracked(t, ":!*testdata/*") {
-		if !strings.Contains(text, "docs/") {
+		if !strings.Contains(text, "docs/") || slices.Contains(releaseTests, name) {
 			continue
 		}
 		for _, m := range citedPage.FindAllStringSubmatch(text, -1) {
-			if path.Dir(m[1]) == "docs" && slices.Contains(releaseTests, name) {
-				continue
-			}
 			if err := resolve(pages, m[1], m[2]); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
