@@ -219,7 +219,7 @@ test("waits end, and leave the pool usable", { concurrency: true }, async (t) =>
 });
 
 test("the page's examples run", async () => {
-  const [program, recipe] = ["// pay-mysql", "// With Knex"].map((title) => examplesOf("docs/clients/typescript-mysql.md").find((code) => code.startsWith(title)));
+  const [program, recipe] = ["// pay-mysql", "// With Knex"].map((title) => examplesOf("docs/clients/typescript-orms.md").find((code) => code.startsWith(title)));
   const project = new Project();
   project.link(ormDir, ["knex", "mysql2"]);
   symlinkSync(packageDir, join(project.dir, "node_modules/holdfast-client"));

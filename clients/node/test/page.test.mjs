@@ -32,7 +32,7 @@ const orms = {
   postgres: [`import postgres from "postgres"; const sql = postgres();`, "(tx) => tx`UPDATE invoice SET paid = true`"],
 };
 
-const pages = ["clients/typescript", "clients/typescript-orms", "clients/typescript-mysql", "guides/whole-job"];
+const pages = ["clients/typescript", "clients/typescript-orms", "guides/whole-job"];
 const [first, ...others] = pages.flatMap((page) => examplesOf(`docs/${page}.md`));
 const prisma = others.find((code) => code.includes("new PrismaClient"));
 const titled = (title) => others.find((code) => code.toLowerCase().startsWith(`// ${title}`));
