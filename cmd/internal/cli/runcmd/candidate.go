@@ -161,7 +161,7 @@ func (r *campaign) dialUntilReachable(ctx context.Context, s backend.Settings) e
 		if err == nil || ctx.Err() != nil || !retry && exit.Code(err) != exit.Unreachable {
 			return err
 		}
-		once.printf("%s; trying again until one answers%s", exit.Message(err), r.serviceOutage.limit())
+		once.printf("%s; trying again until one answers", r.serviceOutage.describe(exit.Explain(err)))
 		r.setWhy(err)
 		r.host.sleep(ctx, dialPause)
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/spf13/cobra"
 
 	"holdfast/cmd/internal/cli/gateopen"
@@ -56,17 +57,19 @@ func (o *outage) pause(now time.Time) time.Duration {
 	return limit - rand.N(limit/2)
 }
 
-// limit completes "still trying", if a standby is waited for.
-func (o *outage) limit() string {
-	if o.standbySince.IsZero() {
-		return ""
+// describe says in one line what is being waited for.
+func (o *outage) describe(err error) string {
+	if !o.standbySince.IsZero() { // the error's own text advises another address
+		return "the database is a read-only standby; waiting at most a minute for its promotion"
 	}
-	return " (a standby for at most a minute)"
-}
-
-// inOneLine joins the lines of an error. pgx has one for each address that it has tried.
-func inOneLine(err error) string {
-	return output.Printable(strings.NewReplacer(":\n\t", ": ", "\n\t", "; ", "\n", "; ").Replace(err.Error()))
+	text := err.Error()
+	// pgx lists each of its attempts, which hides the server's reason behind a declined TLS request.
+	if before, _, isLogin := strings.Cut(text, "failed to connect to"); isLogin {
+		if refusal, ok := errors.AsType[*pgconn.PgError](err); ok {
+			text = before + refusal.Error()
+		}
+	}
+	return output.Printable(strings.NewReplacer(":\n\t", ": ", "\n\t", "; ", "\n", "; ").Replace(text))
 }
 
 // awaitGates is [job.openGates], which it repeats within the wait while a gate's database is away.
@@ -108,7 +111,7 @@ func (r *runRequest) sayStillTrying(o *outage, err error) {
 	if r.waitsForNextOccurrence() {
 		limit = "until the next occurrence"
 	}
-	r.stderr.Printf("still trying, %s%s: %s", limit, o.limit(), inOneLine(err))
+	r.stderr.Printf("still trying, %s: %s", limit, o.describe(err))
 }
 
 // awaitGates is [job.openGates], which it repeats while a gate's database is away. A candidate
@@ -122,7 +125,7 @@ func (r *campaign) awaitGates(ctx context.Context, cmd *cobra.Command) (closeGat
 		}
 		if !o.reported {
 			o.reported = true
-			r.stderr.Printf("still trying%s: %s", o.limit(), inOneLine(err))
+			r.stderr.Printf("still trying: %s", o.describe(err))
 		}
 		r.setWhy(err)
 		r.host.sleep(ctx, o.pause(r.host.now()))

@@ -20,7 +20,7 @@ func TestWaitForAPromotion(t *testing.T) {
 		code           int
 		says           string
 	}{
-		"promoted":           {"--wait=1h", 59 * s, 59 * s, exit.OK, "for at most a minute"},
+		"promoted":           {"--wait=1h", 59 * s, 59 * s, exit.OK, "at most a minute"},
 		"scheduled":          {nightly, 3 * s, 3 * s, exit.OK, "until the next occurrence"},
 		"never promoted":     {"--wait=1h", time.Hour, 60 * s, exit.Usage, "standby"},
 		"a short wait":       {"--wait=10s", time.Hour, 10 * s, exit.Usage, "standby"},
@@ -51,7 +51,7 @@ func (gateFunc) Move(context.Context, fence.Move) error    { return nil }
 func TestWaitForTheDatabaseOfAGate(t *testing.T) {
 	const s, m = time.Second, time.Minute
 	away := &gateopen.Outage{Err: errors.New("away")}
-	standby := &gateopen.Outage{Err: errors.New("read-only"), IsStandby: true}
+	standby := &gateopen.Outage{Err: errors.New("standby"), IsStandby: true}
 	for name, c := range map[string]struct {
 		flags       string
 		err         error
