@@ -72,15 +72,16 @@ func TestMySQLRunChangesNoWorkingGate(t *testing.T) {
 				owner.sh(script).expect(0)
 				before := owner.query(schemaSQL)
 				job := owner.as("job", "ALL")
-				job.run("true", "--arm=mysql").expect(0)
-				for _, user := range []*mysqlShop{job, owner} {
+				owner.run("true", "--arm=mysql").expect(0)
+				owner.want(schemaSQL, before)
+				for _, user := range []*mysqlShop{owner, job} {
 					output := user.client(mysql + `-e 'INSERT INTO item VALUES (1)'`).expect(0)
 					owner.want(schemaSQL, before)
 					if strings.Contains(output, "its owner should run") != (release == "0.7.0") {
 						owner.t.Errorf("want a warning only for a gate before 0.8.0:\n%s", output)
 					}
 				}
-				job.sh(`holdfast lock revoke ` + owner.name + ` --now --arm mysql || true; holdfast gate show --kind mysql --lock ` + owner.name).expect(0)
+				job.sh(`holdfast gate show --kind mysql --lock ` + owner.name).expect(0)
 				owner.want(schemaSQL, before)
 				owner.sh(mysqldump+`--routines`).expect(0, "holdfast_arm")
 			})
