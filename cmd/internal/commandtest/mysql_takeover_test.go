@@ -93,8 +93,8 @@ func TestMySQLWaitLimitsASuccessorThatMayNotKill(t *testing.T) {
 func TestMySQLLeavingNamesANewerToken(t *testing.T) {
 	onBoth(t, func(s *mysqlShop) {
 		job := s.client(mysql + `-e 'INSERT INTO holdfast_gate_intent SELECT lock_name, domain, slot, number + 1, token FROM holdfast_gate_mark'`)
-		job.expect(0, "stale token")
-		job.lacks(0, "replaced")
+		job.expect(79, "stale token")
+		job.lacks(79, "replaced")
 	})
 }
 
