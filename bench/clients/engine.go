@@ -9,8 +9,11 @@ import (
 	"holdfast/internal/testkit/pgtest"
 )
 
-// engineMode is the mode of a worker that keeps its locks in PostgreSQL.
-const engineMode = "engine"
+// The modes of workers that keep their locks in PostgreSQL.
+const (
+	engineMode   = "engine"
+	advisoryMode = "advisory"
+)
 
 // databasePIDs returns the processes that a database has now.
 func databasePIDs(database *pgtest.Cluster) ([]int, error) {

@@ -116,7 +116,7 @@ func lockTables(ctx context.Context, out io.Writer, selected []comparison) error
 func compare(ctx context.Context, c comparison) (own, other *client, err error) {
 	own, other = &client{mode: c.mode, tree: "."}, &client{mode: c.peerMode, tree: "."}
 	for side, server := range map[*client]localcluster.Server{own: systems.Holdfast{Binary: *holdfastProgram}, other: c.peer.server} {
-		if side.mode == engineMode {
+		if side.mode == engineMode || side.mode == advisoryMode {
 			if side.engine, err = pgtest.StartOnDisk(); err != nil {
 				return nil, nil, err
 			}

@@ -17,7 +17,7 @@ type client struct {
 	mode    string
 	tree    string           // the source tree of Holdfast's client
 	servers *testbed.Cluster // nil if the database provides the lock
-	engine  *pgtest.Cluster  // set if the PostgreSQL engine does
+	engine  *pgtest.Cluster  // set if it does so in the table of locks
 	dsn     string           // of the database that jobs update
 
 	rates     []float64 // pairs per second, in each round

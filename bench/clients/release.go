@@ -23,18 +23,19 @@ type releaseRow struct {
 	program []string
 	cluster testbed.Config
 	job     bool // a fenced job, and not only a lock
+	idle    bool // also measure the memory of a process that only holds a lock
 }
 
 func releaseRows(python string) []releaseRow {
 	gojob := []string{"sh", "-c", `exec "$BENCH_TREE/bin/gojob" "$@"`, "gojob"}
 	single := testbed.Config{Size: 1}
 	return []releaseRow{
-		{"Lock, Go", gojob, single, false},
-		{"Lock, Node.js", []string{"node", "bench/clients/worker.mjs"}, single, false},
-		{"Lock, Python", []string{python, "bench/clients/worker.py"}, single, false},
-		{"Lock on three nodes with mutual TLS, Go", gojob, testbed.Config{Size: 3, TLS: true}, false},
-		{"Fenced job, Go", gojob, single, true},
-		{"Fenced job, Python", []string{python, "bench/clients/job.py"}, single, true},
+		{"Lock, Go", gojob, single, false, false},
+		{"Lock, Node.js", []string{"node", "bench/clients/worker.mjs"}, single, false, true},
+		{"Lock, Python", []string{python, "bench/clients/worker.py"}, single, false, false},
+		{"Lock on three nodes with mutual TLS, Go", gojob, testbed.Config{Size: 3, TLS: true}, false, false},
+		{"Fenced job, Go", gojob, single, true, false},
+		{"Fenced job, Python", []string{python, "bench/clients/job.py"}, single, true, false},
 	}
 }
 
@@ -52,6 +53,7 @@ func releaseTable(ctx context.Context, out io.Writer, python string) error {
 		return fmt.Errorf("build %s: %w", *baseline, err)
 	}
 	fmt.Fprintf(out, "| One caller | Per second | At %s | Ratio | Redis lock | Ratio | Server CPU of each (µs) |\n|---|--:|--:|--:|--:|--:|--:|\n", *baseline)
+	var idleRows strings.Builder
 	for _, row := range rows {
 		clients, err := row.measure(ctx, tree)
 		if err != nil {
@@ -60,6 +62,12 @@ func releaseTable(ctx context.Context, out io.Writer, python string) error {
 		own, old, redis := clients[0], clients[1], clients[2]
 		fmt.Fprintf(out, "| %s | %.0f | %.0f | %.2f× | %.0f | %.2f× | %.0f, %.0f, %.0f |\n", row.name, own.rate(), old.rate(), own.rate()/old.rate(),
 			redis.rate(), own.rate()/redis.rate(), own.microsPerPair(), old.microsPerPair(), redis.microsPerPair())
+		if own.idleBytes > 0 {
+			fmt.Fprintf(&idleRows, "| %s | %.1f | %.1f |\n", row.name, float64(own.idleBytes)/1e6, float64(old.idleBytes)/1e6)
+		}
+	}
+	if idleRows.Len() > 0 {
+		fmt.Fprintf(out, "\n| One holder | Idle memory (MB) | At %s |\n|---|--:|--:|\n%s", *baseline, &idleRows)
 	}
 	return nil
 }
@@ -105,6 +113,12 @@ func (r releaseRow) measure(ctx context.Context, baselineTree string) ([]*client
 		defer database.Stop()
 		c.dsn = database.TCP("postgres")
 		if err := createJobTables(ctx, c.dsn, install); err != nil {
+			return nil, err
+		}
+	}
+	if r.idle && *idleTime > 0 {
+		err := withWorkers(ctx, r.program, r.arguments, clients[:2], func(workers []*worker) error { return measureIdle(ctx, workers) })
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -1,5 +1,5 @@
 // Acquires and releases locks for the benchmark. See worker.go.
-// Usage: node worker.mjs holdfast|redis|etcd HOST:PORT LOCK CALLERS
+// Usage: node worker.mjs holdfast|engine|advisory|redis|etcd HOST:PORT LOCK CALLERS
 import { createRequire } from "node:module";
 import { resolve } from "node:path";
 import { createInterface } from "node:readline";
@@ -19,8 +19,22 @@ function connect(mode, address) {
     const client = new Etcd3({ hosts: address });
     return (name, work) => client.lock(name).do(work);
   }
+  const load = createRequire(import.meta.url); // only make bench-clients installs the packages
+  const database = `postgres://postgres@${address}/postgres`;
+  if (mode === "advisory") {
+    /** @type {typeof import("pg")} */
+    const { Pool } = load("pg");
+    const pool = new Pool({ connectionString: database });
+    // The lock writes nothing, and keeps one of the pool's ten connections while it is held.
+    return async (name, work) => {
+      const connection = await pool.connect();
+      await connection.query("SELECT pg_advisory_lock(hashtext($1))", [name]);
+      await work();
+      await connection.query("SELECT pg_advisory_unlock(hashtext($1))", [name]);
+      connection.release();
+    };
+  }
   if (mode === "redis") {
-    const load = createRequire(import.meta.url); // only make bench-clients installs these two
     const Redis = load("ioredis");
     const { default: Redlock } = load("redlock");
     const redlock = new Redlock([new Redis(`redis://${address}`)]);
@@ -33,7 +47,7 @@ function connect(mode, address) {
   }
   /** @type {typeof import("holdfast-client")} */
   const { Client } = createRequire(resolve(process.env.BENCH_TREE ?? ".", "clients/node/package.json"))("holdfast-client");
-  const client = new Client({ servers: address });
+  const client = new Client(mode === "engine" ? { engine: database } : { servers: address });
   return (name, work) => client.withLock(name, {}, work);
 }
 
