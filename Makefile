@@ -169,13 +169,13 @@ NODE_TESTS := $(subst clients/node/,,$(wildcard clients/node/test/engine/*.test.
 NODE_FULL_TIER := $(patsubst %,test/%.test.mjs,bursts mariadb-gate next package engine/bursts engine/runtimes)
 # The full tier repeats these through PgBouncer.
 NODE_POOLED := $(patsubst %,test/engine/%.test.mjs,elections lock-sets locks losses postgres-gate stalls)
+IN_NODE_CLIENT = cd clients/node && export HOLDFAST_TEST_BINARY='$(CURDIR)/$(BIN)'
 
 test-node: export HOLDFAST_TEST_FILES = $(filter-out $(if $(REQUIRED_TIER),$(NODE_FULL_TIER)),$(NODE_TESTS))
-test-node: export HOLDFAST_TEST_BINARY = $(CURDIR)/$(BIN)
 test-node: build releases ## test the TypeScript client
 	@internal/tools/require-venv
-	cd clients/node && npm run --silent build && npm test
-	$(if $(REQUIRED_TIER),,cd clients/node && HOLDFAST_TEST_BACKEND=pooled HOLDFAST_TEST_FILES='$(NODE_POOLED)' npm test)
+	$(IN_NODE_CLIENT) && npm run --silent build && npm test
+	$(if $(REQUIRED_TIER),,$(IN_NODE_CLIENT) && HOLDFAST_TEST_BACKEND=pooled HOLDFAST_TEST_FILES='$(NODE_POOLED)' npm test)
 
 test-java: releases ## test the Java modules, with Spring Boot applications and the page's examples
 	$(INTEGRATION) -count 1 ./clients/java

@@ -5,7 +5,7 @@ import { after, test } from "node:test";
 import { Cluster, routes, sql, startPooler } from "../support/engine.mjs";
 import { startForwarder } from "../support/forwarder.mjs";
 import { findProgram } from "../support/postgres.mjs";
-import { run, temporaryDirectory, until } from "../support/processes.mjs";
+import { run, runScript, temporaryDirectory, until } from "../support/processes.mjs";
 
 const cluster = await Cluster.start();
 after(() => cluster.stop());
@@ -74,12 +74,25 @@ test("a release whose answer is lost is no loss of the lock", async (t) => {
   const engine = await cluster.engine();
   const forwarder = await startForwarder(engine.address);
   const grant = await engine.client(t, { engine: engine.url({ address: forwarder.address }) }).acquire("a");
-  forwarder.delayMs = 1000;
+  forwarder.isSilent = true;
   const release = grant.release();
   await engine.untilFree("a");
-  forwarder.delayMs = 0;
+  forwarder.isSilent = false;
   for (const socket of forwarder.open) socket.destroy();
   await release;
+});
+
+test("while the database is silent, a wait is unavailable and not busy, and the process exits", async (t) => {
+  const engine = await cluster.engine();
+  await engine.client(t).acquire("held");
+  const output = await runScript(`
+    import { startForwarder } from "./test/support/forwarder.mjs";
+    const forwarder = await startForwarder("${engine.address}");
+    const client = new Client({ engine: "postgres://postgres@" + forwarder.address + "/${engine.database}", ttlMs: 3_600_000 });
+    await client.acquire("anchor");
+    forwarder.isSilent = true;
+    for (const name of ["held", "free"]) await client.acquire(name, { waitMs: 500 }).catch((error) => console.log(error.code));`);
+  assert.equal(output, "unavailable\nunavailable\n");
 });
 
 test("the client follows a failover that loses commits", async (t) => {

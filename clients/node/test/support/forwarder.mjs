@@ -6,10 +6,10 @@ const tlsRequest = 80877103;
 
 /**
  * Starts a relay to PostgreSQL, which declines TLS. It counts `logins`, keeps the `open` sockets, and
- * records each of the clients' `messages` after the startup. `delayMs` holds the answers back.
+ * records each of the clients' `messages` after the startup. `delayMs` holds the answers back, and `isSilent` drops them.
  */
 export async function startForwarder(upstream) {
-  const forwarder = { upstream, logins: 0, open: new Set(), messages: [], delayMs: 0 };
+  const forwarder = { upstream, logins: 0, open: new Set(), messages: [], delayMs: 0, isSilent: false };
   const server = createServer({ noDelay: true }, (client) => {
     const [host, port] = forwarder.upstream.split(":");
     const database = connect({ host, port, noDelay: true });
@@ -18,7 +18,10 @@ export async function startForwarder(upstream) {
       socket.unref().on("error", () => {}).on("close", () => other.end());
     }
     client.on("close", () => forwarder.open.delete(client));
-    database.on("data", (data) => (forwarder.delayMs > 0 ? setTimeout(() => client.write(data), forwarder.delayMs) : client.write(data)));
+    database.on("data", (data) => {
+      if (forwarder.delayMs > 0) setTimeout(() => client.write(data), forwarder.delayMs);
+      else if (!forwarder.isSilent) client.write(data);
+    });
     relayMessages(forwarder, client, database);
   });
   forwarder.address = await listen(server.unref());
