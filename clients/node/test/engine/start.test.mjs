@@ -1,14 +1,17 @@
 // Calls that start while the database cannot serve them.
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
+import pg from "pg";
+import { PostgresGate, postgresInstallSql } from "holdfast-client";
 import { Cluster, routes, sql, startPooler } from "../support/engine.mjs";
 import { startForwarder } from "../support/forwarder.mjs";
 import { inFullTier, until, unusedAddress } from "../support/processes.mjs";
 import { sharedCases } from "../support/shared-cases.mjs";
 import { warning } from "../support/warnings.mjs";
 
-const cluster = await Cluster.start("wal_keep_size=64MB");
+const cluster = await Cluster.start("wal_keep_size=64MB", "max_wal_senders=32");
 const engine = await cluster.engine();
+await engine.sql(postgresInstallSql());
 await engine.sql(`
   CREATE ROLE writer LOGIN IN ROLE pg_read_all_data, pg_write_all_data;
   CREATE ROLE "read-only" LOGIN IN ROLE writer;
@@ -81,6 +84,32 @@ function testOutages() {
   }
 }
 
+// The job failed at once, although it could wait, and its occurrence was missed.
+function testOutagesOfAGate() {
+  for (const name of ["stopped", "starting"]) {
+    test(`a job with a wait runs once, although the database of its gate is ${name}`, async (t) => {
+      const [place, , end] = await outages[name]();
+      const pool = new pg.Pool({ connectionString: engine.url(place) });
+      t.after(() => pool.end());
+      const [client, lock, arm] = [engine.client(t), `gate ${name}`, [new PostgresGate(pool)]];
+      const said = warning(new RegExp(`"${lock}" cannot be armed.*trying again`));
+      const job = client.runOnceFor(lock, "monday", { waitMs, arm }, () => {});
+      await said;
+      for (const options of [{ waitMs: 500 }, {}]) {
+        await assert.rejects(client.runOnceFor(`${lock}/2`, "monday", { ...options, arm }, assert.fail), { code: "unavailable" });
+      }
+      await end();
+      assert.equal(await job, true);
+    });
+  }
+
+  test("a gate's wrong database fails at once", async (t) => {
+    const pool = new pg.Pool({ connectionString: `postgres://postgres@${cluster.server.address}/absent` });
+    t.after(() => pool.end());
+    await assert.rejects(engine.client(t).runOnceFor("wrong gate", "monday", { waitMs, arm: [new PostgresGate(pool)] }, assert.fail), /absent/);
+  });
+}
+
 function testReadOnlyCases() {
   for (const [index, { hosts, role, read, lock }] of sharedCases("postgresql-read-only").entries()) {
     test(`role ${role} on ${hosts.join(" and ")}: a read ${read}, and a lock is ${lock}`, async (t) => {
@@ -106,6 +135,7 @@ function testReadOnlyCases() {
 
 describe("a start", { concurrency: true }, () => {
   testOutages();
+  testOutagesOfAGate();
   testReadOnlyCases();
 
   for (const route of routes) {
