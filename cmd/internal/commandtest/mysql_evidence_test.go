@@ -202,3 +202,40 @@ func TestMySQLKilledWithoutAPromise(t *testing.T) {
 		})
 	}
 }
+
+// A reload of the table's rows can bring back the promise of an earlier holder.
+func TestMySQLPromiseOfAnotherTokenIsVoid(t *testing.T) {
+	onBoth(t, func(s *mysqlShop) {
+		s.install()
+		s.awaitOldTables()
+		insert, release := s.brake()
+		old, revoke := s.stubborn(`echo started; exec sleep 3600`, "--fence=MYSQL_HOST")
+		old.awaitText("started")
+		s.sh(`exec ` + mysql + `-e "` + patient + insert + `"`) // has no record
+		s.awaitSession("info LIKE 'INSERT INTO item%'")
+		s.kill(old, revoke)
+		s.awaitNoSession("IFNULL(info, '') NOT LIKE 'INSERT INTO item%'")
+		s.exec("UPDATE holdfast_gate_connection SET number = number - 1 WHERE started LIKE 'promise %'")
+		next := s.run(countItems, "--arm=mysql")
+		next.awaitText(waitsForALeftover)
+		release()
+		next.expect(0, "1 rows")
+	})
+}
+
+// The last release's relay makes no promise, but that is no evidence either.
+func TestMySQLOtherDatabasesNeedEvidence(t *testing.T) {
+	onBoth(t, func(s *mysqlShop) {
+		s.install()
+		s.awaitOldTables()
+		old, revoke := s.released().stubborn(`echo started; exec sleep 3600`, "--fence=MYSQL_HOST")
+		old.awaitText("started")
+		s.kill(old, revoke)
+		s.awaitNoSession("TRUE")
+		s.exec(fmt.Sprintf("CREATE DATABASE other%[1]s; CREATE TABLE other%[1]s.item (id int); GRANT ALL ON other%[1]s.* TO %[2]s", s.database, s.name))
+		s.sh(`exec ` + mysql + `-e "USE other` + s.database + `; INSERT INTO item SELECT SLEEP(3600)"`)
+		s.awaitSession("info LIKE '%SLEEP(3600)'")
+		s.client("true", "--no-wait").lacks(0, "waiting")
+		s.awaitSession("info LIKE '%SLEEP(3600)'")
+	})
+}

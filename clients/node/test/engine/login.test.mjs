@@ -31,7 +31,7 @@ for (const [name, content] of Object.entries(files)) {
 }
 await engine.sql(`
   CREATE ROLE protected IN ROLE pg_read_all_data, pg_write_all_data;
-  ${["app", "rotated", "blocked", "cleartext", "certified", "plain"].map((role) => `CREATE ROLE ${role} LOGIN PASSWORD 'hunter2' IN ROLE protected;`).join("")}`);
+  ${["app", "rotated", "outdated", "blocked", "cleartext", "certified", "plain"].map((role) => `CREATE ROLE ${role} LOGIN PASSWORD 'hunter2' IN ROLE protected;`).join("")}`);
 await cluster.server.stop();
 // The certificate names 127.0.0.1, and the cluster's own address is another.
 await cluster.server.start("ssl=on", "ssl_ca_file=root.crt", `listen_addresses=127.0.0.1,${cluster.server.address.split(":")[0]}`);
@@ -77,6 +77,18 @@ describe("passwords", { concurrency: true }, () => {
     const answers = [broken, () => "hunter2"];
     await lock(t, { login: "app" }, { password: () => (answers.length > 1 ? answers.shift() : answers[0])() });
     await assert.rejects(lock(t, { login: "app" }, { password: () => ({ password: "hunter2" }) }), fails("invalid", /returned no password/));
+  });
+
+  test("while the function fails, a refusal of the last password is an outage", async (t) => {
+    let password = () => "hunter2";
+    const client = engine.client(t, { engine: engine.url({ login: "outdated" }), password: () => password() });
+    const grant = await client.acquire("outdated");
+    password = () => Promise.reject(new Error("the secret store is away"));
+    await engine.sql("ALTER ROLE outdated PASSWORD 'hunter3'");
+    await until("no connection", async () => (await disconnect("outdated")).length === 0);
+    await assert.rejects(client.inspect("outdated"), { code: "unavailable" });
+    password = () => "hunter3";
+    await grant.release();
   });
 
   test("while the event loop is blocked, the last password keeps the lock", async () => {

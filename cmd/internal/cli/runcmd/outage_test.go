@@ -83,3 +83,18 @@ func TestWaitForTheDatabaseOfAGate(t *testing.T) {
 		})
 	}
 }
+
+// A failover can show a standby, then no server for a long time, and then a standby again.
+func TestEachStandbyGetsItsOwnMinute(t *testing.T) {
+	inWorld(t, "two standbys", func(w *world) {
+		const returns, promoted = 5 * time.Minute, 5*time.Minute + 50*time.Second
+		w.gates = []gateopen.Named{{Gate: gateFunc(func() error {
+			now := w.elapsed()
+			if now >= promoted {
+				return nil
+			}
+			return &gateopen.Outage{Err: errors.New("away"), IsStandby: now < 10*time.Second || now >= returns}
+		})}}
+		w.run("--wait=1h", exit.OK, "still trying")
+	})
+}
