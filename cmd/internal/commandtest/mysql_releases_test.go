@@ -123,6 +123,36 @@ func TestMySQLRunLeavesAnotherUsersDowngrade(t *testing.T) {
 	})
 }
 
+// administrator returns the same shop for a new user with every right.
+func (s *mysqlShop) administrator() *mysqlShop {
+	admin := s.as("admin", "ALL")
+	s.exec("GRANT ALL ON *.* TO admin" + s.database)
+	return admin
+}
+
+func TestMySQLAdministratorsUpgradeKeepsTheOwnersBackup(t *testing.T) {
+	onBoth(t, func(owner *mysqlShop) {
+		owner.useRelease()
+		owner.sh(releasedScript).expect(0)
+		owner.administrator().install()
+		owner.want(readsPromisesSQL, "1")
+		owner.sh(mysqldump+`--routines`).expect(0, "holdfast_arm_copy")
+	})
+}
+
+// An application may install at each start.
+func TestMySQLOwnerInstallsOverAnAdministratorsGate(t *testing.T) {
+	onBoth(t, func(owner *mysqlShop) {
+		owner.useRelease()
+		owner.administrator().sh(releasedScript).expect(0)
+		for range 2 {
+			owner.install()
+			owner.client(mysql+`-e 'INSERT INTO item VALUES (1)'`).lacks(0, "gate")
+		}
+		owner.want("SELECT COUNT(*) FROM item", "2")
+	})
+}
+
 // A routine is what the operators of a database do with separate users.
 type routine struct{ owner, job, backup *mysqlShop }
 

@@ -32,6 +32,7 @@ const (
 	noTable         = 1146
 	lockTimeout     = 1205
 	readOnly        = 1290
+	needsPrivilege  = 1227
 	noProcedure     = 1305
 	procedureDenied = 1370
 	triggerDenied   = 1419

@@ -63,10 +63,14 @@ func migrate(ctx context.Context, db *sql.DB, what string, change func(*sql.Conn
 // install runs the install script, but replaces only the procedures that differ. Even a
 // CREATE that changes nothing would wait for the open transactions that have called them.
 func install(ctx context.Context, conn *sql.Conn) error {
+	owner, err := gateDefiner(ctx, conn)
+	if err != nil {
+		return err
+	}
 	for _, statement := range InstallScript() {
 		var err error
 		if m := createdProcedure().FindStringSubmatch(statement); m != nil {
-			err = define(ctx, conn, m[1], statement)
+			err = define(ctx, conn, owner, m[1], statement)
 		} else if !strings.HasPrefix(statement, dropProcedure) {
 			err = core.Exec(ctx, conn, statement)
 		}
@@ -84,7 +88,7 @@ func install(ctx context.Context, conn *sql.Conn) error {
 const replaceTime = time.Minute
 
 // define creates a procedure, or replaces one that is outdated.
-func define(ctx context.Context, conn *sql.Conn, name, create string) error {
+func define(ctx context.Context, conn *sql.Conn, owner definer, name, create string) error {
 	for deadline := time.Now().Add(replaceTime); ; {
 		var comment string
 		var body sql.NullString // hidden from most users other than the definer
@@ -95,11 +99,15 @@ FROM information_schema.ROUTINES WHERE routine_schema = DATABASE() AND routine_n
 		isUnknown := isMariaDB && comment == "" && body.String == ""
 		switch {
 		case errors.Is(err, sql.ErrNoRows):
-			err = core.Exec(ctx, conn, create)
+			err = owner.create(ctx, conn, create)
 		case err != nil:
-		case isUnknown || comment != revisionComment().FindString(create) || !strings.HasSuffix(codeOf(create), codeOf(body.String)),
-			name == armProcedure && !mysqlsetup.ReadsPromises(ctx, conn, name):
-			err = replace(ctx, conn, name, create)
+		case isUnknown || comment != revisionComment().FindString(create) || !strings.HasSuffix(codeOf(create), codeOf(body.String)):
+			err = replace(ctx, conn, owner, name, create)
+		case name == armProcedure && !mysqlsetup.ReadsPromises(ctx, conn, name):
+			// That of 0.8.0 is correct, so it may stay if it is an administrator's. See copyOf.
+			if err = replace(ctx, conn, owner, name, create); errorNumber(err) == needsPrivilege {
+				return core.Exec(ctx, conn, "SET lock_wait_timeout = 10")
+			}
 		}
 		if errorNumber(err) != lockTimeout || time.Now().After(deadline) {
 			return err
@@ -108,7 +116,7 @@ FROM information_schema.ROUTINES WHERE routine_schema = DATABASE() AND routine_n
 }
 
 // replace waits only briefly for open transactions, because new calls queue behind it.
-func replace(ctx context.Context, conn *sql.Conn, name, create string) error {
+func replace(ctx context.Context, conn *sql.Conn, owner definer, name, create string) error {
 	// A cancellation must not leave the procedure dropped.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), replaceTime)
 	defer cancel()
@@ -116,10 +124,13 @@ func replace(ctx context.Context, conn *sql.Conn, name, create string) error {
 	if err != nil {
 		return err
 	}
-	for _, statement := range []string{"SET lock_wait_timeout = 1", dropOnMySQL(name), "SET lock_wait_timeout = 10", create} {
+	for _, statement := range []string{"SET lock_wait_timeout = 1", dropOnMySQL(name), "SET lock_wait_timeout = 10"} {
 		if err := core.Exec(ctx, conn, statement); err != nil {
 			return err
 		}
+	}
+	if err := owner.create(ctx, conn, create); err != nil {
+		return err
 	}
 	for _, grant := range grants {
 		// An installer needs no right to grant, so the server's refusal does not fail the install.

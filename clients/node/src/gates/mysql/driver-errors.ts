@@ -41,6 +41,11 @@ export function isMissing(error: unknown): boolean {
   return hasNumber(error, [1044, 1049, 1059, 1102, 1142, 1146, 1305, 1370]);
 }
 
+/** Reports whether a statement needs one of an administrator's privileges. */
+export function needsPrivilege(error: unknown): boolean {
+  return hasNumber(error, [1227]);
+}
+
 /** Reports whether MySQL has failed to parse a statement. */
 export function isSyntaxError(error: unknown): boolean {
   return hasNumber(error, [1064]);

@@ -1,5 +1,5 @@
 import type { MySQLConnection } from "./connections.js";
-import { signalOf } from "./driver-errors.js";
+import { needsPrivilege, signalOf } from "./driver-errors.js";
 import { type Send, currentDatabase, finds, hasGate, quote, suffix } from "./location.js";
 
 /** The text of sql/mysql.sql, which the build inserts. */
@@ -21,6 +21,7 @@ async function runScript(connection: MySQLConnection): Promise<void> {
     for (const [i, statement] of statements.entries()) {
       const definition = statement.includes("DROP PROCEDURE") ? statements[i + 1]! : statement;
       if (!(await isCurrent(connection, definition))) await connection.query(statement);
+      else if (/PROCEDURE .*holdfast_arm\(/.test(definition) && !(await readsPromises(connection))) await replaceIfAllowed(connection, statement);
     }
   } catch (error) {
     if (signalOf(error)?.state !== "ZHF33") throw error;
@@ -39,7 +40,16 @@ async function isCurrent(connection: MySQLConnection, statement: string): Promis
   const condition = revision === undefined ? "LOCATE('MariaDB', VERSION()) = 0" : `routine_comment = ${revision}`;
   const [rows] = (await connection.query(`SELECT 1 FROM information_schema.ROUTINES
     WHERE routine_schema = DATABASE() AND routine_name = '${procedure}' AND ${condition}`)) as [unknown[]];
-  return rows.length > 0 && (procedure !== "holdfast_arm" || (await readsPromises(connection)));
+  return rows.length > 0;
+}
+
+/** The holdfast_arm of 0.8.0 is correct, so it may stay if it is an administrator's. */
+async function replaceIfAllowed(connection: MySQLConnection, statement: string): Promise<void> {
+  try {
+    await connection.query(statement);
+  } catch (error) {
+    if (!needsPrivilege(error)) throw error;
+  }
 }
 
 /** Tells this release's holdfast_arm from that of 0.8.0, which has the same revision. */
