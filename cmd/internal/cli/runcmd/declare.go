@@ -56,6 +56,8 @@ func (d difference) remedy() remedy {
 	switch previous := runs[0]; {
 	case !isSchedule(declared, previous.Schedule, "", d.now):
 		return reportDifference
+	case declared.Includes(d.own.calendar, d.now) && slices.ContainsFunc(runs, isOwn):
+		return reportDifference // a line with only some of the job's schedules
 	case d.granted:
 		return replaceNow
 	case isUnderWay:

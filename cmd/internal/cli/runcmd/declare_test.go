@@ -37,6 +37,7 @@ func TestRemedyForAnotherDeclaration(t *testing.T) {
 		"tried by hand":              {runs: "nightly", late: true, want: replaceNow},
 		"after a backfill":           {runs: "with-once-for nightly-here", want: replaceNow},
 		"a line was removed":         {runs: "two-lines", declared: &cluster.Schedule{Cron: "@weekly; @daily", AutomaticGrace: true}, want: replaceNow},
+		"a line has fewer schedules": {runs: "weekly-now two-lines weekly", declared: &cluster.Schedule{Cron: "@weekly; @daily", AutomaticGrace: true}, granted: true, want: reportDifference},
 		"edited on all hosts":        {runs: "nightly", want: replaceIfGranted},
 		"another edited host runs":   {runs: "weekly-now nightly-here", want: replaceIfGranted},
 		"this host runs":             {runs: "weekly-now nightly", granted: true, want: replaceNow},
