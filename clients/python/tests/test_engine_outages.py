@@ -107,6 +107,14 @@ def test_a_job_that_starts_in_an_outage_runs_once(
     assert len(runs) == 1
 
 
+def test_a_short_outage_gets_no_warning(primary, connect, name, caplog, monkeypatch):
+    monkeypatch.setattr("holdfast._engine.pool._QUIET_SECONDS", 3600)
+    client = connect(engine=primary.url(login=LOGIN))
+    with stopped(primary), pytest.raises(holdfast.Unavailable):
+        client.acquire(name, wait=0.5)
+    assert "trying again" not in caplog.text
+
+
 @pytest.mark.full
 @pytest.mark.parametrize("outage", [stopped, starting, standby])
 def test_a_job_waits_behind_a_pooler(primary, connect, pool, name, caplog, outage):
@@ -222,8 +230,9 @@ def test_each_login_has_the_current_password(primary, connect, passwords, name):
 
 
 def test_an_outage_asks_for_no_password_but_may_change_it(
-    primary, connect, pool, passwords, name, caplog
+    primary, connect, pool, passwords, name, caplog, monkeypatch
 ):
+    monkeypatch.setattr("holdfast._engine.pool._QUIET_SECONDS", 0)
     answers = iter([OSError("the vault is down"), "before the outage", PASSWORD])
 
     def password():

@@ -119,6 +119,7 @@ def ports():
 @pytest.mark.parametrize("case", cases("read-only", "hosts", "role"))
 def test_read_only_hosts_and_roles(case, ports, connect, name, monkeypatch, caplog):
     monkeypatch.setattr(request, "_PROMOTION_SECONDS", 0.2)
+    monkeypatch.setattr("holdfast._engine.pool._QUIET_SECONDS", 0)
     hosts = ",".join(f"127.0.0.1:{ports[kind]}" for kind in case["hosts"])
     client = connect(engine=f"postgres://{case['role']}@{hosts}/postgres")
     if case["read"] == "works":

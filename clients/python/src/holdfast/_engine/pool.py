@@ -6,7 +6,6 @@ its holder, and nothing blocks under it. A thread of the pool reads the results.
 
 import contextlib
 import copy
-import math
 import os
 from collections.abc import Callable, Hashable
 
@@ -26,6 +25,7 @@ _MAX_IDLE_CONNECTIONS = 2
 _REDIAL_SECONDS = 0.5  # after the server has refused a further connection
 _BUSY_TICK_SECONDS = SLOW_SECONDS / 4
 _IDLE_TICK_SECONDS = 60.0
+_QUIET_SECONDS = 1.0  # a shorter outage gets no warning
 _WARNING_SECONDS = 60.0  # between the warnings of one outage
 
 # Gets the name of a granted request, or "" if notifications may have been lost.
@@ -60,7 +60,7 @@ class Pool:
         self._running: dict[Connection, Transaction] = {}
         self._is_dialing = False
         self._redial_at = 0.0
-        self._warned_at = -math.inf
+        self._warn_at: float | None = None  # set during an outage
         self._waker: native.Socket | None = None  # set while the thread runs
         self._is_ticking = False  # whether the thread will soon check the time limits
         self._used_at = 0.0
@@ -191,14 +191,17 @@ class Pool:
     def _is_new_outage(self, result: Connection | Retry) -> bool:
         """Report whether a login has failed in a way that callers wait out unseen."""
         if isinstance(result, Connection):
-            self._warned_at = -math.inf
+            self._warn_at = None
             return False
         if isinstance(result, Misconfigured) or not self._schedule:
             return False
-        is_connected = self._idle or self._running or self._lent
-        if is_connected or now() < self._warned_at + _WARNING_SECONDS:
+        if self._idle or self._running or self._lent:
             return False
-        self._warned_at = now()
+        if self._warn_at is None:
+            self._warn_at = now() + _QUIET_SECONDS
+        if now() < self._warn_at:
+            return False
+        self._warn_at = now() + _WARNING_SECONDS
         return True
 
     def _dial_failed(self, error: Retry) -> None:
