@@ -2,7 +2,7 @@ import { randomBytes } from "node:crypto";
 import { Cancellation } from "../cancellation.js";
 import { monotonicMs } from "../clock.js";
 import type { EngineSettings, Timing } from "../config/settings.js";
-import { renewer } from "../renewal/renewer.js";
+import { engineRenewer } from "../renewal/renewer.js";
 import { CallError, failedAs } from "../rpc/call-error.js";
 import { backoffMs, sleep } from "../timers.js";
 import { warn } from "../warning.js";
@@ -55,7 +55,7 @@ export class Queries {
     cancellation.throwIfCancelled();
     this.#closed.throwIfCancelled();
     try {
-      return (await renewer.query(this.target, { query, args }, cancellation)) as Answer<Q>;
+      return (await engineRenewer.query(this.target, { query, args }, cancellation)) as Answer<Q>;
     } catch (error) {
       if (failedAs(error, "missing")) this.#parts = { locks: false, runs: false };
       throw error;
