@@ -42,6 +42,7 @@ func newJobService(t *testing.T, fault func(*jobService)) *jobService {
 	if j.cluster == nil {
 		j.use(shared, "")
 	}
+	j.awaitNewestVersion()
 	j.env = append(j.env, "HOLDFAST_SERVER="+j.cluster.Endpoints())
 	return j
 }
