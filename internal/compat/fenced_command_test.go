@@ -116,10 +116,10 @@ func TestFenceRefusesAnOutdatedGate(t *testing.T) {
 			Args: []string{current, "run", "a", "--engine", dsn, "--fence", "URL", "--", "sh", "-c", `psql "$URL" -Xc SELECT`},
 			Env:  []string{"URL=" + dsn},
 		}
-		if err := job.Run(); err == nil || !strings.Contains(job.Output(), "holdfast gate sql install") {
+		if err := job.Run(); err == nil || !strings.Contains(job.Output(), "holdfast engine install --job-role postgres") {
 			t.Fatalf("want advice to install again, got %v", err)
 		}
-		run(t, nil, current, "gate", "sql", "install", "--dsn", dsn)
+		run(t, nil, current, "engine", "install", "--job-role", "postgres", "--engine", dsn)
 		check(t, job.Run())
 	}
 }
