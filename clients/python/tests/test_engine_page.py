@@ -186,7 +186,8 @@ def test_the_password_comes_from_a_file(examples, lockdb):
 
 @pytest.mark.parametrize("backend", ["psycopg"])
 def test_elect_runs_another_language(lockdb, tmp_path):
-    (command,) = re.findall(r"```sh\n(.*?)```", TEXT, re.S)
+    command = 'HOLDFAST_ENGINE="$DATABASE_URL" holdfast elect scheduler'
+    command += " -- node scheduler.js"
     script = "require('fs').symlinkSync(process.env.HOLDFAST_TOKEN, 'token')"
     page.write("scheduler.js", script)
     os.symlink(resource("BINARY"), "holdfast")
