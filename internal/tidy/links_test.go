@@ -51,6 +51,10 @@ func markdown(t *testing.T) map[string]string {
 	return pages
 }
 
+func anchorOf(heading string) string {
+	return strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(heading), ""), " ", "-")
+}
+
 // resolve checks that target exists and, if it is a page, has the anchor.
 func resolve(pages map[string]string, target, anchor string) error {
 	text, isPage := pages[target]
@@ -58,9 +62,7 @@ func resolve(pages map[string]string, target, anchor string) error {
 		_, err := fs.Stat(os.DirFS(root), target)
 		return err
 	}
-	if !slices.ContainsFunc(headingLine.FindAllStringSubmatch(text, -1), func(m []string) bool {
-		return strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-") == anchor
-	}) {
+	if !slices.ContainsFunc(headingLine.FindAllStringSubmatch(text, -1), func(m []string) bool { return anchorOf(m[1]) == anchor }) {
 		return fmt.Errorf("%s has no heading #%s", target, anchor)
 	}
 	return nil
