@@ -124,6 +124,13 @@ func followProductionPage(t *testing.T, dist string) {
 	s.onHost(4, start)
 	s.onAdmin(asOperator + add)
 	s.awaitOnAdmin(status, `\bn4 .*(leader|voter)`)
+	// The other two members would hide an outdated address.
+	for _, role := range []string{"operator", "client"} {
+		servers := s.onAdmin(". holdfast-cluster/" + role + "/env; echo $HOLDFAST_SERVER")
+		if want := "10.0.0.1:7433,10.0.0.2:7433,10.0.0.4:7433"; servers != want {
+			t.Errorf("the %s's servers are %s, want %s", role, servers, want)
+		}
+	}
 
 	// Without the new member, there would be no majority now.
 	s.hosts[1].Kill()
