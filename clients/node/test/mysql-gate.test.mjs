@@ -13,7 +13,8 @@ import { Project, examplesOf } from "./support/project.mjs";
 import { checkOut } from "./support/releases.mjs";
 import { Server } from "./support/server.mjs";
 
-const [server, database] = await Promise.all([Server.start(), startMySQL(), installOrms()]);
+const [server, database, releasedTree] = await Promise.all([Server.start(), startMySQL(), checkOut("1663d4ea"), installOrms()]);
+const released = createRequire(join(releasedTree, "clients/node/package.json"))("holdfast-client");
 const load = createRequire(join(ormDir, "package.json"));
 const connectionOptions = { uri: database.url, connectTimeout: patienceMs };
 const admin = load("mysql2/promise").createPool(connectionOptions);
@@ -63,7 +64,6 @@ test("installing again does not disturb a running block", async (t) => {
 
 // Both releases give holdfast_arm the same revision.
 test("install upgrades the gate of release 0.8.0, whose own install then leaves it", async (t) => {
-  const released = createRequire(join(await checkOut("1663d4ea"), "clients/node/package.json"))("holdfast-client");
   await admin.query("CREATE DATABASE mixed");
   const pool = load("mysql2/promise").createPool({ ...connectionOptions, database: "mixed" });
   t.after(() => pool.end());
@@ -79,6 +79,27 @@ test("install upgrades the gate of release 0.8.0, whose own install then leaves 
   assert.match(upgraded[0].body, /holdfast_read_promise/);
   await new released.MySQLGate(pool).install();
   assert.deepEqual(await arming(), upgraded);
+});
+
+// An application may install at each start. MySQL does not let it drop an administrator's holdfast_arm.
+test("the owner installs over an administrator's gate of release 0.8.0", async (t) => {
+  for (const statement of ["CREATE DATABASE owned", "CREATE USER owner", "GRANT ALL ON owned.* TO owner"]) await admin.query(statement);
+  const [asAdmin, asOwner] = ["root", "owner"].map((user) => load("mysql2/promise").createPool({ ...connectionOptions, user, database: "owned" }));
+  t.after(() => Promise.all([asAdmin.end(), asOwner.end()]));
+  await new released.MySQLGate(asAdmin).install();
+  await asOwner.query("CREATE TABLE item (id int PRIMARY KEY)");
+
+  const [gate, client] = [new MySQLGate(asOwner), server.client(t)];
+  const tokens = [];
+  for (const id of [1, 2]) {
+    await gate.install();
+    await client.withLock("owned", { arm: [gate] }, async (grant) => {
+      await gate.transaction(grant, (tx) => tx.query(insertion(id)));
+      tokens.push(grant.token);
+    });
+  }
+  await assert.rejects(gate.transaction(tokens[0], (tx) => tx.query(insertion(3))), { kind: "stale" });
+  assert.deepEqual(await ids("owned.item"), [1, 2]);
 });
 
 // The calls missed such a gate, and `install` then created a second one.
