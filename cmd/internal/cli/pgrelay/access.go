@@ -52,6 +52,9 @@ func (t *Target) authorize(l login, secret string, ownUser func() bool) (config 
 			return nil, err
 		}
 	}
+	if t.selectsHost {
+		config.ValidateConnect = t.checkHost
+	}
 	if !hasSecret {
 		// The program has a password of its own, which counts only if the database checks it.
 		if l.password != config.Password || l.password == "" {

@@ -18,7 +18,6 @@ import (
 	"holdfast/cmd/internal/cli/relay"
 	"holdfast/cmd/internal/cli/sockets"
 	"holdfast/internal/input/pgaddr"
-	"holdfast/internal/pgsetup"
 )
 
 // libpqVariable stands for all of libpq's environment variables.
@@ -31,6 +30,10 @@ type Target struct {
 	config   *pgconn.Config
 	// declinedTLS says that the database was asked for TLS, and has none.
 	declinedTLS bool
+	// selectsHost says that the address has several hosts, and no rule of its own to select one.
+	selectsHost bool
+	// readOnlyHosts has the network addresses at which the probe could not write.
+	readOnlyHosts []string
 }
 
 // Lookup reads a variable of this process's environment. Its errors contain no password.
@@ -108,29 +111,6 @@ func (t *Target) Probe(ctx context.Context, warn func(string)) (*pgconn.PgConn, 
 	t.Settings["sslmode"] = "verify-full"
 	t.config, err = parseConfig(t.Settings)
 	return conn, err
-}
-
-// connectToPrimary logs in. Only a host that can be written can be fenced, so among several it
-// selects that one for all later connections, unless the address has a rule of its own.
-func (t *Target) connectToPrimary(ctx context.Context) (*pgconn.PgConn, error) {
-	isOther := func(f *pgconn.FallbackConfig) bool { return f.Host != t.config.Host || f.Port != t.config.Port }
-	if t.config.ValidateConnect != nil || !slices.ContainsFunc(t.config.Fallbacks, isOther) {
-		return connect(ctx, t.config.Copy())
-	}
-	settings := with(t.Settings, "target_session_attrs", "read-write")
-	config, err := parseConfig(settings)
-	if err != nil {
-		return nil, err
-	}
-	conn, err := connect(ctx, config.Copy())
-	if err == nil {
-		t.Settings, t.config = settings, config
-		return conn, nil
-	}
-	if _, isDown := errors.AsType[net.Error](err); isDown || pgsetup.SQLState(err) != "" {
-		return nil, err
-	}
-	return connect(ctx, t.config.Copy()) // all have answered, and the gate will say what is wrong
 }
 
 // Leads reports whether a connection goes to the server of the target, by any of its names.
