@@ -180,6 +180,19 @@ def test_a_job_waits_for_the_database_of_its_gate(
     assert call.result(PATIENCE)
 
 
+@pytest.mark.parametrize("source", ["psycopg", "asyncpg"])
+def test_an_outage_is_raised_if_the_wait_ends_behind_a_holder(
+    primary, client, connect, pool, name, caplog, source
+):
+    # Replicas met in their last attempts, and reported a skip of a job that none ran.
+    url = primary.url(login=LOGIN)
+    with stopped(primary):
+        call = pool.submit(run_with, source, url, client, name, wait=5)
+        until(lambda: "cannot be armed" in caplog.text or call.done())
+        with connect().lock(name), pytest.raises((psycopg.OperationalError, OSError)):
+            call.result(PATIENCE)
+
+
 @pytest.mark.parametrize("source", SOURCES)
 @pytest.mark.parametrize("path, login", [("postgres", "app:x"), ("missing", LOGIN)])
 def test_a_gates_wrong_login_fails_at_once(primary, client, name, source, path, login):

@@ -1,7 +1,7 @@
 // Lets a job that may wait outlast an outage of its gate's database.
 import { Cancellation } from "../cancellation.js";
 import { monotonicMs } from "../clock.js";
-import { UnavailableError, messageOf, stringProperty } from "../errors.js";
+import { BusyError, UnavailableError, messageOf, stringProperty } from "../errors.js";
 import type { Plan } from "../options.js";
 import { backoffMs, sleep } from "../timers.js";
 import { warn } from "../warning.js";
@@ -28,6 +28,7 @@ function isOutage(error: unknown): boolean {
 export class Starts {
   readonly #deadline: number;
   #failures = 0;
+  #outage: unknown;
 
   constructor(
     private readonly first: Plan,
@@ -36,12 +37,17 @@ export class Starts {
     this.#deadline = monotonicMs() + first.waitMs;
   }
 
-  /** Pauses after a failure to start, and returns the next attempt. It returns `undefined` if the error is final. */
+  /**
+   * Pauses after a failure to start, and returns the next attempt. It returns `undefined` if the error is final.
+   * If the wait ends behind a holder, it throws the outage: that holder is probably failing in the same way, so this is no skip.
+   */
   async after(error: unknown): Promise<Plan | undefined> {
+    if (this.#failures > 0 && error instanceof BusyError) throw this.#outage;
     const { wants, signal } = this.first;
     const leftMs = (): number => Math.max(Math.round(this.#deadline - monotonicMs()), 0);
     // A wait without a limit is the default, and must not hide a wrong address.
     if (leftMs() === 0 || leftMs() === Infinity || !wants[0]?.gates.length || !isOutage(error)) return undefined;
+    this.#outage = error;
     if (this.#failures++ === 0) {
       warn(`a gate of lock ${JSON.stringify(wants[0].terms.lock)} cannot be armed: ${messageOf(error)}; trying again until waitMs is over`);
     }

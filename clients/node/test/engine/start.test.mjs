@@ -103,6 +103,17 @@ function testOutagesOfAGate() {
     });
   }
 
+  // Replicas met each other in their last attempts, and reported a skip although nobody had run the job.
+  test("a job reports its gate's outage if its wait ends behind a holder", async (t) => {
+    const pool = new pg.Pool({ connectionString: `postgres://postgres@${addresses.down}/postgres` });
+    t.after(() => pool.end());
+    const said = warning(/"behind" cannot be armed/);
+    const job = engine.client(t).runOnceFor("behind", "monday", { waitMs: 15_000, arm: [new PostgresGate(pool)] }, assert.fail);
+    const failed = assert.rejects(job, { code: "unavailable" });
+    await Promise.race([said, failed]);
+    await engine.client(t).withLock("behind", () => failed);
+  });
+
   test("a gate's wrong database fails at once", async (t) => {
     const pool = new pg.Pool({ connectionString: `postgres://postgres@${cluster.server.address}/absent` });
     t.after(() => pool.end());

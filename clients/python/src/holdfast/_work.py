@@ -63,6 +63,7 @@ class _Starts:
         self._first = block
         self._deadline = now() + block._wait
         self._pauses: Backoff | None = None
+        self._outage: Exception | None = None
 
     def block(self) -> Block[Grant]:
         """Return the block for the next attempt."""
@@ -79,6 +80,7 @@ class _Starts:
         checks = [getattr(gate, "_is_outage", None) for gate in want.gates]
         if not any(is_outage(error) for is_outage in checks if is_outage):
             return None
+        self._outage = error
         if self._pauses is None:
             self._pauses = Backoff(_MAX_PAUSE_SECONDS)
             cause = " ".join(str(error).split())
@@ -87,6 +89,14 @@ class _Starts:
                 "trying again until the wait is over"
             )
         return min(self._pauses.next_pause(), left)
+
+    def check_refusal(self, error: Busy | Closed) -> None:
+        """Raise the outage if the wait has ended behind a holder.
+
+        That holder is probably failing in the same way, so this is no skip.
+        """
+        if self._outage and isinstance(error, Busy):
+            raise self._outage
 
 
 def run_or_skip(block: Block[Grant], work: Callable[[Grant], object]) -> bool:
@@ -102,6 +112,7 @@ def run_or_skip(block: Block[Grant], work: Callable[[Grant], object]) -> bool:
         except (Busy, Closed) as error:
             if starts.has_started or not _is_skip(block, error):
                 raise
+            starts.check_refusal(error)
             if isinstance(error, Busy) and _key(block):
                 lookup = get_lock(block._state(), block._wants[0].name)
                 _report_skip(block, error, lookup)
@@ -128,6 +139,7 @@ async def run_or_skip_async(
         except (Busy, Closed) as error:
             if starts.has_started or not _is_skip(block, error):
                 raise
+            starts.check_refusal(error)
             if isinstance(error, Busy) and _key(block):
                 lookup = await get_lock_async(block._state(), block._wants[0].name)
                 _report_skip(block, error, lookup)
