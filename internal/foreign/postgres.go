@@ -171,28 +171,6 @@ func (s *System) NotifyOfWarnings() {
 	}
 }
 
-func (p *postgres) connectToPrimary() *sql.DB {
-	primary := postgres{config: p.config.Copy(), secure: p.secure}
-	primary.config.ValidateConnect = checkPrimaryAmongHosts
-	if p.oneHost() {
-		primary.config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
-	}
-	return primary.connect()
-}
-
-// checkPrimaryAmongHosts passes over a standby, and over a former primary that was made read-only
-// for everyone. A monitor's role or address may make its own sessions read-only on any host.
-func checkPrimaryAmongHosts(ctx context.Context, conn *pgconn.PgConn) error {
-	results, err := conn.Exec(ctx, `SELECT FROM pg_settings
-WHERE name = 'default_transaction_read_only'
-	AND (setting = 'off' OR source IN ('user', 'database user', 'client'))
-	AND NOT pg_is_in_recovery()`).ReadAll()
-	if err == nil && results[0].CommandTag.RowsAffected() == 0 {
-		return errors.New("the server is a standby, or is read-only")
-	}
-	return err
-}
-
 // explained tells a database that does not let us in from one that is not there.
 func (p *postgres) explained(err error, schema string) error {
 	if err == nil || errors.Is(err, holdfast.ErrInvalid) {

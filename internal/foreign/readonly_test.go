@@ -62,10 +62,14 @@ func startKindsOfHosts(t *testing.T) map[string]string {
 	primary := startPostgres(t)
 	execute(t, primary, `CREATE ROLE writer LOGIN SUPERUSER`, `CREATE ROLE "read-only" LOGIN SUPERUSER`,
 		`ALTER ROLE "read-only" SET default_transaction_read_only = on`)
-	standby, frozen := primary.Standby(t), primary.Standby(t)
+	standby, frozen, retired := primary.Standby(t), primary.Standby(t), primary.Standby(t)
 	execute(t, frozen, `SELECT pg_promote()`, `ALTER DATABASE postgres SET default_transaction_read_only = on`)
+	execute(t, retired, `SELECT pg_promote()`, `ALTER ROLE writer SET default_transaction_read_only = on`)
 	addr := func(port int) string { return fmt.Sprint("127.0.0.1:", port) }
-	return map[string]string{"primary": addr(primary.Port()), "standby": addr(standby.Port()), "frozen": addr(frozen.Port()), "down": port.For(t)}
+	return map[string]string{
+		"primary": addr(primary.Port()), "standby": addr(standby.Port()), "down": port.For(t),
+		"frozen": addr(frozen.Port()), "retired": addr(retired.Port()),
+	}
 }
 
 func lockVerdict(t *testing.T, url string) (string, error) {

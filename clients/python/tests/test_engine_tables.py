@@ -107,13 +107,16 @@ def ports():
         frozen = cleanup.enter_context(Postgres(primary))
         frozen.promote()
         frozen.configure("default_transaction_read_only", "on")
+        retired = cleanup.enter_context(Postgres(primary))
+        retired.promote()
+        sql(retired.url(), "ALTER ROLE writer SET default_transaction_read_only=1")
         down = cleanup.enter_context(socket.socket())
         down.bind(("127.0.0.1", 0))
         holder = cleanup.enter_context(holdfast.Client(engine=primary.url(), ttl=3600))
         cleanup.enter_context(holder.lock("held"))
         servers = {"primary": primary, "standby": standby, "frozen": frozen}
         found = {kind: server.port for kind, server in servers.items()}
-        yield found | {"down": down.getsockname()[1]}
+        yield found | {"retired": retired.port, "down": down.getsockname()[1]}
 
 
 @pytest.mark.parametrize("case", cases("read-only", "hosts", "role"))

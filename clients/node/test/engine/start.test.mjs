@@ -31,11 +31,19 @@ async function promote(replica) {
   await until("the promotion", async () => (await sql(replica.tcpUrl, "SELECT pg_is_in_recovery()").catch(() => []))[0] === false);
 }
 
-const [standby, frozen] = [await startReplica(), await startReplica()];
+const [standby, frozen, retired] = [await startReplica(), await startReplica(), await startReplica()];
 await promote(frozen);
 await frozen.stop();
 await frozen.start("default_transaction_read_only=on");
-const addresses = { primary: cluster.server.address, standby: standby.address, frozen: frozen.address, down: await unusedAddress() };
+await promote(retired);
+await sql(retired.tcpUrl, "ALTER ROLE writer SET default_transaction_read_only = on");
+const addresses = {
+  primary: cluster.server.address,
+  standby: standby.address,
+  frozen: frozen.address,
+  retired: retired.address,
+  down: await unusedAddress(),
+};
 const waitMs = 600_000;
 
 /** Each begins an outage, and returns how to reach the server, what the client must say, and how the outage ends. */

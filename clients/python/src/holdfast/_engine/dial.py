@@ -99,16 +99,31 @@ class Dialer:
         is_only = len(targets) == 1
         if is_only:  # otherwise a silent host could use up the lease
             timeout = max(timeout, int(self._address.get("connect_timeout") or 0))
+        found: list[Connection] = []
         for target in targets:
             try:
-                return self._connect(target, password, is_only, now() + timeout)
+                found.append(self._connect(target, password, is_only, now() + timeout))
+                if not found[-1].is_read_only:
+                    break
             except TimeoutError:
                 failures.append(NoAnswer(f"{self._address} did not answer in time"))
             except Failure as failure:
                 failures.append(errors.of_login(self._address, failure))
             except Misconfigured as error:
                 failures.append(error)
-        return min(failures, key=_rank)
+        return self._select(found) if found else min(failures, key=_rank)
+
+    def _select(self, found: list[Connection]) -> Connection:
+        """Keep a connection that can write, or else the first, and close the others.
+
+        A former primary may have been made read-only for this role alone.
+        """
+        selected = min(found, key=lambda each: each.is_read_only)
+        for connection in found:
+            if connection is not selected:
+                connection.link.close()
+        self._primary, self._silent = selected.target, None
+        return selected
 
     def _resolve(self) -> tuple[list[_Target], list[Retry]]:
         """List the servers. libpq would keep the GIL while it resolves a name."""
@@ -162,8 +177,7 @@ class Dialer:
         except BaseException:
             connection.link.close()
             raise
-        connection.target = self._primary = target
-        self._silent = None
+        connection.target = target
         return connection
 
     def _end_abandoned(self, connection: Connection, deadline: float) -> None:
