@@ -36,7 +36,7 @@ func parsePostgres(text string, secure func() *tls.Config) (*System, error) {
 	a, _ := pgaddr.Parse(text) // Config reports the error
 	for name := range a.Settings {
 		if secure != nil && strings.HasPrefix(name, "ssl") {
-			return nil, errors.New("both --ca and the address configure TLS: omit --ca or the address's ssl parameters")
+			return nil, errors.New("both --ca and the address configure TLS: omit --ca and unset HOLDFAST_CA, or omit the address's ssl parameters")
 		}
 	}
 	config, err := pgaddr.Config(text)

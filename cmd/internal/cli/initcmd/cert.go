@@ -17,7 +17,7 @@ import (
 const certHelp = `Issues and renews certificates in the directory that 'holdfast cluster init'
 created, with the authorities in its ca/ subdirectory. Each holder gets a
 subdirectory, which you copy to where it is used. No server is contacted, and a
-request that is refused changes nothing. See docs/operate/production.md.
+request that is refused changes nothing. See docs/operate/certificates.md.
 
 Exit codes:
   0        success

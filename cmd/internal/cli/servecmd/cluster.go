@@ -27,7 +27,7 @@ func (s *clusterSettings) register(fs *pflag.FlagSet) {
 	fs.StringVar(&s.advertise, "advertise", "", "`host:port` where clients reach this node; required in a cluster when --listen is a wildcard")
 	fs.StringVar(&s.peerAdvertise, "peer-advertise", "", "`host:port` where other nodes reach this node; required when --peer-listen is a wildcard")
 	fs.Var(&foundersValue{&s.initialCluster}, "initial-cluster", "`name=host:port,…` peer addresses of the 1, 3, 5 or 7 initial members, the same on each; after bootstrap, used only to find members whose addresses changed")
-	fs.StringVar(&s.join, "join", "", "`host:port,…` peer addresses of a running cluster; a new node waits for 'holdfast cluster add'; ignored once it has joined or was restored; overrides initial-cluster in the config file")
+	fs.StringVar(&s.join, "join", "", "`host:port,…` peer addresses of a running cluster; a new node waits for 'holdfast cluster add'; ignored once it has joined or was restored; as a flag, overrides the config file's initial-cluster")
 	fs.StringVar(&s.tls.Cert, "peer-cert", "", "PEM `file` with the peer certificate, whose DNS names must include --name; enables peer TLS with --peer-key and --peer-ca")
 	fs.StringVar(&s.tls.Key, "peer-key", "", "PEM `file` with the key of --peer-cert")
 	fs.StringVar(&s.tls.CA, "peer-ca", "", "PEM `file` with the CA that signs peer certificates; keep it separate from --ca")
