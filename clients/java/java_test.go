@@ -24,12 +24,30 @@ var goals = flag.String("mvn", "verify", `arguments of Maven, such as "-pl holdf
 
 func TestMain(m *testing.M) { os.Exit(mariatest.Main(func() int { return pgtest.Main(m) })) }
 
+// startReplica starts a standby of the shared server. Each DROP DATABASE forces a checkpoint there,
+// which by default removes WAL that the standby has not received yet, and so stops it for good.
+func startReplica(t *testing.T) *pgtest.Cluster {
+	primary := pgtest.Shared(t)
+	db := testutil.OpenDB(t, "pgx", primary.DSN("postgres"))
+	for _, statement := range []string{"ALTER SYSTEM SET wal_keep_size = '256MB'", "SELECT pg_reload_conf()"} {
+		testutil.Must(db.ExecContext(t.Context(), statement))(t)
+	}
+	testutil.Check(t, db.Close())
+	replica := testutil.Must(primary.StartReplica())(t)
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("the replica's log:\n%s", replica.Log())
+		}
+		testutil.Check(t, replica.Stop())
+	})
+	return replica
+}
+
 // TestMaven starts the databases, and runs Maven on the JDK that JAVA_HOME names. The tests of
 // threads and processes then run again on a JDK that has virtual threads.
 func TestMaven(t *testing.T) {
 	noteSources(t)
-	replica := testutil.Must(pgtest.Shared(t).StartReplica())(t)
-	t.Cleanup(func() { testutil.Check(t, replica.Stop()) })
+	replica := startReplica(t)
 	env := []string{
 		"HOLDFAST_TEST_POSTGRES_REPLICA=" + replica.TCP("postgres"),
 		"HOLDFAST_TEST_BINARY=" + testbin.Holdfast(t),
