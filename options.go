@@ -177,6 +177,10 @@ func (f holdOptionFunc) withoutToken()           {}
 
 // Arm arms the gates with the new token, in order, before the grant is returned. If a
 // gate cannot be armed, the grant is released and Acquire fails with an [*ArmError].
+//
+// A call that waits for the lock retries an HTTP or gRPC gate that is undrained or
+// unreachable, while the grant lasts: until the context's deadline, or for a minute if
+// there is none.
 func Arm(gates ...Gate) AcquireOption {
 	return optionFunc(func(o *acquireOptions) {
 		o.Gates = slices.Grow(o.Gates, len(gates))

@@ -3,10 +3,14 @@ package grpcgate
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
+	"strings"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
@@ -14,6 +18,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/door"
 	"holdfast/gate/door/rpcdoor"
+	"holdfast/internal/arming"
 )
 
 // Refusal converts the error of a call refused by a gate to its typed form, such as
@@ -100,13 +105,34 @@ func (g *Remote) carry(ctx context.Context, t fence.Token, use fence.Use) (conte
 //
 // A refusal wraps [fence.ErrRefused] or [fence.ErrMalformed]; if an older call does
 // not end in time, the error wraps [fence.ErrUndrained]. After any other error the
-// mark may or may not have been raised.
+// mark may or may not have been raised. Arm does not retry, but an acquire that waits
+// for its lock does; see holdfast.Arm.
 func (g *Remote) Arm(ctx context.Context, t fence.Token) error {
+	arming.Report(ctx, arming.Unreachable) // the caller may stop waiting before there is an answer
 	err := g.armOnce(ctx, t)
 	if g.tokens.Refused(err) {
 		err = g.armOnce(ctx, t)
 	}
+	arming.Report(ctx, obstacleOf(err))
 	return err
+}
+
+func obstacleOf(err error) arming.Obstacle {
+	switch code := status.Code(err); {
+	case errors.Is(err, fence.ErrUndrained):
+		return arming.Undrained
+	case code == codes.DeadlineExceeded, code == codes.Unavailable && !isTLSRejection(err):
+		return arming.Unreachable
+	}
+	return arming.None
+}
+
+// isTLSRejection reports whether either side has rejected the other's certificate or protocol.
+// grpc-go keeps only the text of a connection's error.
+func isTLSRejection(err error) bool {
+	mentions := func(text string) bool { return strings.Contains(err.Error(), text) }
+	interrupted := slices.ContainsFunc([]string{"EOF", "read tcp", "write tcp", "deadline exceeded"}, mentions)
+	return mentions("tls: ") || mentions("authentication handshake failed") && !interrupted
 }
 
 func (g *Remote) armOnce(ctx context.Context, t fence.Token) error {

@@ -15,6 +15,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/door"
+	"holdfast/internal/arming"
 )
 
 // RemoteConfig configures a [Remote]. URL and Lock are required.
@@ -72,8 +73,22 @@ func NewRemote(c RemoteConfig) (*Remote, error) {
 //
 // A refusal wraps [fence.ErrRefused] or [fence.ErrMalformed]; if an older request
 // does not end in time, the error wraps [fence.ErrUndrained]. After any other error
-// the mark may or may not have been raised.
+// the mark may or may not have been raised. Arm does not retry, but an acquire that
+// waits for its lock does; see holdfast.Arm.
 func (g *Remote) Arm(ctx context.Context, t fence.Token) error {
+	arming.Report(ctx, arming.Unreachable) // the caller may stop waiting before there is an answer
+	status, err := g.requestArm(ctx, t)
+	switch {
+	case errors.Is(err, fence.ErrUndrained):
+		arming.Report(ctx, arming.Undrained)
+	case !arming.IsGatewayStatus(status) && !arming.IsNetworkFailure(err):
+		arming.Report(ctx, arming.None)
+	}
+	return err
+}
+
+// requestArm also returns the status of a response that is not a refusal.
+func (g *Remote) requestArm(ctx context.Context, t fence.Token) (status int, _ error) {
 	query := url.Values{"lock": {g.guard.Lock}}
 	if deadline, ok := ctx.Deadline(); ok {
 		// The server gives up first, so that its answer, which says who is
@@ -84,20 +99,20 @@ func (g *Remote) Arm(ctx context.Context, t fence.Token) error {
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, g.arm+"?"+query.Encode(), nil)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	resp, err := g.send(t, req, fence.ToArm)
 	if g.tokens.Refused(err) {
 		resp, err = g.send(t, req, fence.ToArm)
 	}
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer resp.Body.Close()
 	if err := confirmed(resp); err != nil {
-		return fmt.Errorf("gate %s: not armed at %s: %w: is httpgate.Endpoint served there?", g.guard.Gate, g.arm, err)
+		return resp.StatusCode, fmt.Errorf("gate %s: not armed at %s: %w: is httpgate.Endpoint served there?", g.guard.Gate, g.arm, err)
 	}
-	return nil
+	return resp.StatusCode, nil
 }
 
 // confirmed returns an error unless resp is the 204 with which a gate confirms a POST.

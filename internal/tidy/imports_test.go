@@ -95,6 +95,7 @@ var allowedImports = map[string][]string{
 	"fence/fencetest":                       {"fence", "internal/harness"},
 	"internal/client/majority/majoritytest": with(testSupport, "internal/client/majority"),
 	"internal/browsertest":                  {"internal/harness", "internal/testkit/testbin"},
+	"internal/frameworktest":                nil,
 	"internal/release":                      nil,
 	"clients":                               nil,
 	"clients/python/tests/goholder":         {"", "engine/pglock", "gate"},
@@ -104,6 +105,7 @@ var allowedImports = map[string][]string{
 	"internal/tools":                        nil,
 	"deploy":                                nil,
 
+	"internal/arming":     nil,
 	"internal/asynclog":   nil,
 	"internal/input":      nil,
 	"internal/jobtime":    nil,
@@ -136,6 +138,7 @@ var allowedInTests = map[string][]string{
 	"internal/client":          {"engine/memlock"},
 	"internal/compat":          with(product, "idempotency", "internal/node/policy"),
 	"internal/foreign":         {"server/tlsfiles"},
+	"internal/frameworktest":   {"engine/memlock", "gate", "idempotency"},
 	"internal/pgruns":          {"gate/sqlgate", "internal/jobhealth", "server/core"},
 	"internal/pgoperator":      {"engine/pglock", "internal/client", "internal/foreign"},
 	"server":                   {"engine/cluster"},
@@ -161,7 +164,7 @@ func ruleFor(folder string) (rule string, found bool) {
 
 func mayImport(folder, target string, inTest bool) bool {
 	rule, _ := ruleFor(folder)
-	allowed := with(allowedImports[rule], rule, "internal/jobtime", "internal/lazyregexp", "internal/mysqlsetup", "internal/pgsetup", "internal/sleep")
+	allowed := with(allowedImports[rule], rule, "internal/arming", "internal/jobtime", "internal/lazyregexp", "internal/mysqlsetup", "internal/pgsetup", "internal/sleep")
 	if inTest {
 		allowed = slices.Concat(allowed, testSupport, allowedInTests[rule])
 	}

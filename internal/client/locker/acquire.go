@@ -26,6 +26,8 @@ type Request struct {
 	Extension  driver.Extension
 	Candidate  bool
 	Queued     chan<- struct{}
+
+	wait *explicitWait // nil unless the call has a wait apart from its context
 }
 
 // Op returns the name of the operation, for errors.
@@ -192,7 +194,7 @@ func (h *Handle) prepare(ctx context.Context, req *Request) error {
 func (h *Handle) armAndCheck(ctx context.Context, req *Request) error {
 	op := req.Op()
 	if len(req.Gates) > 0 {
-		if err := h.arm(ctx, req.Gates); err != nil {
+		if err := h.arm(ctx, req); err != nil {
 			var kind error
 			if _, stale := errors.AsType[*fence.StaleError](err); stale {
 				kind = ErrSuperseded
@@ -216,55 +218,4 @@ func (h *Handle) activate(req *Request) {
 		go h.monitorLiveness(*req.Liveness)
 	}
 	h.untilClose = req.UntilClose
-}
-
-// Gate is holdfast.Gate.
-type Gate interface {
-	Arm(ctx context.Context, t fence.Token) error
-}
-
-// arm arms the gates in order. It is bounded by ctx, the grant and the length of a lease.
-func (h *Handle) arm(ctx context.Context, gates []Gate) error {
-	armCtx, cancel := context.WithCancelCause(h.context())
-	defer cancel(nil)
-	defer context.AfterFunc(ctx, func() { cancel(contextError(ctx)) })()
-	lease := h.s.c.cfg.TTL - h.s.c.cfg.Margin
-	armCtx, stop := context.WithTimeoutCause(armCtx, lease, fmt.Errorf("%w: arming took longer than the lease of %v", context.DeadlineExceeded, lease))
-	defer stop()
-	for i, g := range gates {
-		if err := armOne(armCtx, g, h.token); err != nil {
-			if armCtx.Err() != nil {
-				err = fmt.Errorf("%w (%w)", context.Cause(armCtx), err)
-			}
-			return h.s.c.cfg.Errors.GateFailed(g, i, err)
-		}
-	}
-	return nil
-}
-
-// armOne returns when ctx ends, even if the gate does not. A gate that finishes later
-// raises its mark to the token of an ended grant, which is harmless.
-func armOne(ctx context.Context, g Gate, t fence.Token) error {
-	type result struct {
-		err      error
-		panicked any
-	}
-	done := make(chan result, 1)
-	go func() {
-		r := result{err: errors.New("the gate's goroutine exited without returning")}
-		defer func() {
-			r.panicked = recover()
-			done <- r
-		}()
-		r.err = g.Arm(ctx, t)
-	}()
-	select {
-	case r := <-done:
-		if r.panicked != nil {
-			panic(r.panicked) // in the caller's goroutine, where it can be recovered
-		}
-		return r.err
-	case <-ctx.Done():
-		return errors.New("the gate did not answer in time")
-	}
 }

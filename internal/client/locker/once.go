@@ -22,6 +22,9 @@ const requeuePause = 200 * time.Millisecond
 // has the key, or nil if the lock stayed busy.
 func (c *Client) AcquireOnce(ctx context.Context, req Request, wait time.Duration) (*Handle, *runs.Run, error) {
 	key := terms.Of(req.Extension).Run.Key
+	if wait != NoLimit {
+		req.wait = &explicitWait{began: time.Now(), limit: wait}
+	}
 	h, err := c.obtainOnce(ctx, req, wait)
 	if err == nil {
 		if err := h.prepare(ctx, &req); err != nil {

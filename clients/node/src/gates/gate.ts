@@ -58,14 +58,16 @@ export function leaseMs(fenced: Fenced): number {
  * Repeats `attempt` while older writes are still running, for at most the rest of the lease.
  *
  * @param explainSilence - Says why an attempt has not ended in that time.
+ * @param mostMs - Shortens that time.
  */
 export async function armWithinLease<T>(
   fenced: Fenced,
   attempt: (signal: AbortSignal, leftMs: number) => Promise<T>,
   explainSilence = (): string => "the gate did not answer",
+  mostMs = Infinity,
 ): Promise<T> {
   const { lock } = tokenOf(fenced);
-  const limitMs = leaseMs(fenced);
+  const limitMs = Math.min(leaseMs(fenced), mostMs);
   const deadline = monotonicMs() + limitMs;
   const controller = new AbortController();
   const cancellation = Cancellation.of(controller.signal);

@@ -1,9 +1,12 @@
 import { Cancellation } from "../cancellation.js";
+import { monotonicMs } from "../clock.js";
 import { InvalidError, LockLostError, OutcomeUnknownError, RefusedError, UnavailableError, messageOf, stringProperty } from "../errors.js";
 import { signalForGate } from "../grant.js";
 import type { HeldLock } from "../grant.js";
+import { sleep } from "../timers.js";
 import { checkFunction, checkKeys, checkText, invalid } from "../validate.js";
 import { type Fenced, type Gate, armWithinLease, tokenOf } from "./gate.js";
+import { Retry, armingWaits } from "./retry.js";
 
 /** The options of an {@link HttpGate}. */
 export interface HttpGateOptions {
@@ -17,6 +20,25 @@ export interface HttpGateOptions {
 
 /** The errors of a connection that prove that nothing was sent. */
 const notSent = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$|CERT/;
+
+/** The errors of a connection that a restart of the gate explains. Certificate errors are not among them. */
+const networkFailure = /^(ECONN\w+|EPIPE|ETIMEDOUT|E(HOST|NET)(UNREACH|DOWN)|ENOTFOUND|EAI_AGAIN|UND_ERR_(SOCKET|\w+_TIMEOUT)|Connection(Refused|Closed))$/;
+
+/** A load balancer sends these while the gate is down. */
+const gatewayStatuses = [502, 503, 504];
+
+const pauseMs = 200;
+const shortestAttemptMs = 1000;
+
+/** What is known about the latest request to arm. */
+interface Attempt {
+  unreachable: boolean;
+}
+
+function isNetworkFailure(error: unknown): boolean {
+  if (typeof error !== "object" || error === null) return false;
+  return networkFailure.test(stringProperty(error, "code") ?? "") || isNetworkFailure((error as Error).cause);
+}
 
 /** Stops following a request's signals once nobody can read its body any more. */
 const unreadableBodies = new FinalizationRegistry<() => void>((stopFollowing) => stopFollowing());
@@ -41,21 +63,44 @@ export class HttpGate implements Gate {
     this.#options = { ...options };
   }
 
-  /** Makes the gate refuse older tokens, and waits for their requests to finish. */
-  arm(fenced: Fenced): Promise<void> {
-    return armWithinLease(fenced, async (signal, leftMs) => {
-      const { lock } = tokenOf(fenced);
-      const url = new URL(".well-known/fencing/arm", this.#base);
-      // The gate gives up first, so that its answer, which names the blocking request, still arrives.
-      url.search = new URLSearchParams({ lock, wait: `${Math.max(Math.floor(leftMs * 0.8), 1)}ms` }).toString();
-      const response = await this.#send(fenced, url, { method: "POST", signal }).catch((error: unknown) => {
-        throw error instanceof OutcomeUnknownError ? new UnavailableError(error.message, { lock, cause: error.cause }) : error;
-      });
-      if (response.status === 204 && !response.redirected) return;
-      const answer = `HTTP ${response.status} ${JSON.stringify((await response.text()).trim().slice(0, 200))}`;
-      const message = `lock ${JSON.stringify(lock)}: no gate was armed at ${this.#base.href}, which answered ${answer}`;
-      throw response.status >= 500 ? new UnavailableError(message, { lock }) : new InvalidError(message, { lock });
+  /**
+   * Makes the gate refuse older tokens, and waits for their requests to finish, for at most the rest of the lease.
+   * An acquire that waits for its lock tries for longer, and also retries a gate that is unreachable.
+   */
+  async arm(fenced: Fenced): Promise<void> {
+    const waitUntil = typeof fenced === "string" ? undefined : armingWaits.get(fenced);
+    const retry = waitUntil === undefined ? undefined : new Retry(waitUntil);
+    for (let mostMs = Infinity; ; ) {
+      const began = monotonicMs();
+      const attempt: Attempt = { unreachable: false };
+      try {
+        return await armWithinLease(fenced, (signal, leftMs) => this.#armOnce(fenced, signal, leftMs, attempt), undefined, mostMs);
+      } catch (error) {
+        const undrained = error instanceof RefusedError && error.kind === "undrained";
+        if (!retry || typeof fenced === "string" || !(undrained || attempt.unreachable)) throw error;
+        const leftMs = retry.deadline(undrained ? "undrained" : "unreachable", began) - monotonicMs();
+        if (leftMs <= 0) throw error;
+        mostMs = Math.max(leftMs, shortestAttemptMs);
+        await sleep(pauseMs, Cancellation.of(signalForGate(fenced)));
+      }
+    }
+  }
+
+  async #armOnce(fenced: Fenced, signal: AbortSignal, leftMs: number, attempt: Attempt): Promise<void> {
+    const { lock } = tokenOf(fenced);
+    const url = new URL(".well-known/fencing/arm", this.#base);
+    // The gate gives up first, so that its answer, which names the blocking request, still arrives.
+    url.search = new URLSearchParams({ lock, wait: `${Math.max(Math.floor(leftMs * 0.8), 1)}ms` }).toString();
+    attempt.unreachable = true; // the caller may stop waiting before there is an answer
+    const response = await this.#send(fenced, url, { method: "POST", signal }).catch((error: unknown) => {
+      attempt.unreachable = signal.aborted || isNetworkFailure(error);
+      throw error instanceof OutcomeUnknownError ? new UnavailableError(error.message, { lock, cause: error.cause }) : error;
     });
+    attempt.unreachable = gatewayStatuses.includes(response.status);
+    if (response.status === 204 && !response.redirected) return;
+    const answer = `HTTP ${response.status} ${JSON.stringify((await response.text()).trim().slice(0, 200))}`;
+    const message = `lock ${JSON.stringify(lock)}: no gate was armed at ${this.#base.href}, which answered ${answer}`;
+    throw response.status >= 500 ? new UnavailableError(message, { lock }) : new InvalidError(message, { lock });
   }
 
   /**

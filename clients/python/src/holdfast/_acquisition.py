@@ -6,9 +6,10 @@ import math
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
-from ._grant import Grant, LockSet, Member
+from ._grant import ArmingWait, Grant, LockSet, Member
 from ._runtime.scope import Requester, Scope, current_requester
 from ._runtime.signals import Signal, TaskSignal, blocking_signal, can_wait
+from ._runtime.time import now
 from ._session import nesting
 from ._session.frameworks import extra_pool_thread
 from ._session.lease import Hold
@@ -43,6 +44,7 @@ class Acquisition(Generic[H]):
         self._handle: type[H] = handle
         self._wants = wants
         self._wait = wait
+        self._wait_until = now() + wait
         self._request: Request | None = None
         self._interrupted = False
         # The locks whose holds may be the caller's own.
@@ -79,7 +81,7 @@ class Acquisition(Generic[H]):
         held = self._take(request, requester)
         for want in self._wants:
             for gate in want.gates:
-                with _Arming(held, want, gate) as member:
+                with _Arming(held, want, gate, self._arming_wait()) as member:
                     _arm(gate, member)
         if isinstance(held, Grant) and request.holds[0].unconfirmed:
             query = held._query("ConfirmRun", signal := blocking_signal())
@@ -101,7 +103,7 @@ class Acquisition(Generic[H]):
         held = self._take(request, requester)
         for want in self._wants:
             for gate in want.gates:
-                with _Arming(held, want, gate) as member:
+                with _Arming(held, want, gate, self._arming_wait()) as member:
                     if arm_async := getattr(gate, "arm_async", None):
                         await arm_async(member)
                     else:
@@ -131,6 +133,11 @@ class Acquisition(Generic[H]):
         self._interrupted = True
         if request := self._request:
             self._state.worker.post(request.fail, Invalid("the wait was interrupted"))
+
+    def _arming_wait(self) -> ArmingWait:
+        return ArmingWait(
+            self._wait_until, lambda: self._interrupted or self._state.closed
+        )
 
     def _begin_abandon(self, signal: Signal | None, error: BaseException) -> bool:
         if self._request is None:
@@ -196,16 +203,22 @@ class Acquisition(Generic[H]):
 class _Arming:
     """Checks the lease before a gate is armed, and names the gate in its error."""
 
-    def __init__(self, held: Grant | LockSet, want: Want, gate: Gate) -> None:
+    def __init__(
+        self, held: Grant | LockSet, want: Want, gate: Gate, wait: ArmingWait
+    ) -> None:
         self._held = held
         self._name = want.name
         self._gate = gate
+        self._wait = wait
+        self._member = held[want.name] if isinstance(held, LockSet) else held
 
     def __enter__(self) -> Member:
         self._held.check()
-        return self._held[self._name] if isinstance(self._held, LockSet) else self._held
+        self._member._arming_wait = self._wait
+        return self._member
 
     def __exit__(self, kind: object, error: BaseException | None, _: object) -> None:
+        self._member._arming_wait = None
         if isinstance(error, Exception):
             error.add_note(
                 f"while arming {type(self._gate).__name__} for lock {self._name!r}; "

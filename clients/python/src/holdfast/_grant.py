@@ -7,6 +7,7 @@ import sys
 import warnings
 import weakref
 from collections.abc import Callable, Iterator
+from typing import NamedTuple
 
 from . import names
 from ._config.input import check_function
@@ -217,8 +218,18 @@ class Releasable(Held):
         return True
 
 
+class ArmingWait(NamedTuple):
+    """The wait of the acquire on whose behalf a gate is armed."""
+
+    until: float  # infinite without an explicit wait
+    is_interrupted: Callable[[], bool]
+
+
 class Member(Held):
     """One held lock, with its fencing token."""
+
+    # Set while the acquire arms a gate.
+    _arming_wait: "ArmingWait | None" = None
 
     @property
     def name(self) -> str:

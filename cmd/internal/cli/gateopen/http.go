@@ -9,12 +9,14 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/fence"
 	"holdfast/gate/httpgate"
+	"holdfast/internal/arming"
 	"holdfast/internal/platform"
 )
 
@@ -30,12 +32,32 @@ func ControlSocket(path string) string {
 	return path + ".control"
 }
 
+var errNoProxy = errors.New("no proxy is running with these marks: start it with 'holdfast gate http'")
+
+// An unreachableError is the error of opening an HTTP gate that may be restarting.
+type unreachableError struct{ error }
+
+func (e unreachableError) Unwrap() error { return e.error }
+
+// IsUnreachable reports whether an HTTP gate could not be opened because it did not answer.
+func IsUnreachable(err error) bool {
+	_, ok := errors.AsType[unreachableError](err)
+	return ok
+}
+
+func markUnreachable(err error) error {
+	if errors.Is(err, errNoProxy) || arming.IsNetworkFailure(err) {
+		return unreachableError{err}
+	}
+	return err
+}
+
 // ControlTransport goes to the socket of the proxy, whatever the URL.
 func ControlTransport(marks string) *http.Transport {
 	return &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		conn, err := (&net.Dialer{}).DialContext(ctx, "unix", ControlSocket(marks))
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, platform.ErrConnRefused) {
-			return nil, errors.New("no proxy is running with these marks: start it with 'holdfast gate http'")
+			return nil, errNoProxy
 		}
 		return conn, err
 	}}
@@ -52,7 +74,11 @@ func OpenHTTP(ctx context.Context, p Config) (Gate, func(), error) {
 		return openURL(ctx, p)
 	}
 	if _, err := os.Stat(p.Place); err != nil {
-		return nil, nil, fmt.Errorf("%w; start the proxy with 'holdfast gate http', which creates its marks", err)
+		err = fmt.Errorf("%w; start the proxy with 'holdfast gate http', which creates its marks", err)
+		if _, dirErr := os.Stat(filepath.Dir(p.Place)); dirErr == nil && errors.Is(err, fs.ErrNotExist) {
+			err = unreachableError{err} // a proxy removes its socket when it stops
+		}
+		return nil, nil, err
 	}
 	transport := ControlTransport(p.Place)
 	g, err := httpgate.NewRemote(httpgate.RemoteConfig{URL: "http://gate", Lock: p.Lock, Name: "http", Sign: p.Sign, Client: &http.Client{Transport: transport}, Logger: DiscardLogger()})
@@ -64,7 +90,7 @@ func OpenHTTP(ctx context.Context, p Config) (Gate, func(), error) {
 		if errors.Is(err, httpgate.ErrNoGate) {
 			err = fmt.Errorf("%w at %s", errNoGate, p.Place)
 		}
-		return nil, nil, err
+		return nil, nil, markUnreachable(err)
 	}
 	return httpGate{g}, transport.CloseIdleConnections, nil
 }
@@ -83,11 +109,19 @@ func openURL(ctx context.Context, p Config) (Gate, func(), error) {
 	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
-		return nil, nil, fmt.Errorf("reach the gate at %s: %w", req.URL.Host, errors.Unwrap(err))
+		failure := fmt.Errorf("reach the gate at %s: %w", req.URL.Host, errors.Unwrap(err))
+		if arming.IsNetworkFailure(err) {
+			failure = unreachableError{failure}
+		}
+		return nil, nil, failure
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusBadRequest {
-		return nil, nil, fmt.Errorf("%w at %s, which responds with %s", errNoGate, req.URL.Host, resp.Status)
+		err := fmt.Errorf("%w at %s, which responds with %s", errNoGate, req.URL.Host, resp.Status)
+		if arming.IsGatewayStatus(resp.StatusCode) && resp.Header.Get(httpgate.RefusedHeader) == "" {
+			err = unreachableError{err}
+		}
+		return nil, nil, err
 	}
 	return publicGate{httpGate{g}}, func() {}, nil
 }
@@ -98,7 +132,11 @@ type httpGate struct{ *httpgate.Remote }
 func (g httpGate) Arm(ctx context.Context, t fence.Token) error {
 	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
 	defer cancel()
-	return g.Remote.Arm(ctx, t)
+	err := g.Remote.Arm(ctx, t)
+	if errors.Is(err, errNoProxy) {
+		arming.Report(ctx, arming.Unreachable)
+	}
+	return err
 }
 
 // A publicGate is reached at the port for clients, where it can only be armed.

@@ -17,6 +17,7 @@ import (
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/arming"
 	"holdfast/internal/mysqlsetup"
 	"holdfast/internal/pgsetup"
 	"holdfast/internal/sleep"
@@ -27,9 +28,6 @@ const drainWait = time.Minute
 
 // suspectWait is how long it waits, however short --wait is, for a statement that is only suspected to be such a write.
 const suspectWait = 15 * time.Second
-
-// armPause spaces the attempts to arm a gate.
-const armPause = 200 * time.Millisecond
 
 // notStarted is the consequence of a failure to arm under run and elect.
 const notStarted = "the command was not started"
@@ -100,8 +98,16 @@ func (j *job) armGate(ctx context.Context, g holdfast.Gate, token fence.Token) e
 	start := time.Now()
 	deadline := start.Add(drainWait)
 	var announced, announcedBuild bool
+	httpWait := j.newHTTPWait()
 	for {
-		err := g.Arm(ctx, token)
+		observed, reported := arming.Observe(ctx)
+		err := g.Arm(observed, token)
+		if reported() != arming.None {
+			if httpWait.retries(ctx, reported(), err, arming.Pause) {
+				continue
+			}
+			return err
+		}
 		if !errors.Is(err, fence.ErrUndrained) || ctx.Err() != nil {
 			return err
 		}
@@ -120,9 +126,13 @@ func (j *job) armGate(ctx context.Context, g holdfast.Gate, token fence.Token) e
 			return err
 		}
 		if ok && (building && !announcedBuild || !announced && now.Sub(start) >= announceAfter) {
-			j.stderr.Printf("waiting for an earlier holder of lock %q: %s", j.name, output.Printable(blocked.By))
+			j.announceEarlierHolder(blocked)
 			announced, announcedBuild = true, building
 		}
-		sleep.For(ctx, armPause)
+		sleep.For(ctx, arming.Pause)
 	}
+}
+
+func (j *job) announceEarlierHolder(blocked *fence.UndrainedError) {
+	j.stderr.Printf("waiting for an earlier holder of lock %q: %s", j.name, output.Printable(blocked.By))
 }

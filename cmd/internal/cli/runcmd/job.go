@@ -45,6 +45,7 @@ type job struct {
 	fenced       []fencedDatabase
 	armedAt      time.Time // when the arming for the present grant began
 	waitUntil    time.Time // the end of --wait; zero: no limit
+	givenUntil   time.Time // the same, but zero if only a schedule limits the wait
 
 	serviceOutage, gateOutage outage
 

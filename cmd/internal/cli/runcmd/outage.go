@@ -72,14 +72,18 @@ func (o *outage) describe(err error) string {
 	return output.Printable(strings.NewReplacer(":\n\t", ": ", "\n\t", "; ", "\n", "; ").Replace(text))
 }
 
-// awaitGates is [job.openGates], which it repeats within the wait while a gate's database is away.
+// awaitGates is [job.openGates], which it repeats within the wait while an HTTP gate or a gate's
+// database is away.
 func (r *runRequest) awaitGates(cmd *cobra.Command, f *jobFlags, permits int) (closeGates func(), err error) {
 	r.startWait()
 	ctx, interrupted, stop := r.host.interrupts(cmd.Context())
 	defer stop()
+	httpWait := r.newHTTPWait()
 	closeGates, err = r.openGates(ctx, cmd, f, permits)
-	for err != nil && r.waitsOutGate(ctx, err) {
-		r.wait = max(r.waitUntil.Sub(r.host.now()).Round(time.Millisecond), time.Millisecond)
+	for err != nil && (httpWait.retriesOpen(ctx, err) || r.waitsOutGate(ctx, err)) {
+		if r.wait > 0 {
+			r.wait = max(r.waitUntil.Sub(r.host.now()).Round(time.Millisecond), time.Millisecond)
+		}
 		closeGates, err = r.openGates(ctx, cmd, f, permits)
 	}
 	r.gateOutage = outage{}
@@ -114,12 +118,17 @@ func (r *runRequest) sayStillTrying(o *outage, err error) {
 	r.stderr.Printf("still trying, %s: %s", limit, o.describe(err))
 }
 
-// awaitGates is [job.openGates], which it repeats while a gate's database is away. A candidate
-// may boot before that database.
+// awaitGates is [job.openGates], which it repeats while an HTTP gate or a gate's database is away.
+// A candidate may boot before them.
 func (r *campaign) awaitGates(ctx context.Context, cmd *cobra.Command) (closeGates func(), err error) {
 	var o outage
+	httpWait := r.newHTTPWait()
 	for {
 		closeGates, err = r.openGates(ctx, cmd, &r.flags.jobFlags, 1)
+		if httpWait.retriesOpen(ctx, err) {
+			r.setWhy(err)
+			continue
+		}
 		if ctx.Err() != nil || !o.mayEnd(err, r.host.now()) {
 			return closeGates, err
 		}

@@ -23,6 +23,7 @@ type schedule struct {
 	checked     bool          // see [acquisition.checkSchedule]
 	awaitsGrant bool          // see [acquisition.declareGranted]
 	retired     bool
+	waitGiven   bool // --wait also limits the wait
 }
 
 // parseSchedule validates --schedule and --time-zone. It returns nil without them.
@@ -56,7 +57,7 @@ func (f *runFlags) parseSchedule(cmd *cobra.Command, stderr *diag.AsyncWriter, h
 	if gap := o.Next.Sub(o.At); f.remember > 0 && f.remember < min(gap, maxPeriod) {
 		stderr.Printf("warning: --remember %v ends before the next occurrence, so this one could run twice; omit it, or give at least %v", f.remember, gap)
 	}
-	s := &schedule{calendar: c, occurrence: o, late: !o.IsDueAt(now)}
+	s := &schedule{calendar: c, occurrence: o, late: !o.IsDueAt(now), waitGiven: f.wait > 0}
 	if s.late {
 		warnOfZone(stderr, c, h, now)
 	}

@@ -53,6 +53,9 @@ func (r *runRequest) startWait() time.Time {
 	if r.wait > 0 || r.acquire.Try {
 		r.waitUntil = start.Add(r.wait)
 	}
+	if r.schedule == nil || r.schedule.waitGiven || r.acquire.Try {
+		r.givenUntil = r.waitUntil
+	}
 	return start
 }
 

@@ -13,10 +13,13 @@ from .._grant import Member
 from .._runtime.time import Duration, now, seconds
 from ..errors import Invalid, OutcomeUnknown, Refused, Unavailable
 from ._fence import Holder, token_of
+from ._retry import DEFAULT_SECONDS, Retry
 
 _ARM_PATH = "/.well-known/fencing/arm"
 _MAX_PROBLEM_BYTES = 64 << 10
 _PAUSE_SECONDS = 0.2
+# A load balancer sends these while the gate is down.
+_GATEWAY_STATUSES = (502, 503, 504)
 
 
 class HttpGate:
@@ -28,7 +31,8 @@ class HttpGate:
         url: Such as "https://shop.example".
         ssl: TLS settings. Default: the system's trust store.
         audience: The name of a gate that requires signed tokens.
-        timeout: How long arming waits for older requests to finish.
+        timeout: The longest time for arming. Default: a minute, or the acquire's
+            explicit wait if that is longer.
     """
 
     def __init__(
@@ -37,7 +41,7 @@ class HttpGate:
         *,
         ssl: _ssl.SSLContext | None = None,
         audience: str | None = None,
-        timeout: Duration = 60,
+        timeout: Duration | None = None,
     ) -> None:
         try:
             if not re.fullmatch(r"(?i)https?://[^/:][!-~]*", url):
@@ -54,18 +58,27 @@ class HttpGate:
             raise Invalid("ssl requires an https URL")
         self._context = ssl
         self._audience = audience
-        self._timeout = seconds("timeout", timeout, 0.001, 86400)
+        self._timeout = (
+            None if timeout is None else seconds("timeout", timeout, 0.001, 86400)
+        )
 
     def arm(self, grant: Holder) -> None:
-        """Refuse older tokens, and wait until their requests have finished."""
-        give_up = now() + self._timeout
-        while True:
-            try:
-                return self._arm_once(grant, max(give_up - now(), _PAUSE_SECONDS))
-            except Refused as error:
-                if error.kind != "undrained" or now() + _PAUSE_SECONDS >= give_up:
-                    raise
+        """Refuse older tokens, and wait until their requests have finished.
+
+        An acquire that waits for its lock also retries a gate that is unreachable.
+        """
+        wait = grant._arming_wait if isinstance(grant, Member) else None
+        began = now()
+        retry = Retry(began, wait.until if wait else began, self._timeout)
+        longest = self._timeout or DEFAULT_SECONDS
+        limit = longest
+        while error := self._arm_once(grant, max(limit, _PAUSE_SECONDS)):
+            left = retry.deadline(isinstance(error, Refused), began) - now()
+            if left <= _PAUSE_SECONDS or wait and wait.is_interrupted():
+                raise error
             time.sleep(_PAUSE_SECONDS)
+            began = now()
+            limit = min(left - _PAUSE_SECONDS, longest)
 
     @staticmethod
     def check(response: Any) -> None:
@@ -75,7 +88,8 @@ class HttpGate:
                 raise OutcomeUnknown("the server behind the gate did not answer")
             raise Refused(kind, "the request was not served")
 
-    def _arm_once(self, grant: Holder, timeout: float) -> None:
+    def _arm_once(self, grant: Holder, timeout: float) -> Refused | Unavailable | None:
+        """Return an error that a later attempt may overcome, and raise any other."""
         token = token_of(grant)
         text = token.text
         if self._audience is not None:
@@ -93,19 +107,34 @@ class HttpGate:
                 response = connection.getresponse()
                 body = response.read(_MAX_PROBLEM_BYTES)
         except (OSError, http.client.HTTPException) as error:
-            raise Unavailable(f"the gate at {place} is not armed: {error}") from error
+            failure = Unavailable(f"the gate at {place} is not armed: {error}")
+            failure.__cause__ = error
+            if _is_network_failure(error):
+                return failure
+            raise failure
         if kind := response.headers.get("Fencing-Refused"):
+            if kind == "undrained":
+                return Refused(kind, _detail(body))
             raise Refused(kind, _detail(body))
-        if response.status != 204:
-            raise Unavailable(
-                f"{place} answered HTTP {response.status}: is a gate served there?"
-            )
+        if response.status == 204:
+            return None
+        message = f"{place} answered HTTP {response.status}: is a gate served there?"
+        if response.status in _GATEWAY_STATUSES:
+            return Unavailable(message)
+        raise Unavailable(message)
 
     def _connection(self, timeout: float) -> http.client.HTTPConnection:
         host = self._url.netloc
         if self._url.scheme == "http":
             return http.client.HTTPConnection(host, timeout=timeout)
         return http.client.HTTPSConnection(host, timeout=timeout, context=self._context)
+
+
+def _is_network_failure(error: Exception) -> bool:
+    """Report whether a restart of the gate explains the error."""
+    if isinstance(error, _ssl.SSLError):
+        return isinstance(error, _ssl.SSLEOFError | _ssl.SSLZeroReturnError)
+    return isinstance(error, OSError | http.client.IncompleteRead)
 
 
 def _detail(body: bytes) -> str:

@@ -3,12 +3,16 @@ package holdfast;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.Objects.requireNonNull;
 
+import holdfast.GateRetry.Obstacle;
 import holdfast.internal.Checks;
 import holdfast.internal.Clock;
 import holdfast.internal.Outcome;
 import holdfast.internal.rpc.Json;
+import holdfast.internal.session.DefaultGrant;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
+import java.net.ProtocolException;
+import java.net.SocketException;
 import java.net.URI;
 import java.net.URLEncoder;
 import java.net.http.HttpClient;
@@ -19,6 +23,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.Flow;
+import javax.net.ssl.SSLException;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -30,11 +35,13 @@ public final class HttpGate implements Gate {
   private static final String REFUSED_HEADER = "Fencing-Refused";
   private static final int MAX_PROBLEM_BYTES = 64 << 10;
   private static final long PAUSE = 200 * Clock.MILLISECOND;
+  // A load balancer sends these while the gate is down.
+  private static final List<Integer> GATEWAY_STATUSES = List.of(502, 503, 504);
 
   private final String armUrl;
   private final HttpClient http;
   private final @Nullable String audience;
-  private final Duration timeout;
+  private final @Nullable Duration timeout;
 
   /**
    * Creates the gate of a URL such as {@code https://shop.example}.
@@ -42,7 +49,7 @@ public final class HttpGate implements Gate {
    * @throws InvalidException if the URL has credentials or a query, or is not HTTP or HTTPS
    */
   public HttpGate(URI url) {
-    this(armUrl(url), DefaultHttp.CLIENT, null, Duration.ofSeconds(60));
+    this(armUrl(url), DefaultHttp.CLIENT, null, null);
   }
 
   /**
@@ -50,13 +57,14 @@ public final class HttpGate implements Gate {
    * redirects.
    */
   public HttpGate(URI url, HttpClient http) {
-    this(armUrl(url), http, null, Duration.ofSeconds(60));
+    this(armUrl(url), http, null, null);
     if (http.followRedirects() != HttpClient.Redirect.NEVER) {
       throw new InvalidException("the HTTP client follows redirects, which could arm another gate");
     }
   }
 
-  private HttpGate(String armUrl, HttpClient http, @Nullable String audience, Duration timeout) {
+  private HttpGate(
+      String armUrl, HttpClient http, @Nullable String audience, @Nullable Duration timeout) {
     this.armUrl = armUrl;
     this.http = requireNonNull(http, "http");
     this.audience = audience;
@@ -68,7 +76,10 @@ public final class HttpGate implements Gate {
     return new HttpGate(armUrl, http, Checks.label("audience", audience), timeout);
   }
 
-  /** Returns a copy that waits this long for older requests to finish. The default is 60 s. */
+  /**
+   * Returns a copy that takes at most this long to arm. The default is a minute, or the acquire's
+   * explicit wait if that is longer.
+   */
   public HttpGate withTimeout(Duration timeout) {
     Checks.between("timeout", timeout, Duration.ofMillis(1), Duration.ofDays(1));
     return new HttpGate(armUrl, http, audience, timeout);
@@ -94,21 +105,35 @@ public final class HttpGate implements Gate {
     }
   }
 
-  /** Makes the gate refuse older tokens, and waits until their requests have finished. */
+  /**
+   * Makes the gate refuse older tokens, and waits until their requests have finished. An acquire
+   * that waits for its lock also retries a gate that is unreachable.
+   */
   @Override
   public void arm(Grant grant) throws InterruptedException {
-    long giveUpAt = Clock.now() + timeout.toNanos();
+    long wait = grant instanceof DefaultGrant own ? own.armingWait() : 0;
+    GateRetry retry = new GateRetry(wait, timeout);
+    long start = Clock.now();
+    long longest = timeout == null ? GateRetry.DEFAULT_WAIT : timeout.toNanos();
+    long limit = longest;
     while (true) {
-      try {
-        grant.check();
-        armOnce(grant, Math.max(giveUpAt - Clock.now(), PAUSE));
+      grant.check();
+      long began = Clock.now() - start;
+      HoldfastException error = armOnce(grant, Math.max(limit, PAUSE));
+      if (error == null) {
         return;
-      } catch (RefusedException e) {
-        if (!e.kind().equals("undrained") || Clock.now() + PAUSE >= giveUpAt) {
-          throw e;
-        }
+      }
+      Obstacle obstacle =
+          error instanceof RefusedException ? Obstacle.UNDRAINED : Obstacle.UNREACHABLE;
+      long left = retry.deadline(obstacle, began) - (Clock.now() - start);
+      if (left <= PAUSE) {
+        throw error;
+      }
+      if (grant instanceof DefaultGrant own) {
+        own.checkArmingWanted();
       }
       Clock.sleep(PAUSE);
+      limit = Math.min(left - PAUSE, longest);
     }
   }
 
@@ -117,7 +142,8 @@ public final class HttpGate implements Gate {
     return "HttpGate[" + armUrl + "]";
   }
 
-  private void armOnce(Grant grant, long limit) throws InterruptedException {
+  /** Returns an error that a later attempt may overcome, and throws any other. */
+  private @Nullable HoldfastException armOnce(Grant grant, long limit) throws InterruptedException {
     // The gate gives up first, so that its answer names the blocker.
     long waitMillis = limit / Clock.MILLISECOND * 4 / 5;
     String query = "?lock=" + URLEncoder.encode(grant.name(), UTF_8) + "&wait=" + waitMillis + "ms";
@@ -132,19 +158,45 @@ public final class HttpGate implements Gate {
       // The request's timeout does not cover the body, so the body is not awaited here.
       response = http.send(request, HttpResponse.BodyHandlers.ofPublisher());
     } catch (IOException e) {
-      throw new UnavailableException("the gate at " + armUrl + " is not armed: " + e, e);
+      String message = "the gate at " + armUrl + " is not armed: " + e;
+      return throwUnless(isNetworkFailure(e), new UnavailableException(message, e));
     }
     Problem problem = new Problem();
     response.body().subscribe(problem);
     Optional<String> refusal = response.headers().firstValue(REFUSED_HEADER);
     if (refusal.isPresent()) {
-      throw new RefusedException(refusal.get(), problem.awaitDetail());
+      String kind = refusal.get();
+      return throwUnless(
+          kind.equals("undrained"), new RefusedException(kind, problem.awaitDetail()));
     }
-    if (response.statusCode() != 204) {
-      problem.cancel();
-      throw new UnavailableException(
-          armUrl + " answered HTTP " + response.statusCode() + ": is a gate served there?");
+    int status = response.statusCode();
+    if (status == 204) {
+      return null;
     }
+    problem.cancel();
+    String message = armUrl + " answered HTTP " + status + ": is a gate served there?";
+    return throwUnless(GATEWAY_STATUSES.contains(status), new UnavailableException(message));
+  }
+
+  private static HoldfastException throwUnless(boolean temporary, HoldfastException error) {
+    if (!temporary) {
+      throw error;
+    }
+    return error;
+  }
+
+  /** Returns whether a restart of the gate explains the error, as it does no certificate error. */
+  private static boolean isNetworkFailure(IOException error) {
+    boolean rejected = false;
+    for (Throwable cause = error; cause != null; cause = cause.getCause()) {
+      // The JDK has no separate type for a connection that closes during the handshake.
+      if (cause instanceof SocketException
+          || String.valueOf(cause.getMessage()).startsWith("Remote host ")) {
+        return true;
+      }
+      rejected |= cause instanceof SSLException || cause instanceof ProtocolException;
+    }
+    return !rejected;
   }
 
   private static String armUrl(URI url) {

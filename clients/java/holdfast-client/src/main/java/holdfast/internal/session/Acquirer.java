@@ -131,7 +131,7 @@ public final class Acquirer {
         sessions.statistics.waits.increment();
         sessions.statistics.waitNanos.add(Clock.now() - start);
       }
-      return arm(holds);
+      return arm(holds, wait, deadline);
     } catch (Throwable t) {
       for (int i = 0; i < holds.size(); i++) { // an iterator would fail in a full heap
         holds.get(i).release.startUnused();
@@ -143,7 +143,8 @@ public final class Acquirer {
     }
   }
 
-  private List<DefaultGrant> arm(List<Hold> holds) throws InterruptedException {
+  private List<DefaultGrant> arm(List<Hold> holds, long wait, long deadline)
+      throws InterruptedException {
     sessions.checkOpen(); // closing may not have seen these holds
     List<DefaultGrant> grants = new ArrayList<>(holds.size());
     for (Hold hold : holds) {
@@ -152,7 +153,7 @@ public final class Acquirer {
       hold.session.track(grant, hold);
       for (Gate gate : grant.gates()) {
         grant.check();
-        gate.arm(grant);
+        grant.arm(gate, wait == Clock.FOREVER ? wait : Math.max(deadline - Clock.now(), 0));
       }
     }
     for (DefaultGrant grant : grants) {

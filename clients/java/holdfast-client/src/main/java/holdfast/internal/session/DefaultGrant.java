@@ -24,6 +24,7 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
   private final Session session;
   private final GrantHistory history;
   private @Nullable RevocationLookup revocationLookup;
+  private volatile long armingWait;
 
   DefaultGrant(Sessions client, Hold hold) {
     super(List.of(hold));
@@ -31,6 +32,28 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
     this.hold = hold;
     session = hold.session;
     history = new GrantHistory(client, hold);
+  }
+
+  /** Arms a gate for the acquire, of whose wait this many nanoseconds are left. */
+  void arm(Gate gate, long wait) throws InterruptedException {
+    armingWait = wait;
+    try {
+      gate.arm(this);
+    } finally {
+      armingWait = 0;
+    }
+  }
+
+  /** Returns the wait of the acquire that is arming a gate, or 0 if there is none. */
+  public long armingWait() {
+    return armingWait;
+  }
+
+  /** Throws if the client was closed while an acquire is waiting for a gate. */
+  public void checkArmingWanted() {
+    if (armingWait > 0) {
+      client.checkOpen();
+    }
   }
 
   /** Makes the grant current, and records that only this thread will release it. */
