@@ -6,7 +6,7 @@
 // enforces them. Holders arm the gate over HTTP, using httpgate.Endpoint and
 // httpgate.Remote:
 //
-//	d, err := door.New(ctx, door.Config{Lock: "invoices", Marks: marks, MaxRequest: time.Minute})
+//	d, err := door.New(ctx, door.Config{Lock: "invoices", Marks: marks, MaxRequest: 30 * time.Second, AfterCancel: 30 * time.Second})
 //	rule := func(method string) *door.Door { return d }
 //	mux.Handle(shopv1connect.NewInvoicesHandler(shop, connect.WithInterceptors(connectgate.New(rule))))
 //	mux.Handle(httpgate.ArmPath, httpgate.Endpoint(d))
@@ -62,7 +62,9 @@ func (i interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		defer visit.Leave()
 		ctx, cancel := visit.Context(ctx)
 		defer cancel()
-		return next(ctx, r)
+		response, err := next(ctx, r)
+		noteCancellation(visit, err)
+		return response, err
 	}
 }
 
@@ -88,6 +90,7 @@ func (i interceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) con
 		defer cancel()
 		g := &guarded{StreamingHandlerConn: c, stream: stream}
 		err = next(ctx, g)
+		noteCancellation(visit, err)
 		// Handlers often return nil when their context ends or a receive fails. Only a single
 		// response to the whole input shows that an overtaken handler has finished its work.
 		finished := err == nil && g.answer != nil && g.receivedAll.Load()
@@ -99,6 +102,15 @@ func (i interceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) con
 		}
 		visit.Leave() // a client that does not take its answer holds nobody up
 		return c.Send(g.answer)
+	}
+}
+
+// noteCancellation detects a deadline that the handler or an inner interceptor has set, which
+// the gate's context does not show.
+func noteCancellation(visit *door.Visit, err error) {
+	code := connect.CodeOf(err)
+	if code == connect.CodeCanceled || code == connect.CodeDeadlineExceeded || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		visit.MarkCancelled()
 	}
 }
 

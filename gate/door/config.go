@@ -41,6 +41,14 @@ type Config struct {
 	// received. With marks in PostgreSQL, it also applies after a request's context is
 	// cancelled. It is required with persistent marks.
 	MaxRequest time.Duration
+	// AfterCancel is how long a cancelled request still counts as in flight after its handler
+	// has returned. A client, a deadline or the gate may cancel a request, and a database may
+	// then go on with its statement. Set it above the database's own limit on statements,
+	// and to at most MaxBound. It also applies after a crash if it exceeds MaxRequest.
+	//
+	// With 0, a newer token does not wait, and the Door logs a warning if one arms within
+	// MaxRequest of a cancelled request. httpgate.Proxy cancels no work, and does not need it.
+	AfterCancel time.Duration
 	// Name identifies the gate in errors, logs and reports. Default "door".
 	Name string
 	// Slots is the lock's number of permits. Each has its own mark. Default 1.
@@ -76,7 +84,10 @@ func (c Config) complete() (Config, error) {
 		return c, fmt.Errorf("%w: door: no Marks: want door.SQLiteMarks or door.PostgresMarks, or door.MemoryMarks in a test", fence.ErrMalformed)
 	case c.MaxRequest < 0 || (c.MaxRequest == 0 && c.Marks.durable):
 		return c, fmt.Errorf("%w: door: MaxRequest is %v: set it to how long a request may still take effect after this process was killed", fence.ErrMalformed, c.MaxRequest)
+	case c.AfterCancel < 0 || c.AfterCancel > MaxBound:
+		return c, fmt.Errorf("%w: door: AfterCancel is %v: want 0 to %v, the time for which a cancelled request may still take effect", fence.ErrMalformed, c.AfterCancel, MaxBound)
 	}
+	c.MaxRequest = max(c.MaxRequest, c.AfterCancel) // a restart must not shorten the wait
 	return c, nil
 }
 

@@ -14,17 +14,18 @@ import (
 
 // A Door guards one resource for one lock. It is safe for concurrent use.
 type Door struct {
-	guard      fence.Guard
-	room       *room
-	marks      *Marks
-	bound      time.Duration
-	maxRequest time.Duration
-	self       string
-	verifier   fence.Verifier
-	last       atomic.Pointer[spelling] // most requests carry the token of the one before
-	report     fence.Reporter
-	tally      fence.Tally
-	log        *slog.Logger
+	guard       fence.Guard
+	room        *room
+	marks       *Marks
+	bound       time.Duration
+	maxRequest  time.Duration
+	afterCancel time.Duration
+	self        string
+	verifier    fence.Verifier
+	last        atomic.Pointer[spelling] // most requests carry the token of the one before
+	report      fence.Reporter
+	tally       fence.Tally
+	log         *slog.Logger
 }
 
 // A spelling is a token and the text that [fence.Unsigned] made it of.
@@ -45,6 +46,7 @@ func New(ctx context.Context, c Config) (*Door, error) {
 		return nil, err
 	}
 	d := &Door{guard: c.guard(), room: r, marks: c.Marks, bound: c.Bound, maxRequest: c.MaxRequest, self: gateconf.ProcessName(), verifier: c.Verifier, log: c.Logger}
+	d.afterCancel = c.AfterCancel
 	d.report = fence.Reporters(&d.tally, fence.Logging(c.Logger.WarnContext), c.Reporter)
 	waiting, cancel := context.WithTimeout(ctx, c.Bound)
 	defer cancel()
@@ -117,6 +119,9 @@ func (d *Door) verify(ctx context.Context, text string) (fence.Token, error) {
 // not finish in time, the error wraps [fence.ErrUndrained] and identifies them.
 func (d *Door) Enter(ctx context.Context, t fence.Token) (*Visit, error) {
 	v, err := d.pass(ctx, t, fence.ToWrite)
+	if err == nil {
+		v.afterCancel = d.afterCancel
+	}
 	d.tell(ctx, fence.ToWrite, t, err)
 	return v, err
 }
@@ -177,6 +182,9 @@ func (d *Door) raise(ctx, waiting context.Context, t fence.Token, use fence.Use)
 		}
 		v, err = d.save(ctx, t.Domain, t, use == fence.ToWrite)
 		done = err == nil
+		if done {
+			d.warnOfCancellation(ctx, t)
+		}
 		return err
 	})
 	return v, done, err

@@ -63,11 +63,13 @@ func mustOpen(t *testing.T, path string) *door.Marks {
 func TestNewRefusesBadConfig(t *testing.T) {
 	memory, file := door.MemoryMarks(), mustOpen(t, filepath.Join(t.TempDir(), "marks.db"))
 	for name, c := range map[string]door.Config{
-		"no marks":       {Lock: "a"},
-		"no lock":        {Marks: memory},
-		"name too long":  {Lock: "a", Marks: memory, Name: strings.Repeat("x", 257)},
-		"negative bound": {Lock: "a", Marks: memory, Bound: -1},
-		"no MaxRequest":  {Lock: "a", Marks: file},
+		"no marks":             {Lock: "a"},
+		"no lock":              {Marks: memory},
+		"name too long":        {Lock: "a", Marks: memory, Name: strings.Repeat("x", 257)},
+		"negative bound":       {Lock: "a", Marks: memory, Bound: -1},
+		"no MaxRequest":        {Lock: "a", Marks: file},
+		"negative AfterCancel": {Lock: "a", Marks: memory, AfterCancel: -1},
+		"long AfterCancel":     {Lock: "a", Marks: memory, AfterCancel: 2 * door.MaxBound},
 	} {
 		if d, err := door.New(t.Context(), c); !errors.Is(err, fence.ErrMalformed) || d != nil {
 			t.Errorf("%s: New gave %v, %v; want nil and ErrMalformed", name, d, err)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"holdfast/fence"
 )
@@ -31,6 +32,8 @@ type room struct {
 		record record
 		inside map[*Visit]struct{}
 		change *change // under way, or nil
+		// cancellations has the latest of each slot since its mark was raised.
+		cancellations map[uint32]cancellation
 	}
 }
 
@@ -51,23 +54,44 @@ type Visit struct {
 	token  fence.Token
 	tenure *tenure // in which it was let in
 
+	afterCancel time.Duration
+	cancelled   atomic.Bool
+
 	mu struct {
 		sync.Mutex
 		left      bool
 		overtaken bool
 		hurry     func()
+		work      context.Context // the handler's, while it is watched
 	}
 }
 
 // Token returns the request's token.
 func (v *Visit) Token() fence.Token { return v.token }
 
-// Leave declares that the request is complete and can have no further effect. Calls
-// after the first do nothing.
+// Leave declares that the request is complete and can have no further effect. A cancelled
+// request still counts for Config.AfterCancel. Leave does not block, and calls after the
+// first do nothing.
 func (v *Visit) Leave() {
+	v.stopWatching()
 	v.mu.Lock()
+	repeated := v.mu.left
 	v.mu.left, v.mu.hurry = true, nil
 	v.mu.Unlock()
+	switch {
+	case repeated:
+	case !v.cancelled.Load():
+		v.remove()
+	case v.afterCancel > 0:
+		time.AfterFunc(v.afterCancel, v.remove)
+	default:
+		v.room.noteCancellation(v.token)
+		v.remove()
+	}
+}
+
+// remove stops counting the request as in flight.
+func (v *Visit) remove() {
 	v.room.mu.Lock()
 	delete(v.room.mu.inside, v)
 	v.room.mu.Unlock()
@@ -231,9 +255,13 @@ func (r *room) blocked(c *change) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n, least := 0, fence.Token{}
+	state := "was cancelled and may still take effect"
 	for v := range r.mu.inside {
 		if c != nil && !c.shutsOut(v.token) {
 			continue
+		}
+		if !v.cancelled.Load() {
+			state = "has not completed"
 		}
 		if n++; least.IsZero() || v.token.Number < least.Number {
 			least = v.token
@@ -242,7 +270,7 @@ func (r *room) blocked(c *change) string {
 	if n == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the holder of token %d of lock %q, whose request has not completed (%d in flight)", least.Number, r.lock, n)
+	return fmt.Sprintf("the holder of token %d of lock %q, whose request %s (%d in flight)", least.Number, r.lock, state, n)
 }
 
 // write saves a change of the record and makes it. The caller has the turn. With

@@ -24,12 +24,15 @@ func (v *Visit) Stream(ctx context.Context) (_ *Stream, _ context.Context, cance
 	ctx, end := context.WithCancelCause(ctx)
 	over := make(chan struct{})
 	overtaken := sync.OnceFunc(func() {
+		v.MarkCancelled()
 		close(over)
 		end(ErrOvertaken)
 	})
 	v.OnOvertaken(overtaken)
 	stop := v.OnLost(overtaken)
+	stopWatching := v.watch(ctx)
 	return &Stream{over}, ctx, func() {
+		stopWatching()
 		stop()
 		end(nil)
 	}

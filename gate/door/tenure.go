@@ -72,15 +72,17 @@ func (v *Visit) OnLost(f func()) (stop func()) {
 }
 
 // Context returns a context for the request's work. It derives from ctx and is also
-// cancelled if the mark store is lost (see [Visit.OnLost]). The caller must call
-// cancel.
+// cancelled if the mark store is lost (see [Visit.OnLost]). If it ends during the work,
+// Config.AfterCancel applies. The caller must call cancel after the work.
 func (v *Visit) Context(ctx context.Context) (_ context.Context, cancel func()) {
 	if v.tenure == nil {
-		return ctx, func() {}
+		return ctx, v.watch(ctx)
 	}
 	ctx, end := context.WithCancelCause(ctx)
 	stop := v.OnLost(func() { end(context.Cause(v.tenure.ctx)) })
+	stopWatching := v.watch(ctx)
 	return ctx, func() {
+		stopWatching()
 		stop()
 		end(nil)
 	}

@@ -39,7 +39,9 @@ func Unary(rule Rule) grpc.UnaryServerInterceptor {
 		defer visit.Leave()
 		ctx, cancel := visit.Context(ctx)
 		defer cancel()
-		return handler(ctx, req)
+		response, err := handler(ctx, req)
+		noteCancellation(visit, err)
+		return response, err
 	}
 }
 
@@ -63,6 +65,7 @@ func Stream(rule Rule) grpc.StreamServerInterceptor {
 		defer cancel()
 		g := &guarded{ServerStream: s, stream: stream, ctx: ctx, single: !info.IsServerStream}
 		err = handler(srv, g)
+		noteCancellation(visit, err)
 		// Handlers often return nil when their context ends or a receive fails. Only a single
 		// response to the whole input shows that an overtaken handler has finished its work.
 		finished := err == nil && g.answer != nil && g.receivedAll.Load()
@@ -74,6 +77,15 @@ func Stream(rule Rule) grpc.StreamServerInterceptor {
 		}
 		visit.Leave() // a client that does not take its answer holds nobody up
 		return s.SendMsg(g.answer)
+	}
+}
+
+// noteCancellation detects a deadline that the handler or an inner interceptor has set, which
+// the gate's context does not show.
+func noteCancellation(visit *door.Visit, err error) {
+	code := status.Code(err)
+	if code == codes.Canceled || code == codes.DeadlineExceeded || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		visit.MarkCancelled()
 	}
 }
 

@@ -1,0 +1,96 @@
+package door_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"holdfast/fence"
+	"holdfast/gate/door"
+	"holdfast/internal/testkit/testutil"
+)
+
+// serveOnce runs a request of token 1 that ends in the given way, and returns when a newer
+// token should arm.
+func serveOnce(t *testing.T, d *door.Door, ending string) {
+	v := mustEnter(t, d, 1)
+	parent, cancel := context.WithTimeout(t.Context(), time.Second)
+	if ending == "overtaken" {
+		_, ctx, done := v.Stream(parent)
+		context.AfterFunc(ctx, func() {
+			done()
+			v.Leave()
+			cancel()
+		})
+		return
+	}
+	defer cancel()
+	ctx, done := v.Context(parent)
+	if strings.HasSuffix(ending, "stream") {
+		_, ctx, done = v.Stream(parent)
+	}
+	switch ending {
+	case "cancelled", "cancelled stream":
+		cancel()
+	case "deadline":
+		<-ctx.Done()
+	}
+	done()
+	v.Leave()
+	v.Leave()
+}
+
+// A handler returns when its context ends, but its statement may go on in the database.
+func TestAfterCancel(t *testing.T) {
+	for _, ending := range []string{"completed", "completed stream", "cancelled", "cancelled stream", "deadline", "overtaken"} {
+		for _, afterCancel := range []time.Duration{0, 20 * time.Second} {
+			synctest.Test(t, func(t *testing.T) {
+				var log strings.Builder
+				d := testutil.Must(door.New(t.Context(), door.Config{
+					Lock: "invoices", Marks: door.MemoryMarks(), MaxRequest: time.Minute, AfterCancel: afterCancel, Bound: time.Hour,
+					Logger: slog.New(slog.NewTextHandler(&log, nil)),
+				}))(t)
+				serveOnce(t, d, ending)
+				began := time.Now()
+				mustEnter(t, d, 1).Leave() // the holder itself does not wait
+				testutil.Check(t, errors.Join(d.Arm(t.Context(), token(2)), d.Arm(t.Context(), token(3))))
+				wait, warnings := afterCancel, 0
+				if strings.HasPrefix(ending, "completed") {
+					wait = 0
+				} else if afterCancel == 0 {
+					warnings = 1
+				}
+				if took := time.Since(began); took != wait || strings.Count(log.String(), "AfterCancel") != warnings {
+					t.Errorf("%s, AfterCancel %v: arming took %v and logged %q", ending, afterCancel, took, &log)
+				}
+
+				log.Reset()
+				v := mustEnter(t, d, 3)
+				v.MarkCancelled()
+				v.Leave()
+				<-time.After(time.Minute)
+				if err := d.Arm(t.Context(), token(4)); err != nil || log.Len() > 0 {
+					t.Errorf("after MaxRequest: got %v and the log %q", err, &log)
+				}
+			})
+		}
+	}
+}
+
+func TestAfterCancelOutlastsARestart(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "marks.db")
+	c := door.Config{Marks: mustOpen(t, path), MaxRequest: time.Nanosecond, AfterCancel: time.Hour, Bound: time.Minute}
+	serveOnce(t, newDoor(t, c), "cancelled")
+	if err := c.Marks.Close(t.Context()); !errors.Is(err, fence.ErrUndrained) {
+		t.Errorf("Close got %v", err)
+	}
+	c.Marks = mustOpen(t, path)
+	if err := newDoor(t, c).Arm(t.Context(), token(2)); !errors.Is(err, fence.ErrUndrained) {
+		t.Errorf("Arm got %v", err)
+	}
+}
