@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/http"
+	"sync"
 	"time"
 	"unicode/utf8"
 )
@@ -36,7 +37,8 @@ type Options struct {
 	Owner func(*http.Request) string
 	// MaxBody limits request bodies, in bytes. The default is [DefaultMaxBody].
 	MaxBody int64
-	// Logger receives storage failures. The default is [slog.Default].
+	// Logger receives storage failures, and one warning if a handler writes no response.
+	// The default is [slog.Default].
 	Logger *slog.Logger
 }
 
@@ -53,6 +55,12 @@ type Options struct {
 // With another status, call [Undone] if nothing took effect and a retry should run.
 // Responses are buffered in memory and stored in full, without cookies, so keep them small.
 //
+// The handler's context has no deadline and is never cancelled, even if outer middleware
+// has set a timeout. Set any deadline inside Once.
+//
+// Wrap the whole router. Some frameworks, such as Echo, write a handler's error only after
+// their middleware has returned, and Once would store an empty 200 in its place.
+//
 // A gate may be outside or inside Once. Its refusals, which have the Fencing-Refused
 // header, are not stored, so the next holder's request runs.
 //
@@ -64,6 +72,7 @@ func Once(keys *Keys, o Options) func(http.Handler) http.Handler {
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}
+	m := &middleware{Options: o, keys: keys}
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch r.Method {
@@ -71,26 +80,33 @@ func Once(keys *Keys, o Options) func(http.Handler) http.Handler {
 				next.ServeHTTP(w, r)
 				return
 			}
-			if e := o.serve(keys, next, w, r); e != nil {
+			if e := m.serve(next, w, r); e != nil {
 				e.write(w)
 			}
 		})
 	}
 }
 
-func (o *Options) serve(keys *Keys, next http.Handler, w http.ResponseWriter, r *http.Request) *refusal {
-	id, request, e := o.read(w, r)
+// middleware is the state of one call of [Once].
+type middleware struct {
+	Options
+	keys           *Keys
+	silenceWarning sync.Once
+}
+
+func (m *middleware) serve(next http.Handler, w http.ResponseWriter, r *http.Request) *refusal {
+	id, request, e := m.read(w, r)
 	if e != nil {
 		return e
 	}
-	mine, known, err := keys.begin(r.Context(), id, request.canonical)
+	mine, known, err := m.keys.begin(r.Context(), id, request.canonical)
 	switch {
 	case err != nil:
 		// The row may be there all the same: then the next try is told 409.
-		o.Logger.ErrorContext(r.Context(), "idempotency key lookup failed; request not processed", "key", id.name, "error", err)
+		m.Logger.ErrorContext(r.Context(), "idempotency key lookup failed; request not processed", "key", id.name, "error", err)
 		return &refusal{http.StatusServiceUnavailable, "key lookup failed and the request was not processed: retry with the same key"}
 	case mine:
-		o.run(keys, id, request.canonical, next, w, r)
+		m.run(id, request.canonical, next, w, r)
 		return nil
 	case !request.matches(known.request):
 		return &refusal{http.StatusUnprocessableEntity, "this key was used for another request: repeat the identical request, or use a new key for a new operation"}
@@ -125,23 +141,36 @@ func (o *Options) read(w http.ResponseWriter, r *http.Request) (id key, request 
 }
 
 // run has the handler answer, and remembers the answer before anybody gets it.
-func (o *Options) run(keys *Keys, id key, request string, next http.Handler, w http.ResponseWriter, r *http.Request) {
+func (m *middleware) run(id key, request string, next http.Handler, w http.ResponseWriter, r *http.Request) {
 	undone := false
 	ctx := context.WithoutCancel(r.Context())
 	got := &recorder{header: http.Header{}}
-	next.ServeHTTP(got, r.WithContext(context.WithValue(ctx, undoneKey{}, &undone)))
+	served := r.WithContext(context.WithValue(ctx, undoneKey{}, &undone))
+	defer func() {
+		// The server removes the temporary files of its own request, but not those of a copy.
+		if form := served.MultipartForm; form != nil && form != r.MultipartForm {
+			_ = form.RemoveAll()
+		}
+	}()
+	next.ServeHTTP(got, served)
+	if got.status == 0 {
+		m.silenceWarning.Do(func() {
+			m.Logger.WarnContext(ctx, "a handler wrote nothing, which idempotency.Once takes for an empty 200; if the framework writes errors later, wrap the whole router",
+				"method", r.Method, "path", r.URL.Path, "key", id.name)
+		})
+	}
 	a := got.answer()
 	kept := *a
 	kept.header = maps.Clone(a.header)
 	kept.header.Del("Set-Cookie") // it is for this caller alone
 	var err error
 	if undone || notProcessed(a.status) || refusedByGate(got.header) {
-		err = keys.forget(ctx, id)
+		err = m.keys.forget(ctx, id)
 	} else {
-		err = keys.finish(ctx, id, request, &kept)
+		err = m.keys.finish(ctx, id, request, &kept)
 	}
 	if err != nil {
-		o.Logger.ErrorContext(ctx, "failed to store the response; retries will receive 409", "key", id.name, "status", a.status, "error", err)
+		m.Logger.ErrorContext(ctx, "failed to store the response; retries will receive 409", "key", id.name, "status", a.status, "error", err)
 	}
 	a.write(w)
 }

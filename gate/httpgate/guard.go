@@ -29,12 +29,18 @@ type Options struct {
 // refused), or be a reverse proxy, whose upstream may still be working. Use [Proxy]
 // for that.
 //
+// A statement can outlive a handler whose context was cancelled, so set the Door's
+// AfterCancel. Put middleware that sets a deadline outside Guard, which cannot see the end
+// of a context that is derived inside it.
+//
 // When a newer holder is waiting, older requests have a quarter of the Door's bound
 // to finish sending their bodies. After that, Read fails, so that a paused client
 // cannot block the gate. As with any truncated body, the handler must then not write.
 func Guard(d *door.Door, o Options) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			original := r
+			defer func() { removeUploads(original, r) }()
 			r, ok := single(r) // also with GET, by which WebSockets begin
 			if !ok {
 				refuse(w, d, errUpgrade)
@@ -65,6 +71,14 @@ func Guard(d *door.Door, o Options) func(http.Handler) http.Handler {
 			}
 			next.ServeHTTP(w, r)
 		})
+	}
+}
+
+// removeUploads removes the temporary files of a form that was parsed on a copy of the
+// request. The server removes only those of the original.
+func removeUploads(original, served *http.Request) {
+	if form := served.MultipartForm; form != nil && form != original.MultipartForm {
+		_ = form.RemoveAll()
 	}
 }
 
