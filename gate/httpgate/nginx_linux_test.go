@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,12 +19,20 @@ import (
 	"holdfast/fence/sequencer"
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
+	"holdfast/internal/harness/port"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/testwait"
 )
 
 // nginx starts a real one in front of upstream, with nothing set but what it
 // must know and the lines in extra, and returns a client that goes through it.
 func nginx(t *testing.T, upstream, extra string) *http.Client {
+	t.Helper()
+	return nginxWith(t, upstream, extra, "")
+}
+
+// nginxWith also adds blocks to the section http.
+func nginxWith(t *testing.T, upstream, extra, blocks string) *http.Client {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "nginx-")
 	if err != nil {
@@ -37,8 +46,9 @@ http {
 	access_log off;
 	client_body_temp_path %[1]s/body; proxy_temp_path %[1]s/proxy; fastcgi_temp_path %[1]s/f; uwsgi_temp_path %[1]s/u; scgi_temp_path %[1]s/c;
 	server { listen unix:%[2]s; location / { proxy_pass %[3]s; %[4]s } }
+	%[5]s
 }
-`, dir, socket, upstream, extra)
+`, dir, socket, upstream, extra, blocks)
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -145,5 +155,34 @@ func TestProxyBearsSignedTokens(t *testing.T) {
 	}
 	if got := <-seen; got != text {
 		t.Errorf("of %d bytes came %d", len(text), len(got))
+	}
+}
+
+// By default nginx repeats a slow PUT on another replica, whose response hides that the first
+// attempt is still running. The manual's setting prevents that.
+func TestBalancerBehindTheProxy(t *testing.T) {
+	t.Parallel()
+	for setting, fenced := range map[string]bool{"": false, "proxy_next_upstream off;": true} {
+		var attempts atomic.Int32
+		replica := func() string {
+			return strings.TrimPrefix(newUpstream(t, func(http.ResponseWriter, *http.Request) {
+				if attempts.Add(1) == 1 {
+					<-t.Context().Done()
+				}
+			}), "http://")
+		}
+		balancer := port.For(t)
+		nginxWith(t, "http://shop", "", fmt.Sprintf(`upstream shop { server %s; server %s; }
+			server { listen %s; location / { proxy_pass http://shop; proxy_read_timeout 5s; %s } }`, replica(), replica(), balancer, setting))
+		testwait.Until(t, "nginx listens", func() bool {
+			conn, err := net.Dial("tcp", balancer)
+			return err == nil && conn.Close() == nil
+		})
+		d := newDoor(t, door.Config{Bound: time.Second})
+		s := newProxy(t, d, httpgate.ProxyConfig{Upstream: "http://" + balancer}, false)
+		a := ask(t, s.Client(), http.MethodPut, s.URL, tokens(token(1).String()))
+		if err := d.Arm(t.Context(), token(2)); errors.Is(err, fence.ErrUndrained) != fenced {
+			t.Errorf("%q: after status %d and %d attempts, Arm got %v", setting, a.status, attempts.Load(), err)
+		}
 	}
 }

@@ -47,7 +47,11 @@ type ProxyConfig struct {
 //
 // The upstream receives the request's target, headers, body and trailers unchanged,
 // apart from hop-by-hop and forwarding headers. A request that cannot be forwarded
-// that way is refused with status 400.
+// that way is refused with status 400. Addresses of the upstream in the response headers
+// Location, Content-Location, Operation-Location, Refresh and Link are changed to the proxy's.
+//
+// A load balancer behind the proxy must not retry requests: the second attempt's response
+// would hide that the first is still running.
 //
 // The proxy buffers up to 256 KiB of a body before admitting the request, so that a
 // slow or paused client does not block others. It waits one second for a body of
@@ -62,6 +66,7 @@ type Proxy struct {
 	log    *slog.Logger
 	tls    *tls.Config
 	pool   *http.Transport // for requests that are not guarded
+	exempt *exemptions     // may be nil
 }
 
 // NewProxy returns a proxy. The error wraps [fence.ErrMalformed] if c is invalid. It
@@ -102,34 +107,26 @@ func (p *Proxy) Guard(d *door.Door) http.Handler {
 			refuse(w, d, errUpgrade)
 			return
 		}
-		if p.passes(r) {
-			p.forwardRead(w, r)
+		r, transport := p.unguardedTransport(r)
+		if transport != nil {
+			p.forwardUnguarded(w, r, transport)
 			return
 		}
 		p.forward(w, r, d)
 	})
 }
 
-// Rest returns a handler for unguarded paths. It forwards reads and refuses writes.
+// Rest returns a handler for unguarded paths. It forwards reads and exempt requests, and
+// refuses other writes.
 func (p *Proxy) Rest() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, ok := single(r); ok && p.passes(r) {
-			p.forwardRead(w, r)
+		r, transport := p.unguardedTransport(r)
+		if _, ok := single(r); ok && transport != nil {
+			p.forwardUnguarded(w, r, transport)
 			return
 		}
 		http.Error(w, "writes are refused because no gate guards this path", http.StatusForbidden)
 	})
-}
-
-// passes reports whether r needs no token: it has a safe method, and does not
-// ask the upstream to take it for one with another, as some frameworks do.
-func (p *Proxy) passes(r *http.Request) bool {
-	for _, name := range []string{"X-Http-Method-Override", "X-Http-Method", "X-Method-Override"} {
-		if len(r.Header[name]) != 0 {
-			return false
-		}
-	}
-	return !p.reads && safe(r.Method)
 }
 
 // forward sends a request on that writes.
@@ -163,10 +160,10 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, d *door.Door) {
 	})
 }
 
-// forwardRead forwards a request that needs no token.
-func (p *Proxy) forwardRead(w http.ResponseWriter, r *http.Request) {
+// forwardUnguarded forwards a request that needs no token.
+func (p *Proxy) forwardUnguarded(w http.ResponseWriter, r *http.Request, transport http.RoundTripper) {
 	if out, up, ok := p.receive(w, r, 0); ok {
-		p.relay(w, out, up, p.pool, func(err error) {
+		p.relay(w, out, up, transport, func(err error) {
 			http.Error(w, errUnreachable.Error()+": "+err.Error(), http.StatusBadGateway)
 		})
 	}
@@ -201,7 +198,8 @@ func (p *Proxy) relay(w http.ResponseWriter, r *http.Request, up *upload, transp
 		Rewrite:       p.rewrite,
 		FlushInterval: 10 * time.Millisecond, // responses with a length may be streams too
 		ErrorLog:      slog.NewLogLogger(p.log.Handler(), slog.LevelDebug),
-		ModifyResponse: func(*http.Response) error {
+		ModifyResponse: func(resp *http.Response) error {
+			p.rewriteAddresses(r, resp.Header)
 			up.beforeResponse(w)
 			if h := w.Header(); h["Content-Type"] == nil {
 				h["Content-Type"] = nil // with the key present, the server guesses no type

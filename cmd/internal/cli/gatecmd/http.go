@@ -36,6 +36,7 @@ type gateHTTPSettings struct {
 	door     door.Config
 	lock     string
 	routes   []string
+	exempt   []string
 	marks    gateMarks
 	domain   string
 	slots    int
@@ -52,7 +53,8 @@ func gateHTTPCmd() *cobra.Command {
 		Long: `Runs a reverse proxy that fences an unmodified HTTP API. A request that writes must
 carry the lock's fencing token in the Fencing-Token header, and is refused if the
 gate has seen a newer token. GET, HEAD, OPTIONS and TRACE need no token. Make sure
-that clients can reach the API only through the proxy.
+that clients can reach the API only through the proxy, and that no load balancer
+behind the proxy retries requests.
 
 After acquiring the lock, arm the gate before reading (in Go, use holdfast.Arm):
 
@@ -100,6 +102,7 @@ func (s *gateHTTPSettings) register(cmd *cobra.Command) {
 	f.StringVar(&s.proxy.Upstream, "upstream", "", "`URL` of the API: http://host:port or https://host (required)")
 	f.StringVar(&s.lock, "lock", "", "`NAME` of the lock whose tokens may write")
 	f.StringArrayVar(&s.routes, "route", nil, "`PATH=LOCK`: guard a path prefix with its own lock, instead of --lock; may be repeated")
+	f.StringArrayVar(&s.exempt, "exempt", nil, "`REQUEST` that needs no token and is not fenced: PROPFIND, or a method and an exact path, as in 'POST /login'; may be repeated")
 	s.marks.register(cmd)
 	f.Var(flags.Duration(&s.deadline, time.Millisecond, door.MaxBound), "upstream-max-request", "maximum time the API can spend processing a request (required)")
 	f.Var(flags.Duration(&s.door.Bound, time.Millisecond, door.MaxBound), "bound", "how long arming waits for older requests (default "+door.DefaultBound.String()+")")
@@ -164,9 +167,9 @@ func (s *gateHTTPSettings) run(cmd *cobra.Command) (err error) {
 		defer reporter.Close()
 		s.door.Reporter = reporter
 	}
-	proxy, err := httpgate.NewProxy(s.proxy)
+	proxy, err := s.newProxy()
 	if err != nil {
-		return exit.Usagef("--upstream: %w", err)
+		return err
 	}
 	ctx, _, stop := interrupt.NotifyDaemon(cmd.Context())
 	defer stop()
@@ -211,6 +214,18 @@ func (s *gateHTTPSettings) run(cmd *cobra.Command) (err error) {
 	}
 	ctx, taken := untilTaken(ctx, marks)
 	return errors.Join(g.run(ctx, listener.Addr().String()), taken())
+}
+
+func (s *gateHTTPSettings) newProxy() (*httpgate.Proxy, error) {
+	proxy, err := httpgate.NewProxy(s.proxy)
+	if err != nil {
+		return nil, exit.Usagef("--upstream: %w", err)
+	}
+	proxy, err = proxy.WithExemptions(s.exempt...)
+	if err != nil {
+		return nil, exit.Usagef("--exempt: %w", err)
+	}
+	return proxy, nil
 }
 
 // untilTaken returns a context that ends when another process has taken the marks;
