@@ -64,7 +64,7 @@ type Config struct {
 	// mode. Default 0644.
 	Perm fs.FileMode
 	// TrustLocks skips the file system type check. Set it only if flock excludes every
-	// process that can access the file.
+	// process that can access the file. NFS is unsupported even then.
 	TrustLocks bool
 	// Reporter, if not nil, receives every refusal.
 	Reporter fence.Reporter

@@ -71,7 +71,7 @@ func TestNewRefusesWhatCannotBeFenced(t *testing.T) {
 	if _, err := filegate.New(t.Context(), c); !errors.Is(err, filegate.ErrCannotFence) {
 		t.Errorf("a file in place of the folder: New got %v", err)
 	}
-	for magic, name := range map[uint32]string{0x6969: "NFS", 0xff534d42: "CIFS", 0x65735546: "FUSE", 0x01021997: "9P"} {
+	for magic, name := range map[uint32]string{0xff534d42: "CIFS", 0x65735546: "FUSE", 0x01021997: "9P"} {
 		if err := filegate.CheckMagic(magic); !errors.Is(err, filegate.ErrCannotFence) || !strings.Contains(err.Error(), name) || !strings.Contains(err.Error(), "TrustLocks") {
 			t.Errorf("%s: %v", name, err)
 		}

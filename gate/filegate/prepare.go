@@ -18,27 +18,47 @@ func cannot(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrCannotFence}, args...)...)
 }
 
-// prepare makes the gate's folder or checks the one that is there, and probes
-// that locks hold.
+// On NFS, the lock of a directory stays within one mount. The probe must therefore not be made
+// to pass there: it locks a file, which says nothing about the directory that the gate locks.
+var errNFS = cannot("NFS is unsupported, because two mounts can hold the gate's lock at once: use a local disk")
+
+// prepare checks the file system, and then sets the gate up.
 func (g *Gate) prepare(ctx context.Context, trust bool) error {
-	wrap := func(err error) error { return fmt.Errorf("gate %s: %s: %w", g.guard.Gate, g.dir, err) }
 	if err := supported(); err != nil {
-		return wrap(err)
+		return g.inDirectory(err)
 	}
-	if !trust {
-		if err := checkFileSystem(g.dir); err != nil {
-			return wrap(err)
-		}
+	distrust := checkFileSystem(g.dir)
+	if distrust != nil && !trust {
+		return g.inDirectory(distrust)
 	}
+	err := g.setUp(ctx)
+	if !errors.Is(distrust, errNFS) {
+		return err
+	}
+	if err != nil {
+		return g.inDirectory(fmt.Errorf("%w (%w)", errNFS, err))
+	}
+	// A mount with local locks passes the probe, and TrustLocks vouches that it is the only one.
+	g.log.WarnContext(ctx, "NFS is unsupported: writers on other mounts are not fenced", "gate", g.guard.Gate, "directory", g.dir)
+	return nil
+}
+
+func (g *Gate) inDirectory(err error) error {
+	return fmt.Errorf("gate %s: %s: %w", g.guard.Gate, g.dir, err)
+}
+
+// setUp makes the gate's folder or checks the one that is there, and probes
+// that locks hold.
+func (g *Gate) setUp(ctx context.Context) error {
 	if err := checkMount(filepath.Join(g.dir, g.base)); err != nil {
-		return wrap(err)
+		return g.inDirectory(err)
 	}
 	if err := g.create(ctx); err != nil {
-		return wrap(err)
+		return g.inDirectory(err)
 	}
 	p, err := g.open()
 	if err != nil {
-		return wrap(err)
+		return g.inDirectory(err)
 	}
 	defer p.close()
 	v, err := g.load(p)
@@ -106,6 +126,13 @@ func (g *Gate) createOnce(ctx context.Context, parent *os.Root) (err error) {
 		return err
 	}
 	defer f.Close()
+	// Where locks do not work, no record may stay: Python would take it for a working gate.
+	if err := lockFile(f); err != nil {
+		return cannot("a file cannot be locked: %w", err)
+	}
+	if err := checkExclusive(parent, name+"/"+recordName); err != nil {
+		return err
+	}
 	shareRecord(f)
 	if _, err := f.Write(encode(marks.Record{Lock: g.guard.Lock})); err != nil {
 		return err
@@ -169,19 +196,27 @@ func (g *Gate) probe(ctx context.Context, p *place) error {
 	}
 	defer f.Close()
 	defer p.room.Remove(name)
-	again, err := p.room.Open(name)
-	if err != nil {
+	if err := checkExclusive(p.room, name); err != nil {
 		return err
-	}
-	defer again.Close()
-	if err := lockFile(again); !errors.Is(err, syscall.EWOULDBLOCK) {
-		return cannot("file locks are not exclusive (%w)", orNone(err))
 	}
 	if err := p.room.Rename(name, name+scratchMark); err != nil {
 		return cannot("a file cannot be renamed: %w", err)
 	}
 	if err := p.room.Remove(name + scratchMark); err != nil {
 		return cannot("a file cannot be removed: %w", err)
+	}
+	return nil
+}
+
+// checkExclusive checks that a file which the caller has locked cannot be locked again.
+func checkExclusive(dir *os.Root, name string) error {
+	again, err := dir.Open(name)
+	if err != nil {
+		return err
+	}
+	defer again.Close()
+	if err := lockFile(again); !errors.Is(err, syscall.EWOULDBLOCK) {
+		return cannot("file locks are not exclusive (%w)", orNone(err))
 	}
 	return nil
 }

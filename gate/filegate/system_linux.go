@@ -37,10 +37,11 @@ func flock(f *os.File, how int) error {
 	return failed
 }
 
+const nfsMagic = 0x6969
+
 // weak names the file systems, by the number that statfs gives, on which a
 // flock is known not to keep all others out, or not always.
 var weak = map[uint32]string{
-	0x6969:     "NFS",
 	0xff534d42: "CIFS",
 	0xfe534d42: "SMB2",
 	0x517b:     "SMB",
@@ -88,6 +89,9 @@ func checkFileSystem(dir string) error {
 func checkMagic(magic uint32) error {
 	if slices.Contains(strong, magic) {
 		return nil
+	}
+	if magic == nfsMagic {
+		return errNFS
 	}
 	if name, ok := weak[magic]; ok {
 		return cannot("the file is on %s (%#x), where flock may not exclude all writers: use a local disk, or set TrustLocks if it does", name, magic)

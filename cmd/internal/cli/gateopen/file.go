@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/gate/filegate"
@@ -19,10 +20,31 @@ func openFile(ctx context.Context, p Config) (Gate, func(), error) {
 	}
 	g, err := filegate.New(ctx, filegate.Config{Path: p.Place, Lock: p.Lock, Name: "file", Slots: p.Slots, AllowShared: true, TrustLocks: p.TrustLocks, Logger: DiscardLogger()})
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, adaptTrustAdvice(err, p.hasTrustFlag)
 	}
 	return g, func() {}, nil
 }
+
+// adaptTrustAdvice replaces the library's advice to set TrustLocks with the command's flag, or
+// drops it if the command has none.
+func adaptTrustAdvice(err error, hasFlag bool) error {
+	cause, condition, found := strings.Cut(err.Error(), ", or set TrustLocks")
+	switch {
+	case !found || !errors.Is(err, filegate.ErrCannotFence):
+		return err
+	case hasFlag:
+		return rewordedError{err, cause + ", or give --trust-locks" + condition}
+	}
+	return rewordedError{err, cause}
+}
+
+type rewordedError struct {
+	err  error
+	text string
+}
+
+func (e rewordedError) Error() string { return e.text }
+func (e rewordedError) Unwrap() error { return e.err }
 
 // CreateFile opens or creates the gate of a file.
 func CreateFile(ctx context.Context, path, lock string) (Named, error) {

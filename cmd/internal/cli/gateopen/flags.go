@@ -31,7 +31,8 @@ func AddFlags(cmd *cobra.Command) *Flags {
 	f.StringVar(&o.Config.Lock, "lock", "", "`NAME` of the lock whose tokens the gate accepts (required)")
 	f.StringVar(&o.Config.schema, "schema", "", "PostgreSQL: the schema with the gate's tables (default: the one that has the gate, or holdfast)")
 	f.Var(flags.Int(&o.Slots, 1, MaxSlots), "slots", "number of permits of the lock")
-	flags.AddBool(f, &o.Config.TrustLocks, "trust-locks", "file: assume that flock is reliable on this file system (Config.TrustLocks)")
+	o.Config.hasTrustFlag = true
+	flags.AddBool(f, &o.Config.TrustLocks, "trust-locks", "file: assume that flock is reliable on this file system; NFS is unsupported")
 	return o
 }
 

@@ -40,6 +40,8 @@ type Config struct {
 	// Sign gives the signed form of tokens that are sent to the gate; nil: they
 	// stay plain.
 	Sign func(ctx context.Context, t fence.Token) (string, error)
+
+	hasTrustFlag bool // the command has --trust-locks
 }
 
 // MaxSlots is the most permits that a gate can be told its lock has.

@@ -14,6 +14,7 @@ from .._config.input import StrPath
 from ..errors import OutcomeUnknown, Refused
 from . import _record
 from ._fence import Holder, Policy, Token, content_bytes, token_of
+from ._mounts import warn_unless_local
 
 _HEADER = "holdfast filegate 1"
 _BOUND_SECONDS = 3.0
@@ -29,6 +30,8 @@ class FileGate:
 
     Create the gate with `holdfast gate init --kind file`. `slots` is the lock's
     number of permits, and `shared` lets shared holders write.
+
+    The file must be on a local disk. On Linux, the gate logs a warning if it is not.
     """
 
     def __init__(self, path: StrPath, *, slots: int = 1, shared: bool = False) -> None:
@@ -45,6 +48,7 @@ class FileGate:
 
     def _step(self, token: Token, content: bytes | None) -> None:
         path = self._path.resolve()
+        warn_unless_local(path.parent)
         home = path.with_name(f".{path.name}.holdfast")
         if not home.exists():
             raise Refused("bad-record", f"{path} has no gate: run holdfast gate init")
