@@ -1,7 +1,6 @@
 package s3gate
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -54,7 +53,7 @@ func (g *Gate) Do(ctx context.Context, t fence.Token, fn func(context.Context, *
 	if err != nil {
 		return err
 	}
-	u := &Update{was: was.envelope}
+	u := &Update{gate: g.guard.Gate, was: was.envelope}
 	defer u.close() // also when fn panics
 	if err := fn(ctx, u); err != nil {
 		return err
@@ -111,14 +110,17 @@ func (g *Gate) finish(ctx context.Context, t fence.Token, was version, next func
 
 // An Update is a pending payload. It is valid until Do's callback returns.
 type Update struct {
-	was envelope
+	gate string
+	was  envelope
 
 	mu     sync.Mutex // against use after the function has returned
 	closed bool
 	asked  bool // Old was called
 	wrote  bool
 	remove bool
-	parts  [][]byte // joined once: a growing buffer would leave copies behind
+
+	payload  buffer
+	tooLarge error // fails Do even if fn ignores it
 }
 
 // Old returns the current payload, which the caller must not modify. If there is
@@ -137,6 +139,7 @@ func (u *Update) Old() ([]byte, error) {
 }
 
 // Write appends p to the new payload. To produce an empty payload, call it with no bytes.
+// Past [MaxObject] bytes it fails with [fence.ErrMalformed], and so does Do.
 func (u *Update) Write(p []byte) (int, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -144,12 +147,14 @@ func (u *Update) Write(p []byte) (int, error) {
 		return 0, ErrUpdateClosed
 	}
 	u.wrote, u.remove = true, false
-	if last := len(u.parts) - 1; last >= 0 && len(u.parts[last])+len(p) <= 4<<10 {
-		u.parts[last] = append(u.parts[last], p...)
-	} else {
-		u.parts = append(u.parts, bytes.Clone(p))
+	if size := u.payload.size + len(p); u.tooLarge == nil && size > MaxObject {
+		u.tooLarge = sizeError(u.gate, size, MaxObject)
+		u.payload = buffer{}
 	}
-	return len(p), nil
+	if u.tooLarge != nil {
+		return 0, u.tooLarge
+	}
+	return u.payload.Write(p)
 }
 
 // Remove deletes the payload and discards earlier writes to u. The object remains,
@@ -161,7 +166,7 @@ func (u *Update) Remove() error {
 		return ErrUpdateClosed
 	}
 	u.wrote, u.remove = true, true
-	u.parts = nil
+	u.payload, u.tooLarge = buffer{}, nil
 	return nil
 }
 
@@ -169,15 +174,20 @@ func (u *Update) Remove() error {
 // must still be there.
 func (u *Update) onto(now envelope) (envelope, error) {
 	switch {
+	case u.tooLarge != nil:
+		return now, u.tooLarge
 	case u.asked && now.origin != u.was.origin:
 		return now, ErrChanged
 	case u.remove:
 		return now.empty(), nil
 	}
-	if len(u.parts) > 1 {
-		u.parts = [][]byte{bytes.Join(u.parts, nil)}
+	// Joining doubles the memory, so the size is checked first.
+	next := now.holding(nil)
+	if size := len(next.headerFor(u.payload.size)) + u.payload.size; size > MaxObject {
+		return now, sizeError(u.gate, size, MaxObject)
 	}
-	return now.holding(u.parts[0]), nil
+	next.payload = u.payload.join()
+	return next, nil
 }
 
 // close ends the use of u and reports whether there is anything to put.

@@ -63,14 +63,16 @@ func (e envelope) empty() envelope {
 }
 
 // header returns all that precedes the payload.
-func (e envelope) header() []byte {
+func (e envelope) header() []byte { return e.headerFor(len(e.payload)) }
+
+func (e envelope) headerFor(payloadSize int) []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "%s\n%s", envelopeVersion, e.Lines())
 	for _, w := range e.writes {
 		fmt.Fprintf(&b, "write %s\n", w)
 	}
 	if e.origin != "" {
-		fmt.Fprintf(&b, "payload %s %d\n", e.origin, len(e.payload))
+		fmt.Fprintf(&b, "payload %s %d\n", e.origin, payloadSize)
 	}
 	b.WriteByte('\n')
 	return b.Bytes()

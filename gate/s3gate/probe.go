@@ -139,9 +139,26 @@ func race(ctx context.Context, s Store, key, etag string) error {
 	}
 	switch won {
 	case 0:
+		if rejectsCurrentETag(ctx, s, key, etag, answers) {
+			return fmt.Errorf("%w: %w: %w", ErrCannotFence, errQuotedETags, answers[0])
+		}
 		return fmt.Errorf("%w: none of %d concurrent conditional puts was accepted: %w", errUnclear, racers, errors.Join(answers...))
 	case 1:
 		return nil
 	}
 	return fmt.Errorf("%w: it accepted %d of %d concurrent conditional puts: conditional writes are not atomic", ErrCannotFence, won, racers)
+}
+
+var errQuotedETags = errors.New("the store rejects If-Match with the object's current ETag; it may not accept quoted ETags, which HTTP requires")
+
+// rejectsCurrentETag reports whether every put was rejected although the object still has etag.
+func rejectsCurrentETag(ctx context.Context, s Store, key, etag string, answers []error) bool {
+	for _, err := range answers {
+		if a := answerOf(err); a != refused && a != failed || errors.Is(kindOfProbe(err), errNoAccess) {
+			return false
+		}
+	}
+	// The client may have repeated a put that had succeeded.
+	_, current, err := s.Get(ctx, key)
+	return err == nil && etag != "" && current == etag
 }

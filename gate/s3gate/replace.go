@@ -69,9 +69,13 @@ func (g *Gate) checkSize(e envelope) error {
 		limit = MaxObject
 	}
 	if size := len(e.header()) + len(e.payload); size > limit {
-		return fmt.Errorf("%w: gate %s: the object would have %d bytes: at most %d", fence.ErrMalformed, g.guard.Gate, size, limit)
+		return sizeError(g.guard.Gate, size, limit)
 	}
 	return nil
+}
+
+func sizeError(gate string, size, limit int) error {
+	return fmt.Errorf("%w: gate %s: the object would have %d bytes or more: at most %d", fence.ErrMalformed, gate, size, limit)
 }
 
 // An unsettledError ends a call whose time was up.
@@ -136,6 +140,7 @@ func (g *Gate) replace(ctx context.Context, was version, e envelope) (now versio
 	}
 	var requests atomic.Int32 // includes the client's own retries
 	counting := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { requests.Add(1) }})
+	var suspicion error // no proof, because a cache may serve an old version
 	for w, repeat := newWait(), false; ; repeat = true {
 		etag, sent := g.putObject(counting, e, was.etag)
 		if sent == nil {
@@ -148,7 +153,7 @@ func (g *Gate) replace(ctx context.Context, was version, e envelope) (now versio
 		now, err := g.load(ctx)
 		if err != nil {
 			if !rejected {
-				err = fmt.Errorf("%w: %w", ErrOutcomeUnknown, errors.Join(err, sent))
+				err = fmt.Errorf("%w: %w", ErrOutcomeUnknown, errors.Join(err, sent, suspicion))
 			}
 			return now, false, err
 		}
@@ -168,9 +173,12 @@ func (g *Gate) replace(ctx context.Context, was version, e envelope) (now versio
 		case at < 0:
 			return now, false, fmt.Errorf("gate %s: %w: %w: %w", g.guard.Gate, ErrOutcomeUnknown, errBuried, sent)
 		}
+		if answerOf(sent) == refused && was.etag != "" && now.etag == was.etag {
+			suspicion = errQuotedETags
+		}
 		was.etag = now.etag // the same version, as a get names it
 		if w.wait(ctx) != nil {
-			return now, false, g.late(ctx, "a store that has not confirmed the write", fmt.Errorf("%w: %w", ErrOutcomeUnknown, sent))
+			return now, false, g.late(ctx, "a store that has not confirmed the write", fmt.Errorf("%w: %w", ErrOutcomeUnknown, errors.Join(sent, suspicion)))
 		}
 	}
 }

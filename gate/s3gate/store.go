@@ -59,7 +59,11 @@ func ReadBody(r io.Reader) ([]byte, error) { return readBody(r, 0) }
 func readBody(r io.Reader, size int64) (body []byte, err error) {
 	r = io.LimitReader(r, maxStored+1)
 	if size <= 0 {
-		body, err = io.ReadAll(r)
+		var b buffer
+		size, err = io.Copy(&b, r)
+		if size <= maxStored {
+			body = b.join()
+		}
 	} else if size <= maxStored {
 		b := bytes.NewBuffer(make([]byte, 0, size+bytes.MinRead))
 		_, err = b.ReadFrom(r)

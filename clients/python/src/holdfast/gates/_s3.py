@@ -14,6 +14,7 @@ _HEADER = "holdfast s3gate 1"
 _ATTEMPTS = 10
 _REMEMBERED_WRITES = 16
 _MAX_OBJECT_BYTES = 64 << 20
+_MAX_STORED_BYTES = 65 << 20  # arming adds marks to the largest object
 _KEPT_ATTRIBUTES = (
     "CacheControl",
     "ContentDisposition",
@@ -63,7 +64,10 @@ class S3Gate:
 
     def write(self, grant: Holder, content: bytes | str) -> None:
         """Replace the payload."""
-        self._step(token_of(grant), content_bytes(content))
+        token = token_of(grant)
+        if isinstance(content, (str, bytes, bytearray, memoryview)):
+            self._check_size(len(content))  # before it is copied
+        self._step(token, content_bytes(content))
 
     def read(self) -> bytes | None:
         """Return the payload, or None if there is none. It needs no token."""
@@ -104,8 +108,13 @@ class S3Gate:
             if envelope.writes[0] == base and denied:
                 raise failure
         if not may_have_landed:
-            cause = f"other writers kept changing {self._name}; nothing was written"
-            raise Refused("undrained", cause) from failure
+            cause = f"other writers kept changing {self._name}"
+            if envelope.writes[0] == base and _was_refused(failure, 412):
+                cause = (
+                    f"the store rejects If-Match with the current ETag of {self._name}"
+                    ", and may not accept quoted ETags"
+                )
+            raise Refused("undrained", f"{cause}; nothing was written") from failure
         raise OutcomeUnknown(
             f"the put of {self._name} may have taken effect: {failure}"
         ) from failure
@@ -124,10 +133,14 @@ class S3Gate:
             payload = envelope.payload
         else:
             lines.append(f"payload {name} {len(payload)}")
-        body = "\n".join(lines).encode() + b"\n\n" + payload
-        if writing and len(body) > _MAX_OBJECT_BYTES:
+        header = "\n".join(lines).encode() + b"\n\n"
+        if writing:
+            self._check_size(len(header) + len(payload))
+        return header + payload
+
+    def _check_size(self, size: int) -> None:
+        if size > _MAX_OBJECT_BYTES:
             raise Invalid(f"{self._name} would exceed 64 MiB")
-        return body
 
     def _get(self) -> _Envelope:
         no_gate = f"{self._name} is damaged or has no gate: see holdfast gate init"
@@ -135,6 +148,9 @@ class S3Gate:
             response = self._client.get_object(**self._object)
         except self._client.exceptions.NoSuchKey as error:
             raise Refused("bad-record", no_gate) from error
+        if response.get("ContentLength", 0) > _MAX_STORED_BYTES:
+            response["Body"].close()
+            raise Refused("bad-record", f"{self._name} exceeds the gate's 64 MiB")
         header, _, payload = response["Body"].read().partition(b"\n\n")
         lines = header.decode(errors="replace").split("\n")
         writes = _record.values(lines, "write")

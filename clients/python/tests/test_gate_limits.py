@@ -1,0 +1,66 @@
+"""How long the HTTP gate is retried, and what the file and S3 gates do not support."""
+
+import math
+import tracemalloc
+from pathlib import Path
+
+import boto3
+import pytest
+from support import cli, resource
+
+import holdfast
+from holdfast import gates
+from holdfast.gates import _mounts
+from holdfast.gates._retry import Retry
+
+TOKEN = f"1@{'1' * 32}.{'1' * 16}.x0.invoices"
+
+
+@pytest.mark.parametrize(
+    "wait, timeout, unreachable, undrained",
+    [
+        (math.inf, None, 60, 70),
+        (0, None, 0, 70),
+        (5, None, 5, 70),
+        (600, None, 600, 600),
+        (600, 20, 20, 20),
+        (5, 120, 5, 120),
+    ],
+)
+def test_when_an_http_gate_is_given_up(wait, timeout, unreachable, undrained):
+    retry = Retry(0, wait, timeout)
+    assert retry.deadline(False, 0) == retry.deadline(False, 5) == unreachable
+    assert retry.deadline(True, 10) == retry.deadline(True, 15) == undrained
+
+
+@pytest.mark.parametrize(
+    "kind, warning",
+    [("nfs4", "NFS is unsupported"), ("fuse.sshfs", "may not exclude"), ("xfs", None)],
+)
+def test_the_file_gate_warns_of_its_file_system(kind, warning, monkeypatch, caplog):
+    Path("a b").mkdir()
+    Path("mounts").write_text(
+        "1 0 8:1 / / rw - ext4 /dev/sda rw\n"
+        f"2 1 0:9 / {Path.cwd()}/a\\040b rw shared:1 - {kind} host:/ rw\n"
+        f"3 1 0:8 / {Path.cwd()}/a rw - nfs host:/ rw\n"
+    )
+    monkeypatch.setattr(_mounts, "_MOUNTS", Path("mounts"))
+    cli("gate", "init", "--kind", "file", "--path", "a b/sum", "--lock", "invoices")
+    for text in ("one", "two"):
+        gates.FileGate("a b/sum").write(TOKEN, text)
+    assert Path("a b/sum").read_text() == "two"
+    assert len(caplog.messages) == bool(warning)
+    assert all(warning in message for message in caplog.messages)
+
+
+def test_an_oversized_s3_object_is_not_copied():
+    keys = {"aws_access_key_id": "a", "aws_secret_access_key": "b"}
+    s3 = boto3.client("s3", "us-east-1", endpoint_url=resource("S3"), **keys)
+    gate, content = gates.S3Gate(s3, "shop", "large"), bytearray(65 << 20)
+    tracemalloc.start()
+    try:
+        with pytest.raises(holdfast.Invalid, match="64 MiB"):
+            gate.write(TOKEN, content)
+        assert tracemalloc.get_traced_memory()[1] < 64 << 20
+    finally:
+        tracemalloc.stop()
