@@ -128,10 +128,11 @@ func (g *Gate) about(ctx context.Context, name string) (*redis.CommandInfo, erro
 	if err != nil && !errors.Is(err, redis.Nil) { // some clients say so of a command that there is not
 		return nil, fmt.Errorf("cannot look up command %s: %w", name, err)
 	}
-	info := all[name]
-	if info == nil {
-		return nil, fmt.Errorf("%w: the server has no command %q", ErrCommand, name)
+	for spelling, info := range all {
+		if info != nil && strings.EqualFold(spelling, name) { // modules choose the case of their commands
+			g.commands.Store(name, info)
+			return info, nil
+		}
 	}
-	g.commands.Store(name, info)
-	return info, nil
+	return nil, fmt.Errorf("%w: the server has no command %q", ErrCommand, name)
 }
