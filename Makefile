@@ -5,7 +5,7 @@ BIN     := bin/holdfast
 RELEASE := $(shell sed -n 's/^const Release = "\(.*\)"$$/\1/p' cmd/internal/cli/buildinfo/buildinfo.go)
 VERSION ?= $(RELEASE)
 ADAPTORS := $(patsubst %/go.mod,%,$(wildcard adaptor/*/go.mod))
-MODULES := . internal/browsertest internal/tools $(ADAPTORS)
+MODULES := . internal/browsertest internal/frameworktest internal/tools $(ADAPTORS)
 # client-go has 716 packages. To save time, its adaptor is only type-checked and not linted.
 CLIENTGO := adaptor/clientgolock
 SHELL   := /bin/bash -o pipefail
@@ -118,6 +118,7 @@ deps: required-deps ## check for the programs that test-all needs; as root on De
 	@internal/tools/require-conda traefik=traefik helm=kubernetes-helm docker-compose=docker-compose kube-apiserver=kubernetes-server kubectl=kubernetes-client
 	@$(REQUIRE_MYSQL) mongod=mongodb=8
 	clients/recipetest/install
+	internal/tools/web/install internal/frameworktest/testdata
 
 required-deps:
 	@internal/tools/require 'make test-all' flock=util-linux gcc=gcc git=git curl=curl jq=jq openssl=openssl 'chromium-headless-shell|chromium=chromium-headless-shell' node=nodejs npm=npm initdb=postgresql mariadbd=mariadb-server redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java strace=strace nginx=nginx haproxy=haproxy pgbouncer=pgbouncer
@@ -251,10 +252,10 @@ lint-python:
 	@rm -rf bin/mypy-cache
 	cd clients/python && '$(VENV)/mypy' --strict --cache-dir '$(CURDIR)/bin/mypy-cache' && '$(VENV)/flake8' && PYTHONPATH=src '$(VENV)/lint-imports' --no-cache
 	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir '$(CURDIR)/bin/mypy-cache' examples/python clients/conformance/adapters cmd/internal/commandtest/testdata clients/ormtest/python bench/clients internal/compat/clients
-	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir '$(CURDIR)/bin/mypy-cache' bench/fleet
+	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir '$(CURDIR)/bin/mypy-cache' bench/fleet internal/frameworktest/testdata/shop.py
 	'$(VENV)/flake8' --max-line-length 88 clients/conformance clients/ormtest/python clients/recipetest/dynamodb.py bench/clients bench/fleet examples/python internal/compat/clients
 	'$(VENV)/mypy' --strict --ignore-missing-imports --cache-dir /dev/null clients/recipetest/dynamodb.py
-	'$(VENV)/flake8' --max-line-length 88 cmd/internal/commandtest
+	'$(VENV)/flake8' --max-line-length 88 cmd/internal/commandtest internal/frameworktest/testdata/shop.py
 	'$(VENV)/mypy' --strict --cache-dir /dev/null $(ETCD_CLIENTS)/client.py
 	'$(VENV)/flake8' --max-line-length 88 $(ETCD_CLIENTS)/client.py
 

@@ -107,9 +107,12 @@ func TestRootModuleOmitsLargeTestLibraries(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, library := range []string{"github.com/chromedp/", "github.com/johannesboyne/gofakes3", "golang.org/x/tools"} {
+	for _, library := range []string{
+		"github.com/chromedp/", "github.com/johannesboyne/gofakes3", "golang.org/x/tools",
+		"github.com/gin-gonic/", "github.com/go-chi/", "github.com/labstack/",
+	} {
 		if strings.Contains(string(mod), library) {
-			t.Errorf("go.mod requires %s: use it from internal/tools or internal/browsertest", library)
+			t.Errorf("go.mod requires %s: use it from internal/tools, internal/browsertest or internal/frameworktest", library)
 		}
 	}
 }

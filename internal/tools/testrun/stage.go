@@ -30,7 +30,7 @@ var stages = []stage{
 	{"spring", group{"clients/java"}},
 	{"conformance", group{"clients/conformance"}},
 	{"orms", group{"clients"}},
-	{"gates", group{"gate", "fence", "idempotency"}},
+	{"gates", group{"gate", "fence", "idempotency", "internal/frameworktest"}},
 	{"engines", group{"engine", "driver", "adaptor", "internal/foreign"}},
 	{"cli", group{"cmd"}},
 	{"compat", group{"internal/compat"}},
