@@ -63,9 +63,9 @@ func (c *heldConn) Read(p []byte) (int, error) {
 	return c.input.Read(p)
 }
 
-// startMetered starts a cluster with mutual TLS, and a client that holds a lock and reaches
-// the members only through meters. The stage has no rival yet, because it would be counted.
-func (s *stage) startMetered() (*request, map[*localcluster.Node]*meter) {
+// startMeteredCluster starts a cluster with mutual TLS, whose members advertise meters. The
+// proxy is nil unless the language needs it to force the fallback.
+func (s *stage) startMeteredCluster() (map[*localcluster.Node]*meter, *proxy) {
 	meters := map[*localcluster.Node]*meter{}
 	s.cluster = startCluster(s.T, func(c *localcluster.Config) {
 		c.TLS = true
@@ -84,10 +84,27 @@ func (s *stage) startMetered() (*request, map[*localcluster.Node]*meter) {
 			m.relay.Retarget(p.addFront(n).addr)
 		}
 	}
-	addrs := s.cluster.Each(func(n *localcluster.Node) string { return meters[n].relay.Addr() })
+	return meters, p
+}
+
+// meteredEnv returns the environment of a client that is given the meters of nodes, in that order.
+func (s *stage) meteredEnv(meters map[*localcluster.Node]*meter, nodes []*localcluster.Node) []string {
+	var addrs []string
+	for _, n := range nodes {
+		addrs = append(addrs, meters[n].relay.Addr())
+	}
 	cert, key := s.cluster.CA.Files("client")
-	a := s.startWith(2*longTTL, p, "HOLDFAST_SERVER="+strings.Join(addrs, ","),
-		"HOLDFAST_CA="+s.cluster.CA.CertFile(), "HOLDFAST_CERT="+cert, "HOLDFAST_KEY="+key)
+	return []string{
+		"HOLDFAST_SERVER=" + strings.Join(addrs, ","),
+		"HOLDFAST_CA=" + s.cluster.CA.CertFile(), "HOLDFAST_CERT=" + cert, "HOLDFAST_KEY=" + key,
+	}
+}
+
+// startMetered starts a cluster with mutual TLS, and a client that holds a lock and reaches
+// the members only through meters. The stage has no rival yet, because it would be counted.
+func (s *stage) startMetered() (*request, map[*localcluster.Node]*meter) {
+	meters, p := s.startMeteredCluster()
+	a := s.startWith(2*longTTL, p, s.meteredEnv(meters, s.cluster.Nodes)...)
 	held := a.anchor()
 	if p != nil {
 		s.until("the client to ask for the members", func() bool { return len(p.seen("ClusterStatus")) > 0 })

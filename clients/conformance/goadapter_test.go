@@ -25,6 +25,10 @@ import (
 // adapterVariable makes the test binary act as the Go client's adapter.
 const adapterVariable = "HOLDFAST_TEST_ADAPTER"
 
+// runTimingVariable gives that adapter the timing of holdfast run. The other clients have no
+// such setting.
+const runTimingVariable = "HOLDFAST_TEST_RUN_TIMING"
+
 type goAdapter struct {
 	options cluster.Options
 
@@ -39,6 +43,13 @@ func runGoAdapter() {
 		log.Fatal(err)
 	}
 	a := &goAdapter{options: cluster.Options{TTL: milliseconds(ttlMs), Label: os.Args[2]}, gates: map[string]holdfast.Gate{}}
+	if os.Getenv(runTimingVariable) != "" {
+		timing, _, err := holdfast.RunTiming(a.options.TTL, 0)
+		if err != nil {
+			log.Fatal(err)
+		}
+		a.options.Margin, a.options.KeepaliveInterval = timing.Margin, timing.KeepaliveInterval
+	}
 	inboxes, cancels := map[int]chan command{}, map[int]context.CancelFunc{}
 	emit(event{Event: "ready"}, nil)
 	for input := json.NewDecoder(os.Stdin); ; {

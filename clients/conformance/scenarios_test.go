@@ -99,6 +99,7 @@ var scenarios = []scenario{
 	{name: "S2_DNSOutage", run: dnsOutage, jsonOnly: true, ownCluster: true},
 	{name: "S2_EveryAddressOfAName", run: everyAddressOfAName, jsonOnly: true},
 	{name: "S3_FrozenMemberAndLongTTL", run: frozenMemberAndLongTTL, ownCluster: true},
+	{name: "S3_SlowThenFrozenLeader", run: slowThenFrozenLeader, ownCluster: true},
 	{name: "S3_SilentConnection", run: silentConnection, jsonOnly: true},
 	{name: "S3_TimeoutsGrow", run: timeoutsGrow, jsonOnly: true},
 	{name: "S4_Burst", run: burst, alone: true, scheduling: true},
