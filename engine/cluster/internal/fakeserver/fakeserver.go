@@ -32,6 +32,8 @@ type Server struct {
 	OnWatch func(after uint64, send func(*holdfastv1.WatchResponse) error) error
 	// OnExpel runs before ExpelSession succeeds.
 	OnExpel func()
+	// OnStatus, if set, serves GetStatus.
+	OnStatus func(context.Context, http.Header) (*holdfastv1.GetStatusResponse, error)
 
 	t  *testing.T
 	mu struct {
@@ -68,6 +70,7 @@ func Serve(t *testing.T, ln net.Listener) *Server {
 	f.mu.changed = make(chan struct{})
 	p := new(http.Protocols)
 	p.SetUnencryptedHTTP2(true)
+	p.SetHTTP2(true)
 	p.SetHTTP1(true)
 	srv := &http.Server{Handler: f.Handler(), Protocols: p}
 	var wg sync.WaitGroup
@@ -95,8 +98,12 @@ func (f *Server) ExpelSession(context.Context, *connect.Request[holdfastv1.Expel
 	return connect.NewResponse(&holdfastv1.ExpelSessionResponse{}), nil
 }
 
-// GetStatus reports a ready server.
-func (f *Server) GetStatus(context.Context, *connect.Request[holdfastv1.GetStatusRequest]) (*connect.Response[holdfastv1.GetStatusResponse], error) {
+// GetStatus calls OnStatus, or else reports a ready server.
+func (f *Server) GetStatus(ctx context.Context, req *connect.Request[holdfastv1.GetStatusRequest]) (*connect.Response[holdfastv1.GetStatusResponse], error) {
+	if f.OnStatus != nil {
+		status, err := f.OnStatus(ctx, req.Header())
+		return connect.NewResponse(status), err
+	}
 	return connect.NewResponse(&holdfastv1.GetStatusResponse{Ready: true}), nil
 }
 
