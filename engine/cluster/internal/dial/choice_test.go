@@ -10,7 +10,7 @@ import (
 
 func TestPatientClientBeginsAtARandomMemberAfterLosingAllConnections(t *testing.T) {
 	for name, c := range map[string]struct {
-		patience time.Duration
+		patience Patience
 		spreads  bool
 	}{"patient": {patient, true}, "prompt": {prompt, false}, "expiring": {expiring, false}} {
 		virtual.Run(t, name, func(t *testing.T) {
@@ -59,7 +59,7 @@ func TestLeaderGetsMoreTimeAfterASlowRedirect(t *testing.T) {
 
 func TestFirstServerGetsALongerTurn(t *testing.T) {
 	for name, c := range map[string]struct {
-		patience time.Duration
+		patience Patience
 		kept     bool
 		turn     time.Duration
 	}{
@@ -116,7 +116,7 @@ func TestSlowRefusalsDoNotResetTheBackoff(t *testing.T) {
 
 func TestRefusedConnectionsAreRepeatedSoonerNearTheEndOfALease(t *testing.T) {
 	for name, c := range map[string]struct {
-		patience time.Duration
+		patience Patience
 		sooner   bool
 	}{"expiring": {expiring, true}, "prompt": {prompt, false}, "patient": {patient, false}} {
 		virtual.Run(t, name, func(t *testing.T) {

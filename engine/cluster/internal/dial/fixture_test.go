@@ -29,9 +29,9 @@ const (
 
 // The states of a client's patience.
 var (
-	prompt   = time.Duration(0)
-	patient  = 10 * time.Second
-	expiring = -time.Second
+	prompt   = Patience{Urgency: Prompt}
+	patient  = Patience{Urgency: Patient, Left: 10 * time.Second}
+	expiring = Patience{Urgency: Expiring}
 )
 
 // near reports whether two durations differ by no more than the test network's latency explains.
@@ -72,18 +72,18 @@ type fixture struct {
 	dials []time.Time
 }
 
-func newFixture(t *testing.T, patience time.Duration) *fixture {
+func newFixture(t *testing.T, patience Patience) *fixture {
 	return startFixture(t, patience, nil, fakeserver.Start)
 }
 
-func newTLSFixture(t *testing.T, patience time.Duration) *fixture {
+func newTLSFixture(t *testing.T, patience Patience) *fixture {
 	ca := tlstest.NewCA(t, "ours")
 	cert, key := ca.Issue(tlstest.Certificate{})
 	start := func(t *testing.T) *fakeserver.Server { return fakeserver.StartTLS(t, cert, key) }
 	return startFixture(t, patience, &tls.Config{RootCAs: ca.Pool()}, start)
 }
 
-func startFixture(t *testing.T, patience time.Duration, secure *tls.Config, start func(*testing.T) *fakeserver.Server) *fixture {
+func startFixture(t *testing.T, patience Patience, secure *tls.Config, start func(*testing.T) *fakeserver.Server) *fixture {
 	f := &fixture{t: t, follower: &member{id: 1}, other: &member{id: 2}, leader: &member{id: 3}}
 	var addrs []string
 	for _, m := range f.members() {
@@ -97,7 +97,7 @@ func startFixture(t *testing.T, patience time.Duration, secure *tls.Config, star
 		Dial:      f.dial,
 		TLS:       func() *tls.Config { return secure },
 		MinTTL:    func() time.Duration { return testTTL },
-		Patience:  func() time.Duration { return patience },
+		Patience:  func() Patience { return patience },
 	})
 	t.Cleanup(d.Close)
 	d.SetMembers(addrs)

@@ -17,7 +17,7 @@ func TestOnlyAPatientClientAwaitsABusyMember(t *testing.T) {
 			time.AfterFunc(busyFor, func() { m.starting.Store(false) })
 		},
 	} {
-		for name, patience := range map[string]time.Duration{"patient": patient, "prompt": prompt, "expiring": expiring} {
+		for name, patience := range map[string]Patience{"patient": patient, "prompt": prompt, "expiring": expiring} {
 			virtual.Run(t, fault+", "+name, func(t *testing.T) {
 				f := newTLSFixture(t, patience)
 				inject(f.follower)
