@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -26,6 +27,7 @@ func TestImportClosure(t *testing.T) {
 		{"holdfast/engine/pglock", []string{"holdfast/server", "holdfast/wire", "holdfast/gate", "google.golang.org", "go.etcd.io", "modernc.org"}},
 		{"holdfast/engine/etcdlock", []string{"holdfast/server", "holdfast/wire", "holdfast/gate", "holdfast/engine/cluster", "holdfast/engine/memlock", "go.etcd.io/etcd/server", "go.etcd.io/raft"}},
 		{"holdfast/internal/pgsetup", []string{"holdfast", "github.com", "golang.org/x", "google.golang.org"}},
+		{"holdfast/internal/arming", []string{"holdfast", "github.com", "golang.org/x", "google.golang.org"}},
 		{"holdfast/fence", []string{"github.com", "golang.org/x", "google.golang.org", "go.etcd.io"}},
 		{"holdfast/gate/memgate", []string{"holdfast/driver", "holdfast/internal", "github.com", "google.golang.org"}},
 		{"holdfast/cmd/holdfast", []string{"holdfast/internal/testkit", "testing", "github.com/chromedp"}},
@@ -44,6 +46,8 @@ func TestImportClosure(t *testing.T) {
 		{"holdfast/adaptor/clientgolock", []string{"holdfast/server", "holdfast/engine/memlock", "holdfast/gate", "go.etcd.io"}},
 		{"holdfast/adaptor/gocronlock", []string{"holdfast/server", "holdfast/engine", "holdfast/wire", "holdfast/gate", "google.golang.org"}},
 	}
+	// Package tlsfiles only reads certificates, for clients too. The others import only the standard library.
+	shared := []string{"holdfast/server/tlsfiles", "holdfast/internal/arming", "holdfast/internal/lazyregexp", "holdfast/internal/mysqlsetup", "holdfast/internal/pgsetup"}
 	for _, c := range cases {
 		cmd := exec.Command("go", "list", "-deps", c.pkg)
 		cmd.Dir = root
@@ -57,9 +61,7 @@ func TestImportClosure(t *testing.T) {
 		}
 		for _, dep := range strings.Fields(string(out)) {
 			for _, ban := range c.banned {
-				// Package tlsfiles only reads certificates, for clients too. Packages pgsetup and
-				// mysqlsetup have the rules for creating tables, and import only the standard library.
-				if (dep == ban || strings.HasPrefix(dep, ban+"/")) && dep != "holdfast/server/tlsfiles" && dep != "holdfast/internal/pgsetup" && dep != "holdfast/internal/mysqlsetup" {
+				if within(dep, ban) && !slices.Contains(shared, dep) {
 					t.Errorf("%s compiles %s", c.pkg, dep)
 				}
 			}

@@ -1,6 +1,8 @@
 """How long the HTTP gate is retried, and what the file and S3 gates do not support."""
 
 import math
+import socket
+import time
 import tracemalloc
 from pathlib import Path
 
@@ -31,6 +33,23 @@ def test_when_an_http_gate_is_given_up(wait, timeout, unreachable, undrained):
     retry = Retry(0, wait, timeout)
     assert retry.deadline(False, 0) == retry.deadline(False, 5) == unreachable
     assert retry.deadline(True, 10) == retry.deadline(True, 15) == undrained
+
+
+def test_a_stopped_campaign_and_a_direct_call_do_not_retry(client, name):
+    class Stopping(gates.HttpGate):
+        def arm(self, grant):
+            campaign.stop()
+            super().arm(grant)
+
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        url = f"http://127.0.0.1:{unused.getsockname()[1]}"
+        began = time.monotonic()
+        campaign = client.campaign(name, arm=[Stopping(url, timeout=300)])
+        assert not list(campaign)
+        with client.lock(name) as grant, pytest.raises(holdfast.Unavailable):
+            gates.HttpGate(url, timeout=300).arm(grant)
+        assert time.monotonic() - began < 200
 
 
 @pytest.mark.parametrize(
