@@ -17,7 +17,7 @@ var record = flag.String("record", "", "write the testdata of this release; only
 type release string
 
 // releases lists them from the oldest to the newest.
-var releases = []release{"0cb21a2", withKeys, withClients, withJobs, withMySQL, withSchedules, withEngineRuns, withEngineJobs}
+var releases = []release{"0cb21a2", withKeys, withClients, withJobs, withMySQL, withSchedules, withEngineRuns, withEngineJobs, withRevisions}
 
 // withKeys is the first release with cluster versions 4 and 5, the etcd API, the access
 // policy and guards for groups of rows.
@@ -43,6 +43,9 @@ const withEngineRuns release = "0a285e96"
 
 // withEngineJobs is the first release with the PostgreSQL engine's tables for jobs.
 const withEngineJobs release = "1663d4ea"
+
+// withRevisions is the first release whose engine and gates record the revision of their SQL.
+const withRevisions release = "309e8e5d"
 
 // eachRelease runs a subtest for every release.
 func eachRelease(t *testing.T, test func(*testing.T, release)) { releases[0].andLater(t, test) }

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-const lastRelease = "1663d4ea"
+const lastRelease = "309e8e5d"
 
 var (
 	commentLine = regexp.MustCompile(`^\s*(?://|#|/?\*|-- )`)

@@ -39,7 +39,11 @@ def pages(request, release, database, monkeypatch):
 
 @pytest.mark.parametrize(
     "release",
-    [*in_full_tier("2db5e9a", "377cdad", "2d2ddea", "0409935", "0a285e96"), "1663d4ea"],
+    [
+        *in_full_tier("2db5e9a", "377cdad", "2d2ddea", "0409935", "0a285e96"),
+        *in_full_tier("1663d4ea"),
+        "309e8e5d",
+    ],
 )
 def test_scripts(pages, database):
     script = [b for b in page.blocks_of(pages) if "arm=[gate]" in b and b[0] != "#"]
@@ -49,7 +53,11 @@ def test_scripts(pages, database):
 
 
 @pytest.mark.parametrize(
-    "release", [*in_full_tier("377cdad", "2d2ddea", "0409935", "0a285e96"), "1663d4ea"]
+    "release",
+    [
+        *in_full_tier("377cdad", "2d2ddea", "0409935", "0a285e96", "1663d4ea"),
+        "309e8e5d",
+    ],
 )
 def test_django_and_fastapi(pages, release, monkeypatch):
     shutil.copytree("clients/python/tests/django_project", ".", dirs_exist_ok=True)

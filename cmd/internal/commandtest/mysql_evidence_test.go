@@ -56,7 +56,7 @@ func TestMySQLKilledRunDelaysNoSuccessor(t *testing.T) {
 				s.install()
 				s.awaitOldTables()
 				if c.setup != "" {
-					s.useRelease()
+					s.useRelease(release080)
 					s.sh(c.setup).expect(0)
 				}
 				old, revoke := s.stubborn(`(echo "SELECT 'started';"; sleep 3600) | `+mysql, c.holder...)
@@ -176,7 +176,7 @@ func TestMySQLKilledWithoutAPromise(t *testing.T) {
 				script := `exec ` + mysql + `-e "` + patient + insert + `"`
 				switch name {
 				case "released-relay":
-					holder = s.released()
+					holder = s.released(release080)
 				case "connection-limit": // for the backup, the relay and the command
 					s.exec("ALTER USER " + s.name + " WITH MAX_USER_CONNECTIONS 3")
 				case "same-run-restore":
@@ -228,7 +228,7 @@ func TestMySQLOtherDatabasesNeedEvidence(t *testing.T) {
 	onBoth(t, func(s *mysqlShop) {
 		s.install()
 		s.awaitOldTables()
-		old, revoke := s.released().stubborn(`echo started; exec sleep 3600`, "--fence=MYSQL_HOST")
+		old, revoke := s.released(release080).stubborn(`echo started; exec sleep 3600`, "--fence=MYSQL_HOST")
 		old.awaitText("started")
 		s.kill(old, revoke)
 		s.awaitNoSession("TRUE")

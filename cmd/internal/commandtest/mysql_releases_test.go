@@ -13,8 +13,10 @@ import (
 )
 
 const (
-	lastRelease = "1663d4ea"
-	// releasedScript runs the last release's printed script. Call useRelease first.
+	lastRelease = "309e8e5d"
+	// release080 is the last one whose gate has no revision.
+	release080 = "1663d4ea"
+	// releasedScript runs a release's printed script. Call useRelease first.
 	releasedScript = `"$RELEASED" gate sql install --kind mysql --print >"$SCRATCH/script";` + mysql + `<"$SCRATCH/script"`
 	// scriptOf070 runs the scripts of release 0.7.0 that follow its dump in a fixture.
 	scriptOf070 = `sed -n '/^DELIMITER \/\//,$p' ../../../../internal/compat/testdata/0a285e96/guards-mysql.sql | sed '/^CALL holdfast_check_column\|^CREATE TRIGGER/,$d' | ` + mysql
@@ -30,11 +32,11 @@ WHERE routine_schema = DATABASE() AND routine_name = 'holdfast_arm' AND routine_
 
 var buildsRelease sync.Mutex
 
-// useRelease returns the last release's command, which scripts then find in RELEASED.
-func (s *mysqlShop) useRelease() string {
+// useRelease returns a release's command, which scripts then find in RELEASED.
+func (s *mysqlShop) useRelease(commit string) string {
 	buildsRelease.Lock()
 	defer buildsRelease.Unlock()
-	program := testbin.Released(s.t, lastRelease)
+	program := testbin.Released(s.t, commit)
 	s.setenv("RELEASED=" + program)
 	return program
 }
@@ -45,10 +47,10 @@ func (s *mysqlShop) clone() *mysqlShop {
 	return &outer
 }
 
-// released returns the same shop, whose runs are the last release's.
-func (s *mysqlShop) released() *mysqlShop {
+// released returns the same shop, whose runs are those of a release.
+func (s *mysqlShop) released(commit string) *mysqlShop {
 	old := s.clone()
-	old.program = old.useRelease()
+	old.program = old.useRelease(commit)
 	return old
 }
 
@@ -68,7 +70,7 @@ func TestMySQLRunChangesNoWorkingGate(t *testing.T) {
 	for release, script := range map[string]string{"0.7.0": scriptOf070, "0.8.0": releasedScript} {
 		t.Run(release, func(t *testing.T) {
 			onBoth(t, func(owner *mysqlShop) {
-				owner.useRelease()
+				owner.useRelease(release080)
 				owner.sh(script).expect(0)
 				before := owner.query(schemaSQL)
 				job := owner.as("job", "ALL")
@@ -94,7 +96,7 @@ func TestMySQLRunUndoesItsCommandsDowngrade(t *testing.T) {
 	for release, script := range map[string]string{"0.7.0": scriptOf070, "0.8.0": releasedScript} {
 		t.Run(release, func(t *testing.T) {
 			onBoth(t, func(s *mysqlShop) {
-				s.useRelease()
+				s.useRelease(release080)
 				s.install()
 				s.client(script).expect(0, "installed it again")
 				s.want(readsPromisesSQL, "1")
@@ -107,7 +109,7 @@ func TestMySQLRunUndoesItsCommandsDowngrade(t *testing.T) {
 // An operator's script during a run is no work of its command.
 func TestMySQLRunLeavesAnotherUsersDowngrade(t *testing.T) {
 	onBoth(t, func(owner *mysqlShop) {
-		owner.useRelease()
+		owner.useRelease(release080)
 		owner.install()
 		job := owner.as("job", "ALL").client(mysql + `-e 'SELECT "started"';` + awaitFile("exit"))
 		job.awaitText("started")
@@ -132,7 +134,7 @@ func (s *mysqlShop) administrator() *mysqlShop {
 
 func TestMySQLAdministratorsUpgradeKeepsTheOwnersBackup(t *testing.T) {
 	onBoth(t, func(owner *mysqlShop) {
-		owner.useRelease()
+		owner.useRelease(release080)
 		owner.sh(releasedScript).expect(0)
 		owner.administrator().install()
 		owner.want(readsPromisesSQL, "1")
@@ -143,7 +145,7 @@ func TestMySQLAdministratorsUpgradeKeepsTheOwnersBackup(t *testing.T) {
 // An application may install at each start.
 func TestMySQLOwnerInstallsOverAnAdministratorsGate(t *testing.T) {
 	onBoth(t, func(owner *mysqlShop) {
-		owner.useRelease()
+		owner.useRelease(release080)
 		owner.administrator().sh(releasedScript).expect(0)
 		for range 2 {
 			owner.install()
@@ -162,7 +164,7 @@ func (r routine) clientsWork(when string) {
 	const block = `-e "BEGIN; CALL holdfast_carry('$HOLDFAST_LOCK', '$HOLDFAST_TOKEN'); INSERT INTO item VALUES (1); CALL holdfast_seal(); COMMIT"`
 	r.owner.exec("DELETE FROM item")
 	before := r.owner.query(schemaSQL)
-	for _, job := range []*mysqlShop{r.job, r.job.released()} {
+	for _, job := range []*mysqlShop{r.job, r.job.released(lastRelease)} {
 		job.client(mysql+`-e 'INSERT INTO item VALUES (1)'`).lacks(0, "gate")
 		job.run(mysql+block, "--arm=mysql").expect(0)
 	}
@@ -184,7 +186,7 @@ func (r routine) backUp(name, options string, during func()) {
 func TestMySQLOperatorsRoutineAcrossReleases(t *testing.T) {
 	eachFlavor(t, func(t *testing.T, f *flavor) {
 		owner := f.newShop(t)
-		owner.useRelease()
+		owner.useRelease(lastRelease)
 		r := routine{owner, owner.as("job", "SELECT, INSERT, UPDATE, DELETE, EXECUTE"), owner.as("backup", "SELECT, LOCK TABLES, SHOW VIEW, TRIGGER")}
 		readRoutines := map[string]string{"MySQL": "SHOW_ROUTINE ON *.*", "MariaDB": "SELECT ON mysql.proc"}
 		owner.exec("GRANT " + readRoutines[f.name] + " TO backup" + owner.database)

@@ -119,7 +119,9 @@ class PageTest {
     "0a285e96, docs/clients/java.md docs/clients/spring.md docs/guides/whole-job.md"
         + " docs/guides/older-interfaces.md",
     "1663d4ea, docs/clients/java.md docs/clients/spring.md docs/guides/whole-job.md"
-        + " docs/guides/older-interfaces.md"
+        + " docs/guides/older-interfaces.md",
+    "309e8e5d, docs/clients/java.md docs/clients/spring.md docs/guides/whole-job.md"
+        + " clients/older-interfaces.md"
   })
   void releasedExamplesRunOnTheCurrentSchemaWithBothClients(
       String commit, String pages, @TempDir Path tree) throws Exception {
