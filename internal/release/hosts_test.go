@@ -139,4 +139,23 @@ func followProductionPage(t *testing.T, dist string) {
 	if err := holder.Process().WaitOrKill(testwait.Timeout); err != nil || holder.Process().Wait() != nil {
 		t.Errorf("the holder has failed: %v\n%s", err, holder.Output())
 	}
+	s.followRecovery(lock)
+}
+
+// followRecovery loses the majority of n1, n2 and n4, and runs the backup page's block on n2.
+func (s *site) followRecovery(lock string) {
+	const asOperator = ". holdfast-cluster/operator/env; "
+	block := regexp.MustCompile("(?ms)^```sh\n(sudo systemctl stop.*?)^```$").FindStringSubmatch(sh(s.t, root, "cat docs/operate/backup.md"))
+	if block == nil {
+		s.t.Fatal("the backup page has no block for a recovery")
+	}
+	s.onAdmin(asOperator + "holdfast value put kept before-the-loss")
+	s.onHost(4, "sudo systemctl stop holdfast; sudo rm -r /var/lib/holdfast")
+	s.onHost(2, block[1])
+	s.onHost(2, `test -z "$(find /var/lib/holdfast /var/lib/holdfast.old ! -user holdfast 2>&1)"`)
+	s.awaitOnAdmin(lock, "I hold the lock")
+	s.awaitOnAdmin(asOperator+"holdfast value get kept; ", "before-the-loss")
+
+	s.onHost(4, "sudo systemctl start --no-block holdfast")
+	s.awaitOnAdmin(asOperator+"holdfast cluster add n4 --peer 10.0.0.4:7434; holdfast cluster status; ", `\bn4 .*(leader|voter) +ready`)
 }

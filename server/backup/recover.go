@@ -34,14 +34,21 @@ type Survivor struct {
 
 // Recover creates a new service's data directory from that of the only surviving
 // member. It reads the directory from as a starting server would, and leaves its data
-// unchanged. No server may be using it.
+// unchanged. No server may be using it. If root calls it, the files of both directories
+// belong to the owner of the old data.
 func Recover(from string, o Options) (Survivor, Begun, error) {
 	if strings.HasSuffix(filepath.Clean(from), unfinished) {
 		return Survivor{}, Begun{}, fmt.Errorf("%w: %s is the staging directory of an interrupted restore or recovery: use the member's data directory", ErrNoData, from)
 	}
-	if _, err := os.Stat(filepath.Join(from, "META")); err != nil {
+	meta, err := os.Stat(filepath.Join(from, "META"))
+	if errors.Is(err, os.ErrPermission) {
+		return Survivor{}, Begun{}, fmt.Errorf("%w that this user can read in %s: %w: run the command as the server's user", ErrNoData, from, err)
+	}
+	if err != nil {
 		return Survivor{}, Begun{}, fmt.Errorf("%w in %s: expected the data directory of the surviving member: %w", ErrNoData, from, err)
 	}
+	// Opening a store writes its mark and the end of its log again, as new files.
+	defer restoreOwner(from, meta, o.Logger)
 	old, err := store.Open(store.Options{Dir: from, Logger: o.Logger})
 	if err != nil {
 		return Survivor{}, Begun{}, err
@@ -68,6 +75,9 @@ func Recover(from string, o Options) (Survivor, Begun, error) {
 		}
 	}
 	b, err := begin(s, term, o, fmt.Sprintf("recover of the data of member %016x, up to entry %d", found.NodeID, found.Last))
+	if err == nil {
+		restoreOwner(b.Dir, meta, o.Logger)
+	}
 	return found, b, err
 }
 

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 )
 
 // Errors of [Open].
@@ -43,6 +44,16 @@ func (e *CorruptError) Is(target error) bool { return target == ErrCorrupt }
 
 // Unwrap returns the cause below.
 func (e *CorruptError) Unwrap() error { return e.Err }
+
+// explainPermission replaces an error whose cause is a missing permission in dir. The data is
+// then probably intact, and the advice for damage would make an operator discard it.
+func explainPermission(dir string, err error) error {
+	cause, ok := errors.AsType[*fs.PathError](err)
+	if !ok || !errors.Is(cause, fs.ErrPermission) {
+		return err
+	}
+	return fmt.Errorf("%w: %w: %s and all its files must be readable and writable by this user; correct their owner with chown -R", ErrUnusable, cause, dir)
+}
 
 // PoisonError says which call of the store failed first.
 type PoisonError struct {

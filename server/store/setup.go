@@ -143,7 +143,7 @@ func owner(pid []byte) string {
 func checkOurs(dir string) error {
 	names, err := os.ReadDir(dir)
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrUnusable, err)
+		return explainPermission(dir, fmt.Errorf("%w: %w", ErrUnusable, err))
 	}
 	hasMeta, group, foreign := false, "", ""
 	for _, e := range names {

@@ -18,7 +18,7 @@ import (
 // any other call, and fails without poisoning the store.
 func (s *Store) ReadSnapshot(term, index uint64) ([]byte, error) {
 	sn, err := s.loadSnapshot(filepath.Join(s.snapDir(), snapName(term, index)), &walpb.Snapshot{Term: &term, Index: &index})
-	return sn.GetData(), err
+	return sn.GetData(), explainPermission(s.root, err)
 }
 
 // readSnapshotFile is the inverse of writeSnapshotFile. Unlike snap.Read, it does

@@ -107,7 +107,7 @@ func Open(o Options) (*Store, error) {
 	}
 	if err := s.open(o.Group); err != nil {
 		s.closeFiles()
-		return nil, err
+		return nil, explainPermission(o.Dir, err)
 	}
 	return s, nil
 }

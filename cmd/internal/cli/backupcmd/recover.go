@@ -22,8 +22,10 @@ func NewRecover() *cobra.Command {
 		Use:   "recover OLD --data DIR --i-am-the-only-one (--keep-domain [--above TOKEN] | --new-domain)",
 		Short: "Create a new service from the data of a surviving member",
 		Long: `Creates the data directory DIR of a new service from OLD, the data directory of a
-member whose cluster has permanently lost its quorum. OLD is not modified, and
-must not be in use. If a majority of the members can be restarted, do that instead.
+member whose cluster has permanently lost its quorum. OLD must not be in use. It
+keeps its data and its owner, who also owns DIR if root runs the command. If a
+majority of the members can be restarted, do that instead. For the whole procedure,
+see 'Recovering from one member' in docs/operate/backup.md.
 
 DATA MAY BE LOST: an unknown number of acknowledged changes may not have reached
 this member. If several members survive, use the one with the highest last entry,

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"strconv"
 	"time"
 
@@ -148,6 +149,9 @@ func cannotBegin(err error) error {
 	if errors.Is(err, backup.ErrOtherDomain) {
 		return exit.WithCode(exit.Usage, fmt.Errorf("--above: %w", err))
 	}
+	if errors.Is(err, backup.ErrPlace) && errors.Is(err, fs.ErrPermission) {
+		err = fmt.Errorf("%w: first create the directory of --data for this user, as with 'sudo install -d -o USER -m 700 DIR'", err)
+	}
 	return exit.WithCode(exit.Failure, err)
 }
 
@@ -202,7 +206,7 @@ func (b *beginning) print(w io.Writer, done string, j RestoredJSON, begun backup
 start it with this member's config file, or with the flags that it had before:
   holdfast serve --data %s --config FILE
 restore no other member; start each of those with an empty directory and --join,
-and add it with 'holdfast cluster add'
+and add it with 'holdfast cluster add'; then give this member --join too
 `, done, output.Printable(j.From), output.Printable(j.Data), j.Domain, domain, j.Epoch, tokens, j.Lowest, j.LastNumber, j.Incarnation, j.NodeID,
 		begun.Ended.Sessions, begun.Ended.Grants, begun.Ended.Waits, begun.Left.Locks, begun.Left.Closed, begun.Left.Keys, begun.Ended.Keys, output.ShellQuote(j.Data))
 	if err == nil && j.Next != "" {
