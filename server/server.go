@@ -22,7 +22,6 @@ import (
 	"holdfast/server/internal/signing"
 	"holdfast/server/internal/transport"
 	"holdfast/server/internal/v1rpc"
-	"holdfast/server/tlsfiles"
 )
 
 // Server is a running node and its ports. It is safe for concurrent use.
@@ -133,7 +132,7 @@ func (s *Server) loadCredentials() (err error) {
 	if s.keys, err = signing.Open(s.cfg.SequencerKeys, s.cfg.Logger); err != nil {
 		return err
 	}
-	if s.tls, err = openTLS(s.cfg, tlsfiles.Server, s.cfg.TLS, nil); err != nil {
+	if s.tls, err = openClientTLS(s.cfg); err != nil {
 		return err
 	}
 	s.peerTLS, err = openPeerTLS(s.cfg)

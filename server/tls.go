@@ -122,6 +122,27 @@ func (p *portTLS) serve(srv *http.Server, tracker *transport.Tracker, l net.List
 	return srv.ServeTLS(l, "", "")
 }
 
+// openClientTLS is openTLS for the client port. It only warns of a certificate that lacks an
+// advertised address, because a proxy with a certificate of its own may have that address.
+func openClientTLS(cfg Config) (*portTLS, error) {
+	advertised := cfg.Cluster.Advertise
+	if advertised == "" && cfg.Cluster.on() {
+		advertised = cfg.Listen
+	}
+	return openTLS(cfg, tlsfiles.Server, cfg.TLS, func(leaf *x509.Certificate) error {
+		for _, addr := range []string{advertised, cfg.EtcdAdvertise} {
+			host, _, err := net.SplitHostPort(addr)
+			if err != nil || leaf.VerifyHostname(host) == nil {
+				continue
+			}
+			cfg.Logger.Warn("the server's certificate does not name its advertised address, so clients that are sent there will refuse it",
+				"address", addr, "file", cfg.TLS.Cert, "names", leaf.DNSNames, "ips", leaf.IPAddresses,
+				"advice", "unless a proxy ends TLS at that address, add it, as with 'holdfast cluster cert renew MEMBER --san "+host+"'")
+		}
+		return nil
+	})
+}
+
 // openPeerTLS is openTLS for members among each other. A certificate that does
 // not name this server would be refused by all others, at the start as later.
 func openPeerTLS(cfg Config) (*portTLS, error) {

@@ -24,6 +24,8 @@ type System struct {
 	Fenced bool
 	// KeepsRuns says whether it can run a job once for each key.
 	KeepsRuns bool
+	// HasCA says whether the caller, and not the address, has asked for TLS.
+	HasCA bool
 	// Notify, if not nil, is told when the system's first use has created tables.
 	Notify func(format string, args ...any)
 
@@ -82,6 +84,7 @@ func Parse(text string, secure func() *tls.Config) (*System, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s://…: %w", scheme, err)
 	}
+	s.HasCA = secure != nil
 	return s, nil
 }
 
@@ -130,17 +133,22 @@ type dialler struct {
 
 func (d *dialler) open(ctx context.Context, network, address string) (conn net.Conn, err error) {
 	conn, err = endpoint.Dial(ctx, network, address)
+	trouble := err
 	if err == nil && d.secure != nil {
 		conn, err = d.handshake(ctx, conn, address)
+		trouble = fmt.Errorf("%w: %w", ErrHandshake, err)
 	}
 	switch {
 	case err == nil:
 		d.trouble.Store(nil)
 	case ctx.Err() != context.Canceled:
-		d.trouble.Store(&err)
+		d.trouble.Store(&trouble)
 	}
 	return conn, err
 }
+
+// ErrHandshake is wrapped by [System.Trouble] if a connection was accepted, but TLS failed on it.
+var ErrHandshake = errors.New("TLS handshake")
 
 // handshake starts TLS. An engine may dial one address of a name, and the
 // certificate is verified for that name.

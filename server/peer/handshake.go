@@ -16,9 +16,10 @@ func (p *Port) refusedTLS(c net.Conn, err error) {
 	member, cause, advice := "", bare(err), ""
 	if v, ok := errors.AsType[*tls.CertificateVerificationError](err); ok && len(v.UnverifiedCertificates) > 0 {
 		member = strings.Join(v.UnverifiedCertificates[0].DNSNames, ",")
-		advice = "this node does not accept the member's certificate: it must be valid now, and signed by a CA in this node's --peer-ca"
+		advice = "this node does not accept the member's certificate: it must be valid now, and signed by a CA in this node's --peer-ca, with any intermediates in its file"
 	} else if refusesUs(err) {
-		advice = "the member does not accept this node's certificate, or shows none: --peer-cert of this node must be valid now, and signed by a CA in the member's --peer-ca"
+		advice = "the member does not accept this node's certificate, or shows none: --peer-cert of this node must be valid now, " +
+			"and signed by a CA in the member's --peer-ca, with any intermediates in its file; a client that dials the peer port also causes this"
 	} else if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 		advice = "the other side does not speak TLS: start every member with --peer-cert, --peer-key and --peer-ca; clients use another port"
 	} else if errors.Is(err, io.EOF) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 )
 
 // doubt warns of what works, or may, and is most likely a mistake: a key that
@@ -18,8 +19,13 @@ func (s *Set) doubt(m *material) {
 	if info, err := os.Stat(s.files.Key); err == nil && info.Mode().Perm()&0o007 != 0 {
 		s.o.Logger.Warn("all users of this machine have access to the private key: chmod 600", "use", string(s.o.Role), "file", s.files.Key, "mode", fmt.Sprintf("%04o", info.Mode().Perm()))
 	}
+	if from := m.notBefore(); s.o.Now().Before(from) {
+		s.o.Logger.Warn("a certificate is not valid yet, and will be refused until it is: check this machine's clock",
+			"use", string(s.o.Role), "file", s.files.Cert, "valid_from", from.UTC().Format(time.RFC3339))
+	}
 	if s.o.Role == Peer && !m.vouched() {
-		s.o.Logger.Warn("this member's certificate is not signed by its peer CA, so members with the same CA file will refuse it; reissue the certificate, or add its CA to the file",
+		s.o.Logger.Warn("this member's certificate is not signed by its peer CA, so members with the same CA file will refuse it; "+
+			"if its issuer is an intermediate, append that to the certificate's file, and otherwise reissue it or add its CA to the CA file",
 			"use", string(s.o.Role), "file", s.files.Cert, "certificate", describe(m.leaf), "issuer", m.leaf.Issuer.String(), "ca", s.files.CA)
 	}
 }

@@ -21,6 +21,16 @@ type dated struct {
 // notAfter is when the first certificate of the chain expires.
 func (m *material) notAfter() time.Time { return earliest(m.chain) }
 
+// notBefore is when the whole chain has become valid.
+func (m *material) notBefore() (at time.Time) {
+	for _, d := range m.chain {
+		if d.Cert.NotBefore.After(at) {
+			at = d.Cert.NotBefore
+		}
+	}
+	return at
+}
+
 func earliest(all []dated) (at time.Time) {
 	for _, d := range all {
 		if at.IsZero() || d.Cert.NotAfter.Before(at) {

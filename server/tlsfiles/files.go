@@ -1,7 +1,6 @@
 package tlsfiles
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -80,6 +79,7 @@ type Set struct {
 		cur    *material
 		seen   [sha256.Size]byte // of the files as they were looked at last
 		failed error             // why these are not in use
+		early  *material         // of the files, if their certificate is not valid yet
 		warned map[string]int    // by certificate: how many of its warnings were given
 	}
 }
@@ -178,7 +178,8 @@ func (c contents) sum() [sha256.Size]byte {
 }
 
 // Refresh reloads the files if they have changed. On error the previous files stay in
-// use. The error is logged once, and returned until the files change again.
+// use. The error is logged once, and returned until the files change again. A certificate that
+// is not valid yet replaces a valid one only when its time comes, but its CA applies at once.
 func (s *Set) Refresh() error {
 	raw, err := s.files.read()
 	s.mu.Lock()
@@ -189,9 +190,11 @@ func (s *Set) Refresh() error {
 		return s.keep(fmt.Errorf("%w: the old certificates and key stay in use", err))
 	}
 	sum := raw.sum()
-	if sum == s.mu.seen {
+	due := s.mu.early != nil && !s.tooEarly(s.mu.early)
+	if sum == s.mu.seen && !due {
 		return s.mu.failed
 	}
+	s.mu.early = nil
 	m, err := s.parse(raw)
 	if err == nil {
 		err = s.worse(m)
@@ -199,6 +202,9 @@ func (s *Set) Refresh() error {
 	s.mu.seen = sum
 	if err != nil {
 		return s.keep(fmt.Errorf("%w: the old certificates and key stay in use", err))
+	}
+	if s.tooEarly(m) {
+		return s.postpone(m)
 	}
 	changed := m.sum != s.mu.cur.sum
 	s.mu.cur, s.mu.failed = m, nil
@@ -208,6 +214,21 @@ func (s *Set) Refresh() error {
 	}
 	s.told(nil)
 	return nil
+}
+
+// tooEarly reports whether m's certificate is not valid yet, while the one in use is; mu is held.
+func (s *Set) tooEarly(m *material) bool {
+	now, old := s.o.Now(), s.mu.cur
+	return now.Before(m.notBefore()) && !now.Before(old.notBefore()) && !now.After(old.leaf.NotAfter)
+}
+
+// postpone applies the CA of m, and keeps the certificate in use; mu is held.
+func (s *Set) postpone(m *material) error {
+	old := s.mu.cur
+	s.mu.cur = &material{cert: old.cert, chain: old.chain, leaf: old.leaf, roots: m.roots, cas: m.cas}
+	s.mu.early = m
+	return s.keep(fmt.Errorf("%s: the certificate is not valid until %s: the old certificate and key stay in use until then; check this machine's clock",
+		s.files.Cert, m.notBefore().UTC().Format(time.RFC3339)))
 }
 
 // keep notes why what the files hold now is not in use; mu is held.
@@ -264,86 +285,4 @@ func (s *Set) current() *material {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.cur
-}
-
-// parse makes the bytes of a set of files a material, or says what is wrong.
-func (c contents) parse(f Files, role Role) (*material, error) {
-	m := &material{sum: c.sum()}
-	if f.Cert != "" {
-		pair, err := c.keyPair(f)
-		if err != nil {
-			return nil, err
-		}
-		m.cert, m.leaf = &pair, pair.Leaf
-		for _, der := range pair.Certificate {
-			x, err := x509.ParseCertificate(der)
-			if err != nil {
-				return nil, fmt.Errorf("%s: %w", f.Cert, err)
-			}
-			m.chain = append(m.chain, dated{File: "cert", Cert: x})
-		}
-		if err := suits(f, role, m.leaf); err != nil {
-			return nil, err
-		}
-	}
-	if f.CA != "" && f.CA != SystemCA {
-		cas, err := input.Certificates(c.ca)
-		if err != nil {
-			return nil, fmt.Errorf("CA %s: %w", f.CA, err)
-		}
-		m.roots = x509.NewCertPool()
-		for _, x := range cas {
-			m.roots.AddCert(x)
-			m.cas = append(m.cas, dated{File: "ca", Cert: x})
-		}
-	}
-	return m, nil
-}
-
-// keyPair parses the certificate and its key. An error names the file at fault.
-func (c contents) keyPair(f Files) (pair tls.Certificate, err error) {
-	cert, err := input.PEM(c.cert)
-	if err == nil {
-		_, err = input.Certificates(cert)
-	}
-	if err != nil {
-		return pair, fmt.Errorf("certificate %s: %w", f.Cert, err)
-	}
-	key, err := input.PEM(c.key)
-	if err != nil {
-		return pair, fmt.Errorf("key %s: %w", f.Key, err)
-	}
-	if pair, err = tls.X509KeyPair(cert, key); err == nil {
-		return pair, nil
-	}
-	if bytes.Contains(key, []byte("ENCRYPTED")) {
-		return pair, fmt.Errorf("key %s is encrypted: remove its passphrase, and make it readable by this user only", f.Key)
-	}
-	return pair, fmt.Errorf("certificate %s and key %s: %w: want a certificate and the private key that belongs to it, in PEM format", f.Cert, f.Key, err)
-}
-
-// suits refuses a certificate that no other side would accept.
-func suits(f Files, role Role, leaf *x509.Certificate) error {
-	need := map[Role][]x509.ExtKeyUsage{
-		Server: {x509.ExtKeyUsageServerAuth},
-		Client: {x509.ExtKeyUsageClientAuth},
-		Peer:   {x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-	}
-	names := map[x509.ExtKeyUsage]string{x509.ExtKeyUsageServerAuth: "serverAuth", x509.ExtKeyUsageClientAuth: "clientAuth"}
-	for _, usage := range need[role] {
-		if !allows(leaf, usage) {
-			return fmt.Errorf("certificate %s: its extended key usage lacks %s: reissue it with extendedKeyUsage = %s", f.Cert, names[usage], names[usage])
-		}
-	}
-	if role != Client && len(leaf.DNSNames)+len(leaf.IPAddresses) == 0 {
-		return fmt.Errorf("certificate %s: it names no host (subjectAltName): reissue it with subjectAltName = DNS:…,IP:…", f.Cert)
-	}
-	return nil
-}
-
-func allows(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
-	if len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) == 0 {
-		return true
-	}
-	return slices.Contains(c.ExtKeyUsage, usage) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
 }

@@ -135,6 +135,15 @@ func WarnOfGuesses(cmd *cobra.Command) {
 	}
 }
 
+// omitCA is the advice for a shell that has the settings of a cluster, and uses another engine.
+const omitCA = "omit --ca and unset HOLDFAST_CA, HOLDFAST_CERT and HOLDFAST_KEY"
+
+// lacksTLS reports whether a server has answered a request for TLS without it. The PostgreSQL
+// driver has no type for that error.
+func lacksTLS(err error) bool {
+	return errors.As(err, new(tls.RecordHeaderError)) || strings.Contains(fmt.Sprint(err), "server refused TLS connection")
+}
+
 // EngineError gives an error of another lock system its exit code, and says what
 // to do.
 func EngineError(system *foreign.System, err error) error {
@@ -145,6 +154,8 @@ func EngineError(system *foreign.System, err error) error {
 	switch {
 	case errors.Is(err, holdfast.ErrInvalid):
 		return exit.WithCode(exit.Usage, exit.Explain(err))
+	case system.HasCA && lacksTLS(errors.Join(err, system.Trouble())):
+		return exit.WithCode(code, fmt.Errorf("%s at %s does not offer TLS, which --ca or HOLDFAST_CA requires; enable TLS there, or %s", system.Name, system, omitCA))
 	case code == exit.Unreachable && system.Trouble() == nil && foreign.IsReply(err):
 		if reply, ok := errors.AsType[*driver.Error](err); ok {
 			err = exit.Reword(err, reply.Error())
@@ -154,9 +165,13 @@ func EngineError(system *foreign.System, err error) error {
 		why := system.Trouble()
 		_, inAcquire := errors.AsType[*holdfast.Error](err)
 		switch {
+		case system.HasCA && errors.Is(why, foreign.ErrHandshake) && !strings.Contains(why.Error(), "certificate"):
+			why = fmt.Errorf("%w; if it has no TLS, %s", why, omitCA) // many servers just hang up, or wait
 		case why != nil && !errors.Is(why, context.DeadlineExceeded):
 		case errors.Is(err, context.DeadlineExceeded) && inAcquire:
 			why = exit.Explain(err) // wrong TLS settings fail earlier, when the session opens
+		case errors.Is(err, context.DeadlineExceeded) && system.HasCA:
+			why = errors.New("timed out; if it requires a client certificate, set --cert; if it has no TLS, " + omitCA)
 		case errors.Is(err, context.DeadlineExceeded), errors.Is(err, io.EOF):
 			why = errors.New("timed out; if it requires TLS or a client certificate, set --ca or --cert")
 		default:

@@ -34,6 +34,8 @@ func Unreachable(servers string, err error) error {
 		text = hostRefusal().FindString(text)
 	case strings.Contains(text, "403 Forbidden"):
 		text = fmt.Sprintf("the server at %s, or a proxy in front of it, refused the request (403 Forbidden); add the host name that reaches the server to its --allowed-hosts, or check the proxy's access rules", servers)
+	case hungUp().MatchString(text):
+		text = fmt.Sprintf("no lock service reachable at %s: %s; check that the address in --server or %s is a client port (7433 by default), and not a peer port", servers, text, EnvServer)
 	case errors.Is(err, platform.ErrConnRefused):
 		text = fmt.Sprintf("no lock service reachable at %s: %s; start one with 'holdfast serve', or set its address with --server or %s", servers, text, EnvServer)
 	default:
@@ -45,6 +47,7 @@ func Unreachable(servers string, err error) error {
 var (
 	noLeader     = lazyregexp.New(`the cluster has no leader \(.*?\): (.*)`)
 	otherService = lazyregexp.New(`belongs to another lock service`)
+	hungUp       = lazyregexp.New(`connected, but no lock service answered: (?:\w+: )?(?:unexpected EOF|read tcp|write tcp|http2:)`)
 	hostPort     = lazyregexp.New(`\S+:\d+`)
 	// tlsCause matches the client library's explanation of a TLS mismatch, without the
 	// address before it and the transport's error after it.

@@ -1,6 +1,7 @@
 package dial
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -45,38 +46,49 @@ func explainTLS(ctx context.Context, addr string, dial Func, own *tls.Config, er
 	switch {
 	case errors.As(err, &record):
 		return fmt.Errorf("the server does not speak TLS: start it with --cert and --key, or omit --ca, --cert and --key (Options.TLS) on the client: %w", err)
+	case errors.As(err, new(*tls.CertificateVerificationError)) && looksLikePeerPort(ctx, addr, dial):
+		return fmt.Errorf("the address appears to be a member's peer port, whose certificate is not for clients: use its client port (7433 by default): %w", err)
 	case errors.As(err, &unknown):
-		return fmt.Errorf("the server's certificate is not signed by a CA that this client trusts: check the CA (--ca FILE, or Options.TLS) and the server address: %w", err)
+		return fmt.Errorf("the server's certificate is not signed by a CA that this client trusts: %scheck the CA (--ca FILE, or Options.TLS) and the server address: %w",
+			intermediateAdvice(unknown.Cert, "the server's"), err)
+	case errors.As(err, &invalid) && invalid.Reason == x509.Expired && time.Now().Before(invalid.Cert.NotBefore):
+		return fmt.Errorf("the server's certificate is not valid yet: wait until %s, or correct this machine's clock: %w", timestamp(invalid.Cert.NotBefore), err)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return fmt.Errorf("the server's certificate has expired, or is not valid yet: replace its --cert and --key files (no restart needed), and check this machine's clock: %w", err)
+		return fmt.Errorf("the server's certificate has expired: replace its --cert and --key files (no restart needed), and check this machine's clock: %w", err)
 	case errors.As(err, &name):
 		return fmt.Errorf("the server's certificate does not name %s: connect using a name that it lists, or reissue it with this subjectAltName: %w", addr, err)
 	}
-	if explained := explainAlert(err); explained != nil {
-		return explained
-	}
-	if explained := explainAlert(readAlert(ctx, addr, dial, own)); explained != nil {
-		return explained
-	}
-	return err
+	chain, alert := readAlert(ctx, addr, dial, own)
+	return cmp.Or(explainAlert(err, chain), explainAlert(alert, chain), err)
 }
 
 // readAlert connects again to learn why a server hung up. Its alert about a certificate
-// comes after the handshake, and the layers above TLS do not pass it on.
-func readAlert(ctx context.Context, addr string, dial Func, own *tls.Config) error {
+// comes after the handshake, and the layers above TLS do not pass it on. It also returns the
+// client's own chain, if that is known.
+func readAlert(ctx context.Context, addr string, dial Func, own *tls.Config) (chain []*x509.Certificate, alert error) {
 	if ctx.Err() != nil {
-		return nil // the client hung up
+		return nil, nil // the client hung up
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	raw, err := dial(ctx, "tcp", addr)
 	if err != nil {
-		return nil
+		return nil, nil
 	}
 	defer raw.Close()
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
-	_, err = tlsClient(raw, addr, own, "h2").Read(make([]byte, 1)) // an HTTP/2 server writes first
-	return err
+	config := own.Clone()
+	if own.GetClientCertificate != nil {
+		config.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			cert, err := own.GetClientCertificate(request)
+			chain = parseChain(cert)
+			return cert, err
+		}
+	} else if len(own.Certificates) == 1 {
+		chain = parseChain(&own.Certificates[0])
+	}
+	_, alert = tlsClient(raw, addr, config, "h2").Read(make([]byte, 1)) // an HTTP/2 server writes first
+	return chain, alert
 }
 
 // tlsClient wraps a connection to addr in TLS, offering one application protocol.
@@ -111,16 +123,20 @@ func recordCertificate(config *tls.Config) *string {
 // they are matched by text.
 var alerts = []struct{ text, advice string }{
 	{"tls: certificate required", "the server requires a client certificate (--cert FILE --key FILE, or Options.TLS)"},
-	{"tls: unknown certificate authority", "the server does not trust the CA that signed this client's certificate: use one signed by the server's --ca"},
-	{"tls: expired certificate", "this client's certificate has expired: replace its --cert and --key files"},
 	{"tls: bad certificate", "the server rejected this client's certificate: it must be signed by the server's CA and allow clientAuth; see the server log"},
 	{"tls: protocol version not supported", "the server requires TLS 1.3"},
 }
 
 // explainAlert is nil for an error that is not about a certificate of ours.
-func explainAlert(err error) error {
+func explainAlert(err error, chain []*x509.Certificate) error {
 	if err == nil || !strings.Contains(err.Error(), "remote error: ") {
 		return nil
+	}
+	switch {
+	case strings.Contains(err.Error(), "tls: unknown certificate authority"):
+		return fmt.Errorf("%s: %w", explainUntrusted(chain), err)
+	case strings.Contains(err.Error(), "tls: expired certificate"):
+		return fmt.Errorf("%s: %w", explainValidity(chain, time.Now()), err)
 	}
 	for _, a := range alerts {
 		if strings.Contains(err.Error(), a.text) {
@@ -143,4 +159,30 @@ func speaksTLS(ctx context.Context, addr string, dial Func) bool {
 	host, _, _ := net.SplitHostPort(addr)
 	err = tls.Client(raw, &tls.Config{ServerName: host, InsecureSkipVerify: true}).HandshakeContext(ctx)
 	return err == nil || strings.Contains(err.Error(), "remote error: tls:")
+}
+
+// looksLikePeerPort reports whether the server demands a certificate but does not offer HTTP/2,
+// as a member's peer port does. Nothing is sent but a handshake without credentials.
+func looksLikePeerPort(ctx context.Context, addr string, dial Func) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	raw, err := dial(ctx, "tcp", addr)
+	if err != nil {
+		return false
+	}
+	defer raw.Close()
+	asked := false
+	config := &tls.Config{InsecureSkipVerify: true, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		asked = true
+		return &tls.Certificate{}, nil
+	}}
+	config.VerifyConnection = func(state tls.ConnectionState) error {
+		if state.NegotiatedProtocol != "" {
+			// Going on would make a client port log that this client has no certificate.
+			_ = raw.Close()
+			return net.ErrClosed
+		}
+		return nil
+	}
+	return tlsClient(raw, addr, config, "h2").HandshakeContext(ctx) == nil && asked
 }
