@@ -54,7 +54,7 @@ func Execute(args []string, stdout, stderr io.Writer) int {
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	cmd, err := root.ExecuteContextC(context.Background())
-	err = remote.ExplainDenied(cmd, err)
+	err = remote.ExplainRedirect(cmd, remote.ExplainDenied(cmd, err))
 	if err != nil {
 		if text := err.Error(); text != "" {
 			fmt.Fprintf(cmd.ErrOrStderr(), "holdfast: %s\n", output.PrintableLines(text))

@@ -3,8 +3,10 @@ package clustercmd
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/render"
 )
 
 const checkHelp = `The exit code is 0 whenever a member answers. With --check, it is 69 if the
@@ -22,7 +24,12 @@ func (s *survey) check() error {
 			led = led || m.own.LeaderID == m.ID
 		}
 	}
+	hidden := slices.IndexFunc(s.members, func(m memberStatus) bool { return m.own == nil && s.followed(m) })
 	switch {
+	case !led && hidden >= 0:
+		leader := s.members[hidden]
+		return exit.WithCode(exit.Unreachable, fmt.Errorf("other members follow %s, but this command cannot reach it at %s, for the reason above",
+			render.MemberName(leader.Member), leader.ClientAddr))
 	case !led:
 		return exit.WithCode(exit.Unreachable, errors.New("no leader answers and is ready; a majority of the members must be running and connected"))
 	case ready < len(s.members):

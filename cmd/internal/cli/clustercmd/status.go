@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -24,7 +25,8 @@ func clusterStatusCmd() *cobra.Command {
 		Long: `Lists the members, with their replication progress as seen by the leader and the
 status that each reports itself. --hash also checks that all members have the
 same state at the same log entry. It warns of certificates that expire soon, and
-of addresses in --server that belong to another service.
+of addresses in --server that are silent or belong to another service. For each
+member that it cannot reach, it prints the cause.
 
 --clients lists the certificates that clients have used within the last day, by
 identity and issuer. That needs the right to read every lock.
@@ -50,6 +52,7 @@ identity and issuer. That needs the right to read every lock.
 			}
 			s.warnOfExpiry(cmd.ErrOrStderr())
 		}
+		s.warnOfFailures(diag.Printer(cmd))
 		if split := s.checkOneService(); split != nil && (check || hash) {
 			return split
 		} else if split != nil {
@@ -73,6 +76,7 @@ type survey struct {
 	hashAt  uint64   // the entry whose states were compared; 0: none
 	differ  error    // the states are not equal
 	foreign []string // configured addresses of other services
+	listed  []listedServer
 }
 
 type memberStatus struct {
@@ -115,7 +119,8 @@ func surveyCluster(cmd *cobra.Command, hash bool) (*survey, error) {
 		}
 	}
 	asked.Wait()
-	s.findForeign(configured())
+	s.listed = configured()
+	s.findForeign()
 	if hash {
 		if err := s.compare(cmd); err != nil {
 			s.differ = exit.WithCode(exit.Failure, fmt.Errorf("the states could not be compared: %w", err))
@@ -124,10 +129,21 @@ func surveyCluster(cmd *cobra.Command, hash bool) (*survey, error) {
 	return s, nil
 }
 
-func (m *memberStatus) state() string {
+// followed reports whether a ready member names m as its leader.
+func (s *survey) followed(m memberStatus) bool {
+	return slices.ContainsFunc(s.members, func(other memberStatus) bool {
+		return other.own != nil && other.own.Ready && other.own.LeaderID == m.ID
+	})
+}
+
+func (s *survey) state(m memberStatus) string {
 	switch {
-	case m.own == nil && m.Known && m.Reached:
+	case m.own == nil && (m.Known && m.Reached || s.followed(m)):
 		return "reachable by peers only"
+	case remote.IsTLSFailure(m.err):
+		return "TLS fails"
+	case m.err != nil && strings.Contains(m.err.Error(), "not ready: "):
+		return "starting"
 	case m.own == nil:
 		return "does not answer"
 	case m.ReceivesSnapshot:
@@ -160,7 +176,7 @@ func (s *survey) print(cmd *cobra.Command) error {
 		if m.Known {
 			behind = output.Number(render.LogEnd(s.seen) - m.Match)
 		}
-		row := []string{m.Name, output.MemberID(m.ID), render.MemberRole(m.Member, s.seen.LeaderID), m.state(), log, behind, release, m.ClientAddr, m.PeerAddr}
+		row := []string{m.Name, output.MemberID(m.ID), render.MemberRole(m.Member, s.seen.LeaderID), s.state(m), log, behind, release, m.ClientAddr, m.PeerAddr}
 		if s.hashAt != 0 {
 			row = append(row, m.hash[:min(16, len(m.hash))])
 		}
