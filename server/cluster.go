@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 	"holdfast/server/peer"
 	"holdfast/server/tlsfiles"
 )
@@ -41,6 +42,10 @@ type ClusterConfig struct {
 	// until an operator adds it, and then receives the state. Join is ignored after that,
 	// and cannot be combined with Founders.
 	Join []string
+	// Siblings lists peer addresses (host:port) that a new server asks before it starts a
+	// service alone. If one of them is a member of a cluster, the server waits to be added
+	// to that cluster instead. Silent addresses are ignored.
+	Siblings []string
 	// TLS names the certificate, key and CA for peer connections; all three are required.
 	// The certificate must have Name as a DNS name. The files are reloaded when they
 	// change. The zero value disables TLS.
@@ -132,7 +137,15 @@ func (c ClusterConfig) Check(listen string, insecure, secured bool) error {
 			}
 		}
 	}
+	for _, addr := range c.Siblings {
+		if err := checkAdvertised(addr); err != nil {
+			return fmt.Errorf("siblings has %q: %w", addr, err)
+		}
+	}
 	if !c.on() {
+		if len(c.Siblings) > 0 {
+			return errors.New("siblings is set, but the server has no peer port: set peer-listen too")
+		}
 		if !c.TLS.IsZero() {
 			return errors.New("peer certificates are set, but the server has no peer port: set peer-listen too")
 		}
@@ -196,7 +209,8 @@ func (c Config) listenForPeers(ctx context.Context, clients string) (PeerConfig,
 	if !cluster.on() {
 		return p, nil
 	}
-	host, _, err := net.SplitHostPort(cluster.PeerListen)
+	p.Siblings = cluster.Siblings
+	host, port, err := net.SplitHostPort(cluster.PeerListen)
 	if err != nil {
 		return p, err
 	}
@@ -217,6 +231,9 @@ func (c Config) listenForPeers(ctx context.Context, clients string) (PeerConfig,
 	}
 	if p.PeerAddr == "" {
 		p.PeerAddr = p.Listener.Addr().String()
+		if port == "0" && len(p.Siblings) == 0 {
+			node.MarkNewAddress(&p)
+		}
 	}
 	return p, nil
 }

@@ -45,6 +45,8 @@ type rigNode struct {
 	log  *logBuffer
 	node *node.Node             // nil: down
 	addr atomic.Pointer[string] // of its peer port
+	// beforeDial, if set, can fail a call to another member. linesMu guards it.
+	beforeDial func(to int) error
 }
 
 // dial goes by the line to a member, or straight to the node itself.
@@ -54,8 +56,13 @@ func (m *rigNode) dial(ctx context.Context, addr string) (net.Conn, error) {
 		return virtual.Dialer(m.rig.t)(ctx, *m.addr.Load())
 	}
 	m.rig.linesMu.Lock()
-	line := m.rig.lines[[2]int{m.i, to}]
+	line, before := m.rig.lines[[2]int{m.i, to}], m.beforeDial
 	m.rig.linesMu.Unlock()
+	if before != nil {
+		if err := before(to); err != nil {
+			return nil, err
+		}
+	}
 	return virtual.Dialer(m.rig.t)(ctx, line.Addr())
 }
 

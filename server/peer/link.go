@@ -38,6 +38,9 @@ type link struct {
 	created time.Time
 	heardAt atomic.Int64 // when the member last sent something, since created; 0 if never
 	linkHealth
+
+	origin   origin // guarded by Port.mu
+	closings streak // used by the prompt lane only
 }
 
 // startLink starts the lines to a member. Port.mu is held.
@@ -168,7 +171,13 @@ func (n *lane) run(self Self, events Events) {
 		if why, ok := errors.AsType[*Refusal](err); ok {
 			events.Refused(n.l.member.ID, why)
 		}
+		if errors.Is(err, ErrIncarnation) && addr == n.l.member.Addr {
+			n.l.p.noteOtherService("answers at the address of a member", n.l.member)
+		}
 		if n.purpose == prompt {
+			if stood {
+				n.l.noteEnd(err)
+			}
 			n.l.disconnected()
 			n.l.p.notes.say(n.l.p.log, levelOf(err), n.key(addr), "peer unreachable", "member", fmt.Sprintf("%016x", n.l.member.ID), "name", n.l.member.Name, "address", addr, "reason", bare(err))
 		}
@@ -197,7 +206,7 @@ func (n *lane) key(addr string) string {
 // pause waits before the next try: a twentieth of an election timeout, then
 // longer, at most a whole one, and at most a second.
 func (n *lane) pause(tries int) {
-	most := min(n.l.p.cfg.Election, time.Second)
+	most := n.l.p.longestPause()
 	d := min(max(n.l.p.cfg.Election/20, 5*time.Millisecond)<<min(tries, 10), most)
 	t := time.NewTimer(d/2 + rand.N(d/2+1))
 	defer t.Stop()

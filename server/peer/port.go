@@ -108,6 +108,9 @@ type Port struct {
 		names   map[uint64]string    // of the other members, as far as they have one
 		flags   map[uint64]byte      // from each member's latest ping or pong
 		knows   map[uint64]uint32    // the newest cluster version that a member can apply
+
+		caller            Member    // see Port.Caller
+		otherServiceUntil time.Time // see Stats.OtherService
 	}
 }
 
@@ -241,6 +244,9 @@ type Stats struct {
 	SnapshotsSent   uint64
 	SnapshotsFailed uint64 // to be sent
 	SnapshotsTaken  uint64
+	// OtherService is set while a member of another service keeps calling this one, or
+	// answers at the address of a peer.
+	OtherService bool
 }
 
 // Stats returns what the port did so far.
@@ -248,6 +254,7 @@ func (p *Port) Stats() Stats {
 	s := Stats{Dropped: p.dropped.Load(), SnapshotsSent: p.snapshotsSent.Load(), SnapshotsFailed: p.snapshotsFailed.Load(), SnapshotsTaken: p.snapshotsTaken.Load()}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	s.OtherService = time.Now().Before(p.mu.otherServiceUntil)
 	for _, l := range p.mu.links {
 		if l.prompt.isUp() {
 			s.Reached++
@@ -341,7 +348,8 @@ func (p *Port) crowded() bool {
 }
 
 // The time limits.
-func (p *Port) beat() time.Duration     { return max(p.cfg.Election/4, 5*time.Millisecond) }
-func (p *Port) greeting() time.Duration { return max(5*p.cfg.Election, 5*time.Second) }
-func (p *Port) silence() time.Duration  { return max(2*p.cfg.Election, time.Second) }
-func (p *Port) idle() time.Duration     { return max(20*p.cfg.Election, 20*time.Second) }
+func (p *Port) beat() time.Duration         { return max(p.cfg.Election/4, 5*time.Millisecond) }
+func (p *Port) greeting() time.Duration     { return max(5*p.cfg.Election, 5*time.Second) }
+func (p *Port) silence() time.Duration      { return max(2*p.cfg.Election, time.Second) }
+func (p *Port) longestPause() time.Duration { return min(p.cfg.Election, time.Second) }
+func (p *Port) idle() time.Duration         { return max(20*p.cfg.Election, 20*time.Second) }

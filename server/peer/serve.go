@@ -42,7 +42,8 @@ func (p *Port) serve(c net.Conn) {
 		}
 		if err != nil {
 			if !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) && !errors.Is(err, os.ErrDeadlineExceeded) {
-				p.notes.warn(p.log, "frame", "a connection to the peer port does not use the peer protocol", "from", c.RemoteAddr().String(), "error", err)
+				p.notes.seldom(p.log, slog.LevelWarn, "frame", "a connection to the peer port does not use the peer protocol",
+					"from", c.RemoteAddr().String(), "error", err, "advice", "clients must use the client port, and either all members use peer TLS or none")
 			}
 			return
 		}
@@ -79,6 +80,7 @@ func (p *Port) greet(in *input, r *bufio.Reader, body []byte) {
 	case err != nil:
 		why = refuse(ErrProtocol, "%v", err)
 	case !joined:
+		p.noteCaller(h)
 		why = refuse(ErrNoMember, "it is waiting to bootstrap or join a cluster")
 	default:
 		why = self.check(h, removed)
@@ -94,9 +96,7 @@ func (p *Port) greet(in *input, r *bufio.Reader, body []byte) {
 		}
 	}
 	if why != nil {
-		host, _, _ := net.SplitHostPort(c.RemoteAddr().String())
-		p.notes.say(p.log, levelOf(why), fmt.Sprintf("refuse %x %s", h.From, why.Code), "peer connection rejected", "member", fmt.Sprintf("%016x", h.From), "name", h.Name, "from", host, "reason", why.Error())
-		_, _ = c.Write(appendFrame(nil, kindRefusal, encode(why)))
+		p.reject(c, h, why)
 		return
 	}
 	if _, err := c.Write(appendFrame(nil, kindWelcome, encode(Welcome{Version: self.version(), Supports: self.Supports, Progress: true}))); err != nil {
@@ -126,6 +126,7 @@ func (p *Port) greet(in *input, r *bufio.Reader, body []byte) {
 	p.replace(lineKey{h.From, h.Purpose}, c)
 	if h.Purpose == prompt {
 		defer p.greeted(h)()
+		p.noteOrigin(h, c)
 	}
 	p.foundAt(h.From, h.Addr, true)
 	if err := p.receive(c, r, h, self, events); p.ctx.Err() == nil {
@@ -134,6 +135,17 @@ func (p *Port) greet(in *input, r *bufio.Reader, body []byte) {
 	if h.Purpose == prompt {
 		p.checkDown(h.From, c, events)
 	}
+}
+
+// reject logs a refusal and sends it to the caller.
+func (p *Port) reject(c net.Conn, h Hello, why *Refusal) {
+	host, _, _ := net.SplitHostPort(c.RemoteAddr().String())
+	p.notes.say(p.log, levelOf(why), fmt.Sprintf("refuse %x %s", h.From, why.Code), "peer connection rejected",
+		"member", fmt.Sprintf("%016x", h.From), "name", h.Name, "from", host, "reason", why.Error())
+	if errors.Is(why, ErrIncarnation) {
+		p.noteOtherService("counts this node as its member", Member{ID: h.From, Name: h.Name, Addr: h.Addr})
+	}
+	_, _ = c.Write(appendFrame(nil, kindRefusal, encode(why)))
 }
 
 // verify compares the certificate at the other end with the name that it must

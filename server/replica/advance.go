@@ -3,7 +3,6 @@ package replica
 import (
 	"bytes"
 	"encoding/binary"
-	"fmt"
 	"io"
 	"maps"
 	"slices"
@@ -270,25 +269,4 @@ func (m *Machine) SnapshotSavedWithSize(snap *raftpb.Snapshot, size int64) error
 // it is the newest, another one is wanted once the state has moved on.
 func (m *Machine) SnapshotUnreadable(index uint64) {
 	m.wanted = m.wanted || index == m.snapIndex && m.state.Index() > index
-}
-
-// quiet keeps raft from writing to the process's standard error. Its fatal and
-// panic calls become panics, which halt the replica.
-type quiet struct{}
-
-func (quiet) Debug(...any)            {}
-func (quiet) Debugf(string, ...any)   {}
-func (quiet) Info(...any)             {}
-func (quiet) Infof(string, ...any)    {}
-func (quiet) Warning(...any)          {}
-func (quiet) Warningf(string, ...any) {}
-func (quiet) Error(...any)            {}
-func (quiet) Errorf(string, ...any)   {}
-func (quiet) Fatal(v ...any)          { panic(fmt.Sprint(v...)) }
-func (quiet) Fatalf(f string, v ...any) {
-	panic(fmt.Sprintf(f, v...))
-}
-func (quiet) Panic(v ...any) { panic(fmt.Sprint(v...)) }
-func (quiet) Panicf(f string, v ...any) {
-	panic(fmt.Sprintf(f, v...))
 }

@@ -48,6 +48,8 @@ type Config struct {
 	// Supports, if not 0, is the newest cluster version that the replica
 	// pretends to apply, in tests of upgrades.
 	Supports uint32
+	// Warn, if set, receives the warnings and errors of the Raft library. It must not block.
+	Warn func(format string, args ...any)
 }
 
 // Limits of what raft keeps in flight (server/README.md: no frame exceeds 4 MiB).
@@ -190,7 +192,7 @@ func New(cfg Config) (m *Machine, err error) {
 		ReadOnlyOption:            raft.ReadOnlySafe,
 		DisableProposalForwarding: true,
 		StepDownOnRemoval:         true,
-		Logger:                    quiet{},
+		Logger:                    raftLogger{cfg.Warn},
 	})
 	return m, err
 }

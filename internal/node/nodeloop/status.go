@@ -148,3 +148,12 @@ func (l *Loop) Cluster() ClusterView {
 	}
 	return v
 }
+
+// PendingProposals returns the number of commands that are queued or in flight.
+func (l *Loop) PendingProposals() int {
+	pending := l.proposals.queued()
+	for _, e := range l.proposals.inFlight {
+		pending += len(e.items)
+	}
+	return pending
+}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
@@ -69,12 +70,21 @@ func (j *joining) round(ctx context.Context) (plan *peer.Plan, waits string, err
 	return nil, strings.Join(reasons, "; "), nil
 }
 
-// setUpJoined makes a new node's directory that of a member without a state.
-func (n *Node) setUpJoined(ctx context.Context, s *store.Store) error {
-	plan, err := join(ctx, n.cfg, &n.identity)
-	if err != nil {
-		return err
+// joinExisting waits until a new node is added to the cluster that its settings name, or to
+// one that expects it. It returns nil if the node is to bootstrap a cluster instead.
+func (n *Node) joinExisting(ctx context.Context) (*peer.Plan, error) {
+	if len(n.cfg.Peers.Join) > 0 {
+		return join(ctx, n.cfg, &n.identity)
 	}
+	member, err := n.findCluster(ctx)
+	if member == nil {
+		return nil, err
+	}
+	return n.awaitReplacement(ctx, *member)
+}
+
+// setUpJoined makes a new node's directory that of a member without a state.
+func (n *Node) setUpJoined(s *store.Store, plan *peer.Plan) error {
 	if err := writePlanTo(filepath.Join(n.cfg.Dir, joinedFile), plan); err != nil {
 		return err
 	}
@@ -86,15 +96,34 @@ func (n *Node) setUpJoined(ctx context.Context, s *store.Store) error {
 	return nil
 }
 
-// checkJoin refuses to join with the data of another service. A node that joined before is a
-// member, and ignores --join. So does a restored node, whose config file has it if the node
-// once replaced another; [Node.otherService] then checks those addresses.
-func checkJoin(cfg Config, meta store.Meta, state *core.State) error {
+// checkJoin refuses to join with the data of a service that has always been alone. Any other
+// node may keep --join for the day when it loses its disk. While it is the only member,
+// [Node.otherService] checks those addresses. grew is for the entries that state lacks.
+func checkJoin(cfg Config, meta store.Meta, state *core.State, grew bool) error {
 	restored := state.Epoch() > 0
-	if len(cfg.Peers.Join) == 0 || meta.Joined || restored {
+	members, removed := state.Members()
+	hadOthers := grew || len(members) > 1 || len(removed) > 0
+	if len(cfg.Peers.Join) == 0 || meta.Joined || restored || hadOthers {
 		return nil
 	}
 	return fmt.Errorf("%w: %s holds the data of an already bootstrapped service: choose an empty directory. Only to keep running that service, start it without --join", ErrHasData, cfg.Dir)
+}
+
+// logNamesOtherMember reports whether an entry changes the membership of another node than self.
+func logNamesOtherMember(entries []*raftpb.Entry, self uint64) bool {
+	for _, e := range entries {
+		if e.GetType() != raftpb.EntryConfChangeV2 {
+			continue
+		}
+		var change raftpb.ConfChangeV2
+		_ = proto.Unmarshal(e.GetData(), &change) // the replica reports an invalid entry
+		for _, c := range change.GetChanges() {
+			if c.GetNodeId() != self {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // firstOf is the snapshot that a replica begins with: the one that was found,

@@ -46,6 +46,7 @@ func (n *Node) OnLeader(fn func(*nodeloop.NotLeaderError)) {
 }
 
 func (n *Node) roleChanged(r replica.Role) {
+	n.reportLeader(r)
 	n.leaders.mu.Lock()
 	defer n.leaders.mu.Unlock()
 	if r.Leader != 0 && r.Leader != n.leaders.last {

@@ -30,6 +30,10 @@ type nodeMetrics struct {
 	lagging   prometheus.Gauge
 	// steps of a snapshot; steps are encode and write.
 	steps *prometheus.HistogramVec
+
+	term, pending prometheus.Gauge
+	leaderChanges prometheus.Counter
+	commits       prometheus.Histogram
 }
 
 // The steps of a snapshot.
@@ -71,6 +75,14 @@ func newNodeMetrics(to prometheus.Registerer, extra ...prometheus.Collector) (*n
 			Namespace: "holdfast", Name: "snapshot_duration_seconds", Help: "Duration of the background steps of a snapshot: encode and write.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 2, 16),
 		}, []string{"step"}),
+
+		term:          gauge("raft_term", "The current Raft term, which rises with each election."),
+		pending:       gauge("proposals_pending", "Commands that the leader has accepted and not yet applied; 0 on followers."),
+		leaderChanges: counter("leader_changes_total", "Terms in which this node has seen a leader, including the first after its start."),
+		commits: prometheus.NewHistogram(prometheus.HistogramOpts{
+			Namespace: "holdfast", Name: "commit_duration_seconds", Help: "Time from the leader's proposal of a log entry until it is applied. Each grant takes one commit.",
+			Buckets: prometheus.ExponentialBuckets(0.0001, 2, 18),
+		}),
 	}
 	m.steps.WithLabelValues(stepEncode)
 	m.steps.WithLabelValues(stepWrite)
@@ -88,7 +100,10 @@ func newNodeMetrics(to prometheus.Registerer, extra ...prometheus.Collector) (*n
 }
 
 func (m *nodeMetrics) all() []prometheus.Collector {
-	return append([]prometheus.Collector{m.leader, m.applied, m.sessions, m.locks, m.stored, m.free, m.entries, m.commands, m.refused, m.expired, m.snapshots, m.writes, m.turns, m.overdue, m.lagging, m.steps}, m.extra...)
+	return append([]prometheus.Collector{
+		m.leader, m.applied, m.sessions, m.locks, m.stored, m.free, m.entries, m.commands, m.refused, m.expired,
+		m.snapshots, m.writes, m.turns, m.overdue, m.lagging, m.steps, m.term, m.pending, m.leaderChanges, m.commits,
+	}, m.extra...)
 }
 
 func (m *nodeMetrics) unregister() {
@@ -103,6 +118,7 @@ func (m *nodeMetrics) unregister() {
 // show takes over what a status says.
 func (m *nodeMetrics) show(s nodeloop.Status) {
 	m.leader.Set(gaugeOf(s.Role == "leader"))
+	m.term.Set(float64(s.Term))
 	m.applied.Set(float64(s.Applied))
 	m.sessions.Set(float64(s.Sessions))
 	m.locks.Set(float64(s.Locks))

@@ -27,12 +27,19 @@ type PeerConfig struct {
 	// Join are addresses of members of a cluster that runs, to which a new
 	// node is to be added: it waits until it is. It excludes Founders.
 	Join []string
+	// Siblings are peer addresses that a new node asks before it bootstraps alone.
+	Siblings []string
 	// ListenTLS, DialTLS and Verify are as in [peer.Config].
 	ListenTLS, DialTLS func() *tls.Config
 	Verify             func(state tls.ConnectionState, name string) error
 	// Waits, if set, is told what the start waits for.
 	Waits func(reason string)
+
+	newAddress bool
 }
+
+// MarkNewAddress says that the system has just chosen PeerAddr, so that no cluster can know it.
+func MarkNewAddress(c *PeerConfig) { c.newAddress = true }
 
 // openPort starts the port for members, on which until the node is a member
 // only questions are answered.

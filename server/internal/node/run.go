@@ -59,7 +59,9 @@ func (n *Node) observer(peers *transport) nodeloop.Observer {
 		Proposed: func(cmds []core.Command) {
 			n.met.entries.Inc()
 			n.met.commands.Add(float64(len(cmds)))
+			n.raft.proposedAt = append(n.raft.proposedAt, n.now())
 		},
+		Settled: n.entrySettled,
 		Applied: func(a replica.Applied) {
 			n.publishPolicy(n.loop.State())
 			n.hub.publish(a.Did.Events)
@@ -118,6 +120,7 @@ func (n *Node) publish() {
 		signal(n.led)
 	}
 	n.met.lagging.Set(gaugeOf(h.Lagging))
+	n.met.pending.Set(float64(n.loop.PendingProposals()))
 	n.met.overdue.Set(float64(h.Overdue))
 	if n.port != nil {
 		n.port.SetUnfit(h.Unfit)

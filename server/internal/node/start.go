@@ -53,9 +53,11 @@ type Node struct {
 	leaders leaderWatch
 
 	// Used during a turn only.
-	loop         *nodeloop.Loop
-	disk         *disk
-	stateWaiters []stateWaiter
+	loop             *nodeloop.Loop
+	disk             *disk
+	stateWaiters     []stateWaiter
+	raft             raftReport
+	warnedOfSettings bool
 
 	expectedPeers []peer.Founder // set before the node runs
 }
@@ -89,7 +91,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		in:  inbox{scheduler: scheduler{signal: make(chan struct{}, 1)}, queue: nodeloop.Inbox{Limit: cfg.MaxPending}, bursts: newBursts()},
 		led: make(chan struct{}, 1), stopping: make(chan struct{}), done: make(chan struct{}),
 	}
-	if n.met, err = newNodeMetrics(cfg.Registerer, n.keys.gauges()...); err != nil {
+	if n.met, err = newNodeMetrics(cfg.Registerer, append(n.keys.gauges(), newRoundTripMetric(n))...); err != nil {
 		return nil, err
 	}
 	n.cfg.dialer = newPeerDialer(cfg.hooks.Network)
@@ -168,11 +170,12 @@ func (n *Node) openWith(ctx context.Context, s *store.Store) error {
 	if err := n.newChecker(s); err != nil {
 		return err
 	}
+	grew := logNamesOtherMember(s.Recovered().Entries, s.Meta().NodeID)
 	m, err := n.newReplica(s)
 	if err != nil {
 		return err
 	}
-	if err := checkJoin(n.cfg, s.Meta(), m.State()); err != nil {
+	if err := checkJoin(n.cfg, s.Meta(), m.State(), grew); err != nil {
 		return err
 	}
 	n.expectedPeers = expectedPeers(p, s.Meta())
@@ -195,8 +198,11 @@ func (n *Node) setUp(ctx context.Context, s *store.Store) error {
 	if err := n.disk.checkCapacity(); err != nil {
 		return err
 	}
-	if len(n.cfg.Peers.Join) > 0 {
-		return n.setUpJoined(ctx, s)
+	switch joined, err := n.joinExisting(ctx); {
+	case err != nil:
+		return err
+	case joined != nil:
+		return n.setUpJoined(s, joined)
 	}
 	plan := drawPlan([]peer.Facts{n.identity.facts})
 	if len(n.cfg.Peers.Founders) > 0 {
@@ -240,6 +246,7 @@ func (n *Node) newReplica(s *store.Store) (*replica.Machine, error) {
 		SnapshotsOnDisk: true,
 		ReuseApplied:    true,
 		TrailingEntries: n.cfg.hooks.Trailing,
+		Warn:            n.logRaftWarning,
 	})
 	if err != nil {
 		return nil, err

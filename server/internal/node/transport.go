@@ -148,6 +148,7 @@ func (t *transport) setMembers(members []core.Member, removed []uint64) {
 	if t.n.port == nil {
 		return
 	}
+	t.n.warnOfLoneSettings(t.store.Meta().NodeID, members)
 	var list []peer.Member
 	for _, m := range members {
 		list = append(list, peer.Member{ID: m.ID, Name: m.Name, Addr: m.PeerAddr, Also: t.n.cfg.Peers.listed(m.Name)})

@@ -36,6 +36,8 @@ func newMetrics(s *Service) *metrics {
 	counter := func(name, help string) prometheus.Counter { return counters(name, help).WithLabelValues() }
 	m.calls = counters("holdfast_api_calls_total", "Finished calls, by method and result: ok, or the kind of the error.", "method", "result")
 	m.events = counters("holdfast_events_total", "Log events since this process started, by kind and cause.", "kind", "cause")
+	m.events.WithLabelValues(EventNames[core.EventGranted], "") // so that the first one is an increase
+	m.events.WithLabelValues(EventNames[core.EventReleased], CauseNames[core.CauseExpired])
 	m.audits = counters("holdfast_operator_calls_total", "Operator calls, by call and outcome.", "call", "outcome")
 	m.refusals = counters("holdfast_gate_refusals_total", "Refused tokens that gates reported, by kind. Every member counts all of them.", "kind")
 	for _, kind := range refusalKinds {
@@ -72,6 +74,8 @@ func newMetrics(s *Service) *metrics {
 	gauge("holdfast_members", "Members of the cluster, as this node knows them.", s.memberCounter())
 	gauge("holdfast_peer_members_reached", "Number of connected peers.", func() float64 { return float64(s.node.PeerStats().Reached) })
 	gauge("holdfast_peer_members_blocked", "Number of peers that answer pings while entries or forwarded calls do not get through.", func() float64 { return float64(s.node.PeerStats().Blocked) })
+	gauge("holdfast_peer_other_service", "1 while a member of another lock service keeps calling this node, or answers at the address of a peer.",
+		func() float64 { return one[s.node.PeerStats().OtherService] })
 
 	total := func(name, help string, read func(peer.Stats) uint64) {
 		add(m, prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(read(s.node.PeerStats())) }))

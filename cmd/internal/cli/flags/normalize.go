@@ -197,7 +197,7 @@ func Validate(f *pflag.Flag, text string, lookup input.Lookup) error {
 // tlsFlags maps an address flag to the flag that turns TLS on for it.
 var tlsFlags = map[string]string{
 	"listen": "cert", "advertise": "cert", "etcd-listen": "cert", "etcd-advertise": "cert", "report-to": "report-ca",
-	"peer-listen": "peer-cert", "peer-advertise": "peer-cert", "initial-cluster": "peer-cert", "join": "peer-cert",
+	"peer-listen": "peer-cert", "peer-advertise": "peer-cert", "initial-cluster": "peer-cert", "join": "peer-cert", "siblings": "peer-cert",
 }
 
 // CheckSchemes refuses an address whose URL scheme contradicts the TLS settings.

@@ -58,14 +58,20 @@ func (r *request) issueMember(o memberOptions) (string, error) {
 	maps.Copy(files, inherited.files)
 	config := baseConfig(m, cmp.Or(data, inherited.data), cmp.Or(inherited.operators, operatorName))
 	files[configFile] = fmt.Appendf(config, "join:\n  - %s\n%s", strings.Join(join, "\n  - "), inherited.settings)
+	last := ""
+	if len(others) == 1 {
+		last = fmt.Sprintf(`
+4. If the config file of %s has no join, give it "join: %s" in place of
+   initial-cluster. Otherwise it could start a second service on an empty disk.`, others[0].name, m.address(m.peerPort))
+	}
 	return fmt.Sprintf(`Created %s.
 
 1. Copy it to %s, and start the member:
      holdfast serve --config %s
 2. As an operator, add it to the cluster:
      holdfast cluster add %s --peer %s
-3. Add %s to the clients' lists of servers.`,
-		r.quoted(m.name), m.host, r.quoted(m.name, configFile), m.name, m.address(m.peerPort), m.address(m.port)), r.create(m.name, files)
+3. Add %s to the clients' lists of servers.%s`,
+		r.quoted(m.name), m.host, r.quoted(m.name, configFile), m.name, m.address(m.peerPort), m.address(m.port), last), r.create(m.name, files)
 }
 
 // placeMember parses a new member, and gives it ports that the others do not use.

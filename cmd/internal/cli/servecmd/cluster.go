@@ -8,6 +8,7 @@ import (
 
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
+	"holdfast/internal/input"
 	"holdfast/server"
 	"holdfast/server/tlsfiles"
 )
@@ -17,6 +18,7 @@ type clusterSettings struct {
 	name, peerListen         string
 	advertise, peerAdvertise string
 	initialCluster, join     string
+	siblings                 string
 	tls                      tlsfiles.Files // among members
 	heartbeat, election      time.Duration  // 0: derived from the other
 }
@@ -27,7 +29,10 @@ func (s *clusterSettings) register(fs *pflag.FlagSet) {
 	fs.StringVar(&s.advertise, "advertise", "", "`host:port` where clients reach this node; required in a cluster when --listen is a wildcard")
 	fs.StringVar(&s.peerAdvertise, "peer-advertise", "", "`host:port` where other nodes reach this node; required when --peer-listen is a wildcard")
 	fs.Var(&foundersValue{&s.initialCluster}, "initial-cluster", "`name=host:port,…` peer addresses of the 1, 3, 5 or 7 initial members, the same on each; after bootstrap, used only to find members whose addresses changed")
-	fs.StringVar(&s.join, "join", "", "`host:port,…` peer addresses of a running cluster; a new node waits for 'holdfast cluster add'; ignored once it has joined or was restored; as a flag, overrides the config file's initial-cluster")
+	fs.StringVar(&s.join, "join", "", "`host:port,…` peer addresses of a running cluster; a new node waits for 'holdfast cluster add'; "+
+		"a member of a cluster, or a restored node, starts as usual; as a flag, overrides the config file's initial-cluster")
+	fs.StringVar(&s.siblings, "siblings", "", "`host:port,…` peer addresses that a new node asks before it starts a service alone; "+
+		"if one belongs to a cluster, the node waits to be added to it")
 	fs.StringVar(&s.tls.Cert, "peer-cert", "", "PEM `file` with the peer certificate, whose DNS names must include --name; enables peer TLS with --peer-key and --peer-ca")
 	fs.StringVar(&s.tls.Key, "peer-key", "", "PEM `file` with the key of --peer-cert")
 	fs.StringVar(&s.tls.CA, "peer-ca", "", "PEM `file` with the CA that signs peer certificates; keep it separate from --ca")
@@ -61,6 +66,7 @@ func (s *clusterSettings) config() server.ClusterConfig {
 	if s.initialCluster != "" {
 		c.Founders, _ = server.ParseFounders(s.initialCluster) // the flag has checked it
 	}
+	c.Siblings = input.List(s.siblings)
 	if s.join != "" {
 		for addr := range strings.SplitSeq(s.join, ",") {
 			c.Join = append(c.Join, strings.TrimSpace(addr))
