@@ -135,6 +135,15 @@ func (c container) args(i int, dir string) (args []string) {
 	return args
 }
 
+// env returns a container's variables. The names of pods that do not exist lead to a closed port.
+func (r release) env(c container) (env []string) {
+	for _, v := range c.Env {
+		value := strings.NewReplacer(r.dns...).Replace(v.Value)
+		env = append(env, v.Name+"="+regexp.MustCompile(`holdfast-\d[\w.-]+\.svc`).ReplaceAllString(value, string(newHost())))
+	}
+	return env
+}
+
 // start runs pod i with its volumes in dir, and waits for its liveness probe.
 func (r release) start(t *testing.T, pod podSpec, i int, dir string) (stop func()) {
 	r.mount(t, pod, dir)
@@ -143,7 +152,7 @@ func (r release) start(t *testing.T, pod podSpec, i int, dir string) (stop func(
 	}
 	var stops []func()
 	for _, c := range pod.Containers {
-		stops = append(stops, r.hosts[i].start(t, c.args(i, dir), r.dns...))
+		stops = append(stops, r.hosts[i].startWithEnv(t, r.env(c), c.args(i, dir), r.dns...))
 	}
 	pod.Containers[0].await(t, r.hosts[i], pod.Containers[0].Live)
 	return func() {
@@ -234,9 +243,15 @@ func TestHelmChartGrowsWithoutTLS(t *testing.T) {
 // With a rolling update, the controller deleted a pod while another was down, and did
 // so on every change of replicas, because that changed the pod template.
 func TestHelmUpgradeRestartsNoMember(t *testing.T) {
-	before, after := render(t, "replicas=3"), render(t, "replicas=4,initialReplicas=3,replaced={holdfast-1}")
-	if before.config, after.config = nil, nil; before.Strategy != "OnDelete" || !reflect.DeepEqual(before, after) {
-		t.Errorf("want the strategy OnDelete and equal pod templates:\n%+v\n%+v", before, after)
+	for old, changed := range map[string]string{
+		"replicas=3": "replicas=4,initialReplicas=3,replaced={holdfast-1}",
+		"replicas=1": "replicas=3,initialReplicas=1,replaced={holdfast-0}",
+	} {
+		before, after := render(t, old), render(t, changed)
+		before.config, after.config = nil, nil
+		if before.Strategy != "OnDelete" || !reflect.DeepEqual(before, after) {
+			t.Errorf("want the strategy OnDelete and equal pod templates:\n%+v\n%+v", before, after)
+		}
 	}
 }
 

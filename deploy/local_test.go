@@ -71,8 +71,12 @@ func newHost() host {
 
 // start runs holdfast on h, after replacing each old string in args with the new one.
 func (h host) start(t *testing.T, args []string, oldnew ...string) (stop func()) {
+	return h.startWithEnv(t, nil, args, oldnew...)
+}
+
+func (h host) startWithEnv(t *testing.T, env, args []string, oldnew ...string) (stop func()) {
 	local := strings.NewReplacer(append([]string{"0.0.0.0", string(h)}, oldnew...)...)
-	p := &proc.Program{Args: []string{"holdfast"}, LogWriter: t.Output()}
+	p := &proc.Program{Args: []string{"holdfast"}, Env: env, LogWriter: t.Output()}
 	for _, arg := range args {
 		p.Args = append(p.Args, local.Replace(arg))
 	}

@@ -8,6 +8,11 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{ .Release.Name }}-members.{{ .Release.Namespace }}.svc
 {{- end }}
 
+{{/* The peer addresses of the pods after the first. It lists more than may exist, so that resizing leaves the pod template unchanged. */}}
+{{- define "holdfast.siblings" -}}
+{{- range untilStep 1 7 1 }}{{ if gt . 1 }},{{ end }}{{ $.Release.Name }}-{{ . }}.{{ include "holdfast.domain" $ }}:7434{{ end -}}
+{{- end }}
+
 {{/* The image's tag. YAML reads 1.10 as 1.1 and 2.0 as 2, so only a long whole number can be trusted. */}}
 {{- define "holdfast.tag" -}}
 {{- $tag := default .Chart.AppVersion .Values.image.tag -}}

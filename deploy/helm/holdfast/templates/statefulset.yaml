@@ -62,6 +62,12 @@ spec:
       containers:
         - name: holdfast
           {{- include "holdfast.container" . | nindent 10 }}
+            {{- if eq (int (default .Values.replicas .Values.initialReplicas)) 1 }}
+            # On an empty volume, the first pod asks the others before it starts a service alone.
+            # An older image would refuse a flag, but ignores a variable.
+            - name: HOLDFAST_SIBLINGS
+              value: {{ include "holdfast.siblings" . | quote }}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
