@@ -28,7 +28,7 @@ func TestAlertRules(t *testing.T) {
 
 	h, dir := startImage(t)
 	token := fillQuota(t, h, dir)
-	has := startPrometheus(t, h, dir, token)
+	has := startPrometheus(t, dir, token, h)
 	for _, job := range []string{"holdfast", "helm"} {
 		testwait.Until(t, "the quota alert of the job "+job, func() bool {
 			return has(fmt.Sprintf(`ALERTS{alertname="HoldfastQuotaAlmostReached",identity="billing",job=%q}`, job))
@@ -66,11 +66,20 @@ func fillQuota(t *testing.T, h host, dir string) (token string) {
 	return token
 }
 
-// startPrometheus runs the shipped configuration with h as its target. It adds the job "helm",
-// which scrapes as the chart's annotations ask. has reports whether a query has a result.
-func startPrometheus(t *testing.T, h host, dir, token string) (has func(query string) bool) {
-	config := find(t, "prometheus/prometheus.yaml", `(?s)(.*)`)
-	config = regexp.MustCompile(`"10\.0\.0\.1(:\d+)".*\]`).ReplaceAllString(config, `"`+string(h)+`$1"]`)
+// startPrometheus runs the shipped configuration for a cluster with a policy, or without a token the
+// other one. It adds the job "helm", which scrapes the first host as the chart's annotations ask.
+// has reports whether a query has a result.
+func startPrometheus(t *testing.T, dir, token string, hosts ...host) (has func(query string) bool) {
+	file, h, targets := "prometheus-no-policy.yaml", hosts[0], ""
+	if token != "" {
+		file = "prometheus.yaml"
+		write(t, dir+"/client/token", token+"\n")
+	}
+	for _, h := range hosts {
+		targets += `"` + string(h) + `$1",`
+	}
+	config := find(t, "prometheus/"+file, `(?s)(.*)`)
+	config = regexp.MustCompile(`"10\.0\.0\.1(:\d+)".*\]`).ReplaceAllString(config, targets+"]")
 	config = strings.ReplaceAll(config, "_interval: 15s", "_interval: 1s")
 	config += fmt.Sprintf("  - {job_name: helm, static_configs: [{targets: ['%s:%s']}]}\n", h, find(t, "helm/holdfast/values.yaml", `prometheus.io/port: "(\d+)"`))
 	if strings.Contains(config, "10.0.0.") {
@@ -80,7 +89,6 @@ func startPrometheus(t *testing.T, h host, dir, token string) (has func(query st
 	if err := os.Symlink(dir+"/client", filepath.Join(home, "holdfast")); err != nil {
 		t.Fatal(err)
 	}
-	write(t, home+"/holdfast/token", token+"\n")
 	write(t, home+"/alerts.yaml", find(t, "prometheus/alerts.yaml", `(?s)(.*)`))
 	p := &proc.Program{LogWriter: t.Output(), Args: []string{
 		"prometheus", "--config.file", write(t, home+"/prometheus.yaml", config), "--storage.tsdb.path", home + "/data",

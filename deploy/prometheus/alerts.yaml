@@ -35,6 +35,19 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The members have formed separate services, which grant the same locks. Run holdfast cluster status with all addresses."
+      - alert: HoldfastSecondService
+        expr: holdfast_peer_other_service == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has met a member of another service, which may grant the same locks. Its log names that member."
+      # A cluster also has two members for a short time while it grows, or while one is replaced.
+      - alert: HoldfastTwoMembers
+        expr: max by (job, namespace) (holdfast_members) == 2
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster has two members, so it stops if either fails. Add a third with holdfast cluster add."
       - alert: HoldfastMemberNotReady
         expr: holdfast_ready == 0
         for: 5m
@@ -53,8 +66,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Pings pass between {{ $labels.instance }} and a peer, but data does not. Check the MTU and any firewall or proxy."
+      # Older releases lack the counter. Their gauge misses a leader that returns between two scrapes.
       - alert: HoldfastFrequentElections
-        expr: sum by (job, namespace) (changes(holdfast_is_leader[15m])) > 8
+        expr: >
+          max by (job, namespace) (increase(holdfast_leader_changes_total[15m])) >= 5
+          or sum by (job, namespace) (changes(holdfast_is_leader[15m])) > 8
         labels: {severity: warning}
         annotations:
           summary: "Leadership keeps moving. Check disk latency, CPU and the network."

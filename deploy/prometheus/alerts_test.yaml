@@ -392,3 +392,35 @@ tests:
         eval_time: 40m
         exp_samples: [{value: 20}]
       - {expr: ALERTS, eval_time: 60m, exp_samples: []}
+  - interval: 1m
+    input_series:
+      - series: 'holdfast_peer_other_service{job="holdfast",instance="a"}'
+        values: 0x30 1x30
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastSecondService"}', value: 1}
+  # A rolling restart is no cause for an alert, but a leader that keeps returning is.
+  - interval: 1m
+    input_series:
+      - series: 'holdfast_leader_changes_total{job="holdfast",instance="a"}'
+        values: 1x20 2 3 4x27 5+1x9
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastFrequentElections"}', value: 1}
+  # A replacement takes a few minutes.
+  - interval: 1m
+    input_series:
+      - series: 'holdfast_members{job="holdfast",instance="a"}'
+        values: 3x20 2x40
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HoldfastTwoMembers",alertstate="firing"}', eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertname="HoldfastTwoMembers",alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastTwoMembers"}', value: 1}

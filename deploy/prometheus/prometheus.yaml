@@ -1,5 +1,5 @@
-# Scrapes the client port of each member. Replace the targets, and see
-# docs/operate/monitoring.md for the credentials.
+# Scrapes the client port of each member of a cluster with an access policy.
+# Replace the targets, and see docs/operate/monitoring.md for the credentials.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -17,6 +17,6 @@ scrape_configs:
     # Under an access policy, the token's identity needs the right to read the locks "*".
     # Otherwise the scrape succeeds without the metrics about identities, and the alerts
     # HoldfastQuotaAlmostReached and HoldfastClientCertificateExpiring never fire.
-    # Remove authorization if the cluster has no policy.
+    # If the cluster has no policy, use prometheus-no-policy.yaml instead.
     authorization:
       credentials_file: holdfast/token
