@@ -157,7 +157,8 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="a"}', values: 1x60}
-      - {series: 'holdfast_members{job="pods",namespace="locks",instance="a"}', values: 2x60}
+      - {series: 'holdfast_members{job="pods",namespace="locks",instance="a"}', values: 3x60}
+      - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="d"}', values: 0x60}
       - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="b"}', values: 0x30 stale}
       - {series: 'up{job="pods",namespace="locks",instance="b"}', values: 1x30 stale}
     promql_expr_test:
@@ -181,7 +182,8 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="a"}', values: 1x60}
-      - {series: 'holdfast_members{job="pods",namespace="locks",instance="a"}', values: 2x60}
+      - {series: 'holdfast_members{job="pods",namespace="locks",instance="a"}', values: 3x60}
+      - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="d"}', values: 0x60}
       - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="b"}', values: 0x30 stale}
       - {series: 'up{job="pods",namespace="locks",instance="b"}', values: 1x30 0x30}
       - {series: 'up{job="pods",namespace="locks",instance="other"}', values: 0x60}
@@ -218,7 +220,8 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="a"}', values: 1x60}
-      - {series: 'holdfast_members{job="pods",namespace="locks",instance="a"}', values: 3x40 2x20}
+      - {series: 'holdfast_members{job="pods",namespace="locks",instance="a"}', values: 4x40 3x20}
+      - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="d"}', values: 0x60}
       - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="b"}', values: 0x30 stale}
       - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="b2"}', values: _x31 0x30}
       - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="c"}', values: 0x40 stale}
