@@ -25,6 +25,9 @@ const (
 	slowResponse = 250 * time.Millisecond
 	slowFactor   = 10
 
+	// roundTripsToMove covers a new connection, its status call, the attachment and the renewal.
+	roundTripsToMove = 4
+
 	// longTTL is the shortest lease that leaves time to wait for a busy service.
 	longTTL = 10 * time.Second
 )
@@ -164,8 +167,8 @@ func (s situation) withinLeases(wait time.Duration) time.Duration {
 		if l.ending || age > l.ttl {
 			continue
 		}
-		if 2*roundTrip > l.workTime/4 {
-			continue // the last quarter is too short to attach and renew, so only waiting can help
+		if roundTripsToMove*roundTrip > l.workTime/4 {
+			continue // the last quarter is too short to move, so only waiting can help
 		}
 		wait = min(wait, l.timeForOneServer()-age)
 	}
