@@ -25,24 +25,54 @@ type trial struct {
 	newcomers fleet
 }
 
-// measure prints what each event costs a new fleet, and returns the number of lost locks.
-func measure(ctx context.Context, kind string, worker []string, holders int) (lost int, err error) {
-	server, config := localcluster.Server(systems.Holdfast{Binary: *holdfastProgram}), testbed.Config{Size: 3, TLS: true, PprofFlag: "--pprof"}
-	if kind == "etcd" {
-		server, config.PprofFlag = systems.Etcd{Binary: *etcdProgram}, "--enable-pprof"
+// startTrial starts the cluster for a kind of client. The caller must call close.
+func startTrial(ctx context.Context, kind string) (*trial, error) {
+	root, err := filepath.Abs(*tree)
+	if err != nil {
+		return nil, err
 	}
+	var server localcluster.Server
+	config := testbed.Config{Size: 3, TLS: *useTLS}
+	switch kind {
+	case "etcd":
+		server, config.PprofFlag = systems.Etcd{Binary: *etcdProgram}, "--enable-pprof"
+	case "zookeeper":
+		server = systems.ZooKeeper{ClassPath: *zookeeperPath}
+	default:
+		server, config.PprofFlag = systems.Holdfast{Binary: *holdfastProgram}, "--pprof"
+	}
+	cluster, err := testbed.Start(ctx, server, config, "")
+	if err != nil {
+		return nil, err
+	}
+	env := append(proc.Environ(), "HOLDFAST_SERVER="+cluster.Endpoints(), fmt.Sprint("BENCH_TTL_SECONDS=", int(ttl.Seconds())),
+		"BENCH_TREE="+root, "PYTHONPATH="+root+"/clients/python/src", "NODE_EXTRA_CA_CERTS=", "no_proxy=127.0.0.1", "NO_PROXY=127.0.0.1")
+	if *useTLS {
+		cert, key := cluster.CA.Files("client")
+		env = append(env, "HOLDFAST_CA="+cluster.CA.CertFile(), "HOLDFAST_CERT="+cert, "HOLDFAST_KEY="+key)
+	}
+	return &trial{cluster: cluster, env: env}, nil
+}
+
+func (t *trial) close() {
+	t.saveLogs()
+	t.newcomers.close()
+	t.fleet.close()
+	t.cluster.Close()
+}
+
+// measure prints what each event costs a new fleet, and returns the number of lost locks.
+func measure(ctx context.Context, kind string, holders int) (lost int, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	t := &trial{clients: holders + holders/10}
-	if t.cluster, err = testbed.Start(ctx, server, config, ""); err != nil {
+	t, err := startTrial(ctx, kind)
+	if err != nil {
 		return 0, err
 	}
-	defer t.cluster.Close()
-	defer t.fleet.close()
-	defer t.newcomers.close()
-	defer t.saveLogs()
+	defer t.close()
+	t.clients = holders + holders/10
 	fmt.Printf("%s: %d holders and %d waiters\n", kind, holders, t.clients-holders)
-	if err := t.populate(ctx, worker, holders); err != nil {
+	if err := t.populate(ctx, workerCommand(kind), holders); err != nil {
 		return 0, err
 	}
 	for i, name := range strings.Split(*eventNames, ",") {
@@ -61,13 +91,6 @@ func measure(ctx context.Context, kind string, worker []string, holders int) (lo
 
 // populate starts the clients, and prints what they cost while nothing happens.
 func (t *trial) populate(ctx context.Context, worker []string, holders int) error {
-	root, err := filepath.Abs(*tree)
-	if err != nil {
-		return err
-	}
-	cert, key := t.cluster.CA.Files("client")
-	t.env = append(proc.Environ(), "HOLDFAST_SERVER="+t.cluster.Endpoints(), "HOLDFAST_CA="+t.cluster.CA.CertFile(), "HOLDFAST_CERT="+cert, "HOLDFAST_KEY="+key,
-		"BENCH_TREE="+root, "PYTHONPATH="+root+"/clients/python/src", "NODE_EXTRA_CA_CERTS=", "no_proxy=127.0.0.1", "NO_PROXY=127.0.0.1")
 	empty, err := testbed.ReadUsage(t.cluster.PIDs()...)
 	if err := errors.Join(err, t.fleet.start(worker, t.env, *processes), t.newcomers.start(worker, t.env, 1)); err != nil {
 		return err
@@ -76,10 +99,10 @@ func (t *trial) populate(ctx context.Context, worker []string, holders int) erro
 		go t.trace(ctx)
 	}
 	began := time.Now()
-	if err := t.fleet.add(ctx, "fleet/", holders, held); err != nil {
+	if err := t.fleet.add(ctx, "fleet/", holders, startInterval(holders), held); err != nil {
 		return err
 	}
-	if err := t.fleet.add(ctx, "fleet/", t.clients-holders, asked); err != nil {
+	if err := t.fleet.add(ctx, "fleet/", t.clients-holders, startInterval(holders), asked); err != nil {
 		return err
 	}
 	took := time.Since(began)
@@ -120,7 +143,7 @@ func (t *trial) observe(ctx context.Context, name string) error {
 		fmt.Printf("    last error: %.300s\n", now.reason)
 	}
 	began := time.Now()
-	if err := t.newcomers.add(ctx, fmt.Sprintf("new/%d/", began.UnixNano()), 1, held); err != nil {
+	if err := t.newcomers.add(ctx, fmt.Sprintf("new/%d/", began.UnixNano()), 1, 0, held); err != nil {
 		return fmt.Errorf("the service has not recovered: %w", err)
 	}
 	fmt.Printf("    then a new client got a lock in %.2f s", time.Since(began).Seconds())

@@ -20,7 +20,7 @@ function report(event, error) {
 
 /** @param {string} name */
 async function hold(name) {
-  const client = new Client();
+  const client = new Client({ ttlMs: 1000 * Number(process.env.BENCH_TTL_SECONDS) });
   console.log("asked");
   const grant = await client.acquire(name);
   grants.add(grant);

@@ -27,7 +27,7 @@ def hold(client: holdfast.Client, name: str) -> None:
 def main() -> None:
     clients = []
     for line in sys.stdin:
-        client = holdfast.Client()
+        client = holdfast.Client(ttl=int(os.environ["BENCH_TTL_SECONDS"]))
         clients.append(client)
         report("asked")
         threading.Thread(target=hold, args=(client, line.strip())).start()

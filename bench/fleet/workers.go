@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"strings"
 	"sync"
+	"time"
 
 	"holdfast/bench/internal/testbed"
 	"holdfast/internal/harness/proc"
@@ -69,8 +70,12 @@ func (f *fleet) counts() tally {
 	return f.tally
 }
 
-// add creates clients for n numbered locks, and waits until progress has risen by n.
-func (f *fleet) add(ctx context.Context, prefix string, n int, progress func(tally) int) error {
+// add creates clients for n numbered locks, one in each interval unless they start more slowly.
+// It waits until progress has risen by n.
+func (f *fleet) add(ctx context.Context, prefix string, n int, interval time.Duration, progress func(tally) int) error {
+	// On an overloaded cluster, clients can go on gaining and losing locks for a very long time.
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(n)*interval+2*testbed.Timeout)
+	defer cancel()
 	before := progress(f.counts())
 	await := func(want int) error {
 		if err := testbed.Poll(ctx, func() bool { return progress(f.counts())-before >= want || f.err() != nil }); err != nil {
@@ -78,7 +83,13 @@ func (f *fleet) add(ctx context.Context, prefix string, n int, progress func(tal
 		}
 		return f.err()
 	}
+	began := time.Now()
 	for i := range n {
+		// Clients that start together would also renew together.
+		due := began.Add(time.Duration(i) * interval)
+		if err := testbed.Wait(ctx, time.Until(due)); err != nil {
+			return err
+		}
 		if err := await(i - startingAtOnce); err != nil {
 			return err
 		}

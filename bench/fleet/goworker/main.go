@@ -1,13 +1,15 @@
 // Goworker runs the Go clients of bench/fleet, which describes its input and output. Its
-// argument is "holdfast" or "etcd". It uses only released names, so that it also builds
-// against an earlier release. Like an application, it asks for a lost lock again.
+// argument is "holdfast", "etcd" or "zookeeper". It uses only released names, so that it also
+// builds against an earlier release. Like an application, it asks for a lost lock again.
 package main
 
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"log"
+	"math/rand/v2"
 	"os"
 	"strings"
 	"time"
@@ -24,31 +26,54 @@ import (
 // An acquire waits for a lock, and returns a context that ends when it is lost.
 type acquire func(ctx context.Context, name string) (context.Context, error)
 
-type dialer func(ctx context.Context, servers string, files *tlsfiles.Set) (acquire, error)
+type dialer func(ctx context.Context, s settings) (acquire, error)
+
+type settings struct {
+	servers []string
+	ttl     time.Duration
+	tls     *tls.Config // nil without TLS
+}
+
+func readSettings() (settings, error) {
+	ttl, err := time.ParseDuration(os.Getenv("BENCH_TTL_SECONDS") + "s")
+	if err != nil {
+		return settings{}, fmt.Errorf("BENCH_TTL_SECONDS: %w", err)
+	}
+	s := settings{servers: strings.Split(os.Getenv("HOLDFAST_SERVER"), ","), ttl: ttl}
+	paths := tlsfiles.Files{CA: os.Getenv("HOLDFAST_CA"), Cert: os.Getenv("HOLDFAST_CERT"), Key: os.Getenv("HOLDFAST_KEY")}
+	if paths.CA == "" {
+		return s, nil
+	}
+	files, err := tlsfiles.Open(paths, tlsfiles.Options{Role: tlsfiles.Client})
+	if err != nil {
+		return settings{}, err
+	}
+	s.tls = files.Client()
+	return s, nil
+}
 
 func main() {
-	dial := map[string]dialer{"holdfast": dialHoldfast, "etcd": dialEtcd}[os.Args[len(os.Args)-1]]
+	dialers := map[string]dialer{"holdfast": dialHoldfast, "etcd": dialEtcd, "zookeeper": dialZooKeeper}
+	dial := dialers[os.Args[len(os.Args)-1]]
 	if dial == nil {
-		log.Fatal("usage: goworker holdfast|etcd")
+		log.Fatal("usage: goworker holdfast|etcd|zookeeper")
 	}
-	paths := tlsfiles.Files{CA: os.Getenv("HOLDFAST_CA"), Cert: os.Getenv("HOLDFAST_CERT"), Key: os.Getenv("HOLDFAST_KEY")}
-	files, err := tlsfiles.Open(paths, tlsfiles.Options{Role: tlsfiles.Client})
+	s, err := readSettings()
 	if err != nil {
 		log.Fatal(err)
 	}
 	for names := bufio.NewScanner(os.Stdin); names.Scan(); {
-		go hold(context.Background(), dial, files, names.Text())
+		go hold(context.Background(), dial, s, names.Text())
 	}
 }
 
-func hold(ctx context.Context, dial dialer, files *tlsfiles.Set, name string) {
+func hold(ctx context.Context, dial dialer, s settings, name string) {
 	report := func(what string, err error) {
 		fmt.Printf("%s %q\n", what, err)
 		<-time.After(time.Second)
 	}
-	servers := os.Getenv("HOLDFAST_SERVER")
-	lock, err := dial(ctx, servers, files)
-	for ; err != nil; lock, err = dial(ctx, servers, files) {
+	lock, err := dial(ctx, s)
+	for ; err != nil; lock, err = dial(ctx, s) {
 		report("failed", err)
 	}
 	fmt.Println("asked")
@@ -64,8 +89,14 @@ func hold(ctx context.Context, dial dialer, files *tlsfiles.Set, name string) {
 	}
 }
 
-func dialHoldfast(ctx context.Context, _ string, _ *tlsfiles.Set) (acquire, error) {
-	client, err := cluster.DialEnv(ctx, nil)
+// withOwnPhase shortens a TTL by less than the millisecond to which the client rounds it up for
+// the server. The clients of one process renew at the multiples of a period that follows from
+// their TTL, counted from 1970. Slightly different periods thus give them unrelated phases,
+// as clients on separate machines have.
+func withOwnPhase(ttl time.Duration) time.Duration { return ttl - rand.N(time.Millisecond) }
+
+func dialHoldfast(ctx context.Context, s settings) (acquire, error) {
+	client, err := cluster.DialEnv(ctx, &cluster.Options{TTL: withOwnPhase(s.ttl)})
 	if err != nil {
 		return nil, err
 	}
@@ -81,14 +112,14 @@ func dialHoldfast(ctx context.Context, _ string, _ *tlsfiles.Set) (acquire, erro
 	}, nil
 }
 
-func dialEtcd(_ context.Context, servers string, files *tlsfiles.Set) (acquire, error) {
+func dialEtcd(_ context.Context, s settings) (acquire, error) {
 	// DialTimeout also limits the wait for a lease's first keepalive response.
-	client, err := clientv3.New(clientv3.Config{Endpoints: strings.Split(servers, ","), DialTimeout: holdfast.DefaultTTL, TLS: files.Client(), Logger: zap.NewNop()})
+	client, err := clientv3.New(clientv3.Config{Endpoints: s.servers, DialTimeout: s.ttl, TLS: s.tls, Logger: zap.NewNop()})
 	if err != nil {
 		return nil, err
 	}
 	return func(_ context.Context, name string) (context.Context, error) {
-		session, err := concurrency.NewSession(client, concurrency.WithTTL(int(holdfast.DefaultTTL.Seconds())))
+		session, err := concurrency.NewSession(client, concurrency.WithTTL(int(s.ttl.Seconds())))
 		if err != nil {
 			return nil, err
 		}

@@ -29,7 +29,7 @@ func (Redis) Command(_ *localcluster.Cluster, n *localcluster.Node) ([]string, e
 
 // Status implements [localcluster.Server].
 func (Redis) Status(ctx context.Context, _ *localcluster.Cluster, n *localcluster.Node) (*localcluster.Status, error) {
-	text, err := exchange(ctx, n.Client, "PING\r\nQUIT\r\n")
+	text, err := exchange(ctx, nil, n.Client, "PING\r\nQUIT\r\n")
 	return &localcluster.Status{Role: localcluster.RoleLeader, Ready: strings.HasPrefix(text, "+PONG")}, err
 }
 

@@ -9,6 +9,7 @@ import holdfast.LockOptions;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
+import java.time.Duration;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 
@@ -31,7 +32,8 @@ public final class Fleet {
 
   private static void hold(String name) {
     try {
-      HoldfastClient client = HoldfastClient.fromEnvironment();
+      Duration ttl = Duration.ofSeconds(Long.parseLong(System.getenv("BENCH_TTL_SECONDS")));
+      HoldfastClient client = HoldfastClient.builder().ttl(ttl).build();
       System.out.println("asked");
       Grant grant = client.acquire(name, LockOptions.waitForever());
       GRANTS.put(client, grant);
