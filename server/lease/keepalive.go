@@ -104,6 +104,7 @@ func (m *Machine) needsClear(s *session) bool {
 // confirmation. s is nil for a session that the state does not know: a leader
 // that was deposed unawares may miss it, so that too waits.
 func (m *Machine) ordinary(s *session, w wait) {
+	m.pause = min(m.pause, m.allowedPause(s, w.arrived))
 	if s != nil {
 		m.hear(s, w.arrived)
 	}
@@ -153,11 +154,13 @@ func (m *Machine) beforeMark(w wait) bool {
 // wantConfirm reports whether a confirmation is to be asked for now. One is
 // outstanding at a time; what arrives meanwhile shares the next.
 func (m *Machine) wantConfirm(now Instant) bool {
-	want := m.hold == holdConfirm || len(m.pending) > 0 && m.pendingUpTo > m.confirmedUpTo
+	unconfirmed := len(m.pending) > 0 && m.pendingUpTo > m.confirmedUpTo
+	want := m.hold == holdConfirm || unconfirmed && m.pauseLeft(now) == 0
 	if !want || m.asked && now-m.askedAt < 10*m.tick {
 		return false
 	}
 	m.asked, m.askedAt = true, now
+	m.pause = m.maxPause
 	return true
 }
 

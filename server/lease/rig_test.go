@@ -45,6 +45,8 @@ type rig struct {
 	drain   time.Duration // asked → drained
 	weak    Weakening
 
+	maxPause time.Duration
+
 	now      Instant
 	st       *core.State
 	m        *Machine
@@ -99,7 +101,7 @@ func (r *rig) elect(gap time.Duration, keep bool) {
 	r.leaderless += gap
 	r.advanceTo(r.now + gap)
 	r.term++
-	r.m = NewWeakened(Config{Tick: r.tick}, r.weak)
+	r.m = NewWeakened(Config{Tick: r.tick, MaxPause: r.maxPause}, r.weak)
 	r.m.Lead(r.now, r.term, r.st)
 	for _, c := range r.members {
 		if c.every > 0 {

@@ -59,7 +59,7 @@ func NewWeakened(cfg Config, w Weakening) *Machine {
 	if cfg.Tick <= 0 {
 		cfg.Tick = 100 * time.Millisecond
 	}
-	return &Machine{tick: cfg.Tick, weak: w}
+	return &Machine{tick: cfg.Tick, maxPause: cfg.MaxPause, weak: w}
 }
 
 // startClock is the clock at the start of an office.
@@ -142,7 +142,7 @@ func (m *Machine) AppendState(b []byte, now Instant) []byte {
 	}
 	l := &m.time
 	num(int64(m.term), int64(l.base), int64(l.turned-now), int64(l.clock), int64(l.ahead), int64(m.logged),
-		int64(m.confirmedUpTo-now), int64(m.askedAt-now), int64(m.drainedAt-now), int64(m.hold))
+		int64(m.confirmedUpTo-now), int64(m.askedAt-now), int64(m.drainedAt-now), int64(m.hold), int64(m.pause))
 	flags(l.idle, m.ticking, m.asked, m.unsettled, m.drainAsked, m.drainAgain)
 	for _, s := range l.stalls {
 		num(int64(s.from-now), int64(s.to-now))

@@ -11,6 +11,10 @@ import (
 // ElectionTicks is the default election timeout. The loop uses its replica's.
 const ElectionTicks = 10
 
+// MaxKeepalivePause is a server's [lease.Config.MaxPause]. It is far below the delay from which
+// clients treat a service as slow.
+const MaxKeepalivePause = 50 * time.Millisecond
+
 // Config holds the state machines, limits and environment of a loop. No
 // function or interface in it may block.
 type Config struct {

@@ -24,7 +24,8 @@ func timeOfDay() int64 { return time.Now().UnixMilli() }
 func (n *Node) newLoop(s *store.Store, m *replica.Machine, peers *transport) {
 	c, id := n.cfg, s.Meta().NodeID
 	cfg := nodeloop.Config{
-		ID: id, Replica: m, Lease: lease.New(lease.Config{Tick: c.Tick}), Tick: c.Tick,
+		ID: id, Replica: m, Tick: c.Tick,
+		Lease: lease.New(lease.Config{Tick: c.Tick, MaxPause: nodeloop.MaxKeepalivePause}),
 		Limits: nodeloop.Limits{
 			Sessions: c.MaxSessions, Pending: c.MaxPending,
 			EntryCommands: nodeloop.MaxEntryCommands, EntryEnds: core.MaxPerSession,

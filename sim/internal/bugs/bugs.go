@@ -37,6 +37,7 @@ var searches = map[string]search{
 	"B5-no-clear":                  {quick: true},
 	"B5-in-flight-forgotten":       {within: 100, focus: silences},
 	"B5-no-confirmation":           {within: 100, focus: leaseReads},
+	"B5-pause-shares-the-last":     {quick: true},
 	"B6-half-only":                 {focus: flaps},
 	"B6-no-ticks":                  {within: 100, focus: flaps},
 	"B8-no-delay-after-expiry":     {within: 100, focus: all(manyLocks, often(spec.Restart))},

@@ -28,6 +28,7 @@ type Checker struct {
 	clients      clientView
 	history      history
 	servers      map[*world.Server]*serverState
+	contacts     map[route]contact
 
 	alive      map[core.SessionID]time.Duration // arrival of the latest confirmed keepalive
 	ended      map[core.SessionID]time.Duration // time of expiry
@@ -49,6 +50,7 @@ func Attach(w *workload.Workload) *Checker {
 		alive: map[core.SessionID]time.Duration{}, ended: map[core.SessionID]time.Duration{},
 		lastHeard: map[core.SessionID]leaderTime{}, byOperator: map[core.SessionID]bool{}, extended: map[core.SessionID]time.Duration{},
 		lost: map[*workload.Grant]bool{}, freed: map[uint64]bool{}, barred: map[uint64]bool{}, armed: map[*workload.Resource]uint64{},
+		contacts: map[route]contact{},
 	}
 	ck.audit, ck.deadlines, ck.keys = newAudit(ck), newDeadlines(ck), newKeyChecker(ck)
 	w.Observer = world.Observer{

@@ -144,6 +144,7 @@ func (ck *Checker) spaceMeasured(d *world.Disk) {
 
 // delivered checks that only members of one cluster exchange messages.
 func (ck *Checker) delivered(a, b *world.Server) {
+	ck.recordContact(a, b)
 	if a.Incarnation != b.Incarnation {
 		ck.Violate(spec.ForeignMember, "%s accepted a message from %s, which belongs to another cluster", b.Name, a.Name)
 	}

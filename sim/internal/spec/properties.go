@@ -67,6 +67,7 @@ const (
 	KeyRunsOnce      Property = "a key runs again only to retry a failure (10)"
 	RunsRemembered   Property = "a lock remembers each run with its outcome (B14)"
 	NoRoomLeft       Property = "a follower without disk space writes no entries (D3)"
+	Unconfirmed      Property = "a quorum confirms a keepalive after it arrived (B5)"
 )
 
 // A Violation is one property that did not hold.

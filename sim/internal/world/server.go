@@ -90,7 +90,7 @@ func (s *Server) Boot() {
 		return
 	}
 	s.memory = memory{
-		Replica: m, Lease: lease.New(lease.Config{Tick: s.w.Tick}),
+		Replica: m, Lease: lease.New(lease.Config{Tick: s.w.Tick, MaxPause: nodeloop.MaxKeepalivePause}),
 		inbox: nodeloop.Inbox{Limit: s.w.Pending}, peers: map[uint64]nodeloop.PeerStatus{},
 	}
 	var timeOfDay func() int64
