@@ -5,6 +5,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/protoscan"
+	"holdfast/internal/sessionconn"
 	"holdfast/server/internal/service"
 	"holdfast/wire"
 	pb "holdfast/wire/holdfastv1"
@@ -50,6 +51,14 @@ func (c codec) Unmarshal(data []byte, message any) error {
 }
 
 type binaryCodec struct{ codec }
+
+// Unmarshal implements [connect.Codec].
+func (c binaryCodec) Unmarshal(data []byte, message any) error {
+	if m, ok := message.(*pb.SessionRequest); ok && sessionconn.DecodeKeepalive(data, m) {
+		return nil
+	}
+	return c.codec.Unmarshal(data, message)
+}
 
 // MarshalAppend lets connect reuse its buffers.
 func (binaryCodec) MarshalAppend(buffer []byte, message any) ([]byte, error) {
