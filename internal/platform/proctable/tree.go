@@ -33,13 +33,19 @@ func Children(pid int) (children []int) {
 	threads, _ := os.ReadDir(dir)
 	for _, thread := range threads {
 		text, _ := os.ReadFile(dir + thread.Name() + "/children")
-		for field := range strings.FieldsSeq(string(text)) {
-			if child, err := strconv.Atoi(field); err == nil {
-				children = append(children, child)
-			}
-		}
+		children = appendIDs(children, text)
 	}
 	return children
+}
+
+// appendIDs appends the process IDs in a thread's list of children.
+func appendIDs(ids []int, list []byte) []int {
+	for field := range strings.FieldsSeq(string(list)) {
+		if id, err := strconv.Atoi(field); err == nil {
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
 
 // Walk visits the descendants of pid, including zombies, parents first. It skips
@@ -60,9 +66,13 @@ func Walk(pid int, visit func(Process) bool) {
 		}
 		children = func(pid int) []int { return byParent[pid] }
 	}
+	walk(pid, Get, children, visit)
+}
+
+func walk(pid int, get func(int) (Process, bool), children func(int) []int, visit func(Process) bool) {
 	seen := map[int]bool{pid: true}
 	for queue := children(pid); len(queue) > 0; queue = queue[1:] {
-		p, ok := Get(queue[0])
+		p, ok := get(queue[0])
 		if !ok || seen[p.PID] || !seen[p.Parent] { // gone, or its ID was reused
 			continue
 		}

@@ -44,7 +44,9 @@ func descendants() (found []proctable.Process) {
 
 // detached returns the processes below root that are outside the group pgid. It
 // omits the command of a nested wrapper, which forwards signals itself.
-func detached(root, pgid int) (found []proctable.Process) {
+func detached(root, pgid int) []proctable.Process { return findDetached(walk, root, pgid) }
+
+func findDetached(walk func(int, func(proctable.Process) bool), root, pgid int) (found []proctable.Process) {
 	walk(root, func(p proctable.Process) bool {
 		if isGuardian(p) {
 			return false

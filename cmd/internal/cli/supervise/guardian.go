@@ -38,7 +38,7 @@ type guardian struct {
 	denied    bool     // reportDenied was sent
 	done      bool
 
-	tripwires tripwires
+	tripwires *tripwires
 	endAll    bool // daemons must exit too
 	notified  bool // they were sent a stop signal
 	killing   bool // SIGKILL is repeated until all have exited
@@ -50,7 +50,7 @@ func guardMain(fds []int, grace time.Duration, path string, argv []string) int {
 	if err != nil {
 		return 1
 	}
-	g := &guardian{conn: l, parent: unix.Getppid(), grace: grace, tripwires: tripwires{}}
+	g := &guardian{conn: l, parent: unix.Getppid(), grace: grace}
 	if err := g.start(path, argv, fds[1:]); err != nil {
 		g.failed(err)
 		return 1
@@ -95,6 +95,11 @@ var caught = []os.Signal{
 // scanInterval is the shortest pause between two searches for detached descendants.
 const scanInterval = 100 * time.Millisecond
 
+// scanPause returns the pause after a search, so that searches take about 1% of a core at most.
+func scanPause(took time.Duration) time.Duration {
+	return min(max(scanInterval, 100*took), 2*time.Second)
+}
+
 func (g *guardian) run() int {
 	signals := make(chan os.Signal, 16)
 	signal.Notify(signals, caught...)
@@ -112,10 +117,10 @@ func (g *guardian) run() int {
 	go watchChild(g.pgid, changes)
 	sweep := time.NewTicker(20 * time.Millisecond)
 	defer sweep.Stop()
-	scan := time.NewTimer(scanInterval)
-	scan.Stop() // the stub has no descendants until it has become the command
-	defer scan.Stop()
-	scanning := false
+	if g.tripwires, err = newTripwires(g.pgid); err != nil {
+		g.failed(err)
+		return 1
+	}
 	_, _ = readRetry(g.stub, make([]byte, 1)) // the stub is ready, or dead
 	g.conn.send(report{Event: reportStarted, PID: g.pgid})
 	for !g.done {
@@ -132,18 +137,12 @@ func (g *guardian) run() int {
 		case s := <-signals:
 			g.handleSignal(s)
 		case <-timer.C:
-		case <-scan.C:
-			began := time.Now()
-			g.tripwires.scan(g.pgid)
-			scan.Reset(min(max(scanInterval, 100*time.Since(began)), 2*time.Second)) // about 1% of a core
+		case <-g.tripwires.due():
+			g.tripwires.scan()
 		case <-sweeps:
 			g.sweep()
 		}
 		timer.set(g.advance())
-		if g.execs != nil && !scanning {
-			scanning = true
-			scan.Reset(scanInterval / 4)
-		}
 	}
 	if !g.orphaned {
 		g.orders.awaitClose()
@@ -171,6 +170,7 @@ func (g *guardian) advance() instant {
 		_, _ = unix.Write(g.stub, []byte{1})
 		g.execs = make(chan int, 1)
 		go readErrno(g.stub, g.execs)
+		g.tripwires.start() // the stub has no descendants until it has become the command
 	}
 	return next
 }

@@ -5,6 +5,7 @@ package supervise
 import (
 	"fmt"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -85,7 +86,19 @@ func signalGroup(pgid int, s syscall.Signal) (denied bool) {
 }
 
 // tripwires only records descendants here; see lifeline.
-type tripwires struct{}
+type tripwires struct{ next <-chan time.Time }
 
-func (tripwires) scan(int) { _ = tracked.scan() }
-func (tripwires) clear()   {}
+func newTripwires(int) (*tripwires, error) { return &tripwires{}, nil }
+
+func (t *tripwires) start() { t.next = time.After(scanInterval / 4) }
+
+// due receives when the supervising goroutine must call scan.
+func (t *tripwires) due() <-chan time.Time { return t.next }
+
+func (t *tripwires) scan() {
+	began := time.Now()
+	_ = tracked.scan()
+	t.next = time.After(scanPause(time.Since(began)))
+}
+
+func (*tripwires) clear() {}

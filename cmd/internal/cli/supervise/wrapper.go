@@ -72,8 +72,6 @@ func Run(cmd Command) Result {
 		return Result{Err: err} // the guardian exits when the socket closes
 	}
 	defer timer.close()
-	refresh := time.NewTicker(100 * time.Millisecond)
-	defer refresh.Stop()
 	lost := w.cmd.Lease.Context().Done()
 	reports := w.reports
 	for !w.done {
@@ -92,7 +90,6 @@ func Run(cmd Command) Result {
 			lost = nil
 			w.lose(context.Cause(w.cmd.Lease.Context()))
 		case <-w.cmd.Renewed:
-		case <-refresh.C:
 		case <-timer.C:
 		}
 		timer.set(w.advance())
@@ -207,7 +204,16 @@ func (w *wrapper) advance() instant {
 	if w.launched {
 		w.extend()
 	}
-	return w.enforceBackup(now)
+	return earliest(w.enforceBackup(now), w.nextPoll(now))
+}
+
+// nextPoll returns when to read the lease again, because not every extension is announced.
+// The guardian needs one only before SIGTERM is due, so the wrapper waits for half of that time.
+// While the lease is healthy, the next renewal comes first.
+func (w *wrapper) nextPoll(now instant) instant {
+	const minPollInterval = 100 * time.Millisecond
+	termAt := w.deadline - w.cmd.Grace
+	return now + max(minPollInterval, (termAt-now)/2)
 }
 
 // leaseEnd returns when the lease ends without another renewal, or 0 if it has ended.

@@ -4,6 +4,7 @@ package supervise
 
 import (
 	"context"
+	"os"
 	"os/exec"
 	"testing"
 	"time"
@@ -101,5 +102,23 @@ func TestTieClosesWriteEndsFirst(t *testing.T) {
 	}()
 	if lifeline.wrapperWrite < lifeline.wrapperRead || lifeline.guardianWrite < lifeline.guardianRead {
 		t.Errorf("%+v: a write end lies below a read end", lifeline)
+	}
+}
+
+// The relay of --fence extends a lease without announcing it. The wrapper must pass that on
+// before the guardian sends SIGTERM, but need not wake between punctual renewals.
+func TestWrapperPollsOnlyWhenARenewalIsLate(t *testing.T) {
+	w, _ := newSupervisors(t, time.Hour, 10*time.Hour)
+	w.launched, w.guardPID = true, os.Getpid()
+	poll := w.advance()
+	if wait := poll - bootNow(); wait < 4*time.Hour || wait > 5*time.Hour {
+		t.Errorf("the first poll is in %v, want half of the nine hours until SIGTERM", wait)
+	}
+	termAt := w.deadline - w.cmd.Grace
+	for w.nextPoll(poll) < termAt {
+		poll = w.nextPoll(poll)
+	}
+	if early := termAt - poll; early > 100*time.Millisecond {
+		t.Errorf("the last poll is %v before SIGTERM", early)
 	}
 }
