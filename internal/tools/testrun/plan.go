@@ -31,7 +31,8 @@ var (
 	// The race detector makes a test about five times slower. It is left out for the state
 	// machines, and by default for the tests that drive whole programs and for the adaptors.
 	programs = group{
-		"adaptor", "bench", "chaos", "clients", "cmd/holdfast", "cmd/internal/cli/prune", "cmd/internal/cli/remote", "cmd/internal/commandtest", "deploy", "examples", "internal/compat",
+		"adaptor", "bench", "chaos", "clients", "cmd/holdfast", "cmd/internal/cli/prune", "cmd/internal/cli/remote", "cmd/internal/commandtest", "cmd/internal/operatortest",
+		"deploy", "examples", "internal/compat",
 		"internal/foreign", "internal/release", "lab", "server/internal/progresstest",
 	}
 	// make check runs these.

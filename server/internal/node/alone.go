@@ -30,7 +30,7 @@ func (n *Node) findCluster(ctx context.Context) (*peer.Member, error) {
 	}
 	limit := n.port.RedialCycle()
 	if deadline, ok := ctx.Deadline(); ok {
-		limit = min(limit, time.Until(deadline)/2) // a program with a short timeout must still start
+		limit = min(limit, deadline.Sub(n.start)/2) // a program with a short timeout must still start
 	}
 	const state = "checking that no cluster expects this node, before starting a new service"
 	n.log.Info(state, "for", limit.Round(time.Millisecond).String())
