@@ -21,7 +21,7 @@ class GateRetryTest {
   @Test
   void theTimeoutOfAGateLimitsAnyWait() {
     assertDeadlines(new GateRetry(600 * SECOND, Duration.ofSeconds(20)), 20, 20);
-    assertDeadlines(new GateRetry(5 * SECOND, Duration.ofSeconds(120)), 5, 120);
+    assertDeadlines(new GateRetry(5 * SECOND, Duration.ofMinutes(2)), 5, 120);
   }
 
   private static void assertDeadlines(GateRetry retry, long unreachable, long undrained) {
