@@ -45,21 +45,16 @@ func (p *Proxy) rewriteAddresses(r *http.Request, response http.Header) {
 }
 
 // publicAddress returns the address under which r's client reaches address through the
-// proxy, or address itself if there is none. It works on the text, to keep its escapes.
+// proxy, or address itself if it does not name the upstream. It works on the text, to keep its escapes.
 func (p *Proxy) publicAddress(r *http.Request, address string) string {
 	origin := originPattern().FindString(address)
 	rest, isServed := p.cutBasePath(address[len(origin):])
 	u, err := url.Parse(origin)
-	switch {
-	case err != nil || !isServed:
-		return address
-	case origin == "" && strings.HasPrefix(address, "/"), p.host && origin != "" && strings.EqualFold(u.Host, r.Host):
-		// The address names the proxy already, but its path is the upstream's.
-	case p.isUpstream(u, publicScheme(r)):
-		origin = publicOrigin(r)
-	default:
+	// Other addresses cannot lead past the gate, and their paths may be right for the client.
+	if err != nil || !isServed || origin == "" || !p.isUpstream(u, publicScheme(r)) {
 		return address
 	}
+	origin = publicOrigin(r)
 	switch {
 	case origin != "":
 		return origin + rest

@@ -32,9 +32,9 @@ func TestAddressesOfTheUpstreamAreRewritten(t *testing.T) {
 		{upstream: "http://shop", value: "https://shop/a", request: "X-Forwarded-Proto: https", want: "https://gate/a"},
 		{upstream: "http://[::1]:81", value: "http://localhost:81/a", want: "http://gate/a"},
 		{upstream: "http://shop/api/", value: "http://shop/api/a", want: "http://gate/a"},
-		{upstream: "http://shop/api", value: "/api/a", want: "/a"},
+		{upstream: "http://shop/api", value: "/api/a"},
 		{upstream: "http://shop/api", value: "http://shop/apiary"},
-		{upstream: "http://shop/api", value: "http://gate/api/a", keepHost: true, want: "http://gate/a"},
+		{upstream: "http://shop/api", value: "http://gate/api/a", keepHost: true},
 		{header: "Content-Location", value: "http://shop:8080/a", want: "http://gate/a"},
 		{header: "Refresh", value: "0; URL='http://shop:8080/a'", want: "0; URL='http://gate/a'"},
 		{header: "Link", value: `<http://other/>; title="<//shop:8080>", <http://shop:8080/a,b>`, want: `<http://other/>; title="<//shop:8080>", <http://gate/a,b>`},
@@ -54,5 +54,27 @@ func TestAddressesOfTheUpstreamAreRewritten(t *testing.T) {
 		if got := response.Get(name); got != cmp.Or(c.want, c.value) {
 			t.Errorf("%+v: got %s", c, got)
 		}
+	}
+}
+
+// A router in front may remove the prefix that the proxy adds, so the API's paths are the public ones.
+func TestRedirectsKeepAPublicPathPrefix(t *testing.T) {
+	api := http.NewServeMux()
+	api.HandleFunc("/api/invoices/", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) })
+	upstream := httptest.NewServer(api)
+	defer upstream.Close()
+	p, err := NewProxy(ProxyConfig{Upstream: upstream.URL + "/api", MaxRequest: time.Second})
+	if err != nil {
+		t.Fatal(err)
+	}
+	front := httptest.NewServer(http.StripPrefix("/api", p.Rest()))
+	defer front.Close()
+	resp, err := front.Client().Get(front.URL + "/api/invoices")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusNoContent {
+		t.Errorf("the redirect led to %s, which answered %s", resp.Request.URL, resp.Status)
 	}
 }
