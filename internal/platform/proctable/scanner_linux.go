@@ -12,11 +12,22 @@ import (
 // maxKeptFiles limits the descriptors of a [Scanner]. It opens further files for each walk.
 const maxKeptFiles = 128
 
+// keptFilesLimit leaves most descriptors free under a low limit. A process without a free one
+// cannot find or signal its descendants.
+func keptFilesLimit() int {
+	var limit unix.Rlimit
+	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) != nil {
+		return 0
+	}
+	return int(min(maxKeptFiles, limit.Cur/8))
+}
+
 // A Scanner walks the same processes repeatedly. Opening a file in /proc costs several times
 // as much as reading it, so a Scanner keeps the files of its latest walk open. It keeps none of
 // their contents. The zero value is ready for use, by one goroutine.
 type Scanner struct {
 	files map[procFile]*keptFile
+	limit int // of files
 	buf   []byte
 }
 
@@ -92,9 +103,10 @@ func (s *Scanner) read(name procFile, readAt func(fd int, p []byte, offset int64
 		f = &keptFile{fd: fd}
 		if s.files == nil {
 			s.files = map[procFile]*keptFile{}
+			s.limit = keptFilesLimit()
 		}
 		s.files[name] = f
-		if len(s.files) > maxKeptFiles {
+		if len(s.files) > s.limit {
 			defer s.forget(name)
 		}
 	}

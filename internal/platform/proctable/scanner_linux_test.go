@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"runtime"
 	"slices"
+	"syscall"
 	"testing"
 )
 
@@ -98,5 +99,25 @@ func TestScannerSeesANewGroup(t *testing.T) {
 	}
 	if after := leadsGroup(); before || !after {
 		t.Errorf("the child leads a group before setsid: %t, and after it: %t", before, after)
+	}
+}
+
+func TestScannerWorksWithFewDescriptors(t *testing.T) {
+	const children = 20
+	for range children {
+		startSleeper(t)
+	}
+	var original syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &original); err != nil {
+		t.Fatal(err)
+	}
+	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: 64, Max: original.Max}); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &original) }()
+	var s Scanner
+	defer s.Close()
+	if scanned, walked := visited(s.Walk), visited(Walk); len(scanned) != children || len(walked) != children {
+		t.Errorf("of %d children, the scanner found %d, and a later walk %d", children, len(scanned), len(walked))
 	}
 }
