@@ -25,8 +25,8 @@ const (
 	slowResponse = 250 * time.Millisecond
 	slowFactor   = 10
 
-	// roundTripsToMove covers a new connection, its status call, the attachment and the renewal.
-	roundTripsToMove = 4
+	// roundTripsToMove covers a new connection, its TLS handshake and status call, the attachment and the renewal.
+	roundTripsToMove = 5
 
 	// longTTL is the shortest lease that leaves time to wait for a busy service.
 	longTTL = 10 * time.Second

@@ -32,6 +32,7 @@ func TestBudgetOfASlowStream(t *testing.T) {
 		"new, forwarded":   {func(s *situation) { s.stream.served, s.stream.forwarded = false, true }, 3000 * ms, 7500 * ms, false},
 		"slow to connect":  {func(s *situation) { s.stream = &streamState{connectLatency: 350 * ms} }, 3250 * ms, 4000 * ms, false},
 		"slow path":        {func(s *situation) { s.stream.connectLatency = 700 * ms }, 3000 * ms, 7500 * ms, false},
+		"too slow for TLS": {func(s *situation) { s.stream.connectLatency, s.stream.lastWait = 450*ms, 450*ms }, 1750 * ms, 5000 * ms, false},
 		"very slow path":   {func(s *situation) { s.stream.connectLatency, s.stream.lastWait = time.Second, time.Second }, 3250 * ms, 8000 * ms, false},
 		"ending session":   {func(s *situation) { s.leases = ended }, 3000 * ms, 7500 * ms, false},
 		"no lease to keep": {func(s *situation) { s.minTTL, s.leases = 0, ended }, 4125 * ms, 7500 * ms, true},
@@ -98,7 +99,7 @@ func TestFirstSilentServerIsLeftWhileTheWorkCanBeSaved(t *testing.T) {
 			lastWait:         drawDuration(t, "last wait", 0, 10*time.Second),
 			quiet:            drawDuration(t, "quiet", 0, 10*time.Second),
 		}
-		timeToMove := 4 * min(s.stream.connectLatency, s.stream.lastWait)
+		timeToMove := 5 * min(s.stream.connectLatency, s.stream.lastWait)
 		var leases []lease
 		latest := watchdog.MaxTTL // counted from the start of the silence
 		for range rapid.IntRange(1, 4).Draw(t, "sessions") {
