@@ -130,5 +130,5 @@ func TestReleasedServerStartsASecondService(t *testing.T) {
 	s.awaitLog("n1", "ERROR.*ALARM: another lock service.*name=n[23]")
 	s.await(`curl -sS --noproxy '*' --cacert client/ca.pem --cert client/cert.pem --key client/key.pem https://$NET.1:7433/metrics | grep other_service`,
 		0, "\nholdfast_peer_other_service 1")
-	s.await("holdfast cluster status --check", 1, "more than one lock service")
+	s.await("holdfast cluster status --check", 1, "(?s)more than one lock service.*cluster of 1,.*cluster of 3,")
 }

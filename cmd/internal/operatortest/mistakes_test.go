@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"testing"
 
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testutil"
@@ -114,6 +115,11 @@ var mistakes = map[string][]step{
 			s.await("holdfast "+command, 69, "does not offer TLS.*unset HOLDFAST_CA")
 		}
 	}},
+	"CA and a plain Redis": {func(s *site) {
+		redis := &proc.Program{Args: s.shell("exec redis-server --bind $NET.5 --save ''")}
+		testutil.Check(s.t, redis.Start())
+		s.t.Cleanup(redis.Kill)
+	}, says("holdfast run a --engine redis://$NET.5:6379 -- true", 69, "TLS.*unset HOLDFAST_CA")},
 
 	// A running cluster
 	"client takes a backup": {running, says(". client/env; holdfast backup saved", 1, "operator")},
@@ -133,7 +139,9 @@ var mistakes = map[string][]step{
 		logs("n1", "two nodes appear to run as one member.*n3"), logs("n3", "cloned machine")},
 
 	// Data
-	"empty disk":           {running, stop("n1"), do("rm -r n1/data"), start("n1"), logs("n1", "the cluster already exists")},
+	"empty disk": {running, stop("n1"), do("rm -r n1/data"), start("n1"), logs("n1", "the cluster already exists")},
+	"empty disk with join": {running, stop("n1"), do("rm -r n1/data"), func(s *site) { s.setJoin("n1", "$NET.2:7434") }, start("n1"),
+		logs("n1", "cluster remove n1.*cluster add n1")},
 	"another's data":       {running, stop("n1", "n2"), do("rm -r n1/data; mv n2/data n1"), start("n1"), logs("n1", "holds the data of member n2")},
 	"recover while in use": {running, says("holdfast recover n1/data --data other --i-am-the-only-one --keep-domain", 1, "is in use")},
 	"root owns the mark":   rootOwns("*/mark"),

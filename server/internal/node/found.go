@@ -262,13 +262,8 @@ func (f *founding) replaceAdvice(h heard) string {
 	lines := []string{
 		fmt.Sprintf("if this node lost its data or replaces another one, start it with --join %s instead of --initial-cluster,", cmp.Or(h.answer.PeerAddr, h.founder.Addr)),
 		"and then run against that cluster:",
+		f.addCommands(h.answer.Members),
 	}
-	for _, m := range h.answer.Members {
-		if m.Name == f.me.facts.Name && m.ID != f.me.facts.ID {
-			lines = append(lines, "  holdfast cluster remove "+m.Name)
-		}
-	}
-	lines = append(lines, fmt.Sprintf("  holdfast cluster add %s --peer %s", f.me.facts.Name, f.me.facts.PeerAddr))
 	return strings.Join(lines, "\n")
 }
 

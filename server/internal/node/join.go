@@ -59,7 +59,7 @@ func (j *joining) round(ctx context.Context) (plan *peer.Plan, waits string, err
 		}
 		i := slices.IndexFunc(a.Members, func(m peer.Facts) bool { return m.ID == j.me.facts.ID })
 		if i < 0 {
-			return nil, fmt.Sprintf("the cluster at %s has not added this node, %016x: run against that cluster\n  holdfast cluster add %s --peer %s", addr, j.me.facts.ID, j.me.facts.Name, j.me.facts.PeerAddr), nil
+			return nil, fmt.Sprintf("the cluster at %s has not added this node, %016x: run against that cluster\n%s", addr, j.me.facts.ID, j.addCommands(a.Members)), nil
 		}
 		if was := a.Members[i]; was != j.me.facts {
 			return nil, "", fmt.Errorf("%w: the cluster at %s lists it as %s with client address %s and peer address %s, but it was started as %s with %s and %s: use the listed settings, or remove that member (holdfast cluster remove %s) and start with an empty directory",
@@ -106,7 +106,8 @@ func checkJoin(cfg Config, meta store.Meta, state *core.State, grew bool) error 
 	if len(cfg.Peers.Join) == 0 || meta.Joined || restored || hadOthers {
 		return nil
 	}
-	return fmt.Errorf("%w: %s holds the data of an already bootstrapped service: choose an empty directory. Only to keep running that service, start it without --join", ErrHasData, cfg.Dir)
+	return fmt.Errorf("%w: %s holds the data of an already bootstrapped service: choose an empty directory. "+
+		"Only to keep running that service, start it without --join, which it accepts once you have added another member", ErrHasData, cfg.Dir)
 }
 
 // logNamesOtherMember reports whether an entry changes the membership of another node than self.

@@ -70,3 +70,15 @@ func (n *newcomer) wait(reason string) {
 	n.said, n.told = what, 0
 	n.log.Info(n.news, "waits", reason)
 }
+
+// addCommands returns the commands that add this node to a cluster, which may still list the
+// member that it replaces.
+func (n *newcomer) addCommands(members []peer.Facts) string {
+	self, remove := n.me.facts, ""
+	for _, m := range members {
+		if m.Name == self.Name && m.ID != self.ID {
+			remove = "  holdfast cluster remove " + m.Name + "\n"
+		}
+	}
+	return fmt.Sprintf("%s  holdfast cluster add %s --peer %s", remove, self.Name, self.PeerAddr)
+}

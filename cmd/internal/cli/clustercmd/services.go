@@ -76,6 +76,14 @@ func (s *survey) checkOneService() error {
 	if len(s.foreign) == 0 {
 		return nil
 	}
-	return fmt.Errorf("the addresses belong to more than one lock service, so clients can hold one lock twice: %s is not in the service of %s; correct the address list, or keep one node's data and add the others with empty directories",
-		strings.Join(s.foreign, ", "), s.seen.Server)
+	// The surveyed service is only the one that answered first, so it is not favoured.
+	var services []string
+	for _, server := range s.listed {
+		if st := server.status; st != nil {
+			services = append(services, fmt.Sprintf("  %s: domain %s, cluster of %d, log index %d", server.address, st.Domain, len(st.Members), st.Applied))
+		}
+	}
+	return fmt.Errorf("the addresses belong to more than one lock service, so clients can hold one lock twice: %s is not in the service of %s\n%s\n"+
+		"correct the address list, or find out which service to keep before you remove any data; see 'A second service' in docs/operate/troubleshooting.md",
+		strings.Join(s.foreign, ", "), s.seen.Server, strings.Join(services, "\n"))
 }

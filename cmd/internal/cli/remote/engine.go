@@ -168,6 +168,9 @@ func EngineError(system *foreign.System, err error) error {
 		case system.HasCA && errors.Is(why, foreign.ErrHandshake) && !strings.Contains(why.Error(), "certificate"):
 			why = fmt.Errorf("%w; if it has no TLS, %s", why, omitCA) // many servers just hang up, or wait
 		case why != nil && !errors.Is(why, context.DeadlineExceeded):
+		case errors.Is(err, context.DeadlineExceeded) && inAcquire && system.HasCA && !system.Fenced:
+			// Redis has no session, so its first handshake may still be waiting.
+			why = fmt.Errorf("%w; if it has no TLS, %s", exit.Explain(err), omitCA)
 		case errors.Is(err, context.DeadlineExceeded) && inAcquire:
 			why = exit.Explain(err) // wrong TLS settings fail earlier, when the session opens
 		case errors.Is(err, context.DeadlineExceeded) && system.HasCA:
