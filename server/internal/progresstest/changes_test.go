@@ -100,7 +100,9 @@ func missedAddition() change {
 func foreignServer(rank int) change {
 	return change{fmt.Sprintf("another service takes the address of rank %d, and the cluster has a short outage", rank), func(o operator) {
 		m, foreign := o.ranked()[rank], o.newMember()
-		o.stop(false, m)
+		// It starts elsewhere, because a new node that the members call starts no service.
+		o.launchAll([]*member{foreign}, unchanged)
+		o.stop(false, foreign, m)
 		foreign.ip = m.ip
 		o.launchAll([]*member{foreign}, unchanged)
 		pass(o.ctx, calm)
