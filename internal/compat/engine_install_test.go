@@ -106,10 +106,14 @@ func TestEngineInstallGivesFreshDefinitions(t *testing.T) {
 // A role that guards its own tables cannot replace the gate's functions. Its installer fails if
 // they differ from its own, even by a comment.
 func TestOtherRolesInstallersSurviveTheUpgrade(t *testing.T) {
+	withEngineJobs.programsFrom(t, testOtherRolesInstallersSurviveTheUpgrade)
+}
+
+func testOtherRolesInstallersSurviveTheUpgrade(t *testing.T, r release) {
 	current, dsn := testbin.Holdfast(t), pgtest.Shared(t).Database(t)
 	db, role := openDB(t, "pgx", dsn), ""
 	check(t, db.QueryRow(`SELECT current_database()`).Scan(&role))
-	run(t, nil, withEngineJobs.binary(t), "gate", "sql", "install", "--dsn", dsn)
+	run(t, nil, r.binary(t), "gate", "sql", "install", "--dsn", dsn)
 	must(db.Exec(fmt.Sprintf(`CREATE ROLE %[1]s LOGIN; CREATE TABLE guarded (id int); ALTER TABLE guarded OWNER TO %[1]s;
 GRANT USAGE ON SCHEMA holdfast TO %[1]s; GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO %[1]s`, role)))(t)
 	guard := func(binary string) {
@@ -117,7 +121,7 @@ GRANT USAGE ON SCHEMA holdfast TO %[1]s; GRANT SELECT, INSERT, UPDATE, DELETE ON
 	}
 	guard(current)
 	installEngine(t, current, dsn)
-	guard(withEngineJobs.binary(t))
+	guard(r.binary(t))
 	guard(current)
 	if !strings.Contains(definitions(t, dsn), "-- Holdfast gate revision ") {
 		t.Error("the gate names no revision")
