@@ -94,10 +94,10 @@ var mistakes = map[string][]step{
 
 	// Handshakes
 	"server lacks its intermediate": {withoutIntermediate("n1/server.pem", "ca"), start("n1"),
-		says(askN1, 69, `"CN=Issuing CA" is an intermediate CA, append its certificate to the server's --cert`),
+		says(askN1, 69, `"CN=Issuing CA" is an intermediate, append it to the server's --cert`),
 		do("cat intermediate.pem >>n1/server.pem"), says(askN1, 69, "not bootstrapped yet")},
 	"client lacks its intermediate": {withoutIntermediate("operator/cert.pem", "ca"), start("n1"),
-		says(askN1, 69, `"CN=Issuing CA" is an intermediate CA, append its certificate to this client's --cert`)},
+		says(askN1, 69, `"CN=Issuing CA" is an intermediate, append it to this client's --cert`)},
 	"peer lacks its intermediate": {withoutIntermediate("n1/peer.pem", "peer-ca"), start("n1"), logs("n1", "is an intermediate, append.*Issuing CA")},
 	"client dials the peer port":  {start("n1"), says(status+" --server $NET.1:7434", 69, "member's peer port.*use its client port")},
 	"plain peer port": {edit("n1", `/^\(peer-\)\?\(cert\|key\|ca\):\|^operator-cert/d`), start("n1"),

@@ -17,14 +17,14 @@ func parseChain(cert *tls.Certificate) []*x509.Certificate {
 	return chain
 }
 
-// intermediateAdvice begins the advice for a chain that ends with last and leads to no trusted
+// intermediateAdvice ends the advice for a chain that ends with last and leads to no trusted
 // CA. A certificate does not say whether its issuer is a root, so only the reader can tell a
 // missing intermediate from a wrong CA.
 func intermediateAdvice(last *x509.Certificate, whose string) string {
 	if last == nil || bytes.Equal(last.RawIssuer, last.RawSubject) {
 		return ""
 	}
-	return fmt.Sprintf("if the issuer %.200q is an intermediate CA, append its certificate to %s --cert file, and otherwise ", last.Issuer.String(), whose)
+	return fmt.Sprintf("; if %.200q is an intermediate, append it to %s --cert file", last.Issuer.String(), whose)
 }
 
 // explainUntrusted explains a server's alert that it knows no CA for the client's chain.
@@ -33,7 +33,7 @@ func explainUntrusted(chain []*x509.Certificate) string {
 	if len(chain) > 0 {
 		advice = intermediateAdvice(chain[len(chain)-1], "this client's")
 	}
-	return "the server does not trust the CA that signed this client's certificate: " + advice + "use one signed by the server's --ca"
+	return "the server does not trust the CA that signed this client's certificate: use one signed by the server's --ca" + advice
 }
 
 // explainValidity explains a server's alert that the client's chain has expired. TLS has the

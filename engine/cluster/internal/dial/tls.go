@@ -49,7 +49,7 @@ func explainTLS(ctx context.Context, addr string, dial Func, own *tls.Config, er
 	case errors.As(err, new(*tls.CertificateVerificationError)) && looksLikePeerPort(ctx, addr, dial):
 		return fmt.Errorf("the address appears to be a member's peer port, whose certificate is not for clients: use its client port (7433 by default): %w", err)
 	case errors.As(err, &unknown):
-		return fmt.Errorf("the server's certificate is not signed by a CA that this client trusts: %scheck the CA (--ca FILE, or Options.TLS) and the server address: %w",
+		return fmt.Errorf("the server's certificate is not signed by a CA that this client trusts: check the CA (--ca FILE, or Options.TLS) and the server address%s: %w",
 			intermediateAdvice(unknown.Cert, "the server's"), err)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired && time.Now().Before(invalid.Cert.NotBefore):
 		return fmt.Errorf("the server's certificate is not valid yet: wait until %s, or correct this machine's clock: %w", timestamp(invalid.Cert.NotBefore), err)
