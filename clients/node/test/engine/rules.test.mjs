@@ -182,7 +182,8 @@ rules.set("a grant that was revoked during a stall is not handed over", async (t
     const client = new Client(${JSON.stringify({ ...engine.options, ttlMs })});
     const anchor = await client.acquire("anchor");
     const pending = client.acquire("a");
-    await new Promise(setImmediate);
+    // This sends the request. A whole turn of the event loop could also deliver its answer.
+    await new Promise((resolve) => process.nextTick(resolve));
     let revoked;
     blockUntil("the grant", () => (revoked = /--token (\\d+)/.exec(cli("lock", "get", "a"))?.[1]));
     cli("lock", "revoke", "a", "--token", revoked);
