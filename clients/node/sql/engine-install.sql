@@ -1,5 +1,5 @@
 DO $install$
--- Installs revision 1 of Holdfast's PostgreSQL engine. This is one statement, and it can be repeated.
+-- Installs revision 2 of Holdfast's PostgreSQL engine. This is one statement, and it can be repeated.
 DECLARE
 	-- The caller's choices.
 	parts text[] := '{{parts}}'; -- of locks, runs and jobs
@@ -188,47 +188,47 @@ AND (application_name = 'pg_restore' OR application_name = 'psql' AND (pid IN (S
 			coalesce(substring(definition FROM '-- Holdfast engine revision ([0-9]+)')::int, 0) AS revision,
 			replace(replace(split_part(definition, '$function$', 2), '"holdfast"', ''), chr(13), '') AS body
 		FROM (VALUES
-			('locks', 'holdfast_lock_home', 'ae1f74818c0e6219'),
-			('locks', 'holdfast_lock_durably', '027dd81e7286e77d'),
-			('locks', 'holdfast_lock_advance', '32f9c18cbc0bad30'),
-			('locks', 'holdfast_lock_answer', '97a233ec1b875a88'),
-			('locks', 'holdfast_lock_acquire', '376579860df01080'),
-			('locks', 'holdfast_lock_drop', 'f75254df7f3393d8'),
-			('locks', 'holdfast_lock_reap', '1de70125f5cdbff4'),
-			('locks', 'holdfast_lock_open', 'd7ea3e94d9d374c0'),
-			('locks', 'holdfast_lock_keepalive', '6802ddddbb73da76'),
-			('locks', 'holdfast_lock_end', '904df1e52f0e3ae1'),
-			('runs', 'holdfast_run_held', '1a9b2994adf6866a'),
-			('runs', 'holdfast_run_describe', 'fc3bbb22464b8e74'),
-			('runs', 'holdfast_run_end', '84f7fa7175bfdf53'),
-			('runs', 'holdfast_run_acquire', '6c60ba5dd5e45bc1'),
-			('runs', 'holdfast_run_confirm', '3b2c124347cb699e'),
-			('runs', 'holdfast_run_release', '3ea4085b54a6bba4'),
-			('runs', 'holdfast_run_clear', '66751ee349dde0ae'),
-			('jobs', 'holdfast_job_enter', '1912ae9bc572eec5'),
-			('jobs', 'holdfast_job_declare', '3b9eb5b7e15d2e90'),
-			('jobs', 'holdfast_job_follow', '51907c9d7a8413be'),
-			('jobs', 'holdfast_job_dismiss', '56a302fe757882e4'),
-			('jobs', 'holdfast_job_retire', 'a4fb96f8ce0f3827'),
-			('jobs', 'holdfast_job_start_failed', '492a7fbc4169dc5b'),
-			('jobs', 'holdfast_job_last_ended', '4064c53e3bda2e59'),
-			('jobs', 'holdfast_job_lost_at', '8aad3e17ecb537b9'),
-			('jobs', 'holdfast_job_describe', '0ee990f686b8e2cf'),
-			('jobs', 'holdfast_job_start_failures', '6ab9cd6b1df69d07'),
-			('jobs', 'holdfast_job_failures', 'c0f0e76bb48e8ee6'),
-			('jobs', 'holdfast_job_status', 'ec7a91e988fdef0c'),
-			('jobs', 'holdfast_job_mark', '39960b49460e7b18'),
-			('jobs', 'holdfast_job_limit_hold', '8ab3cc44c7f51824'),
-			('jobs', 'holdfast_job_revoke', '47da5ec1fa449ff0'),
-			('jobs', 'holdfast_job_revoked', '876688150c1cd44c'),
-			('jobs', 'holdfast_job_observe', 'e2ffd7859b310737')
+			('locks', 'holdfast_lock_home', 'd7df2945e35725ea'),
+			('locks', 'holdfast_lock_durably', '60397ece5c6269df'),
+			('locks', 'holdfast_lock_advance', '711eed655742fc20'),
+			('locks', 'holdfast_lock_answer', '5390f6b24a866028'),
+			('locks', 'holdfast_lock_acquire', '44fe6f054a694b16'),
+			('locks', 'holdfast_lock_drop', 'ce68ca7b6994f636'),
+			('locks', 'holdfast_lock_reap', '8990ff8d73f3fe1d'),
+			('locks', 'holdfast_lock_open', '6d38803ebdf2b7f4'),
+			('locks', 'holdfast_lock_keepalive', '874587c65e6620f0'),
+			('locks', 'holdfast_lock_end', '700e9a3e1e9c9b6e'),
+			('runs', 'holdfast_run_held', 'afc74d6d06b1a836'),
+			('runs', 'holdfast_run_describe', 'dba64ff7255eeee2'),
+			('runs', 'holdfast_run_end', '4f1a776c94ef2f5d'),
+			('runs', 'holdfast_run_acquire', '2a3211cd2be16561'),
+			('runs', 'holdfast_run_confirm', '577744e12680b2c1'),
+			('runs', 'holdfast_run_release', 'febe7941f38bae36'),
+			('runs', 'holdfast_run_clear', '2ba631fab72574bd'),
+			('jobs', 'holdfast_job_enter', 'c831416adbc018bc'),
+			('jobs', 'holdfast_job_declare', '504bb545a0eb274f'),
+			('jobs', 'holdfast_job_follow', '97f2572bd89cffa0'),
+			('jobs', 'holdfast_job_dismiss', '5563e62c41372bcd'),
+			('jobs', 'holdfast_job_retire', '768af5cd028f80fe'),
+			('jobs', 'holdfast_job_start_failed', '52bee15a22cccab8'),
+			('jobs', 'holdfast_job_last_ended', 'a734b07f051bc74e'),
+			('jobs', 'holdfast_job_lost_at', 'dd15f9b449cf97c2'),
+			('jobs', 'holdfast_job_describe', '7e3b9f2daab2f183'),
+			('jobs', 'holdfast_job_start_failures', '2488a7788edfcc93'),
+			('jobs', 'holdfast_job_failures', '124fbce834d8f729'),
+			('jobs', 'holdfast_job_status', 'b040cde58fafced1'),
+			('jobs', 'holdfast_job_mark', '4ba1ea8d8ca7eb95'),
+			('jobs', 'holdfast_job_limit_hold', '9e1ad09078ff9cfe'),
+			('jobs', 'holdfast_job_revoke', '4ac2c35609f6af8a'),
+			('jobs', 'holdfast_job_revoked', 'a2fd30c73fe5e797'),
+			('jobs', 'holdfast_job_observe', 'ba2b9def4100f2aa')
 		) AS known (part, function_name, checksum),
 			pg_get_functiondef(to_regproc('"holdfast".' || function_name)) AS definition
 	)
-	SELECT max(revision) FILTER (WHERE revision > 1),
+	SELECT max(revision) FILTER (WHERE revision > 2),
 		array_agg(function_name) FILTER (WHERE CASE
 			WHEN definition IS NULL THEN part = ANY (parts)
-			WHEN revision > 1 THEN false -- no installer lowers a revision
+			WHEN revision > 2 THEN false -- no installer lowers a revision
 			WHEN upgrades THEN NOT starts_with(encode(sha256(convert_to(body, 'UTF8')), 'hex'), checksum)
 			-- A first use replaces only a keepalive that would ignore the revocations that it adds.
 			WHEN function_name <> 'holdfast_lock_keepalive' THEN false
@@ -362,7 +362,7 @@ END IF;
 IF 'holdfast_lock_home' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_home()
 RETURNS text LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 BEGIN
 	RETURN concat_ws('.',
 		(SELECT system_identifier FROM pg_control_system()),
@@ -376,7 +376,7 @@ END IF;
 IF 'holdfast_lock_durably' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_durably()
 RETURNS void LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 BEGIN
 	IF current_setting('synchronous_commit') IN ('off', 'local') THEN
 		PERFORM set_config('synchronous_commit', 'on', true);
@@ -390,7 +390,7 @@ END IF;
 IF 'holdfast_lock_advance' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_advance(of_lock text, asking text)
 RETURNS void LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 DECLARE
 	domain_row "holdfast".holdfast_lock_domain;
 	first_waiter record;
@@ -483,7 +483,7 @@ END IF;
 IF 'holdfast_lock_answer' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_answer(of_session text, of_lane bigint, of_n bigint, of_lock text)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 BEGIN
 	RETURN (
 		SELECT json_build_object(
@@ -520,7 +520,7 @@ END IF;
 IF 'holdfast_lock_acquire' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_acquire(of_session text, of_lane bigint, of_n bigint, of_lock text, only_try boolean)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 DECLARE
 	known_state text; -- null for a new request
 	is_unchanged boolean;
@@ -614,7 +614,7 @@ END IF;
 IF 'holdfast_lock_drop' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_drop(of_session text, of_lane bigint, of_n bigint)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 DECLARE
 	lock_name text;
 BEGIN
@@ -660,7 +660,7 @@ END IF;
 IF 'holdfast_lock_reap' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_reap(ids text[])
 RETURNS void LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 BEGIN
 	-- The clock was set back. Without this, a dead session would last until the clock catches up.
 	WITH in_future AS (
@@ -691,7 +691,7 @@ END IF;
 IF 'holdfast_lock_open' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_open(new_id text, new_ttl_ms bigint, new_channel text, new_label text, new_host text)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 BEGIN
 	PERFORM "holdfast".holdfast_lock_durably();
 
@@ -726,7 +726,7 @@ END IF;
 IF 'holdfast_lock_keepalive' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_keepalive(of_session text)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 DECLARE
 	revoked jsonb := '{}';
 BEGIN
@@ -753,10 +753,15 @@ BEGIN
 		'held', (
 			SELECT json_agg(json_build_object(
 				'grant', concat_ws('.', holder.lane, holder.n),
-				'contended', EXISTS (
-					SELECT FROM "holdfast".holdfast_lock_request AS waiter
-					WHERE waiter.lock = holder.lock
-						AND waiter.state = 'waiting')))
+				-- This subquery runs once. One for each grant would take quadratic time after a burst,
+				-- with a plan that was cached while the table was small.
+				'contended', holder.lock IN (
+					SELECT lock FROM "holdfast".holdfast_lock_request
+					WHERE state = 'waiting'
+						AND lock = ANY (ARRAY(
+							SELECT lock FROM "holdfast".holdfast_lock_request
+							WHERE session = of_session
+								AND state = 'held')))))
 			FROM "holdfast".holdfast_lock_request AS holder
 			WHERE holder.session = of_session
 				AND holder.state = 'held'
@@ -770,7 +775,7 @@ END IF;
 IF 'holdfast_lock_end' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_end(of_session text)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 DECLARE
 	lock_names text[];
 	lock_name text;
@@ -893,7 +898,7 @@ END IF;
 IF 'holdfast_run_held' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_held(of_lock text, of_number bigint, leased boolean)
 RETURNS boolean LANGUAGE plpgsql STABLE AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 BEGIN
 	RETURN EXISTS (
 		SELECT FROM "holdfast".holdfast_lock_request AS r
@@ -911,7 +916,7 @@ END IF;
 IF 'holdfast_run_describe' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_describe(of_lock text, of_key text, of_attempt int)
 RETURNS json LANGUAGE plpgsql STABLE AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 DECLARE
 	run "holdfast".holdfast_run;
 BEGIN
@@ -963,7 +968,7 @@ END IF;
 IF 'holdfast_run_end' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_end(of_lock text, of_number bigint, result text, new_code int, new_signal text)
 RETURNS void LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 DECLARE
 	run "holdfast".holdfast_run;
 BEGIN
@@ -1003,7 +1008,7 @@ CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_acquire(
 	of_session text, of_lane bigint, of_n bigint, of_lock text, only_try boolean,
 	of_key text, retry_failed boolean, await_outcome boolean, will_confirm boolean, remember_ms bigint, new_schedule text)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 DECLARE
 	answer jsonb := "holdfast".holdfast_lock_acquire(of_session, of_lane, of_n, of_lock, only_try);
 	granted_number bigint := CASE WHEN answer->>'state' = 'held' THEN answer->>'number' END;
@@ -1112,7 +1117,7 @@ END IF;
 IF 'holdfast_run_confirm' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_confirm(of_lock text, of_number bigint, used boolean)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 BEGIN
 	PERFORM "holdfast".holdfast_lock_durably();
 	PERFORM FROM "holdfast".holdfast_lock WHERE name = of_lock FOR UPDATE;
@@ -1158,7 +1163,7 @@ IF 'holdfast_run_release' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_release(
 	of_session text, of_lane bigint, of_n bigint, of_lock text, of_number bigint, failed boolean, new_code text, new_signal text)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 BEGIN
 	PERFORM FROM "holdfast".holdfast_lock WHERE name = of_lock FOR UPDATE;
 
@@ -1187,7 +1192,7 @@ END IF;
 IF 'holdfast_run_clear' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_clear(of_lock text, of_key text)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 DECLARE
 	run json;
 BEGIN
@@ -1329,7 +1334,7 @@ END IF;
 IF 'holdfast_job_enter' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_enter(of_lock text)
 RETURNS void LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 DECLARE
 	newest_run "holdfast".holdfast_run;
 BEGIN
@@ -1360,7 +1365,7 @@ CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_declare(
 	of_lock text, new_cron text, new_zone text, new_every_ms bigint, new_grace_ms bigint, new_failures text,
 	if_new boolean, restart timestamptz)
 RETURNS void LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 DECLARE
 	job "holdfast".holdfast_job;
 	last_success timestamptz;
@@ -1414,7 +1419,7 @@ END IF;
 IF 'holdfast_job_follow' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_follow(of_lock text)
 RETURNS void LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 DECLARE
 	job "holdfast".holdfast_job;
 	newest_run "holdfast".holdfast_run;
@@ -1497,7 +1502,7 @@ END IF;
 IF 'holdfast_job_dismiss' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_dismiss(of_lock text, of_key text)
 RETURNS bigint LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 DECLARE
 	key_count bigint;
 BEGIN
@@ -1538,7 +1543,7 @@ END IF;
 IF 'holdfast_job_retire' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_retire(of_lock text)
 RETURNS boolean LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 BEGIN
 	-- This also locks the lock's row, and creates the job's.
 	IF "holdfast".holdfast_job_dismiss(of_lock, '') IS NULL THEN
@@ -1566,7 +1571,7 @@ IF 'holdfast_job_start_failed' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_start_failed(
 	of_lock text, of_key text, new_label text, new_host text, new_reason text, keep_for interval)
 RETURNS void LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 BEGIN
 	-- Another host has done the work.
 	IF EXISTS (
@@ -1615,7 +1620,7 @@ END IF;
 IF 'holdfast_job_last_ended' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_last_ended(of_lock text)
 RETURNS bigint LANGUAGE plpgsql STABLE AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 BEGIN
 	RETURN coalesce((
 		SELECT number FROM "holdfast".holdfast_run
@@ -1631,7 +1636,7 @@ END IF;
 IF 'holdfast_job_lost_at' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_lost_at(of_lock text, of_number bigint)
 RETURNS timestamptz LANGUAGE plpgsql STABLE AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 BEGIN
 	RETURN least(
 		now(),
@@ -1654,7 +1659,7 @@ END IF;
 IF 'holdfast_job_describe' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_describe(of_lock text, of_key text, of_attempt int)
 RETURNS json LANGUAGE plpgsql STABLE AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 DECLARE
 	run jsonb := "holdfast".holdfast_run_describe(of_lock, of_key, of_attempt);
 	grant_number bigint := run->>'Grant';
@@ -1698,7 +1703,7 @@ END IF;
 IF 'holdfast_job_start_failures' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_start_failures(of_lock text)
 RETURNS TABLE (key text, ended timestamptz, run json) LANGUAGE plpgsql STABLE ROWS 1 AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 BEGIN
 	RETURN QUERY
 	WITH newest_run AS (SELECT * FROM "holdfast".holdfast_run WHERE lock = of_lock ORDER BY number DESC LIMIT 1)
@@ -1748,7 +1753,7 @@ END IF;
 IF 'holdfast_job_failures' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_failures(of_lock text)
 RETURNS TABLE (key text, attempt int, ended timestamptz) LANGUAGE plpgsql STABLE AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 DECLARE
 	job "holdfast".holdfast_job;
 	last_dismissed bigint;
@@ -1801,7 +1806,7 @@ END IF;
 IF 'holdfast_job_status' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_status(of_lock text, failures_shown int)
 RETURNS json LANGUAGE plpgsql STABLE SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 DECLARE
 	job "holdfast".holdfast_job;
 	recent_runs json;
@@ -1896,12 +1901,19 @@ END IF;
 --  2. If the holder keeps its session and never releases the grant, it ends one TTL after the first
 --     such keepalive.
 --  3. A revocation token takes the lock's next number, so it is between the holder's and the successor's.
+--  4. A release leaves its maximum hold behind, because locks work without these tables. Later
+--     maximum holds and the session's keepalives delete it.
+--
+-- The deletions are dynamic statements, because a plan that was cached while the tables were small
+-- would take quadratic time after a burst.
 
 -- Revokes a held request at a time, unless it is to be revoked earlier.
 IF 'holdfast_job_mark' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_mark(of_lock text, of_number bigint, new_due timestamptz, new_cause text, new_by text)
 RETURNS void LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
+DECLARE
+	pages bigint := pg_relation_size('"holdfast".holdfast_job_revocation') / 8192;
 BEGIN
 	INSERT INTO "holdfast".holdfast_job_revocation AS existing (lock, number, session, lane, n, due, cause, revoked_by)
 	SELECT lock, number, session, lane, n, new_due, new_cause, new_by
@@ -1915,13 +1927,26 @@ BEGIN
 		revoked_by = excluded.revoked_by
 	WHERE excluded.due < existing.due; -- a revocation is never postponed
 
-	-- No other call removes the revocations of ended sessions.
-	DELETE FROM "holdfast".holdfast_job_revocation
-	WHERE ctid = ANY (ARRAY(
-		SELECT ctid FROM "holdfast".holdfast_job_revocation AS r
-		WHERE NOT EXISTS (SELECT FROM "holdfast".holdfast_lock_session WHERE id = r.session)
-		LIMIT 100
-		FOR UPDATE SKIP LOCKED));
+	-- No index finds the rows to delete. A larger table is searched less often, so that a call reads
+	-- two pages on average.
+	IF random() * least(pages, 1000) > 2 THEN
+		RETURN;
+	END IF;
+	EXECUTE $delete$
+		DELETE FROM "holdfast".holdfast_job_revocation
+		WHERE ctid = ANY (ARRAY(
+			SELECT ctid FROM "holdfast".holdfast_job_revocation AS r
+			-- No other call removes the revocations of ended sessions.
+			WHERE NOT EXISTS (SELECT FROM "holdfast".holdfast_lock_session WHERE id = r.session)
+				-- The grant has ended before its maximum hold.
+				OR (r.fence IS NULL
+					AND r.due > clock_timestamp()
+					AND 'held' IS DISTINCT FROM (
+						SELECT state FROM "holdfast".holdfast_lock_request
+						WHERE (session, lane, n) = (r.session, r.lane, r.n)))
+			LIMIT 10000
+			FOR UPDATE SKIP LOCKED))
+	$delete$;
 END
 $body$;
 END IF;
@@ -1930,7 +1955,7 @@ END IF;
 IF 'holdfast_job_limit_hold' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_limit_hold(of_lock text, of_number bigint, max_hold_ms bigint)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 BEGIN
 	PERFORM "holdfast".holdfast_lock_durably();
 	PERFORM "holdfast".holdfast_job_mark(lock, number, since + max_hold_ms * interval '1 ms', 'max-hold', '')
@@ -1947,7 +1972,7 @@ END IF;
 IF 'holdfast_job_revoke' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_revoke(of_lock text, of_number bigint, new_by text, at_once boolean)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 DECLARE
 	revocation "holdfast".holdfast_job_revocation;
 BEGIN
@@ -1995,22 +2020,51 @@ END IF;
 IF 'holdfast_job_revoked' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_revoked(of_session text)
 RETURNS jsonb LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 DECLARE
 	revocation record;
-	revoked jsonb := '{}';
+	revoked jsonb;
+	began timestamptz;
 BEGIN
+	IF NOT EXISTS (SELECT FROM "holdfast".holdfast_job_revocation WHERE session = of_session) THEN
+		RETURN '{}';
+	END IF;
+
+	-- Delete the maximum holds of grants that have ended.
+	EXECUTE format($delete$
+		DELETE FROM "holdfast".holdfast_job_revocation
+		WHERE ctid = ANY (ARRAY(
+			SELECT ctid FROM "holdfast".holdfast_job_revocation AS r
+			WHERE r.session = %L
+				AND r.fence IS NULL -- the holder has yet to learn of an operator's revocation
+				AND 'held' IS DISTINCT FROM (
+					SELECT state FROM "holdfast".holdfast_lock_request
+					WHERE (session, lane, n) = (r.session, r.lane, r.n))
+				-- One that is due is the cause of its run's loss, until that loss is recorded.
+				AND (r.due > clock_timestamp()
+					OR (SELECT ended IS NULL FROM "holdfast".holdfast_run
+						WHERE (lock, number) = (r.lock, r.number)
+						LIMIT 1) IS NOT TRUE)
+			LIMIT 10000
+			FOR UPDATE SKIP LOCKED))
+	$delete$, of_session);
+
+	began := clock_timestamp();
+	SELECT coalesce(jsonb_object_agg(concat_ws('.', lane, n), jsonb_build_object('cause', cause, 'by', revoked_by)), '{}')
+	INTO revoked
+	FROM "holdfast".holdfast_job_revocation
+	WHERE session = of_session
+		AND due <= began;
+
 	FOR revocation IN
 		SELECT r.*, s.ttl
 		FROM "holdfast".holdfast_job_revocation AS r
 		JOIN "holdfast".holdfast_lock_session AS s ON s.id = r.session
 		WHERE r.session = of_session
-			AND r.due <= clock_timestamp()
+			AND revoked->concat_ws('.', r.lane, r.n) IS NOT NULL
+			AND (r.told IS NULL
+				OR began - r.told > s.ttl)
 	LOOP
-		revoked := revoked || jsonb_build_object(
-			concat_ws('.', revocation.lane, revocation.n),
-			jsonb_build_object('cause', revocation.cause, 'by', revocation.revoked_by));
-
 		-- The caller has locked the session's row, so waiting here could deadlock. The next keepalive tries again.
 		PERFORM FROM "holdfast".holdfast_lock WHERE name = revocation.lock FOR UPDATE SKIP LOCKED;
 		CONTINUE WHEN NOT FOUND;
@@ -2020,7 +2074,7 @@ BEGIN
 			SET told = clock_timestamp()
 			WHERE lock = revocation.lock
 				AND number = revocation.number;
-		ELSIF clock_timestamp() - revocation.told > revocation.ttl THEN
+		ELSE
 			-- The holder has had a whole TTL to stop, as if its lease had run out.
 			PERFORM "holdfast".holdfast_run_end(revocation.lock, revocation.number, 'lost', NULL, NULL);
 			PERFORM "holdfast".holdfast_lock_drop(revocation.session, revocation.lane, revocation.n);
@@ -2028,6 +2082,9 @@ BEGIN
 			WHERE lock = revocation.lock
 				AND number = revocation.number;
 		END IF;
+
+		-- A late answer would cost the session its other locks. The next keepalive continues.
+		EXIT WHEN clock_timestamp() - began > least(revocation.ttl / 30, interval '1 s');
 	END LOOP;
 	RETURN revoked;
 END
@@ -2039,7 +2096,7 @@ END IF;
 IF 'holdfast_job_observe' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_observe()
 RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast engine revision 1
+-- Holdfast engine revision 2
 BEGIN
 	-- Anyone could attach this function to a table of their own, and so write with its owner's rights.
 	IF TG_RELID NOT IN ('"holdfast".holdfast_run'::regclass, '"holdfast".holdfast_lock_session'::regclass) THEN

@@ -12,6 +12,7 @@ SELECT json_build_object(
 				ORDER BY number DESC
 				LIMIT $2::bigint
 			) AS newest
+			OFFSET 0 -- otherwise the condition below describes each run a second time
 		) AS described
 		WHERE run IS NOT NULL),
 	'LastSuccess', (

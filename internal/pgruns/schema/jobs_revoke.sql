@@ -5,10 +5,17 @@
 --  2. If the holder keeps its session and never releases the grant, it ends one TTL after the first
 --     such keepalive.
 --  3. A revocation token takes the lock's next number, so it is between the holder's and the successor's.
+--  4. A release leaves its maximum hold behind, because locks work without these tables. Later
+--     maximum holds and the session's keepalives delete it.
+--
+-- The deletions are dynamic statements, because a plan that was cached while the tables were small
+-- would take quadratic time after a burst.
 
 -- Revokes a held request at a time, unless it is to be revoked earlier.
 CREATE OR REPLACE FUNCTION @.holdfast_job_mark(of_lock text, of_number bigint, new_due timestamptz, new_cause text, new_by text)
 RETURNS void LANGUAGE plpgsql AS $body$
+DECLARE
+	pages bigint := pg_relation_size('@.holdfast_job_revocation') / 8192;
 BEGIN
 	INSERT INTO @.holdfast_job_revocation AS existing (lock, number, session, lane, n, due, cause, revoked_by)
 	SELECT lock, number, session, lane, n, new_due, new_cause, new_by
@@ -22,13 +29,26 @@ BEGIN
 		revoked_by = excluded.revoked_by
 	WHERE excluded.due < existing.due; -- a revocation is never postponed
 
-	-- No other call removes the revocations of ended sessions.
-	DELETE FROM @.holdfast_job_revocation
-	WHERE ctid = ANY (ARRAY(
-		SELECT ctid FROM @.holdfast_job_revocation AS r
-		WHERE NOT EXISTS (SELECT FROM @.holdfast_lock_session WHERE id = r.session)
-		LIMIT 100
-		FOR UPDATE SKIP LOCKED));
+	-- No index finds the rows to delete. A larger table is searched less often, so that a call reads
+	-- two pages on average.
+	IF random() * least(pages, 1000) > 2 THEN
+		RETURN;
+	END IF;
+	EXECUTE $delete$
+		DELETE FROM @.holdfast_job_revocation
+		WHERE ctid = ANY (ARRAY(
+			SELECT ctid FROM @.holdfast_job_revocation AS r
+			-- No other call removes the revocations of ended sessions.
+			WHERE NOT EXISTS (SELECT FROM @.holdfast_lock_session WHERE id = r.session)
+				-- The grant has ended before its maximum hold.
+				OR (r.fence IS NULL
+					AND r.due > clock_timestamp()
+					AND 'held' IS DISTINCT FROM (
+						SELECT state FROM @.holdfast_lock_request
+						WHERE (session, lane, n) = (r.session, r.lane, r.n)))
+			LIMIT 10000
+			FOR UPDATE SKIP LOCKED))
+	$delete$;
 END
 $body$;
 
@@ -96,19 +116,48 @@ CREATE OR REPLACE FUNCTION @.holdfast_job_revoked(of_session text)
 RETURNS jsonb LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
 	revocation record;
-	revoked jsonb := '{}';
+	revoked jsonb;
+	began timestamptz;
 BEGIN
+	IF NOT EXISTS (SELECT FROM @.holdfast_job_revocation WHERE session = of_session) THEN
+		RETURN '{}';
+	END IF;
+
+	-- Delete the maximum holds of grants that have ended.
+	EXECUTE format($delete$
+		DELETE FROM @.holdfast_job_revocation
+		WHERE ctid = ANY (ARRAY(
+			SELECT ctid FROM @.holdfast_job_revocation AS r
+			WHERE r.session = %L
+				AND r.fence IS NULL -- the holder has yet to learn of an operator's revocation
+				AND 'held' IS DISTINCT FROM (
+					SELECT state FROM @.holdfast_lock_request
+					WHERE (session, lane, n) = (r.session, r.lane, r.n))
+				-- One that is due is the cause of its run's loss, until that loss is recorded.
+				AND (r.due > clock_timestamp()
+					OR (SELECT ended IS NULL FROM @.holdfast_run
+						WHERE (lock, number) = (r.lock, r.number)
+						LIMIT 1) IS NOT TRUE)
+			LIMIT 10000
+			FOR UPDATE SKIP LOCKED))
+	$delete$, of_session);
+
+	began := clock_timestamp();
+	SELECT coalesce(jsonb_object_agg(concat_ws('.', lane, n), jsonb_build_object('cause', cause, 'by', revoked_by)), '{}')
+	INTO revoked
+	FROM @.holdfast_job_revocation
+	WHERE session = of_session
+		AND due <= began;
+
 	FOR revocation IN
 		SELECT r.*, s.ttl
 		FROM @.holdfast_job_revocation AS r
 		JOIN @.holdfast_lock_session AS s ON s.id = r.session
 		WHERE r.session = of_session
-			AND r.due <= clock_timestamp()
+			AND revoked->concat_ws('.', r.lane, r.n) IS NOT NULL
+			AND (r.told IS NULL
+				OR began - r.told > s.ttl)
 	LOOP
-		revoked := revoked || jsonb_build_object(
-			concat_ws('.', revocation.lane, revocation.n),
-			jsonb_build_object('cause', revocation.cause, 'by', revocation.revoked_by));
-
 		-- The caller has locked the session's row, so waiting here could deadlock. The next keepalive tries again.
 		PERFORM FROM @.holdfast_lock WHERE name = revocation.lock FOR UPDATE SKIP LOCKED;
 		CONTINUE WHEN NOT FOUND;
@@ -118,7 +167,7 @@ BEGIN
 			SET told = clock_timestamp()
 			WHERE lock = revocation.lock
 				AND number = revocation.number;
-		ELSIF clock_timestamp() - revocation.told > revocation.ttl THEN
+		ELSE
 			-- The holder has had a whole TTL to stop, as if its lease had run out.
 			PERFORM @.holdfast_run_end(revocation.lock, revocation.number, 'lost', NULL, NULL);
 			PERFORM @.holdfast_lock_drop(revocation.session, revocation.lane, revocation.n);
@@ -126,6 +175,9 @@ BEGIN
 			WHERE lock = revocation.lock
 				AND number = revocation.number;
 		END IF;
+
+		-- A late answer would cost the session its other locks. The next keepalive continues.
+		EXIT WHEN clock_timestamp() - began > least(revocation.ttl / 30, interval '1 s');
 	END LOOP;
 	RETURN revoked;
 END

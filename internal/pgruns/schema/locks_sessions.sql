@@ -90,10 +90,15 @@ BEGIN
 		'held', (
 			SELECT json_agg(json_build_object(
 				'grant', concat_ws('.', holder.lane, holder.n),
-				'contended', EXISTS (
-					SELECT FROM @.holdfast_lock_request AS waiter
-					WHERE waiter.lock = holder.lock
-						AND waiter.state = 'waiting')))
+				-- This subquery runs once. One for each grant would take quadratic time after a burst,
+				-- with a plan that was cached while the table was small.
+				'contended', holder.lock IN (
+					SELECT lock FROM @.holdfast_lock_request
+					WHERE state = 'waiting'
+						AND lock = ANY (ARRAY(
+							SELECT lock FROM @.holdfast_lock_request
+							WHERE session = of_session
+								AND state = 'held')))))
 			FROM @.holdfast_lock_request AS holder
 			WHERE holder.session = of_session
 				AND holder.state = 'held'

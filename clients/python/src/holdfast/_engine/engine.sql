@@ -105,6 +105,7 @@ SELECT json_build_object(
 				ORDER BY number DESC
 				LIMIT c.most::bigint
 			) AS newest
+			OFFSET 0 -- otherwise the condition below describes each run a second time
 		) AS described
 		WHERE run IS NOT NULL),
 	'LastSuccess', (
