@@ -93,6 +93,32 @@ func failedConfirmation(s *stage) {
 	anchor.release()
 }
 
+// closeDuringConfirmation: other replicas skip a key as soon as the service has its confirmation,
+// so a client that is closed before the answer arrives still runs the job.
+func closeDuringConfirmation(s *stage) {
+	s.awaitNewestVersion()
+	a := s.startWith(longTTL, nil, "HOLDFAST_SERVER="+s.route(), longGrace)
+	a.anchor().release() // opens the session
+	confirmed, proceed := make(chan struct{}), make(chan struct{})
+	arrived, resume := sync.OnceFunc(func() { close(confirmed) }), sync.OnceFunc(func() { close(proceed) })
+	s.Cleanup(resume)
+	a.proxy.on("ConfirmRun", func(c *call, _ int) *response {
+		res := c.forward()
+		arrived()
+		<-proceed
+		return res
+	})
+	job := a.begin(command{OnceFor: "monday"})
+	s.await("the confirmation", confirmed)
+	closing := a.beginShutdown()
+	resume()
+	job.granted().release()
+	a.receive(closing.replies, "closed")
+	if runs := s.get(s.lock).Runs; len(runs) != 1 || runs[0].Outcome != cluster.RunSucceeded {
+		s.Errorf("the runs are %+v", runs)
+	}
+}
+
 // noConfirmationOnOlderServers: a server of an older release refuses JSON with the field.
 func noConfirmationOnOlderServers(s *stage) {
 	a, version := s.start(longTTL), regexp.MustCompile(`"clusterVersion":\s*\d+`)

@@ -114,6 +114,7 @@ var scenarios = []scenario{
 	{name: "S7_LossOfAHandleIsReported", run: lossOfAHandle, jsonOnly: true},
 	{name: "S8_DroppedGrant", run: droppedGrant, jsonOnly: true},
 	{name: "S9_CloseWaitsForBlocks", run: closeWaitsForBlocks, jsonOnly: true, scheduling: true},
+	{name: "S9_CloseDuringConfirmation", run: closeDuringConfirmation, jsonOnly: true},
 	{name: "S9_CloseIsBounded", run: closeIsBounded, jsonOnly: true, scheduling: true},
 	{name: "S12_NoLeader", run: connectionsWithoutLeader, ownCluster: true},
 	{name: "S12_SlowHandshakes", run: slowHandshakes, ownCluster: true},

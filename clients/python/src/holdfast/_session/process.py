@@ -1,6 +1,7 @@
 """The part of a client that belongs to one process."""
 
 import atexit
+import functools
 import weakref
 from collections.abc import Callable
 
@@ -144,7 +145,12 @@ class ProcessState:
         for request in reversed(list(self.requests)):
             request.fail(Invalid("the client is closed"))
         for query in list(self._queries):
-            query.finish(Invalid("the client is closed"))
+            give_up = functools.partial(query.finish, Invalid("the client is closed"))
+            if query.method == "ConfirmRun" and grace > 0:
+                # Other replicas may be skipping this job, so it counts as running.
+                self.worker.call_later(min(grace, self.settings.patience), give_up)
+            else:
+                give_up()
         self._close_reader()
         for session in self._sessions:
             if not session.close(stack, grace):
