@@ -11,7 +11,7 @@ const disconnectMessages = /^Can't (add new command when connection is|write) in
 
 /** The server's errors that a retry would not change, and their remedies. */
 const remedies: [numbers: number[], advice: string][] = [
-  [[1146, 1305], 'run "holdfast gate sql install --dsn mysql://..." on this database'],
+  [[1146, 1305], 'run "holdfast gate sql install --dsn mysql://..." on this database, or install() of a MySQLGate'],
   [[1044, 1142, 1143, 1370], "install the gate, and grant this user SELECT, INSERT, UPDATE, DELETE and EXECUTE on the database"],
   [[1046], "name a database in the pool's options"],
   [[1290, 1792], "use the primary, in a session that may write"],

@@ -79,7 +79,9 @@ export class BlockCalls {
       if (!(error instanceof InvalidError && isOutdated(error.cause))) throw error;
       await this.carry(send);
       this.#id = undefined;
-      if (!hasWarnedOutdated) warn('the MySQL gate is outdated, and cannot fence a block whose transaction ends early: run "holdfast gate sql install"');
+      if (!hasWarnedOutdated) {
+        warn('the MySQL gate is outdated, and cannot fence a block whose transaction ends early: run "holdfast gate sql install", or install() of a MySQLGate');
+      }
       hasWarnedOutdated = true;
     }
   }

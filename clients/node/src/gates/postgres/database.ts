@@ -8,6 +8,7 @@ import { type Fenced, armWithinLease, tokenOf } from "../gate.js";
 import { retryDisconnects } from "../sql/driver-errors.js";
 import { inquiryMs } from "../sql/waits.js";
 import { asRefusal, conflictStates, driverMessage, isDisconnect, otherTransactionState, sqlState } from "./driver-errors.js";
+import { installAdvice } from "./install.js";
 import { type ObservedPool, explainSilence, observePool, watchStarvation } from "./pool.js";
 import { type ReplicationFacts, type SchemaFacts, type ServerFacts, Statements } from "./statements.js";
 import { answerColumn, answerPrefix, carryIdleMs, lockInsideState } from "./statements.js";
@@ -93,7 +94,7 @@ export class Database {
     if (!hasFence && !hasCarry) throw new InvalidError(this.#notInstalled(), { lock });
     const warning =
       `the gate in schema ${JSON.stringify(this.statements.schemaName)} of database ${JSON.stringify(database)} is of an earlier release, ` +
-      'so its transactions keep their time limits: run "holdfast gate sql install", and restart this process';
+      'so its transactions keep their time limits: run postgresInstallSql() in a migration or "holdfast gate sql install", and restart this process';
     if (!hasFence && !logged.has(warning)) {
       logged.add(warning);
       warn(warning);
@@ -191,7 +192,7 @@ export class Database {
   }
 
   #notInstalled(): string {
-    return `the database has no gate in schema ${JSON.stringify(this.statements.schemaName)}: run "holdfast gate sql install", or set schema`;
+    return `the database has no gate in schema ${JSON.stringify(this.statements.schemaName)}: ${installAdvice}`;
   }
 
   /** Translates an error of the gate's own statements, if it is a refusal or a mistake in the program. */

@@ -15,3 +15,7 @@ export function postgresInstallSql(options: { schema?: string | undefined } = {}
   if (typeof schema !== "string" || !/^[a-z0-9_]{1,63}$/.test(schema)) throw invalid("schema", schema, "1 to 63 characters from a-z, 0-9 and _");
   return POSTGRESQL_SCRIPT.replaceAll('"holdfast"', `"${schema}"`);
 }
+
+/** Names the client's own functions first, because users of the engine may have no holdfast program. */
+export const installAdvice =
+  'in a migration, run postgresInstallSql(), or engineInstallSql({ jobRoles: [ROLE] }) for the engine; or run "holdfast gate sql install", or set schema';

@@ -2,6 +2,7 @@ import { HoldfastError, InvalidError, UnavailableError } from "../../errors.js";
 import { checkKeys, invalid } from "../../validate.js";
 import { type Fenced, tokenOf } from "../gate.js";
 import { asRefusal, driverMessage, isDisconnect, sqlState } from "./driver-errors.js";
+import { installAdvice } from "./install.js";
 import { observeClient } from "./pool.js";
 import type { Statements } from "./statements.js";
 
@@ -62,7 +63,7 @@ function explain(cause: unknown, lock: string | undefined): unknown {
     case "3F000":
     case "42883":
     case "ZHF32":
-      return new InvalidError(`the gate is missing or outdated (${message}): run "holdfast gate sql install", or set schema`, details);
+      return new InvalidError(`the gate is missing or outdated (${message}): ${installAdvice}`, details);
     case "ZHF30":
       return new InvalidError(`${message}. For a proxy that keeps one server connection for each client, set trustProxy`, details);
     case "ZHF31":

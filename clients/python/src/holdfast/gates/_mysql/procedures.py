@@ -43,7 +43,7 @@ _PIN = "SELECT GET_LOCK(CONCAT('holdfast pin ', CONNECTION_ID()), 0)"
 _TEMPORARY = ": try again"
 _OUTDATED = (
     "the MySQL gate is outdated, and cannot fence a block whose transaction ends "
-    "early: run holdfast gate sql install"
+    "early: run holdfast gate sql install, or MySQLGate.install_sql() in a migration"
 )
 
 

@@ -60,7 +60,8 @@ async def unguarded(adapter: Adapter) -> AsyncIterator[None]:
             if errors.from_database(error) and _MUST_NOT_COMMIT in str(error):
                 raise Invalid(
                     f"{_MUST_NOT_COMMIT} while the guards are of an earlier release, "
-                    "so it was rolled back: run holdfast gate sql install"
+                    "so it was rolled back: run holdfast gate sql install, or "
+                    "PostgresGate.install_sql() in a new migration"
                 ) from error
             raise
         await bypass.stop()

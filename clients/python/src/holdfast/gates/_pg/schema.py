@@ -112,7 +112,8 @@ class Schema:
                 warn_once(
                     f"schema {self._name!r} has the functions of an earlier release, "
                     "so fenced blocks keep their time limits: "
-                    "run holdfast gate sql install to upgrade it"
+                    "run holdfast gate sql install to upgrade it, or "
+                    "PostgresGate.install_sql() in a new migration"
                 )
         return self.is_current
 
@@ -220,7 +221,8 @@ class Schema:
         return Invalid(
             f"the database has no gate in schema {self._name!r}: run holdfast gate "
             "sql install, or PostgresGate.install_sql() in a migration; with engine=, "
-            "holdfast engine install --job-role ROLE adds it too"
+            "holdfast.engine_install_sql(job_roles=[ROLE]) or holdfast engine install "
+            "--job-role ROLE adds it too"
         )
 
 
