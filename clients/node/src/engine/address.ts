@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { systemAuthorities } from "../config/pem.js";
 import { clean, expandPath } from "../config/text.js";
 import { stringProperty } from "../errors.js";
+import { toLibpqUrl } from "./pg-address.js";
 import { type Host, hostsOf, splitUrl } from "./url.js";
 
 const sslModes = ["disable", "allow", "prefer", "no-verify", "require", "verify-ca", "verify-full"];
@@ -51,7 +52,7 @@ type Setting = (keyword: string) => string;
 /** Parses a URL, and reads its certificate files. The parameters of pools and ORMs are ignored. */
 export function parseEngineAddress(url: unknown): EngineAddress {
   if (typeof url !== "string") throw new Error("want a URL as a string: a pool cannot be shared with the thread that renews leases");
-  const given = splitUrl(clean(url));
+  const given = splitUrl(toLibpqUrl(clean(url)));
   for (const [key, value] of given) {
     if (transportKey.test(key) && !appliedTransportKeys.includes(key) && !harmlessParameter.test(`${key}=${value}`)) {
       throw new Error(`${key} cannot be applied: use host, sslmode, sslrootcert, sslcert and sslkey instead`);

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { createServer } from "node:net";
 import { test } from "node:test";
 import { Client, engineInstallSql } from "holdfast-client";
+import pg from "pg";
 import { listen, temporaryDirectory } from "../support/processes.mjs";
 import { importSource, sharedCases } from "../support/shared-cases.mjs";
 
@@ -26,6 +27,32 @@ test("addresses agree with the shared cases", () => {
       name,
     );
   }
+});
+
+test("addresses mean what they mean to pg", (t) => {
+  process.env.PGUSER = "ann";
+  t.after(() => delete process.env.PGUSER);
+  for (const address of [
+    "/run/postgresql",
+    "/cloudsql/project:region:1 shop",
+    "socket:/run/postgresql?db=shop&encoding=utf8",
+    "socket:///run/some%20dir?db=shop&port=7",
+    "socket://app:secret@/cloudsql/project:region:1?db=shop",
+    "tcp://app@db/shop",
+    "PostgreSQL://app@db/shop",
+    "postgres://app:100%@db/shop",
+    "postgres://app:%zz%ab%40@db/shop",
+    "postgres://app:two words@db/shop",
+    "postgres://app@server:p@ss@db/shop",
+    "postgres://db:7?user=app@server&password=p@ss",
+    "postgres://app:secret@db?application_name=web@1",
+    "postgres://app@db/shop?options=-c+search_path%3Dsales+-c+work_mem%3D8MB",
+  ]) {
+    const { host, port, user, password, database, options } = new pg.Client(address).connectionParameters;
+    const got = parseEngineAddress(address);
+    assert.deepEqual([got.hosts, got.user, got.password, got.database, got.options], [[{ host, port }], user, password ?? "", database, options ?? ""], address);
+  }
+  assert.equal(parseEngineAddress("postgres://db?options=-c%20timezone=UTC+1").options, "-c timezone=UTC+1");
 });
 
 test("libpq's variables fill the gaps of a URL", (t) => {
@@ -70,13 +97,13 @@ test("what needs a server is refused by name, before any connection", async (t) 
   const client = new Client({ engine: `postgres://app@${await listen(server)}/shop` });
   t.after(() => server.close());
   const refusal = (name) => ({ code: "invalid", message: new RegExp(`${name}.* needs a Holdfast server`) });
-  for (const [name, value] of Object.entries({ shared: true, limit: 2, value: "x", lockDelayMs: 1, maxHoldMs: 1, oncePerMs: 1 })) {
+  for (const [name, value] of Object.entries({ shared: true, limit: 2, value: "x", lockDelayMs: 1, oncePerMs: 1 })) {
     await assert.rejects(client.withLock("a", { [name]: value }, assert.fail), refusal(name));
     await assert.rejects(client.tryAcquire("a", { [name]: value }), refusal(name));
   }
   await assert.rejects(client.acquireAll(["a", { name: "b", shared: true }]), refusal("shared"));
   await assert.rejects(client.runOnce("a", { periodMs: 1000 }, assert.fail), refusal("runOnce"));
-  await assert.rejects(client.runOnceFor("a", "monday", { maxHoldMs: 1000 }, assert.fail), refusal("maxHoldMs"));
+  await assert.rejects(client.runOnceFor("a", "monday", { lockDelayMs: 1000 }, assert.fail), refusal("lockDelayMs"));
   await assert.rejects(client.lead("a", { value: "x" }, assert.fail), refusal("value"));
 });
 
