@@ -63,6 +63,127 @@ SELECT json_build_object('answers', json_agg(CASE
 FROM json_to_recordset($1) AS c (action text, session text, lane bigint, n bigint, lock text, only_try boolean,
 	key text, retry_failed boolean, remember_ms bigint, origin text, number bigint, used boolean, failed boolean)
 
+-- query: hold limits
+WITH found AS MATERIALIZED (
+SELECT (SELECT count(*) FROM (
+	SELECT relname, relnamespace FROM pg_class
+	UNION ALL
+	SELECT proname, pronamespace FROM pg_proc
+	UNION ALL
+	SELECT tgname, relnamespace FROM pg_trigger
+	JOIN pg_class AS c ON c.oid = tgrelid
+	WHERE relname IN ('holdfast_run', 'holdfast_lock_session')
+	UNION ALL
+	SELECT 'holdfast_job'::text::name, pronamespace FROM pg_proc
+	WHERE proname = 'holdfast_lock_keepalive'
+		AND strpos(prosrc, 'holdfast_job'::text) > 0
+) AS objects
+WHERE relname >= 'holdfast_job'::text::name
+	AND relname < ('holdfast_job'::text || '~')::name
+	AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = 'holdfast'::text)) >= 35 AS is_installed,
+(-- What stands in the way of adding the tables of jobs to schema 'holdfast'. Asking first keeps each run of an
+-- unprivileged role from locking tables, and from leaving an error in the server's log.
+SELECT json_build_object(
+	'Owners', string_agg(DISTINCT c.relowner::regrole::text, ' and '),
+	'Allowed', bool_and(pg_has_role(c.relowner, 'USAGE'))
+		AND bool_and(has_schema_privilege(n.oid, 'CREATE'))
+		AND current_setting('transaction_read_only') = 'off',
+	'Publication', (
+		SELECT min(pubname::text)
+		FROM pg_publication_tables AS t
+		JOIN pg_publication AS p USING (pubname)
+		WHERE t.schemaname = 'holdfast'::text
+			AND t.tablename = 'holdfast_lock_session'
+			AND current_setting('holdfast.publish', true) IS DISTINCT FROM 'on'
+			-- A publication that has a table without naming it takes in new tables too.
+			AND NOT EXISTS (
+				SELECT FROM pg_publication_rel
+				JOIN pg_class AS named ON named.oid = prrelid
+				WHERE prpubid = p.oid
+					AND named.relname = t.tablename)))
+FROM pg_class AS c
+JOIN pg_namespace AS n ON n.oid = c.relnamespace
+WHERE n.nspname = 'holdfast'::text
+	AND c.relname IN ('holdfast_lock_session', 'holdfast_run')) AS upgrade,
+(-- Which tables schema 'holdfast' has, and what this role may do with those of jobs.
+SELECT json_build_object(
+	'HasLocks', bool_or(relname = 'holdfast_lock'),
+	'HasRuns', bool_or(relname = 'holdfast_run'),
+	'ReadsJobs', has_schema_privilege(min(n.oid), 'USAGE')
+		AND bool_and(has_table_privilege(c.oid, 'SELECT')) FILTER (WHERE starts_with(relname, 'holdfast_job'))
+		AND (SELECT has_function_privilege(oid, 'EXECUTE') FROM pg_proc
+			WHERE proname = 'holdfast_job_describe'
+				AND pronamespace = min(n.oid)),
+	'WritesJobs', bool_and(has_table_privilege(c.oid, 'INSERT')
+		AND has_table_privilege(c.oid, 'UPDATE')
+		AND has_table_privilege(c.oid, 'DELETE')) FILTER (WHERE starts_with(relname, 'holdfast_job')),
+	'Role', current_user)
+FROM pg_class AS c
+JOIN pg_namespace AS n ON n.oid = c.relnamespace
+WHERE n.nspname = 'holdfast'::text
+	AND relname >= 'holdfast_'
+	AND relname < 'holdfast~'
+	AND relkind = 'r') AS access,
+(SELECT min(coalesce(substring(prosrc FROM '-- Holdfast engine revision ([0-9]+)')::int, 0))
+FROM pg_proc
+WHERE pronamespace = to_regnamespace('holdfast')
+	AND proname IN ('holdfast_lock_keepalive', 'holdfast_job_mark', 'holdfast_job_revoked')) AS revision
+)
+SELECT json_build_object('answers', json_agg(json_build_object('is_installed', is_installed, 'obstacle', CASE
+	-- With earlier revisions, many maximum holds slow the keepalives until the session expires.
+	WHEN revision < 2 THEN 'the database has the SQL of an older release'
+	WHEN NOT is_installed AND upgrade->>'Allowed' = 'false' THEN 'this role cannot add the tables of jobs'
+	WHEN is_installed AND 'false' IN (access->>'ReadsJobs', access->>'WritesJobs') THEN 'this role lacks rights on the tables of jobs'
+	END)))::text
+FROM json_array_elements($1), found
+
+-- query: limit hold
+SELECT json_build_object('answers', json_agg("holdfast".holdfast_job_limit_hold(c.lock, c.number, c.max_hold_ms)),
+	'wrote', pg_current_xact_id_if_assigned() IS NOT NULL, 'has_standbys', current_setting('synchronous_standby_names') <> '')::text
+FROM json_to_recordset($1) AS c (lock text, number bigint, max_hold_ms bigint)
+
+-- query: origin rights
+SELECT json_build_object('answers', json_agg(json_build_object(
+	'may_read', has_table_privilege(to_regclass('"holdfast".holdfast_job_note'), 'SELECT') IS TRUE)))::text
+FROM json_array_elements($1)
+
+-- query: other schema
+SELECT json_build_object('answers', json_agg(json_build_object(
+	'schemas', (-- The schemas of run c.number of lock c.lock and of this session, or no row if they may be one application's.
+WITH origins (is_run, origin) AS (
+	SELECT true, origin FROM "holdfast".holdfast_job_note
+	WHERE lock = c.lock::text
+		AND number = c.number::bigint
+		AND origin <> ''
+	UNION ALL
+	SELECT false, coalesce(nullif(c.origin, ''), current_setting('search_path') || CASE WHEN current_schema() = current_user AND current_user <> 'holdfast' AND strpos(current_setting('search_path'), '$user') > 0 THEN ', public, $user=' || current_user ELSE '' END)
+), parsed AS (
+	SELECT is_run,
+		-- The role's schema may have been renamed since.
+		(SELECT nspname::text FROM pg_namespace WHERE nspname = split_part(origin, ', public, $user=', 2)::name) AS role_schema,
+		-- The first schema of the search path that is the same for all roles.
+		coalesce((
+			SELECT schema_name
+			FROM unnest(string_to_array(origin, ',')) WITH ORDINALITY AS path (item, place),
+				lower(btrim(item, ' "''')) AS schema_name
+			WHERE schema_name NOT IN ('', '$user', 'pg_catalog', 'pg_temp')
+			ORDER BY place
+			LIMIT 1), 'public') AS first_schema
+	FROM origins
+), schemas AS (
+	SELECT *, coalesce(role_schema, first_schema) COLLATE "default" AS schema_name FROM parsed
+)
+SELECT json_build_object('run', run.schema_name, 'own', own.schema_name)
+FROM schemas AS run, schemas AS own
+WHERE run.is_run
+	AND NOT own.is_run
+	AND lower(run.schema_name) <> lower(own.schema_name)
+	-- One application may use several roles, of which one happens to have a schema.
+	AND (run.first_schema <> own.first_schema
+		OR (run.role_schema IS NOT NULL
+			AND own.role_schema IS NOT NULL))))))::text
+FROM json_to_recordset($1) AS c (lock text, number bigint, origin text)
+
 -- query: read lock
 SELECT json_build_object('answers', json_agg((-- The holder of lock c.lock, and the length of its queue. An expired session counts as ended.
 SELECT json_build_object(

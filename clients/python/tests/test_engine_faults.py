@@ -22,6 +22,39 @@ LANGUAGE plpgsql AS $$ BEGIN
     PERFORM pg_advisory_xact_lock_shared(1);
     RETURN holdfast.answer($1, $2, $3, $4);
 END $$"""
+SLOW_SESSIONS = """
+CREATE FUNCTION pause() RETURNS trigger LANGUAGE plpgsql
+AS $$ BEGIN PERFORM pg_sleep(1); RETURN NULL; END $$;
+CREATE TRIGGER pause AFTER INSERT OR UPDATE OF heard ON holdfast.holdfast_lock_session
+FOR EACH ROW EXECUTE FUNCTION pause()"""
+
+
+def test_the_lease_counts_from_the_request(lockdb, connect, other):
+    other.acquire("a").release()
+    other.close()
+    lockdb.sql(SLOW_SESSIONS)
+    with connect(ttl=20).lock("a") as grant:
+        readings = [grant.remaining()]
+
+        def is_renewed():
+            readings.append(grant.remaining())
+            return readings[-1] > readings[-2]
+
+        until(is_renewed)
+    assert max(readings) <= 17  # less the margin and the delay
+
+
+def test_calls_are_at_read_committed(lockdb, connect, other):
+    other.acquire("a").release()
+    other.close()
+    lockdb.sql(
+        f"""ALTER TABLE {REQUESTS}
+        ADD CHECK (current_setting('transaction_isolation') = 'read committed');
+        ALTER DATABASE {lockdb.database}
+        SET default_transaction_isolation = 'repeatable read'"""
+    )
+    lockdb.backends("pg_terminate_backend(pid)")  # a pooler keeps them
+    assert connect().run_once_for("a", "monday", id)
 
 
 def test_a_grant_counts_only_after_a_write(lockdb, client, other, pool):

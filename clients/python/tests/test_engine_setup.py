@@ -129,7 +129,6 @@ def test_other_options_name_the_server():
         "limit": lambda: client.acquire("a", limit=2),
         "value": lambda: client.lead("a", print, value="me"),
         "lock_delay": lambda: client.lock("a", lock_delay=1),
-        "max_hold": lambda: client.run_once_for("a", "monday", print, max_hold=1),
         "run_once": lambda: client.run_once("a", 60, print),
     }.items():
         with pytest.raises(holdfast.Invalid, match=f"{option}.* a Holdfast server"):

@@ -46,15 +46,20 @@ export function parseKey(data: Buffer): string {
   return key.pem;
 }
 
+/** Clients share this copy of the text, which is large. */
+let lastAuthorities = "";
+
 /** Returns the authorities that the operating system trusts. By default Node.js uses only its own list. */
 export function systemAuthorities(): string {
   const read = (path: string | undefined): string[] => (path && existsSync(path) ? [readFileSync(path, "utf8")] : []);
   const bundle = read(process.env.SSL_CERT_FILE || systemBundles.find((path) => existsSync(path)));
   // Added in Node.js 22.15; it also reads the stores of macOS and Windows.
   const { getCACertificates } = tls as { getCACertificates?: (type: string) => string[] };
-  return [
+  const authorities = [
     ...(bundle.length > 0 ? bundle : tls.rootCertificates),
     ...(getCACertificates?.("system") ?? []),
     ...read(process.env.NODE_EXTRA_CA_CERTS),
   ].join("\n");
+  if (authorities !== lastAuthorities) lastAuthorities = authorities;
+  return lastAuthorities;
 }

@@ -26,7 +26,8 @@ const statementKinds = [
 /** PgBouncer's own refusals of a login, and those that it passes on from the server. */
 const poolerDenial = /authentication failed|no such (database|user)|(role|database) ".*" does not exist|not permitted to log in|no pg_hba\.conf entry/;
 
-const setUp =
+/** Says how to install or upgrade the engine. */
+export const setUp =
   "as the owner of the schema or the database, run holdfast engine install --job-role ROLE, or engineInstallSql({ jobRoles: [ROLE] }) in a migration";
 const probeAdvice =
   "the server must allow pg_control_system, pg_current_wal_lsn and pg_walfile_name, or tokens could repeat after a failover; " +

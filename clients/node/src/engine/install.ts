@@ -30,9 +30,13 @@ export function engineInstallSql(options: EngineInstallOptions = {}): string {
   });
 }
 
-/** Returns the statement that creates the missing objects of one part. */
-export function firstUseSql(part: "locks" | "runs"): string {
-  return script({ parts: `{${part}}`, upgrades: "false", job_roles: "", read_roles: "", gate: "NULL;" });
+/** A set of objects that are installed together. */
+export type Part = "locks" | "runs" | "jobs";
+
+/** Returns the statement that creates the missing objects of one part. Jobs need the runs. */
+export function firstUseSql(part: Part): string {
+  const parts = part === "jobs" ? "{runs,jobs}" : `{${part}}`;
+  return script({ parts, upgrades: "false", job_roles: "", read_roles: "", gate: "NULL;" });
 }
 
 function script(choices: Record<string, string>): string {

@@ -1,4 +1,4 @@
-import { randomBytes } from "node:crypto";
+import { createHash, randomBytes } from "node:crypto";
 import { Cancellation } from "../cancellation.js";
 import { monotonicMs } from "../clock.js";
 import type { EngineSettings, Timing } from "../config/settings.js";
@@ -7,7 +7,7 @@ import { CallError, failedAs } from "../rpc/call-error.js";
 import { backoffMs, sleep } from "../timers.js";
 import { warn } from "../warning.js";
 import { finalError, isRetried } from "./errors.js";
-import { firstUseSql } from "./install.js";
+import { type Part, firstUseSql } from "./install.js";
 import { passwordIdOf } from "./password.js";
 import type { Answer, Answers, Statement, Target } from "./protocol.js";
 
@@ -26,11 +26,12 @@ interface RetryOptions {
 
 /** Has the worker run a client's queries, repeats them, and installs the tables that they need. */
 export class Queries {
-  /** A {@link Target} as JSON. */
-  readonly target: string;
   /** Where the database announces grants. */
   readonly channel = (sharedChannel ??= `holdfast_${randomBytes(16).toString("hex")}`);
   readonly #closed = new Cancellation();
+  readonly #target: Target | undefined;
+  /** The calls of a burst share an installation, because its script is large. */
+  readonly #installations = new Map<Part, Promise<unknown>>();
   /** Which tables are known to exist. */
   #parts: Answers["parts"] = { locks: false, runs: false };
   #warnedAt = -Infinity;
@@ -40,8 +41,14 @@ export class Queries {
     readonly timing: Timing,
   ) {
     const { address, password } = engine;
-    const passwordId = password && passwordIdOf(password);
-    this.target = address ? JSON.stringify({ address, passwordId, timing, channel: this.channel } satisfies Target) : "";
+    if (!address) return;
+    const settings = { address, passwordId: password && passwordIdOf(password), timing, channel: this.channel };
+    this.#target = { ...settings, id: createHash("sha256").update(JSON.stringify(settings)).digest("hex") };
+  }
+
+  get target(): Target {
+    if (!this.#target) throw new CallError("invalid", "engine is empty or undefined: want postgres://user@host/database");
+    return this.#target;
   }
 
   get origin(): string {
@@ -50,7 +57,6 @@ export class Queries {
 
   /** Makes one attempt. A statement that is cancelled may still take effect. */
   async run<Q extends keyof Answers>(query: Q, args: Statement["args"], cancellation: Cancellation): Promise<Answer<Q>> {
-    if (!this.target) throw new CallError("invalid", "engine is empty or undefined: want postgres://user@host/database");
     if (query === "runs" && !(await this.has("runs", cancellation))) await this.install("runs", cancellation);
     cancellation.throwIfCancelled();
     this.#closed.throwIfCancelled();
@@ -68,8 +74,14 @@ export class Queries {
     return this.#parts[part];
   }
 
-  async install(part: keyof Answers["parts"], cancellation: Cancellation): Promise<void> {
-    await this.run("install", { script: firstUseSql(part) }, cancellation);
+  async install(part: Part, cancellation: Cancellation): Promise<void> {
+    cancellation.throwIfCancelled();
+    let installation = this.#installations.get(part);
+    if (!installation) {
+      installation = this.run("install", { script: firstUseSql(part) }, this.#closed).finally(() => this.#installations.delete(part));
+      this.#installations.set(part, installation);
+    }
+    await cancellation.race(installation);
     this.#parts = { ...this.#parts, [part]: true };
   }
 
@@ -91,8 +103,9 @@ export class Queries {
   }
 
   /** Keeps late retries from starting the worker again. */
-  close(): void {
+  async close(): Promise<void> {
     this.#closed.cancel(new CallError("invalid", "the client is closed"));
+    await Promise.allSettled(this.#installations.values());
   }
 
   #warn({ message }: CallError): void {

@@ -193,6 +193,59 @@ rules.set("a grant that was revoked during a stall is not handed over", async (t
   assert.equal(output, "true\n");
 });
 
+rules.set("the lease counts from the request", async (t, engine) => {
+  await engine.sql(`
+    CREATE FUNCTION pause() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(1); RETURN NULL; END $$;
+    CREATE TRIGGER pause AFTER INSERT OR UPDATE OF heard ON holdfast.holdfast_lock_session FOR EACH ROW EXECUTE FUNCTION pause()`);
+  const grant = await engine.client(t, { ttlMs: 20_000 }).acquire("a");
+  const readings = [grant.remainingMs()];
+  await until("a renewal", () => {
+    readings.push(grant.remainingMs());
+    return readings.at(-1) > readings.at(-2);
+  });
+  // That is the TTL less its margin and the delay, with some room for the clock's resolution.
+  assert.ok(Math.max(...readings) < 17_100, String(Math.max(...readings)));
+});
+
+rules.set("calls are at read committed, whatever the default", async (t, engine) => {
+  await engine.sql(`ALTER TABLE ${requests} ADD CHECK (current_setting('transaction_isolation') = 'read committed')`);
+  await engine.sql(`ALTER DATABASE ${engine.database} SET default_transaction_isolation = 'repeatable read'`);
+  assert.equal(await engine.client(t).runOnceFor("a", "monday", () => {}), true);
+});
+
+rules.set("many waiting keys poll little, and still learn that a key is used", async (t, engine) => {
+  const [forwarder, options] = await observe(engine);
+  const [other, client] = [engine.client(t), engine.client(t, options)];
+  const grant = await other.acquire("a");
+  const winner = other.runOnceFor("a", "key 49", async () => assert.equal(await jobs.pop(), false));
+  await engine.untilWaiters("a", 1);
+  const start = performance.now();
+  const jobs = range(50).map((i) => client.runOnceFor("a", `key ${i}`, () => {}));
+  const asks = (i) => forwarder.queries(new RegExp(`"key ${i}"`)).length;
+  await engine.untilWaiters("a", 51);
+  const earlier = asks(0);
+  await until("five polls of the first waiter", () => asks(0) >= earlier + 5);
+  // Each asks twice when it arrives, and once more after a lost connection.
+  assert.ok(asks(49) <= 1 + forwarder.logins + (performance.now() - start) / 5000, `${asks(49)} polls`);
+  await grant.release();
+  assert.equal(await winner, true);
+  assert.ok((await Promise.all(jobs)).every(Boolean));
+});
+
+test("a burst sends its settings and the installer to the worker once", async () => {
+  const engine = await cluster.emptyEngine();
+  const output = await runScript(`
+    import { mock } from "node:test";
+    const post = mock.method(MessagePort.prototype, "postMessage");
+    const count = (text) => post.mock.calls.filter((call) => JSON.stringify(call.arguments).includes(text)).length;
+    const client = new Client({ engine: "${engine.url({ query: "application_name=marker" })}", ttlMs: 120_000 });
+    await client.acquire("anchor");
+    await Promise.all(Array.from({ length: 100 }, (_, i) => client.runOnceFor("order/" + i, "paid", () => {})));
+    console.log(count("engine marker"), count("'{runs}'"));`);
+  // A stall can make the worker forget an idle target, or an attempt run out.
+  assert.match(output, /^[1-3] [1-3]\n$/);
+});
+
 describe("the client's rules", { concurrency: 8 }, () => {
   for (const [name, check] of rules) {
     for (const route of routes) test(`${name}: ${route}`, async (t) => check(t, await cluster.engine(route), route));

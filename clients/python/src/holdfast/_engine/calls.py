@@ -4,20 +4,17 @@ import os
 import urllib.parse
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import NamedTuple
 
-from .._rpc.replies import Message, SessionLost, error_of
+from .._rpc.replies import Message, error_of
 from .._rpc.transport import Result
-from ..errors import HoldfastError, Invalid
-from .connection import installs
-from .schedule import Statement
+from ..errors import Invalid
+from .jobs import JobTables
+from .steps import Outcome, Step
 
-_INSTALL_SECONDS = 30.0
-_SUPPORTED = ("lock", "onceFor", "rememberMs", "retryFailed")
+_SUPPORTED = ("lock", "onceFor", "rememberMs", "retryFailed", "maxHoldMs")
 _OPTION_NAMES = {
     "lockDelayMs": "lock_delay",
     "oncePerMs": "once_per (run_once)",
-    "maxHoldMs": "max_hold",
 }
 _NEEDS_SERVER = "needs a Holdfast server: it is not available with engine="
 _FORGOTTEN = {"by": "the database, which no longer knows the grant"}
@@ -28,36 +25,6 @@ def check_options(fields: Message) -> None:
     for field in fields:
         if field not in _SUPPORTED:
             raise Invalid(f"{_OPTION_NAMES.get(field, field)} {_NEEDS_SERVER}")
-
-
-class Step(NamedTuple):
-    """A query that is safe to repeat, and the function that interprets its answer."""
-
-    query: str
-    subject: str
-    arguments: Message
-    then: Callable[[Message], "Outcome"]
-    is_isolated: bool = False  # set if it locks rows besides that of its subject
-
-    def statement(self, timeout: float, deliver: Callable[[Result], None]) -> Statement:
-        """Return one attempt."""
-        if installs(self.query):
-            timeout = _INSTALL_SECONDS
-        return Statement(
-            self.query, self.arguments, self.subject, timeout, deliver, self.is_isolated
-        )
-
-    def outcome(self, result: Result) -> "Outcome":
-        """Interpret the result of an attempt."""
-        if isinstance(result, HoldfastError):
-            return result
-        if result.get("state") == "lost":
-            return SessionLost("the session has ended")
-        return self.then(result)
-
-
-# The call's result, its next step, or None for an acquire that is queued.
-Outcome = Result | Step | None
 
 
 @dataclass(slots=True)
@@ -84,6 +51,7 @@ class Calls:
         # Gets the grants that the database has listed, but the session does not hold.
         self.on_unclaimed: Callable[[set[str]], None] = lambda names: None
         self._origin = origin
+        self._jobs = JobTables(origin)
 
     def name_of(self, request: Message) -> str:
         """Name a request as notifications do. Token numbers repeat among locks."""
@@ -153,6 +121,9 @@ class Calls:
 
     def _acquire(self, request: Message) -> Step:
         name, lock, key = self.name_of(request), request["lock"], request.get("onceFor")
+        max_hold = request.get("maxHoldMs")
+        if max_hold and not self._jobs.limits_holds:
+            return self._jobs.require_hold_limits(lock, lambda: self._acquire(request))
         claim = self.claims[name] = Claim(lock, has_run=bool(key))
         only_try = "waitForever" not in request
         arguments = _arguments("acquire", name, lock=lock, only_try=only_try)
@@ -164,6 +135,12 @@ class Calls:
                 del self.claims[name]
                 return self._refusal(lock, answer)
             claim.number, claim.token = answer["number"], _token(lock, answer)
+            if not max_hold:
+                return granted(answer)
+            limit = {"lock": lock, "number": claim.number, "max_hold_ms": max_hold}
+            return Step("limit hold", lock, limit, granted)
+
+        def granted(_: Message) -> Message:
             claim.is_held = True
             grant = {"number": name, "token": claim.token, "onceFor": key}
             return {"grant": grant | {"unconfirmed": claim.has_run}}
@@ -184,11 +161,12 @@ class Calls:
         }
         return Step("runs", lock, arguments, answered)
 
-    def _refusal(self, lock: str, answer: Message) -> Result:
+    def _refusal(self, lock: str, answer: Message) -> Outcome:
         if answer["state"] == "used":
             run = _lower(answer["run"])
             text = f"lock {lock!r}: key {run['key']!r} is used ({run['outcome']})"
-            return error_of("", {"kind": "closed", "message": text, "run": run})
+            refusal = error_of("", {"kind": "closed", "message": text, "run": run})
+            return self._jobs.warn_of_other_schema(lock, run["grant"], refusal)
         if answer["state"] != "refused":
             return {"ended": True}  # it was revoked before this client learned of it
         info: Message = {"kind": "busy", "message": f"lock {lock!r} is busy"}

@@ -14,11 +14,12 @@ from .._rpc.transport import Call, Result, members
 from .._runtime.time import Backoff
 from .._runtime.worker import Timer, Worker
 from ..errors import Denied, Unavailable
-from .calls import Calls, Outcome, Step
+from .calls import Calls
 from .errors import Missing
 from .lending import LentLink, QueryExchange
 from .pool import Pool
 from .schedule import Statement
+from .steps import Outcome, Step
 
 _POLL_SECONDS = 0.1  # behind a pooler, where no notification arrives
 _MAX_POLL_SECONDS = 1.5
@@ -137,7 +138,7 @@ class EngineChannel:
         operation.statement = None
         if operation.call not in self._operations:
             return
-        if isinstance(result, Retry):
+        if isinstance(result, Retry) and not step.on_failure:
             return self._failed(operation, step.subject, result)
         if operation.call.method == "Release" and not self._pool.listens:
             self._wake_first(step.subject)

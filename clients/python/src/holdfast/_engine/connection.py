@@ -35,7 +35,7 @@ def queries() -> dict[str, str]:
     file = importlib.resources.files(__package__) / "engine.sql"
     sections = file.read_text("utf-8").split("\n-- query: ")[1:]
     texts = dict(section.split("\n", 1) for section in sections)
-    for part in ("locks", "runs"):
+    for part in ("locks", "runs", "jobs"):
         texts[f"install {part}"] = texts["begin install"] + first_use_sql(part)
     return texts | {"probe": _PROBE}
 

@@ -35,7 +35,7 @@ _NEEDS_FUNCTIONS = (
     "or tokens could repeat after a failover; on Aurora, set rds.logical_replication "
     "to 1, so that wal_level is logical"
 )
-_SET_UP = (
+SET_UP = (
     "as the owner of the schema or the database, run holdfast engine install "
     "--job-role ROLE, or holdfast.engine_install_sql(job_roles=[ROLE]) in a migration"
 )
@@ -106,10 +106,10 @@ def of_statement(
     """
     text, sqlstate = f"{database}: {failure}", failure.sqlstate
     if sqlstate in _MISSING_OBJECT:
-        return Missing(f"{text}; unless a restore is running, {_SET_UP}")
+        return Missing(f"{text}; unless a restore is running, {SET_UP}")
     if sqlstate == _NO_PRIVILEGE:
         cause = f"{text} ({_CANNOT_INSTALL})" if installs else text
-        return Denied(f"{cause}; {_SET_UP}")
+        return Denied(f"{cause}; {SET_UP}")
     if sqlstate == _READ_ONLY_TRANSACTION and is_read_only:
         return read_only(database)
     if breaks_connection(failure) or sqlstate.startswith(_TEMPORARY):

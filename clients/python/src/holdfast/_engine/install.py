@@ -33,8 +33,9 @@ def engine_install_sql(
 
 def first_use_sql(part: str) -> str:
     """Return the statement that creates the missing objects of one part."""
+    parts = "{runs,jobs}" if part == "jobs" else f"{{{part}}}"  # jobs need the runs
     return _script(
-        parts=f"{{{part}}}", upgrades="false", job_roles="", read_roles="", gate="NULL;"
+        parts=parts, upgrades="false", job_roles="", read_roles="", gate="NULL;"
     )
 
 

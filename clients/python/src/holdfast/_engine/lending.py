@@ -10,11 +10,12 @@ import json
 from .._rpc.replies import Message
 from .._runtime.native import wait_for_sockets
 from .._runtime.worker import Worker
-from .calls import Calls, Step
+from .calls import Calls
 from .connection import Connection
 from .drivers import Failure
 from .pool import Pool
 from .schedule import SLOW_SECONDS, Statement
+from .steps import Step
 
 _RESPONSE_SECONDS = 0.02  # beside a slower call, waking the threads costs little
 _RECALL_SECONDS = 0.1

@@ -11,12 +11,13 @@ from .._runtime.native import SimpleQueue, take
 from .._runtime.worker import Worker
 from ..errors import HoldfastError
 from . import drivers
-from .calls import Calls, Step
+from .calls import Calls
 from .channel import EngineChannel
 from .connection import queries
 from .errors import Missing
 from .pool import Pool, pool_of
 from .schedule import Statement
+from .steps import Step
 
 _CLUSTER_VERSION = 10  # the first in which runs are confirmed, as they are here
 

@@ -1,0 +1,96 @@
+"""What the client does with the optional tables of jobs, and a job at shutdown."""
+
+import re
+import signal
+import subprocess
+
+import psycopg
+import pytest
+from support import PATIENCE, REPOSITORY, finish, start_python, until
+
+import holdfast
+
+REVOCATIONS = "holdfast.holdfast_job_revocation"
+LIMIT = f"""SELECT extract(epoch FROM due - since) FROM {REVOCATIONS}
+    JOIN holdfast.holdfast_lock_request USING (lock, number) WHERE lock = 'a'"""
+PAUSE_CONFIRMATION = """
+CREATE FUNCTION pause() RETURNS trigger LANGUAGE plpgsql
+AS $$ BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NULL; END $$;
+CREATE TRIGGER pause AFTER UPDATE ON holdfast.holdfast_run
+FOR EACH ROW WHEN (NEW.outcome = 'running') EXECUTE FUNCTION pause()"""
+
+
+def execute(lockdb, script):
+    with psycopg.connect(lockdb.direct) as connection:
+        connection.execute(script)
+
+
+def older_sql(parts):
+    show = ["git", "show", "309e8e5d:clients/python/src/holdfast/_engine/install.sql"]
+    installer = subprocess.check_output(show, cwd=REPOSITORY, text=True)
+    choices = dict(parts=parts, upgrades="false", avoids_restores="false", gate="NULL;")
+    return re.sub(r"\{\{(\w+)\}\}", lambda match: choices.get(match[1], ""), installer)
+
+
+def test_a_maximum_hold_ends_a_job(lockdb, connect):
+    client = connect(ttl=15)
+
+    def hang(grant):
+        assert lockdb.sql(LIMIT) == [3600]
+        lockdb.sql(f"UPDATE {REVOCATIONS} SET due = now() WHERE lock = 'a'")
+        assert grant.wait_lost(PATIENCE)
+
+    with client.lock("bystander", max_hold=3600):
+        with pytest.raises(holdfast.LockLost, match="maximum hold"):
+            client.run_once_for("a", "monday", hang, max_hold=3600)
+    assert client.run_once_for("a", "tuesday", id)
+
+
+def test_a_lone_caller_keeps_its_maximum_hold(lockdb, client):
+    """After some calls in a row, such a caller runs its own queries."""
+    for _ in range(30):
+        client.acquire("b", max_hold=60).release()
+    with client.lock("a", max_hold=3600):
+        assert lockdb.sql(LIMIT) == [3600]
+
+
+@pytest.mark.parametrize("parts", ["{locks}", "{locks,runs,jobs}"])
+def test_older_sql_refuses_a_maximum_hold(lockdb, client, parts):
+    execute(lockdb, older_sql(parts))
+    with pytest.raises(holdfast.Invalid, match="max_hold.*older.*engine_install_sql"):
+        client.run_once_for("a", "monday", pytest.fail, max_hold=3600)
+    assert client.run_once_for("a", "sunday", id)
+    execute(lockdb, holdfast.engine_install_sql())
+    assert client.run_once_for("a", "monday", id, max_hold=3600)
+
+
+def test_a_skip_warns_of_a_run_in_another_schema(lockdb, connect, caplog):
+    execute(lockdb, holdfast.engine_install_sql())
+    staging, production = connect(engine=f"{lockdb.address}?schema=staging"), connect()
+    assert staging.run_once_for("billing", "monday", id)
+    for client in (staging, production):
+        assert not client.run_once_for("billing", "monday", pytest.fail)
+    until(lambda: "schema 'public' because of a run in schema 'staging'" in caplog.text)
+    assert caplog.text.count("is skipped in schema") == 1
+
+    lockdb.sql("ALTER TABLE holdfast.holdfast_job_note RENAME TO gone")
+    for _ in range(2):
+        assert not production.run_once_for("billing", "monday", pytest.fail)
+
+
+def test_a_signal_during_the_confirmation_lets_the_job_run(lockdb):
+    execute(lockdb, holdfast.engine_install_sql() + PAUSE_CONFIRMATION)
+    code = """
+    import signal
+    client = holdfast.Client(ttl=300)
+    signal.signal(signal.SIGTERM, lambda *_: print(client.close(grace=300)))
+    print(client.run_once_for("a", "monday", id))
+    """
+    with psycopg.connect(lockdb.direct) as blocker:
+        blocker.execute("SELECT pg_advisory_xact_lock(1)")
+        process = start_python(code)
+        until(lambda: lockdb.backends(where="wait_event = 'advisory'"))
+        process.send_signal(signal.SIGTERM)
+        assert process.stdout.readline() == "None\n"
+    assert finish(process)[0] == "True\n"
+    assert lockdb.sql("SELECT outcome FROM holdfast.holdfast_run") == ["succeeded"]
