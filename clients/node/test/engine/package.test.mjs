@@ -67,7 +67,7 @@ function testPage() {
     assert.equal(await application.run("pay.mjs", examples.get("pay"), env), "1 paid\n");
 
     // Each replica fires every second, and reports when a call has ended.
-    const billing = examples.get("billing").replace("0 3 * * *", "* * * * * *").replace("\n}, { timezone", 'console.log("ended");$&');
+    const billing = examples.get("billing").replace("0 3 * * *", "* * * * * *").replace("} catch", 'console.log("ended");$&');
     application.write("billing.mjs", billing);
     const replicas = await Promise.all([1, 2, 3].map(() => start(process.execPath, ["billing.mjs"], /^.*ended/s, { cwd: application.dir, env })));
     t.after(() => Promise.all(replicas.map(({ stop }) => stop())));
@@ -77,9 +77,40 @@ function testPage() {
   });
 }
 
+/** The page's job under each scheduler, whose clock starts just before a midnight of British summer time. */
+function testSchedulers() {
+  const billing = examplesOf("docs/clients/typescript-without-a-server.md").find((code) => code.startsWith("// billing"));
+  const london = billing.replace('"UTC"', '"Europe/London"').replace("0 3 * * *", "* * 0 * * *");
+  const programs = {
+    "node-cron": london,
+    "node-cron-3": london.replace('"node-cron"', '"node-cron-3"'),
+    croner: london.replace('cron from "node-cron"', '{ Cron } from "croner"').replace("cron.schedule", "new Cron"),
+  };
+  const clock = `
+    const shift = Date.parse("2027-03-28T22:59:59Z") - Date.now();
+    const now = Date.now;
+    globalThis.Date = class extends Date {
+      static now = () => now() + shift;
+      constructor(...args) { super(...(args.length > 0 ? args : [now() + shift])); }
+    };`;
+  application.link(join(packageDir, "test/runtimes"), ["node-cron-3", "croner"]);
+  for (const [name, program] of Object.entries(programs)) {
+    test(`the page's job has the local date, and survives close: ${name}`, async (t) => {
+      const engine = await cluster.engine();
+      const closing = program.replace(/import \{ client \}.*/, "").replace('console.log("billing", day);', "$& void client.close();");
+      const client = `import { Client } from "holdfast-client"; const client = new Client({ engine: "${engine.direct}", ttlMs: 120_000 });`;
+      application.write(`${name}.mjs`, `console.error = console.log; ${clock}\n${client}\n${closing}`);
+      const { match, stop } = await start(process.execPath, [`${name}.mjs`], /billing (\d\S+).*(billing failed.*){2}/s, { cwd: application.dir });
+      t.after(() => stop());
+      assert.equal(match[1], "2027-03-29");
+    });
+  }
+}
+
 describe("the installed package", { concurrency: true }, () => {
   testFormats();
   testPage();
+  testSchedulers();
 
   test("it has the licence of each embedded package, in the version that the workflow audits", () => {
     const read = (...path) => readFileSync(join(...path), "utf8");
