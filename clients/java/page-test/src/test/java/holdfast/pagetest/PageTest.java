@@ -36,7 +36,7 @@ import org.junit.jupiter.params.provider.CsvSource;
 class PageTest {
   private static final Path CLIENT = Path.of("..").toAbsolutePath().normalize();
   private static final String PAGES =
-      "clients/java.md clients/spring.md guides/whole-job.md ../clients/older-interfaces.md";
+      "clients/java.md clients/spring.md guides/whole-job.md reference/older-interfaces.md";
   private static final String QUICK_START = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC";
 
   private static final String JAVAC =
