@@ -78,8 +78,8 @@ func (r RunResult) String() string {
 // A SkipReason says why [FencedLocker.RunOnceFor] did not call its function.
 type SkipReason string
 
-// The reasons for a skip. The last three are also logged as warnings, because the work may
-// never be done.
+// The reasons for a skip. If the locker has a Logger, the last three are also logged as
+// warnings, because the work may never be done.
 const (
 	// SkippedSucceeded means that a run of the key has succeeded.
 	SkippedSucceeded SkipReason = runs.Succeeded
@@ -96,6 +96,27 @@ const (
 )
 
 // A Run is the latest attempt at one key of a lock. Packages cluster and pglock use the same type.
+// It is a struct with these fields:
+//
+//	Key        string
+//	Outcome    string        // "running", "succeeded", "failed" or "lost"
+//	Attempts   int           // runs of this key, including this one
+//	Grant      uint64        // the number of the run's grant
+//	SessionID  uint64        // the holder's session
+//	Label      string        // the holder's label
+//	Host       string        // the holder's host
+//	Started    time.Time     // by the service's clock
+//	Ended      time.Time     // zero while it is running
+//	StartedAgo time.Duration // at the time of the read
+//	EndedAgo   time.Duration // 0 while it is running
+//	ForgetIn   time.Duration // how much longer it is remembered; 0 while it is running
+//	Exit       *cluster.Exit // its process's Code and Signal, or nil if none was reported
+//	Cause      string        // of a loss: "expired", "ended", "operator", "max-hold" or "restored"
+//	Reason     string        // why it did not start, if its client said so
+//	Previous   *Run          // the attempt before this one; a run keeps three
+//	Schedule   string        // of "holdfast run --schedule", such as "TZ=UTC 0 2 * * *"
+//
+// A field is zero if the engine has not recorded it.
 type Run = runs.Run
 
 // onceOptions collects the options that only RunOnceFor takes.

@@ -89,7 +89,7 @@ var scenarios = []scenario{
 	{name: "Alone_Loss", run: lossAlone, jsonOnly: true, alone: true},
 	{name: "Alone_Campaign", run: campaignAlone, jsonOnly: true, alone: true},
 
-	// The session rules of README.md.
+	// The session rules of docs/internals/protocol.md.
 	// The Go client's tests for those that need the
 	// proxy are in engine/cluster.
 	{name: "S1_BusyApplication", run: busyApplication, jsonOnly: true, scheduling: true},

@@ -25,10 +25,11 @@ const (
 )
 
 // A Run is the latest attempt at one [AcquireOptions.OnceFor] key of a lock. Only the
-// newest 64 have a SessionID, Label, Host, Exit and Cause.
+// newest 64 have a SessionID, Label, Host, Exit and Cause. [holdfast.Run] lists the fields.
 type Run = runs.Run
 
-// Exit says how the process of a run ended.
+// Exit says how the process of a run ended. Its field Code is the exit code, an int. Its field
+// Signal is the signal that the process received, such as "SIGTERM", or "".
 type Exit = runs.Exit
 
 // Attempt describes the run that a grant has started.

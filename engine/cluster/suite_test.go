@@ -142,7 +142,7 @@ func TestUpgradedFenced(t *testing.T) {
 var claims = drivertest.Claims{
 	Engine: "cluster", RunsOn: "Holdfast's own server", Queue: true, FreeTTLs: 2,
 	Failover: "locks are kept",
-	Choose:   "you can run one more service; it alone has shared locks, permits, values, watches",
+	Choose:   "you can run one more service, or processes need shared locks, semaphores, values or watches",
 }
 
 func TestCapabilities(t *testing.T) {

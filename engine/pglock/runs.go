@@ -42,7 +42,7 @@ func OnceFor(key string, o *RunOptions) holdfast.HoldOption {
 }
 
 // A Run is the latest attempt at one key of a lock. It is the same type as in package cluster,
-// but has no SessionID or Cause here.
+// but has no SessionID or Cause here. [holdfast.Run] lists the fields.
 type Run = runs.Run
 
 // RunOf returns the run because of which an acquire was refused with [holdfast.ErrClosed], or

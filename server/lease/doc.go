@@ -1,8 +1,7 @@
 // Package lease makes the leader's timing decisions. It decides when a silent session
 // is suspected, cleared or expired, when a closed lock opens again, when a revoked
 // grant is freed, and when a run is forgotten. Package server/core only records these
-// decisions. They follow rules B1 to B9 of server/README.md, and B10, B11 and B13 to
-// B15 of docs/internals/protocol.md.
+// decisions. They follow rules B1 to B11 and B13 to B15 of docs/internals/protocol.md.
 //
 // A [Machine] is deterministic: it uses no clock, goroutines or randomness, and is not
 // safe for concurrent use. The caller passes in the current time, keepalives, applied

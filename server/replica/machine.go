@@ -52,7 +52,7 @@ type Config struct {
 	Warn func(format string, args ...any)
 }
 
-// Limits of what raft keeps in flight (server/README.md: no frame exceeds 4 MiB).
+// Limits of what raft keeps in flight (D6: no frame exceeds 4 MiB).
 const (
 	maxAppendBytes      = 1 << 20
 	maxInflightAppends  = 64

@@ -21,6 +21,6 @@
 //	group-…/snap/     snapshots (etcd's format)
 //	group-…/mark      how far the log was synced
 //
-// Start reading at [Open], then [Store.Append]. Rules D3 and D4 of server/README.md
+// Start reading at [Open], then [Store.Append]. Rules D3 and D4 of docs/internals/protocol.md
 // give the reasons.
 package store
