@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"holdfast/fence"
 	"holdfast/internal/foreign"
 	"holdfast/internal/harness/localcluster"
+	"holdfast/lab/stage"
 )
 
 // An Event is one line of drill -o json. Tokens and numbers are strings.
@@ -39,6 +41,9 @@ type reporter struct {
 	json         bool
 	start        time.Time
 	fencing, act string
+
+	showedRenewal bool            // in the text of this scenario
+	results       strings.Builder // the ledgers and verdicts, with which the text ends
 }
 
 func newReporter(w io.Writer, asJSON bool) *reporter {
@@ -91,6 +96,7 @@ func (t *reporter) nodes(c *drillCluster, lead *localcluster.Node, term uint64) 
 
 func (t *reporter) begin(fencing bool) {
 	t.fencing, t.act = onOff(fencing), ""
+	t.showedRenewal = false
 	if fencing {
 		t.line("\n=== Fencing ON: a gate at the ledger rejects tokens older than the newest it has seen\n")
 	} else {
@@ -107,11 +113,7 @@ func (t *reporter) enter(name, title string) {
 func (t *reporter) tell(e Event) {
 	at := t.since()
 	if !t.json {
-		if e.Event == "verdict" {
-			fmt.Fprintf(t.w, "\n%s\n", e.Text)
-			return
-		}
-		fmt.Fprintf(t.w, "%8.3fs  %-7s  %s\n", at.Seconds(), e.Worker, e.Text)
+		t.printText(at, e)
 		return
 	}
 	e.AtMS, e.Fencing, e.Act = at.Milliseconds(), t.fencing, t.act
@@ -123,6 +125,22 @@ func (t *reporter) tell(e Event) {
 	fmt.Fprintf(t.w, "%s\n", line)
 }
 
+// printText prints an event for people, or keeps it for the results.
+func (t *reporter) printText(at time.Duration, e Event) {
+	switch e.Event {
+	case "verdict":
+		fmt.Fprintln(&t.results, e.Text)
+		return
+	case stage.SaidPulse:
+		// One renewal by the first holder shows how a lease is kept. More would bury the other events.
+		if t.showedRenewal || e.Worker != "A" {
+			return
+		}
+		t.showedRenewal = true
+	}
+	fmt.Fprintf(t.w, "%8.3fs  %-7s  %s\n", at.Seconds(), e.Worker, e.Text)
+}
+
 func numberOf(text string) string {
 	token, err := fence.ParseToken(text)
 	if err != nil {
@@ -131,13 +149,13 @@ func numberOf(text string) string {
 	return fmt.Sprint(token.Number)
 }
 
-// table prints every write that was tried.
+// table adds every write that was tried to the results.
 func (t *reporter) table(writes []attempt) {
 	if t.json {
 		return // each write was an event of its own
 	}
-	fmt.Fprintf(t.w, "\nThe ledger, fencing %s:\n", t.fencing)
-	tab := tabwriter.NewWriter(t.w, 0, 0, 3, ' ', 0)
+	fmt.Fprintf(&t.results, "\nThe ledger, fencing %s:\n", t.fencing)
+	tab := tabwriter.NewWriter(&t.results, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(tab, "  TIME\tWORKER\tTOKEN\tVALUE\tVERDICT")
 	var highest uint64
 	for _, w := range writes {
@@ -157,7 +175,7 @@ func (t *reporter) table(writes []attempt) {
 	tab.Flush()
 }
 
-// closing prints the summary.
+// closing prints the results of all scenarios, and the summary.
 func (t *reporter) closing(o drillFlags, holds bool) {
 	t.fencing, t.act = "", ""
 	fencingModes := o.fencingModes()
@@ -176,6 +194,6 @@ func (t *reporter) closing(o drillFlags, holds bool) {
 	if holds && o.killLeader {
 		text += " Grants, queue positions and the token counter all survived the leader's failure."
 	}
-	t.line("")
+	t.line("\n=== Results\n%s", t.results.String())
 	t.tell(Event{Event: "end", Worker: "drill", Holds: holds, Text: text})
 }
