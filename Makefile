@@ -87,8 +87,8 @@ drill: build ## show a paused lock holder corrupting data, and fencing preventin
 lab: build ## serve the interactive version of the drill and print its URL
 	$(BIN) lab
 
-test: test-runner ## run the fast tests (Go only, no root, three to four minutes)
-	@bin/testrun fast
+test: test-runner ## run the fast tests (Go only, no root, three to four minutes); TIMINGS=1 lists the slowest
+	@bin/testrun -timings=$(or $(TIMINGS),0) fast
 	@echo "make test: all passed"
 
 test-virtual: test-runner ## run only the tests that use virtual time

@@ -16,13 +16,14 @@ import (
 
 func main() {
 	raceAll := flag.Bool("race", false, "in the integration tests, use the race detector for whole programs and adaptors too")
+	timings := flag.Bool("timings", true, "end with the slowest tests and the time of each stage and phase")
 	flag.Parse()
 	phases, err := choosePlan(flag.Args(), *raceAll)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "testrun:", err)
 		os.Exit(2)
 	}
-	if !run(os.Stdout, phases, runtime.GOMAXPROCS(0)) {
+	if !run(os.Stdout, phases, runtime.GOMAXPROCS(0), *timings) {
 		os.Exit(1)
 	}
 }
@@ -49,5 +50,5 @@ func choosePlan(args []string, raceAll bool) ([]phase, error) {
 	case args[0] == "virtual":
 		return virtualPlan()
 	}
-	return nil, errors.New("usage: testrun [-race] fast|virtual|required [STAGE...]|integration [STAGE...]|stress COMMIT COUNT [FOLDER...]")
+	return nil, errors.New("usage: testrun [-race] [-timings=false] fast|virtual|required [STAGE...]|integration [STAGE...]|stress COMMIT COUNT [FOLDER...]")
 }

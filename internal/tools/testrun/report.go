@@ -29,17 +29,33 @@ type report struct {
 	phases, commands, tests []timing
 	stages                  map[string]usage
 	failed                  []string
+
+	passedTests, passedSubtests int // including cached results
 }
 
 func (r *report) addToStage(name string, took, cpu time.Duration) {
 	r.stages[name] = usage{r.stages[name].took + took, r.stages[name].cpu + cpu}
 }
 
-func (r *report) print() {
+func (r *report) countPassed(names []string) {
+	for _, name := range names {
+		if strings.Contains(name, "/") {
+			r.passedSubtests++
+		} else {
+			r.passedTests++
+		}
+	}
+}
+
+func (r *report) printTimings() {
 	r.printTimes("Slowest tests", slowest(r.tests))
 	r.printTimes("Slowest packages and commands", slowest(r.commands))
 	r.printStages()
 	r.printTimes("Phases", r.phases)
+}
+
+func (r *report) printSummary() {
+	fmt.Fprintf(r.out, "\n%d Go tests and %d subtests passed.\n", r.passedTests, r.passedSubtests)
 	if len(r.failed) > 0 {
 		fmt.Fprintf(r.out, "\nFailed:\n  %s\n", strings.Join(r.failed, "\n  "))
 	}

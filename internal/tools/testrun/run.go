@@ -46,7 +46,7 @@ type command struct {
 }
 
 // run runs the phases in order, and reports whether every command succeeded.
-func run(out io.Writer, phases []phase, cores int) bool {
+func run(out io.Writer, phases []phase, cores int, timings bool) bool {
 	r := &report{out: out, stages: map[string]usage{}}
 	for _, p := range phases {
 		r.runPhase(p, cores)
@@ -54,7 +54,10 @@ func run(out io.Writer, phases []phase, cores int) bool {
 			break
 		}
 	}
-	r.print()
+	if timings {
+		r.printTimings()
+	}
+	r.printSummary()
 	return len(r.failed) == 0
 }
 
@@ -130,6 +133,7 @@ func (r *report) runCommand(c command) {
 	for _, name := range res.skipped {
 		fmt.Fprintf(r.out, "SKIP             %s %s\n", c.name, name)
 	}
+	r.countPassed(res.passed)
 	r.commands = append(r.commands, timing{c.name, took})
 	r.addToStage(c.stage, took, cpu)
 	for _, t := range res.tests {

@@ -80,12 +80,26 @@ func TestReport(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out strings.Builder
-			ok := run(&out, []phase{c.first, later}, 2)
+			ok := run(&out, []phase{c.first, later}, 2, true)
 			printed := func(text string) bool { return strings.Contains(out.String(), text) }
 			if ok != c.ok || slices.ContainsFunc(c.absent, printed) || slices.ContainsFunc(c.want, func(text string) bool { return !printed(text) }) {
 				t.Errorf("got %v; want %v, with %q and without %q:\n%s", ok, c.ok, c.want, c.absent, &out)
 			}
 		})
+	}
+}
+
+func TestSummaryWithoutTimings(t *testing.T) {
+	const cachedEvents = `{"Action":"pass","Test":"TestCached/row"}
+{"Action":"pass","Test":"TestCached"}
+{"Action":"output","Output":"ok\tholdfast\t(cached)"}`
+	cached := command{name: "earlier", args: []string{"printf", "%s", cachedEvents}}
+	b, pkg := sampleModule(t)
+	var out strings.Builder
+	run(&out, []phase{{jobs: []job{{b.test(pkg, pkg.tests), cached}}}}, 2, false)
+	const want = "CPU  earlier\n\n2 Go tests and 2 subtests passed.\n\nFailed:\n  holdfast TestFails\n"
+	if !strings.HasSuffix(out.String(), want) {
+		t.Errorf("want the output to end with %q:\n%s", want, &out)
 	}
 }
 
@@ -105,7 +119,7 @@ func TestAJobRunsOnEachCore(t *testing.T) {
 	const script = `touch "$0/$$"; for _ in $(seq 1200); do [ $(ls "$0" | wc -l) = $1 ] && exit; sleep 0.05; done; exit 1`
 	jobs := slices.Repeat([]job{{{args: []string{"sh", "-c", script, t.TempDir(), strconv.Itoa(cores)}}}}, cores)
 	var out strings.Builder
-	if !run(&out, []phase{{jobs: jobs}}, cores) {
+	if !run(&out, []phase{{jobs: jobs}}, cores, false) {
 		t.Error(out.String())
 	}
 }
