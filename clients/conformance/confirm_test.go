@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 
 	"holdfast/engine/cluster"
@@ -97,7 +98,8 @@ func failedConfirmation(s *stage) {
 // so a client that is closed before the answer arrives still runs the job.
 func closeDuringConfirmation(s *stage) {
 	s.awaitNewestVersion()
-	a := s.startWith(longTTL, nil, "HOLDFAST_SERVER="+s.route(), longGrace)
+	p := newProxy(s, "127.0.0.1")
+	a := s.startWith(longTTL, p, "HOLDFAST_SERVER="+strings.Join(p.addrs, ","), longGrace)
 	a.anchor().release() // opens the session
 	confirmed, proceed := make(chan struct{}), make(chan struct{})
 	arrived, resume := sync.OnceFunc(func() { close(confirmed) }), sync.OnceFunc(func() { close(proceed) })

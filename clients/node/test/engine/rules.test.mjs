@@ -1,5 +1,6 @@
 // The rules that the client adds to the engine's SQL. Each case has a database of its own, and runs directly and through PgBouncer.
 import assert from "node:assert/strict";
+import { performance } from "node:perf_hooks";
 import { after, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { PostgresGate } from "holdfast-client";
