@@ -27,7 +27,8 @@ var (
 
 	// While a service is looked for:
 
-	// ErrUnavailable means that the service could not be reached in time.
+	// ErrUnavailable means that the service could not be reached in time. Together with
+	// [ErrArm], it is about the database of a gate.
 	ErrUnavailable = locker.ErrUnavailable
 	// ErrOverloaded means that the service is shedding load. Retry later.
 	ErrOverloaded = locker.ErrOverloaded
@@ -113,7 +114,8 @@ func (e *Error) Error() string {
 		c.Msg = e.Kind.Error() // the kind says it all
 		text = c.Error()
 	}
-	if errors.Is(e.Err, locker.ErrNoConnection) { // the service is not to blame
+	gateIsDown := e.Kind == ErrUnavailable && errors.Is(e.Err, ErrArm)
+	if gateIsDown || errors.Is(e.Err, locker.ErrNoConnection) { // the service is not to blame
 		return b.String() + ": " + text
 	}
 	if e.Kind != nil && !strings.HasPrefix(text, e.Kind.Error()) {

@@ -97,6 +97,7 @@ func (l *FencedLocker) Run(ctx context.Context, name string, fn func(ctx context
 // cancels the grants' contexts with [CauseClosed] and closes the driver. Like
 // [Grant.Release], it ignores cancellation of ctx, returns in bounded time and is
 // idempotent. It first waits for any Release that is delivering the outcome of a job.
+// A job that is just starting is not called, and leaves its key unused.
 func (l *FencedLocker) Close(ctx context.Context) error {
 	return l.c.Close()
 }

@@ -2,7 +2,6 @@ package holdfast
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -17,8 +16,8 @@ import (
 //
 // The call waits while another key has the lock, and keeps waiting if its session is lost. It
 // skips fn if its own key is running or has run. A skip is not an error, and the result gives
-// its reason. Besides the options of [FencedLocker.Run], it takes [RetryFailed], [Remember] and
-// [WaitAtMost].
+// its reason. Besides the options of [FencedLocker.Run], it takes [RetryFailed] and [Remember].
+// Pass [WaitAtMost] too: without it, the call gives up after an outage of about one TTL.
 //
 // The run succeeds if fn returns nil while it holds the lock. An error or a panic is recorded as
 // a failure, and then passed on. If fn is not called, the key stays unused.
@@ -26,14 +25,14 @@ import (
 // The errors and the context of fn are as for Run. If fn ran, [ErrReleasePending] or [ErrLost]
 // means that its outcome may not have been recorded.
 func (l *FencedLocker) RunOnceFor(ctx context.Context, name, key string, fn func(ctx context.Context, g *Grant) error, opts ...AcquireOption) (RunResult, error) {
-	req, wait, err := onceRequest(name, key, opts)
+	req, err := onceRequest(name, key, opts)
 	if err == nil && fn == nil {
 		err = fmt.Errorf("%w: RunOnceFor without a function to call", ErrInvalid)
 	}
 	if err != nil {
 		return RunResult{}, wrapOptionsError("run", name, err)
 	}
-	h, skip, err := l.c.AcquireOnce(ctx, req, wait)
+	h, skip, err := l.c.AcquireOnce(ctx, req)
 	switch {
 	case err != nil:
 		return RunResult{}, err
@@ -119,60 +118,34 @@ const (
 // A field is zero if the engine has not recorded it.
 type Run = runs.Run
 
-// onceOptions collects the options that only RunOnceFor takes.
-type onceOptions struct {
-	run  runs.Request
-	wait time.Duration
-}
-
 // RetryFailed lets [FencedLocker.RunOnceFor] run a key again unless it has succeeded. The call
 // then waits while its key is running, and takes over if that run fails or loses the lock.
 func RetryFailed() AcquireOption {
-	return onceOption("RetryFailed", func(o *onceOptions) error {
-		o.run.RetryFailed = true
-		return nil
-	})
+	return onceOption("RetryFailed", func(r *runs.Request) { r.RetryFailed = true })
 }
 
 // Remember sets how long the key of [FencedLocker.RunOnceFor] is remembered after its run, from
 // 1 s to 400 days. The default is 45 days. A forgotten key runs again.
 func Remember(d time.Duration) AcquireOption {
-	return onceOption("Remember", func(o *onceOptions) error {
-		o.run.Remember = d
-		return nil
-	})
+	return onceOption("Remember", func(r *runs.Request) { r.Remember = d })
 }
 
-// WaitAtMost limits how long [FencedLocker.RunOnceFor] waits for the lock, but not the work. If
-// the lock is still busy then, the job is skipped. With 0, the job runs only if the lock is free.
-// A call with this limit also waits for a service that cannot be reached.
-func WaitAtMost(d time.Duration) AcquireOption {
-	return onceOption("WaitAtMost", func(o *onceOptions) error {
-		if d < 0 {
-			return errors.New("the time is negative")
-		}
-		o.wait = d
-		return nil
-	})
-}
-
-func onceOption(name string, set func(*onceOptions) error) AcquireOption {
+func onceOption(name string, set func(*runs.Request)) AcquireOption {
 	return optionFunc(func(o *acquireOptions) {
 		if o.once == nil {
 			o.err = fmt.Errorf("%w: option %s works only with RunOnceFor", ErrInvalid, name)
-		} else if err := set(o.once); err != nil {
-			o.err = fmt.Errorf("%w: option %s: %w", ErrInvalid, name, err)
+			return
 		}
+		set(o.once)
 	})
 }
 
-// onceRequest returns the validated request of a call to RunOnceFor, and the limit of its wait.
-func onceRequest(name, key string, opts []AcquireOption) (locker.Request, time.Duration, error) {
-	once := &onceOptions{run: runs.Request{Key: key}, wait: locker.NoLimit}
-	o := acquireOptions{Request: locker.Request{Lock: name, Fenced: true}, once: once}
+// onceRequest returns the validated request of a call to RunOnceFor.
+func onceRequest(name, key string, opts []AcquireOption) (locker.Request, error) {
+	o := acquireOptions{Request: locker.Request{Lock: name, Fenced: true}, once: &runs.Request{Key: key}}
 	if err := collectOptions(&o, opts); err != nil {
-		return o.Request, 0, err
+		return o.Request, err
 	}
-	o.extend(&terms.Terms{Run: &once.run})
-	return o.Request, once.wait, o.check()
+	o.extend(&terms.Terms{Run: o.once})
+	return o.Request, o.check()
 }

@@ -132,7 +132,7 @@ func TestOptionsOfRunOnceForAreRefusedElsewhere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newOnceFixture(t)
 		for name, option := range map[string]holdfast.AcquireOption{
-			"RetryFailed": holdfast.RetryFailed(), "Remember": holdfast.Remember(time.Hour), "WaitAtMost": holdfast.WaitAtMost(0),
+			"RetryFailed": holdfast.RetryFailed(), "Remember": holdfast.Remember(time.Hour),
 		} {
 			if err := f.job.Run(t.Context(), "billing", succeed, option); !errors.Is(err, holdfast.ErrInvalid) || !strings.Contains(err.Error(), name) {
 				t.Errorf("%s: got %v", name, err)

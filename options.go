@@ -11,6 +11,7 @@ import (
 	"holdfast/driver"
 	"holdfast/fence"
 	"holdfast/internal/client/locker"
+	"holdfast/internal/client/runs"
 	"holdfast/internal/client/terms"
 	"holdfast/internal/client/watchdog"
 )
@@ -57,7 +58,8 @@ type Options struct {
 	// should supply a clock based on package time.
 	Clock func() time.Duration
 	// Logger receives losses and failures. If nil, nothing is logged. The warning
-	// about an abandoned [Grant] always goes to standard error too.
+	// about an abandoned [Grant] always goes to standard error too, and package pglock
+	// then sends its rare warnings about the database's set-up to slog's default logger.
 	Logger *slog.Logger
 	// OnPulse, if not nil, is called on one of the locker's goroutines after each
 	// keepalive succeeds or fails. It must return promptly.
@@ -162,7 +164,7 @@ type HoldOption interface {
 // acquireOptions collects the options of one call.
 type acquireOptions struct {
 	locker.Request
-	once *onceOptions // nil outside of RunOnceFor
+	once *runs.Request // nil outside of RunOnceFor
 	err  error
 }
 
@@ -180,7 +182,8 @@ func (f holdOptionFunc) withoutToken()           {}
 //
 // A call that waits for the lock retries an HTTP or gRPC gate that is undrained or
 // unreachable, while the grant lasts: until the context's deadline, or for a minute if
-// there is none.
+// there is none. If the database of another gate is down, the error also matches
+// [ErrUnavailable]. [FencedLocker.RunOnceFor] and calls with [WaitAtMost] then try again.
 func Arm(gates ...Gate) AcquireOption {
 	return optionFunc(func(o *acquireOptions) {
 		o.Gates = slices.Grow(o.Gates, len(gates))
@@ -190,6 +193,24 @@ func Arm(gates ...Gate) AcquireOption {
 			}
 			o.Gates = append(o.Gates, g)
 		}
+	})
+}
+
+// WaitAtMost limits how long a call waits for the lock, but not the work. If the lock is still
+// busy then, [FencedLocker.RunOnceFor] skips the job, and Acquire and Run fail with [ErrBusy].
+// With 0, the call asks once, as TryAcquire does.
+//
+// Within the limit, the call also waits for a service or a gate's database that cannot be
+// reached, and queues again if it loses its session. TryAcquire and lock sets refuse the option.
+func WaitAtMost(d time.Duration) AcquireOption {
+	return optionFunc(func(o *acquireOptions) {
+		switch {
+		case d < 0:
+			o.err = fmt.Errorf("%w: option WaitAtMost: the time is negative", ErrInvalid)
+		case o.Try:
+			o.err = fmt.Errorf("%w: option WaitAtMost: this call never waits", ErrInvalid)
+		}
+		o.LimitWait(d)
 	})
 }
 

@@ -2,6 +2,7 @@ package holdfast
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -19,7 +20,7 @@ type Want struct {
 }
 
 // Named returns the request for one lock of a set. The options are those of
-// [FencedLocker.Acquire]. [UntilClose] on any member keeps the whole set, and a failed
+// [FencedLocker.Acquire], except [WaitAtMost]. [UntilClose] on any member keeps the whole set, and a failed
 // [Alive] check on any member ends the set's context.
 func Named(name string, opts ...AcquireOption) Want {
 	return Want{name: name, opts: slices.Clone(opts)}
@@ -60,6 +61,9 @@ func (l *FencedLocker) acquireAll(ctx context.Context, wants []Want, try bool) (
 	reqs := make([]locker.Request, len(wants))
 	for i, w := range wants {
 		req, err := applyOptions(locker.Request{Lock: w.name, Try: try}, w.opts)
+		if err == nil && req.HasLimitedWait() {
+			err = fmt.Errorf("%w: option WaitAtMost: a set waits until the deadline of its context", ErrInvalid)
+		}
 		if err != nil {
 			return nil, wrapOptionsError(req.Op(), w.name, err)
 		}

@@ -20,6 +20,9 @@ const (
 	Undrained
 	// Unreachable means that the gate has not answered.
 	Unreachable
+	// StoreDown means that the database in which the gate keeps its mark has not answered. A
+	// [Retry] does not cover it: a job gives the lock to other hosts between its attempts.
+	StoreDown
 )
 
 type reportKey struct{}

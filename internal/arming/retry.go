@@ -18,7 +18,7 @@ type Retry struct {
 
 	// Each obstacle gets its own minute, because a restarted proxy is first unreachable
 	// and then undrained.
-	since [Unreachable + 1]time.Time
+	since [StoreDown + 1]time.Time
 }
 
 // Allows notes the obstacle of an attempt that ran from began to now, and reports whether

@@ -16,6 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"holdfast/internal/arming"
 	"holdfast/internal/pki"
 	"holdfast/internal/testkit/testutil"
 )
@@ -51,6 +52,10 @@ func TestSharedTableOfErrors(t *testing.T) {
 		want := cmp.Or(c.Differs["go"].Verdict, c.Verdict)
 		// The engine acts on these two by their codes. Its callers see these kinds.
 		want = cmp.Or(map[string]string{"missing": "denied", "read-only": "temporary"}[want], want)
+		// A gate's login is judged without the driver's types. The gate reports its timeouts itself.
+		if (c.At == "login" || c.At == "connect" && c.Cause != "timeout") && arming.IsStoreOutage(err) != (want == "temporary") {
+			t.Errorf("%s: a gate misjudges %v, which is %s", c.At, err, want)
+		}
 		if got != want {
 			t.Errorf("%s: %v is %s, want %s", c.At, err, got, want)
 		}

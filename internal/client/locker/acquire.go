@@ -41,6 +41,9 @@ func (r *Request) Op() string {
 // Acquire returns a held lock whose gates are armed. After an error nothing stays held,
 // although the cancellation or release may finish in the background.
 func (c *Client) Acquire(ctx context.Context, req Request) (*Handle, error) {
+	if req.wait != nil {
+		return c.acquirePatiently(ctx, req)
+	}
 	h, err := c.obtain(ctx, &req)
 	if err != nil {
 		return nil, err
@@ -173,20 +176,35 @@ func (c *Client) restartBackoff(ctx context.Context, restarts int) {
 
 // prepare arms the gates, confirms a run and starts the liveness check. On failure it releases the grant.
 func (h *Handle) prepare(ctx context.Context, req *Request) error {
-	ready := false
+	if err := h.armOrRelease(ctx, req); err != nil {
+		return err
+	}
+	return h.start(ctx, req)
+}
+
+// armOrRelease is the first step of [Handle.prepare].
+func (h *Handle) armOrRelease(ctx context.Context, req *Request) error {
+	armed := false
 	defer func() {
-		if !ready { // also when a gate panics
+		if !armed { // also when a gate panics
 			h.releaseUnused(ctx)
 		}
 	}()
-	if err := h.armAndCheck(ctx, req); err != nil {
-		return err
+	err := h.armAndCheck(ctx, req)
+	armed = err == nil
+	return err
+}
+
+// start is the second step of [Handle.prepare].
+func (h *Handle) start(ctx context.Context, req *Request) error {
+	if h.run != nil {
+		defer h.s.c.beginConfirmation()()
 	}
 	if err := h.confirmRun(ctx, req.Op()); err != nil {
+		h.releaseUnused(ctx)
 		return err
 	}
 	h.activate(req)
-	ready = true
 	return nil
 }
 
@@ -194,11 +212,7 @@ func (h *Handle) prepare(ctx context.Context, req *Request) error {
 func (h *Handle) armAndCheck(ctx context.Context, req *Request) error {
 	op := req.Op()
 	if len(req.Gates) > 0 {
-		if err := h.arm(ctx, req); err != nil {
-			var kind error
-			if _, stale := errors.AsType[*fence.StaleError](err); stale {
-				kind = ErrSuperseded
-			}
+		if kind, err := h.arm(ctx, req); err != nil {
 			return h.wrap(op, kind, err)
 		}
 	}

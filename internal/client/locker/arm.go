@@ -16,34 +16,40 @@ type Gate interface {
 	Arm(ctx context.Context, t fence.Token) error
 }
 
-// An explicitWait is a limit on the wait for a lock.
-type explicitWait struct {
-	began time.Time
-	limit time.Duration
-}
-
 // gateRetry returns the rule for retrying one remote gate, or nil if the call does not wait.
 func (r *Request) gateRetry(ctx context.Context) *arming.Retry {
 	switch {
 	case r.Try || r.wait != nil && r.wait.limit == 0:
 		return nil
 	case r.wait != nil:
-		return &arming.Retry{WaitUntil: r.wait.began.Add(r.wait.limit)}
+		return &arming.Retry{WaitUntil: r.wait.end()}
 	}
 	deadline, _ := ctx.Deadline()
 	return &arming.Retry{WaitUntil: deadline}
 }
 
-// arm arms the gates in order. It is bounded by ctx and the grant.
-func (h *Handle) arm(ctx context.Context, req *Request) error {
+// arm arms the gates in order. It is bounded by ctx and the grant. kind is the sentinel of the
+// error, if it has one.
+func (h *Handle) arm(ctx context.Context, req *Request) (kind, _ error) {
 	armCtx, cancel := context.WithCancelCause(h.context())
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() { cancel(contextError(ctx)) })()
 	a := armer{token: h.token, lease: h.s.c.cfg.TTL - h.s.c.cfg.Margin, since: time.Now()}
 	for i, g := range req.Gates {
-		if err := a.arm(armCtx, g, req.gateRetry(ctx)); err != nil {
-			return h.s.c.cfg.Errors.GateFailed(g, i, err)
+		if obstacle, err := a.arm(armCtx, g, req.gateRetry(ctx)); err != nil {
+			return kindOfGateError(obstacle, err), h.s.c.cfg.Errors.GateFailed(g, i, err)
 		}
+	}
+	return nil, nil
+}
+
+func kindOfGateError(obstacle arming.Obstacle, err error) error {
+	if _, stale := errors.AsType[*fence.StaleError](err); stale {
+		return ErrSuperseded
+	}
+	unexplained := obstacle == arming.None && fence.KindOf(err) == fence.KindNone
+	if obstacle == arming.StoreDown || unexplained && arming.IsStoreOutage(err) {
+		return ErrUnavailable
 	}
 	return nil
 }
@@ -56,11 +62,11 @@ type armer struct {
 	since time.Time
 }
 
-func (a *armer) arm(ctx context.Context, g Gate, retry *arming.Retry) error {
+func (a *armer) arm(ctx context.Context, g Gate, retry *arming.Retry) (arming.Obstacle, error) {
 	began := time.Now()
 	obstacle, err := a.attempt(ctx, g)
 	for err != nil && ctx.Err() == nil && retry != nil && retry.Allows(obstacle, began, time.Now()) {
-		previous := err
+		previousObstacle, previous := obstacle, err
 		if sleep.For(ctx, arming.Pause) {
 			began = time.Now()
 			a.since = began
@@ -68,11 +74,11 @@ func (a *armer) arm(ctx context.Context, g Gate, retry *arming.Retry) error {
 		}
 		if err != nil && ctx.Err() != nil {
 			// An interrupted attempt does not say what was in the way.
-			return fmt.Errorf("%w (%w)", context.Cause(ctx), previous)
+			return previousObstacle, fmt.Errorf("%w (%w)", context.Cause(ctx), previous)
 		}
 		a.since = time.Now()
 	}
-	return err
+	return obstacle, err
 }
 
 func (a *armer) attempt(ctx context.Context, g Gate) (arming.Obstacle, error) {

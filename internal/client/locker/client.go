@@ -29,6 +29,8 @@ type Client struct {
 		sessions   map[*session]struct{} // all that have not finished
 		closed     bool
 	}
+	confirmations sync.WaitGroup // of keys, with their refunds
+
 	closing   sync.Once
 	closeDone chan struct{}
 	closeErr  error
@@ -99,6 +101,12 @@ func (c *Client) remove(s *session) {
 	delete(c.mu.sessions, s)
 }
 
+func (c *Client) isClosed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.closed
+}
+
 // Close ends all sessions and closes the driver. It returns in bounded time, and later
 // calls return the same result.
 func (c *Client) Close() error {
@@ -109,6 +117,7 @@ func (c *Client) Close() error {
 		op := c.mu.opening
 		sessions := slices.Collect(maps.Keys(c.mu.sessions))
 		c.mu.Unlock()
+		c.awaitConfirmations()
 		for _, s := range sessions {
 			s.awaitOutcomes()
 		}

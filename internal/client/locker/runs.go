@@ -2,6 +2,7 @@ package locker
 
 import (
 	"context"
+	"time"
 
 	"holdfast/driver"
 	"holdfast/fence"
@@ -53,6 +54,8 @@ func (h *Handle) confirmRun(ctx context.Context, op string) error {
 	switch {
 	case h.run == nil:
 		return nil
+	case h.s.c.isClosed():
+		return h.wrap(op, ErrLockerClosed, nil)
 	case h.run.TakeOver != nil:
 		h.run.TakeOver(h.run.session.(runs.Session))
 		return nil
@@ -64,12 +67,38 @@ func (h *Handle) confirmRun(ctx context.Context, op string) error {
 	switch loss := h.Loss(); {
 	case loss != nil:
 		return h.wrap(op, nil, loss)
+	case h.s.c.isClosed(): // the work would lose its lock at once, and use up its key
+		return h.wrap(op, ErrLockerClosed, nil)
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
 		return h.wrap(op, nil, contextError(ctx))
 	}
 	return h.wrap(op, kindOf(err), err)
+}
+
+// beginConfirmation makes Close wait until end is called, so that the key can still be refunded.
+func (c *Client) beginConfirmation() (end func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.closed {
+		return func() {} // no confirmation will be sent
+	}
+	c.confirmations.Add(1)
+	return c.confirmations.Done
+}
+
+// awaitConfirmations waits for a bounded time. The client is closed.
+func (c *Client) awaitConfirmations() {
+	ended := make(chan struct{})
+	go func() {
+		c.confirmations.Wait()
+		close(ended)
+	}()
+	select {
+	case <-ended:
+	case <-time.After(c.releaseTimeout()):
+	}
 }
 
 // releaseUnused releases a grant that its caller never received. No work was done, so the

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/internal/arming"
 )
 
 // The points of a step that tests stop at.
@@ -82,6 +83,10 @@ func (g *Base) RunArm(ctx context.Context, t fence.Token, arm func(*sql.Conn) er
 		err = fmt.Errorf("gate %s: %w", g.Guard.Gate, err)
 	} else {
 		err = g.WithConn(ctx, t, arm)
+	}
+	// A server that works ends a long wait itself, shortly before the bound. SQLite has no server.
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil && g.Busy == nil {
+		arming.Report(ctx, arming.StoreDown)
 	}
 	g.Report(ctx, fence.ToArm, t, err)
 	return err

@@ -12,6 +12,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/sqlgate/internal/core"
 	"holdfast/gate/sqlgate/internal/opening"
+	"holdfast/internal/arming"
 )
 
 // A Gate implements sqlgate.MariaDB.
@@ -143,6 +144,7 @@ func (g *Gate) judge(ctx context.Context, q core.Queryer, t fence.Token, use fen
 	case err != nil:
 		return fence.Refuse, r, fmt.Errorf("gate %s: cannot read the mark: %w", g.Guard.Gate, err)
 	case readOnly:
+		arming.Report(ctx, arming.StoreDown) // it may be promoted soon
 		return fence.Refuse, r, fmt.Errorf("gate %s: %w", g.Guard.Gate, core.CannotFence("this connection reached a server that is read-only, whose marks may be old: connect to the primary"))
 	case stale:
 		return fence.Refuse, r, fmt.Errorf("gate %s: %w", g.Guard.Gate, core.CannotFence("a pooled connection reads old marks because it has autocommit off or an open transaction: end each transaction, and leave autocommit on"))

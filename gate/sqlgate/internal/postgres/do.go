@@ -9,6 +9,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate/internal/core"
+	"holdfast/internal/arming"
 )
 
 // Do implements sqlgate.Postgres.Do.
@@ -109,6 +110,7 @@ func (g *Gate) judgeBy(ctx context.Context, query RowQuery, t fence.Token, use f
 	case err != nil:
 		return fence.Refuse, r, fmt.Errorf("gate %s: cannot read the mark: %w", g.Guard.Gate, err)
 	case standby:
+		arming.Report(ctx, arming.StoreDown) // it may be promoted soon
 		return fence.Refuse, r, fmt.Errorf("gate %s: %w", g.Guard.Gate, core.CannotFence("this connection reached a standby, whose marks may be old: connect to the primary (target_session_attrs=read-write)"))
 	}
 	if err := g.ParseRecord(&r.Record, active, number, token); err != nil {
