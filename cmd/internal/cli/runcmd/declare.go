@@ -29,7 +29,6 @@ type difference struct {
 	declared *cluster.Schedule
 	runs     []cluster.Run // the newest first
 	own      *schedule
-	host     string
 	granted  bool // the start holds the lock for its occurrence
 	now      time.Time
 }
@@ -39,8 +38,8 @@ type difference struct {
 //
 // A replacement must be followed by a run with the new schedule. Otherwise the declaration looks
 // like an operator's from then on. A weekly line that is always skipped, on one of the hosts of a
-// nightly job, would then hide for a week that the job has stopped. So the host that runs the
-// occurrence replaces it, unless the line has plainly just been edited.
+// nightly job, would then hide for a week that the job has stopped. So only the start that runs
+// the occurrence replaces it.
 func (d difference) remedy() remedy {
 	runs := slices.DeleteFunc(slices.Clone(d.runs), func(r cluster.Run) bool { return r.Schedule == "" })
 	isOwn := func(r cluster.Run) bool { return isSchedule(d.own.calendar, r.Schedule, "", d.now) }
@@ -62,8 +61,6 @@ func (d difference) remedy() remedy {
 		return replaceNow
 	case isUnderWay:
 		return replaceIfGranted
-	case !slices.ContainsFunc(runs, isOwn) && (d.own.late || previous.Host == d.host):
-		return replaceNow // a new line, which is tried by hand or has taken the old one's place
 	case previous.Key == key:
 		return reportDifference // another line has run this occurrence
 	}
@@ -137,7 +134,7 @@ func (a *acquisition) compareDeclaration(ctx context.Context, declared *cluster.
 		return nil
 	}
 	runs, err := a.conn.Newest(ctx, a.name)
-	switch (difference{declared, runs, own, a.host.name, granted, now}).remedy() {
+	switch (difference{declared, runs, own, granted, now}).remedy() {
 	case replaceIfGranted:
 		own.awaitsGrant = true
 		return nil

@@ -33,10 +33,10 @@ func TestRemedyForAnotherDeclaration(t *testing.T) {
 		late, granted bool
 		want          remedy
 	}{
-		"edited on this host":        {runs: "nightly-here", want: replaceNow},
-		"tried by hand":              {runs: "nightly", late: true, want: replaceNow},
-		"after a backfill":           {runs: "with-once-for nightly-here", want: replaceNow},
-		"a line was removed":         {runs: "two-lines", declared: &cluster.Schedule{Cron: "@weekly; @daily", AutomaticGrace: true}, want: replaceNow},
+		"edited on this host":        {runs: "nightly-here", want: replaceIfGranted},
+		"tried by hand":              {runs: "nightly", late: true, want: replaceIfGranted},
+		"after a backfill":           {runs: "with-once-for nightly-here", granted: true, want: replaceNow},
+		"a line was removed":         {runs: "two-lines", declared: &cluster.Schedule{Cron: "@weekly; @daily", AutomaticGrace: true}, granted: true, want: replaceNow},
 		"a line has fewer schedules": {runs: "weekly-now two-lines weekly", declared: &cluster.Schedule{Cron: "@weekly; @daily", AutomaticGrace: true}, granted: true, want: reportDifference},
 		"edited on all hosts":        {runs: "nightly", want: replaceIfGranted},
 		"another edited host runs":   {runs: "weekly-now nightly-here", want: replaceIfGranted},
@@ -53,7 +53,7 @@ func TestRemedyForAnotherDeclaration(t *testing.T) {
 		"the operator's interval":    {runs: "nightly-here", declared: &cluster.Schedule{Every: time.Hour}, want: reportDifference},
 	} {
 		own := &schedule{calendar: weekly, occurrence: weekly.Occurrence(now), late: c.late}
-		d := difference{declared: cmp.Or(c.declared, automatic), own: own, host: "here", granted: c.granted, now: now}
+		d := difference{declared: cmp.Or(c.declared, automatic), own: own, granted: c.granted, now: now}
 		for run := range strings.FieldsSeq(c.runs) {
 			d.runs = append(d.runs, runs[run])
 		}
