@@ -112,6 +112,26 @@ var operatorCases = map[string]func(t *testing.T, k runKeeper){
 			k.lockCommand(0, "clear-run", k.get().Runs[0].Key)
 		}
 	},
+	// The declaration then looked like an operator's, so the crontab line never got it back.
+	"a skipped start leaves the declaration": func(t *testing.T, k runKeeper) {
+		hour := time.Now().UTC().Add(-12 * time.Hour)
+		daily := fmt.Sprintf("0 %d * * *", hour.Hour())
+		k.start("--schedule", daily, "--time-zone", "UTC", "--no-wait", "--", "true").expect(0)
+		for zone, cron := range map[string]string{
+			"UTC":        fmt.Sprintf("0 %d * * %d", hour.Hour(), hour.Weekday()),
+			"Asia/Tokyo": fmt.Sprintf("0 %d * * *", (hour.Hour()+9)%24),
+		} {
+			k.start("--schedule", cron, "--time-zone", zone, "--no-wait", "--", "false").expect(0)
+			k.jobCommand(0, "list", "--declared").prints(daily + " in UTC")
+		}
+	},
+	"a check of declared jobs leaves out the others": func(t *testing.T, k runKeeper) {
+		k.start("--once-for", "k", "--", "false").expect(1)
+		k.jobCommand(1, "check")
+		k.jobCommand(0, "check", "--declared").says("no declared job was found")
+		k.jobCommand(0, "set", "--every", "1h")
+		k.jobCommand(1, "check", "--declared")
+	},
 	"a change of the zone is pointed out": func(t *testing.T, k runKeeper) {
 		for _, step := range []struct{ flag, advice string }{
 			{"--time-zone=Etc/UTC", ""}, {"--grace=4h", ""}, {"--schedule=TZ=Europe/Berlin @weekly", ""},

@@ -7,6 +7,8 @@ const (
 	// one once minPauses of them have lasted minPause. Runs that follow each
 	// other directly, as in a backfill, promise no further run.
 	minPause, minPauses = 30 * time.Second, 2
+	// MinEstimatedRuns is the number of runs below which an undeclared job is never overdue.
+	MinEstimatedRuns = minPauses + 1
 	// minLateness is the least delay that makes a job overdue.
 	minLateness = 5 * time.Minute
 )

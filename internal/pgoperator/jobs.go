@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"strings"
 	"time"
 
 	"holdfast/driver"
@@ -49,7 +50,17 @@ func (c Client) page(ctx context.Context, f cluster.JobFilter, after string) (pa
 		s, err := c.status(ctx, f.Name, jobhealth.FailuresShown)
 		return []namedStatus{{f.Name, s}}, err
 	}
-	err = c.Store.Query(ctx, &page, pgruns.SQL("query/jobs"), f.Prefix, after, jobhealth.FailuresListed)
+	if f.Declared {
+		err = c.Store.QueryPage(ctx, &page, pgruns.SQL("query/jobs_declared"), f.Prefix, after, jobhealth.FailuresListed)
+		return page, err
+	}
+	fewestRuns := 1
+	if f.Unhealthy {
+		fewestRuns = jobtime.MinEstimatedRuns
+	}
+	query := strings.Replace(pgruns.SQL("query/jobs"), "{{plain status}}", pgruns.SQL("query/job_plain_status"), 1)
+	query = strings.ReplaceAll(query, "{{describe}}", pgruns.SQL("query/describe"))
+	err = c.Store.QueryPage(ctx, &page, query, f.Prefix, after, jobhealth.FailuresListed, fewestRuns)
 	return page, err
 }
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"slices"
 
 	"holdfast/driver"
 	"holdfast/engine/cluster"
@@ -27,14 +28,14 @@ func (c Client) Get(ctx context.Context, name string, _ cluster.GetOptions) (*cl
 	if err != nil {
 		return nil, err
 	}
-	return c.get(ctx, a, name, core.MaxRuns)
-}
-
-func (c Client) get(ctx context.Context, a pgruns.Access, name string, runs int) (*cluster.Lock, error) {
-	found, err := c.Store.Lock(ctx, a, name, runs)
+	found, err := c.Store.Locks(ctx, a, []string{name}, core.MaxRuns)
 	if err != nil {
 		return nil, err
 	}
+	return describeLock(name, found[0])
+}
+
+func describeLock(name string, found pgruns.Lock) (_ *cluster.Lock, err error) {
 	if found.Holder == nil && found.Waiters+found.RunCount == 0 {
 		return nil, refuse(driver.NotFound, "no lock %q: it has no holder, waiter or run", name)
 	}
@@ -50,6 +51,9 @@ func (c Client) get(ctx context.Context, a pgruns.Access, name string, runs int)
 	return l, err
 }
 
+// pageSize is the number of locks that one query reads.
+const pageSize = 500
+
 // List returns the locks by name, each with its newest run. An error ends the sequence.
 func (c Client) List(ctx context.Context, prefix string, _ cluster.ListOptions) iter.Seq2[*cluster.Lock, error] {
 	return func(yield func(*cluster.Lock, error) bool) {
@@ -62,13 +66,20 @@ func (c Client) List(ctx context.Context, prefix string, _ cluster.ListOptions) 
 			yield(nil, err)
 			return
 		}
-		for _, name := range names {
-			l, err := c.get(ctx, a, name, 1)
-			if driver.KindOf(err) == driver.NotFound {
-				continue
-			}
-			if !yield(l, err) || err != nil {
+		for page := range slices.Chunk(names, pageSize) {
+			found, err := c.Store.Locks(ctx, a, page, 1)
+			if err != nil {
+				yield(nil, err)
 				return
+			}
+			for i, name := range page {
+				l, err := describeLock(name, found[i])
+				if driver.KindOf(err) == driver.NotFound {
+					continue
+				}
+				if !yield(l, err) || err != nil {
+					return
+				}
 			}
 		}
 	}

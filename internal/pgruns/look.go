@@ -37,3 +37,9 @@ func (s Store) Look(ctx context.Context, lock, key string) (Look, error) {
 	found.RunSchema, found.OwnSchema, err = s.compareOrigins(ctx, lock, found.Run.Grant)
 	return found.Look, err
 }
+
+// OtherSchema returns the application's schemas of a run and of this store, if they are known to
+// differ. The role must be able to read [Jobs].
+func (s Store) OtherSchema(ctx context.Context, lock string, grant uint64) (runSchema, ownSchema string, _ error) {
+	return s.compareOrigins(ctx, lock, grant)
+}

@@ -22,12 +22,20 @@ const CallTimeout = 30 * time.Second
 // returns its first row as text. The engine's functions must see what was committed while they
 // waited for a row. The whole transaction is sent at once, so a paused client holds no row locks.
 func ReadCommitted(ctx context.Context, conn *pgconn.PgConn, query string, args []any) ([][]byte, error) {
+	return transact(ctx, conn, nil, query, args)
+}
+
+// transact is [ReadCommitted] with statements that precede the query.
+func transact(ctx context.Context, conn *pgconn.PgConn, settings []string, query string, args []any) ([][]byte, error) {
 	values := make([][]byte, len(args))
 	for i, arg := range args {
 		values[i] = fmt.Append([]byte{}, arg) // nil would be NULL
 	}
 	var batch pgconn.Batch
 	batch.ExecParams("BEGIN ISOLATION LEVEL READ COMMITTED", nil, nil, nil, nil)
+	for _, setting := range settings {
+		batch.ExecParams(setting, nil, nil, nil, nil)
+	}
 	batch.ExecParams(query, values, nil, nil, nil)
 	batch.ExecParams("COMMIT", nil, nil, nil, nil)
 	results, err := conn.ExecBatch(ctx, &batch).ReadAll()
@@ -37,15 +45,29 @@ func ReadCommitted(ctx context.Context, conn *pgconn.PgConn, query string, args 
 		}
 		return nil, err
 	}
-	if len(results) < 2 || len(results[1].Rows) == 0 {
+	own := 1 + len(settings)
+	if len(results) <= own || len(results[own].Rows) == 0 {
 		return nil, nil
 	}
-	return results[1].Rows[0], nil
+	return results[own].Rows[0], nil
 }
 
 // Query runs a statement, and decodes the JSON that it selects into result. It leaves result as it
 // is if the statement selects nothing or NULL.
 func (s Store) Query(ctx context.Context, result any, query string, args ...any) error {
+	return s.query(ctx, result, nil, query, args)
+}
+
+// pageSettings keep a query on the indexes, whatever the statistics say. If one lock has most of
+// the runs, the planner would read all runs for each name.
+var pageSettings = []string{"SET LOCAL enable_seqscan = off", "SET LOCAL enable_bitmapscan = off", "SET LOCAL jit = off"}
+
+// QueryPage is [Store.Query] for a statement that looks up many names.
+func (s Store) QueryPage(ctx context.Context, result any, query string, args ...any) error {
+	return s.query(ctx, result, pageSettings, query, args)
+}
+
+func (s Store) query(ctx context.Context, result any, settings []string, query string, args []any) error {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
 	defer s.Sharing.Reserve()()
@@ -60,7 +82,7 @@ func (s Store) Query(ctx context.Context, result any, query string, args ...any)
 	err = conn.Raw(func(raw any) (err error) {
 		c, ok := raw.(*stdlib.Conn)
 		if ok {
-			row, err = ReadCommitted(ctx, c.Conn().PgConn(), query, args)
+			row, err = transact(ctx, c.Conn().PgConn(), settings, query, args)
 			if err != nil {
 				role = c.Conn().Config().User
 			}
@@ -86,7 +108,10 @@ var missingObject = []string{"3F000", "42P01", "42883"}
 
 // queryExisting is [Store.Query] that finds nothing if the tables do not exist.
 func (s Store) queryExisting(ctx context.Context, result any, query string, args ...any) error {
-	err := s.Query(ctx, result, query, args...)
+	return ignoreMissing(s.Query(ctx, result, query, args...))
+}
+
+func ignoreMissing(err error) error {
 	if slices.Contains(missingObject, pgsetup.SQLState(err)) {
 		return nil
 	}

@@ -3,6 +3,7 @@ package pgruns
 import (
 	"context"
 	"database/sql"
+	"encoding/json"
 	"slices"
 	"strconv"
 	"strings"
@@ -54,18 +55,41 @@ func Token(lock string, number uint64, domain, incarnation string) (fence.Token,
 	return fence.Token{Domain: d, Incarnation: fence.Incarnation(i), Lock: lock, Mode: fence.Exclusive, Number: number}, err
 }
 
-// Lock reads a lock with at most limit runs. It counts all its keys, so frequent callers use [Store.Newest].
-func (s Store) Lock(ctx context.Context, a Access, name string, limit int) (l Lock, err error) {
-	const revocation = `SELECT json_build_object('RevokeCause', cause, 'RevokedBy', revoked_by) FROM @.holdfast_job_revocation
-WHERE lock = $1::text AND number = $2::bigint AND due <= now()`
-	err = s.queryExisting(ctx, &l, SQL("query/lock"), name)
-	if err == nil && a.ReadsJobs && l.Holder != nil {
-		err = s.queryExisting(ctx, l.Holder, revocation, name, l.Holder.Number)
+// Locks reads the named locks in one query, each with at most limit runs. It counts all their keys,
+// so frequent callers use [Store.Newest].
+func (s Store) Locks(ctx context.Context, a Access, names []string, limit int) ([]Lock, error) {
+	locks := make([]Lock, len(names))
+	if !a.HasLocks {
+		return locks, nil
 	}
-	if err == nil && a.HasRuns {
-		err = s.queryExisting(ctx, &l, a.describing("query/runs"), name, limit, true)
+	// Each part selects some of the fields of a Lock.
+	parts := []string{SQL("query/lock")}
+	if a.ReadsJobs {
+		parts = append(parts, SQL("query/revocation"))
 	}
-	return l, err
+	if a.HasRuns {
+		parts = append(parts, a.describing("query/runs"))
+	}
+	columns := "(" + strings.Join(parts, ")::json, (") + ")::json"
+	columns = strings.NewReplacer("$1", "page.name", "$2", strconv.Itoa(limit), "$3", "true").Replace(columns)
+	query := `SELECT json_agg(json_build_array(` + columns + `) ORDER BY page.place)
+FROM json_array_elements_text($1::json) WITH ORDINALITY AS page (name, place)`
+	list, err := json.Marshal(names)
+	if err != nil {
+		return nil, err
+	}
+	var rows [][]json.RawMessage
+	if err := ignoreMissing(s.QueryPage(ctx, &rows, query, string(list))); err != nil {
+		return nil, err
+	}
+	for i, row := range rows {
+		for _, part := range row {
+			if err := json.Unmarshal(part, &locks[i]); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return locks, nil
 }
 
 // Newest returns the newest runs of a lock, at most limit.
@@ -104,8 +128,9 @@ func (s Store) Names(ctx context.Context, a Access, prefix string) (_ []string, 
 
 // describing returns a query with the best description of runs that the role can use.
 func (a Access) describing(name string) string {
-	if a.ReadsJobs {
-		return strings.ReplaceAll(SQL(name), "holdfast_run_describe", "holdfast_job_describe")
+	if !a.ReadsJobs {
+		return SQL(name)
 	}
-	return SQL(name)
+	return strings.NewReplacer("@.holdfast_run_describe(lock, key, attempt)", SQL("query/describe"),
+		"holdfast_run_describe", "holdfast_job_describe").Replace(SQL(name))
 }

@@ -15,6 +15,9 @@ const checkHelp = `Tells a monitor whether any job is overdue, or has a missed o
 keys. It lists those jobs as 'holdfast job list --unhealthy' does. If all jobs
 are healthy it prints nothing, so cron can run it too.
 
+Any lock with keys counts as a job. If your program takes a lock for each order
+or customer, pass --declared, which checks only the jobs that have a schedule.
+
 Exit codes:
   0        no job is unhealthy
   1        a job is unhealthy, or the check failed; see stderr
@@ -28,9 +31,11 @@ func checkCmd() *cobra.Command {
 		Long:  checkHelp,
 		Args:  flags.OptionalArg("PREFIX"),
 	}
+	var declared bool
+	flags.AddBool(cmd.Flags(), &declared, "declared", "check only jobs with a schedule")
 	format := flags.AddOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		err := withJobs(cmd, args, cluster.JobFilter{Unhealthy: true}, func(jobs iter.Seq2[*cluster.Job, error]) error {
+		err := withJobs(cmd, args, cluster.JobFilter{Declared: declared, Unhealthy: true}, func(jobs iter.Seq2[*cluster.Job, error]) error {
 			n, err := list(cmd, jobs, *format, false)
 			if err != nil || n == 0 {
 				return err
@@ -40,18 +45,22 @@ func checkCmd() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return warnOfNoJobs(cmd, args)
+		return warnOfNoJobs(cmd, args, declared)
 	}
 	return cmd
 }
 
 // warnOfNoJobs keeps a mistyped prefix or address from passing for a healthy fleet.
-func warnOfNoJobs(cmd *cobra.Command, args []string) error {
-	return withJobs(cmd, args, cluster.JobFilter{}, func(jobs iter.Seq2[*cluster.Job, error]) error {
+func warnOfNoJobs(cmd *cobra.Command, args []string, declared bool) error {
+	return withJobs(cmd, args, cluster.JobFilter{Declared: declared}, func(jobs iter.Seq2[*cluster.Job, error]) error {
 		for _, err := range jobs {
 			return err
 		}
-		diag.Printer(cmd)("warning: no job was found to check; verify the address and any prefix")
+		kind := "job"
+		if declared {
+			kind = "declared job"
+		}
+		diag.Printer(cmd)("warning: no %s was found to check; verify the address and any prefix", kind)
 		return nil
 	})
 }
