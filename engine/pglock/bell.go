@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"holdfast/internal/pgruns"
@@ -13,9 +14,29 @@ import (
 // pooler, and while there is no connection to listen on.
 const unheard = 100 * time.Millisecond
 
+// listenerLinger is how long the listener keeps its own connection after the last wait.
+const listenerLinger = 2 * time.Second
+
+// A waiter is a request that has no final answer yet.
+type waiter struct {
+	request, lock, key string
+	line               *line
+	rung               chan struct{} // gets something whenever the request should be looked at
+	queued             bool          // it has waited
+	looksForAll        bool          // its next look is also that of the others in its line
+}
+
+// A line has the waiters for one lock. They share their regular looks, so that the database's load
+// does not grow with their number: any look removes a dead holder, and shows who has the lock.
+type line struct {
+	waiters   map[*waiter]struct{} // guarded by bell.mu, like looked
+	looked    time.Time
+	announced atomic.Uint64 // the last grant whose waiter has been told
+}
+
 // A bell wakes those who wait when their request is granted. It listens on a
-// connection of its own, which belongs to no pool, from the first wait on. With
-// sharing, it listens on the pool's connection, and only while a request waits.
+// connection of its own, which belongs to no pool, while requests wait. With
+// sharing, it listens on the pool's connection.
 type bell struct {
 	channel string
 	route   func() *route
@@ -23,19 +44,22 @@ type bell struct {
 	sharing *pgruns.Sharing // may be nil
 	running sync.WaitGroup
 
-	listening sync.Mutex // is held by the listener
+	listening sync.Mutex  // is held by the listener
+	pooled    atomic.Bool // a pooler is in the way, so listening is useless
 
 	mu struct {
 		sync.Mutex
-		hears   bool
-		stop    context.CancelFunc       // ends the listener; nil if there is none
-		waiters map[chan struct{}]string // and the request that each waits for
+		hears  bool
+		stop   context.CancelFunc // ends the listener; nil if there is none
+		lines  map[string]*line   // by lock
+		queued int                // waiters
+		linger *time.Timer        // ends a listener that nobody needs; may be nil
 	}
 }
 
 func newBell(open context.Context, current func() *route, sharing *pgruns.Sharing) *bell {
 	b := &bell{channel: "holdfast_" + newID(), route: current, open: open, sharing: sharing}
-	b.mu.waiters = make(map[chan struct{}]string)
+	b.mu.lines = make(map[string]*line)
 	return b
 }
 
@@ -55,57 +79,126 @@ func (b *bell) stopListening() {
 	}
 }
 
-// expect returns a channel that gets something whenever the request should be
-// looked at. The caller calls forget.
-func (b *bell) expect(request string) (rung <-chan struct{}, forget func()) {
-	c := make(chan struct{}, 1)
+// expect registers a request. key may be empty. The caller calls forget.
+func (b *bell) expect(request, lock, key string) *waiter {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.mu.waiters[c] = request
-	return c, func() {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		delete(b.mu.waiters, c)
-		if b.sharing != nil && len(b.mu.waiters) == 0 {
-			b.stopListening()
-		}
+	if b.mu.lines[lock] == nil {
+		b.mu.lines[lock] = &line{waiters: make(map[*waiter]struct{})}
+	}
+	w := &waiter{request: request, lock: lock, key: key, line: b.mu.lines[lock], rung: make(chan struct{}, 1)}
+	w.line.waiters[w] = struct{}{}
+	return w
+}
+
+func (b *bell) forget(w *waiter) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(w.line.waiters, w)
+	if len(w.line.waiters) == 0 {
+		delete(b.mu.lines, w.lock)
+	}
+	if !w.queued {
+		return
+	}
+	b.mu.queued--
+	switch {
+	case b.mu.queued > 0:
+	case b.sharing != nil:
+		b.stopListening()
+	case b.mu.linger == nil:
+		b.mu.linger = time.AfterFunc(listenerLinger, b.stopIfUnused)
+	default:
+		b.mu.linger.Reset(listenerLinger)
+	}
+}
+
+func (b *bell) stopIfUnused() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.mu.queued == 0 {
+		b.stopListening()
 	}
 }
 
 // wait returns when the request should be looked at again, or ctx's error.
-func (b *bell) wait(ctx context.Context, rung <-chan struct{}, ttl time.Duration) error {
+func (b *bell) wait(ctx context.Context, w *waiter, ttl time.Duration) error {
+	pause := b.beginWait(w, ttl)
+	w.looksForAll = false
+	for began := time.Now(); ; {
+		select {
+		case <-w.rung:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(pause*3/4 + rand.N(pause/4)):
+		}
+		if b.takeTurn(w, pause, time.Since(began)) {
+			return nil
+		}
+	}
+}
+
+// beginWait starts the listener, and returns the pause between two looks at a lock.
+func (b *bell) beginWait(w *waiter, ttl time.Duration) time.Duration {
 	b.mu.Lock()
-	if b.mu.stop == nil && b.open.Err() == nil {
+	defer b.mu.Unlock()
+	if !w.queued {
+		w.queued = true
+		b.mu.queued++
+	}
+	if b.mu.stop == nil && b.open.Err() == nil && !b.pooled.Load() {
 		listening, stop := context.WithCancel(b.open)
 		b.mu.stop = stop
 		b.running.Go(func() { b.listen(listening) })
 	}
-	pause := min(unheard, ttl/10)
 	if b.mu.hears { // a bell can still be missed, and no bell rings for a dead holder
-		pause = ttl / 10
+		return ttl / 10
 	}
-	b.mu.Unlock()
-	timer := time.NewTimer(pause*3/4 + rand.N(pause/4))
-	defer timer.Stop()
+	return min(unheard, ttl/10)
+}
+
+// takeTurn reports whether a waiter should look now.
+func (b *bell) takeTurn(w *waiter, pause, waited time.Duration) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	others := len(w.line.waiters) - 1
+	if time.Since(w.line.looked) >= pause {
+		w.line.looked = time.Now()
+		w.looksForAll = others > 0
+		return true
+	}
+	// Only its own look tells it that its key has run elsewhere, or that a restore has lost its request.
+	return waited >= time.Duration(others)*2*unheard
+}
+
+func (w *waiter) ring() {
 	select {
-	case <-rung:
-	case <-timer.C:
-	case <-ctx.Done():
-		return ctx.Err()
+	case w.rung <- struct{}{}:
+	default: // it will look anyway
 	}
-	return nil
 }
 
 // ring wakes those who wait for a request, or all.
 func (b *bell) ring(request string, all bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for c, r := range b.mu.waiters {
-		if all || r == request {
-			select {
-			case c <- struct{}{}:
-			default: // it will look anyway
+	for _, l := range b.mu.lines {
+		for w := range l.waiters {
+			if all || w.request == request {
+				w.ring()
 			}
+		}
+	}
+}
+
+// ringKey wakes those who wait for the same key as w.
+func (b *bell) ringKey(w *waiter) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for other := range w.line.waiters {
+		if other.key == w.key {
+			other.ring()
 		}
 	}
 }

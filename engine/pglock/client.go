@@ -62,6 +62,7 @@ func New(ctx context.Context, db *sql.DB, o *Options) (*holdfast.FencedLocker, e
 }
 
 func newLocker(e *engine, o *Options) (*holdfast.FencedLocker, error) {
+	e.warnings.logger = o.Logger
 	l, err := holdfast.NewFencedLocker(e, &o.Options)
 	if err != nil {
 		_ = e.Close()
@@ -81,10 +82,13 @@ type engine struct {
 	end     context.CancelFunc
 
 	closesPool bool
+	setup      chan struct{} // is full while a call checks or installs a part of the schema
+	warnings   warnings
 
 	route         atomic.Pointer[route]
 	config        atomic.Pointer[pgconn.Config] // of db; nil until known
 	searching     atomic.Bool
+	checkingIdle  atomic.Bool
 	hasRuns       atomic.Bool // the table of runs exists
 	triedUpgrade  atomic.Bool
 	setsIsolation atomic.Bool // transactions are not at read committed by default
@@ -105,7 +109,7 @@ func newEngine(ctx context.Context, db *sql.DB, schema string) (*engine, error) 
 	if err != nil {
 		return nil, err
 	}
-	e := &engine{db: db, schema: schema, command: pgruns.OptionsOf(ctx)}
+	e := &engine{db: db, schema: schema, command: pgruns.OptionsOf(ctx), setup: make(chan struct{}, 1)}
 	e.open, e.end = context.WithCancel(context.Background())
 	if err := e.prepare(ctx); err != nil {
 		e.end()
@@ -186,7 +190,7 @@ func (e *engine) prepare(ctx context.Context) error {
 
 // store returns the tables on the current route.
 func (e *engine) store() pgruns.Store {
-	return pgruns.Store{DB: e.route.Load().db, Schema: e.schema, Created: e.command.Created, Sharing: e.command.Sharing}
+	return pgruns.Store{DB: e.route.Load().db, Schema: e.schema, Origin: e.command.Origin, Created: e.command.Created, Sharing: e.command.Sharing}
 }
 
 func (e *engine) install(ctx context.Context, p pgruns.Part) error {
@@ -196,6 +200,29 @@ func (e *engine) install(ctx context.Context, p pgruns.Part) error {
 	}
 	return err
 }
+
+// setUp calls prepare unless it has succeeded. Callers take turns, because the first burst of jobs
+// would otherwise fill the pool with the same checks, and leave no connection for keepalives.
+func (e *engine) setUp(ctx context.Context, done *atomic.Bool, prepare func(context.Context) error) error {
+	if done.Load() {
+		return nil
+	}
+	select {
+	case e.setup <- struct{}{}:
+		defer func() { <-e.setup }()
+	case <-ctx.Done():
+		return e.blamePool(&driver.Error{Kind: driver.Unavailable, Err: ctx.Err()}, false)
+	}
+	if done.Load() {
+		return nil
+	}
+	err := prepare(ctx)
+	done.Store(err == nil)
+	return err
+}
+
+// CheckedService implements locker.CheckedDriver.
+func (e *engine) CheckedService() {}
 
 // Fenced implements driver.Fenced.
 func (e *engine) Fenced() {}

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
@@ -15,20 +15,13 @@ import (
 	"holdfast/internal/pgruns"
 )
 
-// The pool of a locker that owns its connections. Its statements are short, so a few serve many
-// goroutines, and a locker with one job uses one or two.
-const (
-	ownConnections = 10
-	ownIdleTime    = time.Minute
-)
-
 // Connect returns a locker that stores its locks in the PostgreSQL database at address, which is
 // a URL or a list of keywords. It accepts the same forms as the command's --engine. A nil o
 // selects the defaults.
 //
 // The locker has connections of its own, so the application's statements cannot delay the renewal
-// of a lease. It opens at most ten as it needs them, and one more to wait for a lock. Closing the
-// locker closes them.
+// of a lease. It opens at most ten as it needs them, and one more to wait for a lock. A few seconds
+// after a burst, one or two are left. The address's pool_max_conns lowers the ten to as few as three.
 //
 // Connect gives up after o.OpenTimeout if ctx has no deadline. [New] lists the rights that it needs.
 func Connect(ctx context.Context, address string, o *Options) (*holdfast.FencedLocker, error) {
@@ -41,6 +34,7 @@ func Connect(ctx context.Context, address string, o *Options) (*holdfast.FencedL
 	}
 	delete(config.RuntimeParams, pgaddr.SchemaKeyword)
 	parsed, _ := pgaddr.Parse(address) // Config has reported any error
+	config.RuntimeParams[pgaddr.PoolLimitKeyword] = parsed.PoolLimit()
 	return connect(ctx, config, o, parsed.ApplicationSchema())
 }
 
@@ -68,9 +62,15 @@ func connect(ctx context.Context, config *pgx.ConnConfig, o *Options, origin str
 	}
 	config.RuntimeParams["application_name"] = cmp.Or(config.RuntimeParams["application_name"], "holdfast")
 
+	limit, err := poolLimit(config.RuntimeParams[pgaddr.PoolLimitKeyword])
+	if err != nil {
+		cmp.Or(o.Logger, slog.Default()).Warn("pglock: a parameter of the address is ignored", "error", err)
+	}
+	delete(config.RuntimeParams, pgaddr.PoolLimitKeyword) // the server would refuse it
+
 	db := stdlib.OpenDB(*config)
-	db.SetMaxOpenConns(ownConnections)
-	db.SetMaxIdleConns(ownConnections)
+	db.SetMaxOpenConns(limit)
+	db.SetMaxIdleConns(limit)
 	db.SetConnMaxIdleTime(ownIdleTime)
 	e, err := newEngine(pgruns.CommandOptions{Origin: origin, OwnPool: true}.Attach(ctx), db, o.Schema)
 	if err != nil {
@@ -78,5 +78,6 @@ func connect(ctx context.Context, config *pgx.ConnConfig, o *Options, origin str
 		return nil, err
 	}
 	e.closesPool = true
+	go e.shrinkPool(limit)
 	return newLocker(e, o)
 }

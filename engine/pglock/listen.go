@@ -25,7 +25,8 @@ func (b *bell) listen(ctx context.Context) {
 	defer b.listening.Unlock()
 	for {
 		err := b.listenOn(ctx, b.route())
-		if errors.Is(err, errPooler) || !sleep.For(ctx, listenPause) {
+		b.pooled.Store(errors.Is(err, errPooler))
+		if b.pooled.Load() || !sleep.For(ctx, listenPause) {
 			return
 		}
 	}

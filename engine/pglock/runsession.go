@@ -44,7 +44,7 @@ func (s *session) checkRun(ctx context.Context, r *runs.Request) error {
 	case r.Remember != 0 && (r.Remember < time.Second || r.Remember > jobtime.MaxPeriod):
 		err = fmt.Errorf("option Remember %v: want 0, or 1s to 400 days", r.Remember)
 	default:
-		return s.e.prepareRuns(ctx)
+		return s.e.setUp(ctx, &s.e.hasRuns, s.e.prepareRuns)
 	}
 	return &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Err: err}
 }
@@ -52,14 +52,10 @@ func (s *session) checkRun(ctx context.Context, r *runs.Request) error {
 // prepareRuns creates the table of runs when it is first needed. A database whose users have no
 // jobs keeps its objects, and so its dumps, rights and publications stay as they are.
 func (e *engine) prepareRuns(ctx context.Context) error {
-	if e.hasRuns.Load() {
-		return nil
-	}
 	objects, err := e.store().Count(ctx, pgruns.Runs)
 	if err == nil && objects < pgruns.Runs.Objects {
 		err = e.install(ctx, pgruns.Runs)
 	}
-	e.hasRuns.Store(err == nil)
 	switch {
 	case err == nil:
 		return nil
@@ -86,6 +82,9 @@ func (s *session) askForRun(ctx context.Context, req driver.AcquireRequest, r *r
 		r.Key, r.RetryFailed, r.AwaitOutcome, confirms, cmp.Or(r.Remember, jobtime.DefaultRemember).Milliseconds(), r.Schedule)
 	if pgruns.IsDenied(err) {
 		s.e.hasRuns.Store(false) // a restore may have removed the table
+	}
+	if err == nil && a.State == "used" {
+		s.e.warnOfOtherSchema(ctx, req.Lock, a.Run)
 	}
 	if err == nil && a.State == "held" {
 		s.mu.Lock()

@@ -1,6 +1,7 @@
 package pglock
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -81,7 +82,11 @@ func (e *engine) call(ctx context.Context, function string, repeated bool, args 
 		err = &driver.Error{Kind: driver.Unavailable, Err: fmt.Errorf("waiting for one of the pool's connections: %w", err)}
 		return a, e.blamePool(err, false)
 	}
+	began := time.Now()
 	r, err := e.query(ctx, leave, query, values)
+	if waited := time.Since(began); err != nil && isUnanswered(ctx, function, waited) {
+		e.dropSilentConnections(waited)
+	}
 	if errors.Is(err, locker.ErrNoConnection) {
 		return a, err
 	}
@@ -124,18 +129,18 @@ func (e *engine) query(ctx context.Context, leave func(), text string, args []an
 	var connected atomic.Bool
 	closed := context.AfterFunc(via.ctx, cancel)
 	go func() {
-		e.share.calls.Add(1)
-		defer e.share.calls.Add(-1)
 		defer leave()
 		defer cancel()
 		defer closed()
 		defer e.command.Sharing.Reserve()()
 		defer time.AfterFunc(slowStatement, e.search).Stop()
+		uncount := e.share.count()
 		err := withConn(inner, via.db, func(conn *pgx.Conn) (err error) {
 			connected.Store(true)
 			r, err = e.commit(inner, conn, text, args)
 			return err
 		})
+		uncount()
 		if err != nil && via.ctx.Err() == nil {
 			e.search()
 		}
@@ -209,8 +214,8 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 	granted, repeated := s.mu.requests[grantID(req.ID)]
 	s.mu.requests[grantID(req.ID)] = granted
 	s.mu.Unlock()
-	rung, forget := s.e.bell.expect(s.id + "." + grantID(req.ID))
-	defer forget()
+	w := s.e.bell.expect(s.id+"."+grantID(req.ID), req.Lock, cmp.Or(t.Run, &runs.Request{}).Key)
+	defer s.e.bell.forget(w)
 	for began := time.Now(); ; repeated = true {
 		a, err := s.ask(ctx, req, t, repeated)
 		if driver.OutcomeOf(err) == driver.No {
@@ -219,6 +224,7 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 		if err != nil {
 			return driver.Grant{}, about(err, req.Lock)
 		}
+		s.tellOthers(ctx, w, a)
 		if a.State != "waiting" {
 			return s.final(a, req)
 		}
@@ -230,7 +236,7 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 			sleep.For(ctx, min(unheard+time.Since(began)/10, time.Second))
 			err = ctx.Err()
 		} else {
-			err = s.e.bell.wait(ctx, rung, s.ttl)
+			err = s.e.bell.wait(ctx, w, s.ttl)
 		}
 		if err != nil {
 			return driver.Grant{}, &driver.Error{Kind: driver.Unavailable, Lock: req.Lock, Err: err}
@@ -252,11 +258,10 @@ func (s *session) bounded(ctx context.Context) (context.Context, context.CancelF
 
 // ask sends a request, or looks at it again.
 func (s *session) ask(ctx context.Context, req driver.AcquireRequest, t terms.Terms, repeated bool) (a answer, err error) {
-	if t.MaxHold > 0 && !s.limitsHolds.Load() {
-		if err := s.e.store().RequireJobs(ctx, true); err != nil {
-			return a, s.e.blamePool(err, false)
+	if t.MaxHold > 0 {
+		if err := s.e.setUp(ctx, &s.limitsHolds, s.e.prepareHolds); err != nil {
+			return a, err
 		}
-		s.limitsHolds.Store(true)
 	}
 	ctx, cancel := s.bounded(ctx)
 	defer cancel()
@@ -267,9 +272,47 @@ func (s *session) ask(ctx context.Context, req driver.AcquireRequest, t terms.Te
 	}
 	if err == nil && a.State == "held" && t.MaxHold > 0 {
 		_, err = s.e.call(ctx, "job_limit_hold", true, req.Lock, int64(a.Number), t.MaxHold.Milliseconds())
-		s.limitsHolds.Store(err == nil) // a restore may have removed the function
+		if pgruns.IsDenied(err) {
+			s.limitsHolds.Store(false) // a restore may have removed the function
+		}
+		s.e.warnOfOlderHolds(ctx)
 	}
 	return a, err
+}
+
+// prepareHolds checks that the schema and the role allow a maximum hold.
+func (e *engine) prepareHolds(ctx context.Context) error {
+	return e.blamePool(e.store().RequireJobs(ctx, true), false)
+}
+
+// tellOthers wakes the other waiters of this session whom an answer concerns. See [line].
+func (s *session) tellOthers(ctx context.Context, w *waiter, a answer) {
+	switch {
+	case a.State == "used":
+		s.e.bell.ringKey(w)
+	case a.State == "held":
+		w.line.announced.Store(a.Number)
+	case w.looksForAll && a.Holder != nil && a.Holder.Session == s.id && a.Holder.Number != w.line.announced.Load():
+		const holder = `SELECT to_json(concat_ws('.', session, lane, n)) FROM @.holdfast_lock_request WHERE lock = $1::text AND state = 'held'`
+		ctx, cancel := s.bounded(ctx)
+		defer cancel()
+		var request string
+		if s.e.read(ctx, func(store pgruns.Store) error { return store.Query(ctx, &request, holder, w.lock) }) == nil {
+			w.line.announced.Store(a.Holder.Number)
+			s.e.bell.ring(request, false)
+		}
+	}
+}
+
+// read makes queries within the acquires' share of the pool.
+func (e *engine) read(ctx context.Context, queries func(pgruns.Store) error) error {
+	leave, err := e.share.enter(ctx, "")
+	if err != nil {
+		return err
+	}
+	defer leave()
+	defer e.share.count()()
+	return queries(e.store())
 }
 
 // about names the lock in an error.

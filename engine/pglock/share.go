@@ -8,13 +8,22 @@ import (
 )
 
 // A share says how many of a pool's connections calls may have at a time: acquires
-// two fifths of them, and calls that give something back as many. The others are left
+// two fifths of them, and calls about a grant as many. The others are left
 // to keepalives. These would otherwise wait behind every acquire, and all locks would be
 // lost because one is much wanted; nor could one be released.
 type share struct {
 	takes, gives chan struct{} // nil: the pool has no limit
 	users        int
 	calls        atomic.Int32 // that have a connection, or wait for one
+	peak         atomic.Int32 // of calls, since [engine.shrinkPool] last looked
+}
+
+// count counts a call until end is called.
+func (s *share) count() (end func()) {
+	if calls := s.calls.Add(1); calls > s.peak.Load() {
+		s.peak.Store(calls) // a race can only lose a little of the peak
+	}
+	return func() { s.calls.Add(-1) }
 }
 
 // shares are those of the pools that engines use, however many use one.
@@ -55,7 +64,7 @@ func (s *share) enter(ctx context.Context, function string) (leave func(), err e
 	switch function {
 	case "lock_keepalive":
 		places = nil
-	case "lock_drop", "lock_end", "run_confirm", "run_release":
+	case "lock_drop", "lock_end", "run_confirm", "run_release", "job_limit_hold":
 		places = s.gives
 	}
 	if places == nil {

@@ -53,6 +53,19 @@ func (a *Address) ApplicationSchema() (schema string) {
 	return schema
 }
 
+// PoolLimitKeyword is pgxpool's parameter for its number of connections.
+const PoolLimitKeyword = "pool_max_conns"
+
+// PoolLimit returns the value of [PoolLimitKeyword], or "".
+func (a *Address) PoolLimit() (limit string) {
+	for _, p := range a.parameters {
+		if p.key == PoolLimitKeyword {
+			limit = p.value
+		}
+	}
+	return limit
+}
+
 // divide gives each parameter of the address to Settings, to Kept, or to both.
 func (a *Address) divide() error {
 	dialect := map[string]string{}

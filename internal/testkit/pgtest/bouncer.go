@@ -22,7 +22,20 @@ type Bouncer struct {
 
 // StartBouncer starts a PgBouncer in transaction mode, which gives consecutive transactions
 // different sessions and reconnects at once after an outage. The caller calls Close.
-func (c *Cluster) StartBouncer() (*Bouncer, error) {
+func (c *Cluster) StartBouncer() (*Bouncer, error) { return c.startOnLoopback("") }
+
+// StartSecureBouncer is StartBouncer after [Cluster.Secure]. Its TCP connections need TLS, with the
+// server's certificate.
+func (c *Cluster) StartSecureBouncer() (*Bouncer, error) {
+	return c.startOnLoopback(fmt.Sprintf(`client_tls_sslmode = require
+client_tls_cert_file = %[1]s/server.crt
+client_tls_key_file = %[1]s/server.key`, c.data()))
+}
+
+// Port returns the pooler's port.
+func (b *Bouncer) Port() string { return b.port }
+
+func (c *Cluster) startOnLoopback(settings string) (*Bouncer, error) {
 	addrs, free, err := port.Reserve(1)
 	if err != nil {
 		return nil, err
@@ -30,7 +43,8 @@ func (c *Cluster) StartBouncer() (*Bouncer, error) {
 	return c.startBouncer("postgres", fmt.Sprint(netip.MustParseAddrPort(addrs[0]).Port()), `listen_addr = 127.0.0.1
 pool_mode = transaction
 server_round_robin = 1
-server_login_retry = 0.1`, free)
+server_login_retry = 0.1
+`+settings, free)
 }
 
 func (c *Cluster) startBouncer(role, listenPort, settings string, free func()) (b *Bouncer, err error) {

@@ -8,7 +8,9 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 
 	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
@@ -80,20 +82,25 @@ func (c *Cluster) data() string { return filepath.Join(c.dir, "data") }
 // Run starts the server of a cluster that does not run, and waits until it
 // answers.
 func (c *Cluster) Run() error {
+	if err := c.launch(); err != nil {
+		return err
+	}
+	return await(&c.server, c.DSN("postgres"))
+}
+
+// launch starts the server, with further settings for this run.
+func (c *Cluster) launch(options ...string) error {
 	postgres, err := proc.Find("postgres", "postgresql")
 	if err != nil {
 		return err
 	}
 	args := []string{postgres, "-D", c.data(), "-p", strconv.Itoa(c.port), "-k", c.dir, "-c", "listen_addresses=127.0.0.1",
 		"-c", "fsync=off", "-c", "max_connections=300", "-c", "shared_buffers=16MB", "-c", "autovacuum_naptime=1h", "-c", "max_prepared_transactions=10"}
-	for _, o := range c.options {
+	for _, o := range slices.Concat(c.options, options) {
 		args = append(args, "-c", o)
 	}
 	c.server.Args = args
-	if err := c.server.Start(); err != nil {
-		return err
-	}
-	return await(&c.server, c.DSN("postgres"))
+	return c.server.Start()
 }
 
 // await waits until the server accepts connections at dsn.
@@ -138,14 +145,39 @@ func (c *Cluster) End() error { return c.server.Stop() }
 // RunAsStandby starts the server of a cluster that does not run as a standby,
 // which can be read and not written.
 func (c *Cluster) RunAsStandby() error {
-	signal := filepath.Join(c.data(), "standby.signal")
-	if err := os.WriteFile(signal, nil, 0o600); err != nil {
-		return err
-	}
-	if err := c.account.Own(signal); err != nil {
+	if err := c.markAsStandby(); err != nil {
 		return err
 	}
 	return c.Run()
+}
+
+// RunWithoutLogins is RunAsStandby for a server that refuses all logins, as during its recovery.
+func (c *Cluster) RunWithoutLogins() error {
+	if err := c.markAsStandby(); err != nil {
+		return err
+	}
+	if err := c.launch("hot_standby=off"); err != nil {
+		return err
+	}
+	return c.server.Await("its recovery", func() bool { return strings.Contains(c.Log(), "entering standby mode") })
+}
+
+// Promote makes a standby the primary.
+func (c *Cluster) Promote() error {
+	control, err := proc.Find("pg_ctl", "postgresql")
+	if err != nil {
+		return err
+	}
+	promote := proc.Program{Args: []string{control, "promote", "-D", c.data()}, Dir: c.dir, Account: c.account}
+	return promote.Run()
+}
+
+func (c *Cluster) markAsStandby() error {
+	path := filepath.Join(c.data(), "standby.signal")
+	if err := os.WriteFile(path, nil, 0o600); err != nil {
+		return err
+	}
+	return c.account.Own(path)
 }
 
 // Stop ends the server and removes everything.

@@ -1,0 +1,113 @@
+//go:build integration
+
+package pglock_test
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast"
+	"holdfast/engine/pglock"
+	"holdfast/internal/harness/proc"
+	"holdfast/internal/pgruns"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testutil"
+)
+
+// patient has limits that no stall reaches, and sends no keepalive during a test.
+var patient = holdfast.Options{TTL: time.Hour, OpenTimeout: time.Minute}
+
+func connect(t *testing.T, address string, o holdfast.Options) *holdfast.FencedLocker {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	l := testutil.Must(pglock.Connect(ctx, address, &pglock.Options{Options: o}))(t)
+	t.Cleanup(func() { _ = l.Close(context.Background()) })
+	return l
+}
+
+// installed returns one connection to a database with all parts of the engine.
+func installed(t *testing.T, dsn string) *sql.DB {
+	db := testutil.OpenDB(t, "pgx", dsn)
+	db.SetMaxOpenConns(1)
+	testutil.Must(db.Exec(pgruns.UpgradeSQL(pglock.DefaultSchema, pgruns.UpgradeOptions{})))(t)
+	return db
+}
+
+func number(t *testing.T, db *sql.DB, query string) (n int) {
+	t.Helper()
+	testutil.Check(t, db.QueryRow(pgruns.InSchema(query, pglock.DefaultSchema)).Scan(&n))
+	return n
+}
+
+// Releases left their maximum holds behind, and each keepalive walked them in quadratic time.
+func TestManyMaximumHoldsAreDeleted(t *testing.T) {
+	t.Parallel()
+	const (
+		locks = 5000
+		rows  = `SELECT count(*) FROM @.holdfast_job_revocation`
+		held  = `SELECT json_array_length(@.holdfast_lock_keepalive(id)->'held') FROM @.holdfast_lock_session`
+	)
+	dsn := pgtest.Shared(t).Database(t)
+	db, l := installed(t, dsn), connect(t, dsn, patient)
+	testutil.Must(l.Acquire(t.Context(), "nightly", holdfast.MaxHold(24*time.Hour), holdfast.UntilClose()))(t)
+	var grants []*holdfast.Grant
+	for i := range locks {
+		grants = append(grants, testutil.Must(l.Acquire(t.Context(), fmt.Sprint("order/", i), holdfast.MaxHold(time.Hour)))(t))
+	}
+	want := func(when string, wantHeld, wantRows int) {
+		t.Helper()
+		began := time.Now()
+		if gotHeld, gotRows := number(t, db, held), number(t, db, rows); gotHeld != wantHeld || gotRows != wantRows {
+			t.Errorf("%s: %d grants and %d rows, want %d and %d", when, gotHeld, gotRows, wantHeld, wantRows)
+		}
+		t.Logf("%s: a keepalive took %v", when, time.Since(began))
+	}
+	want("all are held", locks+1, locks+1)
+	testutil.Must(db.Exec(`UPDATE holdfast.holdfast_job_revocation SET due = due - interval '2 h' WHERE lock ~ '[02468]$'`))(t)
+	want("half are overdue", locks/2+1, locks+1)
+	for _, g := range grants {
+		testutil.Check(t, g.Release(t.Context()))
+	}
+	want("all are released", 1, 1)
+}
+
+// With a long TTL, keepalives are too rare for that.
+func TestMaximumHoldDeletesEarlierOnes(t *testing.T) {
+	t.Parallel()
+	dsn := pgtest.Shared(t).Database(t)
+	db, l := installed(t, dsn), connect(t, dsn, patient)
+	testutil.Must(l.Acquire(t.Context(), "nightly", holdfast.MaxHold(time.Hour), holdfast.UntilClose()))(t)
+	for i := range 20 {
+		testutil.Check(t, l.Run(t.Context(), fmt.Sprint("order/", i), succeed, holdfast.MaxHold(time.Hour)))
+	}
+	if n := number(t, db, `SELECT count(*) FROM @.holdfast_job_revocation`); n != 2 {
+		t.Errorf("%d rows are left, want those of the held lock and the last order", n)
+	}
+}
+
+func TestSkipBecauseOfAnotherSchemaWarns(t *testing.T) {
+	t.Parallel()
+	dsn := pgtest.Shared(t).Database(t)
+	installed(t, dsn)
+	for _, c := range []struct {
+		schema   string
+		warnings int
+	}{{"staging", 0}, {"production", 1}} {
+		var log proc.Buffer
+		o := patient
+		o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		l := connect(t, dsn+"&schema="+c.schema, o)
+		for range 3 {
+			testutil.Must(l.RunOnceFor(t.Context(), "billing", "monday", succeed))(t)
+		}
+		if strings.Count(log.String(), "run_schema=staging") != c.warnings {
+			t.Errorf("%s: want %d warnings: %s", c.schema, c.warnings, &log)
+		}
+	}
+}

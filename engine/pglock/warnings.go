@@ -1,0 +1,88 @@
+package pglock
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"holdfast/internal/pgruns"
+	"holdfast/internal/pgsetup"
+)
+
+const (
+	// manyHolds is the number of maximum holds after which the SQL's revision begins to matter.
+	manyHolds = 100
+	// comparisonsPerMinute bounds the skips whose schemas are compared, because each costs a query.
+	comparisonsPerMinute = 20
+	// warningTimeout is the longest that a call is delayed for the sake of a warning.
+	warningTimeout = 2 * time.Second
+)
+
+// warnings is the state of the warnings about the database's set-up. A locker gives each of them once.
+type warnings struct {
+	logger *slog.Logger // nil selects the default, because they announce lost locks and jobs
+
+	holds         atomic.Uint64
+	knowsRevision atomic.Bool
+
+	schemas struct {
+		sync.Mutex
+		warned    bool
+		minute    time.Time // when remaining was last set
+		remaining int       // comparisons
+	}
+}
+
+func (w *warnings) warn(message string, args ...any) {
+	cmp.Or(w.logger, slog.Default()).Warn("pglock: "+message, args...)
+}
+
+// warnOfOlderHolds counts a maximum hold. It warns if there are many, and the SQL keeps their rows.
+func (e *engine) warnOfOlderHolds(ctx context.Context) {
+	w := &e.warnings
+	if w.holds.Add(1)%manyHolds != 0 || w.knowsRevision.Swap(true) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
+	defer cancel()
+	var deletes bool
+	if e.store().Query(ctx, &deletes, pgruns.SQL("query/deletes_holds")) != nil {
+		w.knowsRevision.Store(false) // a later hold asks again
+	} else if !deletes {
+		w.warn("the database has the SQL of an older release, where frequent use of MaxHold slows renewals until all locks are lost; " +
+			"as the owner of the schema, run: " + pgsetup.InstallCommand(e.schema, "", ""))
+	}
+}
+
+// warnOfOtherSchema warns if a key is skipped because of a run that may be another environment's.
+func (e *engine) warnOfOtherSchema(ctx context.Context, lock string, run Run) {
+	state := &e.warnings.schemas
+	// The command has its own warning. Comparing one skip at a time spares the pool.
+	if e.command.Upgrade || !state.TryLock() {
+		return
+	}
+	defer state.Unlock()
+	if state.warned {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
+	defer cancel()
+	if time.Since(state.minute) > time.Minute {
+		state.minute, state.remaining = time.Now(), 0
+		if access, err := e.store().Access(ctx); err == nil && access.ReadsJobs {
+			state.remaining = comparisonsPerMinute
+		}
+	}
+	if state.remaining == 0 {
+		return
+	}
+	state.remaining--
+	if runSchema, ownSchema, err := e.store().OtherSchema(ctx, lock, run.Grant); err == nil && runSchema != ownSchema {
+		state.warned = true
+		e.warnings.warn("a key is skipped because of a run in another schema: all schemas of a database share its locks; "+
+			"if these are two environments, give their jobs different names", "lock", lock, "key", run.Key, "schema", ownSchema, "run_schema", runSchema)
+	}
+}
