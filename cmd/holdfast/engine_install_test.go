@@ -67,20 +67,54 @@ func useDatabase(t *testing.T) string {
 	return path
 }
 
+// runPage runs those of the page's blocks that contain a text.
+func (c roleCluster) runPage(dir, containing string) (string, error) {
+	script := ""
+	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(readFile("../../docs/guides/engines/postgresql.md"), -1) {
+		if strings.Contains(block[1], containing) {
+			script += block[1]
+		}
+	}
+	return c.runScript(dir, script)
+}
+
+func (c roleCluster) runScript(dir, script string) (string, error) {
+	bin := c.t.TempDir()
+	noError(c.t, os.Symlink(testbin.Holdfast(c.t), filepath.Join(bin, "holdfast")))
+	shell := exec.CommandContext(c.t.Context(), "sh", "-ec", strings.ReplaceAll(script, "@db/", fmt.Sprintf("@127.0.0.1:%d/", c.Port())))
+	shell.Dir, shell.Env = dir, append(proc.Environ(), "PATH="+bin+":"+os.Getenv("PATH"))
+	out, err := shell.CombinedOutput()
+	return string(out), err
+}
+
+// The page's restore failed on a dump without the tables of jobs, and the page had no command for that.
+func TestEnginePageRestoresAnOlderDump(t *testing.T) {
+	t.Parallel()
+	c, dir := startRoleCluster(t), t.TempDir()
+	c.createDatabase("shop")
+	c.exec("shop", `SET ROLE owner; CREATE SCHEMA sales; CREATE TABLE sales.invoice AS SELECT 1 AS id`)
+	c.run(0, "owner", "shop", "run first -- true")
+	testutil.Must(c.runScript(dir, "pg_dump -Fc -f shop.dump postgres://owner@db/shop"))(t)
+	c.run(0, "owner", "shop", "engine install --job-role app")
+	c.exec("shop", `DELETE FROM sales.invoice`)
+
+	out, err := c.runScript(dir, "pg_restore --clean --if-exists --single-transaction -d postgres://owner@db/shop shop.dump")
+	if err == nil || !regexp.MustCompile(`cannot drop .* because other objects depend on it`).MatchString(out) {
+		t.Fatalf("the plain restore: %v: %s", err, out)
+	}
+	if out, err := c.runPage(dir, "DROP SCHEMA"); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	noError(t, testutil.OpenDB(t, "pgx", c.DSN("shop")).QueryRow(`SELECT id FROM sales.invoice`).Scan(new(int)))
+	c.run(0, "app", "shop", "run first --once-for k --max-hold 1h --fence DATABASE_URL -- "+useDatabase(t)).quiet()
+}
+
 func TestEnginePageIsTheWholeSetUp(t *testing.T) {
 	t.Parallel()
 	c, dir := startRoleCluster(t), t.TempDir()
 	c.createDatabase("shop")
 	noError(t, os.Symlink(useDatabase(t), filepath.Join(dir, "bill")))
-	noError(t, os.Symlink(testbin.Holdfast(t), filepath.Join(dir, "holdfast")))
-	script := ""
-	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(readFile("../../docs/guides/engines/postgresql.md"), -1) {
-		script += strings.ReplaceAll(block[1], "@db/", fmt.Sprintf("@127.0.0.1:%d/", c.Port()))
-	}
-	shell := exec.CommandContext(t.Context(), "sh", "-ec", script)
-	shell.Dir, shell.Env = dir, append(proc.Environ(), "PATH="+dir+":"+os.Getenv("PATH"))
-	out, err := shell.CombinedOutput()
-	if err != nil || strings.Contains(strings.ToLower(string(out)), "warning") {
+	if out, err := c.runPage(dir, ""); err != nil || strings.Contains(strings.ToLower(out), "warning") {
 		t.Fatalf("%v: %s", err, out)
 	}
 
