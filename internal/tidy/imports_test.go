@@ -87,6 +87,7 @@ var allowedImports = map[string][]string{
 	"bench":                     with(product, "internal/harness", "internal/testkit/pgtest"),
 	"bench/clients":             with(product, "bench/internal", "internal/harness", "internal/testkit/mariatest", "internal/testkit/pgtest"),
 	"bench/gates":               with(product, "bench/internal", "internal/harness", "internal/testkit"),
+	"bench/soak":                with(product, "bench/internal", "internal/harness", "internal/pgruns", "internal/testkit/pgtest"),
 	"chaos":                     with(product, "bench/internal", "internal/harness", "internal/pgoperator", "internal/pgruns", "internal/testkit/pgtest"),
 
 	// Test support and checks of the repository.
