@@ -252,8 +252,8 @@ lint-python:
 	@rm -rf bin/mypy-cache
 	cd clients/python && '$(VENV)/mypy' --strict --cache-dir '$(CURDIR)/bin/mypy-cache' && '$(VENV)/flake8' && PYTHONPATH=src '$(VENV)/lint-imports' --no-cache
 	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir '$(CURDIR)/bin/mypy-cache' examples/python clients/conformance/adapters cmd/internal/commandtest/testdata clients/ormtest/python bench/clients internal/compat/clients
-	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir '$(CURDIR)/bin/mypy-cache' bench/fleet internal/frameworktest/testdata/shop.py
-	'$(VENV)/flake8' --max-line-length 88 clients/conformance clients/ormtest/python clients/recipetest/dynamodb.py bench/clients bench/fleet examples/python internal/compat/clients
+	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir '$(CURDIR)/bin/mypy-cache' bench/fleet bench/soak internal/frameworktest/testdata/shop.py
+	'$(VENV)/flake8' --max-line-length 88 clients/conformance clients/ormtest/python clients/recipetest/dynamodb.py bench/clients bench/fleet bench/soak examples/python internal/compat/clients
 	'$(VENV)/mypy' --strict --ignore-missing-imports --cache-dir /dev/null clients/recipetest/dynamodb.py
 	'$(VENV)/flake8' --max-line-length 88 cmd/internal/commandtest internal/frameworktest/testdata/shop.py
 	'$(VENV)/mypy' --strict --cache-dir /dev/null $(ETCD_CLIENTS)/client.py
@@ -371,6 +371,12 @@ chaos-engine: ## inject CHAOSFAULTS (100) faults into the PostgreSQL engine (13 
 	bin/chaos -engine -no-gate -faults 10
 	@echo "== gates on: the checkers must find no violation"
 	bin/chaos -engine -faults $(CHAOSFAULTS)
+
+.PHONY: soak-postgres
+soak-postgres: venv ## take 100,000 order locks with each client on the PostgreSQL engine; PGSOAKFLAGS has the flags (40 minutes)
+	@internal/tools/require 'make soak-postgres' initdb=postgresql pgbouncer=pgbouncer node=nodejs npm=npm
+	@$(NODE_CLIENT_DEPS)
+	$(GO) run ./bench/soak $(PGSOAKFLAGS)
 
 steady: build ## hold one lock for STEADYTIME (90m) under light load and faults, and check that no resource grows
 	$(GO) run ./chaos/steady -holdfast $(BIN) -for $(STEADYTIME)
