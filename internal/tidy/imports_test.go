@@ -131,6 +131,7 @@ var allowedInTests = map[string][]string{
 	"deploy":                    {"engine/cluster", "server/tlsfiles"},
 	"driver/drivertest":         {"engine/memlock"},
 	"elect":                     {"engine", "server"},
+	"engine":                    {"gate/sqlgate"},
 	"engine/cluster":            {"server", "gate"},
 	"engine/internal/oncetest":  {"engine", "internal/pgruns", "server"},
 	"examples":                  {"server"},
