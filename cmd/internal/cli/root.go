@@ -98,7 +98,7 @@ func addAllCommands(root *cobra.Command) {
 	addGroup(root, "Operations", servecmd.NewServe(), clustercmd.New(), enginecmd.New(), authcmd.New(), topcmd.New(), auditcmd.NewAudit(),
 		backupcmd.NewBackup(), backupcmd.NewRestore(), backupcmd.NewRecover())
 	addGroup(root, "Learning and testing", servecmd.NewDev(), drillcmd.New(), labcmd.New(), simcmd.New())
-	root.AddCommand(stagecmd.NewWorker(), stagecmd.NewSweeper(), initcmd.NewCopyKeys(), versionCmd())
+	root.AddCommand(stagecmd.NewWorker(), stagecmd.NewSweeper(), initcmd.NewCopyKeys(), idleCmd(), versionCmd())
 }
 
 // addVersionFlag adds --version. Cobra's own flag needs a template for our format, and

@@ -36,30 +36,41 @@ const verifyExitTable = `Exit codes:
   64       invalid flags or arguments
   66       no such file`
 
+const backupHelp = `Writes a consistent snapshot of a running service to FILE: locks, queues, values,
+closed locks, sessions, recent events, etcd keys and leases, and the access policy.
+Values and keys are in clear text; secrets and credentials are hashed. Only
+operators may take a backup, and the service keeps running meanwhile.
+
+FILE appears only after the backup has been verified and synced to disk, and only
+its owner can read it. "-" writes to standard output.
+
+For scheduled backups, give --dir instead of FILE. The file is then named after the
+time and the service. After a successful backup, --keep deletes the oldest files
+that --dir wrote for the same service. It leaves all other files, including renamed
+or damaged backups and those from before a restore. See docs/operate/backup.md.
+
+Use 'holdfast backup verify FILE' to check a backup offline, and
+'holdfast restore' to create a new service from it.
+
+`
+
+// A takeFunc writes a verified backup to w.
+type takeFunc func(w io.Writer) (backup.Header, *core.State, error)
+
 // dash stands for standard input or output.
 const dash = "-"
 
 // NewBackup returns the backup command.
 func NewBackup() *cobra.Command {
 	var force, stale bool
+	var dir directory
 	cmd := &cobra.Command{
-		Use:   "backup FILE",
+		Use:   "backup FILE | --dir DIR [--keep N]",
 		Short: "Write a backup of a running service to a file",
-		Long: `Writes a consistent snapshot of a running service to FILE: locks, queues, values,
-closed locks, sessions, recent events, etcd keys and leases, and the access policy.
-Values and keys are in clear text; secrets and credentials are hashed. Only
-operators may take a backup, and the service keeps running meanwhile.
-
-FILE appears only after the backup has been verified and synced to disk, and only
-its owner can read it. "-" writes to standard output. See docs/operate/backup.md for
-scheduled backups.
-
-Use 'holdfast backup verify FILE' to check a backup offline, and
-'holdfast restore' to create a new service from it.
-
-` + backupExitTable,
-		Args: filledArg("FILE"),
+		Long:  backupHelp + backupExitTable,
+		Args:  dir.checkArgs,
 	}
+	dir.register(cmd)
 	flags.AddBool(cmd.Flags(), &force, "force", "replace FILE if it exists")
 	flags.AddBool(cmd.Flags(), &stale, "stale", "accept a backup from a server that is not the leader; it may lack acknowledged changes")
 	format := flags.AddOutput(cmd)
@@ -78,6 +89,9 @@ Use 'holdfast backup verify FILE' to check a backup offline, and
 			}
 			defer remote.Close(client)
 			return receiveBackup(ctx, client, w, cluster.BackupOptions{Stale: stale, By: remote.OperatorName()})
+		}
+		if dir.path != "" {
+			return dir.run(cmd, take, *format)
 		}
 		if args[0] == dash {
 			h, s, err := take(cmd.OutOrStdout())
@@ -136,7 +150,7 @@ func receiveBackup(ctx context.Context, client *cluster.Client, w io.Writer, o c
 
 // writeBackup writes a file under another name beside it, and gives it its own
 // once it is complete and synced.
-func writeBackup(path string, force bool, take func(io.Writer) (backup.Header, *core.State, error)) (h backup.Header, s *core.State, err error) {
+func writeBackup(path string, force bool, take takeFunc) (h backup.Header, s *core.State, err error) {
 	switch info, err := os.Lstat(path); {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
@@ -146,6 +160,14 @@ func writeBackup(path string, force bool, take func(io.Writer) (backup.Header, *
 	case !force:
 		return h, nil, exit.WithCode(exit.Failure, fmt.Errorf("%s exists: choose another name, or replace it with --force", path))
 	}
+	return writeTemporary(path, take, func(temporary string, _ backup.Header) error {
+		return settle(temporary, path, force)
+	})
+}
+
+// writeTemporary writes and syncs a hidden file beside path, and calls publish to rename it.
+// It removes the file after any failure.
+func writeTemporary(path string, take takeFunc, publish func(string, backup.Header) error) (h backup.Header, s *core.State, err error) {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*.part")
 	if err != nil {
 		if cause, ok := errors.AsType[*fs.PathError](err); ok {
@@ -165,7 +187,7 @@ func writeBackup(path string, force bool, take func(io.Writer) (backup.Header, *
 	if err := errors.Join(f.Sync(), f.Close()); err != nil { // Windows cannot rename an open file
 		return h, nil, err
 	}
-	return h, s, settle(f.Name(), path, force)
+	return h, s, publish(f.Name(), h)
 }
 
 // settle gives a file its name, durably. Without force nothing is replaced,

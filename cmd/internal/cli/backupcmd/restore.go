@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/cmd/internal/cli/daemon"
+	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
@@ -121,10 +122,16 @@ being reused. Stop all remaining members of the old service first.
 		DisableFlagsInUseLine: true,
 	}
 	b.register(cmd)
+	members := cmd.Flags().String("require-stopped", "", "refuse to restore while an old member may be running at one of these `host:port,…`")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		o, err := b.options(cmd)
 		if err != nil {
 			return err
+		}
+		if cmd.Flags().Changed("require-stopped") {
+			if err := requireStopped(cmd.Context(), *members, diag.Printer(cmd)); err != nil {
+				return err
+			}
 		}
 		in, err := openBackup(cmd, args[0])
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -48,7 +49,7 @@ func openBackup(cmd *cobra.Command, path string) (io.ReadCloser, error) {
 	}
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, exit.WithCode(exit.Missing, err)
+		return nil, exit.WithCode(exit.Missing, suggestBackups(err, filepath.Dir(path)))
 	}
 	if err != nil {
 		return nil, err
