@@ -17,7 +17,10 @@ import (
 	"holdfast/internal/testkit/testwait"
 )
 
-const chart = "helm/holdfast"
+const (
+	chart  = "helm/holdfast"
+	manual = "../docs/operate/kubernetes.md"
+)
 
 type probe struct {
 	Get struct{ Path, Port string } `yaml:"httpGet"`
@@ -52,7 +55,10 @@ type podSpec struct {
 	Init       []container `yaml:"initContainers"`
 	Containers []container
 	Volumes    []struct {
-		Name      string
+		Name   string
+		Secret struct {
+			Name string `yaml:"secretName"`
+		}
 		Projected struct{ Sources []struct{ Secret secret } }
 	}
 }
@@ -90,7 +96,7 @@ func newRelease(t *testing.T) release {
 	args := []string{"cluster", "init", "--dir", r.secrets}
 	var servers []string
 	for i, h := range r.hosts {
-		r.dns = append(r.dns, fmt.Sprintf("holdfast-%d.%s", i, find(t, "../docs/operate/deploy.md", `domain=(\S+)`)), string(h))
+		r.dns = append(r.dns, fmt.Sprintf("holdfast-%d.%s", i, find(t, manual, `domain=(\S+)`)), string(h))
 		args = append(args, fmt.Sprintf("holdfast-%d=%s", i, h))
 		servers = append(servers, string(h)+":7433")
 	}
@@ -99,13 +105,21 @@ func newRelease(t *testing.T) release {
 	return r
 }
 
+// secret returns the directory with a Secret's files.
+func (r release) secret(name string) string {
+	return filepath.Join(r.secrets, strings.TrimSuffix(name, "-tls"))
+}
+
 // mount fills a pod's volumes in dir, as the kubelet does at its start and after changes.
 func (r release) mount(t *testing.T, pod podSpec, dir string) {
 	run(t, "mkdir", "-p", dir+"/data")
 	for _, v := range pod.Volumes {
 		run(t, "mkdir", "-p", filepath.Join(dir, v.Name))
+		if v.Secret.Name != "" {
+			run(t, "cp", "-rT", r.secret(v.Secret.Name)+"/", filepath.Join(dir, v.Name))
+		}
 		for _, s := range v.Projected.Sources {
-			from := filepath.Join(r.secrets, strings.TrimSuffix(s.Secret.Name, "-tls"))
+			from := r.secret(s.Secret.Name)
 			if _, err := os.Stat(from); err != nil && s.Secret.Optional {
 				continue
 			}
@@ -192,7 +206,7 @@ func (r release) awaitReady(t *testing.T, pod podSpec) {
 	}
 }
 
-// The test follows docs/operate/deploy.md: bootstrap, renew certificates, replace a lost volume, and restart.
+// The test follows the manual: bootstrap, renew certificates, replace a lost volume, and restart.
 func TestHelmChart(t *testing.T) {
 	r, pod := newRelease(t), render(t, "replicas=3")
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
@@ -282,6 +296,20 @@ func TestHelmChartRefusesBadValues(t *testing.T) {
 		"--set tls.enable=false": "enable", "--name-template a.b": "release name",
 		"--set replicaCount=5": "replicaCount", "--set image.tags=v1": "tags", "--set storage.storageClass=fast": "storageClass",
 		"--set-json image.tag=1.10": "in quotes", "--set-json image.tag=2.0": "in quotes",
+
+		"--set fullnameOverride=locks-":               "fullnameOverride",
+		"--set updateStrategy=Rolling":                "RollingUpdate",
+		"--set backup.keep=0":                         "keep",
+		`--set podLabels.app\.kubernetes\.io/name=x`:  "podLabels",
+		"--set tls.enabled=false,tls.shared=true":     "require tls.enabled",
+		"--set tls.enabled=false,backup.enabled=true": "requires tls.enabled",
+		"--set tls.certManager.clients={a}":           "requires tls.certManager.enabled",
+		"--set restore.file=a,stopped=true":           "can repeat tokens",
+		"-a holdfast/restore":                         "restore.file is missing",
+
+		"-a holdfast/restore --set restore.file=a,restore.above=":                              "above",
+		"-a holdfast/restore --set restore.file=a --set-json restore.above=205758207975489537": "in quotes",
+		"--set tls.certManager.enabled=true,tls.certManager.clients={holdfast-operator}":       "name of an operator",
 	} {
 		out, err := exec.Command("helm", append([]string{"template", chart}, strings.Fields(args)...)...).CombinedOutput()
 		if err == nil || !strings.Contains(string(out), want) {

@@ -31,7 +31,7 @@ func TestHelmLostVolumes(t *testing.T) {
 		values, firstPodSays string
 	}{
 		{false, "initialReplicas=1", "will not start a second service"},
-		{true, find(t, "helm/README.md", `--set '(initialReplicas.*?)'`), "waiting to be added"},
+		{true, find(t, manual, `--set 'stopped=false,(initialReplicas.*?)'`), "waiting to be added"},
 	} {
 		t.Run(c.values, func(t *testing.T) {
 			pod, dirs := render(t, "tls.enabled=false,"+c.values), []string{t.TempDir(), t.TempDir(), t.TempDir()}

@@ -87,7 +87,7 @@ func startControlPlane(t *testing.T) *controlPlane {
 		return err == nil
 	})
 	startProgram(t, "kube-controller-manager", "--kubeconfig="+config, "--leader-elect=false", "--secure-port=0",
-		"--controllers=statefulset,disruption,serviceaccount,deployment,replicaset")
+		"--controllers=statefulset,disruption,serviceaccount,deployment,replicaset,pvc-protection")
 	var kubelet sync.WaitGroup
 	t.Cleanup(kubelet.Wait)
 	kubelet.Go(func() {

@@ -3,7 +3,7 @@
 {{- fail "a cluster starts with 1, 3, 5 or 7 replicas; to resize one, set initialReplicas to its original size" }}
 {{- end }}
 {{- $domain := include "holdfast.domain" . }}
-{{- $name := .Release.Name -}}
+{{- $name := include "holdfast.name" . -}}
 # Says for each pod whether it bootstraps the cluster or joins it later.
 apiVersion: v1
 kind: ConfigMap

@@ -1,7 +1,8 @@
+{{- $name := include "holdfast.name" . -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name | quote }}
+  name: {{ $name | quote }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "holdfast.selector" . | nindent 4 }}
 spec:

@@ -1,7 +1,8 @@
+{{- $name := include "holdfast.name" . -}}
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name | quote }}
+  name: {{ $name | quote }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "holdfast.selector" . | nindent 4 }}
 spec:
@@ -12,7 +13,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-members
+  name: {{ $name }}-members
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "holdfast.selector" . | nindent 4 }}
 spec:

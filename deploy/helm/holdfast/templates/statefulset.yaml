@@ -1,46 +1,55 @@
-{{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" .Release.Name) }}
-{{- fail "the release name must start with a letter and have at most 52 letters, digits and hyphens" }}
-{{- end }}
+{{- $name := include "holdfast.name" . -}}
+{{- $tls := include "holdfast.tlsMode" . }}
+{{- include "holdfast.checkValues" . }}
+{{- include "holdfast.checkRestart" . }}
 {{- include "holdfast.checkShrink" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name | quote }}
+  name: {{ $name | quote }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "holdfast.selector" . | nindent 4 }}
 spec:
-  serviceName: {{ .Release.Name }}-members
-  replicas: {{ .Values.replicas }}
+  serviceName: {{ $name }}-members
+  replicas: {{ if .Values.stopped }}0{{ else }}{{ .Values.replicas }}{{ end }}
   # No member is ready without the others, so they cannot start in order.
   podManagementPolicy: Parallel
+  {{- if eq (default "" .Values.updateStrategy) "RollingUpdate" }}
+  # Gives clients time to reconnect to one member before the next one stops.
+  minReadySeconds: 20
+  updateStrategy:
+    type: RollingUpdate
+  {{- else }}
   # A rolling update of parallel pods ignores the disruption budget, and deletes a pod
   # while another is down. deploy/helm/restart evicts them instead.
   updateStrategy:
     type: OnDelete
-    {{- if dig "spec" "updateStrategy" "rollingUpdate" false (lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name) }}
+    {{- if dig "spec" "updateStrategy" "rollingUpdate" false (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
     rollingUpdate: null # removes the default that a release of chart 0.1.0 has
     {{- end }}
+  {{- end }}
   selector:
     matchLabels: {{- include "holdfast.selector" . | nindent 6 }}
   template:
     metadata:
       labels: {{- include "holdfast.selector" . | nindent 8 }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       annotations: {{- toYaml .Values.podAnnotations | nindent 8 }}
     spec:
-      automountServiceAccountToken: false
-      # Service links would add HOLDFAST_* variables, which the server reads as settings.
-      enableServiceLinks: false
+      {{- include "holdfast.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: 30
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
-      imagePullSecrets: {{- toYaml .Values.imagePullSecrets | nindent 8 }}
-      nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
-      tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints:
+        {{- range . }}
+        - {{- toYaml . | nindent 10 }}
+          {{- if not (hasKey . "labelSelector") }}
+          labelSelector:
+            matchLabels: {{- include "holdfast.selector" $ | nindent 14 }}
+          {{- end }}
+        {{- end }}
+      {{- end }}
       affinity:
         {{- if .Values.affinity }}
         {{- toYaml .Values.affinity | nindent 8 }}
@@ -53,7 +62,7 @@ spec:
                 labelSelector:
                   matchLabels: {{- include "holdfast.selector" . | nindent 20 }}
         {{- end }}
-      {{- if .Values.tls.enabled }}
+      {{- if eq $tls "per-pod" }}
       initContainers:
         - name: await-keys
           args: [copy-keys, /secrets/$(POD_NAME), /tls]
@@ -120,7 +129,7 @@ spec:
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-        {{- if .Values.tls.enabled }}
+        {{- if eq $tls "per-pod" }}
         # The pods of a StatefulSet cannot have different Secrets, and a subPath mount would
         # not receive renewed files. This container gives the server its own keys only.
         - name: renew-keys
@@ -130,11 +139,24 @@ spec:
       volumes:
         - name: config
           configMap:
-            name: {{ .Release.Name }}-members
+            name: {{ $name }}-members
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      {{- if .Values.tls.enabled }}
+      {{- if eq $tls "shared" }}
+        - name: tls
+          projected:
+            defaultMode: 288 # 0440
+            sources:
+              {{- range $use, $ca := dict "server" "ca" "peer" "peer-ca" }}
+              - secret:
+                  name: {{ $name }}-{{ $use }}-tls
+                  items:
+                    - {key: tls.crt, path: {{ $use }}.pem}
+                    - {key: tls.key, path: {{ $use }}.key}
+                    - {key: ca.crt, path: {{ $ca }}.pem}
+              {{- end }}
+      {{- else if eq $tls "per-pod" }}
         - name: tls
           emptyDir: {medium: Memory}
         # Lists more Secrets than exist, so that resizing leaves the pod template unchanged.
@@ -143,7 +165,7 @@ spec:
             defaultMode: 288 # 0440
             sources:
               {{- range until (int (max .Values.replicas 9)) }}
-              {{- $pod := printf "%s-%d" $.Release.Name . }}
+              {{- $pod := printf "%s-%d" $name . }}
               - secret:
                   name: {{ $pod }}-tls
                   optional: true
@@ -157,11 +179,4 @@ spec:
   volumeClaimTemplates:
     - metadata:
         name: data
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- with .Values.storage.className }}
-        storageClassName: {{ quote . }}
-        {{- end }}
-        resources:
-          requests:
-            storage: {{ .Values.storage.size }}
+      spec: {{- include "holdfast.claim" .Values.storage | nindent 8 }}
