@@ -78,6 +78,15 @@ test-packages: ## as root, test the Debian package, the image and Compose in a v
 	internal/release/packagetest/arm64
 	internal/release/packagetest/run
 
+.PHONY: test-kubernetes
+test-kubernetes: ## as root, run the manual's Kubernetes page on a real kubelet in a virtual machine
+	@internal/tools/require 'make test-kubernetes' debootstrap=debootstrap qemu-system-x86_64=qemu-system-x86 mkfs.ext4=e2fsprogs ip=iproute2 jq=jq openssl=openssl
+	@internal/tools/require-conda helm=kubernetes-helm kube-apiserver=kubernetes-server kubelet=kubernetes-node
+	@internal/tools/require-conda --prefix kubernetes/tools coredns=coredns etcd=etcd kubectl=kubernetes-client=1.34
+	internal/tools/addons/build
+	internal/release/kubetest/disk
+	internal/release/kubetest/cluster timeout --foreground 90m internal/release/kubetest/check
+
 module: ## write a copy that go get can fetch to dist/module: make module MODULE=host/path
 	@$(GO) run ./internal/release/modcopy '$(MODULE)' '$(MODULE_VERSION)' '$(DIST)/module'
 
@@ -240,6 +249,7 @@ check-sources:
 	cd internal/tools && $(INTEGRATION) -count 1 ./sourcecheck
 	@internal/tools/require 'make check (scripts)' shellcheck=shellcheck
 	shellcheck .ci/run internal/tools/api-docs deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/release/packagetest/{run,guest,arm64} internal/release/testdata/hosts/* internal/testkit/mariatest/mysqld internal/tools/require-* $(CLIENT_SCRIPTS)
+	shellcheck internal/release/kubetest/{check,cluster,disk,guest} internal/tools/addons/build
 	internal/tools/generate --check
 
 lint-java:

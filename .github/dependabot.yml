@@ -1,7 +1,7 @@
 version: 2
 updates:
   - package-ecosystem: gomod
-    directories: [/, /internal/browsertest, /internal/frameworktest, /internal/tools, "/adaptor/*"]
+    directories: [/, /internal/browsertest, /internal/frameworktest, /internal/tools, /internal/tools/addons, "/adaptor/*"]
     schedule: {interval: weekly}
     groups:
       compatible: {update-types: [minor, patch]}
