@@ -2,6 +2,7 @@ package locker
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -12,9 +13,10 @@ import (
 
 // outcome holds the parts of a call's result that the machine does not see.
 type outcome struct {
-	err   error
-	grant driver.Grant
-	late  bool // the call had already timed out
+	err    error
+	grant  driver.Grant
+	missed []string // of a [PartialRenewal]
+	late   bool     // the call had already timed out
 }
 
 // engineCall is one call of the engine that the machine asked for.
@@ -174,9 +176,14 @@ func (c *engineCall) done(p driver.Pulse, o outcome) {
 
 func (c *engineCall) settleKeepalive(p driver.Pulse, o outcome, took time.Duration) {
 	r := watchdog.Reply{Verdict: verdict(watchdog.CallKeepalive, o.err)}
-	if o.err == nil {
+	partial, isPartial := errors.AsType[*PartialRenewal](o.err)
+	if isPartial {
+		r.Verdict, p, o.missed = watchdog.Done, partial.Pulse, partial.Missed
+	}
+	if o.err == nil || isPartial {
 		r.Revoked, r.Contended = revocations(p.Revoked), p.Contended
-	} else if !o.late {
+	}
+	if o.err != nil && !o.late {
 		c.s.c.failures.Add(1)
 	}
 	c.s.settle(c, r, o, took)
@@ -230,6 +237,9 @@ func (s *session) settle(c *engineCall, r watchdog.Reply, o outcome, took time.D
 	s.mu.calls.Delete(uint64(a.Call))
 	switch a.Send {
 	case watchdog.CallKeepalive:
+		if r.Verdict == watchdog.Done {
+			s.recordRenewal(c.began, o.missed)
+		}
 		s.mu.keepaliveErr = callError(o.err)
 	case watchdog.CallAcquire:
 		if w := s.waiter(a.Request); w != nil {
@@ -259,10 +269,11 @@ func (s *session) settle(c *engineCall, r watchdog.Reply, o outcome, took time.D
 		s.mu.Unlock()
 		return
 	}
-	info := KeepaliveInfo{Err: o.err, Took: took, Failures: s.mu.machine.Failures(), Left: s.remaining()}
+	info := KeepaliveInfo{Err: o.err, Took: took, Failures: s.mu.machine.Failures() + s.mu.missed.failures, Left: s.remaining()}
 	for _, h := range s.mu.handles {
 		if h != nil && h.loss == nil && !h.releaseCalled {
 			info.Locks = append(info.Locks, h.lock)
+			info.Left = s.limitLease(h.id, info.Left)
 		}
 	}
 	s.mu.Unlock()

@@ -131,6 +131,9 @@ func (h *Handle) State() watchdog.State {
 	case h.releaseCalled:
 		return watchdog.Releasing
 	}
+	if _, missed := h.s.mu.missed.deadlines[h.id]; missed {
+		return watchdog.Jeopardy
+	}
 	return h.s.mu.machine.State(now, h.id)
 }
 
@@ -164,7 +167,7 @@ func (h *Handle) Remaining() time.Duration {
 	if h.loss != nil || h.releaseCalled {
 		return 0
 	}
-	return left
+	return h.s.limitLease(h.id, left)
 }
 
 // Run calls fn with a context that ends with ctx or with lease, the grant's context. It

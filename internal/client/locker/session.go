@@ -47,6 +47,8 @@ type session struct {
 		watched   int                   // grants whose cleanup was registered at once since the last tick
 		unwatched inflight.List[Handle] // grants whose cleanup is yet to be registered
 
+		missed missedGrants
+
 		keepaliveErr error // of the last keepalive
 		endErr       error // of the last attempt to end the session
 
@@ -99,6 +101,7 @@ func (s *session) checkExpiry() watchdog.Instant {
 	if _, over := s.mu.machine.Over(); !over && now.At >= s.mu.machine.Deadline() {
 		s.perform(s.mu.machine.Tick(now), nil)
 	}
+	s.tickMissed(now)
 	return now.At
 }
 
@@ -123,6 +126,7 @@ func (s *session) perform(acts []watchdog.Action, o *outcome) {
 				c.abort()
 			}
 		case watchdog.Granted:
+			s.checkMissedGrant(a.Grant)
 			s.grant(a, &o.grant)
 		case watchdog.Declined:
 			s.failWaiter(a.Request, kindOf(o.err), o.err)

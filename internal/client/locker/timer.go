@@ -54,7 +54,9 @@ func (s *session) tickLocked() {
 	if s.hasDropped.Swap(false) {
 		s.abandonDropped()
 	}
-	if now := s.now(); s.keepaliveDueBeforeNextBeat(now.At) {
+	now := s.now()
+	s.tickMissed(now)
+	if s.keepaliveDueBeforeNextBeat(now.At) {
 		s.perform(s.mu.machine.Hurry(now), nil)
 	} else {
 		s.perform(s.mu.machine.Tick(now), nil)
@@ -76,6 +78,9 @@ func (s *session) schedule() {
 	if !ok || s.mu.killed {
 		s.cancelTick()
 		return
+	}
+	if s.mu.missed.wake != 0 {
+		wake = min(wake, s.mu.missed.wake)
 	}
 	if s.mu.tickSet && s.mu.at < s.mu.tickAt && s.mu.tickAt <= wake {
 		return
