@@ -1,4 +1,4 @@
-// Package redislock provides efficiency locks on a single Redis server.
+// Package redislock provides efficiency locks on one Redis or Valkey server, or one cluster.
 //
 //	client := redis.NewClient(&redis.Options{Addr: addr})
 //	locker, err := redislock.New(client, &holdfast.Options{TTL: 10 * time.Second})
@@ -8,12 +8,15 @@
 // tokens, and two clients can hold a lock after a failover, a jump of the server's
 // clock, or a restart that loses data.
 //
-// A lock is the key holdfast:lock:<name>, which expires one TTL after its last
-// renewal. The server should use maxmemory-policy noeviction. The user needs these ACL
-// rules, plus +select for a database other than 0. Only +info is optional:
+// A lock is the key holdfast:lock:<name>, unless you set a [KeyPrefix]. It expires one TTL after
+// its last renewal. The server should use maxmemory-policy noeviction. The user needs these ACL
+// rules, plus +select for a database other than 0, and +cluster|slots +asking in a cluster:
 //
-//	~holdfast:* &holdfast:* +ping +info +eval +get +set +del +exists +pttl
-//	+pexpire +publish +pubsub +subscribe +unsubscribe
+//	~holdfast:* +eval +get +set +del +pttl +pexpire
 //
-// Locks restored from a backup expire within one TTL. Only Redis 7.0 has been tested.
+// These are optional. Without the channels, waiters poll once or twice a second:
+//
+//	+info +ping &holdfast:* +publish +pubsub +subscribe +unsubscribe
+//
+// Locks restored from a backup expire within one TTL.
 package redislock

@@ -259,7 +259,7 @@ func TestKeyLivesAsLongAsTheLease(t *testing.T) {
 // The user of the documentation's rights can do all that the engine does.
 func TestRights(t *testing.T) {
 	server := redistest.Start(t)
-	rules := strings.Fields("ACL SETUSER locks on >secret resetchannels ~holdfast:* &holdfast:* +ping +info +eval +get +set +del +exists +pttl +pexpire +publish +pubsub +subscribe +unsubscribe +select")
+	rules := strings.Fields("ACL SETUSER locks on >secret resetchannels ~holdfast:* &holdfast:* +ping +info +eval +get +set +del +pttl +pexpire +publish +pubsub +subscribe +unsubscribe +select")
 	if _, err := server.Do(rules...); err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,7 @@ import (
 // Forms are the addresses that [Parse] takes, for help texts.
 var Forms = []string{
 	"etcd://HOST:2379,…[/PREFIX]", "zk://HOST:2181,…[/ROOT]", "postgres://HOST:5432/DATABASE", "redis://HOST:6379[/DB]",
-	"redis+sentinel://HOST:26379,…/NAME[/DB]", "redlock://HOST:6379,HOST:6379,HOST:6379[/DB]",
+	"rediss://HOST:6379[/DB]", "redis+sentinel://HOST:26379,…/NAME[/DB]", "redlock://HOST:6379,HOST:6379,HOST:6379[/DB]",
 }
 
 // An address is one of Forms in its parts.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
-	"strconv"
+	"net"
+	"slices"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -20,75 +20,99 @@ import (
 // go to standard error: its errors say the same.
 func init() { redis.SetLogger(&logging.VoidLogger{}) }
 
-const sentinelScheme = "redis+sentinel"
-
-// redisServers are one Redis, or several that do not know each other.
+// redisServers are one Redis or cluster, or several that do not know each other.
 type redisServers struct {
-	servers    []*redis.Options
-	noEviction bool   // turns the warning about eviction off
-	primary    string // if set, the servers are Sentinels that know a primary of this name
+	redisAddress
+	dial *dialler
 }
 
 func parseRedis(text string, secure func() *tls.Config) (*System, error) {
-	text, noEviction := strings.CutSuffix(text, "?maxmemory-policy=noeviction")
-	if strings.Contains(text, "?maxmemory") {
-		return nil, errors.New("the only option is ?maxmemory-policy=noeviction")
-	}
-	port := "6379"
-	if strings.HasPrefix(text, sentinelScheme) {
-		port = "26379"
-	}
-	a, err := split(text, port)
+	a, err := parseRedisAddress(text)
 	if err != nil {
 		return nil, err
 	}
-	r := redisServers{noEviction: noEviction}
-	name, database := "Redis", a.path
-	switch n := len(a.hosts); {
-	case a.scheme == sentinelScheme:
-		r.primary, database, _ = strings.Cut(a.path, "/")
-		if r.primary == "" {
-			return nil, errors.New("want the primary's name after the Sentinels, such as /mymaster")
-		}
-	case a.scheme == "redlock":
-		if name = "Redlock"; n < 3 || n%2 == 0 {
-			return nil, fmt.Errorf("%d servers: want an odd number of independent servers, 3 or more", n)
-		}
-	case n != 1:
-		return nil, fmt.Errorf("%d servers: want one; for independent servers, use redlock://%s", n, strings.Join(a.hosts, ","))
+	secure, err = a.tlsSource(secure)
+	if err != nil {
+		return nil, err
 	}
-	if secure == nil && a.scheme == "rediss" {
-		secure = func() *tls.Config { return &tls.Config{} }
+	name := "Redis"
+	if a.layout == redlockLayout {
+		name = "Redlock"
 	}
-	db := 0
-	if database != "" {
-		if db, err = strconv.Atoi(database); err != nil || db < 0 {
-			return nil, fmt.Errorf("database %q: want its number, such as 0", database)
-		}
-	}
-	d := &dialler{hosts: a.hosts, secure: secure, discovers: r.primary != ""}
-	for _, host := range a.hosts {
-		r.servers = append(r.servers, &redis.Options{Addr: host, Username: a.user, Password: a.password, DB: db, Dialer: d.open})
-	}
-	return &System{Name: name, shown: a.shown(), kind: r, dial: d}, nil
+	d := &dialler{hosts: a.hosts, secure: secure, discovers: a.layout == sentinelLayout}
+	return &System{Name: name, shown: a.shown(), kind: redisServers{a, d}, dial: d}, nil
 }
 
-func (r redisServers) clients() (clients []*redis.Client) {
-	if r.primary == "" {
-		for _, server := range r.servers {
-			clients = append(clients, redis.NewClient(server))
+// options returns the settings of a client that starts at seed.
+func (r redisServers) options(seed string) *redis.UniversalOptions {
+	return &redis.UniversalOptions{
+		Addrs: []string{seed}, Username: r.user, Password: r.password, DB: r.db, Protocol: r.protocol,
+		Dialer: func(ctx context.Context, network, address string) (net.Conn, error) {
+			return r.dial.openFrom(ctx, network, address, seed)
+		},
+	}
+}
+
+func (r redisServers) clients() (clients []redis.UniversalClient) {
+	switch r.layout {
+	case sentinelLayout:
+		return append(clients, r.failoverClient())
+	case clusterLayout:
+		o := r.options(r.hosts[0]).Cluster()
+		o.Addrs, o.ContextTimeoutEnabled = slices.Clone(r.hosts), true
+		return append(clients, redis.NewClusterClient(o))
+	}
+	for _, host := range r.hosts {
+		clients = append(clients, redis.NewClient(r.options(host).Simple()))
+	}
+	return clients
+}
+
+func (r redisServers) failoverClient() *redis.Client {
+	o := r.options("").Failover()
+	o.MasterName, o.SentinelAddrs = r.primary, r.hosts
+	password := r.params["sentinel_password"]
+	if user := r.params["sentinel_username"]; user != "" || r.user == "" || password == "" {
+		o.SentinelUsername, o.SentinelPassword = user, password // a Sentinel without a password accepts any
+	} else {
+		o.OnConnect = func(ctx context.Context, conn *redis.Conn) error { return r.loginToSentinel(ctx, conn, password) }
+	}
+	return redis.NewFailoverClient(o)
+}
+
+// loginToSentinel sends the password alone, and the user only after a refusal. Most Sentinels do not
+// know the primary's users, and refuse them even if they require no password.
+func (r redisServers) loginToSentinel(ctx context.Context, conn *redis.Conn, password string) error {
+	if strings.Contains(conn.String(), "<FailoverClient ") { // the name of connections to the primary
+		return nil
+	}
+	// A Sentinel without a password refuses AUTH, so the query decides.
+	if err := conn.Auth(ctx, password).Err(); err != nil && !IsReply(err) {
+		return err
+	}
+	err := conn.Process(ctx, redis.NewCmd(ctx, "sentinel", "get-master-addr-by-name", r.primary))
+	switch {
+	case redis.IsAuthError(err), redis.IsPermissionError(err):
+		return conn.AuthACL(ctx, r.user, password).Err()
+	case IsReply(err):
+		return nil // the client's own query reports it
+	}
+	return err
+}
+
+func (r redisServers) newLocker(clients []redis.UniversalClient, o *holdfast.Options) (*holdfast.EfficiencyLocker, error) {
+	if r.layout == redlockLayout {
+		options := []redlock.Option{redlock.KeyPrefix(r.prefix)}
+		if r.noEviction {
+			options = append(options, redlock.AssumeNoEviction())
 		}
-		return clients
+		return redlock.NewUniversal(clients, o, options...)
 	}
-	first := r.servers[0]
-	o := &redis.FailoverOptions{
-		MasterName: r.primary, Username: first.Username, Password: first.Password, DB: first.DB, Dialer: first.Dialer,
-		SentinelPassword: first.Password, // a Sentinel without a password accepts any
+	options := []redislock.Option{redislock.KeyPrefix(r.prefix)}
+	if r.noEviction {
+		options = append(options, redislock.AssumeNoEviction())
 	}
-	for _, server := range r.servers {
-		o.SentinelAddrs = append(o.SentinelAddrs, server.Addr)
-	}
-	return []*redis.Client{redis.NewFailoverClient(o)}
+	return redislock.NewUniversal(clients[0], o, options...)
 }
 
 func (r redisServers) open(_ context.Context, _ string, o *holdfast.Options) (*Line, error) {
@@ -99,18 +123,7 @@ func (r redisServers) open(_ context.Context, _ string, o *holdfast.Options) (*L
 		}
 		return err
 	}
-	var l *holdfast.EfficiencyLocker
-	var err error
-	switch {
-	case len(clients) == 1 && r.noEviction:
-		l, err = redislock.New(clients[0], o, redislock.AssumeNoEviction())
-	case len(clients) == 1:
-		l, err = redislock.New(clients[0], o)
-	case r.noEviction:
-		l, err = redlock.NewAssumingNoEviction(clients, o)
-	default:
-		l, err = redlock.New(clients, o)
-	}
+	l, err := r.newLocker(clients, o)
 	if err != nil {
 		return nil, errors.Join(err, free())
 	}

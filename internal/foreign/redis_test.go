@@ -103,17 +103,14 @@ func TestRedisLeavesTheDemotedServer(t *testing.T) {
 func TestRedisMistakes(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
-	_, bus, _ := strings.Cut(port.For(t), ":")
-	wantRefusal(t, "redis://"+redistest.Start(t, "--cluster-enabled", "yes", "--cluster-port", bus).Addr, holdfast.ErrInvalid, "cluster mode")
+	wantRefusal(t, "redis://"+redistest.System.StartCluster(t, 1).Nodes[0].Addr+"/1", holdfast.ErrInvalid, "cluster mode")
 	wantRefusal(t, "redis://"+redistest.Start(t, "--rename-command", "EVAL", "").Addr, holdfast.ErrInvalid, "unknown command")
 	wantRefusal(t, "redis://"+s.Addr+"/99", holdfast.ErrInvalid, "DB index")
 	wantRefusal(t, "redis://nobody:secret@"+s.Addr, holdfast.ErrDenied, "WRONGPASS")
-	for _, right := range []string{"select", "eval", "get", "set", "del", "pexpire", "publish", "pubsub"} {
+	for _, right := range []string{"select", "eval", "get", "set", "del", "pexpire"} {
 		command(t, s, "ACL SETUSER app on >secret ~* &* +@all -"+right)
 		wantRefusal(t, "redis://app:secret@"+s.Addr+"/1", holdfast.ErrDenied, right)
 	}
-	command(t, s, "LPUSH holdfast:lock:a x")
-	wantRefusal(t, "redis://"+s.Addr, holdfast.ErrInvalid, "WRONGTYPE")
 
 	other, silent := redistest.Start(t), drivertest.NewProxy(t, s.Addr)
 	silent.Cut()
@@ -168,7 +165,7 @@ func TestSentinelAddress(t *testing.T) {
 	command(t, primary, "ACL SETUSER app on >secret ~* &* +@all")
 	command(t, primary, "LPUSH holdfast:lock:a x") // only in database 0
 	check(t, lockOnce(t, "redis+sentinel://app:secret@"+port.For(t)+","+sentinel.Addr+"/main/1"))
-	wantRefusal(t, "redis+sentinel://"+sentinel.Addr+"/main", holdfast.ErrInvalid, "WRONGTYPE")
+	wantBusy(t, "redis+sentinel://"+sentinel.Addr+"/main")
 	if _, err := Parse("redis+sentinel://"+sentinel.Addr, nil); err == nil {
 		t.Error("an address without the primary's name was accepted")
 	}

@@ -74,7 +74,9 @@ func fenced(l *holdfast.FencedLocker, err error, free func() error) (*Line, erro
 func Parse(text string, secure func() *tls.Config) (*System, error) {
 	scheme, _, found := strings.Cut(text, "://")
 	parse := schemes[scheme]
-	if pgaddr.Matches(text) {
+	if _, isRedis := redisSchemes[scheme]; isRedis {
+		parse = parseRedis
+	} else if pgaddr.Matches(text) {
 		scheme, parse, found = "postgres", parsePostgres, true
 	}
 	if !found || parse == nil {
@@ -89,8 +91,7 @@ func Parse(text string, secure func() *tls.Config) (*System, error) {
 }
 
 var schemes = map[string]func(text string, secure func() *tls.Config) (*System, error){
-	"etcd": parseEtcd, "zk": parseZooKeeper, "redis": parseRedis, "rediss": parseRedis, "redlock": parseRedis,
-	sentinelScheme: parseRedis,
+	"etcd": parseEtcd, "zk": parseZooKeeper,
 }
 
 // Open connects to the system. An error has the kinds of package driver, or wraps
@@ -131,11 +132,16 @@ type dialler struct {
 	trouble   atomic.Pointer[error] // nil: the last attempt went well
 }
 
-func (d *dialler) open(ctx context.Context, network, address string) (conn net.Conn, err error) {
+func (d *dialler) open(ctx context.Context, network, address string) (net.Conn, error) {
+	return d.openFrom(ctx, network, address, "")
+}
+
+// openFrom is open for an address that the host seed may have announced, unless seed is "".
+func (d *dialler) openFrom(ctx context.Context, network, address, seed string) (conn net.Conn, err error) {
 	conn, err = endpoint.Dial(ctx, network, address)
 	trouble := err
 	if err == nil && d.secure != nil {
-		conn, err = d.handshake(ctx, conn, address)
+		conn, err = d.handshake(ctx, conn, address, seed)
 		trouble = fmt.Errorf("%w: %w", ErrHandshake, err)
 	}
 	switch {
@@ -151,12 +157,15 @@ func (d *dialler) open(ctx context.Context, network, address string) (conn net.C
 var ErrHandshake = errors.New("TLS handshake")
 
 // handshake starts TLS. An engine may dial one address of a name, and the
-// certificate is verified for that name.
-func (d *dialler) handshake(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
+// certificate is verified for that name. So is that of an IP address that seed has announced.
+func (d *dialler) handshake(ctx context.Context, conn net.Conn, address, seed string) (net.Conn, error) {
 	config := settings(d.secure, d.protocols...).Clone()
 	if config.ServerName == "" {
 		origin, ok := endpoint.Origin(d.hosts, address)
-		if !ok && d.discovers {
+		if !ok && endpoint.IsName(seed) && !endpoint.IsName(address) {
+			origin, ok = seed, true
+		}
+		if !ok && (d.discovers || seed != "") {
 			origin, ok = address, true
 		}
 		if !ok {

@@ -142,7 +142,7 @@ var allowedInTests = map[string][]string{
 	"internal/client":           {"engine/memlock"},
 	"internal/compat":           with(product, "idempotency", "internal/node/policy"),
 	"internal/foreign":          {"server/tlsfiles"},
-	"internal/frameworktest":    {"engine/memlock", "gate", "idempotency"},
+	"internal/frameworktest":    {"engine/memlock", "engine/redislock", "gate", "idempotency"},
 	"internal/pgruns":           {"gate/sqlgate", "internal/jobhealth", "server/core"},
 	"internal/pgoperator":       {"engine/pglock", "internal/client", "internal/foreign"},
 	"server":                    {"engine/cluster"},

@@ -53,8 +53,11 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 		}
 		if by.value != "" && !req.Try {
 			if ear == nil {
-				ear = s.d.listen(r.key)
-				defer s.d.leave(r.key, ear)
+				ear = newEar()
+				defer ear.leave(r.key)
+			}
+			if by.wakesWaiters() {
+				s.d.listen(ctx, r.key, ear)
 			}
 			ear.await(by.value)
 			if req.Queued != nil {
@@ -68,12 +71,8 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 			again = moment + rand.N(moment<<min(unclear, 6))
 		}
 		vain = ""
-		select {
-		case <-ear.rung():
-		case <-time.After(again):
+		if s.wait(ctx, r, ear, by, again) {
 			vain = by.value
-		case <-r.over:
-		case <-ctx.Done():
 		}
 	}
 }
@@ -81,7 +80,11 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 // busy says who has the lock.
 func (s *session) busy(lock, value string) error {
 	e := &driver.Error{Kind: driver.Busy, Outcome: driver.No, Lock: lock, Msg: "another client has the lock"}
-	id, who, _ := strings.Cut(value, " ")
+	if value != "" && !isHoldfastValue(value) { // it may be the application's data, so it is not shown
+		e.Msg = fmt.Sprintf("another program has the key %q", s.d.prefix+lock)
+		return e
+	}
+	id, who, _ := strings.Cut(strings.TrimSuffix(value, silentSuffix), " ")
 	if who != "" {
 		e.Msg = fmt.Sprintf("%q has the lock", who)
 	}

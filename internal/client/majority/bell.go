@@ -13,15 +13,23 @@ import (
 // the driver is closed. While it is broken messages are lost, so once it is back
 // everybody is told that there may have been any.
 type bell struct {
-	node *node
+	node   *node
+	source bellSource
 
 	mu struct {
 		sync.Mutex
-		changed chan struct{} // holds one; nil until somebody listened
-		ears    map[string]map[*ear]bool
-		on      map[string]bool // what the server is asked to tell about
-		look    map[string]bool // where ears and on may differ
+		changed   chan struct{} // holds one; nil until somebody listened
+		ears      map[string]map[*ear]bool
+		on        map[string]bool // what the server is asked to tell about
+		look      map[string]bool // where ears and on may differ
+		confirmed map[string]bool
 	}
+}
+
+// A bellSource is the client of one server, until ctx ends.
+type bellSource struct {
+	ctx    context.Context
+	client *redis.Client
 }
 
 // listen has e told what the server says about the key: also at once, or as soon
@@ -33,6 +41,7 @@ func (b *bell) listen(key string, e *ear) {
 		b.mu.changed = make(chan struct{}, 1)
 		b.mu.ears = make(map[string]map[*ear]bool)
 		b.mu.on, b.mu.look = make(map[string]bool), make(map[string]bool)
+		b.mu.confirmed = make(map[string]bool)
 		go b.run(b.mu.changed)
 	}
 	if b.mu.ears[key] == nil {
@@ -58,34 +67,54 @@ func (b *bell) leave(key string, e *ear) {
 	}
 }
 
-// run subscribes on each route of the node in turn.
-func (b *bell) run(changed <-chan struct{}) {
-	for {
-		r := b.node.route.Load()
-		b.subscribe(r, changed)
-		if b.node.route.Load() == r { // the driver or the client was closed
-			return
-		}
-		b.mu.Lock()
-		clear(b.mu.on)
-		for key := range b.mu.ears {
-			b.mu.look[key] = true
-		}
-		ring(b.mu.changed)
-		b.mu.Unlock()
+// confirmed reports whether the server has confirmed the subscription to key.
+func (b *bell) confirmed(key string) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.mu.confirmed[key]
+}
+
+func (b *bell) setConfirmed(key string, subscribed bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if subscribed && b.mu.on[key] {
+		b.mu.confirmed[key] = true
+	} else {
+		delete(b.mu.confirmed, key)
 	}
 }
 
-func (b *bell) subscribe(r *route, changed <-chan struct{}) {
+// run subscribes until the source ends. If the route was replaced, it wakes the waiters, which
+// then subscribe on the new one.
+func (b *bell) run(changed <-chan struct{}) {
+	b.subscribe(b.source, changed)
+	b.node.bells.Delete(b.source)
+	if b.node.ctx.Err() != nil || b.source.ctx.Err() == nil {
+		return // the driver or the client was closed
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, ears := range b.mu.ears {
+		for e := range ears {
+			e.tell("")
+		}
+	}
+}
+
+func (b *bell) subscribe(r bellSource, changed <-chan struct{}) {
 	ctx := context.Background()
 	line := r.client.Subscribe(ctx)
 	defer func() { go line.Close() }() // it blocks while a silent server is dialed
 	// Commands may still work on old connections while the name leads new ones to a
 	// silent address.
 	unconfirmed := time.AfterFunc(time.Second, func() {
+		if b.node.useCluster.Load() {
+			b.node.search()
+			return
+		}
 		ctx, cancel := context.WithTimeout(r.ctx, openBound)
 		defer cancel()
-		_, _ = b.node.findPrimary(ctx, false) // else waiters look when the key expires
+		_, _ = b.node.findPrimary(ctx, false) // else waiters poll
 	})
 	defer unconfirmed.Stop()
 	unconfirmed.Stop() // until there is a subscription
@@ -115,6 +144,7 @@ func (b *bell) subscribe(r *route, changed <-chan struct{}) {
 			switch m := m.(type) {
 			case *redis.Subscription:
 				unconfirmed.Stop()
+				b.setConfirmed(m.Channel, m.Kind == "subscribe")
 				b.tell(m.Channel, "")
 			case *redis.Message:
 				b.tell(m.Channel, m.Payload)
@@ -135,6 +165,7 @@ func (b *bell) changes() (more, less []string) {
 			more = append(more, key)
 		case !wanted && b.mu.on[key]:
 			delete(b.mu.on, key)
+			delete(b.mu.confirmed, key)
 			less = append(less, key)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,6 +26,7 @@ type Driver struct {
 	most  int   // how many are more than half
 	close context.CancelFunc
 
+	prefix           string
 	assumeNoEviction bool
 	logger           *slog.Logger
 	warned           sync.Once
@@ -31,25 +34,70 @@ type Driver struct {
 
 // New returns a driver whose locks are held by who has them on most of the
 // servers. The clients stay the caller's, who closes them after the driver.
-func New(clients ...*redis.Client) *Driver {
+func New(clients ...*redis.Client) *Driver { return newDriver(clients) }
+
+// NewUniversal is [New] for clients that [CheckClient] accepts.
+func NewUniversal(clients ...redis.UniversalClient) *Driver { return newDriver(clients) }
+
+// CheckClient returns why a client cannot be used, or nil.
+func CheckClient(client redis.UniversalClient) error {
+	switch c := client.(type) {
+	case nil:
+	case *redis.Client:
+		if c != nil {
+			return nil
+		}
+	case *redis.ClusterClient:
+		if c != nil {
+			return nil
+		}
+	case *redis.Ring:
+		return errors.New("is a redis.Ring, which moves keys to another server when one fails: use one server, a cluster or Redlock")
+	default:
+		return fmt.Errorf("is a %T: pass the *redis.Client or *redis.ClusterClient that it wraps", client)
+	}
+	return errors.New("is nil")
+}
+
+func newDriver[C redis.UniversalClient](clients []C) *Driver {
 	ctx, cancel := context.WithCancel(context.Background())
 	d := &Driver{most: len(clients)/2 + 1, close: cancel}
-	for i, c := range clients {
-		n := &node{ctx: ctx, given: c, addr: c.Options().Addr}
+	for i, client := range clients {
+		n := &node{ctx: ctx, redundant: len(clients) > 1}
+		switch c := any(client).(type) {
+		case *redis.Client:
+			n.given, n.addr, n.poolSize = c, c.Options().Addr, c.Options().PoolSize
+		case *redis.ClusterClient:
+			n.addr, n.poolSize = cmp.Or(strings.Join(c.Options().Addrs, ","), "ClusterClient"), c.Options().PoolSize
+			n.cluster.Store(c)
+			n.useCluster.Store(true)
+			n.sharded.Store(true)
+		}
 		n.route.Store(n.newRoute(endpoint.Address{Endpoint: n.addr, Addr: n.addr}))
-		n.bell = &bell{node: n}
 		d.nodes = append(d.nodes, n)
 		d.all = append(d.all, i)
 	}
+	d.SetPrefix(DefaultPrefix)
 	return d
 }
+
+// SetPrefix sets what precedes a lock's name in its key. It is called before the first session is opened.
+func (d *Driver) SetPrefix(prefix string) {
+	d.prefix = prefix
+	for _, n := range d.nodes {
+		n.prefix = prefix
+	}
+}
+
+// shardsFailSeparately reports whether each lock depends on just one of several servers.
+func (d *Driver) shardsFailSeparately() bool { return len(d.nodes) == 1 && d.nodes[0].sharded.Load() }
 
 // Replicated has each lock granted only once so many replicas of each server have
 // confirmed that they have its key. It is called before the first session is opened.
 func (d *Driver) Replicated(replicas int) {
 	for _, n := range d.nodes {
 		n.replicas = replicas
-		n.confirming = make(chan struct{}, max(1, n.given.Options().PoolSize/2))
+		n.confirming = make(chan struct{}, max(1, n.poolSize/2))
 	}
 }
 
@@ -88,32 +136,47 @@ const (
 )
 
 // Open looks at the servers; nothing is stored before a lock is asked for. A
-// server that is given twice is refused.
+// server or cluster that is given twice is refused.
 func (d *Driver) Open(ctx context.Context, req driver.OpenRequest) (driver.Session, error) {
-	answers, err := ask(ctx, d, openBound, openGrace, nil, func(ctx context.Context, _ int, n *node) (map[string]string, error) { return n.findPrimary(ctx, true) })
+	answers, err := ask(ctx, d, openBound, openGrace, nil, func(ctx context.Context, _ int, n *node) (serverInfo, error) { return n.open(ctx) })
 	if err != nil {
 		return nil, err
 	}
-	seen := map[string]int{}
-	for _, a := range answers {
-		if a.err != nil {
-			continue
-		}
-		addr := d.nodes[a.node].addr
-		d.warnOfEviction(addr, a.said["maxmemory_policy"])
-		run := a.said["run_id"]
-		if other, twice := seen[run]; twice && run != "" {
-			return nil, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Msg: fmt.Sprintf(
-				"%s and %s are the same redis: each server counts once", d.nodes[other].addr, addr)}
-		}
-		seen[run] = a.node
+	if err := d.checkIndependent(answers); err != nil {
+		return nil, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Err: err}
 	}
-	var id [16]byte
+	for _, a := range answers {
+		if a.err == nil {
+			d.warnOfEviction(d.nodes[a.node].addr, a.said.policy)
+		}
+	}
+	var id [sessionIDBytes]byte
 	rand.Read(id[:])
 	s := &session{d: d, ttl: req.TTL, id: hex.EncodeToString(id[:]), who: who(req)}
 	s.mu.last = make(map[uint32]uint64)
 	s.mu.requests = make(map[driver.RequestID]*request)
 	return s, nil
+}
+
+// checkIndependent returns an error if two nodes have the same keys.
+func (d *Driver) checkIndependent(answers []answer[serverInfo]) error {
+	for i, a := range answers {
+		inCluster := func(id string) bool { return slices.Contains(a.said.members, id) }
+		for _, b := range answers[:i] {
+			both := d.nodes[b.node].addr + " and " + d.nodes[a.node].addr
+			switch {
+			case a.err != nil || b.err != nil:
+			case a.said.runID != "" && a.said.runID == b.said.runID:
+				return fmt.Errorf("%s are the same redis: each server counts once", both)
+			case inCluster(unknownCluster) && slices.Contains(b.said.members, unknownCluster):
+				return fmt.Errorf("%s may be nodes of the same cluster: allow CLUSTER SLOTS, which tells clusters apart", both)
+			case slices.ContainsFunc(b.said.members, inCluster):
+				return fmt.Errorf("%s are nodes of the same cluster, and Redlock needs independent servers: "+
+					"use one node with redis:// (in Go, engine/redislock)", both)
+			}
+		}
+	}
+	return nil
 }
 
 func who(req driver.OpenRequest) string {

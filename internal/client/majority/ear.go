@@ -6,7 +6,8 @@ import "sync"
 // what a server says about that one, and not by what others give back who tried in
 // vain: else all who wait would wake each other for ever.
 type ear struct {
-	bell chan struct{} // holds one
+	bell    chan struct{} // holds one
+	sources map[int]*bell // by node; only the waiter's goroutine uses it
 
 	mu struct {
 		sync.Mutex
@@ -68,19 +69,15 @@ func ring(c chan<- struct{}) {
 	}
 }
 
-// listen returns an ear that hears what all servers say about a lock's key, until
-// leave is called.
-func (d *Driver) listen(key string) *ear {
-	e := &ear{bell: make(chan struct{}, 1)}
+func newEar() *ear {
+	e := &ear{bell: make(chan struct{}, 1), sources: make(map[int]*bell)}
 	e.mu.heard = make(map[string]bool)
-	for _, n := range d.nodes {
-		n.bell.listen(key, e)
-	}
 	return e
 }
 
-func (d *Driver) leave(key string, e *ear) {
-	for _, n := range d.nodes {
-		n.bell.leave(key, e)
+// leave ends the subscriptions of [Driver.listen].
+func (e *ear) leave(key string) {
+	for _, b := range e.sources {
+		b.leave(key, e)
 	}
 }

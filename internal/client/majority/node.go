@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,71 +15,20 @@ import (
 // lateness is how long a request whose answer was lost may still arrive.
 const lateness = time.Minute
 
-// takeScript sets the key KEYS[1] to ARGV[1], for ARGV[2] ms, if it is free or
-// has this value already, and says whose it is and for how long. For 0 ms it only
-// looks. KEYS[2] is the mark of a request that is over.
-//
-// It tests for the mark with a write, so that a replica refuses the script and does
-// not answer from stale data. It grants no lock that the user could not renew or
-// release, where the server can tell (Redis 7).
-const takeScript = `
-if redis.acl_check_cmd then
-  for _, c in ipairs{{'get', KEYS[1]}, {'set', KEYS[1], ''}, {'del', KEYS[1]}, {'pexpire', KEYS[1], '1'}, {'publish', KEYS[1], ''}, {'pubsub', 'numsub'}} do
-    if not redis.acl_check_cmd(unpack(c)) then return redis.error_reply('NOPERM this user may not run ' .. c[1] .. ' for ' .. KEYS[1]) end
-  end
-end
-if redis.call('PEXPIRE', KEYS[2], ARGV[3]) == 1 then return {'', 0} end
-local value = redis.call('GET', KEYS[1])
-if value and value ~= ARGV[1] then return {value, redis.call('PTTL', KEYS[1])} end
-if ARGV[2] == '0' then return {value or '', 0} end
-redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
-return {ARGV[1], ARGV[2] + 0}`
-
-// extendScript renews those of KEYS that still have their value, ARGV[i+1], for
-// ARGV[1] ms. It says of each key: -1 if it has another value, 0 if it is gone, 1
-// if it was renewed, 2 if somebody waits for it, too.
-const extendScript = `
-local said = {}
-for i, key in ipairs(KEYS) do
-  local value = redis.call('GET', key)
-  if value == ARGV[i + 1] then said[i] = redis.call('PEXPIRE', key, ARGV[1]) else said[i] = value and -1 or 0 end
-end
-for i, key in ipairs(KEYS) do
-  if said[i] == 1 and redis.call('PUBSUB', 'NUMSUB', key)[2] > 0 then said[i] = 2 end
-end
-return said`
-
-// freeScript deletes the keys whose value begins as it should, and tells those who
-// wait which value that was. KEYS are pairs of a key and its mark; ARGV are pairs of
-// that beginning and of how many ms the mark is wanted for, or 0. A key that is
-// gone is deleted too, so that a replica which never had it reports no success.
-//
-// A server whose memory is full refuses SET only as a script's first write, so DEL precedes it.
-const freeScript = `
-for i = 1, #KEYS, 2 do
-  if ARGV[i + 1] ~= '0' then
-    redis.call('DEL', KEYS[i + 1])
-    redis.call('SET', KEYS[i + 1], '', 'PX', ARGV[i + 1])
-  end
-  local value = redis.call('GET', KEYS[i])
-  if value and string.sub(value, 1, #ARGV[i]) == ARGV[i] then
-    redis.call('DEL', KEYS[i])
-    redis.call('PUBLISH', KEYS[i], value)
-  elseif not value then
-    redis.call('DEL', KEYS[i])
-  end
-end
-return 0`
-
-// A node is one Redis server.
+// A node is one Redis server, or one cluster.
 type node struct {
 	ctx       context.Context // ends with the driver
-	given     *redis.Client   // the caller's
+	given     *redis.Client   // the caller's; nil if that is a cluster's client
 	addr      string
+	prefix    string
+	poolSize  int
+	redundant bool // the driver has other nodes
 	route     atomic.Pointer[route]
 	searching atomic.Bool
+	answered  atomic.Bool // a command has succeeded
+	clusterState
 
-	bell     *bell
+	bells    sync.Map    // bellSource to *bell
 	replicas int         // how many must confirm that a key was set
 	silent   atomic.Bool // it did not answer in time, and has not since
 	// confirming holds one for each connection that waits for replicas. Half of the
@@ -100,12 +50,30 @@ type line interface {
 
 // eval runs a script by its text, so that a server that was restarted knows it.
 func (n *node) eval(ctx context.Context, on line, script string, keys []string, args ...any) ([]any, error) {
+	cmd := evalCmd(ctx, script, keys, args)
+	err := n.watch(func() error { return on.Process(ctx, single{cmd}) })
+	if redirected(err) {
+		if err := n.followRedirect(ctx); err != nil {
+			return nil, err
+		}
+		if _, plain := on.(*redis.Client); plain {
+			return n.eval(ctx, n.client(), script, keys, args...)
+		}
+	}
+	return evalResult(cmd)
+}
+
+func evalCmd(ctx context.Context, script string, keys []string, args []any) *redis.Cmd {
 	words := append(make([]any, 0, 3+len(keys)+len(args)), "eval", script, len(keys))
 	for _, key := range keys {
 		words = append(words, key)
 	}
 	cmd := redis.NewCmd(ctx, append(words, args...)...)
-	n.process(ctx, on, cmd)
+	cmd.SetStepCount(1) // or a cluster's client first sends COMMAND to a random node, which may be frozen
+	return cmd
+}
+
+func evalResult(cmd *redis.Cmd) ([]any, error) {
 	if _, isNumber := cmd.Val().(int64); isNumber {
 		return nil, cmd.Err()
 	}
@@ -117,7 +85,12 @@ type owner struct {
 	value string // "" if it is free, or the request that asked is over
 	life  time.Duration
 	most  bool // it is whose the key is on most servers
+
+	hasChannel bool // the user who asked may use the key's channel
 }
+
+// wakesWaiters reports whether the user who asked can be told of the owner's release.
+func (o owner) wakesWaiters() bool { return o.hasChannel && publishesRelease(o.value) }
 
 // unless is o, or nobody if it has that value.
 func (o owner) unless(value string) owner {
@@ -132,7 +105,7 @@ var errReplicas = errors.New("not enough replicas confirmed the lock in time")
 // take tries to take the key, and if it gets it, has the replicas that are asked for
 // confirm that. They do so for what one connection has written.
 func (n *node) take(ctx context.Context, key, mark, value string, ttl time.Duration) (owner, error) {
-	on := line(n.client())
+	on := n.client()
 	var conn *redis.Conn
 	if n.replicas > 0 {
 		select {
@@ -141,11 +114,19 @@ func (n *node) take(ctx context.Context, key, mark, value string, ttl time.Durat
 		case <-ctx.Done():
 			return owner{}, ctx.Err()
 		}
-		conn = n.client().Conn()
+		primary, err := n.primaryOf(ctx, key)
+		if err != nil {
+			return owner{}, err
+		}
+		conn = primary.Conn()
 		defer conn.Close()
 		on = conn
 	}
 	said, err := n.eval(ctx, on, takeScript, []string{key, mark}, value, millis(ttl), millis(lateness))
+	if refusesMark(err) {
+		// Without the mark, a request that arrives after its cancellation blocks the lock for a TTL.
+		said, err = n.eval(ctx, on, takeScript, []string{key}, value, millis(ttl))
+	}
 	if err != nil {
 		return owner{}, err
 	}
@@ -160,16 +141,26 @@ func (n *node) take(ctx context.Context, key, mark, value string, ttl time.Durat
 			return owner{}, fmt.Errorf("%w: %d of %d", errReplicas, have, n.replicas)
 		}
 	}
-	return owner{value: is, life: time.Duration(life) * time.Millisecond}, nil
+	hasChannel := len(said) > 2 && said[2] == int64(1)
+	return owner{value: is, life: time.Duration(life) * time.Millisecond, hasChannel: hasChannel}, nil
 }
 
-func (n *node) extend(ctx context.Context, keys []string, values []any, ttl time.Duration) ([]any, error) {
-	if len(keys) == 0 {
-		ping := redis.NewCmd(ctx, "ping")
-		n.process(ctx, n.client(), ping)
-		return nil, ping.Err()
+// ping succeeds if the server answers, or any shard of the cluster.
+func (n *node) ping(ctx context.Context) error {
+	ping := func(ctx context.Context, client *redis.Client) (struct{}, error) {
+		return struct{}{}, client.Process(ctx, single{redis.NewCmd(ctx, "ping")})
 	}
-	return n.eval(ctx, n.client(), extendScript, keys, append([]any{millis(ttl)}, values...)...)
+	return n.watch(func() (err error) {
+		if n.useCluster.Load() {
+			_, err = onAnyShard(ctx, n.cluster.Load(), ping)
+		} else {
+			_, err = ping(ctx, n.route.Load().client)
+		}
+		if replyContains(err, "'ping' command") { // a user without that right got an answer too
+			return nil
+		}
+		return err
+	})
 }
 
 // millis is a life as Redis takes it, never too short.

@@ -2,9 +2,8 @@ package majority
 
 import (
 	"context"
-	"errors"
 	"net"
-	"strings"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -22,37 +21,43 @@ const searchDelay = 250 * time.Millisecond
 type route struct {
 	client *redis.Client
 	addr   endpoint.Address
-	info   map[string]string // the fields of INFO when the route was found
-	ctx    context.Context   // ends when the route is replaced
+	info   serverInfo      // when the route was found
+	ctx    context.Context // ends when the route is replaced
 	close  context.CancelFunc
+
+	proxyClient func() *redis.Client // calls newProxyClient once
 }
 
 func (n *node) newRoute(a endpoint.Address) *route {
 	r := &route{client: n.given, addr: a}
 	r.ctx, r.close = context.WithCancel(n.ctx)
 	if a.Resolved() {
-		o := *n.given.Options()
-		o.MinIdleConns = 0
-		o.PushNotificationProcessor, o.MaintNotificationsConfig = nil, nil // the caller's client modifies these
+		o := copyOptions(n.given)
 		o.Dialer = func(ctx context.Context, _, _ string) (net.Conn, error) { return a.Dial(ctx, n.given.Options().Dialer) }
-		r.client = redis.NewClient(&o)
+		r.client = redis.NewClient(o)
 		context.AfterFunc(r.ctx, func() { r.client.Close() })
 	}
+	r.proxyClient = sync.OnceValue(func() *redis.Client { return newProxyClient(r.ctx, r.client) })
 	return r
 }
 
-func (n *node) client() *redis.Client { return n.route.Load().client }
+func (n *node) client() line {
+	if n.useCluster.Load() {
+		return n.cluster.Load()
+	}
+	return n.route.Load().client
+}
 
 // findPrimary switches to the first address at which a primary answers, and
-// returns that server's INFO. Unless byName is set, it skips the caller's client.
-func (n *node) findPrimary(ctx context.Context, byName bool) (map[string]string, error) {
+// describes that server. Unless byName is set, it skips the caller's client.
+func (n *node) findPrimary(ctx context.Context, byName bool) (serverInfo, error) {
 	old := n.route.Load()
 	found, err := endpoint.Find(ctx, []string{n.addr}, searchDelay, func(ctx context.Context, a endpoint.Address) (r *route, err error) {
 		if !byName && !a.Resolved() {
 			return nil, endpoint.ErrNoAlternative
 		}
 		r = n.newRoute(a)
-		if r.info, err = primaryInfo(ctx, r.client); err != nil {
+		if r.info, err = n.inspect(ctx, r.client); err != nil {
 			r.close()
 			if kindOf(err) != driver.Unavailable {
 				err = endpoint.Final(err)
@@ -61,9 +66,14 @@ func (n *node) findPrimary(ctx context.Context, byName bool) (map[string]string,
 		return r, err
 	}, func(r *route) { r.close() })
 	if err != nil {
-		return nil, err
+		return serverInfo{}, err
 	}
-	if same := old.addr == found.addr && old.info["run_id"] == found.info["run_id"]; !same && n.route.CompareAndSwap(old, found) {
+	if found.info.cluster {
+		n.sharded.Store(true)
+		n.members.Store(&found.info.members)
+		_ = n.loadSlots(ctx, found.addr.Addr) // a server that never redirects works without them
+	}
+	if same := old.addr == found.addr && old.info.runID == found.info.runID; !same && n.route.CompareAndSwap(old, found) {
 		old.close()
 	} else {
 		found.close()
@@ -71,8 +81,16 @@ func (n *node) findPrimary(ctx context.Context, byName bool) (map[string]string,
 	return found.info, nil
 }
 
-// search runs findPrimary in the background, unless it is running there.
+// search runs findPrimary in the background, unless it is running there. In a cluster it
+// reloads the slots.
 func (n *node) search() {
+	if cluster := n.cluster.Load(); cluster != nil {
+		cluster.ReloadState(n.ctx)
+		if n.useCluster.Load() {
+			return
+		}
+		n.leaveFailedSeed(cluster)
+	}
 	if n.searching.CompareAndSwap(false, true) {
 		go func() {
 			defer n.searching.Store(false)
@@ -83,47 +101,21 @@ func (n *node) search() {
 	}
 }
 
-// process runs a command once, and searches for the primary if it is slow or fails.
-func (n *node) process(ctx context.Context, on line, cmd *redis.Cmd) {
+// watch calls send, and searches for the primary if it is slow or fails.
+func (n *node) watch(send func() error) error {
 	defer time.AfterFunc(searchDelay, n.search).Stop()
-	err := on.Process(ctx, single{cmd})
+	err := send()
+	if err == nil {
+		n.answered.Store(true)
+	}
 	if err == nil || refused(err) {
 		n.silent.Store(false)
+	}
+	if redirected(err) && !n.useCluster.Load() {
+		return err // the caller switches to the cluster
 	}
 	if err != nil && kindOf(err) == driver.Unavailable {
 		n.search()
 	}
-}
-
-// primaryInfo returns the fields of INFO if client leads to a standalone primary.
-func primaryInfo(ctx context.Context, client *redis.Client) (map[string]string, error) {
-	for stale := client.PoolStats().IdleConns; ; stale-- {
-		text, err := client.Info(ctx).Result()
-		hidden := redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command")
-		if err != nil && !hidden {
-			return nil, err
-		}
-		info := map[string]string{}
-		for line := range strings.Lines(text) {
-			name, value, _ := strings.Cut(strings.TrimRight(line, "\r\n"), ":")
-			info[name] = value
-		}
-		switch {
-		case info["cluster_enabled"] == "1":
-			return nil, errCluster
-		case info["redis_mode"] == "sentinel":
-			return nil, errSentinel
-		case info["role"] == "master":
-			return info, nil
-		}
-		// The address may lead to the new primary by now. go-redis drops a pooled
-		// connection only when it refuses a write, so send one that changes nothing.
-		err = client.Process(ctx, single{redis.NewCmd(ctx, "del", "holdfast:probe")})
-		if hidden && !redis.IsReadOnlyError(err) {
-			return info, err // without INFO, a server that accepts writes is the primary
-		}
-		if stale == 0 || !redis.IsReadOnlyError(err) {
-			return nil, errors.New("the server is a replica: connect to the primary")
-		}
-	}
+	return err
 }

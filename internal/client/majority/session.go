@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/client/locker"
 	"holdfast/internal/client/terms"
 )
 
@@ -44,6 +45,7 @@ type request struct {
 	waits bool         // nobody tries to take the lock: what is got now is given back
 	held  bool         // granted
 	since time.Time    // held: when most servers last confirmed it
+	ended time.Time    // when over was closed
 	gone  bool         // held, and most servers have forgotten it
 	dirty bool         // a server has had the key
 	kept  map[int]bool // which servers have said that they have the key, in this round
@@ -94,6 +96,7 @@ func (s *session) request(req driver.AcquireRequest) (*request, error) {
 	if _, err := terms.Accept("a Redis lock", req); err != nil {
 		return nil, err
 	}
+	mark := markKey(s.d.prefix, req.Lock, s.id+"."+grantID(req.ID))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.ended || req.ID.N <= s.mu.last[req.ID.Lane] {
@@ -102,7 +105,7 @@ func (s *session) request(req driver.AcquireRequest) (*request, error) {
 	r := s.mu.requests[req.ID]
 	if r == nil {
 		r = &request{
-			id: req.ID, lock: req.Lock, key: "holdfast:lock:" + req.Lock, mark: "holdfast:late:" + s.id + "." + grantID(req.ID),
+			id: req.ID, lock: req.Lock, key: s.d.prefix + req.Lock, mark: mark,
 			turn: make(chan struct{}, 1), over: make(chan struct{}), kept: make(map[int]bool), open: make(map[int]int),
 		}
 		s.mu.requests[req.ID] = r
@@ -156,8 +159,11 @@ func (s *session) free(ctx context.Context, all ...*request) error {
 	for _, r := range all {
 		if !r.isOver() {
 			close(r.over)
+			r.ended = time.Now()
 		}
-		if r.mayHave() {
+		// A session outlives a dead shard, and must not collect its requests without limit.
+		expired := s.d.shardsFailSeparately() && time.Since(r.ended) > s.ttl
+		if r.mayHave() && !expired {
 			dirty = append(dirty, r)
 		} else {
 			delete(s.mu.requests, r.id)
@@ -182,21 +188,19 @@ func (s *session) free(ctx context.Context, all ...*request) error {
 // kept from setting the key later.
 func (s *session) sweep(ctx context.Context, all []*request) error {
 	s.mu.Lock()
-	keys := make([]string, 0, 2*len(all))
-	words := make([][]any, len(s.d.nodes))
+	deletions := make([][]deletion, len(s.d.nodes))
 	for _, r := range all {
-		keys = append(keys, r.key, r.mark)
-		for i := range words {
-			var late time.Duration
+		for i := range deletions {
+			d := deletion{key: r.key, prefix: s.prefix(r)}
 			if r.open[i] > 0 {
-				late = lateness
+				d.mark = r.mark
 			}
-			words[i] = append(words[i], s.prefix(r), millis(late))
+			deletions[i] = append(deletions[i], d)
 		}
 	}
 	s.mu.Unlock()
-	_, err := ask(ctx, s.d, bound(s.ttl), 0, nil, func(ctx context.Context, i int, n *node) ([]any, error) {
-		return n.eval(ctx, n.client(), freeScript, keys, words[i]...)
+	_, err := ask(ctx, s.d, bound(s.ttl), 0, nil, func(ctx context.Context, i int, n *node) (struct{}, error) {
+		return struct{}{}, n.free(ctx, deletions[i]...)
 	})
 	return err
 }
@@ -223,7 +227,13 @@ func (s *session) Keepalive(ctx context.Context) (driver.Pulse, error) {
 	if ended {
 		return pulse, &driver.Error{Kind: driver.SessionLost, Outcome: driver.No, Msg: "the session has ended"}
 	}
+	deadline, limited := ctx.Deadline()
 	answers, err := ask(ctx, s.d, bound(s.ttl), 0, nil, func(ctx context.Context, _ int, n *node) ([]any, error) {
+		if limited && len(keys) > 0 && n.sharded.Load() { // leave time to report the shards that have answered
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)*3/4)
+			defer cancel()
+		}
 		return n.extend(ctx, keys, values, s.ttl)
 	})
 	if err != nil {
@@ -231,8 +241,12 @@ func (s *session) Keepalive(ctx context.Context) (driver.Pulse, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	var missed []string
 	for j, r := range held {
-		if weak := s.renewed(ctx, r, j, began, answers, &pulse); weak != nil {
+		if failure := s.shardFailure(answers, j); failure != nil {
+			missed = append(missed, grantID(r.id))
+			err = cmp.Or(err, failure)
+		} else if weak := s.renewed(ctx, r, j, began, answers, &pulse); weak != nil {
 			err = cmp.Or(err, weak)
 		}
 	}
@@ -241,7 +255,21 @@ func (s *session) Keepalive(ctx context.Context) (driver.Pulse, error) {
 			pulse.Revoked = append(pulse.Revoked, driver.Revocation{Grant: grantID(r.id), Cause: "operator", By: "redis, which no longer has the key", Gone: true})
 		}
 	}
+	if len(missed) > 0 {
+		err = &locker.PartialRenewal{Missed: missed, Pulse: pulse, Err: err}
+	}
 	return pulse, err
+}
+
+// shardFailure returns why the only shard of the grant with index j did not renew it, or nil.
+func (s *session) shardFailure(answers []answer[[]any], j int) error {
+	if !s.d.shardsFailSeparately() {
+		return nil
+	}
+	if err, failed := answers[0].said[j].(error); failed {
+		return &driver.Error{Kind: kindOf(err), Err: fmt.Errorf("redis at %s: %w", s.d.nodes[0].addr, err)}
+	}
+	return nil
 }
 
 // renewed judges what the servers said of the grant with index j. It returns an
@@ -255,7 +283,8 @@ func (s *session) renewed(ctx context.Context, r *request, j int, began time.Tim
 		if a.err != nil {
 			continue
 		}
-		switch said := a.said[j].(int64); {
+		switch said, answered := a.said[j].(int64); {
+		case !answered:
 		case said > 0:
 			yes++
 			r.kept[a.node] = true

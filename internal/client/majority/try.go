@@ -3,6 +3,7 @@ package majority
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 )
 
@@ -160,8 +161,7 @@ func (s *session) take(ctx context.Context, r *request, i int, value string) (ow
 
 // drop deletes what a try set on one server.
 func (s *session) drop(ctx context.Context, r *request, n *node, value string) error {
-	_, err := n.eval(ctx, n.client(), freeScript, []string{r.key, r.mark}, value, 0)
-	return err
+	return n.free(ctx, deletion{key: r.key, prefix: value})
 }
 
 // decided reports whether somebody is known to have the lock on most servers.
@@ -172,11 +172,14 @@ func (d *Driver) count(answers []answer[owner]) owner {
 	votes := map[string]int{}
 	life := map[string]time.Duration{}
 	for _, a := range answers {
-		if a.err == nil && a.said.value != "" {
-			votes[a.said.value]++
-			life[a.said.value] = max(life[a.said.value], a.said.life)
-			if votes[a.said.value] == d.most {
-				return owner{value: a.said.value, life: life[a.said.value], most: true}
+		value := strings.TrimSuffix(a.said.value, silentSuffix) // the holder's rights may differ by server
+		if a.err == nil && value != "" {
+			votes[value]++
+			life[value] = max(life[value], a.said.life)
+			if votes[value] == d.most {
+				holder := a.said
+				holder.life, holder.most = life[value], true
+				return holder
 			}
 		}
 	}

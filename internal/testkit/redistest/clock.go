@@ -26,7 +26,7 @@ func StartWithClock(t testing.TB, settings ...string) *Server {
 	if out, err := exec.Command("gcc", "-shared", "-fPIC", "-O1", "-o", library, source).CombinedOutput(); err != nil {
 		t.Fatalf("redistest: the clock (Debian: apt-get install gcc): %v\n%s", err, out)
 	}
-	s := launch(t, []string{"LD_PRELOAD=" + library, "CLOCK_AHEAD=" + ahead}, settings)
+	s := System.launch(t, []string{"LD_PRELOAD=" + library, "CLOCK_AHEAD=" + ahead}, settings)
 	s.ahead = ahead
 	return s
 }

@@ -15,6 +15,7 @@ import (
 
 	"holdfast/internal/harness/port"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -35,21 +36,48 @@ type Server struct {
 // command line ("--maxmemory-policy", "allkeys-lru").
 func Start(t testing.TB, settings ...string) *Server {
 	t.Helper()
-	return launch(t, nil, settings)
+	return System.Start(t, settings...)
 }
 
 // StartSentinel starts a Sentinel that monitors nothing yet.
-func StartSentinel(t testing.TB) *Server {
+func StartSentinel(t testing.TB) *Server { return System.StartSentinel(t) }
+
+// A Build is a server program: its path in the repository, or "" for the system's.
+type Build string
+
+// The builds that make deps installs. Only the full tier has the last two.
+const (
+	System Build = ""
+	Redis8 Build = "bin/redis8/bin/redis-server"
+	Valkey Build = "bin/valkey/bin/valkey-server"
+)
+
+func (b Build) path(t testing.TB) string {
+	t.Helper()
+	if b == System {
+		return testutil.Must(proc.Find("redis-server", "redis-server"))(t)
+	}
+	return testbin.Installed(t, string(b))
+}
+
+// Start is [Start] for this build.
+func (b Build) Start(t testing.TB, settings ...string) *Server {
+	t.Helper()
+	return b.launch(t, nil, settings)
+}
+
+// StartSentinel is [StartSentinel] for this build.
+func (b Build) StartSentinel(t testing.TB) *Server {
 	t.Helper()
 	config := filepath.Join(t.TempDir(), "sentinel.conf")
 	testutil.Check(t, os.WriteFile(config, nil, 0o600))
-	return launch(t, nil, []string{"--sentinel"}, config)
+	return b.launch(t, nil, []string{"--sentinel"}, config)
 }
 
 // launch starts a server with more in its environment, and optionally a configuration file.
-func launch(t testing.TB, environment, settings []string, config ...string) *Server {
+func (b Build) launch(t testing.TB, environment, settings []string, config ...string) *Server {
 	t.Helper()
-	path := testutil.Must(proc.Find("redis-server", "redis-server"))(t)
+	path := b.path(t)
 	s := &Server{Addr: port.For(t), t: t}
 	_, number, _ := net.SplitHostPort(s.Addr)
 	args := append([]string{"--port", number, "--bind", "127.0.0.1", "--dir", t.TempDir(), "--save", "", "--appendonly", "no",
@@ -104,6 +132,15 @@ func (s *Server) Do(command ...string) (string, error) {
 	}
 	return "", fmt.Errorf("redistest: %s: %s", command[0], line)
 }
+
+// Must sends a command, given as words with spaces between them, and fails the test on an error.
+func (s *Server) Must(words string) string {
+	s.t.Helper()
+	return testutil.Must(s.Do(strings.Fields(words)...))(s.t)
+}
+
+// Freeze stops the server's process, whose connections stay open.
+func (s *Server) Freeze() { testutil.Check(s.t, s.server.Process().Pause(s.t.Context())) }
 
 // Stop kills the server, as a crash would. What it had is gone.
 func (s *Server) Stop() { _ = s.server.Stop() }

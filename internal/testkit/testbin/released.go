@@ -52,3 +52,17 @@ func run(name string, args ...string) error {
 	}
 	return nil
 }
+
+// Installed returns the absolute path of something that make deps installs in the repository.
+func Installed(t testing.TB, path string) string {
+	t.Helper()
+	root, err := Root()
+	if err == nil {
+		path = filepath.Join(root, path)
+		_, err = os.Stat(path)
+	}
+	if err != nil {
+		t.Fatalf("%v: run make deps", err)
+	}
+	return path
+}

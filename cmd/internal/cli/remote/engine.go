@@ -24,7 +24,8 @@ import (
 
 // AddEngineFlag adds --engine to cmd.
 func AddEngineFlag(cmd *cobra.Command) {
-	cmd.Flags().String("engine", "", "`address` of an external lock system to use instead of a Holdfast server: "+strings.Join(foreign.Forms, ", ")+" (default $"+flags.EnvEngine+")")
+	forms := strings.Join(foreign.Forms, ", ") + ", unix:///REDIS-SOCKET"
+	cmd.Flags().String("engine", "", "`address` of an external lock system to use instead of a Holdfast server: "+forms+" (default $"+flags.EnvEngine+")")
 	var begins []cobra.Completion
 	for _, form := range foreign.Forms {
 		scheme, _, _ := strings.Cut(form, "HOST")
