@@ -126,6 +126,9 @@ deps: required-deps ## check for the programs that test-all needs; as root on De
 	@internal/tools/require 'make test-all' dpkg-deb=dpkg ip=iproute2 mydumper=mydumper uwsgi_python3=uwsgi-plugin-python3 $(PATRONI_NEEDS)
 	@internal/tools/require-conda traefik=traefik helm=kubernetes-helm docker-compose=docker-compose kube-apiserver=kubernetes-server kubectl=kubernetes-client
 	@$(REQUIRE_MYSQL) mongod=mongodb=8
+	@internal/tools/require-conda --prefix redis8 redis-server=redis-server=8
+	@internal/tools/require-conda --prefix valkey valkey-server=valkey-server=9
+	@internal/tools/require-trixie trixie patroni libzookeeper-java
 	clients/recipetest/install
 	internal/tools/web/install internal/frameworktest/testdata
 
@@ -262,10 +265,10 @@ lint-python:
 	@rm -rf bin/mypy-cache
 	cd clients/python && '$(VENV)/mypy' --strict --cache-dir '$(CURDIR)/bin/mypy-cache' && '$(VENV)/flake8' && PYTHONPATH=src '$(VENV)/lint-imports' --no-cache
 	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir '$(CURDIR)/bin/mypy-cache' examples/python clients/conformance/adapters cmd/internal/commandtest/testdata clients/ormtest/python bench/clients internal/compat/clients
-	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir '$(CURDIR)/bin/mypy-cache' bench/fleet bench/soak internal/frameworktest/testdata/shop.py
+	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir '$(CURDIR)/bin/mypy-cache' bench/fleet bench/soak internal/frameworktest/testdata/shop.py internal/frameworktest/redislibs/testdata
 	'$(VENV)/flake8' --max-line-length 88 clients/conformance clients/ormtest/python clients/recipetest/dynamodb.py bench/clients bench/fleet bench/soak examples/python internal/compat/clients
 	'$(VENV)/mypy' --strict --ignore-missing-imports --cache-dir /dev/null clients/recipetest/dynamodb.py
-	'$(VENV)/flake8' --max-line-length 88 cmd/internal/commandtest internal/frameworktest/testdata/shop.py
+	'$(VENV)/flake8' --max-line-length 88 cmd/internal/commandtest internal/frameworktest/testdata/shop.py internal/frameworktest/redislibs/testdata
 	'$(VENV)/mypy' --strict --cache-dir /dev/null $(ETCD_CLIENTS)/client.py
 	'$(VENV)/flake8' --max-line-length 88 $(ETCD_CLIENTS)/client.py
 

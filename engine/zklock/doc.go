@@ -1,4 +1,4 @@
-// Package zklock provides fenced locks on Apache ZooKeeper (tested with 3.8.0).
+// Package zklock provides fenced locks on Apache ZooKeeper (tested with 3.8.0 and 3.9.3).
 //
 //	locker, err := zklock.New(zklock.Ensemble{Servers: []string{"zk1:2181", "zk2:2181", "zk3:2181"}}, nil)
 //	…

@@ -44,6 +44,7 @@ const (
 	codeSessionExpired code = -112
 	codeAuthFailed     code = -115
 	codeSessionMoved   code = -118
+	codeAuthRequired   code = -124
 	codeThrottled      code = -127
 )
 
@@ -51,6 +52,7 @@ var codeNames = map[code]string{
 	codeNoNode: "no such node", codeNoAuth: "not allowed", codeNodeExists: "the node exists",
 	codeSessionExpired: "the session has expired", codeAuthFailed: "the credentials were refused",
 	codeSessionMoved: "the session is on another connection", codeThrottled: "the server is overloaded",
+	codeAuthRequired: "the server requires SASL, which this engine does not support, or credentials of a scheme in its enforce.auth.schemes",
 }
 
 func (c code) Error() string {

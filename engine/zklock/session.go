@@ -199,7 +199,7 @@ func failure(lock string, err error) *driver.Error {
 	switch {
 	case errors.Is(err, errExpired):
 		e.Kind, e.Outcome = driver.SessionLost, driver.No
-	case errors.Is(err, codeNoAuth):
+	case errors.Is(err, codeNoAuth), errors.Is(err, codeAuthRequired):
 		e.Kind, e.Outcome = driver.Denied, driver.No
 	case errors.Is(err, codeAuthFailed):
 		e.Kind = driver.Denied

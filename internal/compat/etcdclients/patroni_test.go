@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/fence"
+	"holdfast/internal/testkit/testbin"
 )
 
 // narrator returns a function that prints the steps of a verbose run, for make patroni.
@@ -28,16 +29,30 @@ func narrator() func(format string, args ...any) {
 	}
 }
 
-func TestPatroni(t *testing.T) {
+func TestPatroni(t *testing.T) { systemPatroni.testSwitchoverAndFailover(t) }
+
+// It is not parallel, so that the two versions do not load the machine together.
+func TestPatroni4(t *testing.T) {
+	v := patroniVersion(testbin.Installed(t, "bin/trixie"))
+	p := v.shell("patronictl version")
+	check(t, p.Run())
+	if !strings.Contains(p.Output(), "version 4.") {
+		t.Fatal(p.Output())
+	}
+	t.Run("switchover", v.testSwitchoverAndFailover)
+	t.Run("scenarios", v.testScenarios)
+}
+
+func (v patroniVersion) testSwitchoverAndFailover(t *testing.T) {
 	t.Parallel()
 	say, c := narrator(), startCluster(t, false)
 	client := confine(t, c)
 	say("Three Holdfast members serve the etcd API on %s.", strings.Join(c.Endpoints(), ", "))
 	say("The access policy confines Patroni's password to /service/demo.")
-	db1 := startPatroni(t, c, "db1")
+	db1 := v.startPatroni(t, c, "db1")
 	db1.awaitLoops(t, leading)
 	say("Patroni bootstrapped db1 as the primary.")
-	db2 := startPatroni(t, c, "db2")
+	db2 := v.startPatroni(t, c, "db2")
 	db2.await(t, replication, "streaming")
 	db2.awaitLoops(t, following)
 	say("db2 replicates from db1.")

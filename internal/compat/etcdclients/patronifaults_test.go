@@ -21,26 +21,28 @@ const (
 	slowLoop                = "ttl: 20, loop_wait: 5, retry_timeout: 7"
 )
 
+func TestPatroniScenarios(t *testing.T) { systemPatroni.testScenarios(t) }
+
 // The scenarios mostly wait, so they all run at once, whatever -parallel allows.
-func TestPatroniScenarios(t *testing.T) {
+func (v patroniVersion) testScenarios(t *testing.T) {
 	t.Parallel()
 	var running sync.WaitGroup
 	for name, scenario := range map[string]func(*testing.T){
 		"frozen member": func(t *testing.T) {
 			c := startCluster(t, true)
-			testFailover(t, c, func(member int) { check(t, c.Signal(member, syscall.SIGSTOP)) })
+			v.testFailover(t, c, func(member int) { check(t, c.Signal(member, syscall.SIGSTOP)) })
 		},
 		"isolated member": func(t *testing.T) {
 			c := startCluster(t, false, func(h *etcdtest.Holdfast) { h.Relays = true })
 			var isolated string
-			testFailover(t, c, func(member int) { isolated = c.Endpoints()[member]; c.Cut(t, member) })
+			v.testFailover(t, c, func(member int) { isolated = c.Endpoints()[member]; c.Cut(t, member) })
 			res := must(http.Get("http://" + isolated + "/readyz"))(t)
 			if check(t, res.Body.Close()); res.StatusCode != http.StatusServiceUnavailable {
 				t.Errorf("the isolated member answers /readyz with %s", res.Status)
 			}
 		},
-		"failsafe mode": testFailsafe,
-		"move":          testMove,
+		"failsafe mode": v.testFailsafe,
+		"move":          v.testMove,
 	} {
 		running.Go(func() { t.Run(name, scenario) })
 	}
@@ -60,9 +62,9 @@ func (n *patroniNode) member(t *testing.T, c *cluster) int {
 
 // testFailover kills the primary while the replica's member has a fault. The replica
 // could not end its watch on that member, and so never saw the leader key expire.
-func testFailover(t *testing.T, c *cluster, fault func(member int)) {
+func (v patroniVersion) testFailover(t *testing.T, c *cluster, fault func(member int)) {
 	confine(t, c)
-	primary, replica := startPair(t, c.patroniSection(t), slowLoop)
+	primary, replica := v.startPair(t, c.patroniSection(t), slowLoop)
 	member := replica.member(t, c)
 	role := map[bool]string{true: "the leader", false: "a follower"}[member == c.Leader(t)]
 	fault(member)
@@ -79,10 +81,10 @@ func testFailover(t *testing.T, c *cluster, fault func(member int)) {
 }
 
 // testFailsafe freezes all members for longer than the TTL.
-func testFailsafe(t *testing.T) {
+func (v patroniVersion) testFailsafe(t *testing.T) {
 	c := startCluster(t, false)
 	client := confine(t, c)
-	primary, replica := startPair(t, c.patroniSection(t), slowLoop+", failsafe_mode: true")
+	primary, replica := v.startPair(t, c.patroniSection(t), slowLoop+", failsafe_mode: true")
 	check(t, primary.Await("the failsafe key", func() bool {
 		res, err := client.Get(t.Context(), "/service/demo/failsafe")
 		return err == nil && strings.Contains(fmt.Sprint(res.Kvs), replica.rest)

@@ -27,12 +27,12 @@ func moveSteps(t *testing.T) []string {
 
 // testMove follows the page. Patroni drops the synchronous standby when it restarts, and
 // restores it only once that standby has registered in the new store.
-func testMove(t *testing.T) {
+func (v patroniVersion) testMove(t *testing.T) {
 	const syncState = "select sync_state from pg_stat_replication"
 	old := must(etcdtest.Start(t.TempDir(), "--election-timeout", "3000"))(t)
 	t.Cleanup(old.Stop)
 	c := startCluster(t, false)
-	primary, replica := startPair(t, fmt.Sprintf("hosts: %q", strings.Join(old.Endpoints(), ",")), fastLoop+", synchronous_mode: true")
+	primary, replica := v.startPair(t, fmt.Sprintf("hosts: %q", strings.Join(old.Endpoints(), ",")), fastLoop+", synchronous_mode: true")
 	primary.await(t, syncState, "sync")
 	primary.awaitLoops(t, leading)
 	stop, seen := make(chan struct{}), make(chan map[string]bool, 1)
@@ -51,7 +51,7 @@ func testMove(t *testing.T) {
 	for _, step := range moveSteps(t) {
 		switch script := shellBlock.FindStringSubmatch(step); {
 		case script != nil:
-			p := program("sh", "-ec", strings.ReplaceAll(script[1], "/service/main", "/service/demo"))
+			p := v.shell(strings.ReplaceAll(script[1], "/service/main", "/service/demo"))
 			p.Env = append(p.Env, "PATRONICTL_CONFIG_FILE="+primary.configFile(), "OLD="+old.Endpoints()[0], "NEW="+c.Endpoints()[0])
 			p.Env = append(p.Env, "PRIMARY=postgres://postgres:test@"+primary.postgres+"/postgres")
 			check(t, p.Run())
@@ -63,7 +63,7 @@ func testMove(t *testing.T) {
 			replica.configure(t, c.patroniSection(t))
 		case strings.Contains(step, "Start Patroni on the replicas"):
 			check(t, replica.Start())
-			awaitMember(t, replica)
+			v.awaitMember(t, replica)
 		case strings.Contains(step, "Start Patroni on the primary"):
 			check(t, primary.Start())
 			primary.awaitLoops(t, leading)
@@ -85,9 +85,9 @@ func testMove(t *testing.T) {
 }
 
 // awaitMember waits until patronictl lists a node as running.
-func awaitMember(t *testing.T, n *patroniNode) {
+func (v patroniVersion) awaitMember(t *testing.T, n *patroniNode) {
 	check(t, n.Await("the member list", func() bool {
-		p := program("patronictl", "-c", n.configFile(), "list")
-		return p.Run() == nil && regexp.MustCompile(n.name+`.*running`).MatchString(p.Output())
+		p := v.shell("patronictl -c " + n.configFile() + " list")
+		return p.Run() == nil && regexp.MustCompile(n.name+`.*(running|streaming)`).MatchString(p.Output())
 	}))
 }

@@ -30,14 +30,30 @@ const (
 	following   = "following a leader"
 )
 
+// A patroniVersion is the directory into which Debian's package of Patroni was unpacked.
+type patroniVersion string
+
+const systemPatroni patroniVersion = ""
+
+func (v patroniVersion) modules() string { return string(v) + "/usr/lib/python3/dist-packages" }
+
+// shell returns a script that finds this version's patronictl.
+func (v patroniVersion) shell(script string) *proc.Program {
+	p := program("sh", "-ec", script)
+	if v != systemPatroni {
+		p.Env = append(p.Env, "PATH="+string(v)+"/usr/bin:"+os.Getenv("PATH"), "PYTHONPATH="+v.modules())
+	}
+	return p
+}
+
 // patroniNode is Patroni with its PostgreSQL.
 type patroniNode struct {
 	*proc.Program
 	name, rest, postgres, dcs string
 }
 
-func startPatroni(t *testing.T, c *cluster, name string) *patroniNode {
-	return newPatroni(t, name, c.patroniSection(t), fastLoop)
+func (v patroniVersion) startPatroni(t *testing.T, c *cluster, name string) *patroniNode {
+	return v.newPatroni(t, name, c.patroniSection(t), fastLoop)
 }
 
 // patroniSection returns the etcd3 section for a cluster, with the password of
@@ -62,11 +78,15 @@ func (c *cluster) patroniSection(t *testing.T) string {
 
 // newPatroni starts a node. etcd3 has the lines of that section, and dcs the settings
 // of a new cluster, separated by commas.
-func newPatroni(t *testing.T, name, etcd3, dcs string) *patroniNode {
+func (v patroniVersion) newPatroni(t *testing.T, name, etcd3, dcs string) *patroniNode {
 	n := &patroniNode{program(must(proc.Find("patroni", "patroni"))(t), "patroni.yml"), name, port.For(t), port.For(t), dcs}
 	n.Account = must(proc.AccountOf("postgres"))(t)
 	n.Dir = must(n.Account.TempDir("patroni", true))(t)
 	n.configure(t, etcd3)
+	if v != systemPatroni { // the account may be unable to read the repository
+		check(t, os.CopyFS(n.Dir, os.DirFS(v.modules())))
+		n.Args = []string{"/usr/bin/python3", "-m", "patroni", "patroni.yml"}
+	}
 	// With pyOpenSSL installed, Patroni 3.0.2 cannot end a watch over TLS. This hides it.
 	check(t, os.WriteFile(filepath.Join(n.Dir, "OpenSSL.py"), []byte("raise ImportError\n"), 0o644))
 	n.Env = append(n.Env, "PYTHONPATH="+n.Dir)
@@ -150,10 +170,10 @@ func (n *patroniNode) awaitLog(t *testing.T, message string, times int) {
 }
 
 // startPair returns a primary and its streaming replica.
-func startPair(t *testing.T, etcd3, dcs string) (primary, replica *patroniNode) {
-	primary = newPatroni(t, "db1", etcd3, dcs)
+func (v patroniVersion) startPair(t *testing.T, etcd3, dcs string) (primary, replica *patroniNode) {
+	primary = v.newPatroni(t, "db1", etcd3, dcs)
 	primary.awaitLog(t, leading, 1)
-	replica = newPatroni(t, "db2", etcd3, dcs)
+	replica = v.newPatroni(t, "db2", etcd3, dcs)
 	replica.await(t, replication, "streaming")
 	replica.awaitLog(t, following, 1)
 	return primary, replica

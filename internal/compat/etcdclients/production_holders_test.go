@@ -89,7 +89,7 @@ func startPageClients(t *testing.T, p *page) *holders {
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	h.patroniCA = filepath.Join(dir, "ca.pem")
 	h.patroniSection = h.copyToPatroni(t)
-	h.patroni = newPatroni(t, "db1", h.patroniSection, "ttl: 30, loop_wait: 1, retry_timeout: 14")
+	h.patroni = systemPatroni.newPatroni(t, "db1", h.patroniSection, "ttl: 30, loop_wait: 1, retry_timeout: 14")
 
 	h.goHolder = program(filepath.Join(t.TempDir(), goHolderName))
 	check(t, os.Symlink(must(os.Executable())(t), h.goHolder.Args[0]))

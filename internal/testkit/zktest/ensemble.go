@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -21,15 +22,17 @@ import (
 // Tick is the ensemble's tickTime: sessions end at multiples of it.
 const Tick = 200 * time.Millisecond
 
-// jars are the archives that a server needs, where Debian keeps them.
-var jars = []string{"zookeeper.jar", "zookeeper-jute.jar", "slf4j-api.jar", "slf4j-simple.jar"}
+// jars are the archives that a server needs, where Debian keeps them. Jute comes first,
+// because the manifest of zookeeper.jar names the system's version of it.
+var jars = []string{"zookeeper-jute.jar", "zookeeper.jar", "slf4j-api.jar", "slf4j-simple.jar"}
 
 // An Ensemble is three ZooKeeper servers that elect a leader.
 type Ensemble struct {
-	All   []*Server
-	dir   string
-	peers *partition.Network // nil if the servers talk directly
-	free  func()             // gives the ports back
+	All    []*Server
+	dir    string
+	jarDir string             // has ZooKeeper's own archives; "" for the system's
+	peers  *partition.Network // nil if the servers talk directly
+	free   func()             // gives the ports back
 }
 
 // A Server is one member of an [Ensemble].
@@ -44,6 +47,11 @@ type Server struct {
 // Start makes an ensemble and returns when it has a leader. Each setting is a
 // line of its configuration ("maxSessionTimeout=20000"). The caller calls Stop.
 func Start(settings ...string) (*Ensemble, error) { return start(&Ensemble{}, settings) }
+
+// StartFrom is [Start] for the version of ZooKeeper whose archives are in jarDir.
+func StartFrom(jarDir string, settings ...string) (*Ensemble, error) {
+	return start(&Ensemble{jarDir: jarDir}, settings)
+}
 
 // StartWithRelays is [Start] for a test that calls [Ensemble.Isolate].
 func StartWithRelays(settings ...string) (*Ensemble, error) {
@@ -112,7 +120,7 @@ func (e *Ensemble) start(settings []string) error {
 func (e *Ensemble) Run() error {
 	for _, s := range e.All {
 		if !s.server.Running() {
-			if err := s.start(); err != nil {
+			if err := s.start(e); err != nil {
 				return err
 			}
 		}
@@ -158,23 +166,48 @@ func (e *Ensemble) Stop() error {
 	return os.RemoveAll(e.dir)
 }
 
-func (s *Server) start() error {
+// java returns the command line of a JVM with ZooKeeper's classes.
+func (e *Ensemble) java(args ...string) ([]string, error) {
 	java, err := proc.Find("java", "default-jre-headless")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var path []string
 	for _, jar := range jars {
 		file := filepath.Join("/usr/share/java", jar)
+		if e.jarDir != "" && strings.HasPrefix(jar, "zookeeper") {
+			file = filepath.Join(e.jarDir, jar)
+		}
 		if _, err := os.Stat(file); err != nil {
-			return fmt.Errorf("zktest: %w: install ZooKeeper (Debian: apt-get install libzookeeper-java)", err)
+			return nil, fmt.Errorf("zktest: %w: install ZooKeeper (Debian: apt-get install libzookeeper-java)", err)
 		}
 		path = append(path, file)
 	}
+	return append([]string{java, "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
+		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", strings.Join(path, ":")}, args...), nil
+}
+
+// Shell runs commands in ZooKeeper's own client, zkCli.
+func (e *Ensemble) Shell(commands string) error {
+	args, err := e.java("org.apache.zookeeper.ZooKeeperMain", "-server", e.All[0].Addr)
+	if err != nil {
+		return err
+	}
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Stdin = strings.NewReader(commands + "\nquit\n")
+	if output, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("zkCli: %w: %s", err, output)
+	}
+	return nil
+}
+
+func (s *Server) start(e *Ensemble) (err error) {
 	s.server.Dir = s.dir
-	s.server.Args = []string{java, "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
-		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dzookeeper.forceSync=no", "-Dzookeeper.preAllocSize=1024", "-cp", strings.Join(path, ":"),
-		"org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(s.dir, "zoo.cfg")}
+	s.server.Args, err = e.java("-Dzookeeper.forceSync=no", "-Dzookeeper.preAllocSize=1024",
+		"org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(s.dir, "zoo.cfg"))
+	if err != nil {
+		return err
+	}
 	return s.server.Start()
 }
 
