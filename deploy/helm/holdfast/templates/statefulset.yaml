@@ -19,6 +19,8 @@ spec:
   minReadySeconds: 20
   updateStrategy:
     type: RollingUpdate
+    # Without a partition, "kubectl rollout status" does not wait for a return to an earlier revision.
+    rollingUpdate: {partition: 0}
   {{- else }}
   # A rolling update of parallel pods ignores the disruption budget, and deletes a pod
   # while another is down. deploy/helm/restart evicts them instead.
