@@ -143,7 +143,8 @@ func (k *controlPlane) reportPods(ctx context.Context) {
 		}
 		if len(p.Status.Conditions) == 0 || p.ready() != want {
 			_, _ = k.call(ctx, http.MethodPatch, pods+"/"+p.Metadata.Name+"/status", fmt.Sprintf(`{"metadata": {"uid": %q}, "status": {"phase": "Running",
-				"conditions": [{"type": "Ready", "status": %q}], "containerStatuses": [{"name": "holdfast", "ready": %v, "state": {%s}}]}}`,
+				"conditions": [{"type": "Ready", "status": %q, "lastTransitionTime": "2026-01-01T00:00:00Z"}],
+				"containerStatuses": [{"name": "holdfast", "ready": %v, "state": {%s}}]}}`,
 				p.Metadata.UID, map[bool]string{true: "True", false: "False"}[want], want, state))
 		}
 	}
