@@ -154,7 +154,7 @@ func onAnyShard[T any](ctx context.Context, cluster *redis.ClusterClient, call f
 
 // memberIDs returns the IDs of the nodes that serve slots in the client's cluster.
 func memberIDs(ctx context.Context, client *redis.Client) ([]string, error) {
-	slots, err := client.ClusterSlots(ctx).Result()
+	slots, err := client.ClusterSlots(ctx).Result() //lint:ignore SA1019 go-redis needs this right anyway, and Redis 6 has no other
 	var ids []string
 	for _, slot := range slots {
 		for _, member := range slot.Nodes {
