@@ -107,7 +107,7 @@ func TestFailedShardEndsOnlyItsLocks(t *testing.T) {
 }
 
 func testFailedShard(t *testing.T, c *redistest.Cluster, s setup, inject func(*redistest.Server)) {
-	const ttl = 10 * time.Second
+	const ttl = 20 * time.Second
 	l := s.locker(t, ttl)
 	byShard := map[int][]*holdfast.Hold{}
 	for _, h := range holdMany(t, l, 90) {

@@ -231,7 +231,8 @@ func (n *node) behindProxy() bool { return n.sharded.Load() && n.cluster.Load() 
 func newProxyClient(ctx context.Context, client *redis.Client) *redis.Client {
 	o := copyOptions(client)
 	o.ContextTimeoutEnabled = true
-	o.PoolSize, o.MaxConcurrentDials, o.MaxActiveConns, o.MaxIdleConns = proxyPoolSize, 0, 0, 2*separateWindow
+	o.PoolSize, o.MaxConcurrentDials, o.MaxActiveConns, o.MaxIdleConns = proxyPoolSize, 0, 0, 0
+	o.DisableIdentity = true // saves a round trip on each new connection
 	own := redis.NewClient(o)
 	context.AfterFunc(ctx, func() { own.Close() })
 	return own

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"holdfast/internal/client/endpoint"
 )
@@ -80,6 +81,8 @@ func (n *node) memberClient(addr string) *redis.Client {
 	o.ContextTimeoutEnabled = true
 	o.MaxRetries, o.DialerRetries = -1, 1
 	o.Limiter = nil // one shard's failures would stop the requests to all
+	// go-redis detects this feature with a data race between a client and its Conn.
+	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	if addr != n.addr {
 		o.Network, o.Addr, o.NodeAddress, o.Dialer = "tcp", addr, addr, n.dialMember
 	}
