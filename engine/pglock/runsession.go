@@ -71,14 +71,16 @@ func (e *engine) prepareRuns(ctx context.Context) error {
 
 // askForRun is [session.ask] for a request with a key.
 func (s *session) askForRun(ctx context.Context, req driver.AcquireRequest, r *runs.Request, repeated bool) (answer, error) {
-	if err := s.checkRun(ctx, r); err != nil {
+	setup, cancel := s.bounded(ctx)
+	defer cancel()
+	if err := s.checkRun(setup, r); err != nil {
 		return answer{}, err
 	}
 	if s.e.command.Upgrade && !s.e.triedUpgrade.Swap(true) {
-		_ = s.e.store().RequireJobs(ctx, false) // runs work without it, and the operator's commands say what is missing
+		_ = s.e.store().RequireJobs(setup, false) // runs work without it, and the operator's commands say what is missing
 	}
 	confirms := s.confirmsRuns.Load()
-	a, err := s.e.call(ctx, "run_acquire", repeated, s.id, int64(req.ID.Lane), int64(req.ID.N), req.Lock, req.Try,
+	a, err := s.e.callWithin(ctx, s.callLimit(), "run_acquire", repeated, s.id, int64(req.ID.Lane), int64(req.ID.N), req.Lock, req.Try,
 		r.Key, r.RetryFailed, r.AwaitOutcome, confirms, cmp.Or(r.Remember, jobtime.DefaultRemember).Milliseconds(), r.Schedule)
 	if pgruns.IsDenied(err) {
 		s.e.hasRuns.Store(false) // a restore may have removed the table

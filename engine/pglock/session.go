@@ -75,15 +75,28 @@ func (a answer) revocation(grant string) driver.Revocation {
 // call calls one of the schema's functions, in one round trip and in a
 // transaction of its own. It needs nothing to be prepared on the connection. For
 // repeated, see classify.
-func (e *engine) call(ctx context.Context, function string, repeated bool, args ...any) (a answer, err error) {
+func (e *engine) call(ctx context.Context, function string, repeated bool, args ...any) (answer, error) {
+	return e.callWithin(ctx, 0, function, repeated, args...)
+}
+
+// callWithin is call with a time limit, unless that is 0. The limit starts when it is the call's
+// turn. Otherwise each call of a long burst would get its turn just before its time is up, and
+// queue again while the database holds its grant.
+func (e *engine) callWithin(ctx context.Context, limit time.Duration, function string, repeated bool, args ...any) (a answer, err error) {
 	query, values := e.statement(function, args)
 	leave, err := e.share.enter(ctx, function)
 	if err != nil {
 		err = &driver.Error{Kind: driver.Unavailable, Err: fmt.Errorf("waiting for one of the pool's connections: %w", err)}
 		return a, e.blamePool(err, false)
 	}
+	statement := ctx
+	if limit > 0 {
+		var cancel context.CancelFunc
+		statement, cancel = context.WithTimeout(ctx, limit)
+		defer cancel()
+	}
 	began := time.Now()
-	r, err := e.query(ctx, leave, query, values)
+	r, err := e.query(statement, leave, query, values)
 	if waited := time.Since(began); err != nil && isUnanswered(ctx, function, waited) {
 		e.dropSilentConnections(waited)
 	}
@@ -102,7 +115,7 @@ func (e *engine) call(ctx context.Context, function string, repeated bool, args 
 	if a.State == "held" && !r.wrote {
 		// Another transaction made the grant during this look, and its wait for the
 		// standbys may have been canceled. The next call sees the grant and writes.
-		return e.call(ctx, function, true, args...)
+		return e.callWithin(ctx, limit, function, true, args...)
 	}
 	if a.State == "lost" {
 		return a, &driver.Error{Kind: driver.SessionLost, Outcome: driver.No, Msg: "the session does not exist"}
@@ -251,9 +264,11 @@ func (s *session) forgetRequest(id driver.RequestID) {
 	delete(s.mu.runs, grantID(id))
 }
 
-// bounded limits one call, because a connection may fall silent without being closed.
+// callLimit limits one call, because a connection may fall silent without being closed.
+func (s *session) callLimit() time.Duration { return min(max(s.ttl/4, time.Second), 10*time.Second) }
+
 func (s *session) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, min(max(s.ttl/4, time.Second), 10*time.Second))
+	return context.WithTimeout(ctx, s.callLimit())
 }
 
 // ask sends a request, or looks at it again.
@@ -263,15 +278,13 @@ func (s *session) ask(ctx context.Context, req driver.AcquireRequest, t terms.Te
 			return a, err
 		}
 	}
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	if t.Run != nil {
 		a, err = s.askForRun(ctx, req, t.Run, repeated)
 	} else {
-		a, err = s.e.call(ctx, "lock_acquire", repeated, s.id, int64(req.ID.Lane), int64(req.ID.N), req.Lock, req.Try)
+		a, err = s.e.callWithin(ctx, s.callLimit(), "lock_acquire", repeated, s.id, int64(req.ID.Lane), int64(req.ID.N), req.Lock, req.Try)
 	}
 	if err == nil && a.State == "held" && t.MaxHold > 0 {
-		_, err = s.e.call(ctx, "job_limit_hold", true, req.Lock, int64(a.Number), t.MaxHold.Milliseconds())
+		_, err = s.e.callWithin(ctx, s.callLimit(), "job_limit_hold", true, req.Lock, int64(a.Number), t.MaxHold.Milliseconds())
 		if pgruns.IsDenied(err) {
 			s.limitsHolds.Store(false) // a restore may have removed the function
 		}

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // A share says how many of a pool's connections calls may have at a time: acquires
@@ -72,8 +73,25 @@ func (s *share) enter(ctx context.Context, function string) (leave func(), err e
 	}
 	select {
 	case places <- struct{}{}:
+		if places == s.takes {
+			s.yield(ctx)
+		}
 		return func() { <-places }, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
+	}
+}
+
+// maxYield keeps a release that hangs from stopping the acquires.
+const maxYield = 250 * time.Millisecond
+
+// yield lets the waiting calls about grants go before an acquire. A job makes up to three of them,
+// so in a burst their queue would grow until releases time out in it.
+func (s *share) yield(ctx context.Context) {
+	select {
+	case s.gives <- struct{}{}:
+		<-s.gives
+	case <-time.After(maxYield):
+	case <-ctx.Done():
 	}
 }
