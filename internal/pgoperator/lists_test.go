@@ -92,3 +92,14 @@ func TestListsAgreeWithSingleReads(t *testing.T) {
 		t.Errorf("only %d locks and %d filters were compared", listed, len(want))
 	}
 }
+
+// A list looks at only the newest runs to decide whether it can compute a status itself.
+func TestListFindsAFailureBehindManySuccesses(t *testing.T) {
+	t.Parallel()
+	d := olderDatabase(t)
+	testutil.Check(t, d.Store.RequireJobs(t.Context(), true))
+	d.insertRuns(1, 100, "", "CASE WHEN ago = 99 THEN 'failed' ELSE 'succeeded' END")
+	if j := d.jobs()[0]; j.FailedKeyCount != 1 {
+		t.Errorf("got %d failed keys, want 1", j.FailedKeyCount)
+	}
+}
