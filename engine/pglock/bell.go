@@ -17,6 +17,13 @@ const unheard = 100 * time.Millisecond
 // listenerLinger is how long the listener keeps its own connection after the last wait.
 const listenerLinger = 2 * time.Second
 
+// For handoverPeriod after a lock has changed hands, its line may look handoverSpeedup times as
+// often. Each handover needs a look, so behind a pooler the looks limit a busy lock's throughput.
+const (
+	handoverPeriod  = time.Second
+	handoverSpeedup = 5
+)
+
 // A waiter is a request that has no final answer yet.
 type waiter struct {
 	request, lock, key string
@@ -29,8 +36,10 @@ type waiter struct {
 // A line has the waiters for one lock. They share their regular looks, so that the database's load
 // does not grow with their number: any look removes a dead holder, and shows who has the lock.
 type line struct {
-	waiters   map[*waiter]struct{} // guarded by bell.mu, like looked
+	waiters   map[*waiter]struct{} // guarded by bell.mu, like the next three
 	looked    time.Time
+	grant     uint64        // the number of the holder that was last seen
+	handover  time.Time     // when that changed
 	announced atomic.Uint64 // the last grant whose waiter has been told
 }
 
@@ -163,6 +172,9 @@ func (b *bell) takeTurn(w *waiter, pause, waited time.Duration) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	others := len(w.line.waiters) - 1
+	if time.Since(w.line.handover) < handoverPeriod {
+		pause /= handoverSpeedup
+	}
 	if time.Since(w.line.looked) >= pause {
 		w.line.looked = time.Now()
 		w.looksForAll = others > 0
@@ -170,6 +182,23 @@ func (b *bell) takeTurn(w *waiter, pause, waited time.Duration) bool {
 	}
 	// Only its own look tells it that its key has run elsewhere, or that a restore has lost its request.
 	return waited >= time.Duration(others)*2*unheard
+}
+
+// noteHolder records which grant has the lock of w, if the answer says so.
+func (b *bell) noteHolder(w *waiter, a answer) {
+	grant := a.Number
+	if a.Holder != nil {
+		grant = a.Holder.Number
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if grant == 0 || grant == w.line.grant {
+		return
+	}
+	if w.line.grant != 0 {
+		w.line.handover = time.Now()
+	}
+	w.line.grant = grant
 }
 
 func (w *waiter) ring() {

@@ -9,7 +9,8 @@
 // outlives the lock, and keep increasing across failovers and restores.
 //
 // Waiters are woken by NOTIFY on one dedicated connection. Behind a pooler, where
-// that is not possible, a locker polls each lock about ten times a second.
+// that is not possible, a locker polls each lock about ten times a second, and more often
+// while it changes hands.
 //
 // The runs of [holdfast.FencedLocker.RunOnceFor] and [OnceFor] are kept in a fifth table.
 package pglock

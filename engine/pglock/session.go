@@ -237,6 +237,7 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 		if err != nil {
 			return driver.Grant{}, about(err, req.Lock)
 		}
+		s.e.bell.noteHolder(w, a)
 		s.tellOthers(ctx, w, a)
 		if a.State != "waiting" {
 			return s.final(a, req)
