@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"slices"
 
 	"holdfast/driver"
 	"holdfast/engine/cluster"
@@ -66,12 +65,18 @@ func (c Client) List(ctx context.Context, prefix string, _ cluster.ListOptions) 
 			yield(nil, err)
 			return
 		}
-		for page := range slices.Chunk(names, pageSize) {
+		for size := pageSize; len(names) > 0; {
+			page := names[:min(size, len(names))]
 			found, err := c.Store.Locks(ctx, a, page, 1)
+			if driver.KindOf(err) == driver.Unavailable && len(page) > 1 && ctx.Err() == nil {
+				size = 1 // counting the keys of many long-lived jobs can exceed a statement's time limit
+				continue
+			}
 			if err != nil {
 				yield(nil, err)
 				return
 			}
+			names = names[len(page):]
 			for i, name := range page {
 				l, err := describeLock(name, found[i])
 				if driver.KindOf(err) == driver.NotFound {
