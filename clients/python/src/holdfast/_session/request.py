@@ -114,7 +114,7 @@ class Request:
             return self.fail(Invalid("the client is closed"))
         if 0 < self._wait < math.inf:
             self._timer = state.worker.call_later(self._wait, self._end_wait)
-        if self._wait and "onceFor" in self._want.fields:
+        if self._wait and self._want.fields.keys() >= {"onceFor", "retryFailed"}:
             self._long_wait = state.worker.call_later(long_wait.SECONDS, self._explain)
         self._begin_lock()
 
