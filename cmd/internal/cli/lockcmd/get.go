@@ -159,7 +159,11 @@ func printHolder(p *output.Page, name string, h cluster.Holder, servers string) 
 	p.Line("  since", fmt.Sprintf("%s (%s)", render.Since(h.Held).Format(time.DateTime), output.Duration(h.Held)))
 	p.Line("  last renewal", fmt.Sprintf("%s; lease good for %s", output.Ago(h.LastHeard), output.Duration(h.TTLLeft)))
 	if h.Revoked {
-		p.Line("  revoked", fmt.Sprintf("%s, by %s: released when the holder stops or its lease expires", h.RevokeWhy, output.Printable(h.RevokeBy)))
+		by := ""
+		if h.RevokeBy != "" { // a maximum hold names nobody
+			by = ", by " + output.Printable(h.RevokeBy)
+		}
+		p.Line("  revoked", fmt.Sprintf("%s%s: released when the holder stops or its lease expires", h.RevokeWhy, by))
 	}
 	p.Line("  to stop it", render.FreeCommand(name, h.Grant, servers))
 	p.Line("  to free it", render.FreeCommand(name, h.Grant, servers, "--now"))
