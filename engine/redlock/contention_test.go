@@ -44,8 +44,10 @@ func TestWaitersDoNotWakeEachOther(t *testing.T) {
 	t.Parallel()
 	w, servers := majoritytest.Start(t, 5)
 	clients := w.Clients(t)
+	// Behind the value of another library, waiters would poll.
+	const holder = "0123456789abcdef0123456789abcdef.0.1.1 another"
 	for _, s := range servers[2:] {
-		if _, err := s.Do("SET", key, "another's"); err != nil {
+		if _, err := s.Do("SET", key, holder); err != nil {
 			t.Fatal(err)
 		}
 	}
