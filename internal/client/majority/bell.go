@@ -18,7 +18,7 @@ type bell struct {
 
 	mu struct {
 		sync.Mutex
-		changed   chan struct{} // holds one; nil until somebody listened
+		changed   chan struct{} // has capacity 1; nil before the first subscription
 		ears      map[string]map[*ear]bool
 		on        map[string]bool // what the server is asked to tell about
 		look      map[string]bool // where ears and on may differ
