@@ -94,6 +94,34 @@ func TestCertificateWithOnlyACommonName(t *testing.T) {
 	}
 }
 
+// With verify-ca and the system's authorities, pgx on its own refuses a certificate for another host.
+func TestVerifyCAWithTheSystemsAuthorities(t *testing.T) {
+	t.Parallel()
+	const otherHost = "a certificate for another host"
+	cluster, err := pgtest.Start()
+	check(t, err)
+	t.Cleanup(func() { check(t, cluster.Stop()) })
+	ca, err := cluster.SecureAs(x509.Certificate{DNSNames: []string{"localhost"}})
+	check(t, err)
+	s := newShop(t)
+	s.start("psql", cluster.DSN("postgres"), "-Xc", "ALTER ROLE postgres PASSWORD 'p'").expect(0)
+	useAddress := func(host, mode string) {
+		s.setenv(fmt.Sprintf("DATABASE_URL=postgres://postgres:p@%s:%d/postgres?sslmode=%s", host, cluster.Port(), mode))
+	}
+
+	useAddress("localhost", "verify-ca")
+	s.fenced("true").expect(1, "unknown authority")
+	s.setenv("SSL_CERT_FILE=" + ca)
+	s.fenced("true").lacks(0, otherHost)
+
+	useAddress("127.0.0.1", "verify-ca")
+	s.fenced("true").expect(0, otherHost)
+	s.sh(`unset HOLDFAST_SERVER; holdfast run x --ttl 5m --engine "$DATABASE_URL" -- true`).expect(0, otherHost)
+
+	useAddress("127.0.0.1", "verify-full")
+	s.fenced("true").expect(1, "certificate")
+}
+
 func TestPageHasARecipeForSeparateVariables(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../../docs/guides/fence-a-command.md")

@@ -43,9 +43,9 @@ func Config(text string) (*pgx.ConnConfig, error) {
 	if err != nil {
 		return nil, err
 	}
-	replaceVerification(config.TLSConfig)
+	replaceVerification(config.TLSConfig, config.Host)
 	for _, f := range config.Fallbacks {
-		replaceVerification(f.TLSConfig)
+		replaceVerification(f.TLSConfig, f.Host)
 	}
 	return config, applySocketOptions(&config.Config)
 }

@@ -8,9 +8,11 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 
 	"github.com/jackc/pgx/v5"
 
@@ -107,11 +109,33 @@ func repairPEM(path string, certificates bool) ([]byte, error) {
 	return canonical, err
 }
 
-// replaceVerification makes sslmode=verify-full use Verify. Other modes, and nil, stay as they are.
-func replaceVerification(c *tls.Config) {
-	if c != nil && !c.InsecureSkipVerify {
+// replaceVerification adapts the two modes that verify the server. Other modes, and nil, stay as they are.
+func replaceVerification(c *tls.Config, host string) {
+	switch {
+	case c == nil:
+	case !c.InsecureSkipVerify: // verify-full
 		c.InsecureSkipVerify = true
 		c.VerifyConnection = func(state tls.ConnectionState) error { return Verify(state, c.RootCAs, c.ServerName) }
+	case c.VerifyPeerCertificate != nil && c.RootCAs == nil: // verify-ca without sslrootcert
+		warnOfOtherNames(c, host)
+	}
+}
+
+var otherNameWarning sync.Once
+
+// warnOfOtherNames accepts a certificate from the system's authorities for any host, which the
+// driver does only if it is given the roots. Addresses with an alias or a private IP address depend
+// on that. Anyone can get such a certificate, so a name that does not match causes a warning.
+func warnOfOtherNames(c *tls.Config, host string) {
+	c.RootCAs, _ = x509.SystemCertPool() // if this fails, so does the handshake
+	c.VerifyConnection = func(state tls.ConnectionState) error {
+		if err := Verify(state, c.RootCAs, host); err != nil {
+			otherNameWarning.Do(func() {
+				slog.Warn("holdfast: sslmode=verify-ca without sslrootcert accepted a certificate for another host, "+
+					"which may be an impostor's; set sslrootcert, or use sslmode=verify-full", "error", err)
+			})
+		}
+		return nil
 	}
 }
 
