@@ -18,6 +18,7 @@ async function bareProject() {
 
 const [cluster, bare, application] = await Promise.all([Cluster.start(), bareProject(), bareProject()]);
 after(() => cluster.stop());
+await cluster.sql("CREATE ROLE app LOGIN");
 const PATH = "";
 
 /** Blocks the event loop for longer than the TTL, and then ends with a lock held and the client open. */
@@ -45,8 +46,30 @@ function testFormats() {
   }
 }
 
+const page = "docs/clients/typescript-without-a-server.md";
+const examplesByName = (path) => new Map(examplesOf(path).map((code) => [/^\/\/ (\w+)\.mjs/.exec(code)[1], code]));
+
+async function runExamples(t, project, examples) {
+  assert.deepEqual([...examples.keys()], ["locks", "migrate", "pay", "billing"]);
+  const engine = await cluster.emptyEngine();
+  await engine.sql("CREATE TABLE invoice (paid boolean); INSERT INTO invoice VALUES (false); GRANT UPDATE ON invoice TO app");
+  const env = { PATH, OWNER_URL: engine.direct, DATABASE_URL: engine.url({ login: "app" }) };
+  project.write("locks.mjs", examples.get("locks"));
+  await project.run("migrate.mjs", examples.get("migrate"), env);
+  assert.equal(await project.run("pay.mjs", examples.get("pay"), env), "1 paid\n");
+
+  // Each replica fires every second, and reports when a call has ended.
+  const billing = examples.get("billing").replace("0 3 * * *", "* * * * * *").replace(/\} catch|\}, \{ timezone/, 'console.log("ended");$&');
+  project.write("billing.mjs", billing);
+  const replicas = await Promise.all([1, 2, 3].map(() => start(process.execPath, ["billing.mjs"], /^.*ended/s, { cwd: project.dir, env })));
+  t.after(() => Promise.all(replicas.map(({ stop }) => stop())));
+  const days = replicas.flatMap(({ match }) => match[0].match(/billing \d{4}-\d\d-\d\d/g) ?? []);
+  assert.ok(days.length > 0 && new Set(days).size === days.length, String(days));
+  await until("the outcome", async () => (await engine.runs("billing")).some(({ outcome }) => outcome === "succeeded"));
+}
+
 function testPage() {
-  const examples = new Map(examplesOf("docs/clients/typescript-without-a-server.md").map((code) => [/^\/\/ (\w+)\.mjs/.exec(code)[1], code]));
+  const examples = examplesByName(page);
   application.link(packageDir, ["pg", "node-cron", "@types/pg", "@types/node"]);
 
   test("the page's examples have correct types", async () => {
@@ -57,29 +80,19 @@ function testPage() {
     assert.equal(await run(process.execPath, [tsc, ...options, ...files], { cwd: application.dir, timeout: 0 }).catch((error) => error.stdout || error), "");
   });
 
-  test("the page's examples run, as a role that cannot create tables", async (t) => {
-    assert.deepEqual([...examples.keys()], ["locks", "migrate", "pay", "billing"]);
-    const engine = await cluster.emptyEngine();
-    await engine.sql("CREATE ROLE app LOGIN; CREATE TABLE invoice (paid boolean); INSERT INTO invoice VALUES (false); GRANT UPDATE ON invoice TO app");
-    const env = { PATH, OWNER_URL: engine.direct, DATABASE_URL: engine.url({ login: "app" }) };
-    application.write("locks.mjs", examples.get("locks"));
-    await application.run("migrate.mjs", examples.get("migrate"), env);
-    assert.equal(await application.run("pay.mjs", examples.get("pay"), env), "1 paid\n");
+  test("the page's examples run, as a role that cannot create tables", (t) => runExamples(t, application, examples));
 
-    // Each replica fires every second, and reports when a call has ended.
-    const billing = examples.get("billing").replace("0 3 * * *", "* * * * * *").replace("} catch", 'console.log("ended");$&');
-    application.write("billing.mjs", billing);
-    const replicas = await Promise.all([1, 2, 3].map(() => start(process.execPath, ["billing.mjs"], /^.*ended/s, { cwd: application.dir, env })));
-    t.after(() => Promise.all(replicas.map(({ stop }) => stop())));
-    const days = replicas.flatMap(({ match }) => match[0].match(/billing \d{4}-\d\d-\d\d/g) ?? []);
-    assert.ok(days.length > 0 && new Set(days).size === days.length, String(days));
-    await until("the outcome", async () => (await engine.runs("billing")).some(({ outcome }) => outcome === "succeeded"));
+  test("the page's examples run, as release 0.9.0 had them", async (t) => {
+    const project = await bareProject();
+    project.link(packageDir, ["pg", "node-cron"]);
+    project.write("page.md", await run("git", ["show", `309e8e5d:${page}`], { cwd: packageDir }));
+    await runExamples(t, project, examplesByName(join(project.dir, "page.md")));
   });
 }
 
 /** The page's job under each scheduler, whose clock starts just before a midnight of British summer time. */
 function testSchedulers() {
-  const billing = examplesOf("docs/clients/typescript-without-a-server.md").find((code) => code.startsWith("// billing"));
+  const billing = examplesByName(page).get("billing");
   const london = billing.replace('"UTC"', '"Europe/London"').replace("0 3 * * *", "* * 0 * * *");
   const programs = {
     "node-cron": london,
