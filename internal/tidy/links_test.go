@@ -118,3 +118,31 @@ func TestIndexListsEveryPage(t *testing.T) {
 		}
 	}
 }
+
+// pagesForUsers are the pages beside the code to which a user's page may link. All others count as
+// design notes, many of which are named README.md.
+var pagesForUsers = []string{
+	"bench/README.md",                // how the published figures are measured
+	"examples/README.md",             // complete programs
+	"internal/testkit/guarantees.md", // the test of each guarantee
+}
+
+func TestUserPagesLinkToNoDesignNotes(t *testing.T) {
+	pages := markdown(t)
+	for name, text := range pages {
+		if !strings.HasPrefix(name, "docs/") || strings.HasPrefix(name, "docs/internals/") {
+			continue
+		}
+		for _, m := range link.FindAllStringSubmatch(text, -1) {
+			target := path.Join(path.Dir(name), m[1])
+			if _, isPage := pages[target]; !isPage {
+				target = path.Join(target, "README.md") // a link to a folder shows this page
+			}
+			_, isPage := pages[target]
+			besideCode := path.Dir(target) != "." && !strings.HasPrefix(target, "docs/")
+			if isPage && besideCode && !slices.Contains(pagesForUsers, target) {
+				t.Errorf("%s links to the design note %s: put what users need under docs", name, target)
+			}
+		}
+	}
+}
