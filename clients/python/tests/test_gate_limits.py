@@ -1,14 +1,16 @@
 """How long the HTTP gate is retried, and what the file and S3 gates do not support."""
 
+import asyncio
 import math
 import socket
 import time
 import tracemalloc
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import boto3
 import pytest
-from support import cli, resource
+from support import PATIENCE, cli, resource
 
 import holdfast
 from holdfast import gates
@@ -50,6 +52,53 @@ def test_a_stopped_campaign_and_a_direct_call_do_not_retry(client, name):
         with client.lock(name) as grant, pytest.raises(holdfast.Unavailable):
             gates.HttpGate(url, timeout=300).arm(grant)
         assert time.monotonic() - began < 200
+
+
+@pytest.fixture
+def unreachable():
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        yield f"http://127.0.0.1:{unused.getsockname()[1]}"
+
+
+class Wrapper:
+    """An application's own gate, which makes an HttpGate for each call."""
+
+    def __init__(self, url, timeout):
+        self.url, self.timeout, self.calls = url, timeout, 0
+
+    def arm(self, grant):
+        self.calls += 1
+        gates.HttpGate(self.url, timeout=self.timeout).arm(grant)
+
+
+# The executor also serves asyncio's name lookups, and the arming of other gates.
+def test_retries_leave_the_event_loops_executor_free(client, name, unreachable):
+    gate = Wrapper(unreachable, 3600)
+
+    async def hold():
+        async with client.lock(name, arm=[gate]):
+            pytest.fail("the gate was not armed")
+
+    async def main():
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+        holder = asyncio.create_task(hold())
+        async with asyncio.timeout(PATIENCE):
+            while gate.calls < 3:
+                await asyncio.to_thread(time.sleep, 0.01)
+        assert not holder.done()
+
+    asyncio.run(main())
+
+
+def test_retries_under_asyncio_end_at_the_gates_limit(client, name, unreachable):
+    async def main():
+        async with asyncio.timeout(PATIENCE):
+            async with client.lock(name, arm=[Wrapper(unreachable, 1)]):
+                pytest.fail("the gate was not armed")
+
+    with pytest.raises(holdfast.Unavailable, match="is not armed"):
+        asyncio.run(main())
 
 
 @pytest.mark.parametrize(

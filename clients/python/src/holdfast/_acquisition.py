@@ -21,6 +21,7 @@ from .errors import Invalid, Unavailable
 H = TypeVar("H", Grant, LockSet)
 
 _SHORT_WAIT_SECONDS = 0.1
+_RETRY_PAUSE_SECONDS = 0.2
 
 
 class Acquisition(Generic[H]):
@@ -103,11 +104,12 @@ class Acquisition(Generic[H]):
         held = self._take(request, requester)
         for want in self._wants:
             for gate in want.gates:
-                with _Arming(held, want, gate, self._arming_wait()) as member:
+                wait = self._arming_wait()
+                with _Arming(held, want, gate, wait) as member:
                     if arm_async := getattr(gate, "arm_async", None):
                         await arm_async(member)
                     else:
-                        await asyncio.to_thread(_arm, gate, member)
+                        await _arm_in_executor(gate, member, wait)
         if isinstance(held, Grant) and request.holds[0].unconfirmed:
             query = held._query("ConfirmRun", signal := TaskSignal())
             await signal.future
@@ -230,3 +232,15 @@ def _arm(gate: Gate, member: Member) -> None:
     arm: Callable[..., object] = gate.arm
     if inspect.isawaitable(arm(member)):
         raise Invalid("a gate's arm method must not be async")
+
+
+async def _arm_in_executor(gate: Gate, member: Member, wait: ArmingWait) -> None:
+    wait.in_executor = True
+    while True:
+        try:
+            return await asyncio.to_thread(_arm, gate, member)
+        except Unavailable as error:
+            if error is not wait.retry_after:
+                raise
+        wait.retry_after = None  # its traceback would keep the grant alive
+        await asyncio.sleep(_RETRY_PAUSE_SECONDS)

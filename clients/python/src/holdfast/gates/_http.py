@@ -7,9 +7,10 @@ import re
 import ssl as _ssl
 import time
 import urllib.parse
+from collections.abc import Iterator
 from typing import Any
 
-from .._grant import Member
+from .._grant import ArmingWait, Member
 from .._runtime.time import Duration, now, seconds
 from ..errors import Invalid, OutcomeUnknown, Refused, Unavailable
 from ._fence import Holder, token_of
@@ -68,17 +69,15 @@ class HttpGate:
         An acquire that waits for its lock also retries a gate that is unreachable.
         """
         wait = grant._arming_wait if isinstance(grant, Member) else None
-        began = now()
-        retry = Retry(began, wait.until if wait else began, self._timeout)
-        longest = self._timeout or DEFAULT_SECONDS
-        limit = longest
-        while error := self._arm_once(grant, max(limit, _PAUSE_SECONDS)):
-            left = retry.deadline(isinstance(error, Refused), began) - now()
-            if left <= _PAUSE_SECONDS or wait and wait.is_interrupted():
+        address = self._url.geturl()
+        remaining = wait.attempts.pop(address, None) if wait else None
+        attempts = remaining or self._attempts(grant, wait)
+        for error in attempts:
+            if wait and wait.in_executor and isinstance(error, Unavailable):
+                wait.attempts[address] = attempts
+                wait.retry_after = error
                 raise error
             time.sleep(_PAUSE_SECONDS)
-            began = now()
-            limit = min(left - _PAUSE_SECONDS, longest)
 
     @staticmethod
     def check(response: Any) -> None:
@@ -87,6 +86,20 @@ class HttpGate:
             if kind == "unanswered":
                 raise OutcomeUnknown("the server behind the gate did not answer")
             raise Refused(kind, "the request was not served")
+
+    def _attempts(self, grant: Holder, wait: ArmingWait | None) -> Iterator[Exception]:
+        """Yield the error of each attempt that will be retried, and raise any other."""
+        began = now()
+        retry = Retry(began, wait.until if wait else began, self._timeout)
+        longest = self._timeout or DEFAULT_SECONDS
+        limit = longest
+        while error := self._arm_once(grant, max(limit, _PAUSE_SECONDS)):
+            left = retry.deadline(isinstance(error, Refused), began) - now()
+            if left <= _PAUSE_SECONDS or wait and wait.is_interrupted():
+                raise error
+            yield error
+            began = now()
+            limit = min(left - _PAUSE_SECONDS, longest)
 
     def _arm_once(self, grant: Holder, timeout: float) -> Refused | Unavailable | None:
         """Return an error that a later attempt may overcome, and raise any other."""
