@@ -146,6 +146,30 @@ func TestDrillLeavesNothing(t *testing.T) {
 	}
 }
 
+// The results come last, so an early end must still print those that it has.
+func TestInterruptedDrillShowsItsFirstLedger(t *testing.T) {
+	t.Parallel()
+	cmd, _ := drillRun(t, "--ttl", "4s")
+	drill, out, err := proc.StartReading(cmd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer out.Close()
+	var text strings.Builder
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		text.WriteString(lines.Text() + "\n")
+		if strings.HasPrefix(lines.Text(), "=== Fencing ON") {
+			if err := drill.Signal(syscall.SIGINT); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+	_ = drill.Wait()
+	if !strings.Contains(text.String(), "\nCORRUPTED") {
+		t.Errorf("want the first scenario's verdict:\n%s", &text)
+	}
+}
+
 // endDrill starts a drill that prints JSON, ends it by sig at an event, and
 // holds that it leaves nothing; until then it must have told of so many
 // processes.

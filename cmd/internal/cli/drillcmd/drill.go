@@ -249,6 +249,7 @@ func runDrill(ctx context.Context, o drillFlags, out *reporter) (err error) {
 		s.fencing = fencing
 		ok, err := s.play(ctx)
 		if err != nil {
+			out.printResults()
 			return fmt.Errorf("drill: %w", err)
 		}
 		holds = holds && ok

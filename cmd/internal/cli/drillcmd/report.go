@@ -175,6 +175,13 @@ func (t *reporter) table(writes []attempt) {
 	tab.Flush()
 }
 
+// printResults prints the ledgers and verdicts of the scenarios that have ended, if any.
+func (t *reporter) printResults() {
+	if t.results.Len() > 0 {
+		t.line("\n=== Results\n%s", t.results.String())
+	}
+}
+
 // closing prints the results of all scenarios, and the summary.
 func (t *reporter) closing(o drillFlags, holds bool) {
 	t.fencing, t.act = "", ""
@@ -194,6 +201,6 @@ func (t *reporter) closing(o drillFlags, holds bool) {
 	if holds && o.killLeader {
 		text += " Grants, queue positions and the token counter all survived the leader's failure."
 	}
-	t.line("\n=== Results\n%s", t.results.String())
+	t.printResults()
 	t.tell(Event{Event: "end", Worker: "drill", Holds: holds, Text: text})
 }
