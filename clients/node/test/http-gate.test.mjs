@@ -83,6 +83,14 @@ test("a missing gate and a missing response are told apart", async (t) => {
   });
 });
 
+test("an application's gate can fall back at once", async (t) => {
+  let attempts = 0;
+  const { upstream } = await startHttpGate(t, "fallback", (_, response) => response.writeHead(503).end(String(++attempts)));
+  const wrapper = { arm: (grant) => assert.rejects(new HttpGate(upstream).arm(grant), { message: /503/ }) };
+  await server.client(t).acquire("fallback", { arm: [wrapper] });
+  assert.equal(attempts, 1);
+});
+
 // The release aborted the request's signal, and with it the unread body.
 test("a response can be read after a release, but not after a loss", async (t) => {
   let pending;

@@ -39,9 +39,9 @@ def test_when_an_http_gate_is_given_up(wait, timeout, unreachable, undrained):
 
 def test_a_stopped_campaign_and_a_direct_call_do_not_retry(client, name):
     class Stopping(gates.HttpGate):
-        def arm(self, grant):
+        def _arm_once(self, grant, timeout):
             campaign.stop()
-            super().arm(grant)
+            return super()._arm_once(grant, timeout)
 
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
@@ -61,20 +61,35 @@ def unreachable():
         yield f"http://127.0.0.1:{unused.getsockname()[1]}"
 
 
-class Wrapper:
-    """An application's own gate, which makes an HttpGate for each call."""
+class Counting(gates.HttpGate):
+    calls = 0
 
-    def __init__(self, url, timeout):
-        self.url, self.timeout, self.calls = url, timeout, 0
-
-    def arm(self, grant):
+    def _arm_once(self, grant, timeout):
         self.calls += 1
-        gates.HttpGate(self.url, timeout=self.timeout).arm(grant)
+        return super()._arm_once(grant, timeout)
+
+
+def test_an_applications_gate_can_fall_back_at_once(client, name, unreachable):
+    inner = Counting(unreachable, timeout=30)
+
+    class Wrapper:
+        def arm(self, grant):
+            with pytest.raises(holdfast.Unavailable):
+                inner.arm(grant)
+
+    class Subclass(Counting):
+        def arm(self, grant):
+            with pytest.raises(holdfast.Unavailable):
+                super().arm(grant)
+
+    derived = Subclass(unreachable, timeout=30)
+    with client.lock(name, arm=[Wrapper(), derived]):
+        assert inner.calls == derived.calls == 1
 
 
 # The executor also serves asyncio's name lookups, and the arming of other gates.
 def test_retries_leave_the_event_loops_executor_free(client, name, unreachable):
-    gate = Wrapper(unreachable, 3600)
+    gate = Counting(unreachable, timeout=3600)
 
     async def hold():
         async with client.lock(name, arm=[gate]):
@@ -94,7 +109,7 @@ def test_retries_leave_the_event_loops_executor_free(client, name, unreachable):
 def test_retries_under_asyncio_end_at_the_gates_limit(client, name, unreachable):
     async def main():
         async with asyncio.timeout(PATIENCE):
-            async with client.lock(name, arm=[Wrapper(unreachable, 1)]):
+            async with client.lock(name, arm=[gates.HttpGate(unreachable, timeout=1)]):
                 pytest.fail("the gate was not armed")
 
     with pytest.raises(holdfast.Unavailable, match="is not armed"):

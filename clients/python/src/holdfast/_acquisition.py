@@ -82,7 +82,7 @@ class Acquisition(Generic[H]):
         held = self._take(request, requester)
         for want in self._wants:
             for gate in want.gates:
-                with _Arming(held, want, gate, self._arming_wait()) as member:
+                with _Arming(held, want, gate, self._arming_wait(gate)) as member:
                     _arm(gate, member)
         if isinstance(held, Grant) and request.holds[0].unconfirmed:
             query = held._query("ConfirmRun", signal := blocking_signal())
@@ -104,7 +104,7 @@ class Acquisition(Generic[H]):
         held = self._take(request, requester)
         for want in self._wants:
             for gate in want.gates:
-                wait = self._arming_wait()
+                wait = self._arming_wait(gate)
                 with _Arming(held, want, gate, wait) as member:
                     if arm_async := getattr(gate, "arm_async", None):
                         await arm_async(member)
@@ -136,9 +136,9 @@ class Acquisition(Generic[H]):
         if request := self._request:
             self._state.worker.post(request.fail, Invalid("the wait was interrupted"))
 
-    def _arming_wait(self) -> ArmingWait:
+    def _arming_wait(self, gate: Gate) -> ArmingWait:
         return ArmingWait(
-            self._wait_until, lambda: self._interrupted or self._state.closed
+            gate, self._wait_until, lambda: self._interrupted or self._state.closed
         )
 
     def _begin_abandon(self, signal: Signal | None, error: BaseException) -> bool:

@@ -7,7 +7,7 @@ import sys
 import warnings
 import weakref
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from . import names
 from ._config.input import check_function
@@ -222,13 +222,14 @@ class Releasable(Held):
 class ArmingWait:
     """The wait of the acquire on whose behalf a gate is armed."""
 
+    gate: object
     until: float  # infinite without an explicit wait
     is_interrupted: Callable[[], bool]
     # Under asyncio, a gate runs on one of the few threads of the application's
     # executor, and must not keep it through an outage. The gate stores its remaining
-    # attempts here by its address, and raises `retry_after`. It is then armed again.
+    # attempts here, and raises `retry_after`. It is then armed again.
     in_executor: bool = False
-    attempts: dict[str, Iterator[Exception]] = field(default_factory=dict)
+    attempts: Iterator[Exception] | None = None
     retry_after: Exception | None = None
 
 

@@ -68,13 +68,12 @@ class HttpGate:
 
         An acquire that waits for its lock also retries a gate that is unreachable.
         """
-        wait = grant._arming_wait if isinstance(grant, Member) else None
-        address = self._url.geturl()
-        remaining = wait.attempts.pop(address, None) if wait else None
+        wait = self._wait_of(grant)
+        remaining = wait.attempts if wait else None
         attempts = remaining or self._attempts(grant, wait)
         for error in attempts:
             if wait and wait.in_executor and isinstance(error, Unavailable):
-                wait.attempts[address] = attempts
+                wait.attempts = attempts
                 wait.retry_after = error
                 raise error
             time.sleep(_PAUSE_SECONDS)
@@ -86,6 +85,15 @@ class HttpGate:
             if kind == "unanswered":
                 raise OutcomeUnknown("the server behind the gate did not answer")
             raise Refused(kind, "the request was not served")
+
+    def _wait_of(self, grant: Holder) -> ArmingWait | None:
+        """Return the wait of the acquire, if it calls `arm` itself.
+
+        An application's wrapper may have a fallback, so it gets an error at once.
+        """
+        wait = grant._arming_wait if isinstance(grant, Member) else None
+        is_overridden = type(self).arm is not HttpGate.arm
+        return wait if wait and wait.gate is self and not is_overridden else None
 
     def _attempts(self, grant: Holder, wait: ArmingWait | None) -> Iterator[Exception]:
         """Yield the error of each attempt that will be retried, and raise any other."""

@@ -19,6 +19,7 @@ import java.security.KeyPairGenerator;
 import java.util.ArrayList;
 import java.util.Base64;
 import java.util.List;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -106,6 +107,23 @@ class HttpGateTest extends ClientFixture {
       assertTrue(error.getMessage().contains("is a gate served there?"), error.getMessage());
       awaitFree(lock);
     }
+  }
+
+  @Test
+  void anApplicationsGateCanFallBackAtOnce() throws Exception {
+    AtomicInteger attempts = new AtomicInteger();
+    api.createContext(
+        "/down",
+        exchange -> {
+          attempts.incrementAndGet();
+          exchange.getRequestBody().readAllBytes();
+          exchange.sendResponseHeaders(503, -1);
+          exchange.close();
+        });
+    HttpGate down = new HttpGate(URI.create(apiUrl() + "/down"));
+    Gate wrapper = grant -> assertThrows(UnavailableException.class, () -> down.arm(grant));
+    client.acquire(lock, DEFAULTS.arm(wrapper)).close();
+    assertEquals(1, attempts.get());
   }
 
   @Test

@@ -4,6 +4,7 @@ import static java.util.Objects.requireNonNull;
 
 import holdfast.Gate;
 import holdfast.Grant;
+import holdfast.HttpGate;
 import holdfast.InvalidException;
 import holdfast.LockNames;
 import holdfast.UnavailableException;
@@ -36,7 +37,8 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
 
   /** Arms a gate for the acquire, of whose wait this many nanoseconds are left. */
   void arm(Gate gate, long wait) throws InterruptedException {
-    armingWait = wait;
+    // An application's wrapper may have a fallback, so it gets an error at once.
+    armingWait = gate instanceof HttpGate ? wait : 0;
     try {
       gate.arm(this);
     } finally {
