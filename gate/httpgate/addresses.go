@@ -35,7 +35,7 @@ func (p *Proxy) rewriteAddresses(r *http.Request, response http.Header) {
 			for _, match := range pattern().FindAllStringSubmatchIndex(value, -1) {
 				if start, end := match[2], match[3]; start >= 0 {
 					out.WriteString(value[copied:start])
-					out.WriteString(p.publicAddress(r, value[start:end]))
+					out.WriteString(p.publicAddress(r, name, value[start:end]))
 					copied = end
 				}
 			}
@@ -46,7 +46,7 @@ func (p *Proxy) rewriteAddresses(r *http.Request, response http.Header) {
 
 // publicAddress returns the address under which r's client reaches address through the
 // proxy, or address itself if it does not name the upstream. It works on the text, to keep its escapes.
-func (p *Proxy) publicAddress(r *http.Request, address string) string {
+func (p *Proxy) publicAddress(r *http.Request, header, address string) string {
 	origin := originPattern().FindString(address)
 	rest, isServed := p.cutBasePath(address[len(origin):])
 	u, err := url.Parse(origin)
@@ -54,7 +54,7 @@ func (p *Proxy) publicAddress(r *http.Request, address string) string {
 	if err != nil || !isServed || origin == "" || !p.isUpstream(u, publicScheme(r)) {
 		return address
 	}
-	origin = publicOrigin(r)
+	origin = publicOrigin(r, header)
 	switch {
 	case origin != "":
 		return origin + rest
@@ -101,12 +101,24 @@ func publicScheme(r *http.Request) string {
 	return "http"
 }
 
-// publicOrigin returns the scheme and host that r's client used. If an earlier proxy has replaced
-// the host, it returns "": a relative address is right without trusting that proxy's header.
-func publicOrigin(r *http.Request) string {
+// publicOrigin returns the scheme and host that r's client used, for an address in a response header.
+// If an earlier proxy has replaced the host, it returns "": a relative address is right without trusting
+// that proxy's header. It does the same for a redirect if a proxy may have changed the host, port or
+// scheme without saying so.
+func publicOrigin(r *http.Request, header string) string {
 	forwarded := r.Header.Get("X-Forwarded-Host")
 	if r.Host == "" || forwarded != "" && forwarded != r.Host {
 		return ""
 	}
+	if (header == "Location" || header == "Refresh") && passedAProxy(r) {
+		return ""
+	}
 	return publicScheme(r) + "://" + r.Host
+}
+
+// passedAProxy reports whether r has signs of an earlier proxy. nginx adds no header by
+// default, but most of its versions use HTTP/1.0.
+func passedAProxy(r *http.Request) bool {
+	has := func(name string) bool { return r.Header.Get(name) != "" }
+	return !r.ProtoAtLeast(1, 1) || slices.ContainsFunc([]string{"Forwarded", "Via", "X-Forwarded-For", "X-Real-Ip"}, has)
 }

@@ -13,7 +13,7 @@ import (
 func TestAddressesOfTheUpstreamAreRewritten(t *testing.T) {
 	for _, c := range []struct {
 		upstream, request, header, value, want string
-		keepHost                               bool
+		keepHost, oldProtocol                  bool
 	}{
 		{value: "http://shop:8080/a%2Fb/|?q=%zz#f", want: "http://gate/a%2Fb/|?q=%zz#f"},
 		{value: "HTTP://SHOP:8080", want: "http://gate"},
@@ -21,6 +21,9 @@ func TestAddressesOfTheUpstreamAreRewritten(t *testing.T) {
 		{value: "https://shop:8080/a", request: "X-Forwarded-Proto: https", want: "https://gate/a"},
 		{value: "http://shop:8080?q", request: "X-Forwarded-Host: front", want: "/?q"},
 		{value: "http://shop:8080//other/a", request: "X-Forwarded-Host: front", want: "/.//other/a"},
+		{value: "http://shop:8080/a", request: "X-Forwarded-For: 192.0.2.1", want: "/a"},
+		{value: "http://shop:8080/a", oldProtocol: true, want: "/a"},
+		{header: "Link", value: "<http://shop:8080/a>", request: "Via: 1.1 front", want: "<http://gate/a>"},
 		{value: "http://shop:80801/a"},
 		{value: "http://shop:8080@other/a"},
 		{value: "http://other/?next=http://shop:8080/"},
@@ -45,6 +48,9 @@ func TestAddressesOfTheUpstreamAreRewritten(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := httptest.NewRequest(http.MethodPost, "http://gate/", nil)
+		if c.oldProtocol {
+			r.ProtoMinor = 0
+		}
 		if name, value, ok := strings.Cut(c.request, ": "); ok {
 			r.Header.Set(name, value)
 		}
