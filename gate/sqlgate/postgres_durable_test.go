@@ -13,6 +13,7 @@ import (
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
+	"holdfast/internal/testkit/testwait"
 )
 
 // With synchronous_commit off, a crash loses the last commits unless they ask for a flush. Each way
@@ -32,6 +33,11 @@ func TestPostgresMarksSurviveAsynchronousCommits(t *testing.T) {
 		if after != before {
 			t.Fatalf("a crash undid %s: got %q, want %q", what, after, before)
 		}
+		// On a busy machine, the WAL writer's first round could otherwise flush the next commit.
+		testwait.Until(t, "the WAL writer to sleep", func() (asleep bool) {
+			testutil.Check(t, db.QueryRow(`SELECT EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'WalWriterMain')`).Scan(&asleep))
+			return asleep
+		})
 	}
 	exec(`CREATE TABLE orders (id int)`)
 	testutil.Check(t, sqlgate.GuardGroups(t.Context(), db, "", "orders", "order/{id}"))
