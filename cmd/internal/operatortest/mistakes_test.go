@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testutil"
+	"holdfast/internal/testkit/testwait"
 )
 
 func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }
@@ -59,6 +60,26 @@ func dataOfNobody(s *site) {
 	s.stop("n1", "n2", "n3")
 	testutil.Check(s.t, os.Chmod(filepath.Dir(s.dir), 0o755))
 	s.must(`chmod 755 .; install -m 755 "$BINARY" holdfast; mv n1/data old; chown -R 65534:65534 old`)
+}
+
+// cloneIsNamed waits for the warnings about a copy of n3. They may never come, because a copy
+// stops as soon as it is found to lack an entry or a term that the other copy has acknowledged.
+func cloneIsNamed(s *site) {
+	logged := func(name, pattern string) bool {
+		return regexp.MustCompile(pattern).MatchString(s.members[name].Output())
+	}
+	stopped := func(name string) bool {
+		return !s.members[name].Running() && logged(name, "rolled back.*started from an old copy")
+	}
+	defer func() {
+		for name, member := range s.members {
+			s.t.Logf("%s: %s", name, member.Tail())
+		}
+	}()
+	testwait.Until(s.t, "warnings about the clone, or the exit of one copy", func() bool {
+		warned := logged("n1", "two nodes appear to run as one member.*n3") && logged("n3", "cloned machine")
+		return warned || stopped("n3") || stopped("clone")
+	})
 }
 
 func rootOwns(files string) []step {
@@ -136,7 +157,7 @@ var mistakes = map[string][]step{
 	"default config on one host": {edit("n1", `/^initial-cluster:/,\$d; /^peer-/d`), start("n1"),
 		says(status+" --check", 0, "3 addresses are listed, but .* has only one member")},
 	"cloned machine": {running, stop("n3"), do("cp -r n3 clone"), edit("clone", "s/$NET.3:/$NET.4:/"), start("n3", "clone"),
-		logs("n1", "two nodes appear to run as one member.*n3"), logs("n3", "cloned machine")},
+		cloneIsNamed},
 
 	// Data
 	"empty disk": {running, stop("n1"), do("rm -r n1/data"), start("n1"), logs("n1", "the cluster already exists")},
