@@ -6,6 +6,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"os"
 	"slices"
 	"syscall"
 	"time"
@@ -163,7 +164,8 @@ func (p *postgresBackend) promote(ctx context.Context, delay time.Duration) erro
 	if !promoted {
 		return errors.New("the standby was not promoted within a minute")
 	}
-	if err := p.bouncer.PointTo(p.primary); err != nil {
+	// A PgBouncer that has crashed reads the new address when it is restarted.
+	if err := p.bouncer.PointTo(p.primary); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
 	}
 	sleep.For(ctx, delay)

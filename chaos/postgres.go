@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"time"
 
 	"holdfast/internal/sleep"
@@ -59,13 +60,29 @@ func (p *postgresBackend) supervise(j *judge) {
 	if len(j.violations) > 0 {
 		return // nothing restarts the process, so one objection is enough
 	}
-	err := p.bouncer.Err()
+	err := p.superviseBouncer()
 	if !p.database.claimed.Load() { // a promotion also runs pg_basebackup as the server's program
 		err = errors.Join(err, p.servers[0].Err(), p.servers[1].Err())
 	}
 	if err != nil {
 		j.object("processes", "%v", err)
 	}
+}
+
+// cancelCrash matches the last log line of a PgBouncer 1.18.0 or 1.19.0 that has crashed while it
+// forwarded a cancel request, as it does if the request's client exits at that moment.
+var cancelCrash = regexp.MustCompile(`FATAL .*(bad client state: 0|server in bad state: 1[14])$`)
+
+// superviseBouncer restarts PgBouncer after that crash, and reports any other unexpected exit.
+func (p *postgresBackend) superviseBouncer() error {
+	if err := p.bouncer.Err(); err == nil || !cancelCrash.MatchString(err.Error()) {
+		return err
+	}
+	if !p.pooler.claim() {
+		return nil // a later call restarts it, after the fault
+	}
+	defer p.pooler.free()
+	return p.bouncer.Start()
 }
 
 // ready waits until the standby is synchronous and has everything that was committed before the call.
@@ -100,7 +117,7 @@ func (p *postgresBackend) collect(context.Context, *evidence) (logs string, err 
 	for name, text := range map[string]string{"postgresql1.log": output[0], "postgresql2.log": output[1], "pgbouncer.log": p.bouncer.Output()} {
 		err = errors.Join(err, os.WriteFile(filepath.Join(p.run.dir, name), []byte(text), 0o644))
 	}
-	return countTelltales(postgresTelltales, output), err
+	return countTelltales(postgresTelltales, append(output, p.bouncer.Output())), err
 }
 
 func (p *postgresBackend) close() (err error) {

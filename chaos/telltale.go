@@ -34,6 +34,7 @@ var postgresTelltales = []telltale{
 	{"statements canceled", []string{"canceling statement due to user request"}},
 	{"waits for the standby canceled", []string{"canceling", "wait for synchronous replication"}},
 	{"deadlocks", []string{"deadlock detected"}},
+	{"crashes of PgBouncer by itself", []string{"FATAL @src/"}},
 }
 
 // countTelltales returns a line of the report.
