@@ -122,7 +122,6 @@ func TestIndexListsEveryPage(t *testing.T) {
 // pagesForUsers are the pages beside the code to which a user's page may link. All others count as
 // design notes, many of which are named README.md.
 var pagesForUsers = []string{
-	"bench/README.md",                // how the published figures are measured
 	"examples/README.md",             // complete programs
 	"internal/testkit/guarantees.md", // the test of each guarantee
 }
