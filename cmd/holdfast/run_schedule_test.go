@@ -15,6 +15,7 @@ import (
 	"holdfast/internal/testkit/testutil"
 )
 
+// The yearly schedules are never on the hour, where they would share a key with the hourly one.
 func TestScheduledRunDeclaresItsJob(t *testing.T) {
 	t.Parallel()
 	on := dev(t).on()
@@ -34,13 +35,13 @@ func TestScheduledRunDeclaresItsJob(t *testing.T) {
 	run(t, 0, on, strings.Fields("job set"+strings.ReplaceAll(advice, "'", ""))...).prints("@hourly in Asia/Tokyo, grace auto", "failed")
 
 	// Two crontab lines of one job, whose next success ends the alert.
-	run(t, 0, on, "job", "set", "job", "--schedule", "0 0 2 1 *", "--schedule", "0 0 2 7 *", "--time-zone", " 'asia/tokyo'").prints("-01-02 00:00", "-07-02 00:00")
-	scheduled(0, "0 0 2 7 *", "true").quiet()
+	run(t, 0, on, "job", "set", "job", "--schedule", "9 0 2 1 *", "--schedule", "9 0 2 7 *", "--time-zone", " 'asia/tokyo'").prints("-01-02 00:09", "-07-02 00:09")
+	scheduled(0, "9 0 2 7 *", "true").quiet()
 	run(t, 0, on, "job", "list", "-o", "json").prints(`"failed_key_count":0`, `"overdue":false`)
 
 	run(t, 0, on, "job", "retire", "job")
-	scheduled(1, "0 0 3 1 *", "false")
-	scheduled(exit.NotFound, "0 0 4 1 *", "/no/such/command")
+	scheduled(1, "9 0 3 1 *", "false")
+	scheduled(exit.NotFound, "9 0 4 1 *", "/no/such/command")
 	run(t, 0, on, "job", "list", "-o", "json").prints(`"declared":false`, `"retired":true`, `"failed_key_count":0`)
 }
 
