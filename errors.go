@@ -28,7 +28,7 @@ var (
 	// While a service is looked for:
 
 	// ErrUnavailable means that the service could not be reached in time. Together with
-	// [ErrArm], it is about the database of a gate.
+	// [ErrArm], it is about the database or the connection pool of a gate.
 	ErrUnavailable = locker.ErrUnavailable
 	// ErrOverloaded means that the service is shedding load. Retry later.
 	ErrOverloaded = locker.ErrOverloaded

@@ -77,8 +77,8 @@ func (r RunResult) String() string {
 // A SkipReason says why [FencedLocker.RunOnceFor] did not call its function.
 type SkipReason string
 
-// The reasons for a skip. If the locker has a Logger, the last three are also logged as
-// warnings, because the work may never be done.
+// The reasons for a skip. The last three are also logged as warnings, because the work may
+// never be done. They go to the locker's Logger, or else to slog's default logger.
 const (
 	// SkippedSucceeded means that a run of the key has succeeded.
 	SkippedSucceeded SkipReason = runs.Succeeded
@@ -89,8 +89,8 @@ const (
 	// SkippedLost means that the key's run lost its lock, and may not have done its work. See
 	// [RetryFailed].
 	SkippedLost SkipReason = runs.Lost
-	// SkippedBusy means that other work held the lock until the end of [WaitAtMost]. The key
-	// can still run.
+	// SkippedBusy means that other work, or a call that was still arming its gates, held the
+	// lock until the end of [WaitAtMost]. The key can still run.
 	SkippedBusy SkipReason = "busy"
 )
 

@@ -60,6 +60,7 @@ type Options struct {
 	// Logger receives losses and failures. If nil, nothing is logged. The warning
 	// about an abandoned [Grant] always goes to standard error too, and package pglock
 	// then sends its rare warnings about the database's set-up to slog's default logger.
+	// So does [FencedLocker.RunOnceFor] when it skips work that may never be done.
 	Logger *slog.Logger
 	// OnPulse, if not nil, is called on one of the locker's goroutines after each
 	// keepalive succeeds or fails. It must return promptly.
@@ -178,12 +179,14 @@ func (f holdOptionFunc) apply(o *acquireOptions) { f(o) }
 func (f holdOptionFunc) withoutToken()           {}
 
 // Arm arms the gates with the new token, in order, before the grant is returned. If a
-// gate cannot be armed, the grant is released and Acquire fails with an [*ArmError].
+// gate cannot be armed, the grant is released and Acquire fails with an [*ArmError]. That
+// error also matches [ErrUnavailable] if the gate's database is down or its pool is full.
 //
-// A call that waits for the lock retries an HTTP or gRPC gate that is undrained or
-// unreachable, while the grant lasts: until the context's deadline, or for a minute if
-// there is none. If the database of another gate is down, the error also matches
-// [ErrUnavailable]. [FencedLocker.RunOnceFor] and calls with [WaitAtMost] then try again.
+// A call with [WaitAtMost] retries a temporary failure until its wait ends. Any other call that
+// waits for the lock retries a full pool for 30 s, and an HTTP or gRPC gate until the context's
+// deadline, or for a minute if there is none. The call keeps the lock while an older write
+// drains. Otherwise it gives the lock back between attempts, with its key or period unused, so
+// that another host can do the work. See "Waiting" in docs/clients/README.md.
 func Arm(gates ...Gate) AcquireOption {
 	return optionFunc(func(o *acquireOptions) {
 		o.Gates = slices.Grow(o.Gates, len(gates))
@@ -200,8 +203,9 @@ func Arm(gates ...Gate) AcquireOption {
 // busy then, [FencedLocker.RunOnceFor] skips the job, and Acquire and Run fail with [ErrBusy].
 // With 0, the call asks once, as TryAcquire does.
 //
-// Within the limit, the call also waits for a service or a gate's database that cannot be
-// reached, and queues again if it loses its session. TryAcquire and lock sets refuse the option.
+// Within the limit, the call also waits for a service that cannot be reached and for a gate that
+// cannot be armed yet, and queues again if it loses its session. If the wait ends after a gate has
+// failed, the call returns that error instead of a skip. TryAcquire and lock sets refuse the option.
 func WaitAtMost(d time.Duration) AcquireOption {
 	return optionFunc(func(o *acquireOptions) {
 		switch {

@@ -92,11 +92,11 @@ func TestPatienceWithTheDatabaseOfAGate(t *testing.T) {
 	}
 }
 
-// The job's link hides that the engine can refund a key, so the second attempt finds the first one's run.
+// The job's link hides that the engine can refund a key, so a second request would find the first one's run.
 func TestOutageOfAGateIsNoSkip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gate := holdfast.Arm(downGate{time.Now().Add(time.Second)})
-		if result, err := newOnceFixture(t).job.RunOnceFor(t.Context(), "billing", "k", succeed, gate); !errors.Is(err, holdfast.ErrArm) {
+		if result, err := newOnceFixture(t).job.RunOnceFor(t.Context(), "billing", "k", succeed, gate); !result.Ran || err != nil {
 			t.Errorf("got %v and error %v", result, err)
 		}
 	})

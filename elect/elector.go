@@ -37,6 +37,9 @@ type Elector struct {
 	name string
 	o    Options // complete
 
+	hasLogger bool // the user has set one
+	unarmed   bool // the last attempt has failed at a gate; only Run uses it
+
 	mu struct {
 		sync.Mutex
 		position
@@ -78,6 +81,7 @@ func (e *Elector) complete(o *Options) (*Elector, error) {
 	if err != nil {
 		return nil, e.fail(err)
 	}
+	e.hasLogger = o != nil && o.Logger != nil
 	e.puts = make(chan struct{}, 1)
 	e.mu.value = bytes.Clone(e.o.Value)
 	e.mu.out, e.mu.since = time.Now(), time.Now()

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -122,8 +123,18 @@ func (e *Elector) queue(ctx context.Context, queued <-chan struct{}) {
 	}
 	prefers := e.o.Prefer && !e.mu.asksNot
 	e.mu.Unlock()
-	if prefers {
-		e.ask(ctx)
+	// A grant that could not be armed is given back, and the request is queued again. The other
+	// candidates have honoured the request for a handover by then, so it takes a new one.
+	for prefers && ctx.Err() == nil {
+		asking, stop := context.WithCancel(ctx)
+		var asker sync.WaitGroup
+		asker.Go(func() { e.ask(asking) })
+		select {
+		case <-queued:
+		case <-ctx.Done():
+		}
+		stop()
+		asker.Wait()
 	}
 }
 
@@ -221,8 +232,12 @@ func (e *Elector) persist(ctx context.Context, warning string, task func() error
 
 // log tells what became of a try.
 func (e *Elector) log(ctx context.Context, end ending) {
+	wasUnarmed := e.unarmed
+	e.unarmed = !end.worked && errors.Is(end.err, holdfast.ErrArm)
 	switch {
 	case !end.worked && ctx.Err() != nil:
+	case e.unarmed && !wasUnarmed && !e.hasLogger:
+		slog.Warn("a candidate cannot arm its gate, and keeps trying", "election", e.name, "error", end.err)
 	case end.passed:
 		e.o.Logger.Info("yielded to a preferred candidate")
 	case !end.worked:

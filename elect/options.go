@@ -63,7 +63,8 @@ type Options struct {
 	// Acquire holds options for each acquire, such as gates to arm or a liveness
 	// callback. Engine-specific options cannot be combined with Value.
 	Acquire []holdfast.AcquireOption
-	// Logger receives election events. If nil, nothing is logged.
+	// Logger receives election events. If nil, only a gate that cannot be armed is
+	// reported, to slog's default logger.
 	Logger *slog.Logger
 }
 

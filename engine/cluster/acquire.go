@@ -32,7 +32,8 @@ type AcquireOptions struct {
 	LockDelay time.Duration
 	// OncePer closes the lock for 0.9 × OncePer from the time of the grant, whether or
 	// not the work succeeds. Other requests, including queued ones, fail with
-	// [holdfast.ErrClosed].
+	// [holdfast.ErrClosed]. An acquire that fails, for example at a gate, leaves the
+	// period unused.
 	OncePer time.Duration
 	// RetryFailed, with OncePer or OnceFor, lets the work run again unless its
 	// release reports success (no [holdfast.Failed]).

@@ -42,7 +42,8 @@ type Options struct {
 	Host string
 	// Clock is for tests; see [holdfast.Options].
 	Clock func() time.Duration
-	// Logger receives losses, failures and server changes. If nil, nothing is logged.
+	// Logger receives losses, failures and server changes. If nil, nothing is logged,
+	// except as [holdfast.Options] describes.
 	Logger *slog.Logger
 	// TLS, if set, enables TLS and must trust the servers' certificates. If nil, the
 	// client uses plaintext HTTP/2, which servers offer on loopback.

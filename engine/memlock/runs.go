@@ -63,6 +63,23 @@ func (x *session) RefundRun(ctx context.Context, t fence.Token) error {
 	return err
 }
 
+var _ runs.PeriodRefunder = (*session)(nil)
+
+// RefundPeriod implements [runs.PeriodRefunder].
+func (x *session) RefundPeriod(ctx context.Context, t fence.Token) error {
+	x.s.mu.Lock()
+	l, _ := x.s.mu.state.Lock(t.Lock, 0)
+	x.s.mu.Unlock()
+	if l.ClosedCause != core.CauseOncePer {
+		return nil
+	}
+	if l.ClosedBy.Session != x.id {
+		return &driver.Error{Kind: driver.Denied, Outcome: driver.No, Lock: t.Lock, Msg: "another session has closed the lock"}
+	}
+	_, err := x.do(ctx, core.EndPeriod{Lock: t.Lock, Closing: l.Closing})
+	return err
+}
+
 var (
 	outcomeNames = map[core.RunOutcome]string{
 		core.RunRunning: runs.Running, core.RunSucceeded: runs.Succeeded, core.RunFailed: runs.Failed, core.RunLost: runs.Lost,

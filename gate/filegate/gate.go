@@ -14,6 +14,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/internal/gateconf"
 	"holdfast/gate/internal/marks"
+	"holdfast/internal/arming"
 )
 
 // The points of a call, each before the system call that its name says; tests
@@ -38,16 +39,17 @@ const (
 // shared by all processes on the host. It is safe for concurrent use, keeps no files
 // open between calls, and does not need to be closed.
 type Gate struct {
-	dir, base string // of the file
-	room      string // the gate's folder in dir
-	perm      fs.FileMode
-	guard     fence.Guard
-	bound     time.Duration
-	self      string
-	report    fence.Reporter
-	tally     fence.Tally
-	log       *slog.Logger
-	reached   func(ctx context.Context, point string)
+	dir, base  string // of the file
+	room       string // the gate's folder in dir
+	perm       fs.FileMode
+	guard      fence.Guard
+	bound      time.Duration
+	boundGiven bool // an acquire does not wait beyond it
+	self       string
+	report     fence.Reporter
+	tally      fence.Tally
+	log        *slog.Logger
+	reached    func(ctx context.Context, point string)
 
 	mu     sync.Mutex
 	synced string      // the text of the record that this gate knows to be on disk
@@ -60,6 +62,7 @@ type Gate struct {
 // [fence.ErrRecord] if the stored state is corrupt. New also fails if the active
 // domain differs from c.Domain.
 func New(ctx context.Context, c Config) (*Gate, error) {
+	boundGiven := c.Bound != 0
 	c, err := c.complete()
 	if err != nil {
 		return nil, err
@@ -68,7 +71,7 @@ func New(ctx context.Context, c Config) (*Gate, error) {
 		return nil, err
 	}
 	g := &Gate{perm: c.Perm, guard: fence.Guard{Gate: c.Name, Lock: c.Lock, Slots: c.Slots, Shared: c.AllowShared},
-		bound: c.Bound, self: gateconf.ProcessName(), log: c.Logger, reached: nowhere}
+		bound: c.Bound, boundGiven: boundGiven, self: gateconf.ProcessName(), log: c.Logger, reached: nowhere}
 	g.report = fence.Reporters(&g.tally, fence.Logging(c.Logger.WarnContext), c.Reporter)
 	if g.dir, g.base, err = resolve(c.Path); err != nil {
 		return nil, err
@@ -111,6 +114,9 @@ func (g *Gate) Refusals() map[fence.Kind]uint64 { return g.tally.Counts() }
 // wraps [fence.ErrUndrained] and names the process.
 func (g *Gate) Arm(ctx context.Context, t fence.Token) error {
 	err := g.arm(ctx, t, fence.ToArm)
+	if g.boundGiven && errors.Is(err, fence.ErrUndrained) {
+		arming.Report(ctx, arming.Limited)
+	}
 	g.tell(ctx, fence.ToArm, t, err)
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/internal/arming"
 )
 
 // DefaultBound is the default time to wait for another writer.
@@ -45,13 +46,14 @@ type Config struct {
 // but not reentrant: a call from Do's callback on the same Memory blocks until Bound
 // elapses.
 type Gate struct {
-	guard  fence.Guard
-	bound  time.Duration
-	memory *Memory
-	report fence.Reporter
-	tally  fence.Tally
-	log    *slog.Logger
-	now    func() time.Time
+	guard      fence.Guard
+	bound      time.Duration
+	boundGiven bool // an acquire does not wait beyond it
+	memory     *Memory
+	report     fence.Reporter
+	tally      fence.Tally
+	log        *slog.Logger
+	now        func() time.Time
 }
 
 // New returns a gate. The error wraps [fence.ErrMalformed] if the configuration is
@@ -61,11 +63,12 @@ func New(c Config) (*Gate, error) {
 		return nil, fmt.Errorf("%w: memgate: bound %v: want more than 0, or 0 for %v", fence.ErrMalformed, c.Bound, DefaultBound)
 	}
 	g := &Gate{
-		guard:  fence.Guard{Gate: cmp.Or(c.Name, "memgate"), Lock: c.Lock, Slots: max(c.Slots, 1), Shared: c.AllowShared},
-		bound:  cmp.Or(c.Bound, DefaultBound),
-		memory: c.Memory,
-		log:    cmp.Or(c.Logger, slog.Default()),
-		now:    c.Now,
+		guard:      fence.Guard{Gate: cmp.Or(c.Name, "memgate"), Lock: c.Lock, Slots: max(c.Slots, 1), Shared: c.AllowShared},
+		bound:      cmp.Or(c.Bound, DefaultBound),
+		boundGiven: c.Bound != 0,
+		memory:     c.Memory,
+		log:        cmp.Or(c.Logger, slog.Default()),
+		now:        c.Now,
 	}
 	if g.memory == nil {
 		g.memory = NewMemory()
@@ -113,7 +116,11 @@ func (g *Gate) Lock() string { return g.guard.Lock }
 // A refusal wraps [fence.ErrRefused] or [fence.ErrMalformed]. If another operation
 // does not finish in time, the error wraps [fence.ErrUndrained] and identifies it.
 func (g *Gate) Arm(ctx context.Context, t fence.Token) error {
-	return g.step(ctx, t, fence.ToArm, func() error { return nil })
+	err := g.step(ctx, t, fence.ToArm, func() error { return nil })
+	if g.boundGiven && errors.Is(err, fence.ErrUndrained) {
+		arming.Report(ctx, arming.Limited)
+	}
+	return err
 }
 
 // Do checks t, raises the mark and calls write, excluding all other operations on the

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/internal/arming"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -18,15 +19,16 @@ import (
 // marks there, so any number of processes can share them. It is safe for concurrent
 // use. It does not need to be closed.
 type Gate struct {
-	client   redis.UniversalClient
-	key      string
-	commands sync.Map // what the server has said of them: name → *redis.CommandInfo
-	guard    fence.Guard
-	bound    time.Duration
-	self     string
-	report   fence.Reporter
-	tally    fence.Tally
-	log      *slog.Logger
+	client     redis.UniversalClient
+	key        string
+	commands   sync.Map // what the server has said of them: name → *redis.CommandInfo
+	guard      fence.Guard
+	bound      time.Duration
+	boundGiven bool // an acquire does not wait beyond it
+	self       string
+	report     fence.Reporter
+	tally      fence.Tally
+	log        *slog.Logger
 	// known is a record that the server had, so that a Do need not ask first.
 	// The script looks whether it still is the present version.
 	known atomic.Pointer[record]
@@ -49,6 +51,13 @@ func (g *Gate) Refusals() map[fence.Kind]uint64 { return g.tally.Counts() }
 // answer within Config.Bound, the error wraps [fence.ErrUndrained].
 func (g *Gate) Arm(ctx context.Context, t fence.Token) error {
 	_, err := g.arm(ctx, t, fence.ToArm)
+	switch {
+	case !errors.Is(err, fence.ErrUndrained):
+	case g.boundGiven:
+		arming.Report(ctx, arming.Limited)
+	default:
+		arming.Report(ctx, arming.Silent) // no writer can block this gate
+	}
 	g.tell(ctx, fence.ToArm, t, err)
 	return err
 }

@@ -21,11 +21,12 @@ import (
 //
 // The caller must keep client open while using the gate, and close it afterwards.
 func New(ctx context.Context, client redis.UniversalClient, c Config) (*Gate, error) {
+	boundGiven := c.Bound != 0
 	c, err := c.complete()
 	if err != nil {
 		return nil, err
 	}
-	g := &Gate{client: client, key: c.Key, guard: c.guard(), bound: c.Bound, self: gateconf.ProcessName(), log: c.Logger}
+	g := &Gate{client: client, key: c.Key, guard: c.guard(), bound: c.Bound, boundGiven: boundGiven, self: gateconf.ProcessName(), log: c.Logger}
 	g.report = fence.Reporters(&g.tally, fence.Logging(c.Logger.WarnContext), c.Reporter)
 	ctx, cancel := context.WithTimeout(ctx, c.Bound)
 	defer cancel()

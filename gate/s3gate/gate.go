@@ -10,20 +10,22 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/internal/gateconf"
 	"holdfast/gate/internal/marks"
+	"holdfast/internal/arming"
 )
 
 // A Gate guards one object for one lock. It keeps its marks in the object, so any
 // number of processes can share them. It is safe for concurrent use. It does not need
 // to be closed.
 type Gate struct {
-	store  Store
-	key    string
-	guard  fence.Guard
-	bound  time.Duration
-	self   string
-	report fence.Reporter
-	tally  fence.Tally
-	log    *slog.Logger
+	store      Store
+	key        string
+	guard      fence.Guard
+	bound      time.Duration
+	boundGiven bool // an acquire does not wait beyond it
+	self       string
+	report     fence.Reporter
+	tally      fence.Tally
+	log        *slog.Logger
 }
 
 // New opens the gate for c.Key and creates the object if necessary. It first probes
@@ -34,12 +36,13 @@ type Gate struct {
 // [fence.ErrRecord] if the object is not an envelope. New also fails if the active
 // domain differs from c.Domain.
 func New(ctx context.Context, c Config) (*Gate, error) {
+	boundGiven := c.Bound != 0
 	c, err := c.complete()
 	if err != nil {
 		return nil, err
 	}
 	g := &Gate{store: c.Store, key: c.Key, guard: fence.Guard{Gate: c.Name, Lock: c.Lock, Slots: c.Slots, Shared: c.AllowShared},
-		bound: c.Bound, self: gateconf.ProcessName(), log: c.Logger}
+		bound: c.Bound, boundGiven: boundGiven, self: gateconf.ProcessName(), log: c.Logger}
 	g.report = fence.Reporters(&g.tally, fence.Logging(c.Logger.WarnContext), c.Reporter)
 	bounded, cancel := g.withBound(ctx)
 	defer cancel()
@@ -120,6 +123,13 @@ func (g *Gate) Refusals() map[fence.Kind]uint64 { return g.tally.Counts() }
 // [fence.ErrUndrained]: arm again.
 func (g *Gate) Arm(ctx context.Context, t fence.Token) error {
 	_, err := g.arm(ctx, t, fence.ToArm)
+	switch unsettled, ok := errors.AsType[*unsettledError](err); {
+	case !ok:
+	case g.boundGiven:
+		arming.Report(ctx, arming.Limited)
+	case unsettled.by != otherWriters:
+		arming.Report(ctx, arming.Silent)
+	}
 	g.tell(ctx, fence.ToArm, t, err)
 	return err
 }

@@ -78,6 +78,9 @@ func sizeError(gate string, size, limit int) error {
 	return fmt.Errorf("%w: gate %s: the object would have %d bytes or more: at most %d", fence.ErrMalformed, gate, size, limit)
 }
 
+// otherWriters is the only obstacle that is not the store's fault.
+const otherWriters = "other writers of the object"
+
 // An unsettledError ends a call whose time was up.
 type unsettledError struct {
 	by  string // what was in the way
@@ -103,7 +106,7 @@ var errBuried = fmt.Errorf("more than %d writes came after it", mostWrites-1)
 func (g *Gate) change(ctx context.Context, was version, next func(envelope) (envelope, error)) (version, error) {
 	for {
 		if ctx.Err() != nil {
-			return was, g.late(ctx, "other writers of the object", nil)
+			return was, g.late(ctx, otherWriters, nil)
 		}
 		var err error
 		if was.etag == "" {

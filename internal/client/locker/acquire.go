@@ -41,14 +41,18 @@ func (r *Request) Op() string {
 // Acquire returns a held lock whose gates are armed. After an error nothing stays held,
 // although the cancellation or release may finish in the background.
 func (c *Client) Acquire(ctx context.Context, req Request) (*Handle, error) {
-	if req.wait != nil {
-		return c.acquirePatiently(ctx, req)
+	if req.wait != nil || len(req.Gates) > 0 {
+		return c.acquireArmed(ctx, req, false)
 	}
 	h, err := c.obtain(ctx, &req)
 	if err != nil {
 		return nil, err
 	}
-	if err := h.prepare(ctx, &req); err != nil {
+	if err := h.checkUsable(ctx, req.Op()); err != nil {
+		h.releaseUnused(ctx)
+		return nil, err
+	}
+	if err := h.start(ctx, &req); err != nil {
 		return nil, err
 	}
 	return h, nil
@@ -174,28 +178,7 @@ func (c *Client) restartBackoff(ctx context.Context, restarts int) {
 	sleep.For(ctx, pause/2+rand.N(pause/2+1))
 }
 
-// prepare arms the gates, confirms a run and starts the liveness check. On failure it releases the grant.
-func (h *Handle) prepare(ctx context.Context, req *Request) error {
-	if err := h.armOrRelease(ctx, req); err != nil {
-		return err
-	}
-	return h.start(ctx, req)
-}
-
-// armOrRelease is the first step of [Handle.prepare].
-func (h *Handle) armOrRelease(ctx context.Context, req *Request) error {
-	armed := false
-	defer func() {
-		if !armed { // also when a gate panics
-			h.releaseUnused(ctx)
-		}
-	}()
-	err := h.armAndCheck(ctx, req)
-	armed = err == nil
-	return err
-}
-
-// start is the second step of [Handle.prepare].
+// start confirms a run and starts the liveness check. On failure it releases the grant.
 func (h *Handle) start(ctx context.Context, req *Request) error {
 	if h.run != nil {
 		defer h.s.c.beginConfirmation()()
@@ -208,14 +191,8 @@ func (h *Handle) start(ctx context.Context, req *Request) error {
 	return nil
 }
 
-// armAndCheck arms the gates, and fails if ctx or the grant has ended by then.
-func (h *Handle) armAndCheck(ctx context.Context, req *Request) error {
-	op := req.Op()
-	if len(req.Gates) > 0 {
-		if kind, err := h.arm(ctx, req); err != nil {
-			return h.wrap(op, kind, err)
-		}
-	}
+// checkUsable fails if ctx or the grant has ended.
+func (h *Handle) checkUsable(ctx context.Context, op string) error {
 	if ctx.Err() != nil {
 		return h.wrap(op, nil, contextError(ctx))
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"holdfast/fence"
@@ -16,81 +17,155 @@ type Gate interface {
 	Arm(ctx context.Context, t fence.Token) error
 }
 
-// gateRetry returns the rule for retrying one remote gate, or nil if the call does not wait.
-func (r *Request) gateRetry(ctx context.Context) *arming.Retry {
-	switch {
-	case r.Try || r.wait != nil && r.wait.limit == 0:
-		return nil
-	case r.wait != nil:
-		return &arming.Retry{WaitUntil: r.wait.end()}
-	}
-	deadline, _ := ctx.Deadline()
-	return &arming.Retry{WaitUntil: deadline}
+// An armer arms the gates of one call, which may take several grants. It carries out the
+// decisions of package arming.
+type armer struct {
+	c       *Client
+	op      string
+	rule    arming.Retry              // each gate starts with a copy
+	retries map[gateKey]*arming.Retry // of the gates that have failed
+
+	grants    []*Handle // the present ones
+	began     time.Time // when the arming of the present grants began
+	givesBack bool      // the present grants are to be given back
+	setback   *setback  // nil until a grant was given back
 }
 
-// arm arms the gates in order. It is bounded by ctx and the grant. kind is the sentinel of the
-// error, if it has one.
-func (h *Handle) arm(ctx context.Context, req *Request) (kind, _ error) {
+// A gateKey identifies a gate among those of a call.
+type gateKey struct {
+	lock  string
+	index int
+}
+
+// newArmer returns the armer of a call. job says that the call must not give up at once, even
+// without an explicit wait.
+func (c *Client) newArmer(ctx context.Context, req *Request, job bool) *armer {
+	a := &armer{c: c, op: req.Op()}
+	if req.Try || req.wait != nil && req.wait.limit == 0 {
+		return a
+	}
+	deadline, hasDeadline := ctx.Deadline()
+	a.rule = arming.Retry{Deadline: deadline, Candidate: req.Candidate}
+	remote := arming.DefaultWait
+	if req.wait != nil {
+		a.rule.WaitUntil = req.wait.end()
+	} else if hasDeadline {
+		remote = arming.Forever // a deadline extends the wait only for an HTTP or gRPC gate
+	}
+	a.rule.Patience = arming.Patience{arming.Undrained: remote, arming.Unreachable: remote, arming.PoolFull: arming.DefaultPoolWait}
+	if job {
+		a.rule.Patience[arming.StoreDown] = c.cfg.TTL
+		a.rule.Patience[arming.PoolFull] = max(c.cfg.TTL, arming.DefaultPoolWait)
+	}
+	return a
+}
+
+// beginArming is called when the call has all of its grants.
+func (a *armer) beginArming(grants ...*Handle) {
+	a.grants, a.began = grants, time.Now()
+	for _, retry := range a.retries {
+		retry.RestartDrain()
+	}
+}
+
+// arm arms the gates of a grant in order. It is bounded by ctx and the grant, and fails if either
+// has ended by then.
+func (a *armer) arm(ctx context.Context, h *Handle, gates []Gate) error {
+	if len(gates) == 0 {
+		return h.checkUsable(ctx, a.op)
+	}
 	armCtx, cancel := context.WithCancelCause(h.context())
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() { cancel(contextError(ctx)) })()
-	a := armer{token: h.token, lease: h.s.c.cfg.TTL - h.s.c.cfg.Margin, since: time.Now()}
-	for i, g := range req.Gates {
-		if obstacle, err := a.arm(armCtx, g, req.gateRetry(ctx)); err != nil {
-			return kindOfGateError(obstacle, err), h.s.c.cfg.Errors.GateFailed(g, i, err)
+	for i, g := range gates {
+		if err := a.armGate(armCtx, h, g, i); err != nil {
+			return err
 		}
 	}
-	return nil, nil
+	return h.checkUsable(ctx, a.op)
+}
+
+// armGate repeats its attempts for as long as the lock is to be kept.
+func (a *armer) armGate(ctx context.Context, h *Handle, g Gate, index int) error {
+	key := gateKey{h.lock, index}
+	retry := a.retries[key]
+	if retry == nil {
+		retry = new(a.rule)
+	}
+	attempt, err := a.attempt(ctx, h, g, retry)
+	for err != nil {
+		if a.retries == nil {
+			a.retries = make(map[gateKey]*arming.Retry)
+		}
+		a.retries[key] = retry
+		kind, cause := kindOfGateError(attempt.Obstacle, err), a.c.cfg.Errors.GateFailed(g, index, err)
+		action, pause := retry.Next(attempt)
+		if action == arming.Fail || ctx.Err() != nil {
+			return h.wrap(a.op, kind, cause)
+		}
+		if action == arming.GiveBack && h.refund(ctx) != cannotRefund {
+			a.givesBack = true
+			a.setback = &setback{grant: h, kind: kind, cause: cause, pause: pause}
+			return h.wrap(a.op, kind, cause)
+		}
+		previous := err
+		if sleep.For(ctx, min(pause, arming.MaxPause)) {
+			a.began = time.Now() // the lock is kept for another reason than a full pool
+			attempt, err = a.attempt(ctx, h, g, retry)
+		}
+		if err != nil && ctx.Err() != nil {
+			// An interrupted attempt does not say what was in the way.
+			return h.wrap(a.op, kind, a.c.cfg.Errors.GateFailed(g, index, fmt.Errorf("%w (%w)", context.Cause(ctx), previous)))
+		}
+	}
+	return nil
+}
+
+// attempt calls the gate once, for at most the length of a lease.
+func (a *armer) attempt(ctx context.Context, h *Handle, g Gate, retry *arming.Retry) (arming.Attempt, error) {
+	began, lease := time.Now(), a.c.cfg.TTL-a.c.cfg.Margin
+	tooLong := fmt.Errorf("%w: arming took longer than the lease of %v", context.DeadlineExceeded, lease)
+	ctx, cancel := context.WithTimeoutCause(ctx, lease, tooLong)
+	defer cancel()
+	ctx, reported := arming.Observe(arming.WithPoolWait(ctx, retry.PoolWait(began, began.Sub(a.began), lease)))
+	err := armOne(ctx, g, h.token)
+	if err == nil {
+		return arming.Attempt{}, nil
+	}
+	obstacle := classify(reported(), err)
+	if ctx.Err() != nil {
+		err = fmt.Errorf("%w (%w)", context.Cause(ctx), err)
+		if obstacle == arming.None && fence.KindOf(err) == fence.KindNone {
+			obstacle = arming.Silent
+		}
+	}
+	return arming.Attempt{Obstacle: obstacle, Began: began, Ended: time.Now(), Contended: slices.ContainsFunc(a.grants, isWanted)}, err
+}
+
+// isWanted reports whether others are known to use the lock of h.
+func isWanted(h *Handle) bool { return h.wasQueued || len(h.Contended()) > 0 }
+
+// classify completes the report of a gate with what its error shows. An application's own gate
+// reports nothing.
+func classify(reported arming.Obstacle, err error) arming.Obstacle {
+	vague := reported == arming.None || reported == arming.Silent || reported == arming.Limited
+	switch {
+	case vague && fence.KindOf(err) == fence.KindNone && arming.IsStoreOutage(err):
+		return arming.StoreDown
+	case reported == arming.None && errors.Is(err, fence.ErrUndrained):
+		return arming.StoreUndrained
+	}
+	return reported
 }
 
 func kindOfGateError(obstacle arming.Obstacle, err error) error {
 	if _, stale := errors.AsType[*fence.StaleError](err); stale {
 		return ErrSuperseded
 	}
-	unexplained := obstacle == arming.None && fence.KindOf(err) == fence.KindNone
-	if obstacle == arming.StoreDown || unexplained && arming.IsStoreOutage(err) {
+	if obstacle == arming.StoreDown || obstacle == arming.PoolFull {
 		return ErrUnavailable
 	}
 	return nil
-}
-
-// An armer arms the gates of one grant. Together they get the length of a lease, which
-// starts again when a remote gate is retried.
-type armer struct {
-	token fence.Token
-	lease time.Duration
-	since time.Time
-}
-
-func (a *armer) arm(ctx context.Context, g Gate, retry *arming.Retry) (arming.Obstacle, error) {
-	began := time.Now()
-	obstacle, err := a.attempt(ctx, g)
-	for err != nil && ctx.Err() == nil && retry != nil && retry.Allows(obstacle, began, time.Now()) {
-		previousObstacle, previous := obstacle, err
-		if sleep.For(ctx, arming.Pause) {
-			began = time.Now()
-			a.since = began
-			obstacle, err = a.attempt(ctx, g)
-		}
-		if err != nil && ctx.Err() != nil {
-			// An interrupted attempt does not say what was in the way.
-			return previousObstacle, fmt.Errorf("%w (%w)", context.Cause(ctx), previous)
-		}
-		a.since = time.Now()
-	}
-	return obstacle, err
-}
-
-func (a *armer) attempt(ctx context.Context, g Gate) (arming.Obstacle, error) {
-	tooLong := fmt.Errorf("%w: arming took longer than the lease of %v", context.DeadlineExceeded, a.lease)
-	ctx, cancel := context.WithDeadlineCause(ctx, a.since.Add(a.lease), tooLong)
-	defer cancel()
-	ctx, obstacle := arming.Observe(ctx)
-	err := armOne(ctx, g, a.token)
-	if err != nil && ctx.Err() != nil {
-		err = fmt.Errorf("%w (%w)", context.Cause(ctx), err)
-	}
-	return obstacle(), err
 }
 
 // armOne returns when ctx ends, even if the gate does not. A gate that finishes later
@@ -116,6 +191,9 @@ func armOne(ctx context.Context, g Gate, t fence.Token) error {
 		}
 		return r.err
 	case <-ctx.Done():
+		if cause := arming.Explanation(ctx); cause != nil {
+			return cause
+		}
 		return errors.New("the gate did not answer in time")
 	}
 }

@@ -52,7 +52,11 @@ func TestRemoteGateIsRetried(t *testing.T) {
 				if c.lasts == never && !(errors.Is(err, blocked) && errors.Is(err, holdfast.ErrArm)) || c.lasts != never && err != nil {
 					b.Errorf("got %v", err)
 				}
-				if took := time.Since(began); took != c.ends {
+				var backoff time.Duration // an unreachable gate is not polled as often
+				if c.obstacle == arming.Unreachable && c.lasts != never {
+					backoff = arming.MaxPause
+				}
+				if took := time.Since(began); took < c.ends || took > c.ends+backoff {
 					b.Errorf("took %v, want %v", took, c.ends)
 				}
 			})

@@ -16,9 +16,10 @@ import (
 // A Client opens sessions on a driver, one at a time, and sends requests in the newest.
 // It is safe for concurrent use.
 type Client struct {
-	driver   driver.Driver
-	cfg      Config
-	ownClock bool // the user supplied cfg.Clock
+	driver    driver.Driver
+	cfg       Config
+	ownClock  bool // the user supplied cfg.Clock
+	ownLogger bool // the user supplied cfg.Logger
 
 	sessionsOpened, keepalives, failures, losses atomic.Uint64
 
@@ -60,10 +61,10 @@ type KeepaliveInfo struct {
 
 // New returns a client that owns d. It sends nothing until the first acquire.
 func New(d driver.Driver, cfg Config) *Client {
+	c := &Client{driver: d, cfg: cfg, ownClock: cfg.Clock != nil, ownLogger: cfg.Logger != nil, closeDone: make(chan struct{})}
 	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
+		c.cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	c := &Client{driver: d, cfg: cfg, ownClock: cfg.Clock != nil, closeDone: make(chan struct{})}
 	if cfg.Clock == nil {
 		c.cfg.Clock = defaultClock.read
 	}

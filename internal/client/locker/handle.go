@@ -28,6 +28,10 @@ type Handle struct {
 	lockDelay   time.Duration
 	run         *heldRun // nil without a key
 	hasOutcome  bool     // the service records the result that the release carries
+	hasKey      bool     // also if the engine cannot confirm it
+	wasQueued   bool
+	refunded    refundResult
+	period      *fence.Token // nil unless the grant has begun a once-per period that its failure does not end
 
 	// dropped is set when the LeaseContext is garbage collected. The session's next tick
 	// acts on it, because the runtime's cleanup goroutine must not touch the timers of a

@@ -3,6 +3,7 @@ package locker
 import (
 	"context"
 	"errors"
+	"log/slog"
 
 	"holdfast/internal/client/runs"
 	"holdfast/internal/client/terms"
@@ -13,7 +14,7 @@ import (
 // has the key, or nil if the lock stayed busy.
 func (c *Client) AcquireOnce(ctx context.Context, req Request) (*Handle, *runs.Run, error) {
 	key := terms.Of(req.Extension).Run.Key
-	h, err := c.acquirePatiently(ctx, req)
+	h, err := c.acquireArmed(ctx, req, true)
 	if err == nil {
 		return h, nil, nil
 	}
@@ -22,12 +23,20 @@ func (c *Client) AcquireOnce(ctx context.Context, req Request) (*Handle, *runs.R
 	case run == nil && (!isBusy(err) || ctx.Err() != nil):
 		return nil, nil, err
 	case run == nil:
-		c.cfg.Logger.Warn("a key was skipped because its lock stayed busy, and may never run", "lock", req.Lock, "key", key, "error", err)
+		c.skipLogger().Warn("a key was skipped because its lock stayed busy, and may never run", "lock", req.Lock, "key", key, "error", err)
 	case run.Outcome == runs.Failed || run.Outcome == runs.Lost:
-		c.cfg.Logger.Warn("a key was skipped although its run did not succeed; RetryFailed would run it again",
+		c.skipLogger().Warn("a key was skipped although its run did not succeed; RetryFailed would run it again",
 			"lock", req.Lock, "key", key, "outcome", run.Outcome)
 	}
 	return nil, run, nil
+}
+
+// skipLogger is for work that may never be done, which must be visible without any set-up.
+func (c *Client) skipLogger() *slog.Logger {
+	if c.ownLogger {
+		return c.cfg.Logger
+	}
+	return slog.Default()
 }
 
 func isBusy(err error) bool { return errors.Is(err, ErrBusy) || errors.Is(err, ErrHeldByYou) }

@@ -3,20 +3,16 @@ package locker
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"time"
 
 	"holdfast/internal/client/ctxerr"
 	"holdfast/internal/client/runs"
+	"holdfast/internal/client/terms"
 	"holdfast/internal/sleep"
 )
 
-const (
-	// requeuePause spaces the requests of a call whose service is failing.
-	requeuePause = 200 * time.Millisecond
-	// maxGatePause is the longest pause between two grants whose gate's database is down.
-	maxGatePause = 2 * time.Second
-)
+// requeuePause spaces the requests of a call whose service is failing.
+const requeuePause = 200 * time.Millisecond
 
 // An explicitWait is a limit on the wait for a lock.
 type explicitWait struct {
@@ -40,53 +36,6 @@ func (c *Client) hasReachedService() bool {
 	return checked || c.Stats().Sessions > 0
 }
 
-// acquirePatiently is [Client.Acquire] for a job or a limited wait. While a gate's database is
-// down, it releases the lock and asks again, so that a host that reaches the database gets its
-// turn. Without a limit on the wait, it does so for one TTL.
-func (c *Client) acquirePatiently(ctx context.Context, req Request) (*Handle, error) {
-	var outage error
-	var unusedGrant uint64 // the one that the outage has spoiled
-	var giveUp time.Time
-	if req.wait != nil {
-		giveUp = req.wait.end()
-	}
-	for pause := requeuePause; ; pause = min(2*pause, maxGatePause) {
-		h, err := c.obtainWithin(ctx, req)
-		switch run := runs.Of(err); {
-		case outage != nil && isOccupied(err) && req.wait != nil && !time.Now().Before(giveUp):
-			return nil, outage // the holder may be failing too, and then all hosts would report a skip
-		case outage != nil && run != nil && run.Grant == unusedGrant:
-			return nil, outage // the service could not refund the key
-		case err != nil:
-			return nil, err
-		}
-		outage = h.armOrRelease(ctx, &req)
-		if outage == nil {
-			if err := h.start(ctx, &req); err != nil {
-				return nil, err
-			}
-			return h, nil
-		}
-		unusedGrant = h.token.Number
-		if giveUp.IsZero() {
-			giveUp = time.Now().Add(c.cfg.TTL)
-		}
-		left := time.Until(giveUp)
-		if !errors.Is(outage, ErrUnavailable) || left <= 0 {
-			return nil, outage
-		}
-		if !sleep.For(ctx, min(pause/2+rand.N(pause/2), left)) {
-			return nil, errors.Join(contextError(ctx), outage)
-		}
-	}
-}
-
-// isOccupied reports whether a request was refused because of a current holder.
-func isOccupied(err error) bool {
-	run := runs.Of(err)
-	return isBusy(err) || run != nil && run.Outcome == runs.Running
-}
-
 // obtainWithin is [Client.obtain] with the request's limit on the wait, if it has one.
 func (c *Client) obtainWithin(ctx context.Context, req Request) (*Handle, error) {
 	switch {
@@ -106,10 +55,18 @@ func (c *Client) obtainWithin(ctx context.Context, req Request) (*Handle, error)
 	last, cancel := context.WithTimeout(ctx, c.cfg.OpenTimeout)
 	defer cancel()
 	h, lastErr := c.try(last, req)
-	if lastErr == nil || runs.Of(lastErr) != nil || !isBusy(err) {
+	keyIsUsed := runs.Of(lastErr) != nil && !(isBusy(err) && isUnstarted(req, lastErr))
+	if lastErr == nil || keyIsUsed || !isBusy(err) {
 		return h, hideOwnDeadline(ctx, lastErr)
 	}
 	return nil, hideOwnDeadline(ctx, err)
+}
+
+// isUnstarted reports whether a request that stayed queued has waited for a holder of its own key
+// that is still arming, and may give the key back. The start of that run would have refused it.
+func isUnstarted(req Request, refusal error) bool {
+	own := terms.Of(req.Extension).Run
+	return own != nil && !own.RetryFailed && runs.Of(refusal).Outcome == runs.Running
 }
 
 // hideOwnDeadline keeps the end of a wait from being mistaken for the end of the caller's context.

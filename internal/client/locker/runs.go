@@ -100,18 +100,3 @@ func (c *Client) awaitConfirmations() {
 	case <-time.After(c.releaseTimeout()):
 	}
 }
-
-// releaseUnused releases a grant that its caller never received. No work was done, so the
-// release must not report a success, and a key is refunded first. An unconfirmed release
-// continues in the background.
-func (h *Handle) releaseUnused(ctx context.Context) {
-	if h.run != nil {
-		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.s.c.releaseTimeout())
-		defer cancel()
-		if err := h.run.session.RefundRun(call, h.run.token); err != nil {
-			h.s.c.cfg.Logger.Warn("failed to refund the key of an unused grant", "lock", h.lock, "error", err)
-		}
-	}
-	h.hasOutcome = false
-	_ = h.Release(ctx, true)
-}

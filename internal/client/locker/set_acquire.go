@@ -14,7 +14,8 @@ import (
 const maxConcurrentTries = 128
 
 // AcquireSet returns all the locks with their gates armed, or an error with none of them
-// held. If try is set, it fails instead of waiting. It takes ownership of reqs.
+// held. If try is set, it fails instead of waiting. It takes ownership of reqs. If a gate
+// cannot be armed yet, it gives back all the locks and starts again.
 func (c *Client) AcquireSet(ctx context.Context, reqs []Request, try bool) (*Set, error) {
 	op := (&Request{Try: try}).Op()
 	members, err := c.orderMembers(op, reqs)
@@ -24,6 +25,18 @@ func (c *Client) AcquireSet(ctx context.Context, reqs []Request, try bool) (*Set
 	for i := range members {
 		members[i].Try, members[i].Fenced = try, true
 	}
+	a := c.newArmer(ctx, &Request{Try: try}, false)
+	for {
+		s, err := c.acquireMembers(ctx, a, members, try)
+		if !a.givesBack {
+			return s, err
+		}
+		a.pause(ctx)
+	}
+}
+
+// acquireMembers makes one attempt at a set.
+func (c *Client) acquireMembers(ctx context.Context, a *armer, members []Request, try bool) (*Set, error) {
 	s := newSet(ctx, len(members))
 	complete := false
 	defer func() {
@@ -32,10 +45,10 @@ func (c *Client) AcquireSet(ctx context.Context, reqs []Request, try bool) (*Set
 			c.discard(ctx, s.handles)
 		}
 	}()
-	err = c.fill(ctx, s, members, try)
+	err := c.fill(ctx, a, s, members, try)
 	// A loss is also the real cause of any wait or arming that it interrupted.
 	if lock, loss := s.loss(); loss != nil {
-		return nil, c.cfg.Errors.CallFailed(op, lock, c.closedKind(), loss)
+		return nil, c.cfg.Errors.CallFailed(a.op, lock, c.closedKind(), loss)
 	}
 	if err != nil {
 		return nil, err
@@ -47,25 +60,26 @@ func (c *Client) AcquireSet(ctx context.Context, reqs []Request, try bool) (*Set
 
 // fill acquires the members in order and then arms their gates. It stops when a member
 // is lost, since a later one could otherwise be granted in a new session.
-func (c *Client) fill(ctx context.Context, s *Set, members []Request, try bool) error {
+func (c *Client) fill(ctx context.Context, a *armer, s *Set, members []Request, try bool) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
 	// Concurrent tries can each win a part. Only a caller that waits recovers from that.
 	if !try && len(members) > 1 {
 		if err := c.takeFreePrefix(ctx, s, members); err != nil {
-			return err
+			return a.explain(ctx, err)
 		}
 	}
 	for i := len(s.handles); i < len(members); i++ {
 		h, err := c.obtain(ctx, &members[i])
 		if err != nil {
-			return err
+			return a.explain(ctx, err)
 		}
 		s.add(h)
 	}
+	a.beginArming(s.handles...)
 	for i, h := range s.handles {
-		if err := h.armAndCheck(ctx, &members[i]); err != nil {
+		if err := a.arm(ctx, h, members[i].Gates); err != nil {
 			return err
 		}
 	}

@@ -18,6 +18,13 @@ type Confirmer interface {
 	RefundRun(ctx context.Context, t fence.Token) error
 }
 
+// PeriodRefunder is the driver session of an engine that can take back a once-per period.
+type PeriodRefunder interface {
+	// RefundPeriod ends the period that a held grant has begun. Its error has the kind
+	// driver.Unsupported if the service is too old for that.
+	RefundPeriod(ctx context.Context, t fence.Token) error
+}
+
 // Session is a [Confirmer] with the details of a run that the command line reads and records.
 type Session interface {
 	Confirmer

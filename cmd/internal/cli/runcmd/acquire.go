@@ -3,6 +3,7 @@ package runcmd
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -16,6 +17,8 @@ const (
 	requeuePause = 100 * time.Millisecond
 	// outcomePause spaces the requests for a running key on a server that cannot wait for its outcome.
 	outcomePause = 2 * time.Second
+	// The pauses of a run that waits for room in a quota double from the first to the longest.
+	firstRoomPause, maxRoomPause = 200 * time.Millisecond, 5 * time.Second
 	// minTryTimeout bounds the wait of --no-wait for an answer, unless two of its TTLs are longer.
 	minTryTimeout = 2 * holdfast.DefaultTTL
 )
@@ -24,10 +27,12 @@ const (
 // carries out the verdicts.
 type acquisition struct {
 	*runRequest
-	spent    time.Duration // the part of --wait that passed without a server
-	deadline time.Time     // of the wait for the lock; zero: none
-	outage   error         // why the service was last unreachable, or nil
-	watch    watch
+	spent     time.Duration // the part of --wait that passed without a server
+	deadline  time.Time     // of the wait for the lock; zero: none
+	outage    error         // why the service was last unreachable, or nil
+	noRoom    error         // the last refusal by a quota or an overloaded service, or nil
+	roomPause time.Duration // see [acquisition.awaitRoom]
+	watch     watch
 }
 
 // close ends the session and closes the connection.
@@ -73,6 +78,8 @@ func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 		case awaitService:
 			a.reportOutage(v.why)
 			a.pause(ctx, requeuePause)
+		case awaitRoom:
+			a.awaitRoom(ctx, v.why)
 		case skip, fail:
 			if v.unstarted {
 				a.reportStartFailure(ctx, "its lock was held for other work")
@@ -134,6 +141,17 @@ func (a *acquisition) attempt(ctx context.Context) (_ heldLock, left bool, _ err
 	return lock, left, err
 }
 
+// awaitRoom backs off after a refusal that the end of another job may lift.
+func (a *acquisition) awaitRoom(ctx context.Context, refusal error) {
+	if a.noRoom == nil && a.announcesWait() {
+		a.sayStillTrying(&outage{}, refusal)
+	}
+	a.noRoom = refusal
+	a.endTurn()
+	a.roomPause = min(max(2*a.roomPause, firstRoomPause), maxRoomPause)
+	a.pause(ctx, a.roomPause-rand.N(a.roomPause/2))
+}
+
 // pause sleeps for d, but not beyond the deadline.
 func (a *acquisition) pause(ctx context.Context, d time.Duration) {
 	if !a.deadline.IsZero() {
@@ -155,7 +173,7 @@ func (r *runRequest) terms() terms {
 }
 
 func (a *acquisition) newFacts(err error) facts {
-	return facts{err: err, expired: a.expired(), outage: a.outage, now: a.host.now()}
+	return facts{err: err, expired: a.expired(), outage: a.outage, noRoom: a.noRoom, unarmed: a.unarmed, refunded: a.refunded, now: a.host.now()}
 }
 
 // gather looks up what the result of an attempt leaves open.

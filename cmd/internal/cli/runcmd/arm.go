@@ -3,7 +3,6 @@ package runcmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,20 +13,8 @@ import (
 	"holdfast"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/gateopen"
-	"holdfast/cmd/internal/cli/output"
 	"holdfast/fence"
-	"holdfast/gate/sqlgate"
-	"holdfast/internal/arming"
-	"holdfast/internal/mysqlsetup"
-	"holdfast/internal/pgsetup"
-	"holdfast/internal/sleep"
 )
-
-// drainWait is how long arming waits for a previous holder's writes to finish.
-const drainWait = time.Minute
-
-// suspectWait is how long it waits, however short --wait is, for a statement that is only suspected to be such a write.
-const suspectWait = 15 * time.Second
 
 // notStarted is the consequence of a failure to arm under run and elect.
 const notStarted = "the command was not started"
@@ -68,71 +55,29 @@ func (j *job) openGates(ctx context.Context, cmd *cobra.Command, f *jobFlags, pe
 	return func() { closeArmed(); j.closeFenced() }, nil
 }
 
-// arm arms the gates in order. It gives up when ctx ends or the lock is lost. An
-// error ends with its consequence.
-func (j *job) arm(ctx context.Context, lock heldLock, consequence string) error {
+// arm arms the gates in order. It gives up when ctx ends or the lock is lost. An error ends with
+// its consequence, and wraps a [giveBackError] if the caller should ask for the lock again.
+func (j *job) arm(ctx context.Context, lock heldLock, p armPolicy) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(lock.Context(), cancel)()
 	failed := func(flag, name string, err error) error {
-		return fmt.Errorf("%s %s: %w; %s", flag, name, cmp.Or(exit.Explain(context.Cause(lock.Context())), err), consequence)
+		return fmt.Errorf("%s %s: %w; %s", flag, name, cmp.Or(exit.Explain(context.Cause(lock.Context())), err), p.consequence)
 	}
 	j.armedAt = time.Now()
-	for _, d := range j.fenced {
-		if err := j.armGate(ctx, d, lock.(*holdfast.Grant).Token()); err != nil {
-			return failed("--fence", d.variable, gateopen.MarkOutage(err))
+	if j.gateWaits == nil {
+		j.gateWaits = make([]*gateWait, len(j.fenced)+len(j.gates))
+	}
+	for i, d := range j.fenced {
+		if err := j.armGate(ctx, lock.(*holdfast.Grant), p, i, d, gateopen.MarkOutage); err != nil {
+			return failed("--fence", d.variable, err)
 		}
 	}
-	for _, g := range j.gates {
-		if err := j.armGate(ctx, g.Gate, lock.(*holdfast.Grant).Token()); err != nil {
-			return failed(g.Flag, g.Name, g.MarkOutage(err))
+	for i, g := range j.gates {
+		if err := j.armGate(ctx, lock.(*holdfast.Grant), p, len(j.fenced)+i, g.Gate, g.MarkOutage); err != nil {
+			return failed(g.Flag, g.Name, err)
 		}
 	}
-	j.gateOutage = outage{}
+	j.gateOutage, j.gateWaits = outage{}, nil
 	return nil
-}
-
-// armGate repeats an arming while an earlier holder's work blocks it. A concurrent index
-// build, a table repair or a restore may rightly take hours, so only --wait limits the wait for one.
-func (j *job) armGate(ctx context.Context, g holdfast.Gate, token fence.Token) error {
-	start := time.Now()
-	deadline := start.Add(drainWait)
-	var announced, announcedBuild bool
-	httpWait := j.newHTTPWait()
-	for {
-		observed, reported := arming.Observe(ctx)
-		err := g.Arm(observed, token)
-		if reported() != arming.None {
-			if httpWait.retries(ctx, reported(), err, arming.Pause) {
-				continue
-			}
-			return err
-		}
-		if !errors.Is(err, fence.ErrUndrained) || ctx.Err() != nil {
-			return err
-		}
-		obstacle := mysqlsetup.ObstacleOf(err)
-		now, building := time.Now(), errors.Is(err, sqlgate.ErrIndexBuild) || errors.Is(err, pgsetup.ErrRestoring) || obstacle.IsTemporary()
-		if building {
-			deadline = now.Add(drainWait)
-		}
-		lacksPrivilege := obstacle == mysqlsetup.Denied
-		expired := !j.waitUntil.IsZero() && now.After(j.waitUntil)
-		blocked, ok := errors.AsType[*fence.UndrainedError](err)
-		if obstacle == mysqlsetup.Suspect && now.Sub(start) < suspectWait {
-			expired = false // it may as well be the application's statement, which must not cost a job its run
-		}
-		if now.After(deadline) || (building || lacksPrivilege) && expired {
-			return err
-		}
-		if ok && (building && !announcedBuild || !announced && now.Sub(start) >= announceAfter) {
-			j.announceEarlierHolder(blocked)
-			announced, announcedBuild = true, building
-		}
-		sleep.For(ctx, arming.Pause)
-	}
-}
-
-func (j *job) announceEarlierHolder(blocked *fence.UndrainedError) {
-	j.stderr.Printf("waiting for an earlier holder of lock %q: %s", j.name, output.Printable(blocked.By))
 }

@@ -22,6 +22,7 @@ import (
 	"holdfast/cmd/internal/cli/tty"
 	"holdfast/driver"
 	"holdfast/elect"
+	"holdfast/internal/arming"
 )
 
 // A campaign is this process's participation in an election.
@@ -31,6 +32,8 @@ type campaign struct {
 	began  time.Time
 	cancel context.CancelFunc // ends the campaign
 	ran    bool               // the command has started before
+
+	unarmedAt time.Time // when a gate has last failed
 
 	mu       sync.Mutex
 	elector  candidate      // nil until a server was found
@@ -233,14 +236,37 @@ type term struct {
 // Context implements lease.
 func (t term) Context() context.Context { return t.ctx }
 
+// armTerm arms the gates. Its error tells the elector how to go on.
+func (r *campaign) armTerm(ctx context.Context, lock heldLock) error {
+	if r.host.now().Sub(r.unarmedAt) > arming.DefaultWait {
+		r.gateWaits = nil // a failure before a long time in the queue says nothing about the gate now
+	}
+	rule := arming.Retry{Patience: defaultPatience(), Candidate: true}
+	rule.Patience[arming.StoreDown] = arming.Forever
+	err := r.arm(ctx, lock, armPolicy{
+		rule: rule, consequence: notStarted, refund: func() bool { return true },
+		reportOutage: func(error) {}, // each one is printed below
+	})
+	if err == nil {
+		return nil
+	}
+	r.unarmedAt = r.host.now()
+	_, givesBack := errors.AsType[*giveBackError](err)
+	if givesBack && !isGateOutage(err) {
+		return fmt.Errorf("%w: %w", holdfast.ErrLost, err) // the elector backs off, without --rest
+	}
+	r.stderr.Printf("%v", err)
+	if givesBack {
+		return elect.ErrSteppedDown // this is no failure, and another candidate may still reach that database
+	}
+	r.gateWaits = nil
+	return cmp.Or(context.Cause(ctx), exit.WithCode(exit.Failure, exit.ErrSilent))
+}
+
 // runTerm runs the command for one term as primary.
 func (r *campaign) runTerm(ctx context.Context, lock heldLock) error {
-	if err := r.arm(ctx, lock, notStarted); err != nil {
-		r.stderr.Printf("%v", err)
-		if r.gateOutage.mayEnd(err, r.host.now()) {
-			return elect.ErrSteppedDown // this is no failure, and another candidate may still reach that database
-		}
-		return cmp.Or(context.Cause(ctx), exit.WithCode(exit.Failure, exit.ErrSilent))
+	if err := r.armTerm(ctx, lock); err != nil {
+		return err
 	}
 	signals := make(chan os.Signal, 32)
 	if r.route(signals, false) {

@@ -1,8 +1,10 @@
 package runcmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"holdfast"
@@ -43,7 +45,11 @@ type facts struct {
 	own      backend.Look // at the key, if there was reason to look
 	closedBy string       // why the lock is closed, if that is known
 	outage   error        // why the service was last unreachable, or nil
+	noRoom   error        // the last refusal by a quota or an overloaded service, or nil
 	now      time.Time
+
+	unarmed  error // why this start has given back an earlier grant, or nil
+	refunded bool  // that grant has left its key or period unused
 
 	onlyLooked bool         // the lock was not asked for
 	watching   bool         // an earlier look has found the key running
@@ -59,6 +65,7 @@ const (
 	queueAgain   action = "queue again"
 	awaitOutcome action = "wait for the outcome"
 	awaitService action = "wait for the service"
+	awaitRoom    action = "wait for room"
 	skip         action = "skip" // the work is another holder's
 	fail         action = "fail" // perhaps nobody does the work
 )
@@ -81,11 +88,52 @@ func decide(t terms, f facts) (v verdict) {
 	} else {
 		v = t.afterAttempt(f)
 	}
+	switch {
+	case v.action != skip && v.action != fail:
+	case t.blamesGate(f):
+		v.action, v.why = fail, f.unarmed
+	case v.action == skip && t.isUnstarted(f):
+		v.why = exit.WithCode(t.conflictCode, fmt.Errorf("lock %q was not granted %s, and key %q may never run: its holder has not started it yet", t.lock, t.limit, t.key))
+	}
 	if v.action == skip && f.own.RunSchema != f.own.OwnSchema {
 		v.warning = fmt.Sprintf("job %q is skipped in schema %q because of a run in schema %q: all schemas of a database share its locks\n"+
 			"if these are two environments, give their jobs different names", t.lock, f.own.OwnSchema, f.own.RunSchema)
 	}
 	return v
+}
+
+// blamesGate reports whether a start that has given back a grant ends with the error of that gate.
+// The present holder may be failing too, and then every host would report a skip.
+func (t terms) blamesGate(f facts) bool {
+	if f.unarmed == nil {
+		return false
+	}
+	if run := cmp.Or(cluster.RunOf(f.err), f.own.Run); run != nil && run.Outcome == cluster.RunSucceeded {
+		return false
+	} else if run != nil && run.Outcome != cluster.RunRunning || run == nil && errors.Is(f.err, holdfast.ErrClosed) {
+		return !f.refunded // then its own grant has used the key or the period
+	}
+	timeout, timedOut := errors.AsType[*backend.Timeout](f.err)
+	occupied := timedOut && timeout.Lookup == nil || errors.Is(f.err, holdfast.ErrBusy) || cluster.RunOf(f.err) != nil || f.own.Run != nil
+	return occupied && (f.expired || t.try)
+}
+
+// isUnstarted reports whether the wait has ended behind a holder of the same key that is still
+// arming, and may give the key back. The start of that run would have refused a queued request.
+func (t terms) isUnstarted(f facts) bool {
+	waited := f.expired && !t.try && (errors.Is(f.err, holdfast.ErrBusy) || cluster.RunOf(f.err) != nil)
+	awaitsOutcome := t.scheduled || t.retryFailed
+	return waited && !awaitsOutcome && f.own.Run != nil && f.own.Run.Outcome == cluster.RunRunning && !f.own.Confirmed
+}
+
+// lacksRoom reports whether a refusal lasts only until other jobs end. The service names the quota
+// only in its message.
+func lacksRoom(err error) bool {
+	if !errors.Is(err, holdfast.ErrLimit) {
+		return errors.Is(err, holdfast.ErrOverloaded)
+	}
+	text := err.Error()
+	return strings.Contains(text, "the identity's sessions quota") || strings.Contains(text, "the identity's locks quota")
 }
 
 func (t terms) afterLook(f facts) verdict {
@@ -142,6 +190,8 @@ func (t terms) afterAttempt(f facts) verdict {
 		return verdict{action: fail, why: t.unreachable(err)}
 	case errors.Is(err, holdfast.ErrBusy):
 		return t.lockBusy(f, exit.Explain(err))
+	case lacksRoom(err) && t.bounded && !f.expired:
+		return verdict{action: awaitRoom, why: exit.Explain(err)}
 	case errors.Is(err, holdfast.ErrHeldByYou), errors.Is(err, holdfast.ErrLimit), errors.Is(err, holdfast.ErrOverloaded):
 		return failWith(exit.Conflict, exit.Explain(err))
 	}
@@ -243,6 +293,8 @@ func (t terms) timedOut(f facts, timeout *backend.Timeout) verdict {
 	refusal, refused := errors.AsType[*driver.Error](timeout)
 	unreachable := driver.KindOf(timeout.Lookup) == driver.Unavailable
 	switch {
+	case f.noRoom != nil && !errors.Is(timeout, holdfast.ErrBusy) && !unreachable:
+		return failWith(exit.Conflict, f.noRoom) // the last request had no time for an answer
 	case refused && errors.Is(timeout, holdfast.ErrOverloaded):
 		return failWith(code, fmt.Errorf("%s: %w; try again later", late, refusal))
 	case unreachable && f.outage != nil:

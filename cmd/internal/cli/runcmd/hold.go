@@ -157,7 +157,7 @@ func (f *acquireFlags) hold(ctx context.Context, r *runRequest, old *handle, std
 	if err != nil {
 		return err
 	}
-	if err := r.arm(ctx, lock, "the lock is not held"); err != nil {
+	if err := r.arm(ctx, lock, r.armPolicy(lock, "the lock is not held")); err != nil {
 		*again = r.mayRequeue(lock, err)
 		return exit.WithCode(exit.Failure, err)
 	}

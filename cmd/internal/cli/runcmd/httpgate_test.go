@@ -57,7 +57,11 @@ func TestWaitForAnHTTPGate(t *testing.T) {
 				code = exit.Failure
 			}
 			w.run(c.flags, code, "the obstacle")
-			if w.elapsed() != c.ends {
+			var backoff time.Duration // an unreachable gate is not polled as often
+			if c.obstacle == arming.Unreachable && c.lasts != never {
+				backoff = arming.MaxPause
+			}
+			if late := w.elapsed().Round(s/10) - c.ends; late < 0 || late > backoff {
 				w.Errorf("ended after %v, want %v", w.elapsed(), c.ends)
 			}
 		})

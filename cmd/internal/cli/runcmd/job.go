@@ -48,6 +48,7 @@ type job struct {
 	givenUntil   time.Time // the same, but zero if only a schedule limits the wait
 
 	serviceOutage, gateOutage outage
+	gateWaits                 []*gateWait // of fenced and gates; nil after a success
 
 	stderr  *diag.AsyncWriter
 	renewed chan struct{} // receives after each renewal

@@ -96,18 +96,22 @@ func (r *runRequest) awaitGates(cmd *cobra.Command, f *jobFlags, permits int) (c
 	return closeGates, err
 }
 
-// waitsOutGate pauses after an outage of a gate's database, and reports whether to try again. A
+// waitsOutGate pauses after a failure to open a gate's database, and reports whether to try again. A
 // run without a limit on its wait does not, as it does not wait for its service.
 func (r *runRequest) waitsOutGate(ctx context.Context, err error) bool {
 	o, now := &r.gateOutage, r.host.now()
 	if !isGateOutage(err) || ctx.Err() != nil || r.wait == 0 || !now.Before(r.waitUntil) || !o.mayEnd(err, now) {
 		return false
 	}
-	if !o.reported {
+	r.reportGateOutage(err)
+	return r.host.sleep(ctx, min(o.pause(now), r.waitUntil.Sub(now)))
+}
+
+func (r *runRequest) reportGateOutage(err error) {
+	if o := &r.gateOutage; !o.reported {
 		o.reported = true
 		r.sayStillTrying(o, err)
 	}
-	return r.host.sleep(ctx, min(o.pause(now), r.waitUntil.Sub(now)))
 }
 
 func (r *runRequest) sayStillTrying(o *outage, err error) {

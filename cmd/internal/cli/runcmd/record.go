@@ -96,20 +96,36 @@ func (r *runRequest) mayRequeue(lock heldLock, err error) bool {
 	return expired && !r.acquire.Try && !usedPeriod
 }
 
-// releaseUnused releases a lock whose command never started, and gives back the period
-// or the key that the grant used.
-func (r *runRequest) releaseUnused(lock heldLock, signals <-chan os.Signal) {
+// refund gives back the period or the key that a grant has used. After a success it does nothing.
+func (r *runRequest) refund(lock heldLock) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), remote.CallTimeout)
 	defer cancel()
 	switch grant, _ := lock.(*holdfast.Grant); {
+	case r.refunded:
 	case r.record != nil:
-		if err := r.record.RefundRun(ctx, grant.Token()); err != nil && !r.acquire.RetryFailed && !r.leftNoRun(ctx, grant) {
-			r.stderr.Printf("key %q may count as used: %s; %s", r.acquire.OnceFor, exit.Message(err), r.advice().clear)
-		}
+		err = r.record.RefundRun(ctx, grant.Token())
 	case r.acquire.OncePer > 0 && !r.acquire.RetryFailed:
-		if err := r.conn.Server.RefundPeriod(ctx, grant); err != nil {
-			r.stderr.Printf("lock %q may stay closed for this period: %s; %s", r.name, exit.Message(err), r.advice().reopen)
-		}
+		err = r.conn.Server.RefundPeriod(ctx, grant)
+	}
+	r.refunded = err == nil
+	return err
+}
+
+// tryRefund returns false if the service has no refunds. After any other failure the refund may
+// have taken effect, so the grant must not be used.
+func (r *runRequest) tryRefund(lock heldLock) bool {
+	kind := driver.KindOf(r.refund(lock))
+	return kind != driver.Unsupported && kind != driver.Denied
+}
+
+// releaseUnused refunds and releases a lock whose command never started.
+func (r *runRequest) releaseUnused(lock heldLock, signals <-chan os.Signal) {
+	switch err := r.refund(lock); {
+	case err == nil:
+	case r.record == nil:
+		r.stderr.Printf("lock %q may stay closed for this period: %s; %s", r.name, exit.Message(err), r.advice().reopen)
+	case !r.acquire.RetryFailed && !r.leftNoRun(context.Background(), lock.(*holdfast.Grant)):
+		r.stderr.Printf("key %q may count as used: %s; %s", r.acquire.OnceFor, exit.Message(err), r.advice().clear)
 	}
 	_ = r.release(lock, signals, holdfast.Failed()) // if not, the lease expires
 }

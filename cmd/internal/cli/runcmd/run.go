@@ -47,6 +47,9 @@ type runRequest struct {
 	automaticTTL  bool          // the schedule has chosen the TTL
 	givenGrace    time.Duration // 0 without --grace
 
+	unarmed  error // why the last grant was given back, or nil
+	refunded bool  // the present grant, or else the last one, has left its key or period unused
+
 	turn         func() // see [runRequest.takeTurn]; nil without one
 	conflictCode int
 	abandoned    bool // a signal has ended the wait for the release
@@ -170,18 +173,21 @@ func (f *runFlags) request(cmd *cobra.Command, args []string, h host, stderr *di
 }
 
 // withRequeue repeats try within --wait, for as long as it reports that its grant ended unused, or
-// the database of a gate is away.
+// gives its lock back because a gate cannot be armed yet.
 func (r *runRequest) withRequeue(ctx context.Context, try func(context.Context) (again bool, _ error)) error {
 	stopped, interrupted, stop := r.host.interrupts(ctx) // also between the tries
 	defer stop()
 	for {
 		again, err := try(ctx)
-		// The lock is free meanwhile, because another host may still reach that database.
-		isAway := r.waitsOutGate(stopped, err)
-		if isGateOutage(err) && interrupted() != 0 {
-			return endedBy(interrupted())
+		gaveBack, isUnarmed := errors.AsType[*giveBackError](err)
+		if isUnarmed {
+			r.unarmed = exit.WithCode(exit.Code(err), errors.New(err.Error())) // without the request to try again
+			r.leaveLock(stopped, gaveBack.pause)
+			if interrupted() != 0 {
+				return endedBy(interrupted())
+			}
 		}
-		again = again || isAway
+		again = again || isUnarmed
 		if r.wait > 0 {
 			r.wait = r.waitUntil.Sub(r.host.now()).Round(time.Millisecond)
 			again = again && r.wait > 0
@@ -189,11 +195,19 @@ func (r *runRequest) withRequeue(ctx context.Context, try func(context.Context) 
 		if !again || stopped.Err() != nil {
 			return err
 		}
-		if !isAway {
+		if !isUnarmed {
 			r.note("%s; retrying at the end of the queue", exit.Message(err))
 		}
 		ctx, r.record = stopped, nil
 	}
+}
+
+// leaveLock pauses within the wait, while another host may arm the gate.
+func (r *runRequest) leaveLock(ctx context.Context, pause time.Duration) {
+	if r.wait > 0 {
+		pause = min(pause, r.waitUntil.Sub(r.host.now()))
+	}
+	r.host.sleep(ctx, pause)
 }
 
 // runOnce acquires, runs the command under the lock, and releases. again is true if the command
@@ -207,13 +221,14 @@ func (r *runRequest) runOnce(ctx context.Context) (again bool, _ error) {
 		defer a.close()
 		lock, err = a.get(ctx)
 	}
-	if grant, ok := lock.(*holdfast.Grant); ok && r.acquire.RetryFailed && r.acquire.OncePer > 0 {
+	r.refunded = false
+	if grant, ok := lock.(*holdfast.Grant); ok && r.acquire.RetryFailed && r.acquire.OncePer > 0 && r.unarmed == nil {
 		if note := r.rerunNote(a.conn.Server, grant); note != "" {
 			r.stderr.Printf("%s", note)
 		}
 	}
 	if err == nil {
-		err = exit.WithCode(exit.Failure, r.arm(ctx, lock, notStarted))
+		err = exit.WithCode(exit.Failure, r.arm(ctx, lock, r.armPolicy(lock, notStarted)))
 	}
 	if errors.Is(err, pgsetup.ErrRestoring) {
 		err = exit.WithCode(exit.Conflict, err)

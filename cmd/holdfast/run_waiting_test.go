@@ -1,0 +1,64 @@
+//go:build integration
+
+package main
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"holdfast/internal/testkit/testwait"
+)
+
+func (p *program) awaitRetry(t *testing.T) *program {
+	testwait.Until(t, "a failed attempt", func() bool { return p.ended() || strings.Contains(p.stderr.String(), "still trying") })
+	return p
+}
+
+// The command knows these two quotas by the server's messages.
+func TestRunWaitsForRoomInAQuota(t *testing.T) {
+	t.Parallel()
+	s, dir := dev(t), t.TempDir()
+	run(t, 0, s.on(), "auth", "apply", saveFile(t, filepath.Join(dir, "policy"), `
+roles: {admin: [{allow: operate, locks: "*"}], team: [{allow: lock, locks: "*"}]}
+identities:
+  ops: {roles: admin, tokens: ops-0123456789abcdef}
+  sessions: {roles: team, tokens: sessions-0123456789abcdef, quotas: {sessions: 1}}
+  locks: {roles: team, tokens: locks-0123456789abcdef, quotas: {locks: 1}}
+`))
+	for _, quota := range []string{"sessions", "locks"} {
+		env := append(s.on(), "HOLDFAST_AUTH_TOKEN_FILE="+saveFile(t, filepath.Join(dir, quota), quota+"-0123456789abcdef"))
+		handle := filepath.Join(dir, quota+".handle")
+		run(t, 0, env, acquireHold("other", "1h", handle)...)
+		waiter := start(t, env, "run", "job", "--wait=10m", "--", "echo", "done").awaitRetry(t)
+		run(t, 0, env, "lock", "release", "--handle", handle)
+		waiter.expect(0).says(quota + " quota").prints("done")
+	}
+}
+
+// A host that could not reach its gate kept the lock from all others.
+func TestOthersWorkBesideAHostThatCannotArm(t *testing.T) {
+	t.Parallel()
+	down := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Get("wait") == "0" { // the check when the gate is opened
+			w.WriteHeader(http.StatusBadRequest)
+			return
+		}
+		w.WriteHeader(http.StatusBadGateway)
+	}))
+	t.Cleanup(down.Close)
+	s := dev(t)
+	for _, command := range [][]string{
+		{"run", "plain", "--wait=1h"},
+		{"run", "key", "--wait=1h", "--once-for=k"},
+		{"elect", "election", "--stop-on-success", "--stop-on-failure"},
+	} {
+		broken := start(t, s.on(), append(command, "--arm=http="+down.URL, "--", "true")...).awaitRetry(t)
+		if broken.ended() {
+			t.Errorf("%s has given up: %s", command, broken.stderr)
+		}
+		run(t, 0, s.on(), append(command, "--", "echo", "done")...).prints("done")
+	}
+}

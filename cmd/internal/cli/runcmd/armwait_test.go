@@ -1,0 +1,118 @@
+package runcmd
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast"
+	"holdfast/cmd/internal/cli/backend"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/gateopen"
+	"holdfast/driver"
+	"holdfast/fence"
+	"holdfast/internal/arming"
+)
+
+func (w *world) blockGate(o arming.Obstacle, lasts time.Duration) {
+	w.gates = []gateopen.Named{{Gate: blockedGate{obstacle: o, until: w.began.Add(lasts)}}}
+}
+
+// run kept its lock while its gate was unreachable.
+func TestLockIsGivenBackBetweenAttempts(t *testing.T) {
+	for name, c := range map[string]struct {
+		obstacle  arming.Obstacle
+		refundErr error
+		steps     string
+	}{
+		"unreachable":       {arming.Unreachable, nil, "acquire refund " + ranOnce},
+		"silent":            {arming.Silent, nil, "acquire refund " + ranOnce},
+		"a silent database": {arming.StoreDown, nil, "acquire refund " + ranOnce},
+		"an older server":   {arming.Unreachable, &driver.Error{Kind: driver.Unsupported}, "acquire refund confirm start exit"},
+	} {
+		inWorld(t, name, func(w *world) {
+			w.blockGate(c.obstacle, time.Millisecond)
+			w.refundErr = c.refundErr
+			w.run("--once-for=k --wait=1m", exit.OK, "still trying")
+			w.took(c.steps)
+		})
+	}
+}
+
+// The gate of a store got a minute, however long --wait was.
+func TestWaitForAnOlderWriteToAStore(t *testing.T) {
+	for flags, ends := range map[string]time.Duration{"": time.Minute, "--no-wait": time.Minute, "--wait=5s": time.Minute, "--wait=5m": 5 * time.Minute} {
+		inWorld(t, flags, func(w *world) {
+			w.gates = []gateopen.Named{{Gate: gateFunc(func() error { return &fence.UndrainedError{By: "a writer"} })}}
+			w.run(flags, exit.Failure, "waiting for an earlier holder")
+			w.took("acquire")
+			if w.elapsed() != ends {
+				w.Errorf("ended after %v, want %v", w.elapsed(), ends)
+			}
+		})
+	}
+}
+
+func TestEndOfAStartThatCouldNotArm(t *testing.T) {
+	unarmed := exit.WithCode(exit.Failure, errors.New("the gate"))
+	busy := timedOut(holdfast.ErrBusy, "held by Ada", nil)
+	for name, c := range map[string]struct {
+		facts    facts
+		refunded bool
+		want     action
+	}{
+		"the lock stays busy":        {busy, true, fail},
+		"its key is still running":   {facts{err: used(running), expired: true}, true, fail},
+		"another host has begun":     {facts{err: used(running)}, true, skip},
+		"another host has succeeded": {facts{err: used(succeeded), expired: true}, true, skip},
+		"another host has failed":    {facts{err: used(failed)}, true, skip},
+		"its own grant used the key": {facts{err: used(failed)}, false, fail},
+	} {
+		c.facts.unarmed, c.facts.refunded = unarmed, c.refunded
+		if v := decide(keyed.zero(), c.facts); v.action != c.want || errors.Is(v.why, unarmed) != (c.want == fail) {
+			t.Errorf("%s: got %q and %v", name, v.action, v.why)
+		}
+	}
+}
+
+// With exit code 0, nothing said that the key might never run.
+func TestKeyThatIsHeldUnarmedIsReported(t *testing.T) {
+	f := timedOut(holdfast.ErrBusy, "held by Ada", nil)
+	f.own = backend.Look{Run: running}
+	if v := decide(keyed.zero(), f); exit.Code(v.why) != exit.OK || !strings.Contains(v.why.Error(), "may never run") {
+		t.Errorf("got %q and %v", v.action, v.why)
+	}
+}
+
+func quotaError(name string) error {
+	return &holdfast.Error{Kind: holdfast.ErrLimit, Err: &driver.Error{Kind: driver.Limit, Msg: "the identity's " + name + " quota is exceeded"}}
+}
+
+// A quota that was full for a moment ended run at once, with the exit code of a skip.
+func TestWaitForRoomInAQuota(t *testing.T) {
+	late := &backend.Timeout{Cause: context.DeadlineExceeded}
+	for name, c := range map[string]struct {
+		flags    string
+		refusals []error
+		code     int
+		says     string
+	}{
+		"sessions":      {"--wait=1m", slices.Repeat([]error{quotaError("sessions")}, 10), exit.OK, "still trying"},
+		"locks":         {"--wait=1m", []error{quotaError("locks")}, exit.OK, "locks quota"},
+		"a schedule":    {nightly, []error{quotaError("sessions")}, exit.OK, ""},
+		"overload":      {"--wait=1m", []error{errOverloaded}, exit.OK, "no new sessions"},
+		"the wait ends": {"--wait=50ms --conflict-exit-code=0", []error{quotaError("locks"), late}, exit.Conflict, "locks quota"},
+		"no limit":      {"", []error{quotaError("sessions")}, exit.Conflict, "sessions quota"},
+		"no wait":       {"--no-wait", []error{quotaError("sessions")}, exit.Conflict, "sessions quota"},
+		"max-ttl":       {"--wait=1m", []error{quotaError("max-ttl")}, exit.Conflict, "max-ttl quota"},
+		"another limit": {"--wait=1m", []error{holdfast.ErrLimit}, exit.Conflict, "limit"},
+	} {
+		inWorld(t, name, func(w *world) {
+			w.refusals = c.refusals
+			w.run(c.flags, c.code, c.says)
+		})
+	}
+}
