@@ -70,6 +70,10 @@ type Config struct {
 	// statements of one Do may take on SQLite. Keep it below the required failover time.
 	// Default DefaultBound. Opening a gate on a database server may take 30 s longer.
 	//
+	// If Bound is set, it also limits each wait for a connection of the pool, and an acquire does
+	// not retry a gate that an older write has blocked for that long. Otherwise Do waits up to 30 s
+	// for a connection, and an acquire waits as holdfast.Arm describes.
+	//
 	// MariaDB ends a guarded transaction that is idle for half of Bound. PostgreSQL does
 	// so only if Bound is set, or if the schema is from an older release; see [Install].
 	Bound time.Duration

@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -14,15 +15,18 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
+	"holdfast/gate/sqlgate/internal/core"
 	"holdfast/gate/sqlgate/internal/opening"
+	pools "holdfast/gate/sqlgate/internal/pool"
 )
 
 // A Gate is a [sqlgate.Postgres] on a pgx pool. It is safe for concurrent use.
 type Gate struct {
 	*sqlgate.Postgres
-	pool  *pgxpool.Pool
-	db    *sql.DB // on the same pool
-	bound time.Duration
+	pool   *pgxpool.Pool
+	db     *sql.DB // on the same pool
+	waits  pools.Pool
+	config sqlgate.Config
 }
 
 // New opens the gate for c.Lock, as [sqlgate.NewPostgres] does. The caller must close
@@ -35,10 +39,11 @@ func New(ctx context.Context, pool *pgxpool.Pool, c sqlgate.Config) (*Gate, erro
 		return nil, fmt.Errorf("%w: the pool has one connection, so a slow callback would block arming: allow two or more (pool_max_conns)", sqlgate.ErrCannotFence)
 	}
 	c.Name = cmp.Or(c.Name, "pgxgate")
-	g := &Gate{pool: pool, db: stdlib.OpenDBFromPool(pool), bound: cmp.Or(c.Bound, sqlgate.DefaultBound)}
+	g := &Gate{pool: pool, db: stdlib.OpenDBFromPool(pool), waits: watch(pool), config: c}
+	pools.Wrap(g.db, g.waits)
 	// Each gate has its own sql.DB, so sqlgate cannot see that they share a pool.
 	opening.ShareProbes(g.db, pool)
-	err := opening.Do(ctx, pool, g.bound, func() (err error) {
+	err := opening.Do(ctx, pool, g.bound(), func() (err error) {
 		g.Postgres, err = sqlgate.NewPostgres(ctx, g.db, c)
 		return err
 	})
@@ -116,19 +121,23 @@ func (g *Gate) Carry(ctx context.Context, tx *Tx, t fence.Token) error {
 	return g.CarryThrough(ctx, tx.script, t, tx.scan)
 }
 
-// acquire waits for a connection at most for the gate's bound.
-func (g *Gate) acquire(ctx context.Context, t fence.Token) (*pgxpool.Conn, error) {
-	bounded, cancel := context.WithTimeout(ctx, g.bound)
-	defer cancel()
-	conn, err := g.pool.Acquire(bounded)
-	switch {
-	case err == nil || bounded.Err() == nil:
-		return conn, err
-	case ctx.Err() != nil:
-		err = context.Cause(ctx)
-	}
-	by := fmt.Sprintf("this process: all %d connections of its pool are in use", g.pool.Stat().MaxConns())
-	return nil, &fence.UndrainedError{Gate: g.Name(), Offered: t, By: by, Err: err}
+func (g *Gate) bound() time.Duration { return cmp.Or(g.config.Bound, sqlgate.DefaultBound) }
+
+// acquire waits for a connection as the gates on database/sql do.
+func (g *Gate) acquire(ctx context.Context, t fence.Token) (conn *pgxpool.Conn, _ error) {
+	wait := core.PoolWait(g.Name(), t, g.bound(), g.config.Bound != 0, cmp.Or(g.config.Logger, slog.Default()))
+	err := g.waits.Take(ctx, wait, func(ctx context.Context) (err error) {
+		conn, err = g.pool.Acquire(ctx)
+		return err
+	})
+	return conn, err
+}
+
+func watch(pool *pgxpool.Pool) pools.Pool {
+	return pools.New(pool, func() pools.Stats {
+		s := pool.Stat()
+		return pools.Stats{Size: int(s.MaxConns()), InUse: int(s.AcquiredConns()), Opening: int(s.ConstructingConns()), Served: s.AcquireCount()}
+	})
 }
 
 func attempt(ctx context.Context, tx *Tx, fn func(context.Context, *Tx) error) (end sqlgate.Ending) {

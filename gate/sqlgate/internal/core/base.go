@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/sqlgate/internal/pool"
 	"holdfast/internal/arming"
 )
 
@@ -25,13 +26,16 @@ type Base struct {
 	DB *sql.DB
 	// Busy reports whether a connection could not be made for another's sake, so
 	// that it can be soon; nil: that does not happen.
-	Busy    func(error) bool
-	Guard   fence.Guard
-	Bound   time.Duration
-	Process string
-	report  fence.Reporter
-	tally   fence.Tally
-	Log     *slog.Logger
+	Busy  func(error) bool
+	Guard fence.Guard
+	Bound time.Duration
+	// BoundGiven says that the user has set Bound, which then also limits the wait for a connection.
+	BoundGiven bool
+	pool       pool.Pool
+	Process    string
+	report     fence.Reporter
+	tally      fence.Tally
+	Log        *slog.Logger
 	// Reached is called at the named points of a write, where tests pause it.
 	Reached func(ctx context.Context, point string)
 }
@@ -41,6 +45,7 @@ func (g *Base) Init(db *sql.DB, c Config) (Config, error) {
 	if db == nil {
 		return c, fmt.Errorf("%w: sqlgate: no database", fence.ErrMalformed)
 	}
+	g.BoundGiven, g.pool = c.Bound != 0, pool.Of(db)
 	c, err := c.Complete()
 	if err != nil {
 		return c, err
@@ -67,11 +72,9 @@ func (g *Base) Report(ctx context.Context, use fence.Use, t fence.Token, err err
 
 // ConnectForProbe borrows one of the two connections that the start-up probe needs.
 func (g *Base) ConnectForProbe(ctx context.Context) (*sql.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, g.Bound)
-	defer cancel()
-	conn, err := g.DB.Conn(ctx)
-	if err != nil && ctx.Err() != nil {
-		return nil, fmt.Errorf("no free connection in the pool, or the server does not answer; New needs two: %w", err)
+	conn, err := g.take(ctx, g.poolWait(fence.Token{}))
+	if timeout, ok := errors.AsType[*pool.Timeout](err); ok {
+		return nil, fmt.Errorf("no free connection in the pool, or the server does not answer; New needs two: %w", timeout.Err)
 	}
 	return conn, err
 }
@@ -82,14 +85,38 @@ func (g *Base) RunArm(ctx context.Context, t fence.Token, arm func(*sql.Conn) er
 	if err != nil {
 		err = fmt.Errorf("gate %s: %w", g.Guard.Gate, err)
 	} else {
-		err = g.WithConn(ctx, t, arm)
+		err = g.WithConnToArm(ctx, t, arm)
 	}
 	// A server that works ends a long wait itself, shortly before the bound. SQLite has no server.
-	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil && g.Busy == nil {
-		arming.Report(ctx, arming.StoreDown)
+	timedOut := arming.StoreDown
+	if _, noConnection := errors.AsType[*pool.Timeout](err); g.Busy != nil && noConnection {
+		timedOut = arming.Silent
+	} else if g.Busy != nil {
+		timedOut = arming.None
 	}
+	g.ReportObstacle(ctx, err, timedOut)
 	g.Report(ctx, fence.ToArm, t, err)
 	return err
+}
+
+// ReportObstacle classifies the error of Arm for an acquire. timedOut is what it means if the
+// gate's own time has run out.
+func (g *Base) ReportObstacle(ctx context.Context, err error, timedOut arming.Obstacle) {
+	if err == nil || ctx.Err() != nil {
+		return
+	}
+	noConnection, _ := errors.AsType[*pool.Timeout](err)
+	isTimeout := errors.Is(err, context.DeadlineExceeded)
+	switch {
+	case noConnection != nil && noConnection.Full && !g.BoundGiven:
+		arming.Report(ctx, arming.PoolFull)
+	case isTimeout && timedOut == arming.StoreDown:
+		arming.Report(ctx, arming.StoreDown)
+	case g.BoundGiven && errors.Is(err, fence.ErrUndrained):
+		arming.Report(ctx, arming.Limited)
+	case isTimeout && !g.BoundGiven:
+		arming.Report(ctx, timedOut)
+	}
 }
 
 // RunMove calls move with a connection, and reports a refusal or logs the move.

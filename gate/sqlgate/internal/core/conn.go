@@ -1,13 +1,18 @@
 package core
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
 	"errors"
 	"fmt"
+	"log/slog"
+	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/sqlgate/internal/pool"
+	"holdfast/internal/arming"
 )
 
 // Queryer is what a connection and a transaction have in common.
@@ -46,26 +51,58 @@ func Connect(ctx context.Context, db *sql.DB, busy func(error) bool) (conn *sql.
 	return conn, err
 }
 
-// WithConn runs fn with a connection of the pool, waiting for one at most for
-// the gate's bound.
-func (g *Base) WithConn(ctx context.Context, t fence.Token, fn func(*sql.Conn) error) (err error) {
+// PoolWait returns the wait for a connection of anything but arming. t is zero unless it writes
+// with a token.
+func PoolWait(gate string, t fence.Token, bound time.Duration, boundGiven bool, log *slog.Logger) pool.Wait {
+	w := pool.Wait{Gate: gate, Token: t, Log: log, Bound: bound, Limit: arming.DefaultPoolWait, While: pool.Always}
+	if boundGiven {
+		w.Limit = bound
+	}
+	if t.IsZero() {
+		w.While = pool.WhileFull
+	}
+	return w
+}
+
+func (g *Base) poolWait(t fence.Token) pool.Wait {
+	return PoolWait(g.Guard.Gate, t, g.Bound, g.BoundGiven, g.Log)
+}
+
+// take borrows a connection.
+func (g *Base) take(ctx context.Context, w pool.Wait) (conn *sql.Conn, _ error) {
+	var readersBlocked error
+	err := g.pool.Take(ctx, w, func(ctx context.Context) (err error) {
+		if conn, err = Connect(ctx, g.DB, g.Busy); err != nil && g.Busy != nil && g.Busy(err) {
+			readersBlocked = ReadersBlocked(g.Guard.Gate, w.Token, err)
+			return nil // the pool had room
+		}
+		return err
+	})
+	return conn, cmp.Or(readersBlocked, err)
+}
+
+// WithConn runs fn with a connection of the pool.
+func (g *Base) WithConn(ctx context.Context, t fence.Token, fn func(*sql.Conn) error) error {
+	return g.withConn(ctx, g.poolWait(t), fn)
+}
+
+// WithConnToArm is WithConn for Arm. It waits beyond the bound only if an acquire has asked for that.
+func (g *Base) WithConnToArm(ctx context.Context, t fence.Token, fn func(*sql.Conn) error) error {
+	w := g.poolWait(t)
+	if !g.BoundGiven {
+		w.Limit, w.While = cmp.Or(arming.PoolWait(ctx), g.Bound), pool.WhileServing
+	}
+	return g.withConn(ctx, w, fn)
+}
+
+func (g *Base) withConn(ctx context.Context, w pool.Wait, fn func(*sql.Conn) error) (err error) {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("gate %s: %w", g.Guard.Gate, err)
 	}
-	bounded, cancel := context.WithTimeout(ctx, g.Bound)
-	defer cancel()
-	conn, err := Connect(bounded, g.DB, g.Busy)
-	if err != nil {
-		if g.Busy != nil && g.Busy(err) {
-			return ReadersBlocked(g.Guard.Gate, t, err)
-		}
-		if bounded.Err() != nil {
-			if ctx.Err() != nil {
-				err = context.Cause(ctx)
-			}
-			by := fmt.Sprintf("this process: all %d connections of its pool are in use", g.DB.Stats().MaxOpenConnections)
-			return &fence.UndrainedError{Gate: g.Guard.Gate, Offered: t, By: by, Err: err}
-		}
+	conn, err := g.take(ctx, w)
+	if errors.Is(err, fence.ErrUndrained) {
+		return err
+	} else if err != nil {
 		return fmt.Errorf("gate %s: no connection: %w", g.Guard.Gate, err)
 	}
 	done := false

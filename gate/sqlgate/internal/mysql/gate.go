@@ -15,6 +15,7 @@ import (
 	"holdfast/gate/sqlgate/internal/core"
 	"holdfast/gate/sqlgate/internal/mariadb"
 	"holdfast/gate/sqlgate/internal/opening"
+	"holdfast/internal/arming"
 	"holdfast/internal/mysqlsetup"
 )
 
@@ -33,17 +34,15 @@ type Gate struct {
 	// at is the quoted name of the gate's database, and a dot. A job may select another one.
 	at string
 	// armed saves Do from arming again. The server still judges every transaction.
-	armed atomic.Pointer[fence.Token]
-	// waitsPastBound lets arming outlast an obstacle that will go away by itself.
-	waitsPastBound bool
-	warned         sync.Once
+	armed  atomic.Pointer[fence.Token]
+	warned sync.Once
 	// armsWithCopy is set if an older installer has replaced holdfast_arm. See copyOf.
 	armsWithCopy atomic.Bool
 }
 
 // New checks db, installs the gate if necessary, and opens it for c.Lock.
 func New(ctx context.Context, db *sql.DB, c core.Config) (*Gate, error) {
-	g := &Gate{waitsPastBound: c.Bound == 0}
+	g := &Gate{}
 	c, err := g.Init(db, c)
 	if err != nil {
 		return nil, err
@@ -134,6 +133,7 @@ func (g *Gate) wrap(err error) error { return fmt.Errorf("gate %s: %w", g.Guard.
 // Arm implements sqlgate.MySQL.Arm.
 func (g *Gate) Arm(ctx context.Context, t fence.Token) error {
 	err := g.arm(ctx, t, fence.ToArm)
+	g.ReportObstacle(ctx, err, arming.Silent)
 	g.Report(ctx, fence.ToArm, t, err)
 	return err
 }
@@ -145,9 +145,14 @@ func (g *Gate) arm(ctx context.Context, t fence.Token, use fence.Use) error {
 	for first := true; ; first = false {
 		err := g.armWithinBound(ctx, t, use)
 		blocked, ok := errors.AsType[*fence.UndrainedError](err)
-		if !ok || !g.waitsPastBound || !mysqlsetup.ObstacleOf(err).IsTemporary() || ctx.Err() != nil {
+		if ctx.Err() != nil {
 			return err
 		}
+		if !ok || g.BoundGiven || !mysqlsetup.ObstacleOf(err).IsTemporary() {
+			arming.Report(ctx, arming.None)
+			return err
+		}
+		arming.ReportWaiting(ctx, arming.StoreUndrained, err) // this may outlast the acquire's attempt
 		if first {
 			g.Log.WarnContext(ctx, "arming waits for "+blocked.By, "gate", g.Guard.Gate)
 		}
@@ -155,7 +160,11 @@ func (g *Gate) arm(ctx context.Context, t fence.Token, use fence.Use) error {
 }
 
 func (g *Gate) armWithinBound(ctx context.Context, t fence.Token, use fence.Use) error {
-	return g.WithConn(ctx, t, func(conn *sql.Conn) error {
+	withConn := g.WithConn
+	if use == fence.ToArm {
+		withConn = g.WithConnToArm
+	}
+	return withConn(ctx, t, func(conn *sql.Conn) error {
 		deadline := time.Now().Add(g.Bound)
 		ctx, cancel := context.WithDeadline(ctx, deadline.Add(procedureTime))
 		defer cancel()

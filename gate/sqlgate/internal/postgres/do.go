@@ -86,7 +86,7 @@ type features struct {
 }
 
 // limited reports whether fenced transactions get an idle limit and a lock timeout.
-func (g *Gate) limited(f features) bool { return g.explicitBound || !f.drains }
+func (g *Gate) limited(f features) bool { return g.BoundGiven || !f.drains }
 
 // judge reads the record and judges t by it.
 func (g *Gate) judge(ctx context.Context, q core.Queryer, t fence.Token, use fence.Use) (fence.Verdict, record, error) {

@@ -19,11 +19,9 @@ import (
 // A Gate implements sqlgate.Postgres.
 type Gate struct {
 	core.Base
-	// explicitBound says that the user chose the bound, which then also limits fenced transactions.
-	explicitBound bool
-	swept         atomic.Bool // an arming has deleted old rows of holdfast_gate_step
-	schema        string      // quoted
-	sql           postgresSQL
+	swept  atomic.Bool // an arming has deleted old rows of holdfast_gate_step
+	schema string      // quoted
+	sql    postgresSQL
 	// admitted has an admission for each slot.
 	admitted sync.Map
 	written  atomic.Uint64 // transactions of Do, to sweep after some
@@ -36,7 +34,7 @@ func New(ctx context.Context, db *sql.DB, c core.Config, transact Transactor) (*
 	if err != nil {
 		return nil, err
 	}
-	g := &Gate{explicitBound: c.Bound != 0}
+	g := &Gate{}
 	if c, err = g.Init(db, c); err != nil {
 		return nil, err
 	}
