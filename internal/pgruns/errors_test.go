@@ -16,7 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"holdfast/internal/arming"
+	"holdfast/internal/arming/storeerr"
 	"holdfast/internal/pki"
 	"holdfast/internal/testkit/testutil"
 )
@@ -53,7 +53,7 @@ func TestSharedTableOfErrors(t *testing.T) {
 		// The engine acts on these two by their codes. Its callers see these kinds.
 		want = cmp.Or(map[string]string{"missing": "denied", "read-only": "temporary"}[want], want)
 		// A gate's login is judged without the driver's types. The gate reports its timeouts itself.
-		if (c.At == "login" || c.At == "connect" && c.Cause != "timeout") && arming.IsStoreOutage(err) != (want == "temporary") {
+		if (c.At == "login" || c.At == "connect" && c.Cause != "timeout") && storeerr.IsOutage(err) != (want == "temporary") {
 			t.Errorf("%s: a gate misjudges %v, which is %s", c.At, err, want)
 		}
 		if got != want {

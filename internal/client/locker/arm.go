@@ -9,6 +9,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/internal/arming"
+	"holdfast/internal/arming/storeerr"
 	"holdfast/internal/sleep"
 )
 
@@ -150,7 +151,7 @@ func isWanted(h *Handle) bool { return h.wasQueued || len(h.Contended()) > 0 }
 func classify(reported arming.Obstacle, err error) arming.Obstacle {
 	vague := reported == arming.None || reported == arming.Silent || reported == arming.Limited
 	switch {
-	case vague && fence.KindOf(err) == fence.KindNone && arming.IsStoreOutage(err):
+	case vague && fence.KindOf(err) == fence.KindNone && storeerr.IsOutage(err):
 		return arming.StoreDown
 	case reported == arming.None && errors.Is(err, fence.ErrUndrained):
 		return arming.StoreUndrained

@@ -9,7 +9,6 @@ import (
 
 	"holdfast/fence"
 	"holdfast/internal/arming"
-	"holdfast/internal/sleep"
 )
 
 // Advice goes with the report of a full pool.
@@ -110,7 +109,9 @@ func (w *watcher) watch(ctx context.Context, cancel func()) {
 		if full && !w.serving {
 			w.advise(ctx, now)
 		}
-		if !sleep.For(ctx, min(w.Bound, w.Limit-waited)) {
+		select {
+		case <-time.After(min(w.Bound, w.Limit-waited)):
+		case <-ctx.Done():
 			return
 		}
 	}

@@ -1,4 +1,5 @@
-package arming
+// Package storeerr classifies the errors of the databases in which gates keep their marks.
+package storeerr
 
 import (
 	"database/sql/driver"
@@ -7,6 +8,8 @@ import (
 	"net"
 	"slices"
 	"strings"
+
+	"holdfast/internal/arming"
 )
 
 // A stateError is an error of a PostgreSQL driver.
@@ -15,14 +18,14 @@ type stateError interface {
 	SQLState() string
 }
 
-// IsStoreOutage reports whether a gate has failed because its database is stopped, starting, full
+// IsOutage reports whether a gate has failed because its database is stopped, starting, full
 // or failing over. It goes by codes and texts, because a locker must link no database's driver.
-func IsStoreOutage(err error) bool {
+func IsOutage(err error) bool {
 	if coded, ok := errors.AsType[stateError](err); ok {
 		return isOutageState(coded.SQLState(), coded.Error())
 	}
 	if _, ok := errors.AsType[*net.OpError](err); ok {
-		return IsNetworkFailure(err)
+		return arming.IsNetworkFailure(err)
 	}
 	if _, ok := errors.AsType[*net.DNSError](err); ok {
 		return true
