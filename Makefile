@@ -179,7 +179,7 @@ test-page:
 	node --test $$(find lab/page_test -name '*.test.js')
 
 NODE_TESTS := $(subst clients/node/,,$(wildcard clients/node/test/engine/*.test.mjs clients/node/test/*.test.mjs))
-NODE_FULL_TIER := $(patsubst %,test/%.test.mjs,bursts mariadb-gate next package engine/bursts engine/runtimes)
+NODE_FULL_TIER := $(patsubst %,test/%.test.mjs,bursts mariadb-gate next package engine/bursts engine/runtimes engine/waiting)
 # The full tier repeats these through PgBouncer.
 NODE_POOLED := $(patsubst %,test/engine/%.test.mjs,elections lock-sets locks losses postgres-gate stalls)
 IN_NODE_CLIENT = cd clients/node && export HOLDFAST_TEST_BINARY='$(CURDIR)/$(BIN)'

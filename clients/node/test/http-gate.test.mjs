@@ -9,6 +9,7 @@ import { runInNewContext } from "node:vm";
 import { HttpGate } from "holdfast-client";
 import { startHttpGate } from "./support/http-gate.mjs";
 import { temporaryDirectory, until, unusedAddress } from "./support/processes.mjs";
+import { startProxy } from "./support/proxy.mjs";
 import { Server } from "./support/server.mjs";
 
 const keyFile = join(temporaryDirectory(), "sequencer.pem");
@@ -83,12 +84,25 @@ test("a missing gate and a missing response are told apart", async (t) => {
   });
 });
 
+// Both were reported as a missing gate.
+test("arming sends the gate's headers, and reports a 401 or 403 at once", async (t) => {
+  const { url } = await startHttpGate(t, "guarded", echo);
+  const authenticate = ({ headers: { authorization } }, response) => authorization !== "Bearer app" && response.writeHead(authorization ? 403 : 401).end();
+  const { address } = await startProxy(new URL(url).host, undefined, authenticate);
+  const acquire = (headers) => server.client(t).acquire("guarded", { waitMs: 600_000, arm: [new HttpGate(`http://${address}`, { headers })] });
+  await assert.rejects(acquire(), { code: "invalid", message: /^(?!.*no gate).*wants valid credentials \(HTTP 401.*headers/ });
+  await assert.rejects(acquire({ Authorization: "Bearer hunter2" }), { code: "invalid", message: /^(?!.*(no gate|hunter2)).*denies access \(HTTP 403/ });
+  await acquire({ Authorization: "Bearer app" });
+});
+
 test("an application's gate can fall back at once", async (t) => {
   let attempts = 0;
   const { upstream } = await startHttpGate(t, "fallback", (_, response) => response.writeHead(503).end(String(++attempts)));
   const wrapper = { arm: (grant) => assert.rejects(new HttpGate(upstream).arm(grant), { message: /503/ }) };
   await server.client(t).acquire("fallback", { arm: [wrapper] });
   assert.equal(attempts, 1);
+  await assert.rejects(server.client(t).acquire("no fallback", { arm: [{ arm: (grant) => new HttpGate(upstream).arm(grant) }] }), { message: /503/ });
+  assert.equal(attempts, 2);
 });
 
 // The release aborted the request's signal, and with it the unread body.

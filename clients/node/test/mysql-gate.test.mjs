@@ -11,7 +11,9 @@ import { installOrms, ormDir } from "./support/orms.mjs";
 import { packageDir, patienceMs, until } from "./support/processes.mjs";
 import { Project, examplesOf } from "./support/project.mjs";
 import { checkOut } from "./support/releases.mjs";
+import { startRoute } from "./support/route.mjs";
 import { Server } from "./support/server.mjs";
+import { warning } from "./support/warnings.mjs";
 
 const [server, database, releasedTree] = await Promise.all([Server.start(), startMySQL(), checkOut("1663d4ea"), installOrms()]);
 const released = createRequire(join(releasedTree, "clients/node/package.json"))("holdfast-client");
@@ -236,8 +238,45 @@ test("waits end, and leave the pool usable", { concurrency: true }, async (t) =>
     };
     await assert.rejects(gate.transaction(grant.token, read), { kind: "stale" });
   });
-  await Promise.all([fullPool, unread, killed]);
+  await Promise.all([fullPool, unread, killed, ...testDisturbances(t)]);
 });
+
+/** Each returns a gate on a pool of one connection, and a function that takes the connection until its result is called. */
+const smallPools = {
+  mysql2(t, uri) {
+    const pool = load("mysql2/promise").createPool({ uri, connectTimeout: patienceMs, connectionLimit: 1 });
+    t.after(() => pool.end());
+    return [new MySQLGate(pool), () => pool.getConnection().then((connection) => () => connection.release())];
+  },
+  knex(t, uri) {
+    const orm = load("knex")({ client: "mysql2", connection: { uri, connectTimeout: patienceMs }, pool: { min: 0, max: 1 }, log: { warn() {} } });
+    t.after(() => orm.destroy());
+    const gate = new OrmGate((work) => orm.transaction(work), { query: (text, tx) => (tx ?? orm).raw(text), pool: null, dialect: "mysql" });
+    return [gate, () => orm.transaction().then((tx) => () => tx.commit())];
+  },
+};
+
+// The calls failed before their wait had ended.
+function testDisturbances(t) {
+  const disturbances = {
+    "a full pool": [(_, occupy) => occupy(), /connections of the pool are in use/],
+    "a database that is down": [(route) => route.refuse().then(() => route.restore), /ECONNREFUSED/],
+  };
+  return Object.entries(smallPools).flatMap(([library, open]) =>
+    Object.entries(disturbances).map(([name, [begin, cause]]) =>
+      t.test(`${library}: a job gives its lock back during ${name}, and then runs`, async (t) => {
+        const [lock, route] = [`${library} with ${name}`, await startRoute(t, new URL(database.url).host)];
+        const [gate, occupy] = open(t, `mysql://root@${route.address}/test`);
+        const end = await begin(route, occupy);
+        const said = warning(new RegExp(`"${lock}" cannot be armed`));
+        const job = server.client(t).runOnceFor(lock, "monday", { waitMs: patienceMs, arm: [gate] }, () => {});
+        assert.match(await Promise.race([said, job]), cause);
+        await server.client(t).withLock(lock, end);
+        assert.equal(await job, true);
+      }),
+    ),
+  );
+}
 
 test("the page's examples run", async () => {
   const [program, recipe] = ["// pay-mysql", "// With Knex"].map((title) => examplesOf("docs/clients/typescript-orms.md").find((code) => code.startsWith(title)));

@@ -2,16 +2,19 @@
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";
 import { after, describe, test } from "node:test";
-import { PostgresGate, postgresInstallSql, refusalOf } from "holdfast-client";
+import { OrmGate, PostgresGate, postgresInstallSql, refusalOf } from "holdfast-client";
 import pg from "pg";
 import copyStreams from "pg-copy-streams";
 import Cursor from "pg-cursor";
 import QueryStream from "pg-query-stream";
 import { installOrms, ormDir } from "./support/orms.mjs";
 import { startPostgres } from "./support/postgres.mjs";
-import { patienceMs } from "./support/processes.mjs";
+import { inFullTier, patienceMs } from "./support/processes.mjs";
+import { startRoute } from "./support/route.mjs";
 import { Server } from "./support/server.mjs";
+import { warning } from "./support/warnings.mjs";
 
+process.setMaxListeners(0); // Many tests wait for a warning at the same time.
 const [server, postgres] = await Promise.all([Server.start(), startPostgres(), installOrms()]);
 after(() => Promise.all([server.stop(), postgres.stop()]));
 const { pool } = postgres;
@@ -89,12 +92,49 @@ test("typeorm: a before-commit hook that catches an SQL error is no success", as
   assert.ok(!(await isWritten()));
 });
 
+function testOutages() {
+  for (const row of ["pg", ...ormRows]) {
+    test(`${row}: a wait outlasts a restart of the gate's database`, async (t) => {
+      const route = await startRoute(t, postgres.server.address);
+      const { gate, client, id } = await open(t, row, { url: `postgres://postgres@${route.address}/postgres` });
+      await route.refuse();
+      const said = warning(new RegExp(`"${id}" cannot be armed`));
+      const result = client.withLock(id, { waitMs: patienceMs, arm: [gate] }, () => "ran");
+      await Promise.race([said, result]);
+      await route.restore();
+      assert.equal(await result, "ran");
+    });
+  }
+}
+
+/** The gate cannot see into the pool of such an ORM. */
+function testOwnPools() {
+  test("knex: a wait gets through a pool that is always more than 3 s behind", async (t) => {
+    const { orm, gate, client, id } = await open(t, "knex");
+    let isBusy = true;
+    const keepBusy = async () => {
+      while (isBusy) await orm.db.raw("SELECT pg_sleep(0.2)");
+    };
+    const others = Array.from({ length: 25 }, keepBusy);
+    await client.withLock(id, { waitMs: 600_000, arm: [gate] }, () => {}).finally(() => (isBusy = false));
+    await Promise.all(others);
+  });
+
+  test("knex: the pool's own timeout still ends a longer wait", async (t) => {
+    const knex = load("knex")({ client: "pg", connection: postgres.tcpUrl, pool: { min: 0, max: 1 }, acquireConnectionTimeout: 8000 });
+    t.after(() => knex.destroy());
+    const gate = new OrmGate((work) => knex.transaction(work), { query: (text, tx) => (tx ?? knex).raw(text), pool: null });
+    const acquire = () => server.client(t).acquire("knex timeout", { waitMs: 600_000, arm: [gate] });
+    await knex.transaction(() => assert.rejects(acquire(), { code: "unavailable", message: /Timeout acquiring a connection/ }));
+  });
+}
+
 describe("cases that wait", { concurrency: true }, () => {
   for (const row of ["pg", ...ormRows]) {
     // The gate needed a second connection to confirm the commit, and arming waited for the whole lease.
-    test(`${row}: a full pool does not hide a commit, and fails an arming promptly`, async (t) => {
+    test(`${row}: a full pool does not hide a commit, fails a try promptly, and only delays a wait`, async (t) => {
       const { orm, gate, token, write, isWritten, client, id } = await open(t, row);
-      let other;
+      let other, waiter;
       try {
         await gate.transaction(token, async (tx) => {
           other = occupy(orm);
@@ -102,13 +142,19 @@ describe("cases that wait", { concurrency: true }, () => {
         });
         assert.ok(await isWritten());
         await other.taken;
-        await assert.rejects(client.acquire(id, { arm: [gate] }), { code: "unavailable", message: /not armed: .*connections of the pool are in use/ });
+        const advised = warning(new RegExp(`"${id}/waiter" cannot be armed.*connections of the pool are in use`));
+        waiter = client.withLock(`${id}/waiter`, { waitMs: patienceMs, arm: [gate] }, () => {});
+        await assert.rejects(client.acquire(id, { waitMs: 0, arm: [gate] }), { code: "unavailable", message: /not armed: .*connections of the pool are in use/ });
+        await Promise.race([advised, waiter]);
       } finally {
         await other.release();
       }
+      await waiter;
       await client.withLock(id, { arm: [gate] }, () => {});
     });
   }
+  testOutages();
+  if (inFullTier) testOwnPools();
 
   test("a callback that returns with a cursor open commits nothing", async (t) => {
     const { gate, token, write, isWritten } = await open(t, "pg");

@@ -259,15 +259,34 @@ test("PostgresGate keeps a closed connection of an ORM on its pool from crashing
   await orm.transaction((tx) => orm.write(tx, "plain", "next"));
 });
 
+// The transaction gave up after one lease.
+test("a transaction outlasts a full pool while its lease is renewed", async (t) => {
+  const orm = await open(t, "pg", 1);
+  const gate = orm.gate(patient);
+  const grant = await server.client(t).acquire("rows", { arm: [gate] });
+  const leasesMs = [50, 50, 50, patienceMs];
+  t.mock.method(grant, "remainingMs", () => leasesMs.shift());
+  const taken = await orm.db.connect();
+  const advised = warning(/transaction has waited.*all 1 connections of the pool are in use/);
+  const result = gate.transaction(grant, (tx) => orm.write(tx, "plain", "late"));
+  await Promise.race([result, until("three leases to pass", () => leasesMs.length === 0)]);
+  taken.release();
+  await Promise.all([result, advised]);
+  assert.deepEqual(await plainRows(), ["late"]);
+});
+
 test("a pool that is exhausted is named as the cause", async (t) => {
   const orm = await open(t, "pg", 1);
   const gate = orm.gate(patient);
   const grant = await server.client(t).acquire("rows", { arm: [gate] });
-  t.mock.method(grant, "remainingMs", () => 50); // The gate waits for the rest of the lease.
+  let leaseMs = 50;
+  t.mock.method(grant, "remainingMs", () => leaseMs); // Arming waits for the rest of the lease, and a transaction while it is renewed.
   const taken = await orm.db.connect();
   const exhausted = { code: "unavailable", message: /all 1 connections of the pool are in use/ };
   await assert.rejects(gate.arm(grant), exhausted);
-  await assert.rejects(gate.transaction(grant, (tx) => orm.write(tx, "plain", "abandoned")), exhausted);
+  const abandoned = assert.rejects(gate.transaction(grant, (tx) => orm.write(tx, "plain", "abandoned")), exhausted);
+  leaseMs = 0;
+  await abandoned;
   taken.release();
   await gate.transaction(grant.token, (tx) => orm.write(tx, "plain", "next"));
   assert.deepEqual(await plainRows(), ["next"]);

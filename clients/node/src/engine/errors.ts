@@ -25,6 +25,7 @@ const statementKinds = [
 
 /** PgBouncer's own refusals of a login, and those that it passes on from the server. */
 const poolerDenial = /authentication failed|no such (database|user)|(role|database) ".*" does not exist|not permitted to log in|no pg_hba\.conf entry/;
+const poolerSetting = /^(unsupported startup parameter|SSL required)/;
 
 /** Says how to install or upgrade the engine. */
 export const setUp =
@@ -45,7 +46,7 @@ export function classify(server: string, phase: Phase, error: unknown): CallErro
   }
   // PgBouncer has one code for all of its errors, and may refuse a login only at the first statement.
   if (code === "08P01" && poolerDenial.test(text)) return new CallError("login-denied", message);
-  if (code === "08P01" && /^(unsupported startup parameter|SSL required)/.test(text)) return new CallError("misconfigured", message);
+  if (code === "08P01" && poolerSetting.test(text)) return new CallError("misconfigured", message);
   if (phase === "login") {
     if (/^(28|3D000|42501)/.test(code)) return new CallError("login-denied", message);
     return new CallError(/^(08|25|40|53|55|57|58|XX)/.test(code) ? "network" : "invalid", message);
@@ -56,6 +57,11 @@ export function classify(server: string, phase: Phase, error: unknown): CallErro
   if (kind === "missing") return new CallError(kind, `${message}; unless a restore is running, ${setUp}`);
   if (kind === "denied") return new CallError(kind, `${message} (the first lock and the first key each create tables); ${setUp}`);
   return kind ? new CallError(kind, message) : new CallError("invalid", `${message} (SQLSTATE ${code})`);
+}
+
+/** Reports whether an error of PgBouncer is due to a login or a setting, and not to an outage. */
+export function isPoolerRefusal(text: string): boolean {
+  return poolerDenial.test(text) || poolerSetting.test(text);
 }
 
 /** Reports whether the server has declined TLS. The driver has no code for that. */

@@ -5,6 +5,8 @@ import { InvalidError, RefusedError, UnavailableError } from "../errors.js";
 import { type HeldLock, signalForGate } from "../grant.js";
 import { backoffMs, sleep, startTimer } from "../timers.js";
 import { invalid } from "../validate.js";
+import { type Silence, causedBy } from "./obstacle.js";
+import { seriesOf } from "./series.js";
 
 /** The client's side of a check that a resource makes on fencing tokens. */
 export interface Gate {
@@ -55,7 +57,8 @@ export function leaseMs(fenced: Fenced): number {
 }
 
 /**
- * Repeats `attempt` while older writes are still running, for at most the rest of the lease.
+ * Repeats `attempt` while older writes are still running, for at most the rest of the lease. A waiting call
+ * that has tried before repeats it only for the time that it has left.
  *
  * @param explainSilence - Says why an attempt has not ended in that time.
  * @param mostMs - Shortens that time.
@@ -63,18 +66,20 @@ export function leaseMs(fenced: Fenced): number {
 export async function armWithinLease<T>(
   fenced: Fenced,
   attempt: (signal: AbortSignal, leftMs: number) => Promise<T>,
-  explainSilence = (): string => "the gate did not answer",
+  explainSilence: () => Silence,
   mostMs = Infinity,
 ): Promise<T> {
   const { lock } = tokenOf(fenced);
   const limitMs = Math.min(leaseMs(fenced), mostMs);
   const deadline = monotonicMs() + limitMs;
+  const repeatUntil = monotonicMs() + (seriesOf(fenced)?.mostMs ?? Infinity);
   const controller = new AbortController();
   const cancellation = Cancellation.of(controller.signal);
   let undrained: RefusedError | undefined;
   const stopTimer = startTimer(limitMs, () => {
-    const message = `lock ${JSON.stringify(lock)} was not armed within ${Math.round(limitMs)} ms: ${explainSilence()}`;
-    controller.abort(undrained ?? new UnavailableError(message, { lock }));
+    const { obstacle, message } = explainSilence();
+    const error = new UnavailableError(`lock ${JSON.stringify(lock)} was not armed within ${Math.round(limitMs)} ms: ${message}`, { lock });
+    controller.abort(undrained ?? causedBy(obstacle, error));
   });
   const unsubscribe = typeof fenced === "string" ? undefined : Cancellation.of(signalForGate(fenced)).subscribe((reason) => controller.abort(reason));
   try {
@@ -82,7 +87,7 @@ export async function armWithinLease<T>(
       try {
         return await cancellation.race(attempt(controller.signal, deadline - monotonicMs()));
       } catch (error) {
-        if (!(error instanceof RefusedError && error.kind === "undrained")) throw error;
+        if (!(error instanceof RefusedError && error.kind === "undrained") || monotonicMs() >= repeatUntil) throw error;
         undrained = error;
       }
       await sleep(backoffMs(failures, 500), cancellation);

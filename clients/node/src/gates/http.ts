@@ -1,18 +1,17 @@
 import { Cancellation } from "../cancellation.js";
-import { monotonicMs } from "../clock.js";
 import { InvalidError, LockLostError, OutcomeUnknownError, RefusedError, UnavailableError, messageOf, stringProperty } from "../errors.js";
 import { signalForGate } from "../grant.js";
 import type { HeldLock } from "../grant.js";
-import { sleep } from "../timers.js";
 import { checkFunction, checkKeys, checkText, invalid } from "../validate.js";
 import { type Fenced, type Gate, armWithinLease, tokenOf } from "./gate.js";
-import { Retry, armingWaits } from "./retry.js";
+import { type Silence, causedBy } from "./obstacle.js";
+import { seriesOf } from "./series.js";
 
 /** The options of an {@link HttpGate}. */
 export interface HttpGateOptions {
   /** Sends signed tokens, for a gate that requires them. It is the gate's configured name, which may be empty. */
   audience?: string | undefined;
-  /** Headers for every request, such as `Authorization`. */
+  /** Headers for every request, including those that arm the gate, such as `Authorization`. */
   headers?: Record<string, string> | undefined;
   /** Sends the requests. Default: the global `fetch`. */
   fetch?: ((url: URL, init: RequestInit) => Promise<Response>) | undefined;
@@ -27,13 +26,13 @@ const networkFailure = /^(ECONN\w+|EPIPE|ETIMEDOUT|E(HOST|NET)(UNREACH|DOWN)|ENO
 /** A load balancer sends these while the gate is down. */
 const gatewayStatuses = [502, 503, 504];
 
-const pauseMs = 200;
-const shortestAttemptMs = 1000;
+/** Whatever authenticates the callers of the arming route sends these. The gate's own refusals have a header. */
+const denials = new Map([
+  [401, "wants valid credentials"],
+  [403, "denies access"],
+]);
 
-/** What is known about the latest request to arm. */
-interface Attempt {
-  unreachable: boolean;
-}
+const silence: Silence = { obstacle: "unreachable", message: "the gate did not answer" };
 
 function isNetworkFailure(error: unknown): boolean {
   if (typeof error !== "object" || error === null) return false;
@@ -68,39 +67,32 @@ export class HttpGate implements Gate {
    * An acquire that waits for its lock tries for longer, and also retries a gate that is unreachable.
    */
   async arm(fenced: Fenced): Promise<void> {
-    const waitUntil = typeof fenced === "string" ? undefined : armingWaits.get(fenced);
-    const retry = waitUntil === undefined ? undefined : new Retry(waitUntil);
-    for (let mostMs = Infinity; ; ) {
-      const began = monotonicMs();
-      const attempt: Attempt = { unreachable: false };
-      try {
-        return await armWithinLease(fenced, (signal, leftMs) => this.#armOnce(fenced, signal, leftMs, attempt), undefined, mostMs);
-      } catch (error) {
-        const undrained = error instanceof RefusedError && error.kind === "undrained";
-        if (!retry || typeof fenced === "string" || !(undrained || attempt.unreachable)) throw error;
-        const leftMs = retry.deadline(undrained ? "undrained" : "unreachable", began) - monotonicMs();
-        if (leftMs <= 0) throw error;
-        mostMs = Math.max(leftMs, shortestAttemptMs);
-        await sleep(pauseMs, Cancellation.of(signalForGate(fenced)));
-      }
-    }
+    await armWithinLease(fenced, (signal, leftMs) => this.#armOnce(fenced, signal, leftMs), () => silence, seriesOf(fenced)?.mostMs);
   }
 
-  async #armOnce(fenced: Fenced, signal: AbortSignal, leftMs: number, attempt: Attempt): Promise<void> {
+  async #armOnce(fenced: Fenced, signal: AbortSignal, leftMs: number): Promise<void> {
     const { lock } = tokenOf(fenced);
     const url = new URL(".well-known/fencing/arm", this.#base);
     // The gate gives up first, so that its answer, which names the blocking request, still arrives.
     url.search = new URLSearchParams({ lock, wait: `${Math.max(Math.floor(leftMs * 0.8), 1)}ms` }).toString();
-    attempt.unreachable = true; // the caller may stop waiting before there is an answer
-    const response = await this.#send(fenced, url, { method: "POST", signal }).catch((error: unknown) => {
-      attempt.unreachable = signal.aborted || isNetworkFailure(error);
-      throw error instanceof OutcomeUnknownError ? new UnavailableError(error.message, { lock, cause: error.cause }) : error;
+    const response = await this.#send(fenced, url, { method: "POST", signal }).catch((cause: unknown) => {
+      const error = cause instanceof OutcomeUnknownError ? new UnavailableError(cause.message, { lock, cause: cause.cause }) : cause;
+      throw isNetworkFailure(cause) ? causedBy("unreachable", error) : error;
     });
-    attempt.unreachable = gatewayStatuses.includes(response.status);
-    if (response.status === 204 && !response.redirected) return;
-    const answer = `HTTP ${response.status} ${JSON.stringify((await response.text()).trim().slice(0, 200))}`;
-    const message = `lock ${JSON.stringify(lock)}: no gate was armed at ${this.#base.href}, which answered ${answer}`;
-    throw response.status >= 500 ? new UnavailableError(message, { lock }) : new InvalidError(message, { lock });
+    if (response.status !== 204 || response.redirected) throw await this.#explainAnswer(lock, response);
+  }
+
+  /** Returns the error for a response that neither confirms the arming nor is a refusal of the gate. */
+  async #explainAnswer(lock: string, response: Response): Promise<Error> {
+    const { status } = response;
+    const text = await response.text().catch(() => "");
+    const answer = `HTTP ${status} ${JSON.stringify(text.trim().slice(0, 200))}`;
+    const name = `lock ${JSON.stringify(lock)}`;
+    const denial = denials.get(status);
+    if (denial) return new InvalidError(`${name}: the gate at ${this.#base.href} ${denial} (${answer}): check the option headers of HttpGate`, { lock });
+    const message = `${name}: no gate was armed at ${this.#base.href}, which answered ${answer}`;
+    if (gatewayStatuses.includes(status)) return causedBy("unreachable", new UnavailableError(message, { lock }));
+    return status >= 500 ? new UnavailableError(message, { lock }) : new InvalidError(message, { lock });
   }
 
   /**

@@ -5,7 +5,7 @@ import { isSyntaxError } from "./mysql/driver-errors.js";
 import { JoinedBlock } from "./mysql/joined-block.js";
 import { Locations } from "./mysql/location.js";
 import { MySQLOrmBlock } from "./mysql/orm-block.js";
-import { arm, armOnce } from "./mysql/procedures.js";
+import { armThroughOrm } from "./mysql/procedures.js";
 import { Database, type PostgresGateOptions } from "./postgres/database.js";
 import { type ObservedPool, OrmCheckout } from "./postgres/pool.js";
 import { FencedTransaction } from "./postgres/transaction.js";
@@ -58,7 +58,7 @@ export class OrmGate<Tx, Options = never> implements Gate {
   /** Makes the database refuse older tokens, and ends the fenced transactions that still use them. */
   arm(fenced: Fenced): Promise<void> {
     if (this.#database) return this.#database.arm(fenced).catch(adviseDialect);
-    return arm(fenced, (token) => armOnce(this.#locations, (sql) => this.#query(sql, undefined), token));
+    return armThroughOrm(fenced, this.#locations, (sql) => this.#query(sql, undefined));
   }
 
   /**

@@ -1,29 +1,77 @@
-// How long an acquire retries an HTTP gate.
-import type { HeldLock } from "../grant.js";
+// What a waiting call does after a failed attempt to arm. docs/clients/README.md states these rules for users.
+import type { Obstacle } from "./obstacle.js";
 
-/** A temporary reason why a gate is not armed. */
-export type Obstacle = "undrained" | "unreachable";
+/** How long an HTTP gate is retried without an explicit wait. */
+const httpWaitMs = 60_000;
+/** How long a full pool is waited for without an explicit wait. HikariCP and SQLAlchemy wait as long. */
+export const poolWaitMs = 30_000;
 
-const defaultWaitMs = 60_000;
+const firstPauseMs = 250;
+/** Only a slow attempt is followed by a longer pause. */
+export const maxPauseMs = 2000;
+const drainPauseMs = 200;
+/** The part of the time for which a host whose attempts are slow leaves a contended lock to the others. */
+const yieldedShare = 0.9;
 
-/** The locks that a waiting call is arming, with the monotonic time at which its wait ends, or Infinity. */
-export const armingWaits = new WeakMap<HeldLock, number>();
+/** A failed attempt to arm, and the state of its call. */
+export interface Setback {
+  readonly obstacle: Obstacle;
+  /** Whether the call arms an `HttpGate` directly, and not through a wrapper. */
+  readonly isHttp: boolean;
+  /** The rest of the caller's explicit wait, or `Infinity` without one. */
+  readonly waitLeftMs: number;
+  /** The time since the first attempt that met this obstacle began. */
+  readonly lastedMs: number;
+  readonly attemptMs: number;
+  /** How many attempts of the call have met another obstacle than an older write, including this one. */
+  readonly failures: number;
+  /** Whether the service can take back the call's key or period, if it has one. */
+  readonly canRefund: boolean;
+  /** Whether others are known to be waiting for the lock. */
+  readonly isContended: boolean;
+  readonly isElection: boolean;
+}
 
-/** The series of attempts at one gate. */
-export class Retry {
-  readonly #waitUntil: number;
-  // Each obstacle gets its own minute, because a restarted proxy is first unreachable and then undrained.
-  readonly #since: Partial<Record<Obstacle, number>> = {};
+/** What precedes the next attempt. */
+export interface Step {
+  readonly keepsLock: boolean;
+  readonly pauseMs: number;
+  /** How long the call goes on retrying this obstacle, including the pause. */
+  readonly leftMs: number;
+}
 
-  constructor(waitUntil: number) {
-    this.#waitUntil = waitUntil;
-  }
+/**
+ * Returns the next step, or nothing if the call must fail with the gate's error.
+ *
+ * @param jitter - A random number from 0 to 1.
+ */
+export function nextStep(setback: Setback, jitter: number): Step | undefined {
+  const leftMs = timeLeftMs(setback);
+  if (leftMs <= 0) return undefined;
+  // The next holder would meet the same write.
+  if (setback.obstacle === "undrained") return { keepsLock: true, pauseMs: Math.min(drainPauseMs, leftMs), leftMs };
+  const backoffMs = Math.min(firstPauseMs * 2 ** (setback.failures - 1), maxPauseMs) * (0.5 + jitter / 2);
+  if (!setback.canRefund) return { keepsLock: true, pauseMs: Math.min(backoffMs, leftMs), leftMs };
+  // A long pause ends early enough for the last request to pass through the lock's queue.
+  const longPauseMs = Math.min(yieldMs(setback), yieldedShare * leftMs);
+  return { keepsLock: false, pauseMs: Math.min(Math.max(backoffMs, longPauseMs), leftMs), leftMs };
+}
 
-  /** Notes the obstacle of an attempt that started at `began`, and returns when to give up. */
-  deadline(obstacle: Obstacle, began: number): number {
-    this.#since[obstacle] ??= began;
-    const byDefault = this.#since[obstacle] + defaultWaitMs;
-    if (this.#waitUntil === Infinity) return byDefault;
-    return obstacle === "undrained" ? Math.max(byDefault, this.#waitUntil) : this.#waitUntil;
-  }
+function timeLeftMs({ obstacle, isHttp, waitLeftMs, lastedMs }: Setback): number {
+  // A wait without a limit is the default, and must not hide a wrong address.
+  let byDefaultMs = 0;
+  if (obstacle === "full-pool") byDefaultMs = poolWaitMs - lastedMs;
+  else if (isHttp) byDefaultMs = httpWaitMs - lastedMs;
+  if (waitLeftMs === Infinity) return byDefaultMs;
+  return obstacle === "undrained" ? Math.max(byDefaultMs, waitLeftMs) : waitLeftMs;
+}
+
+/** Returns how long to stay away from the lock, in return for the time that the attempt has held it. */
+function yieldMs({ obstacle, attemptMs, isContended, isElection }: Setback): number {
+  // The candidate that gets the lock keeps it, so a long pause would help nobody.
+  if (isElection) return 0;
+  // The other waiters often share the pool.
+  if (obstacle === "full-pool") return Math.min(attemptMs, maxPauseMs);
+  // A host that only tries the lock is never seen waiting, and still gets half of the time.
+  return isContended ? (attemptMs * yieldedShare) / (1 - yieldedShare) : attemptMs;
 }

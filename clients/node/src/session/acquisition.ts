@@ -101,6 +101,10 @@ class Acquisition implements Caller {
     this.resolve(holding);
   }
 
+  outlastsOutage(): boolean {
+    return this.budget.outlastsOutage();
+  }
+
   refused(error: CallError): void {
     const { lock } = this.terms;
     if (error instanceof OutageError && this.#attempt.session.id === undefined && this.budget.outlastsOutage()) {

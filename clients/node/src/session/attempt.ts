@@ -1,14 +1,13 @@
-import { CallError } from "../rpc/call-error.js";
+import { CallError, OutageError } from "../rpc/call-error.js";
 import type { LockTerms, RequestId, ResponseOf } from "../rpc/messages.js";
 import { startTimeout } from "../timers.js";
-import type { Request } from "../transport.js";
+import { type Request, confirmsRuns } from "../transport.js";
 import type { Admissible } from "./admission.js";
 import type { Holding } from "./holding.js";
 import type { Session } from "./session.js";
 
 /** How long a withdrawn once-per request waits for a grant that may be on its way. */
 const refundWaitMs = 750;
-const confirmVersion = 10;
 
 /** The caller on whose behalf an attempt is made. */
 export interface Caller {
@@ -18,6 +17,8 @@ export interface Caller {
   connected(): void;
   queued(): void;
   granted(holding: Holding): void;
+  /** Whether it has an explicit wait that is not over. */
+  outlastsOutage(): boolean;
   /** The attempt has been refused, or cannot be delivered. */
   refused(error: CallError): void;
   /** The attempt's session or grant has ended, and another attempt may succeed. */
@@ -60,7 +61,7 @@ export class Attempt implements Request<"Acquire">, Admissible {
     this.#id = this.session.lanes.take();
     // An older server refuses a field that it does not know.
     const { candidate, ...terms } = this.terms;
-    const isRecent = (candidate || terms.onceFor) && (this.session.transport.clusterVersion ?? 0) >= confirmVersion;
+    const isRecent = (candidate || terms.onceFor) && confirmsRuns(this.session.transport);
     const newer = isRecent ? { candidate, confirmRun: terms.onceFor ? (true as const) : undefined } : undefined;
     this.body = { request: this.#id, ...terms, waitForever: this.waits || undefined, ...newer };
     this.session.link.send(this);
@@ -123,6 +124,11 @@ export class Attempt implements Request<"Acquire">, Admissible {
 
   failed(error: CallError): void {
     if (error.kind === "session-lost") return this.session.apply({ type: "ended" });
+    if (error instanceof OutageError && this.caller?.outlastsOutage()) {
+      // The service renews the session, but has not taken the request for a TTL. It keeps its ID, since it may have arrived.
+      this.overload ??= error;
+      return this.session.link.send(this);
+    }
     if (["busy", "held-by-you", "closed", "cancelled"].includes(error.kind)) this.#settle(true);
     else this.#cancel(); // Even after a refusal, an earlier copy of this request may be queued or granted.
     this.caller?.refused(/unknown field "(onceFor|rememberMs)"/.test(error.message) ? noKeysError() : error);

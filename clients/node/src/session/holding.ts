@@ -37,6 +37,7 @@ export class Holding {
   #observers = 0;
   #releasing = false;
   #release: Promise<unknown> | undefined;
+  #refund: Promise<boolean> | undefined;
 
   constructor(
     readonly session: Session,
@@ -86,6 +87,19 @@ export class Holding {
   /** Whether the service records how its work has ended. */
   get isJob(): boolean {
     return this.terms.onceFor !== undefined || this.terms.retryFailed === true;
+  }
+
+  /** Whether the grant has used up a period or a key. */
+  get needsRefund(): boolean {
+    return this.terms.oncePerMs !== undefined || (this.terms.onceFor !== undefined && !this.unconfirmed);
+  }
+
+  /** Gives back the period or the key, and reports whether the service has confirmed that. The work must not start afterwards. */
+  refund(): Promise<boolean> {
+    const { transport, ref, ended } = this.session;
+    // A refusal is final: the grant may have been revoked, or the cluster may be too old for refunds.
+    this.#refund ??= transport.call("RefundPeriod", { session: ref, token: this.token }, ended).then(() => true, () => false);
+    return this.#refund;
   }
 
   /** Whether its release tells the service how a run has ended. */

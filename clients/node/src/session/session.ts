@@ -143,10 +143,7 @@ export class Session implements SessionListener, Load {
   /** Releases a grant. An unused one first gives back its period or its key. */
   async release(holding: Holding, outcome: Outcome): Promise<Settlement> {
     this.#releases++;
-    if (outcome === "unused" && (holding.terms.oncePerMs || holding.terms.onceFor)) {
-      // A refusal is final: the grant may have been revoked, or the cluster may be too old for refunds.
-      await this.transport.call("RefundPeriod", { session: this.ref, token: holding.token }, this.ended).catch(() => {});
-    }
+    if (outcome === "unused" && (holding.terms.oncePerMs || holding.terms.onceFor)) await holding.refund();
     const delivery = this.deliver("Release", { grant: holding.number, failed: outcome !== "done" || holding.lost || undefined });
     if (holding.carriesOutcome(outcome)) this.#outcomes.add(delivery);
     const result = await delivery;

@@ -3,12 +3,13 @@ import { listen } from "./processes.mjs";
 
 /**
  * Starts a plain HTTP reverse proxy, which does not pass upgrades on. `onUpgrade` replaces what it does with them.
- * It returns its address, and the paths that were requested.
+ * `intercept` returns true if it has answered a request itself. The result has the address, and the paths that were requested.
  */
-export async function startProxy(upstream, onUpgrade) {
+export async function startProxy(upstream, onUpgrade, intercept) {
   const paths = [];
   const proxy = createServer((incoming, outgoing) => {
     paths.push(incoming.url);
+    if (intercept?.(incoming, outgoing)) return;
     const headers = { ...incoming.headers, connection: "keep-alive" };
     delete headers.upgrade;
     const forwarded = request(`http://${upstream}${incoming.url}`, { method: incoming.method, headers }, (response) => {

@@ -3,7 +3,9 @@ import type { Socket } from "node:net";
 import { Cancellation } from "../../cancellation.js";
 import { InvalidError, UnavailableError, messageOf } from "../../errors.js";
 import { within } from "../../timers.js";
-import { fullPoolAdvice, rollbackMs, watchStuck } from "../sql/waits.js";
+import type { Silence } from "../obstacle.js";
+import type { PoolState } from "../sql/pool-wait.js";
+import { fullPool, rollbackMs, watchStuck } from "../sql/waits.js";
 import { explainCall, openTransactionError } from "./driver-errors.js";
 import { Locations } from "./location.js";
 
@@ -74,19 +76,20 @@ export class Connections<Connection extends MySQLConnection> {
     }
   }
 
-  /** Calls `onStarved` once the pool has stopped serving its waiters. The result ends the watch. */
-  watchStarvation(onStarved: () => void): () => void {
+  /** Polls the pool through its first waiter. */
+  poller(): () => PoolState {
     let latest: unknown;
-    return watchStuck(() => {
+    return () => {
       const previous = latest;
       latest = this.#firstWaiter();
-      return latest !== undefined && latest === (previous ?? latest);
-    }, onStarved);
+      if (latest === undefined) return "free";
+      return latest === (previous ?? latest) ? "stuck" : "serving";
+    };
   }
 
   /** Says why a statement has not been answered. */
-  explainSilence(otherwise = "MySQL did not answer"): string {
-    return this.#firstWaiter() ? `all connections of the pool are in use: ${fullPoolAdvice}` : otherwise;
+  explainSilence(otherwise = "MySQL did not answer"): Silence {
+    return this.#firstWaiter() ? fullPool("all connections of the pool are in use") : { obstacle: "unreachable", message: otherwise };
   }
 
   #firstWaiter(): unknown {

@@ -3,6 +3,7 @@ import { InvalidError } from "../../errors.js";
 import { checkFunction } from "../../validate.js";
 import type { Fenced, Gate } from "../gate.js";
 import { type TransactionOptions, isolationOf } from "../sql/options.js";
+import { type PoolWatch, armThroughPool } from "../sql/pool-wait.js";
 import { MySQLBlock } from "./block.js";
 import { Connections, type MySQLConnection, type MySQLPool } from "./connections.js";
 import { install } from "./install.js";
@@ -28,22 +29,20 @@ export class MySQLGate<Connection extends MySQLConnection = MySQLConnection> imp
 
   /** Makes the database refuse older tokens, and ends the fenced transactions that still use them. */
   async arm(fenced: Fenced): Promise<void> {
-    await arm(fenced, (token, signal) => this.#callArm(token, signal), (otherwise) => this.#connections.explainSilence(otherwise));
+    await arm(fenced, (token, signal) => this.#callArm(fenced, token, signal), (otherwise) => this.#connections.explainSilence(otherwise));
   }
 
-  async #callArm(token: string, signal: AbortSignal): Promise<void> {
+  #callArm(fenced: Fenced, token: string, signal: AbortSignal): Promise<void> {
     const connections = this.#connections;
-    const cancellation = new Cancellation();
-    cancellation.follow(Cancellation.of(signal));
-    const stopWatching = connections.watchStarvation(() => cancellation.cancel(new Error(connections.explainSilence())));
-    try {
-      await connections.use(cancellation, (checkout) => {
-        stopWatching();
+    const poll = connections.poller();
+    let isConnected = false;
+    const watch: PoolWatch = { poll: () => (isConnected ? "free" : poll()), explain: () => connections.explainSilence().message };
+    return armThroughPool(fenced, signal, watch, (abandoned) =>
+      connections.use(abandoned, (checkout) => {
+        isConnected = true;
         return armOnce(connections.locations, checkout.send, token);
-      });
-    } finally {
-      stopWatching();
-    }
+      }),
+    );
   }
 
   /**

@@ -9,6 +9,7 @@ import { rollbackMs } from "../sql/waits.js";
 import { explainCall, isDisconnect } from "./driver-errors.js";
 import { JoinedBlock } from "./joined-block.js";
 import type { Locations, Send } from "./location.js";
+import { explainOrmSilence } from "./procedures.js";
 
 /** How an ORM runs transactions and statements. */
 export interface Orm<Tx> {
@@ -30,7 +31,7 @@ export class MySQLOrmBlock<Tx> extends JoinedBlock<Tx> {
   #direct: { query: Send } | undefined;
 
   constructor(orm: Orm<Tx>, locations: Locations, fenced: Fenced | Iterable<Fenced>) {
-    super(fenced, { isDisconnect, beginsOnOpen: false, explainSilence: () => "MySQL did not answer, or all connections of the pool are in use" });
+    super(fenced, { isDisconnect, beginsOnOpen: false, explainSilence: explainOrmSilence });
     this.#orm = orm;
     this.#locations = locations;
   }

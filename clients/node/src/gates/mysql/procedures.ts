@@ -2,7 +2,11 @@ import { randomUUID } from "node:crypto";
 import { HoldfastError, InvalidError, RefusedError, UnavailableError, messageOf } from "../../errors.js";
 import { warn } from "../../warning.js";
 import { type Fenced, armWithinLease, tokenOf } from "../gate.js";
+import type { Silence } from "../obstacle.js";
+import { seriesOf } from "../series.js";
 import { retryDisconnects } from "../sql/driver-errors.js";
+import { armThroughPool, pollByProbe } from "../sql/pool-wait.js";
+import { fullPool } from "../sql/waits.js";
 import { explainCall, isConflict, isDisconnect, isOutdated, signalOf } from "./driver-errors.js";
 import type { Locations, Send } from "./location.js";
 
@@ -26,7 +30,7 @@ export function armOnce(locations: Locations, send: Send, token: string): Promis
 export async function arm(
   fenced: Fenced,
   callArm: (token: string, signal: AbortSignal) => Promise<void>,
-  explainSilence = (otherwise: string): string => otherwise,
+  explainSilence: (otherwise: string) => Silence,
 ): Promise<void> {
   const { token, lock } = tokenOf(fenced);
   const attempt = async (signal: AbortSignal): Promise<void> => {
@@ -50,6 +54,22 @@ export async function arm(
       if (first) warn(`arming lock ${JSON.stringify(lock)} waits: ${obstacle}`);
     }
   }
+}
+
+/** Says why a statement has not been answered, if the pool belongs to an ORM. */
+export function explainOrmSilence(otherwise = "MySQL did not answer"): Silence {
+  return fullPool(`${otherwise}, or all connections of the pool are in use`);
+}
+
+/** Like {@link arm}, through the pool of an ORM. */
+export function armThroughOrm(fenced: Fenced, locations: Locations, send: Send): Promise<void> {
+  const callArm = (token: string, signal: AbortSignal): Promise<void> => {
+    // A caller that will not try again is better off waiting for the pool.
+    if (!seriesOf(fenced)) return armOnce(locations, send, token);
+    const watch = { poll: pollByProbe(fenced, send), explain: () => explainOrmSilence().message };
+    return armThroughPool(fenced, signal, watch, () => armOnce(locations, send, token));
+  };
+  return arm(fenced, callArm, explainOrmSilence);
 }
 
 let hasWarnedOutdated = false;

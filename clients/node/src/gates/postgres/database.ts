@@ -5,11 +5,13 @@ import { backoffMs, sleep, within } from "../../timers.js";
 import { checkDuration } from "../../validate.js";
 import { warn } from "../../warning.js";
 import { type Fenced, armWithinLease, tokenOf } from "../gate.js";
+import { type Silence, causedBy } from "../obstacle.js";
 import { retryDisconnects } from "../sql/driver-errors.js";
+import { armThroughPool, pollByProbe } from "../sql/pool-wait.js";
 import { inquiryMs } from "../sql/waits.js";
 import { asRefusal, conflictStates, driverMessage, isDisconnect, otherTransactionState, sqlState } from "./driver-errors.js";
 import { installAdvice } from "./install.js";
-import { type ObservedPool, explainSilence, observePool, watchStarvation } from "./pool.js";
+import { type ObservedPool, explainSilence, noteSilence, observePool, pollByCounters } from "./pool.js";
 import { type ReplicationFacts, type SchemaFacts, type ServerFacts, Statements } from "./statements.js";
 import { answerColumn, answerPrefix, carryIdleMs, lockInsideState } from "./statements.js";
 
@@ -29,8 +31,8 @@ export type Query = (sql: string) => PromiseLike<unknown>;
 
 /** How a gate reaches its database outside any transaction. */
 interface Access {
-  /** Every statement that it is given can be repeated. */
-  query: Query;
+  /** Every statement that it is given can be repeated. If it can, it stops using its connection once the statement is abandoned. */
+  query: (sql: string, abandoned?: Cancellation) => PromiseLike<unknown>;
   pool: ObservedPool | undefined;
   /** Whether `query` throws if the server warns that the standbys have not confirmed a commit. */
   seesWarnings: () => boolean;
@@ -64,7 +66,7 @@ export async function ask<Answer>(query: Query, sql: string): Promise<Answer> {
 /** A database with the gate's schema, and what the gate does there outside its transactions. */
 export class Database {
   readonly statements: Statements;
-  readonly #query: Query;
+  readonly #query: Access["query"];
   readonly #pool: ObservedPool | undefined;
   readonly #seesWarnings: () => boolean;
   #armed = new Set<string>();
@@ -73,13 +75,16 @@ export class Database {
   constructor({ query, pool, seesWarnings }: Access, { schema = "holdfast", idleTimeoutMs }: PostgresGateOptions) {
     this.statements = new Statements(schema, checkDuration("idleTimeoutMs", idleTimeoutMs, 1, 2 ** 31 - 1));
     this.#seesWarnings = seesWarnings;
-    this.#query = (sql) => retryDisconnects(() => query(sql), isDisconnect);
+    this.#query = (sql, abandoned) => retryDisconnects(() => query(sql, abandoned), (error) => !abandoned?.cancelled && isDisconnect(error));
     this.#pool = pool;
     if (pool) observePool(pool);
   }
 
-  explainSilence(): string {
-    return explainSilence(this.#pool);
+  /** Says why a statement has not been answered within its limit. */
+  explainSilence(): Silence {
+    const silence = explainSilence(this.#pool);
+    if (this.#pool && silence.obstacle === "unreachable") noteSilence(this.#pool);
+    return silence;
   }
 
   /** The idle limit that the gate sets in its own transactions. */
@@ -104,18 +109,18 @@ export class Database {
   }
 
   async arm(fenced: Fenced): Promise<void> {
-    const denial = await armWithinLease(fenced, () => this.#tryToArm(fenced), () => this.explainSilence());
+    const denial = await armWithinLease(fenced, (signal) => this.#tryToArm(fenced, signal), () => this.explainSilence());
     if (denial) throw denial;
   }
 
-  /** Returns a refusal instead of throwing it, if it needs an operator and so must not be retried. */
-  async #tryToArm(fenced: Fenced): Promise<RefusedError | undefined> {
+  /** Returns a refusal instead of throwing it, if it may need an operator. Only a caller's explicit wait retries that. */
+  async #tryToArm(fenced: Fenced, signal: AbortSignal): Promise<RefusedError | undefined> {
     const { token, lock } = tokenOf(fenced);
-    const starved = new Cancellation();
-    const stopWatching = watchStarvation(this.#pool, this.#query, () => starved.cancel(new Error(this.explainSilence())));
+    const poll = this.#pool ? pollByCounters(this.#pool) : pollByProbe(fenced, this.#query);
+    const watch = { poll, explain: () => explainSilence(this.#pool).message };
     let server;
     try {
-      server = await starved.race(this.#callArm(token, lock));
+      server = await armThroughPool(fenced, signal, watch, (abandoned) => this.#callArm(token, lock, abandoned));
     } catch (cause) {
       const state = sqlState(cause);
       const message = driverMessage(cause);
@@ -128,8 +133,6 @@ export class Database {
       const error = this.explain(cause, lock);
       if (error instanceof HoldfastError || configurationStates.test(state)) throw error;
       throw new UnavailableError(`lock ${JSON.stringify(lock)} was not armed: ${message}`, { lock, cause });
-    } finally {
-      stopWatching();
     }
     if (server?.standbys && !(await this.replicated(server.position, token))) {
       throw new OutcomeUnknownError("the synchronous standbys have not confirmed the arming", { lock });
@@ -140,10 +143,14 @@ export class Database {
   }
 
   /** Returns facts about the standbys, unless a warning would have revealed that they lack the mark. */
-  async #callArm(token: string, lock: string): Promise<ServerFacts | undefined> {
-    const hasFence = await this.hasFence(this.#query, lock);
-    await this.#query(this.statements.arm(token, hasFence));
-    return hasFence && this.#seesWarnings() ? undefined : ask<ServerFacts>(this.#query, this.statements.describeServer);
+  async #callArm(token: string, lock: string, abandoned: Cancellation): Promise<ServerFacts | undefined> {
+    const query: Query = (sql) => {
+      abandoned.throwIfCancelled();
+      return this.#query(sql, abandoned);
+    };
+    const hasFence = await this.hasFence(query, lock);
+    await query(this.statements.arm(token, hasFence));
+    return hasFence && this.#seesWarnings() ? undefined : ask<ServerFacts>(query, this.statements.describeServer);
   }
 
   /** Throws if the open transaction cannot see what the previous holders of these locks committed. */
@@ -166,8 +173,9 @@ export class Database {
   /** Asks about a transaction that has ended. */
   async inquire<Answer>(sql: string, limitMs = inquiryMs): Promise<Answer> {
     const answer = await within(limitMs, ask<Answer>(this.#query, sql));
-    if (answer === undefined) throw new UnavailableError(this.explainSilence());
-    return answer;
+    if (answer !== undefined) return answer;
+    const { obstacle, message } = this.explainSilence();
+    throw causedBy(obstacle, new UnavailableError(message));
   }
 
   /**

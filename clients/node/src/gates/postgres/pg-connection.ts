@@ -1,3 +1,4 @@
+import { Cancellation } from "../../cancellation.js";
 import { InvalidError, RefusedError, UnavailableError, messageOf } from "../../errors.js";
 import { isDisconnect, isUnreplicatedNotice, sqlState, unreplicatedError } from "./driver-errors.js";
 import { observeClient } from "./pool.js";
@@ -62,9 +63,12 @@ export class Checkout<Connection extends PostgresConnection> {
     }
   }
 
-  /** Runs statements outside a transaction. */
-  async autocommit(sql: string): Promise<unknown> {
-    const result = await this.query(sql);
+  /** Runs statements outside a transaction, unless they were abandoned while they waited for the connection. */
+  async autocommit(sql: string, abandoned = new Cancellation()): Promise<unknown> {
+    abandoned.throwIfCancelled();
+    // Discarding the connection keeps a silent one from occupying the pool.
+    const unsubscribe = abandoned.subscribe(this.#onError);
+    const result = await abandoned.race(this.query(sql)).finally(unsubscribe);
     this.#requireReplicated(undefined);
     return result;
   }

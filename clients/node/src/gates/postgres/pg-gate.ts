@@ -1,3 +1,4 @@
+import type { Cancellation } from "../../cancellation.js";
 import { InvalidError } from "../../errors.js";
 import { checkFunction, checkKeys, invalid } from "../../validate.js";
 import { warn } from "../../warning.js";
@@ -32,10 +33,10 @@ export class PostgresGate<Connection extends PostgresConnection = PostgresConnec
     checkKeys("options", options, ["schema", "idleTimeoutMs"]);
     this.#pool = pool;
     let seesWarnings = false;
-    const query: Query = (sql) =>
+    const query = (sql: string, abandoned?: Cancellation): Promise<unknown> =>
       Checkout.use(pool, (checkout) => {
         seesWarnings = asPgClient(checkout.connection) !== undefined; // Other clients may not report notices.
-        return checkout.autocommit(sql);
+        return checkout.autocommit(sql, abandoned);
       });
     this.#database = new Database({ query, pool: "on" in pool ? (pool as ObservedPool) : undefined, seesWarnings: () => seesWarnings }, options);
   }

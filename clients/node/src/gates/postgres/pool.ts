@@ -1,6 +1,8 @@
 import { randomUUID } from "node:crypto";
 import { stringProperty } from "../../errors.js";
-import { fullPoolAdvice, watchStuck } from "../sql/waits.js";
+import type { Silence } from "../obstacle.js";
+import type { PoolState } from "../sql/pool-wait.js";
+import { fullPool } from "../sql/waits.js";
 import type { Query } from "./database.js";
 
 /** The part of a `pg.Pool` that the gate observes. */
@@ -22,6 +24,7 @@ const receivers = new Map<string, ObservedClient | undefined>();
 /** The number of the latest checkout of each client and pool, counted over all pools. */
 const checkoutNumbers = new WeakMap<object, number>();
 let checkouts = 0;
+const silentPools = new WeakSet<ObservedPool>();
 
 /**
  * Keeps a client's `error` events, which a successor or an idle limit causes, from crashing the process.
@@ -48,6 +51,7 @@ export function observePool(pool: ObservedPool): void {
   pool.on("acquire", (client) => {
     checkoutNumbers.set(client as ObservedClient, ++checkouts);
     checkoutNumbers.set(pool, checkouts);
+    silentPools.delete(pool);
     observeClient(client as ObservedClient);
   });
 }
@@ -91,35 +95,27 @@ export class OrmCheckout {
   }
 }
 
-/** Calls `onStarved` once the pool has stopped handing out connections. The result ends the watch. */
-export function watchStarvation(pool: ObservedPool | undefined, query: Query, onStarved: () => void): () => void {
-  return watchStuck(pool ? stuckByCounters(pool) : stuckByProbe(query), onStarved);
-}
-
-/** The result reports whether callers are waiting, and none has been served since its last call. */
-function stuckByCounters(pool: ObservedPool): () => boolean {
+/** Polls a pool through its counters. */
+export function pollByCounters(pool: ObservedPool): () => PoolState {
   let latest = checkoutNumbers.get(pool);
   return () => {
     const previous = latest;
     latest = checkoutNumbers.get(pool);
-    return Boolean(pool.waitingCount) && latest === previous;
-  };
-}
-
-/** An ORM's own pool shows no counters. A trivial statement tells a full pool from an arming that is slow in the server. */
-function stuckByProbe(query: Query): () => boolean {
-  let pending = false;
-  const settle = (): void => void (pending = false);
-  return () => {
-    if (pending) return true;
-    pending = true;
-    query("SELECT 1").then(settle, settle);
-    return false;
+    if (!pool.waitingCount) return "free";
+    return latest === previous ? "stuck" : "serving";
   };
 }
 
 /** Says why a statement has not been answered. */
-export function explainSilence(pool: ObservedPool | undefined): string {
-  if (pool?.waitingCount) return `all ${pool.totalCount} connections of the pool are in use: ${fullPoolAdvice}`;
-  return pool ? "PostgreSQL did not answer" : `PostgreSQL did not answer, or all connections of the pool are in use: ${fullPoolAdvice}`;
+export function explainSilence(pool: ObservedPool | undefined): Silence {
+  if (!pool) return fullPool("PostgreSQL did not answer, or all connections of the pool are in use");
+  if (!pool.waitingCount) return { obstacle: "unreachable", message: "PostgreSQL did not answer" };
+  const inUse = `all ${pool.totalCount} connections of the pool are in use`;
+  // A pool also counts the connections whose login is unanswered.
+  return fullPool(silentPools.has(pool) ? `PostgreSQL did not answer, or ${inUse}` : inUse);
+}
+
+/** Records that an attempt had room in the pool and still got no answer, until the pool next hands out a connection. */
+export function noteSilence(pool: ObservedPool): void {
+  silentPools.add(pool);
 }

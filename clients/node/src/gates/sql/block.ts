@@ -1,7 +1,11 @@
 import { Cancellation } from "../../cancellation.js";
+import { monotonicMs } from "../../clock.js";
 import { InvalidError, RefusedError, UnavailableError, messageOf } from "../../errors.js";
 import { startTimer } from "../../timers.js";
+import { warn } from "../../warning.js";
 import { type Fenced, leaseMs, listOf, soleLock, tokenOf } from "../gate.js";
+import type { Silence } from "../obstacle.js";
+import { poolWaitMs } from "../retry.js";
 import { retryDisconnects } from "./driver-errors.js";
 import { HandleGuard, awaitAll } from "./handle.js";
 
@@ -12,7 +16,7 @@ interface Library {
   /** Whether the block's `open` is the first to use the connection. An ORM has sent its BEGIN before. */
   beginsOnOpen: boolean;
   /** Says why the transaction has not begun. */
-  explainSilence: () => string;
+  explainSilence: () => Silence;
 }
 
 /** Why a block was rolled back. */
@@ -26,6 +30,10 @@ const receipt = "holdfast: ready to commit";
 
 /** The blocks whose callbacks are running, of every gate. */
 const running = new Set<FencedBlock<unknown>>();
+
+const warningIntervalMs = 60_000;
+/** When a warning last said that a transaction waits for its pool. */
+let warnedAt = -Infinity;
 
 /** One fenced transaction, in any SQL database. {@link run} resolves only if it has committed under current tokens. */
 export abstract class FencedBlock<Tx> {
@@ -84,7 +92,7 @@ export abstract class FencedBlock<Tx> {
     let result: T | undefined;
     let returned;
     try {
-      returned = await this.#transactWithinLease(async (tx) => {
+      returned = await this.#transactInTime(async (tx) => {
         result = await awaitAll(work(this.guard.wrap(this.handleOf(tx))));
       });
       if (this.#failure) throw this.#failure.error;
@@ -111,18 +119,36 @@ export abstract class FencedBlock<Tx> {
     this.#stopTimer = startTimer(limitMs, () => this.abandoned.cancel(reason()));
   }
 
-  /** Has the library run the transaction. The wait for a connection is bounded, because waiters for the lock may hold them all. */
-  async #transactWithinLease(work: (tx: Tx) => Promise<void>): Promise<unknown> {
-    const { abandoned, guard, lock } = this;
-    const { isDisconnect, explainSilence } = this.#library;
+  /**
+   * Limits the wait for the transaction to begin, because waiters for the lock may hold all connections.
+   * It gets the rest of the lease. A full pool gets 30 s if that is longer, while the lock is still held.
+   */
+  #limitBeginning(): void {
+    const began = monotonicMs();
+    const check = (): void => {
+      const { obstacle, message } = this.#library.explainSilence();
+      const waitedMs = Math.round(monotonicMs() - began);
+      const moreMs = obstacle === "full-pool" ? Math.min(poolWaitMs - waitedMs, ...this.#grants.map(leaseMs)) : 0;
+      if (moreMs <= 0) return this.abandoned.cancel(new UnavailableError(`the transaction did not begin within ${waitedMs} ms: ${message}`, { lock: this.lock }));
+      this.#stopTimer = startTimer(moreMs, check);
+      if (monotonicMs() - warnedAt < warningIntervalMs) return;
+      warnedAt = monotonicMs();
+      warn(`a fenced transaction has waited ${waitedMs} ms to begin: ${message}`);
+    };
+    this.#stopTimer = startTimer(leaseMs(this.#grants[0]), check);
+  }
+
+  /** Has the library run the transaction. */
+  async #transactInTime(work: (tx: Tx) => Promise<void>): Promise<unknown> {
+    const { abandoned, guard } = this;
+    const { isDisconnect } = this.#library;
     const body = async (tx: Tx): Promise<unknown> => {
       abandoned.throwIfCancelled();
       if (this.#begun) throw new InvalidError("the transaction function ran its callback twice: retry gate.transaction instead");
       await guard.unlessEnded(() => this.#body(tx, work));
       return receipt;
     };
-    const limitMs = leaseMs(this.#grants[0]);
-    this.abandonAfter(limitMs, () => new UnavailableError(`the transaction did not begin within ${Math.round(limitMs)} ms: ${explainSilence()}`, { lock }));
+    this.#limitBeginning();
     try {
       const failedToBegin = (error: unknown): boolean => isDisconnect(error) && !this.#begun && !abandoned.cancelled;
       return await abandoned.race(retryDisconnects(() => this.transact(body), failedToBegin));
