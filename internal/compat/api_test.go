@@ -4,7 +4,6 @@ package compat
 
 import (
 	"go/types"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -20,8 +19,11 @@ func TestSurfaceGo(t *testing.T) {
 	var objects []types.Object
 	for _, file := range append(must(filepath.Glob(root+"/adaptor/*/go.mod"))(t), root+"/go.mod") {
 		module := strings.TrimSuffix(file, "/go.mod")
-		// With the flags of the adaptors' tests, client-go is compiled only once.
-		for path, p := range must(gotypes.Load(module, "-gcflags=k8s.io/...=-N -l -dwarf=false", "./..."))(t) {
+		load := gotypes.Load
+		if module != root {
+			load = gotypes.LoadSource // client-go alone takes minutes to compile
+		}
+		for path, p := range must(load(module, "./..."))(t) {
 			if p.Name() == "main" || slices.Contains(strings.Split(path, "/"), "internal") {
 				continue
 			}
@@ -37,11 +39,18 @@ func TestSurfaceGo(t *testing.T) {
 }
 
 func verifyAPI(t *testing.T, r release, objects []types.Object) {
-	released, _ := os.ReadFile(r.path("surface-go.txt")) // verifyRelease reports a missing file
+	releasedTypes := map[string]bool{}
+	if !r.recording() {
+		for _, fact := range r.surface(t, "go", nil) {
+			if name, _, isType := strings.Cut(fact, " type "); isType {
+				releasedTypes[name] = true
+			}
+		}
+	}
 	a := api{public: map[string]string{}}
 	for _, o := range objects {
 		named, ok := types.Unalias(o.Type()).(*types.Named)
-		if _, isType := o.(*types.TypeName); isType && ok && (r.recording() || strings.Contains(string(released), "\n"+fullName(o)+" type ")) {
+		if _, isType := o.(*types.TypeName); isType && ok && (r.recording() || releasedTypes[fullName(o)]) {
 			a.public[fullName(named.Obj())] = fullName(o)
 		}
 	}

@@ -37,9 +37,7 @@ func (s surface) verify(t *testing.T, name string) {
 }
 
 func (s surface) verifyRelease(t *testing.T, r release, name string) {
-	slices.Sort(s)
-	released := r.fixture(t, "surface-"+name+".txt", func() []byte { return []byte(strings.Join(s, "\n") + "\n") })
-	for _, problem := range s.breaks(parseSurface(released)) {
+	for _, problem := range s.breaks(r.surface(t, name, s)) {
 		t.Error(problem)
 	}
 }

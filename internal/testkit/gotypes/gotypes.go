@@ -1,4 +1,4 @@
-// Package gotypes loads the types of compiled packages.
+// Package gotypes loads the types of packages.
 package gotypes
 
 import (
