@@ -17,7 +17,9 @@ var record = flag.String("record", "", "write the testdata of this release; only
 type release string
 
 // releases lists them from the oldest to the newest.
-var releases = []release{"0cb21a2", withKeys, withClients, withJobs, withMySQL, withSchedules, withEngineRuns, withEngineJobs, withRevisions}
+var releases = []release{
+	"0cb21a2", withKeys, withClients, withJobs, withMySQL, withSchedules, withEngineRuns, withEngineJobs, withRevisions, withEngineRevision2,
+}
 
 // withKeys is the first release with cluster versions 4 and 5, the etcd API, the access
 // policy and guards for groups of rows.
@@ -46,6 +48,9 @@ const withEngineJobs release = "1663d4ea"
 
 // withRevisions is the first release whose engine and gates record the revision of their SQL.
 const withRevisions release = "309e8e5d"
+
+// withEngineRevision2 is the first release whose engine deletes a maximum hold with its grant.
+const withEngineRevision2 release = "73811f15"
 
 // eachRelease runs a subtest for every release.
 func eachRelease(t *testing.T, test func(*testing.T, release)) { releases[0].andLater(t, test) }

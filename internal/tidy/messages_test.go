@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-const lastRelease = "309e8e5d"
+const lastRelease = "73811f15"
 
 var (
 	commentLine = regexp.MustCompile(`^\s*(?://|#|/?\*|-- )`)

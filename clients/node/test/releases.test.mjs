@@ -56,7 +56,7 @@ for (const [release] of clientFiles.filter(([, files]) => files)) {
   });
 }
 
-const guides = ["0409935", "0a285e96", "1663d4ea", "309e8e5d"];
+const guides = ["0409935", "0a285e96", "1663d4ea", "309e8e5d", "73811f15"];
 for (const release of process.env.HOLDFAST_TEST_TIER === "required" ? guides.slice(-1) : guides) {
   test(`the whole guide of release ${release} runs with this client`, async (t) => {
     // The guide uses up a job's key, so each run needs a new server, and a gate in that server's domain.

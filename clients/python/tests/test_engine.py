@@ -17,7 +17,8 @@ LOCK_ROWS = "SELECT FROM holdfast.holdfast_lock WHERE starts_with(name, %s) FOR 
 
 
 @pytest.mark.parametrize(
-    "release", [None, *in_full_tier("0409935", "0a285e96", "1663d4ea", "309e8e5d")]
+    "release",
+    [None, *in_full_tier("0409935", "0a285e96", "1663d4ea", "309e8e5d", "73811f15")],
 )
 @pytest.mark.parametrize("installer", ["python", "cli"])
 def test_the_cli_and_python_exclude_each_other(

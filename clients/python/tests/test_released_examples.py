@@ -41,8 +41,8 @@ def pages(request, release, database, monkeypatch):
     "release",
     [
         *in_full_tier("2db5e9a", "377cdad", "2d2ddea", "0409935", "0a285e96"),
-        *in_full_tier("1663d4ea"),
-        "309e8e5d",
+        *in_full_tier("1663d4ea", "309e8e5d"),
+        "73811f15",
     ],
 )
 def test_scripts(pages, database):
@@ -56,7 +56,8 @@ def test_scripts(pages, database):
     "release",
     [
         *in_full_tier("377cdad", "2d2ddea", "0409935", "0a285e96", "1663d4ea"),
-        "309e8e5d",
+        *in_full_tier("309e8e5d"),
+        "73811f15",
     ],
 )
 def test_django_and_fastapi(pages, release, monkeypatch):

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	lastRelease = "309e8e5d"
+	lastRelease = "73811f15"
 	// release080 is the last one whose gate has no revision.
 	release080 = "1663d4ea"
 	// releasedScript runs a release's printed script. Call useRelease first.

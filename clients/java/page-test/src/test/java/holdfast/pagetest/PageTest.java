@@ -121,7 +121,9 @@ class PageTest {
     "1663d4ea, docs/clients/java.md docs/clients/spring.md docs/guides/whole-job.md"
         + " docs/guides/older-interfaces.md",
     "309e8e5d, docs/clients/java.md docs/clients/spring.md docs/guides/whole-job.md"
-        + " clients/older-interfaces.md"
+        + " clients/older-interfaces.md",
+    "73811f15, docs/clients/java.md docs/clients/spring.md docs/guides/whole-job.md"
+        + " docs/reference/older-interfaces.md"
   })
   void releasedExamplesRunOnTheCurrentSchemaWithBothClients(
       String commit, String pages, @TempDir Path tree) throws Exception {
