@@ -96,19 +96,29 @@ drill: build ## show a paused lock holder corrupting data, and fencing preventin
 lab: build ## serve the interactive version of the drill and print its URL
 	$(BIN) lab
 
+# A run that fails prints this command with ONLY, which then names its failures.
+REPEAT = make $@$(foreach v,STAGES FOLDERS TESTRUN_FLAGS,$(if $($v), $v='$($v)'))
+TESTRUN = bin/testrun -only '$(ONLY)' -repeat "$(REPEAT)"
+
 test: test-runner ## run the fast tests (Go only, no root, three to four minutes); TIMINGS=1 lists the slowest
-	@bin/testrun -timings=$(or $(TIMINGS),0) fast
+	@$(TESTRUN) -timings=$(or $(TIMINGS),0) fast
 	@echo "make test: all passed"
 
 test-virtual: test-runner ## run only the tests that use virtual time
-	@bin/testrun virtual
+	@$(TESTRUN) virtual
 
 SINCE ?= HEAD
 COUNT ?= 10
 
-.PHONY: stress
+.PHONY: stress test-affected
+stress test-affected: REPEAT += SINCE=$$(git rev-parse --short '$(SINCE)')
+
+test-affected: test-runner ## run the tests that the changes after the commit SINCE can break, the nearest first
+	@$(TESTRUN) -timings=$(or $(TIMINGS),0) affected '$(SINCE)'
+	@echo "make test-affected: all passed"
+
 stress: test-runner ## repeat the Go tests that changed after the commit SINCE, COUNT times, shuffled and under load (FOLDERS limits it)
-	@bin/testrun stress '$(SINCE)' '$(COUNT)' $(FOLDERS)
+	@$(TESTRUN) stress '$(SINCE)' '$(COUNT)' $(FOLDERS)
 
 test-runner:
 	@$(GO) build -C internal/tools -o ../../bin/testrun ./testrun
@@ -124,7 +134,7 @@ patroni: ## show Patroni failing PostgreSQL over on three Holdfast nodes (about 
 .PHONY: required-deps test-required
 deps: required-deps ## check for the programs that test-all needs; as root on Debian, install them
 	@internal/tools/require 'make test-all' dpkg-deb=dpkg ip=iproute2 mydumper=mydumper uwsgi_python3=uwsgi-plugin-python3 $(PATRONI_NEEDS)
-	@internal/tools/require-conda traefik=traefik helm=kubernetes-helm docker-compose=docker-compose kube-apiserver=kubernetes-server kubectl=kubernetes-client
+	@internal/tools/require-conda traefik=traefik docker-compose=docker-compose kube-apiserver=kubernetes-server kubectl=kubernetes-client
 	@$(REQUIRE_MYSQL) mongod=mongodb=8
 	@internal/tools/require-conda --prefix redis8 redis-server=redis-server=8
 	@internal/tools/require-conda --prefix valkey valkey-server=valkey-server=9
@@ -135,7 +145,7 @@ deps: required-deps ## check for the programs that test-all needs; as root on De
 required-deps:
 	@internal/tools/require 'make test-all' flock=util-linux gcc=gcc git=git curl=curl jq=jq openssl=openssl 'chromium-headless-shell|chromium=chromium-headless-shell' node=nodejs npm=npm initdb=postgresql mariadbd=mariadb-server redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java strace=strace nginx=nginx haproxy=haproxy pgbouncer=pgbouncer
 	@internal/tools/require 'make test-all' prometheus=prometheus promtool=prometheus systemd-analyze=systemd etcdctl=etcd-client
-	@internal/tools/require-conda jnativescan=openjdk=25
+	@internal/tools/require-conda jnativescan=openjdk=25 helm=kubernetes-helm
 	@$(REQUIRE_MYSQL)
 	@internal/tools/require-venv
 	@internal/tools/require-oldest
@@ -162,11 +172,11 @@ test-all: ## run make test and make test-integration
 
 # internal/tools/testrun has the phases. It calls deps, the parts of check, and the targets below.
 test-integration: test-runner ## run make check and all other tests, with real servers, a browser and the race detector
-	@bin/testrun $(TESTRUN_FLAGS) integration $(STAGES)
+	@$(TESTRUN) $(TESTRUN_FLAGS) integration $(STAGES)
 	@echo "make test-integration: all passed"
 
 test-required: test-runner ## run what every change must pass after make test: a subset of test-integration
-	@SIMWORLDS=30 PROGRESS_SEEDS=3 PLANTED_TESTS=./sim/internal/bugs bin/testrun required $(STAGES)
+	@$(TESTRUN) required $(STAGES)
 	@echo "make test-required: all passed"
 
 releases: ## build the earlier releases' servers into bin/releases, for the clients' tests

@@ -5,6 +5,7 @@ package java_test
 
 import (
 	"flag"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -71,15 +72,16 @@ func TestMaven(t *testing.T) {
 }
 
 func run(t *testing.T, env []string, args ...string) string {
-	program := proc.Program{Args: args, Env: env}
+	// The test runner reads the output as it comes, to report each failure at once.
+	var output proc.Buffer
+	program := proc.Program{Args: args, Env: env, LogWriter: io.MultiWriter(&output, t.Output())}
 	testutil.Check(t, program.Start())
 	if err := program.Process().Wait(); err != nil {
-		t.Errorf("%s: %v\n%s", args[0], err, program.Output())
-		repeatFailures(t, program.Output())
+		t.Errorf("%s: %v", args[0], err)
+		repeatFailures(t, output.String())
 		t.FailNow()
 	}
-	t.Log(program.Output())
-	return program.Output()
+	return output.String()
 }
 
 var (

@@ -46,14 +46,16 @@ func TestPytest(t *testing.T) {
 		testutil.Must(io.Copy(io.Discard, os.Stdin))(t)
 		return
 	}
-	pytest := proc.Program{Args: []string{testutil.Must(venv.Python())(t), "-m", "pytest", "-q", "-p", "no:cacheprovider"}, Env: env}
+	// The test runner reads the output as it comes, to report each failure at once.
+	var output proc.Buffer
+	args := []string{testutil.Must(venv.Python())(t), "-m", "pytest", "-q", "-p", "no:cacheprovider"}
+	pytest := proc.Program{Args: args, Env: env, LogWriter: io.MultiWriter(&output, t.Output())}
 	if os.Getenv("HOLDFAST_TEST_TIER") == "required" {
 		pytest.Args = append(pytest.Args, "-m", "not full")
 	}
 	testutil.Check(t, pytest.Start())
 	err = pytest.Process().Wait()
-	if err != nil || strings.Contains(pytest.Output(), " skipped") {
-		t.Fatalf("pytest: %v\n%s", err, pytest.Output())
+	if err != nil || strings.Contains(output.String(), " skipped") {
+		t.Fatalf("pytest has failed or skipped a test: %v", err)
 	}
-	t.Log(pytest.Output())
 }

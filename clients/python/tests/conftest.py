@@ -26,6 +26,14 @@ holdfast.Client = functools.partial(holdfast.Client, engine={address!r})
 """
 
 
+def pytest_runtest_logreport(report):
+    """Names a failure at once. pytest itself does so only at the end."""
+    if report.failed:
+        crash = getattr(report.longrepr, "reprcrash", None)
+        cause = crash.message.partition("\n")[0] if crash else ""
+        print(f"\nFAILED {report.nodeid} - {cause}", flush=True)
+
+
 def pytest_generate_tests(metafunc):
     """Choose the backends of a test that does not list them itself."""
     test = metafunc.definition

@@ -3,7 +3,6 @@ package main
 import (
 	"path"
 	"slices"
-	"strings"
 )
 
 // Checks inside SQLite, which is translated from C, and inside Go's cryptographic primitives
@@ -33,7 +32,7 @@ func (b build) compile(packages []testPackage) command {
 	for _, p := range packages {
 		args = append(args, p.path)
 	}
-	return command{name: b.label("compile the tests of " + path.Join(module, b.dir)), stage: compileStage, args: args}
+	return command{id: "compile", name: b.label("compile the tests of " + path.Join(module, b.dir)), stage: compileStage, args: args}
 }
 
 // test runs the named tests of a package. The flags come last, and so override others.
@@ -47,8 +46,7 @@ func (b build) test(p testPackage, tests []string, flags ...string) command {
 		args = append(args, "-count=1")
 	}
 	args = append(args, flags...)
-	rows := slices.DeleteFunc(slices.Clone(tests), func(name string) bool { return !strings.Contains(name, "/") })
-	return command{name: b.label(p.path), stage: stageOf(p.path), args: append(args, p.path), isGoTest: true, rows: rows}
+	return command{id: folderOf(p.path), name: b.label(p.path), stage: stageOf(p.path), args: append(args, p.path), isGoTest: true, tests: tests}
 }
 
 func (b build) label(name string) string {
@@ -59,8 +57,9 @@ func (b build) label(name string) string {
 }
 
 func makeTarget(stage, name string) command {
-	return command{name: "make " + name, stage: stage, args: []string{"make", "--no-print-directory", name}}
+	args := []string{"make", "--no-print-directory", name}
+	return command{id: name, name: "make " + name, stage: stage, args: args, prepares: stage == installStage || stage == compileStage}
 }
 
 // linkHoldfast puts the executable into the build cache, where package testbin finds it.
-var linkHoldfast = command{name: "link holdfast", stage: compileStage, args: []string{"go", "run", "-exec", "true", "./cmd/holdfast"}}
+var linkHoldfast = command{id: "compile", name: "link holdfast", stage: compileStage, args: []string{"go", "run", "-exec", "true", "./cmd/holdfast"}}

@@ -110,3 +110,18 @@ func declaredNames(node ast.Decl) (names []string) {
 	}
 	return names
 }
+
+// changedFiles returns the files that differ from a commit, including new and deleted ones, and the
+// diff of the tracked ones.
+func changedFiles(since string) (files []string, diff string, err error) {
+	tracked, err := git("diff", "-z", "--name-only", "--no-renames", "--end-of-options", since, "--")
+	if err != nil {
+		return nil, "", err
+	}
+	untracked, err := git("ls-files", "-z", "--others", "--exclude-standard")
+	if err != nil {
+		return nil, "", err
+	}
+	diff, err = git("diff", "--no-color", "--no-ext-diff", "--unified=0", "--end-of-options", since, "--", ":!*.md", ":!*/testdata/*")
+	return splitNames(tracked + untracked), diff, err
+}

@@ -3,7 +3,8 @@
 // that use the real clock follow, and only work of the lowest priority runs beside them.
 // No test is ever retried. The variable GOMAXPROCS limits how many cores the run uses.
 //
-// Run it from the repository's root, through make test, test-virtual, test-required, test-integration or stress.
+// Run it from the repository's root, through make test, test-affected, test-virtual, test-required,
+// test-integration or stress.
 package main
 
 import (
@@ -12,18 +13,25 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"strings"
 )
 
 func main() {
 	raceAll := flag.Bool("race", false, "in the integration tests, use the race detector for whole programs and adaptors too")
 	timings := flag.Bool("timings", true, "end with the slowest tests and the time of each stage and phase")
+	only := flag.String("only", "", `run only these packages, tests and make targets, as in "server:TestA,TestB lint-go"`)
+	repeat := flag.String("repeat", "make", "the command that started this run; after a failure it is printed with ONLY")
 	flag.Parse()
 	phases, err := choosePlan(flag.Args(), *raceAll)
+	if wanted := parseSubset(*only); err == nil && len(wanted) > 0 {
+		phases, err = wanted.of(phases)
+	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "testrun:", err)
 		os.Exit(2)
 	}
-	if !run(os.Stdout, phases, runtime.GOMAXPROCS(0), *timings) {
+	if failed := run(os.Stdout, phases, runtime.GOMAXPROCS(0), *timings); len(failed) > 0 {
+		fmt.Printf("\nTo repeat only what failed:\n  %s ONLY='%s'\n", *repeat, failed)
 		os.Exit(1)
 	}
 }
@@ -37,18 +45,22 @@ func choosePlan(args []string, raceAll bool) ([]phase, error) {
 	case len(args) > 0 && args[0] == "integration":
 		return (&plan{tiers: tiers, selected: args[1:], raceAll: raceAll}).integration()
 	case len(args) > 0 && args[0] == "required":
-		// The variable reaches the tests that have their own rows or test runner.
-		if err := os.Setenv("HOLDFAST_TEST_TIER", "required"); err != nil {
-			return nil, err
+		for _, setting := range requiredEnv {
+			name, value, _ := strings.Cut(setting, "=")
+			if err := os.Setenv(name, value); err != nil {
+				return nil, err
+			}
 		}
 		return (&plan{tiers: tiers, selected: args[1:], required: true}).integration()
 	case len(args) >= 3 && args[0] == "stress":
 		return stressPlan(args[1], args[2], args[3:])
+	case len(args) == 2 && args[0] == "affected":
+		return affectedPlan(tiers, args[1])
 	case len(args) != 1:
 	case args[0] == "fast":
 		return fastPlan(tiers)
 	case args[0] == "virtual":
 		return virtualPlan()
 	}
-	return nil, errors.New("usage: testrun [-race] [-timings=false] fast|virtual|required [STAGE...]|integration [STAGE...]|stress COMMIT COUNT [FOLDER...]")
+	return nil, errors.New("usage: testrun [FLAGS] fast|virtual|affected COMMIT|required [STAGE...]|integration [STAGE...]|stress COMMIT COUNT [FOLDER...]")
 }

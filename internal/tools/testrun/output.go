@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -18,7 +17,7 @@ type event struct {
 
 // result summarizes the output of a command.
 type result struct {
-	text            string   // everything except the output of tests that passed
+	text            string   // everything except the output of tests that passed or failed
 	tests           []timing // top-level tests
 	passed          []string // including subtests
 	failed, skipped []string
@@ -26,17 +25,18 @@ type result struct {
 	cached          bool
 }
 
-// parseOutput reads the events of go test -json. Any other line is kept as text.
-func parseOutput(output []byte) (res result) {
-	var events []event
-	passed := map[string]bool{}
+// parseEvent reads a line of go test -json. Any other line is kept as text.
+func parseEvent(line []byte) (e event) {
+	if json.Unmarshal(line, &e) != nil || e.Action == "" {
+		return event{Output: string(line)}
+	}
+	return e
+}
+
+func summarize(events []event) (res result) {
+	ended := map[string]bool{}
 	longestSubtest := map[string]float64{}
-	for line := range bytes.Lines(output) {
-		var e event
-		if json.Unmarshal(line, &e) != nil || e.Action == "" {
-			e = event{Output: string(line)}
-		}
-		events = append(events, e)
+	for _, e := range events {
 		top, _, isSubtest := strings.Cut(e.Test, "/")
 		switch {
 		case e.Test == "":
@@ -44,8 +44,8 @@ func parseOutput(output []byte) (res result) {
 		case e.Action == "skip":
 			res.skipped = append(res.skipped, e.Test)
 		case e.Action == "pass" || e.Action == "fail":
-			passed[e.Test] = e.Action == "pass"
-			if passed[e.Test] {
+			ended[e.Test] = true
+			if e.Action == "pass" {
 				res.passed = append(res.passed, e.Test)
 			}
 			// The time of a test leaves out its parallel subtests.
@@ -59,20 +59,26 @@ func parseOutput(output []byte) (res result) {
 		}
 	}
 	res.unfinished = unfinishedTests(events)
-	var text strings.Builder
-	for _, e := range events {
-		if !passed[e.Test] && !strings.HasPrefix(e.Output, "=== ") {
-			text.WriteString(e.Output)
-		}
-	}
-	res.text = text.String()
+	res.text = outputOf(events, func(test string) bool { return !ended[test] })
 	return res
 }
 
-// checkRan returns an error unless a subtest has passed for each row.
-func (res result) checkRan(rows []string) error {
-	for _, row := range rows {
-		if !slices.ContainsFunc(res.passed, regexp.MustCompile(namePattern(row)).MatchString) {
+// outputOf returns what some tests have printed. The name is empty for output outside the tests.
+func outputOf(events []event, wanted func(test string) bool) string {
+	var text strings.Builder
+	for _, e := range events {
+		if wanted(e.Test) && !strings.HasPrefix(e.Output, "=== ") {
+			text.WriteString(e.Output)
+		}
+	}
+	return text.String()
+}
+
+// checkRan returns an error unless a subtest has passed for each row among the tests. A pattern
+// that matches none would otherwise pass.
+func (res result) checkRan(tests []string) error {
+	for _, row := range tests {
+		if row != topLevel(row) && !slices.ContainsFunc(res.passed, regexp.MustCompile(namePattern(row)).MatchString) {
 			return fmt.Errorf("tiers.txt: no subtest matches %s", row)
 		}
 	}

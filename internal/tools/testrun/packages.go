@@ -6,11 +6,17 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path"
 	"slices"
 	"strings"
 )
 
 const module = "holdfast"
+
+// folderOf returns the folder of one of the repository's packages, in any of its modules.
+func folderOf(importPath string) string {
+	return path.Join(".", strings.TrimPrefix(importPath, module))
+}
 
 // testPackage is a package that has tests.
 type testPackage struct {
@@ -24,15 +30,36 @@ type testPackage struct {
 
 // listed is a package as go list describes it.
 type listed struct {
-	ImportPath, Dir           string
-	Imports, Deps             []string
+	ImportPath, Dir, Name     string
+	Imports, Deps, EmbedFiles []string
+	TestImports, XTestImports []string
 	TestGoFiles, XTestGoFiles []string
 	DepOnly                   bool
 }
 
+const listedFields = "ImportPath,Dir,Name,Imports,Deps,EmbedFiles,TestImports,XTestImports,TestGoFiles,XTestGoFiles,DepOnly"
+
+// listModules returns the folders of the repository's modules.
+func listModules() (dirs []string, err error) {
+	files, err := git("ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", "go.mod", "*/go.mod", ":!*/testdata/*")
+	for _, file := range splitNames(files) {
+		dirs = append(dirs, path.Dir(file))
+	}
+	return dirs, err
+}
+
 // listPackages returns the packages with tests of the module in dir.
 func listPackages(dir, tags string) ([]testPackage, error) {
-	cmd := exec.Command("go", "-C", dir, "list", "-tags="+tags, "-test", "-deps", "-json=ImportPath,Dir,Imports,Deps,TestGoFiles,XTestGoFiles,DepOnly", "./...")
+	all, err := goList(dir, tags)
+	if err != nil {
+		return nil, err
+	}
+	return withTests(all)
+}
+
+// goList returns the packages of the module in dir, their test programs and their dependencies, by import path.
+func goList(dir, tags string) (map[string]listed, error) {
+	cmd := exec.Command("go", "-C", dir, "list", "-tags="+tags, "-test", "-deps", "-json="+listedFields, "./...")
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
@@ -46,7 +73,10 @@ func listPackages(dir, tags string) ([]testPackage, error) {
 		}
 		all[p.ImportPath] = p
 	}
-	var packages []testPackage
+	return all, nil
+}
+
+func withTests(all map[string]listed) (packages []testPackage, err error) {
 	for path, p := range all {
 		binary, hasTests := all[path+".test"]
 		if !hasTests || p.DepOnly {

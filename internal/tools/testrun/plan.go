@@ -150,7 +150,7 @@ func (p *plan) addMakeTargets() {
 	if p.selected.has("other") {
 		p.stallProof = append(p.stallProof, job{makeTarget("other", "test-page")})
 	}
-	if p.selected.has("node") && !p.selected.has("conformance") { // otherwise see followers
+	if p.selected.has("node") {
 		p.realTime = append(p.realTime, job{makeTarget("node", "test-node")})
 	}
 	if p.selected.has("java") && !p.selected.has("spring") { // that stage tests all Java modules
@@ -237,10 +237,7 @@ func (p *plan) addCompilation(b build, packages []testPackage) {
 
 // followers returns what runs after a package's tests, in the same job.
 func (p *plan) followers(importPath string) job {
-	switch {
-	case importPath == module+"/clients/conformance" && p.selected.has("node"):
-		return job{makeTarget("node", "test-node")} // both write clients/node/dist
-	case importPath == module+"/cmd/holdfast" && !p.required:
+	if importPath == module+"/cmd/holdfast" && !p.required {
 		return job{makeTarget("cli", "test-portable")}
 	}
 	return nil
@@ -270,16 +267,18 @@ func (p *plan) addOtherModules() error {
 		if err != nil {
 			return err
 		}
-		p.addCompilation(b, packages)
+		var tested []testPackage
 		for _, pkg := range packages {
 			tests, err := p.testsToRun(pkg)
 			if err != nil {
 				return err
 			}
 			if len(tests) > 0 {
+				tested = append(tested, pkg)
 				p.add(pkg.path, b.test(pkg, tests, p.timeout()))
 			}
 		}
+		p.addCompilation(b, tested)
 	}
 	return nil
 }

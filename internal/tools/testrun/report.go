@@ -29,8 +29,15 @@ type report struct {
 	phases, commands, tests []timing
 	stages                  map[string]usage
 	failed                  []string
+	toRepeat                subset
 
 	passedTests, passedSubtests int // including cached results
+}
+
+func (r *report) print(text string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	fmt.Fprint(r.out, text)
 }
 
 func (r *report) addToStage(name string, took, cpu time.Duration) {

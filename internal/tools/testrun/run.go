@@ -1,9 +1,9 @@
 package main
 
 import (
-	"bytes"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -38,16 +38,19 @@ type phase struct {
 type job []command
 
 type command struct {
+	id          string // a package's folder or a make target
 	name, stage string
-	args        []string
+	args, env   []string
 	isGoTest    bool
-	// rows are subtests that must run. A pattern that matches none would otherwise pass.
-	rows []string
+	// tests are the Go tests to run. A matrix may be replaced by some of its rows.
+	tests []string
+	// prepares means that other commands need what this one installs or builds.
+	prepares bool
 }
 
-// run runs the phases in order, and reports whether every command succeeded.
-func run(out io.Writer, phases []phase, cores int, timings bool) bool {
-	r := &report{out: out, stages: map[string]usage{}}
+// run runs the phases in order, and returns what failed.
+func run(out io.Writer, phases []phase, cores int, timings bool) subset {
+	r := &report{out: out, stages: map[string]usage{}, toRepeat: subset{}}
 	for _, p := range phases {
 		r.runPhase(p, cores)
 		if p.required && len(r.failed) > 0 {
@@ -58,7 +61,7 @@ func run(out io.Writer, phases []phase, cores int, timings bool) bool {
 		r.printTimings()
 	}
 	r.printSummary()
-	return len(r.failed) == 0
+	return r.toRepeat
 }
 
 func (r *report) runPhase(p phase, cores int) {
@@ -100,15 +103,16 @@ func (r *report) runPhase(p phase, cores int) {
 }
 
 // runCommand prints one line for a command that succeeds, and the output of one that fails.
+// A failed test is printed at once.
 func (r *report) runCommand(c command) {
-	var output bytes.Buffer
+	output := newWatcher(c, r.print)
 	cmd := exec.Command(c.args[0], c.args[1:]...)
-	cmd.Stdout, cmd.Stderr = &output, &output
+	cmd.Stdout, cmd.Stderr, cmd.Env = output, output, append(os.Environ(), c.env...)
 	began := time.Now()
 	err := cmd.Run()
-	took, res := time.Since(began), parseOutput(output.Bytes())
+	took, res := time.Since(began), summarize(output.finish())
 	if err == nil {
-		err = res.checkRan(c.rows)
+		err = res.checkRan(c.tests)
 	}
 	var cpu time.Duration
 	if state := cmd.ProcessState; state != nil {
@@ -126,6 +130,7 @@ func (r *report) runCommand(c command) {
 			summary += "; the process exited during " + strings.Join(res.unfinished, " ")
 		}
 		r.failed = append(r.failed, summary)
+		r.toRepeat.add(c.id, output.failedNames(res))
 	} else if res.cached {
 		status, res.tests = "cached", nil
 	}

@@ -80,7 +80,7 @@ func TestReport(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out strings.Builder
-			ok := run(&out, []phase{c.first, later}, 2, true)
+			ok := len(run(&out, []phase{c.first, later}, 2, true)) == 0
 			printed := func(text string) bool { return strings.Contains(out.String(), text) }
 			if ok != c.ok || slices.ContainsFunc(c.absent, printed) || slices.ContainsFunc(c.want, func(text string) bool { return !printed(text) }) {
 				t.Errorf("got %v; want %v, with %q and without %q:\n%s", ok, c.ok, c.want, c.absent, &out)
@@ -119,7 +119,7 @@ func TestAJobRunsOnEachCore(t *testing.T) {
 	const script = `touch "$0/$$"; for _ in $(seq 1200); do [ $(ls "$0" | wc -l) = $1 ] && exit; sleep 0.05; done; exit 1`
 	jobs := slices.Repeat([]job{{{args: []string{"sh", "-c", script, t.TempDir(), strconv.Itoa(cores)}}}}, cores)
 	var out strings.Builder
-	if !run(&out, []phase{{jobs: jobs}}, cores, false) {
+	if failed := run(&out, []phase{{jobs: jobs}}, cores, false); len(failed) > 0 {
 		t.Error(out.String())
 	}
 }

@@ -3,11 +3,9 @@ package main
 import (
 	"context"
 	"fmt"
-	"path"
 	"runtime"
 	"slices"
 	"strconv"
-	"strings"
 )
 
 // stressPlan repeats the tests that are new or changed since a commit. Any folders limit it to
@@ -20,20 +18,20 @@ func stressPlan(since, count string, folders group) ([]phase, error) {
 	if err != nil {
 		return nil, err
 	}
-	modules, err := git("ls-files", "-z", "--", "go.mod", "*/go.mod", ":!*/testdata/*")
+	modules, err := listModules()
 	if err != nil {
 		return nil, err
 	}
 	var p plan
-	for _, file := range splitNames(modules) {
-		b := build{path.Dir(file), []string{"-tags=integration"}}
+	for _, moduleDir := range modules {
+		b := build{moduleDir, []string{"-tags=integration"}}
 		packages, err := listPackages(b.dir, "integration")
 		if err != nil {
 			return nil, err
 		}
 		var selected []testPackage
 		for _, pkg := range packages {
-			dir := path.Join(".", strings.TrimPrefix(pkg.path, module))
+			dir := folderOf(pkg.path)
 			if len(changed[dir]) == 0 || len(folders) > 0 && !folders.has(pkg.path) {
 				continue
 			}

@@ -11,6 +11,9 @@ import (
 //go:embed tiers.txt
 var tiersText string
 
+// requiredEnv limits the tests that have their own rows or test runner to the required tier.
+var requiredEnv = []string{"HOLDFAST_TEST_TIER=required", "SIMWORLDS=30", "PROGRESS_SEEDS=3", "PLANTED_TESTS=./sim/internal/bugs"}
+
 // tiers is the content of tiers.txt, which explains each kind of entry.
 type tiers struct {
 	fast, race, noRace, full group
