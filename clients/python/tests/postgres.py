@@ -151,10 +151,10 @@ class PgBouncer(_Server):
 class Forwarder(socketserver.ThreadingTCPServer):
     """Counts the connections to a port, and can make them fall silent."""
 
-    daemon_threads = True
+    daemon_threads = allow_reuse_address = True
 
-    def __init__(self, upstream_port):
-        super().__init__(("127.0.0.1", 0), None)
+    def __init__(self, upstream_port, port=0):
+        super().__init__(("127.0.0.1", port), None)
         self.port, self.upstream_port = self.server_address[1], upstream_port
         self.open, self.silent, self.most = set(), set(), 0
 

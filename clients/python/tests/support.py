@@ -5,6 +5,7 @@ import json
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -33,6 +34,15 @@ def until(condition):
         assert time.monotonic() < deadline, "the condition never became true"
         time.sleep(0.01)
     return result
+
+
+@contextlib.contextmanager
+def reserved_address():
+    """Yield an address that refuses connections, and that only this test can take."""
+    with socket.socket() as reservation:
+        reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reservation.bind(("127.0.0.1", 0))
+        yield f"127.0.0.1:{reservation.getsockname()[1]}"
 
 
 def in_full_tier(*values):
@@ -83,24 +93,24 @@ def finish(process):
 class Daemon:
     """A holdfast command that listens on a free port of 127.0.0.1."""
 
-    def __init__(self, directory, *args):
+    def __init__(self, directory, *args, address="127.0.0.1:0"):
         log = directory / "daemon.log"
         clean = {k: v for k, v in os.environ.items() if not k.startswith("HOLDFAST")}
         with log.open("w") as output:
             self.process = subprocess.Popen(
-                [resource("BINARY"), *map(str, args), "--listen", "127.0.0.1:0"],
+                [resource("BINARY"), *map(str, args), "--listen", address],
                 cwd=directory,
                 env=clean,
                 stdout=output,
                 stderr=output,
             )
 
-        def address():
+        def announced():
             assert self.process.poll() is None, log.read_text()
             return re.search(r" on (127.0.0.1:\d+),", log.read_text())
 
         try:
-            self.address = until(address)[1]
+            self.address = until(announced)[1]
         except BaseException:
             self.__exit__()
             raise
@@ -124,8 +134,8 @@ class Daemon:
 class Server(Daemon):
     """A single node. Without TLS, the tests inspect it through the JSON API."""
 
-    def __init__(self, directory, *args):
-        super().__init__(directory, "serve", *args)
+    def __init__(self, directory, *args, **options):
+        super().__init__(directory, "serve", *args, **options)
 
     def call(self, method, **message):
         request = urllib.request.Request(

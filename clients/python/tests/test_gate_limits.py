@@ -1,7 +1,6 @@
 """How long the HTTP gate is retried, and what the file and S3 gates do not support."""
 
 import asyncio
-import math
 import socket
 import time
 import tracemalloc
@@ -15,26 +14,8 @@ from support import PATIENCE, cli, resource
 import holdfast
 from holdfast import gates
 from holdfast.gates import _mounts
-from holdfast.gates._retry import Retry
 
 TOKEN = f"1@{'1' * 32}.{'1' * 16}.x0.invoices"
-
-
-@pytest.mark.parametrize(
-    "wait, timeout, unreachable, undrained",
-    [
-        (math.inf, None, 60, 70),
-        (0, None, 0, 70),
-        (5, None, 5, 70),
-        (600, None, 600, 600),
-        (600, 20, 20, 20),
-        (5, 120, 5, 120),
-    ],
-)
-def test_when_an_http_gate_is_given_up(wait, timeout, unreachable, undrained):
-    retry = Retry(0, wait, timeout)
-    assert retry.deadline(False, 0) == retry.deadline(False, 5) == unreachable
-    assert retry.deadline(True, 10) == retry.deadline(True, 15) == undrained
 
 
 def test_a_stopped_campaign_and_a_direct_call_do_not_retry(client, name):

@@ -1,31 +1,35 @@
-"""The caller's side of a request: it waits, arms the gates, or gives up."""
+"""The caller's side of a request: it waits, arms the gates, retries, or gives up."""
 
 import asyncio
+import contextlib
 import inspect
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Generic, TypeVar
 
-from ._grant import ArmingWait, Grant, LockSet, Member
+from ._arming.attempt import POOL_SECONDS, Attempt
+from ._arming.retries import MAX_PAUSE_SECONDS, Retry
+from ._grant import Grant, LockSet, Member
+from ._recovery import Recovery
 from ._runtime.scope import Requester, Scope, current_requester
 from ._runtime.signals import Signal, TaskSignal, blocking_signal, can_wait
 from ._runtime.time import now
 from ._session import nesting
 from ._session.frameworks import extra_pool_thread
 from ._session.lease import Hold
-from ._session.process import ProcessState
+from ._session.process import ProcessState, Query
 from ._session.request import Request
 from ._want import Gate, Want
-from .errors import Invalid, Unavailable
+from .errors import HoldfastError, Invalid, LockLost, Unavailable
 
 H = TypeVar("H", Grant, LockSet)
 
 _SHORT_WAIT_SECONDS = 0.1
-_RETRY_PAUSE_SECONDS = 0.2
+_STOP_POLL_SECONDS = 0.2  # how soon a pause notices that the client was closed
 
 
 class Acquisition(Generic[H]):
-    """One attempt to get a handle.
+    """One call that gets a handle. It makes a new request after it has given one back.
 
     Whoever calls `run` must call `abandon` if an exception keeps the handle from
     reaching the application.
@@ -51,6 +55,12 @@ class Acquisition(Generic[H]):
         # The locks whose holds may be the caller's own.
         self._suspects: dict[Want, list[Hold]] = {}
         self._review_in = math.inf
+        self._steps = [(want, gate) for want in wants for gate in want.gates]
+        self._armed = 0  # the steps that the current handle has passed
+        self._attempt: Attempt | None = None  # at the next step, if it has begun
+        self._attempt_began = 0.0
+        self._may_have_used = False  # whether the handle may have used a key or period
+        self._recovery: Recovery | None = None  # from the first failure on
 
     def acquire(self) -> H:
         """Like `run`, but abandon the attempt if it fails."""
@@ -72,50 +82,40 @@ class Acquisition(Generic[H]):
         """Acquire, arm and confirm a run, blocking this thread or greenlet."""
         if not can_wait():
             raise Unavailable("a lock cannot be acquired in a finalizer at this point")
-        signal = blocking_signal()
-        requester = current_requester(None)
-        request = self._start(signal, requester)
-        if not signal.wait(_SHORT_WAIT_SECONDS):
+        while True:
+            try:
+                return self._try()
+            except Exception as error:
+                if (retry := self._retry_after(error)) is None:
+                    raise
+            if retry.gives_back and self.held is not None:
+                signal = blocking_signal()
+                if query := self._begin_refund(signal):
+                    signal.wait()
+                if self._may_give_back(query):
+                    self._give_back(signal := blocking_signal())
+                    signal.wait(self._state.settings.patience + 1)
             with extra_pool_thread():
-                while not signal.wait(self._review_in):
-                    self._review(requester)
-        held = self._take(request, requester)
-        for want in self._wants:
-            for gate in want.gates:
-                with _Arming(held, want, gate, self._arming_wait(gate)) as member:
-                    _arm(gate, member)
-        if isinstance(held, Grant) and request.holds[0].unconfirmed:
-            query = held._query("ConfirmRun", signal := blocking_signal())
-            signal.wait()
-            held._reply_to(query)
-        held.check()
-        return held
+                for seconds in self._pause(retry):
+                    blocking_signal().wait(seconds)
 
     async def run_async(self) -> H:
         """Like `run`, without blocking the event loop."""
-        signal = TaskSignal()
-        requester = current_requester(signal.loop)
-        request = self._start(signal, requester)
-        while self._suspects and not signal.future.done():
-            await asyncio.wait([signal.future], timeout=self._review_in)
-            if not signal.future.done():
-                self._review(requester)
-        await signal.future
-        held = self._take(request, requester)
-        for want in self._wants:
-            for gate in want.gates:
-                wait = self._arming_wait(gate)
-                with _Arming(held, want, gate, wait) as member:
-                    if arm_async := getattr(gate, "arm_async", None):
-                        await arm_async(member)
-                    else:
-                        await _arm_in_executor(gate, member, wait)
-        if isinstance(held, Grant) and request.holds[0].unconfirmed:
-            query = held._query("ConfirmRun", signal := TaskSignal())
-            await signal.future
-            held._reply_to(query)
-        held.check()
-        return held
+        while True:
+            try:
+                return await self._try_async()
+            except Exception as error:
+                if (retry := self._retry_after(error)) is None:
+                    raise
+            if retry.gives_back and self.held is not None:
+                signal = TaskSignal()
+                if query := self._begin_refund(signal):
+                    await signal.future
+                if self._may_give_back(query):
+                    self._give_back(signal := TaskSignal())
+                    await signal.future
+            for seconds in self._pause(retry):
+                await asyncio.sleep(seconds)
 
     def abandon(self, error: BaseException) -> None:
         """Undo the request. After an ordinary error, wait until its locks are free."""
@@ -136,22 +136,184 @@ class Acquisition(Generic[H]):
         if request := self._request:
             self._state.worker.post(request.fail, Invalid("the wait was interrupted"))
 
-    def _arming_wait(self, gate: Gate) -> ArmingWait:
-        return ArmingWait(
-            gate, self._wait_until, lambda: self._interrupted or self._state.closed
+    def _try(self) -> H:
+        """Make one attempt. With a handle from the last one, go on where that ended."""
+        held = self.held
+        if held is None:
+            signal = blocking_signal()
+            requester = current_requester(None)
+            request = self._start(signal, requester)
+            if not signal.wait(_SHORT_WAIT_SECONDS):
+                with extra_pool_thread():
+                    while not signal.wait(self._review_in):
+                        self._review(requester)
+            held = self._take(request, requester)
+        began = now()
+        while self._armed < len(self._steps):
+            gate, member = self._begin_step(held, began)
+            try:
+                _arm(gate, member)
+            finally:
+                member._attempt = None
+            self._end_step()
+        if isinstance(held, Grant) and held._holds[0].unconfirmed:
+            self._may_have_used = True
+            query = held._query("ConfirmRun", signal := blocking_signal())
+            signal.wait()
+            held._reply_to(query)
+        return self._finish(held)
+
+    async def _try_async(self) -> H:
+        held = self.held
+        if held is None:
+            signal = TaskSignal()
+            requester = current_requester(signal.loop)
+            request = self._start(signal, requester)
+            while self._suspects and not signal.future.done():
+                await asyncio.wait([signal.future], timeout=self._review_in)
+                if not signal.future.done():
+                    self._review(requester)
+            await signal.future
+            held = self._take(request, requester)
+        began = now()
+        while self._armed < len(self._steps):
+            gate, member = self._begin_step(held, began)
+            try:
+                if arm_async := getattr(gate, "arm_async", None):
+                    await arm_async(member)
+                else:
+                    await asyncio.to_thread(_arm, gate, member)
+            finally:
+                member._attempt = None
+            self._end_step()
+        if isinstance(held, Grant) and held._holds[0].unconfirmed:
+            self._may_have_used = True
+            query = held._query("ConfirmRun", signal := TaskSignal())
+            await signal.future
+            held._reply_to(query)
+        return self._finish(held)
+
+    def _begin_step(self, held: H, held_since: float) -> tuple[Gate, Member]:
+        """Return the next gate to arm, with a member that carries the attempt."""
+        held.check()
+        want, gate = self._steps[self._armed]
+        member = held[want.name] if isinstance(held, LockSet) else held
+        recovery, hold, began = self._recovery, member._holds[0], now()
+        seconds = recovery.seconds_for(self._armed) if recovery else math.inf
+        hold_until = held_since + min(self._state.settings.ttl, POOL_SECONDS)
+        self._attempt_began = began
+        member._attempt = self._attempt = Attempt(
+            gate,
+            may_retry=self._wait > 0,
+            seconds=seconds,
+            pool_until=min(hold_until, self._wait_until, began + seconds),
+            is_stopped=lambda: self._is_stopped() or hold.loss() is not None,
+            is_contended=self._is_contended,
         )
+        return gate, member
+
+    def _end_step(self) -> None:
+        self._attempt = None
+        self._armed += 1
+
+    def _finish(self, held: H) -> H:
+        held.check()
+        self._recovery = None  # the tracebacks of its errors would keep the grant alive
+        return held
+
+    def _retry_after(self, error: Exception) -> Retry | None:
+        """Return the next attempt, or None if the error ends the call.
+
+        It raises an earlier error if that is the real cause of this one.
+        """
+        recovery = self._recovery = self._recovery or Recovery(
+            self._wants[0], self._wait_until, self._is_stopped
+        )
+        if self.held is None:
+            return recovery.after_refusal(error)
+        recovery.runs_are_confirmed = self.held._holds[0].unconfirmed
+        attempt, self._attempt = self._attempt, None
+        if attempt is None or isinstance(error, LockLost):
+            return recovery.after_outage(error)
+        want, gate = self._steps[self._armed]
+        note = (
+            f"while arming {type(gate).__name__} for lock {want.name!r}; "
+            "the lock was released"
+        )
+        if note not in getattr(error, "__notes__", ()):
+            error.add_note(note)
+        setback, began = attempt.take_setback(error), self._attempt_began
+        return recovery.after_setback(setback, self._armed, began, self._is_contended())
+
+    def _begin_refund(self, signal: Signal) -> Query | None:
+        """Ask for the key or period back, if the release would not make sure of it."""
+        held, patience = self.held, self._state.settings.patience
+        if self._may_have_used and isinstance(held, Grant):
+            with contextlib.suppress(LockLost):
+                return held._query("RefundPeriod", signal, patience)
+        return None
+
+    def _may_give_back(self, refund: Query | None) -> bool:
+        """Report False if the service has refused to refund, as an older one does."""
+        held = self.held
+        if refund and isinstance(held, Grant):
+            try:
+                held._reply_to(refund)
+            except (LockLost, Unavailable):
+                # The refund may have happened, so this grant must not do the work.
+                return True
+            except HoldfastError:
+                return False
+            held._holds[0].refunded = True
+            self._may_have_used = False
+        return True
+
+    def _give_back(self, signal: Signal) -> None:
+        """Release the handle without using it, and then set `signal`."""
+        assert self._recovery
+        self._recovery.may_have_used |= self._may_have_used
+        self._undo_request(signal)
+        self.held = self._request = None
+
+    def _pause(self, retry: Retry) -> Iterator[float]:
+        """Yield the parts of the pause before the next attempt."""
+        assert self._recovery
+        # A long pause only serves other hosts, which cannot have a lock that is kept.
+        longest = math.inf if self.held is None else MAX_PAUSE_SECONDS
+        until = now() + min(retry.pause, longest)
+        while (left := until - now()) > 0:
+            yield min(left, _STOP_POLL_SECONDS)
+            self._recovery.check_stopped()
+
+    def _is_stopped(self) -> bool:
+        return self._interrupted or self._state.closed
+
+    def _is_contended(self) -> bool:
+        held = self.held
+        if held is None:
+            return False
+        return any(hold.number in held._lease.contended for hold in held._holds)
 
     def _begin_abandon(self, signal: Signal | None, error: BaseException) -> bool:
+        self._recovery = self._attempt = None  # they form a cycle with the error
         if self._request is None:
             return False
+        self._undo_request(signal)
+        return self.held is not None and isinstance(error, Exception)
+
+    def _undo_request(self, signal: Signal | None) -> None:
+        assert self._request
         self._state.worker.post(self._request.abandon, signal)
         for hold in self._request.holds[:]:
             hold.give_up()  # at once, or the caller's next acquire would seem nested
-        return self.held is not None and isinstance(error, Exception)
 
     def _start(self, signal: Signal, requester: Requester) -> Request:
-        request = Request(self._state, self._wants, self._wait, self._scope, signal)
-        if self._wait:
+        wait = self._wait
+        if self._recovery:
+            wait = max(self._wait_until - now(), 0)
+            self._suspects, self._review_in = {}, math.inf
+        request = Request(self._state, self._wants, wait, self._scope, signal)
+        if wait:
             self._check_nesting(request, requester)
         self._request = request
         request.submit()
@@ -169,6 +331,9 @@ class Acquisition(Generic[H]):
         assert request.session
         for hold in request.holds:
             nesting.assign(hold, requester)
+        is_once = self._wants[0].fields.keys() & {"oncePerMs", "onceFor"}
+        self._may_have_used = bool(is_once) and not request.holds[0].unconfirmed
+        self._armed = 0
         self.held = self._handle(self._state, request.session, request.holds)
         self.held._take_ownership()
         return self.held
@@ -202,45 +367,7 @@ class Acquisition(Generic[H]):
             nesting.review(want, holds, requester, self._wait)
 
 
-class _Arming:
-    """Checks the lease before a gate is armed, and names the gate in its error."""
-
-    def __init__(
-        self, held: Grant | LockSet, want: Want, gate: Gate, wait: ArmingWait
-    ) -> None:
-        self._held = held
-        self._name = want.name
-        self._gate = gate
-        self._wait = wait
-        self._member = held[want.name] if isinstance(held, LockSet) else held
-
-    def __enter__(self) -> Member:
-        self._held.check()
-        self._member._arming_wait = self._wait
-        return self._member
-
-    def __exit__(self, kind: object, error: BaseException | None, _: object) -> None:
-        self._member._arming_wait = None
-        if isinstance(error, Exception):
-            error.add_note(
-                f"while arming {type(self._gate).__name__} for lock {self._name!r}; "
-                "the lock was released"
-            )
-
-
 def _arm(gate: Gate, member: Member) -> None:
     arm: Callable[..., object] = gate.arm
     if inspect.isawaitable(arm(member)):
         raise Invalid("a gate's arm method must not be async")
-
-
-async def _arm_in_executor(gate: Gate, member: Member, wait: ArmingWait) -> None:
-    wait.in_executor = True
-    while True:
-        try:
-            return await asyncio.to_thread(_arm, gate, member)
-        except Unavailable as error:
-            if error is not wait.retry_after:
-                raise
-        wait.retry_after = None  # its traceback would keep the grant alive
-        await asyncio.sleep(_RETRY_PAUSE_SECONDS)

@@ -109,6 +109,8 @@ class Client:
         Args:
             name: The lock's name, of 1 to 512 bytes.
             wait: Raise `Busy` after this long. 0 tries once; None waits forever.
+                A duration also covers an absent service, and gates that cannot be
+                armed yet. The call then ends with that error.
             shared: Hold the lock together with other shared holders.
             limit: The number of holders that the lock admits.
             value: Published with the grant, at most 4,096 bytes.

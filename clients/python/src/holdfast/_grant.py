@@ -7,9 +7,9 @@ import sys
 import warnings
 import weakref
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 
 from . import names
+from ._arming.attempt import Attempt
 from ._config.input import check_function
 from ._config.settings import check_text
 from ._rpc.replies import Message, SessionLost
@@ -218,26 +218,11 @@ class Releasable(Held):
         return True
 
 
-@dataclass
-class ArmingWait:
-    """The wait of the acquire on whose behalf a gate is armed."""
-
-    gate: object
-    until: float  # infinite without an explicit wait
-    is_interrupted: Callable[[], bool]
-    # Under asyncio, a gate runs on one of the few threads of the application's
-    # executor, and must not keep it through an outage. The gate stores its remaining
-    # attempts here, and raises `retry_after`. It is then armed again.
-    in_executor: bool = False
-    attempts: Iterator[Exception] | None = None
-    retry_after: Exception | None = None
-
-
 class Member(Held):
     """One held lock, with its fencing token."""
 
     # Set while the acquire arms a gate.
-    _arming_wait: "ArmingWait | None" = None
+    _attempt: Attempt | None = None
 
     @property
     def name(self) -> str:
@@ -284,12 +269,14 @@ class Member(Held):
         signal.wait()
         return str(self._reply_to(query)["sequencer"])
 
-    def _query(self, method: str, signal: Signal, **fields: object) -> Query:
-        """Start a call about this grant, which is repeated for at most one TTL."""
+    def _query(
+        self, method: str, signal: Signal, timeout: float = 0.0, **fields: object
+    ) -> Query:
+        """Start a call about this grant. By default, it is repeated for one TTL."""
         self.check()
         state, body = self._state, members(token=self.token, **fields)
         query = Query(method, body, self._session, signal)
-        state.worker.post(state.query, query, state.settings.ttl)
+        state.worker.post(state.query, query, timeout or state.settings.ttl)
         return query
 
     def _reply_to(self, query: Query) -> Message:

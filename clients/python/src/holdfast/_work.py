@@ -1,6 +1,6 @@
 """Calls the application's function under a lock."""
 
-import asyncio
+import copy
 import inspect
 import math
 from collections.abc import Awaitable, Callable
@@ -11,14 +11,15 @@ from ._config.input import check_function
 from ._grant import Grant
 from ._rpc.transport import Result
 from ._runtime.callbacks import warn
-from ._runtime.signals import blocking_signal
-from ._runtime.time import Backoff, now
+from ._runtime.time import now
 from ._session.reads import get_lock, get_lock_async
 from .errors import Busy, Closed, HoldfastError, Invalid
 
 T = TypeVar("T")
 
-_MAX_PAUSE_SECONDS = 2.0
+# How long a caller that would skip its key waits for another holder to start it.
+_START_SECONDS = 1.0
+_TAKEN = ("running", "succeeded")
 
 
 def check_work(work: Callable[[Grant], object], is_awaited: bool) -> None:
@@ -51,77 +52,25 @@ async def call_async(work: Callable[[Grant], Awaitable[T]], grant: Grant) -> T:
     return cast(T, await result if inspect.isawaitable(result) else result)
 
 
-class _Starts:
-    """The attempts to start one run.
-
-    If a gate's database is down, the lock and the key go back, so that a replica that
-    can reach it is not kept waiting. The next attempt has the rest of the wait.
-    """
-
-    def __init__(self, block: Block[Grant]) -> None:
-        self.has_started = False
-        self._first = block
-        self._deadline = now() + block._wait
-        self._pauses: Backoff | None = None
-        self._outage: Exception | None = None
-
-    def block(self) -> Block[Grant]:
-        """Return the block for the next attempt."""
-        if self._pauses is None:
-            return self._first
-        left = max(self._deadline - now(), 0)
-        return Block(self._first._state, Grant, self._first._wants, left)
-
-    def pause_after(self, error: Exception) -> float | None:
-        """Return the time until the next attempt, or None if the error is final."""
-        left, want = self._deadline - now(), self._first._wants[0]
-        if self.has_started or not 0 < left < math.inf:
-            return None
-        checks = [getattr(gate, "_is_outage", None) for gate in want.gates]
-        if not any(is_outage(error) for is_outage in checks if is_outage):
-            return None
-        self._outage = error
-        if self._pauses is None:
-            self._pauses = Backoff(_MAX_PAUSE_SECONDS)
-            cause = " ".join(str(error).split())
-            warn(
-                f"a gate of lock {want.name!r} cannot be armed: {cause}; "
-                "trying again until the wait is over"
-            )
-        return min(self._pauses.next_pause(), left)
-
-    def check_refusal(self, error: Busy | Closed) -> None:
-        """Raise the outage if the wait has ended behind a holder.
-
-        That holder is probably failing in the same way, so this is no skip.
-        """
-        if self._outage and isinstance(error, Busy):
-            raise self._outage
+class _KeyIsHeld(Busy):
+    """Another holder has the key, but may not have started the work."""
 
 
 def run_or_skip(block: Block[Grant], work: Callable[[Grant], object]) -> bool:
     """Return whether the work ran."""
     check_work(work, is_awaited=False)
-    starts = _Starts(block)
-    while True:
-        try:
-            with starts.block() as grant:
-                starts.has_started = True
-                call(work, grant)
-            return True
-        except (Busy, Closed) as error:
-            if starts.has_started or not _is_skip(block, error):
-                raise
-            starts.check_refusal(error)
-            if isinstance(error, Busy) and _key(block):
-                lookup = get_lock(block._state(), block._wants[0].name)
-                _report_skip(block, error, lookup)
-            _report_unfinished(block, error)
-            return False
-        except Exception as error:
-            if (pause := starts.pause_after(error)) is None:
-                raise
-        blocking_signal().wait(pause)
+    refusal = _run(block, work)
+    if isinstance(refusal, Busy) and _key(block):
+        outcome = "running"
+        if not isinstance(refusal, _KeyIsHeld):
+            outcome = _outcome(block, get_lock(block._state(), block._wants[0].name))
+        if _may_be_starting(block, outcome):
+            if (second := _run(_second_try(block), work)) is None:
+                return True
+            outcome = _outcome_of(second)
+        _report_skip(block, refusal, outcome)
+    _report_unfinished(block, refusal)
+    return refusal is None
 
 
 async def run_or_skip_async(
@@ -129,26 +78,56 @@ async def run_or_skip_async(
 ) -> bool:
     """Like `run_or_skip`, for an async function."""
     check_work(work, is_awaited=True)
-    starts = _Starts(block)
-    while True:
-        try:
-            async with starts.block() as grant:
-                starts.has_started = True
-                await call_async(work, grant)
-            return True
-        except (Busy, Closed) as error:
-            if starts.has_started or not _is_skip(block, error):
-                raise
-            starts.check_refusal(error)
-            if isinstance(error, Busy) and _key(block):
-                lookup = await get_lock_async(block._state(), block._wants[0].name)
-                _report_skip(block, error, lookup)
-            _report_unfinished(block, error)
-            return False
-        except Exception as error:
-            if (pause := starts.pause_after(error)) is None:
-                raise
-        await asyncio.sleep(pause)
+    refusal = await _run_async(block, work)
+    if isinstance(refusal, Busy) and _key(block):
+        outcome = "running"
+        if not isinstance(refusal, _KeyIsHeld):
+            lookup = await get_lock_async(block._state(), block._wants[0].name)
+            outcome = _outcome(block, lookup)
+        if _may_be_starting(block, outcome):
+            if (second := await _run_async(_second_try(block), work)) is None:
+                return True
+            outcome = _outcome_of(second)
+        _report_skip(block, refusal, outcome)
+    _report_unfinished(block, refusal)
+    return refusal is None
+
+
+def _run(block: Block[Grant], work: Callable[[Grant], object]) -> Busy | Closed | None:
+    """Run the work, or return the refusal that skips it."""
+    has_started, wait_until = False, now() + block._wait
+    try:
+        with block as grant:
+            has_started = True
+            call(work, grant)
+    except (Busy, Closed) as error:
+        if has_started or not _is_skip(block, error):
+            raise
+        return _as_refusal(error, wait_until)
+    return None
+
+
+async def _run_async(
+    block: Block[Grant], work: Callable[[Grant], Awaitable[object]]
+) -> Busy | Closed | None:
+    has_started, wait_until = False, now() + block._wait
+    try:
+        async with block as grant:
+            has_started = True
+            await call_async(work, grant)
+    except (Busy, Closed) as error:
+        if has_started or not _is_skip(block, error):
+            raise
+        return _as_refusal(error, wait_until)
+    return None
+
+
+def _as_refusal(error: Busy | Closed, wait_until: float) -> Busy | Closed:
+    # A waiting request is refused only for work that has started. One that cannot wait
+    # any longer is also told that the key is running while its holder arms.
+    if _outcome_of(error) == "running" and now() >= wait_until:
+        return _KeyIsHeld(str(error))
+    return error.with_traceback(None)  # it would keep the caller's frames alive
 
 
 def _is_skip(block: Block[Grant], error: Busy | Closed) -> bool:
@@ -160,22 +139,49 @@ def _key(block: Block[Grant]) -> str | None:
     return block._wants[0].fields.get("onceFor")
 
 
-def _report_skip(block: Block[Grant], error: Busy, lookup: Result) -> None:
+def _outcome(block: Block[Grant], lookup: Result) -> str:
+    """Return "running" or "succeeded" for the key, "free" for the lock, or else ""."""
+    if isinstance(lookup, HoldfastError):
+        return "free" if lookup.kind == "not-found" else ""
+    lock = lookup.get("lock", {})
+    for run in lock.get("runs", []):
+        if run["key"] == _key(block) and run["outcome"] in _TAKEN:
+            return str(run["outcome"])
+    return "" if lock.get("holders") or int(lock.get("opensInMs", 0)) else "free"
+
+
+def _outcome_of(refusal: Busy | Closed) -> str:
+    return refusal.run.outcome if isinstance(refusal, Closed) and refusal.run else ""
+
+
+def _may_be_starting(block: Block[Grant], outcome: str) -> bool:
+    """Report whether the holder that refused the caller may not do the work.
+
+    A key also counts as running while its holder arms, which may fail.
+    """
+    return outcome in ("running", "free") and block._wait < math.inf
+
+
+def _second_try(block: Block[Grant]) -> Block[Grant]:
+    """Return a block that is refused as soon as another holder has started the work."""
+    want = copy.copy(block._wants[0])
+    want.fields = {k: v for k, v in want.fields.items() if k != "retryFailed"}
+    return Block(block._state, Grant, [want], _START_SECONDS)
+
+
+def _report_skip(block: Block[Grant], error: Busy, outcome: str) -> None:
     """Warn if a busy lock has kept the caller from work that nobody else does."""
-    key = _key(block)
-    lock = {} if isinstance(lookup, HoldfastError) else lookup.get("lock", {})
-    runs = lock.get("runs", [])
-    if any(r["key"] == key and r["outcome"] in ("running", "succeeded") for r in runs):
+    if outcome in _TAKEN:
         return
     if block._wait == math.inf:
         raise error  # only nesting ends an endless wait
     warn(
-        f"key {key!r} was skipped, and may never run: {error}; "
+        f"key {_key(block)!r} was skipped, and may never run: {error}; "
         "omit the wait argument to wait for the lock"
     )
 
 
-def _report_unfinished(block: Block[Grant], error: Busy | Closed) -> None:
+def _report_unfinished(block: Block[Grant], error: Busy | Closed | None) -> None:
     """Warn if a failed or lost run has the key. A retry takes a skip for a success."""
     run = error.run if isinstance(error, Closed) else None
     if run and run.outcome in ("failed", "lost"):

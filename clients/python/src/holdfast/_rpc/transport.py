@@ -6,7 +6,7 @@ from typing import Protocol, runtime_checkable
 
 from .._runtime.time import now
 from ..errors import HoldfastError, Unavailable
-from .replies import Message
+from .replies import Message, Misconfigured
 
 Result = Message | HoldfastError
 
@@ -66,6 +66,7 @@ class Call:
         "on_result",
         "lock",
         "waits",
+        "has_deadline",
         "queued",
         "failure",
         "failing_since",
@@ -81,6 +82,7 @@ class Call:
         self.on_result = on_result
         self.lock = ""  # of an acquire
         self.waits = False  # whether the server may queue it
+        self.has_deadline = False  # whether the end of an explicit wait withdraws it
         self.queued = False  # whether the server is known to have done so
         self.failure = ""  # of the last attempt
         self.failing_since: float | None = None
@@ -96,6 +98,8 @@ class Call:
         self.failure = str(failure)
         if self.failing_since is None:
             self.failing_since = now()
+        if self.has_deadline and not isinstance(failure, Misconfigured):
+            return None
         if self.method in _NEVER_GIVE_UP or now() - self.failing_since < limit:
             return None
         subject = f"acquire {self.lock!r}" if self.lock else self.method

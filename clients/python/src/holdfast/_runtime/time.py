@@ -49,9 +49,9 @@ class Backoff:
     any thread, and discards a KeyboardInterrupt that arrives meanwhile.
     """
 
-    def __init__(self, most: float) -> None:
+    def __init__(self, most: float, first: float = 0.02) -> None:
         self._most = most
-        self._pause = 0.02
+        self._pause = first
 
     def next_pause(self) -> float:
         pause = min(self._pause, self._most)

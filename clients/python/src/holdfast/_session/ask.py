@@ -24,9 +24,11 @@ class Ask:
         session: "Session",
         want: Terms,
         waits: bool,
+        has_deadline: bool,
         on_result: Callable[[Result], None],
     ) -> None:
         self.waits = waits
+        self._has_deadline = has_deadline
         self._session = session
         self._want = want
         self._on_result = on_result
@@ -57,6 +59,7 @@ class Ask:
         fields = acquire_fields(session, self._request_id, want, self.waits)
         self._call = call = Call("Acquire", fields, self._answered)
         call.lock, call.waits = want.name, self.waits
+        call.has_deadline = self._has_deadline
         call.slot = shortcut.slot if shortcut else None
         session.send(call)
 

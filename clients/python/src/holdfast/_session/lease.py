@@ -125,6 +125,7 @@ class Hold:
         self.number: str = grant["number"]
         self.token: str = grant["token"]
         self.unconfirmed: bool = grant.get("unconfirmed", False)
+        self.refunded = False  # whether its key or period is known to be unused again
         self.scope = scope  # None unless a block holds it
         self.requester: Requester | None = None  # set once it has received the grant
         self.given_up = False  # whether its work is known to have stopped

@@ -130,7 +130,8 @@ class Request:
             shortcut = None
         if session.is_open:
             waits = self._wants_to_wait() and session.waits < MAX_WAITS
-            self._ask = Ask(session, self._want, waits, self._answered)
+            has_deadline = 0 < self._wait < math.inf
+            self._ask = Ask(session, self._want, waits, has_deadline, self._answered)
             self._ask.start(shortcut)
 
     def fail(self, error: HoldfastError) -> None:

@@ -368,7 +368,8 @@ class Session:
         def release(_: object = None) -> None:
             self.insist("Release", fields, released, slot)
 
-        if not started and hold.want.fields.keys() & {"oncePerMs", "onceFor"}:
+        is_once = hold.want.fields.keys() & {"oncePerMs", "onceFor"}
+        if is_once and not (started or hold.refunded):
             self.send(Call("RefundPeriod", members(token=hold.token), release))
         else:
             release()

@@ -7,6 +7,7 @@ import re
 import urllib.parse
 from dataclasses import dataclass
 
+from .._arming.attempt import Attempt
 from .._grant import LockSet, Member
 from ..errors import Invalid, Refused
 
@@ -83,6 +84,12 @@ def token_of(holder: Holder) -> Token:
     if not isinstance(holder, str):
         raise Invalid(f"want a grant or a token's text, not {holder!r:.80}")
     return parse(holder)
+
+
+def attempt_of(holder: Holder, gate: object) -> Attempt:
+    """Return the attempt of the acquire that is arming the gate, or a direct call's."""
+    attempt = holder._attempt if isinstance(holder, Member) else None
+    return attempt.seen_by(gate) if attempt else Attempt()
 
 
 def parse_mark(text: str) -> Token:

@@ -3,24 +3,29 @@
 import contextlib
 import http.client
 import json
+import math
 import re
 import ssl as _ssl
 import time
 import urllib.parse
-from collections.abc import Iterator
+from collections.abc import Mapping
 from typing import Any
 
-from .._grant import ArmingWait, Member
+from .._arming.attempt import Obstacle, Setback
+from .._grant import Member
 from .._runtime.time import Duration, now, seconds
 from ..errors import Invalid, OutcomeUnknown, Refused, Unavailable
-from ._fence import Holder, token_of
-from ._retry import DEFAULT_SECONDS, Retry
+from ._fence import Holder, attempt_of, token_of
 
 _ARM_PATH = "/.well-known/fencing/arm"
 _MAX_PROBLEM_BYTES = 64 << 10
+_DEFAULT_SECONDS = 60.0
 _PAUSE_SECONDS = 0.2
 # A load balancer sends these while the gate is down.
 _GATEWAY_STATUSES = (502, 503, 504)
+_HEADER_NAME = re.compile(r"[-!#$%&'*+.^_`|~0-9A-Za-z]+")
+_HEADER_VALUE = re.compile(r"[\t -~]*")
+_OWN_HEADERS = ("fencing-token", "content-length", "transfer-encoding")
 
 
 class HttpGate:
@@ -34,6 +39,7 @@ class HttpGate:
         audience: The name of a gate that requires signed tokens.
         timeout: The longest time for arming. Default: a minute, or the acquire's
             explicit wait if that is longer.
+        headers: Sent with each arming request, such as `Authorization`.
     """
 
     def __init__(
@@ -43,6 +49,7 @@ class HttpGate:
         ssl: _ssl.SSLContext | None = None,
         audience: str | None = None,
         timeout: Duration | None = None,
+        headers: Mapping[str, str] | None = None,
     ) -> None:
         try:
             if not re.fullmatch(r"(?i)https?://[^/:][!-~]*", url):
@@ -59,6 +66,7 @@ class HttpGate:
             raise Invalid("ssl requires an https URL")
         self._context = ssl
         self._audience = audience
+        self._headers = {} if headers is None else _checked(headers)
         self._timeout = (
             None if timeout is None else seconds("timeout", timeout, 0.001, 86400)
         )
@@ -68,15 +76,22 @@ class HttpGate:
 
         An acquire that waits for its lock also retries a gate that is unreachable.
         """
-        wait = self._wait_of(grant)
-        remaining = wait.attempts if wait else None
-        attempts = remaining or self._attempts(grant, wait)
-        for error in attempts:
-            if wait and wait.in_executor and isinstance(error, Unavailable):
-                wait.attempts = attempts
-                wait.retry_after = error
-                raise error
-            time.sleep(_PAUSE_SECONDS)
+        attempt = attempt_of(grant, self)
+        longest = self._timeout or _DEFAULT_SECONDS
+        # Like a wrapper, a subclass may have a fallback for a gate that is unreachable.
+        if attempt.gate is self and type(self).arm is HttpGate.arm:
+            timeout = min(longest, attempt.seconds)
+            error = self._arm_once(grant, max(timeout, _PAUSE_SECONDS))
+            patience = longest
+        else:
+            error = self._arm_until_drained(grant, longest)
+            patience = 0.0
+        if error:
+            is_draining = isinstance(error, Refused)
+            obstacle = Obstacle.DRAINING if is_draining else Obstacle.UNREACHABLE
+            limit = self._timeout or math.inf
+            attempt.report(Setback(error, obstacle, patience, limit))
+            raise error
 
     @staticmethod
     def check(response: Any) -> None:
@@ -86,28 +101,16 @@ class HttpGate:
                 raise OutcomeUnknown("the server behind the gate did not answer")
             raise Refused(kind, "the request was not served")
 
-    def _wait_of(self, grant: Holder) -> ArmingWait | None:
-        """Return the wait of the acquire, if it calls `arm` itself.
-
-        An application's wrapper may have a fallback, so it gets an error at once.
-        """
-        wait = grant._arming_wait if isinstance(grant, Member) else None
-        is_overridden = type(self).arm is not HttpGate.arm
-        return wait if wait and wait.gate is self and not is_overridden else None
-
-    def _attempts(self, grant: Holder, wait: ArmingWait | None) -> Iterator[Exception]:
-        """Yield the error of each attempt that will be retried, and raise any other."""
-        began = now()
-        retry = Retry(began, wait.until if wait else began, self._timeout)
-        longest = self._timeout or DEFAULT_SECONDS
-        limit = longest
-        while error := self._arm_once(grant, max(limit, _PAUSE_SECONDS)):
-            left = retry.deadline(isinstance(error, Refused), began) - now()
-            if left <= _PAUSE_SECONDS or wait and wait.is_interrupted():
-                raise error
-            yield error
-            began = now()
-            limit = min(left - _PAUSE_SECONDS, longest)
+    def _arm_until_drained(
+        self, grant: Holder, timeout: float
+    ) -> Refused | Unavailable | None:
+        """Like `_arm_once`, for a direct call, which no acquire repeats."""
+        deadline = now() + timeout
+        while True:
+            error = self._arm_once(grant, max(deadline - now(), _PAUSE_SECONDS))
+            if not isinstance(error, Refused) or deadline - now() <= _PAUSE_SECONDS:
+                return error
+            time.sleep(_PAUSE_SECONDS)
 
     def _arm_once(self, grant: Holder, timeout: float) -> Refused | Unavailable | None:
         """Return an error that a later attempt may overcome, and raise any other."""
@@ -124,7 +127,8 @@ class HttpGate:
         try:
             with contextlib.closing(self._connection(timeout)) as connection:
                 target = f"{path}?{urllib.parse.urlencode(query)}"
-                connection.request("POST", target, headers={"Fencing-Token": text})
+                headers = {**self._headers, "Fencing-Token": text}
+                connection.request("POST", target, headers=headers)
                 response = connection.getresponse()
                 body = response.read(_MAX_PROBLEM_BYTES)
         except (OSError, http.client.HTTPException) as error:
@@ -139,6 +143,12 @@ class HttpGate:
             raise Refused(kind, _detail(body))
         if response.status == 204:
             return None
+        if response.status in (401, 403):
+            problem = "are not accepted" if self._headers else "are missing"
+            raise Unavailable(
+                f"{place} answered HTTP {response.status}: the credentials {problem}, "
+                "or access is forbidden; check the headers argument of HttpGate"
+            )
         message = f"{place} answered HTTP {response.status}: is a gate served there?"
         if response.status in _GATEWAY_STATUSES:
             return Unavailable(message)
@@ -149,6 +159,23 @@ class HttpGate:
         if self._url.scheme == "http":
             return http.client.HTTPConnection(host, timeout=timeout)
         return http.client.HTTPSConnection(host, timeout=timeout, context=self._context)
+
+
+def _checked(headers: Mapping[str, str]) -> dict[str, str]:
+    """Return a copy of valid headers. No error quotes what may be a secret."""
+    if not isinstance(headers, Mapping):
+        raise Invalid(f"headers is a {type(headers).__name__}: want a dict")
+    for name, value in headers.items():
+        if not isinstance(name, str) or not _HEADER_NAME.fullmatch(name):
+            raise Invalid("headers has an invalid name: want one such as Authorization")
+        if name.lower() in _OWN_HEADERS:
+            raise Invalid(f"headers has {name}, which the gate sets itself")
+        if not isinstance(value, str) or not _HEADER_VALUE.fullmatch(value):
+            raise Invalid(
+                f"header {name} has an invalid value: "
+                "want a str of ASCII characters without a line break"
+            )
+    return dict(headers)
 
 
 def _is_network_failure(error: Exception) -> bool:

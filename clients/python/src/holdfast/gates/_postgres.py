@@ -37,7 +37,8 @@ class PostgresGate(SQLGate):
         idle: The server ends a transaction that is idle for this long. By default
             there is no limit, and the next holder ends a paused transaction.
         pool_wait: Arming raises `Unavailable` if the pool lends no connection for
-            this long.
+            this long. Default: the acquire's explicit wait, or else 30 seconds. A
+            call that does not wait for its lock allows 5 seconds.
     """
 
     def __init__(
@@ -46,7 +47,7 @@ class PostgresGate(SQLGate):
         *,
         schema: str = "holdfast",
         idle: Duration | None = None,
-        pool_wait: Duration = 5,
+        pool_wait: Duration | None = None,
     ) -> None:
         super().__init__(POSTGRES, connect, pool_wait)
         if not isinstance(schema, str) or not schema or "\0" in schema:
@@ -135,7 +136,7 @@ class PostgresGate(SQLGate):
     def _arming(self, grant: Holder) -> Work[None]:
         return functools.partial(self._schema.arm, token=token_of(grant))
 
-    def _is_outage(self, error: Exception) -> bool:
+    def _is_outage(self, error: BaseException) -> bool:
         return errors.is_outage(error)
 
     def _cursor_refusals(self) -> contextlib.AbstractContextManager[None]:

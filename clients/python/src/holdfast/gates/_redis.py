@@ -1,17 +1,20 @@
 """The gate for Redis keys."""
 
 import importlib.resources
+import re
 import secrets
 from collections.abc import Sequence
 from typing import Any
 
 import redis
 
+from .._arming.attempt import Obstacle, Setback, by_kind, pool_full
 from ..errors import Invalid, OutcomeUnknown, Refused
 from ._fence import (
     Holder,
     Policy,
     Token,
+    attempt_of,
     check_lock,
     parse_mark,
     raised_at,
@@ -23,6 +26,9 @@ Word = str | bytes | int | float
 Command = Sequence[Word]
 
 _ATTEMPTS = 100
+# redis-py also raises ConnectionError for wrong settings, which these texts exclude.
+_OUTAGE = re.compile(r"Error \S+ (connecting|while)|Error while|Connection closed by")
+_TLS_FAILURE = re.compile(r"\[SSL: (?!UNEXPECTED_EOF)")
 _STEP = importlib.resources.files("holdfast.gates").joinpath("step.lua").read_text()
 # The gates of all languages share step.lua, which runs the caller's commands with
 # redis.pcall. This wrapper adds their replies to its result.
@@ -66,7 +72,8 @@ class RedisGate:
 
     def arm(self, grant: Holder) -> None:
         """Refuse older tokens from now on."""
-        self._step(token_of(grant), ())
+        with attempt_of(grant, self).reporting(_classify):
+            self._step(token_of(grant), ())
 
     def write(self, grant: Holder, *commands: Command) -> list[Any]:
         """Run commands such as `["INCRBY", "total", 42]`, without rollback.
@@ -135,6 +142,21 @@ class RedisGate:
             return record["version"], []
         mark = f"{token.text} {raised_at()} {raised_by()}"
         return record["version"], ["active", token.domain, field, mark]
+
+
+def _classify(error: Exception) -> Setback:
+    """Arming writes no data, so it may be repeated after an unknown outcome."""
+    cause = error.__cause__ if isinstance(error, OutcomeUnknown) else error
+    if isinstance(cause, (redis.TimeoutError, redis.BusyLoadingError)):
+        return Setback(error, Obstacle.UNREACHABLE)
+    if isinstance(cause, redis.ConnectionError):
+        text = str(cause)
+        if text.startswith("Too many connections"):  # from a pool that has no queue
+            return pool_full(error)
+        is_full = text.startswith("max number of clients")
+        if is_full or _OUTAGE.match(text) and not _TLS_FAILURE.search(text):
+            return Setback(error, Obstacle.UNREACHABLE)
+    return by_kind(error)
 
 
 def _run_script(

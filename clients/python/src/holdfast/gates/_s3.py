@@ -4,17 +4,21 @@ import secrets
 import time
 from typing import Any, NamedTuple
 
+from botocore import exceptions
 from botocore.exceptions import BotoCoreError, ClientError, ParamValidationError
 
+from .._arming.attempt import Obstacle, Setback, by_kind
 from ..errors import Invalid, OutcomeUnknown, Refused
 from . import _record
-from ._fence import Holder, Policy, Token, content_bytes, token_of
+from ._fence import Holder, Policy, Token, attempt_of, content_bytes, token_of
 
 _HEADER = "holdfast s3gate 1"
 _ATTEMPTS = 10
 _REMEMBERED_WRITES = 16
 _MAX_OBJECT_BYTES = 64 << 20
 _MAX_STORED_BYTES = 65 << 20  # arming adds marks to the largest object
+_OUTAGE_STATUSES = (500, 502, 503, 504)
+_NO_IF_MATCH = "the store rejects If-Match"
 _KEPT_ATTRIBUTES = (
     "CacheControl",
     "ContentDisposition",
@@ -60,7 +64,8 @@ class S3Gate:
 
     def arm(self, grant: Holder) -> None:
         """Refuse older tokens from now on."""
-        self._step(token_of(grant), None)
+        with attempt_of(grant, self).reporting(_classify):
+            self._step(token_of(grant), None)
 
     def write(self, grant: Holder, content: bytes | str) -> None:
         """Replace the payload."""
@@ -111,7 +116,7 @@ class S3Gate:
             cause = f"other writers kept changing {self._name}"
             if envelope.writes[0] == base and _was_refused(failure, 412):
                 cause = (
-                    f"the store rejects If-Match with the current ETag of {self._name}"
+                    f"{_NO_IF_MATCH} with the current ETag of {self._name}"
                     ", and may not accept quoted ETags"
                 )
             raise Refused("undrained", f"{cause}; nothing was written") from failure
@@ -160,6 +165,21 @@ class S3Gate:
         arguments = {k: response[k] for k in _KEPT_ATTRIBUTES if k in response}
         arguments.update(self._object, IfMatch=response["ETag"])
         return _Envelope(lines, payload, writes, arguments)
+
+
+def _classify(error: Exception) -> Setback:
+    """Arming keeps the payload, so it may be repeated after an unknown outcome."""
+    if isinstance(error, Refused) and _NO_IF_MATCH in str(error):
+        return Setback(error, None)
+    cause = error.__cause__ if isinstance(error, OutcomeUnknown) else error
+    if isinstance(cause, ClientError):
+        status = cause.response.get("ResponseMetadata", {}).get("HTTPStatusCode")
+        is_outage = status in _OUTAGE_STATUSES
+    else:
+        network = (exceptions.ConnectionError, exceptions.HTTPClientError)
+        is_tls = isinstance(cause, exceptions.SSLError)
+        is_outage = isinstance(cause, network) and not is_tls
+    return Setback(error, Obstacle.UNREACHABLE) if is_outage else by_kind(error)
 
 
 def _was_refused(error: Exception, *statuses: int) -> bool:

@@ -7,12 +7,14 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from .._arming.attempt import Obstacle, Setback, by_kind
 from .._config.input import StrPath, check_function
 from ..errors import Invalid, Refused
 from ._fence import (
     Holder,
     Policy,
     Token,
+    attempt_of,
     check_lock,
     parse_mark,
     raised_at,
@@ -95,7 +97,8 @@ class SQLiteGate:
 
     def arm(self, grant: Holder) -> None:
         """Refuse older tokens from now on."""
-        self._step(token_of(grant), [])
+        with attempt_of(grant, self).reporting(_classify):
+            self._step(token_of(grant), [])
 
     def write(self, grant: Holder, *statements: Statement) -> list[SQLiteResult]:
         """Commit all statements or none, and return the result of each.
@@ -169,6 +172,13 @@ class SQLiteGate:
             "bad-record",
             f"{self._name} has no gate for lock {self._lock!r}: run holdfast gate init",
         )
+
+
+def _classify(error: Exception) -> Setback:
+    """Without a write-ahead log, a reader can also keep COMMIT waiting."""
+    if getattr(error, "sqlite_errorname", "").startswith("SQLITE_BUSY"):
+        return Setback(error, Obstacle.DRAINING)
+    return by_kind(error)
 
 
 @contextlib.contextmanager

@@ -13,6 +13,9 @@ UNREAD_ROWS = 2014
 CONFLICTS = (1020, 1205, 1213, 3101)
 # A database, a table or a procedure does not exist, or is hidden from this user.
 MISSING = (1044, 1049, 1059, 1102, 1142, 1146, 1305, 1370)
+# The server is full or stopping, cannot be reached, or has closed the connection.
+_OUTAGE = (1040, 1053, 1927, 2002, 2003, 2005, 2006, 2013, 2055, 4031)
+_TLS_FAILURE = re.compile(r"\[SSL: (?!UNEXPECTED_EOF)|TLS/SSL error")
 
 _ADVICE = {
     (1146, 1305): "the gate is not installed, or outdated: run "
@@ -46,6 +49,11 @@ def number(error: BaseException) -> int:
 def message(error: BaseException) -> str:
     """Return the server's or the driver's message."""
     return _fields(error)[1]
+
+
+def is_outage(error: BaseException) -> bool:
+    """Report whether the database is stopped, starting, full or silent."""
+    return number(error) in _OUTAGE and not _TLS_FAILURE.search(message(error))
 
 
 def is_outdated(error: BaseException, procedure: str) -> bool:

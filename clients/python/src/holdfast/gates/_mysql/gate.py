@@ -12,7 +12,7 @@ from .._sql.block import running_on
 from .._sql.connections import Work
 from .._sql.gate import SQLGate, connection_of
 from .._sql.job import Job
-from . import procedures
+from . import errors, procedures
 from .adapters import MYSQL, check_engine
 from .joiner import MySQLJoiner
 from .transaction import Transaction
@@ -33,11 +33,15 @@ class MySQLGate(SQLGate):
         schema: The database that has the gate. The default is the connections' own,
             or if that has none, the one with its name and `_holdfast`.
         pool_wait: Arming raises `Unavailable` if the pool lends no connection for
-            this long.
+            this long. The default is that of `PostgresGate`.
     """
 
     def __init__(
-        self, connect: Any, *, schema: str | None = None, pool_wait: Duration = 5
+        self,
+        connect: Any,
+        *,
+        schema: str | None = None,
+        pool_wait: Duration | None = None,
     ) -> None:
         if schema is not None and not (isinstance(schema, str) and schema):
             raise Invalid(f"schema is {schema!r:.80}: want the name of a database")
@@ -86,6 +90,9 @@ class MySQLGate(SQLGate):
     def _arming(self, grant: Holder) -> Work[None]:
         token_of(grant)  # fails without connecting
         return functools.partial(self._procedures.arm, holder=grant)
+
+    def _is_outage(self, error: BaseException) -> bool:
+        return errors.is_outage(error)
 
     def _new_transaction(self, grant: Holder | LockSet) -> Transaction:
         return Transaction(self._source, self._procedures, grant)

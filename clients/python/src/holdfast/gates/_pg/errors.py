@@ -1,6 +1,7 @@
 """Reads the errors of PostgreSQL's drivers and ORMs without importing them."""
 
 import contextlib
+import errno
 import re
 import socket
 from collections.abc import Iterator
@@ -28,7 +29,10 @@ _OUTAGE = ("08", "53300", "57P")
 # The failures of a connection, to which libpq gives no SQLSTATE.
 _NO_CONNECTION = re.compile(
     r"connect(ion)? to server|(resolve|translate) host|timeout expired|server closed"
+    r"|consuming input failed|could not (receive|send) data|SSL SYSCALL"
+    r"|SSL connection has been closed|connection is lost"
 )
+_NO_ROUTE = (errno.EHOSTUNREACH, errno.ENETUNREACH, errno.ETIMEDOUT)
 
 
 def from_database(error: BaseException) -> bool:
@@ -61,6 +65,9 @@ def is_outage(error: BaseException) -> bool:
     """Report whether the database is stopped, starting or full."""
     if isinstance(error, ConnectionError | socket.gaierror):  # asyncpg passes them on
         return True
+    if isinstance(error, OSError):
+        # For a name with several addresses, asyncio joins their errors into one text.
+        return error.errno in _NO_ROUTE or "Connect call failed" in str(error)
     code, text = state(error), str(error)
     if not from_database(error):
         return False

@@ -8,12 +8,13 @@ from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from ..._runtime.callbacks import warn_once
+from ..._arming.attempt import Attempt, Obstacle, Setback
 from ..._runtime.time import now
 from ...errors import Invalid
 from . import blocking, pools
 from .adapter import Adapter
 from .django import Django
+from .pool_wait import PoolWait, PoolWaits
 from .sqlalchemy import SQLAlchemy, job_scopes, test_connections
 from .watchdog import Deadline
 
@@ -91,10 +92,10 @@ class Dialect:
 class Source:
     """Provides the connections on which the gate itself works."""
 
-    def __init__(self, dialect: Dialect, connect: Any, wait: float) -> None:
+    def __init__(self, dialect: Dialect, connect: Any, wait: float | None) -> None:
         self.dialect = dialect
         self._connect = _connect_function(connect, dialect)
-        self._wait = wait
+        self._waits = PoolWaits(wait)
         self._known_asynchronous = inspect.iscoroutinefunction(connect)
         self._test_connection: Any = None
         self._pool: Any = None  # of psycopg
@@ -103,6 +104,7 @@ class Source:
         if hasattr(owner, "raw_connection"):
             self.engine = getattr(owner, "sync_engine", owner)
             self._known_asynchronous = self.engine is not owner
+            pools.count_returns(self.engine)
         # A subclass may set its connections up in a method of its own.
         elif str(getattr(self._connect, "__module__", "")).startswith("psycopg_pool."):
             if self._connect == getattr(owner, "connection", None):
@@ -128,13 +130,18 @@ class Source:
             test_connections.remove(inner)
             self._test_connection = previous
 
-    async def open(self, cleanup: contextlib.ExitStack, limited: bool) -> Adapter:
-        """Open a blocking connection without a transaction, until `cleanup` ends."""
+    async def open(
+        self, cleanup: contextlib.ExitStack, wait: PoolWait | None = None
+    ) -> Adapter:
+        """Open a blocking connection without a transaction, until `cleanup` ends.
+
+        Without `wait`, it is for the application, and only the pool's timeout applies.
+        """
         if self._test_connection:
             return self.dialect.adapt(self._test_connection, asynchronous=False)
         opened = None
         if not self._known_asynchronous:
-            opened = await self._open(cleanup, limited)
+            opened = await self._open(cleanup, wait)
         if isinstance(opened, Adapter):
             return opened
         if inspect.iscoroutine(opened):
@@ -144,17 +151,19 @@ class Source:
             "gate.arm_async and gate.fenced"
         )
 
-    async def run(self, work: Work[T]) -> T:
+    async def run(self, work: Work[T], attempt: Attempt | None = None) -> T:
         """Call `work` with a blocking connection."""
+        wait = self._waits.begin(attempt or Attempt())
         with contextlib.ExitStack() as cleanup:
-            return await work(await self.open(cleanup, limited=True))
+            return await work(await self.open(cleanup, wait))
 
-    async def run_async(self, work: Work[T]) -> T:
+    async def run_async(self, work: Work[T], attempt: Attempt | None = None) -> T:
         """Call `work` with a connection, on another thread if that one blocks."""
+        wait = self._waits.begin(attempt or Attempt())
 
         async def in_thread() -> tuple[Any, list[T]]:
             with contextlib.ExitStack() as cleanup:
-                opened = await self._open(cleanup, limited=True)
+                opened = await self._open(cleanup, wait)
                 if not isinstance(opened, Adapter):  # nothing has happened yet
                     return opened, []
                 if isinstance(opened, Django):
@@ -165,12 +174,12 @@ class Source:
         if self._test_connection:
             return await work(self.dialect.sqlalchemy(self._test_connection, None))
         if self._known_asynchronous:
-            return await self._run_on(self._connect(), work)
+            return await self._run_on(self._connect(), work, wait)
         opened, results = await asyncio.to_thread(lambda: blocking.run(in_thread()))
         if results:
             return results[0]
         self._known_asynchronous = True
-        return await self._run_on(opened, work)
+        return await self._run_on(opened, work, wait)
 
     def after_loss(self) -> "Source":
         """Return the source for a caller that still holds a closed connection.
@@ -181,36 +190,32 @@ class Source:
         pool = self._pool
         if not pool or pool.get_stats()["pool_available"]:
             return self
-        if callable(pool.conninfo) or callable(pool.kwargs):
-            return self
-        options = {"connect_timeout": round(self._wait) + 1, **(pool.kwargs or {})}
-        connect = pool.connection_class.connect
-        connect = functools.partial(connect, pool.conninfo, **options)
-        return Source(self.dialect, connect, self._wait)
+        connect = pools.direct_connect(pool, round(self._waits.seconds) + 1)
+        return Source(self.dialect, connect, self._waits.limit) if connect else self
 
-    async def _open(self, cleanup: contextlib.ExitStack, limited: bool) -> Any:
+    async def _open(self, cleanup: contextlib.ExitStack, wait: PoolWait | None) -> Any:
         """Return a blocking adapter, or else the asynchronous result of `connect`."""
-        if limited:  # the gate's own work is no part of a job
+        if wait:  # the gate's own work is no part of a job
             cleanup.callback(job_scopes.reset, job_scopes.set(()))
         if self._pool:
-            taken = pools.take_from_psycopg(self._pool, self._wait if limited else None)
+            taken = await pools.take_from_psycopg(self._pool, wait)
             cleanup.callback(self._pool.putconn, taken)
             return self.dialect.adapt(taken, asynchronous=False)
         started, must_close = now(), False
-        if limited and self.engine and pools.may_queue(self.engine):
-            opened = pools.take_from_engine(self._connect, self._wait)
+        if wait and self.engine and pools.may_queue(self.engine):
+            opened = pools.take_from_engine(self.engine, self._connect, wait)
         else:
-            with Deadline(self._wait, self._warn):
+            with self._watching():
                 opened = self._connect()
         if _is_asynchronous(opened):
             return opened
         if hasattr(opened, "in_atomic_block"):
-            if limited:
-                pools.await_django(opened, self._wait)
+            if wait:
+                await pools.await_django(opened, wait)
         elif self.dialect.recognize(opened) or not hasattr(opened, "__enter__"):
             must_close = True
         else:
-            with Deadline(self._wait, self._warn):
+            with self._watching():
                 opened = cleanup.enter_context(opened)
         adapter = self.dialect.adapt(opened, asynchronous=False)
         await _require_idle(adapter, started)
@@ -218,31 +223,44 @@ class Source:
             cleanup.callback(opened.close)
         return adapter
 
-    def _warn(self) -> None:
+    def _watching(self) -> Deadline:
         """Report a wait in the application's function, which cannot be interrupted."""
-        warn_once(str(pools.exhausted(self._wait)))
+        return Deadline(self._waits.seconds, self._waits.advise)
 
-    async def _run_on(self, opened: Any, work: Work[T]) -> T:
+    async def _run_on(self, opened: Any, work: Work[T], wait: PoolWait) -> T:
         """Call `work` with an asynchronous connection, and close or return it."""
         started, must_close = now(), inspect.iscoroutine(opened)
         async with contextlib.AsyncExitStack() as cleanup:
             cleanup.callback(job_scopes.reset, job_scopes.set(()))  # as in _open
-            connection = await (opened if must_close else self._enter(opened, cleanup))
+            if must_close:
+                connection = await _log_in(opened, wait.attempt)
+            else:
+                connection = await self._enter(opened, cleanup, wait)
             adapter = self.dialect.adapt(connection, asynchronous=True)
             await _require_idle(adapter, started)
             if must_close:
                 cleanup.push_async_callback(connection.close)
             return await work(adapter)
 
-    async def _enter(self, lender: Any, cleanup: contextlib.AsyncExitStack) -> Any:
-        may_queue = not self.engine or pools.may_queue(self.engine)
-        try:
-            async with asyncio.timeout(self._wait if may_queue else None) as limit:
-                return await cleanup.enter_async_context(lender)
-        except TimeoutError:
-            if limit.expired():
-                raise pools.exhausted(self._wait) from None
-            raise
+    async def _enter(
+        self, lender: Any, cleanup: contextlib.AsyncExitStack, wait: PoolWait
+    ) -> Any:
+        take = functools.partial(cleanup.enter_async_context, lender)
+        if self._pool:
+            return await pools.take_from_async_psycopg(self._pool, take, wait)
+        if self.engine:
+            return await pools.take_from_async_engine(self.engine, take, wait)
+        return await pools.take_from_lender(take, wait)
+
+
+async def _log_in(connecting: Awaitable[Any], attempt: Attempt) -> Any:
+    try:
+        return await connecting
+    except TimeoutError as error:
+        # This is asyncpg's error for a silent server. Elsewhere, the same type can
+        # come from a pool's own limit or a signal handler, which must end the call.
+        attempt.report(Setback(error, Obstacle.UNREACHABLE))
+        raise
 
 
 def _connect_function(source: Any, dialect: Dialect) -> Callable[[], Any]:

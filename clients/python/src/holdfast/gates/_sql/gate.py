@@ -2,16 +2,20 @@
 
 import abc
 import contextlib
+import functools
 from collections.abc import Iterator
 from typing import Any, Generic, TypeVar
 
+from ..._arming.attempt import Obstacle, Setback, by_kind, pool_full
 from ..._grant import LockSet
 from ..._runtime.time import Duration, seconds
-from ...errors import Invalid
-from .._fence import Holder
-from . import blocking
+from ...errors import HoldfastError, Invalid, OutcomeUnknown
+from .._fence import Holder, attempt_of
+from . import blocking, pools
+from .adapter import Adapter
 from .block import Block
 from .connections import Dialect, Source, Work
+from .django import Django
 
 C = TypeVar("C")
 
@@ -21,17 +25,26 @@ _LEVELS = ("read committed", "repeatable read", "serializable")
 class SQLGate(abc.ABC):
     """A gate that fences transactions on the application's own connections."""
 
-    def __init__(self, dialect: Dialect, connect: Any, pool_wait: Duration) -> None:
-        wait = seconds("pool_wait", pool_wait, 0.001, 86400)
-        self._source = Source(dialect, connect, wait)
+    def __init__(
+        self, dialect: Dialect, connect: Any, pool_wait: Duration | None
+    ) -> None:
+        if pool_wait is not None:
+            pool_wait = seconds("pool_wait", pool_wait, 0.001, 86400)
+        self._source = Source(dialect, connect, pool_wait)
 
     def arm(self, grant: Holder) -> None:
         """Refuse older tokens, and wait for their commits in progress."""
-        blocking.run(self._source.run(self._arming(grant)))
+        attempt = attempt_of(grant, self)
+        with attempt.reporting(self._classify):
+            work = functools.partial(self._arm_on, self._arming(grant))
+            blocking.run(self._source.run(work, attempt))
 
     async def arm_async(self, grant: Holder) -> None:
         """Like `arm`, without blocking the event loop."""
-        await self._source.run_async(self._arming(grant))
+        attempt = attempt_of(grant, self)
+        with attempt.reporting(self._classify):
+            work = functools.partial(self._arm_on, self._arming(grant))
+            await self._source.run_async(work, attempt)
 
     def fenced(
         self, connection: C, grant: Holder | LockSet, *, isolation: str | None = None
@@ -56,7 +69,7 @@ class SQLGate(abc.ABC):
         """Like `fenced`, on a blocking connection of the gate. It yields a cursor."""
         transaction = self._new_transaction(grant)  # fails without connecting
         with contextlib.ExitStack() as cleanup:
-            adapter = blocking.run(self._source.open(cleanup, limited=False))
+            adapter = blocking.run(self._source.open(cleanup))
             blocking.run(transaction.begin(adapter))
             try:
                 with blocking.run(adapter.driver()).cursor() as cursor:
@@ -74,6 +87,30 @@ class SQLGate(abc.ABC):
         must join it with join_transaction_mode="create_savepoint".
         """
         return self._source.in_test(connection)
+
+    async def _arm_on(self, arm: Work[None], adapter: Adapter) -> None:
+        try:
+            await arm(adapter)
+        except Exception as error:
+            # Django would offer the broken connection to every later attempt.
+            if isinstance(adapter, Django) and self._shows_outage(error):
+                with contextlib.suppress(Exception):  # the first error says more
+                    adapter.close()
+            raise
+
+    def _classify(self, error: Exception) -> Setback:
+        # Arming has an unknown outcome while a synchronous standby is away.
+        if self._shows_outage(error) or isinstance(error, OutcomeUnknown):
+            return Setback(error, Obstacle.UNREACHABLE)
+        return pool_full(error) if pools.is_refusal(error) else by_kind(error)
+
+    def _shows_outage(self, error: Exception) -> bool:
+        cause = error.__cause__ if isinstance(error, HoldfastError) else error
+        return cause is not None and self._is_outage(cause)
+
+    @abc.abstractmethod
+    def _is_outage(self, error: BaseException) -> bool:
+        """Report whether a driver's error means that the database is away."""
 
     @abc.abstractmethod
     def _arming(self, grant: Holder) -> Work[None]:

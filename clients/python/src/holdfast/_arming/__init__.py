@@ -1,0 +1,1 @@
+"""What gates report about a failed attempt, and the rules for the next one."""

@@ -1,0 +1,84 @@
+"""Decides whether, when and how an acquire tries again. Times are passed in."""
+
+import math
+from collections.abc import Hashable
+from typing import NamedTuple
+
+from .._runtime.time import Backoff
+from .attempt import Obstacle, Setback
+
+FIRST_PAUSE_SECONDS = 0.2
+MAX_PAUSE_SECONDS = 2.0
+_LAST_ATTEMPT_SECONDS = 1.0  # for an attempt at the very end of the wait
+# While others want the lock, a host whose attempts hang leaves them 90% of the time.
+_CONTENDED_PAUSE_FACTOR = 9
+
+
+class Retry(NamedTuple):
+    """The next attempt."""
+
+    gives_back: bool  # whether the lock is released during the pause
+    pause: float
+    seconds: float  # the most that the attempt may take at the gate that has failed
+
+
+class Retries:
+    """The failed attempts of one call.
+
+    Args:
+        wait_until: When the caller's wait ends. It is infinite without an explicit
+            wait, and has passed for a call that does not wait.
+    """
+
+    def __init__(self, wait_until: float) -> None:
+        self._wait_until = wait_until
+        self._pauses = Backoff(MAX_PAUSE_SECONDS, first=FIRST_PAUSE_SECONDS)
+        self._first_began: dict[Hashable, float] = {}
+        # Each obstacle has its own patience, because a restarted proxy is first
+        # unreachable and then undrained.
+        self._met_at: dict[tuple[Hashable, Obstacle | None], float] = {}
+
+    def after(
+        self,
+        setback: Setback,
+        step: Hashable,
+        began: float,
+        ended: float,
+        is_contended: bool,
+    ) -> Retry | None:
+        """Return the next attempt, or None if the call must fail.
+
+        `step` identifies what has failed, such as one gate of one lock.
+        """
+        if setback.obstacle is None:
+            return None
+        met_at = self._met_at.setdefault((step, setback.obstacle), began)
+        left = self._deadline(setback, met_at) - ended
+        allowed = self._first_began.setdefault(step, began) + setback.limit - ended
+        if left <= 0 or allowed <= FIRST_PAUSE_SECONDS:
+            return None
+        pause = self._pause(setback.obstacle, ended - began, is_contended)
+        pause = min(pause, left, allowed - FIRST_PAUSE_SECONDS)
+        seconds = min(max(left - pause, _LAST_ATTEMPT_SECONDS), allowed - pause)
+        # The next holder would have to wait for the same older write.
+        return Retry(setback.obstacle is not Obstacle.DRAINING, pause, seconds)
+
+    def _deadline(self, setback: Setback, met_at: float) -> float:
+        by_default = met_at + setback.patience
+        if self._wait_until == math.inf:
+            return by_default
+        if setback.obstacle is Obstacle.DRAINING:
+            return max(by_default, self._wait_until)
+        return self._wait_until
+
+    def _pause(self, obstacle: Obstacle, took: float, is_contended: bool) -> float:
+        if obstacle is Obstacle.DRAINING:
+            return FIRST_PAUSE_SECONDS
+        pause = self._pauses.next_pause()
+        if obstacle is Obstacle.SERVICE_AWAY:
+            return pause
+        # The other waiters of a full pool's lock are often in this process. Long
+        # pauses would leave them all idle after the pool has recovered.
+        if is_contended and obstacle is Obstacle.UNREACHABLE:
+            return pause + _CONTENDED_PAUSE_FACTOR * took
+        return pause + took

@@ -1,0 +1,118 @@
+"""The rules for a further attempt, without a clock."""
+
+import math
+
+import pytest
+
+from holdfast._arming.attempt import Attempt, Obstacle, Setback, by_kind, pool_full
+from holdfast._arming.retries import Retries
+from holdfast._rpc.replies import Misconfigured, Retry
+from holdfast._rpc.transport import Call
+from holdfast._runtime.time import now
+from holdfast.errors import Refused
+
+ERROR = OSError()
+NONE = math.inf
+SETBACKS = {
+    "http down": Setback(ERROR, Obstacle.UNREACHABLE, 60),
+    "http draining": Setback(ERROR, Obstacle.DRAINING, 60),
+    "http down, timeout 20": Setback(ERROR, Obstacle.UNREACHABLE, 20, 20),
+    "http draining, timeout 20": Setback(ERROR, Obstacle.DRAINING, 20, 20),
+    "database down": Setback(ERROR, Obstacle.UNREACHABLE),
+    "draining": by_kind(Refused("undrained", "")),
+    "stale": by_kind(Refused("stale", "")),
+    "pool": pool_full(ERROR),
+    "pool, timeout 10": pool_full(ERROR, 10),
+    "service": Setback(ERROR, Obstacle.SERVICE_AWAY),
+}
+
+
+def play(retries, setback, time=0.0, took=0.001, is_contended=False):
+    """Fail until the call ends. Return that time, and the retries."""
+    made, seconds = [], math.inf
+    while True:
+        began, time = time, time + min(took, seconds)
+        retry = retries.after(setback, 0, began, time, is_contended)
+        if retry is None:
+            return time, made
+        made.append(retry)
+        time, seconds = time + retry.pause, retry.seconds
+
+
+@pytest.mark.parametrize(
+    "name, gives_back, ends",
+    [
+        # The ends are for no explicit wait, and for waits of 0, 5 and 600 seconds.
+        ("http down", True, [60, 0, 5, 600]),
+        ("http draining", False, [60, 60, 60, 600]),
+        ("http down, timeout 20", True, [20, 0, 5, 20]),
+        ("http draining, timeout 20", False, [20, 20, 20, 20]),
+        ("database down", True, [0, 0, 5, 600]),
+        ("draining", False, [0, 0, 5, 600]),
+        ("stale", None, [0, 0, 0, 0]),
+        ("pool", True, [30, 0, 5, 600]),
+        ("pool, timeout 10", True, [10, 0, 5, 10]),
+        ("service", True, [0, 0, 5, 600]),
+    ],
+)
+def test_when_a_call_ends(name, gives_back, ends):
+    for wait, expected in zip([NONE, 0, 5, 600], ends):
+        end, retries = play(Retries(wait), SETBACKS[name])
+        assert end == pytest.approx(expected, abs=0.21)
+        assert all(retry.gives_back is gives_back for retry in retries)
+
+
+def test_a_restarted_proxy_gets_a_minute_to_drain():
+    retries = Retries(NONE)
+    assert retries.after(SETBACKS["http down"], 0, 0, 10, False)
+    end, _ = play(retries, SETBACKS["http draining"], time=10)
+    assert end == pytest.approx(70, abs=0.01)
+
+
+def test_pauses_double_up_to_two_seconds():
+    _, retries = play(Retries(600), SETBACKS["http down"], took=1e-6)
+    for retry, most in zip(retries, [0.2, 0.4, 0.8, 1.6, 2, 2, 2]):
+        assert most / 2 <= retry.pause <= most + 0.001
+
+
+@pytest.mark.parametrize("wait", [90, 120, 600, 3600])
+def test_a_host_whose_packets_are_dropped_leaves_the_lock_to_others(wait):
+    _, retries = play(Retries(wait), SETBACKS["http down"], took=60, is_contended=True)
+    # A client that fails after one attempt leaves them the rest of the wait.
+    assert sum(retry.pause for retry in retries) >= 0.9 * (wait - 60)
+
+
+def test_a_stuck_pool_is_tried_again_soon():
+    retry = Retries(600).after(SETBACKS["pool"], 0, 0, 5, True)
+    assert 5 < retry.pause <= 5.2
+
+
+@pytest.mark.parametrize(
+    "is_serving, is_retry, is_contended, stays",
+    [
+        (True, False, True, True),
+        (False, True, False, False),
+        (None, False, False, False),
+        (None, True, True, False),
+        (None, True, False, True),
+    ],
+)
+def test_when_the_gate_stays_in_a_pools_queue(
+    is_serving, is_retry, is_contended, stays
+):
+    attempt = Attempt(
+        seconds=600 if is_retry else math.inf,
+        pool_until=now() + 3600,
+        is_contended=lambda: is_contended,
+    )
+    assert bool(attempt.pool_seconds(is_serving)) is stays
+
+
+@pytest.mark.parametrize(
+    "has_deadline, failure, gives_up",
+    [(False, Retry, True), (True, Retry, False), (True, Misconfigured, True)],
+)
+def test_an_explicit_wait_outlasts_a_ttl_of_failures(has_deadline, failure, gives_up):
+    call = Call("Acquire", "", print)
+    call.has_deadline = has_deadline
+    assert bool(call.gives_up(failure(), limit=0)) is gives_up
