@@ -10,7 +10,8 @@ package holdfast;
 public interface Gate {
   /**
    * Makes the resource refuse older tokens from now on. If this throws, the client releases the
-   * lock, refunds its period or key, and passes the exception on.
+   * lock, refunds its period or key, and passes the exception on. One acquire may call it again,
+   * with a newer grant, after another of its gates has failed.
    */
   void arm(Grant grant) throws InterruptedException;
 

@@ -3,12 +3,12 @@ package holdfast;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.Objects.requireNonNull;
 
-import holdfast.GateRetry.Obstacle;
 import holdfast.internal.Checks;
 import holdfast.internal.Clock;
 import holdfast.internal.Outcome;
 import holdfast.internal.rpc.Json;
-import holdfast.internal.session.DefaultGrant;
+import holdfast.internal.session.GateAttempt;
+import holdfast.internal.session.Obstacle;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.net.ProtocolException;
@@ -21,7 +21,9 @@ import java.net.http.HttpResponse;
 import java.nio.ByteBuffer;
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
+import java.util.TreeMap;
 import java.util.concurrent.Flow;
 import javax.net.ssl.SSLException;
 import org.jspecify.annotations.Nullable;
@@ -32,9 +34,9 @@ import org.jspecify.annotations.Nullable;
  */
 public final class HttpGate implements Gate {
   private static final String ARM_PATH = "/.well-known/fencing/arm";
+  private static final String TOKEN_HEADER = "Fencing-Token";
   private static final String REFUSED_HEADER = "Fencing-Refused";
   private static final int MAX_PROBLEM_BYTES = 64 << 10;
-  private static final long PAUSE = 200 * Clock.MILLISECOND;
   // A load balancer sends these while the gate is down.
   private static final List<Integer> GATEWAY_STATUSES = List.of(502, 503, 504);
 
@@ -42,6 +44,7 @@ public final class HttpGate implements Gate {
   private final HttpClient http;
   private final @Nullable String audience;
   private final @Nullable Duration timeout;
+  private final Map<String, String> headers;
 
   /**
    * Creates the gate of a URL such as {@code https://shop.example}.
@@ -49,7 +52,7 @@ public final class HttpGate implements Gate {
    * @throws InvalidException if the URL has credentials or a query, or is not HTTP or HTTPS
    */
   public HttpGate(URI url) {
-    this(armUrl(url), DefaultHttp.CLIENT, null, null);
+    this(armUrl(url), DefaultHttp.CLIENT, null, null, Map.of());
   }
 
   /**
@@ -57,23 +60,28 @@ public final class HttpGate implements Gate {
    * redirects.
    */
   public HttpGate(URI url, HttpClient http) {
-    this(armUrl(url), http, null, null);
+    this(armUrl(url), http, null, null, Map.of());
     if (http.followRedirects() != HttpClient.Redirect.NEVER) {
       throw new InvalidException("the HTTP client follows redirects, which could arm another gate");
     }
   }
 
   private HttpGate(
-      String armUrl, HttpClient http, @Nullable String audience, @Nullable Duration timeout) {
+      String armUrl,
+      HttpClient http,
+      @Nullable String audience,
+      @Nullable Duration timeout,
+      Map<String, String> headers) {
     this.armUrl = armUrl;
     this.http = requireNonNull(http, "http");
     this.audience = audience;
     this.timeout = timeout;
+    this.headers = headers;
   }
 
   /** Returns a copy for a gate that requires tokens signed for this name. */
   public HttpGate withAudience(String audience) {
-    return new HttpGate(armUrl, http, Checks.label("audience", audience), timeout);
+    return new HttpGate(armUrl, http, Checks.label("audience", audience), timeout, headers);
   }
 
   /**
@@ -82,7 +90,32 @@ public final class HttpGate implements Gate {
    */
   public HttpGate withTimeout(Duration timeout) {
     Checks.between("timeout", timeout, Duration.ofMillis(1), Duration.ofDays(1));
-    return new HttpGate(armUrl, http, audience, timeout);
+    return new HttpGate(armUrl, http, audience, timeout, headers);
+  }
+
+  /**
+   * Returns a copy that sends a header when it arms, such as {@code Authorization}. It replaces an
+   * earlier header of that name. No message of this library contains the value.
+   *
+   * @throws InvalidException if HTTP does not allow the name or the value, or the gate sets it
+   */
+  public HttpGate withHeader(String name, String value) {
+    requireNonNull(value, "value");
+    if (requireNonNull(name, "name").equalsIgnoreCase(TOKEN_HEADER)) {
+      throw new InvalidException("the header " + TOKEN_HEADER + " is set by the gate");
+    }
+    try {
+      HttpRequest.newBuilder().header(name, value);
+    } catch (IllegalArgumentException e) {
+      // The JDK's message quotes the secret, and a mistaken name may contain it too.
+      throw new InvalidException(
+          "the header is invalid: want a name that the HTTP client does not set itself, and a"
+              + " value without line breaks or control characters");
+    }
+    Map<String, String> changed = new TreeMap<>(String.CASE_INSENSITIVE_ORDER);
+    changed.putAll(headers);
+    changed.put(name, value);
+    return new HttpGate(armUrl, http, audience, timeout, Map.copyOf(changed));
   }
 
   /**
@@ -107,33 +140,16 @@ public final class HttpGate implements Gate {
 
   /**
    * Makes the gate refuse older tokens, and waits until their requests have finished. An acquire
-   * that waits for its lock also retries a gate that is unreachable.
+   * that waits for its lock also retries a gate that is unreachable, and releases the lock between
+   * those attempts.
    */
   @Override
   public void arm(Grant grant) throws InterruptedException {
-    long wait = grant instanceof DefaultGrant own ? own.armingWait() : 0;
-    GateRetry retry = new GateRetry(wait, timeout);
-    long start = Clock.now();
-    long longest = timeout == null ? GateRetry.DEFAULT_WAIT : timeout.toNanos();
-    long limit = longest;
-    while (true) {
-      grant.check();
-      long began = Clock.now() - start;
-      HoldfastException error = armOnce(grant, Math.max(limit, PAUSE));
-      if (error == null) {
-        return;
-      }
-      Obstacle obstacle =
-          error instanceof RefusedException ? Obstacle.UNDRAINED : Obstacle.UNREACHABLE;
-      long left = retry.deadline(obstacle, began) - (Clock.now() - start);
-      if (left <= PAUSE) {
-        throw error;
-      }
-      if (grant instanceof DefaultGrant own) {
-        own.checkArmingWanted();
-      }
-      Clock.sleep(PAUSE);
-      limit = Math.min(left - PAUSE, longest);
+    GateAttempt attempt = GateAttempt.find(grant, this);
+    if (attempt == null) {
+      GateAttempt.armDirectly(grant, this, direct -> armOnce(grant, direct));
+    } else {
+      armOnce(grant, attempt);
     }
   }
 
@@ -142,47 +158,59 @@ public final class HttpGate implements Gate {
     return "HttpGate[" + armUrl + "]";
   }
 
-  /** Returns an error that a later attempt may overcome, and throws any other. */
-  private @Nullable HoldfastException armOnce(Grant grant, long limit) throws InterruptedException {
+  private HttpRequest request(Grant grant, long limit) throws InterruptedException {
     // The gate gives up first, so that its answer names the blocker.
     long waitMillis = limit / Clock.MILLISECOND * 4 / 5;
     String query = "?lock=" + URLEncoder.encode(grant.name(), UTF_8) + "&wait=" + waitMillis + "ms";
-    HttpRequest request =
-        HttpRequest.newBuilder(URI.create(armUrl + query))
-            .header("Fencing-Token", audience == null ? grant.token() : grant.sign(audience))
-            .timeout(Duration.ofNanos(limit))
-            .POST(HttpRequest.BodyPublishers.noBody())
-            .build();
+    HttpRequest.Builder request = HttpRequest.newBuilder(URI.create(armUrl + query));
+    headers.forEach(request::header);
+    return request
+        .header(TOKEN_HEADER, audience == null ? grant.token() : grant.sign(audience))
+        .timeout(Duration.ofNanos(limit))
+        .POST(HttpRequest.BodyPublishers.noBody())
+        .build();
+  }
+
+  private void armOnce(Grant grant, GateAttempt attempt) throws InterruptedException {
+    grant.check();
+    HttpRequest request = request(grant, attempt.httpLimit(timeout));
     HttpResponse<Flow.Publisher<List<ByteBuffer>>> response;
     try {
       // The request's timeout does not cover the body, so the body is not awaited here.
       response = http.send(request, HttpResponse.BodyHandlers.ofPublisher());
     } catch (IOException e) {
-      String message = "the gate at " + armUrl + " is not armed: " + e;
-      return throwUnless(isNetworkFailure(e), new UnavailableException(message, e));
+      if (isNetworkFailure(e)) {
+        attempt.blockedBy(Obstacle.UNREACHABLE);
+      }
+      throw new UnavailableException("the gate at " + armUrl + " is not armed: " + e, e);
     }
     Problem problem = new Problem();
     response.body().subscribe(problem);
     Optional<String> refusal = response.headers().firstValue(REFUSED_HEADER);
     if (refusal.isPresent()) {
-      String kind = refusal.get();
-      return throwUnless(
-          kind.equals("undrained"), new RefusedException(kind, problem.awaitDetail()));
+      if (refusal.get().equals("undrained")) {
+        attempt.blockedBy(Obstacle.UNDRAINED);
+      }
+      throw new RefusedException(refusal.get(), problem.awaitDetail());
     }
     int status = response.statusCode();
     if (status == 204) {
-      return null;
+      return;
     }
     problem.cancel();
-    String message = armUrl + " answered HTTP " + status + ": is a gate served there?";
-    return throwUnless(GATEWAY_STATUSES.contains(status), new UnavailableException(message));
+    if (GATEWAY_STATUSES.contains(status)) {
+      attempt.blockedBy(Obstacle.UNREACHABLE);
+    }
+    throw new UnavailableException(armUrl + " answered HTTP " + status + ": " + explain(status));
   }
 
-  private static HoldfastException throwUnless(boolean temporary, HoldfastException error) {
-    if (!temporary) {
-      throw error;
+  private String explain(int status) {
+    if (status != 401 && status != 403) {
+      return "is a gate served there?";
     }
-    return error;
+    return headers.isEmpty()
+        ? "arming is not authorized: send credentials with withHeader"
+        : "arming is not authorized: check the credentials in withHeader";
   }
 
   /** Returns whether a restart of the gate explains the error, as it does no certificate error. */

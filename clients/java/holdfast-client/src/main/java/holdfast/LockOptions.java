@@ -48,7 +48,10 @@ public final class LockOptions {
     return waitAtMost(Duration.ZERO);
   }
 
-  /** Returns options that give up after this long. */
+  /**
+   * Returns options that give up after this long. The wait also covers an outage of the service,
+   * and gates that cannot be armed yet.
+   */
   public static LockOptions waitAtMost(Duration wait) {
     Values changed = new Values();
     changed.maxWait = Checks.notNegative("wait", wait);

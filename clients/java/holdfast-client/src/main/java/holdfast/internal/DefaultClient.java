@@ -76,16 +76,19 @@ public final class DefaultClient implements HoldfastClient {
   }
 
   /**
-   * Tries a lock whose lease lasts for the whole term, and is renewed only for a later {@link
-   * Grant#expireAfter}. If this process dies, the lock opens shortly after the term, however late
-   * in it that happens.
+   * Tries a lock for a scheduler's job, which waits up to 30 s for an absent service or a full
+   * pool.
+   *
+   * <p>Unless the term is zero, the lease lasts for all of it, and is renewed only for a later
+   * {@link Grant#expireAfter}. If this process dies, the lock opens shortly after the term, however
+   * late in it that happens.
    *
    * @throws holdfast.LimitException if the client or the service allows no such session
    */
-  public Optional<Grant> tryAcquireFor(Duration term, String name, LockOptions options)
+  public Optional<Grant> tryAcquireForJob(Duration term, String name, LockOptions options)
       throws InterruptedException {
     Want want = new Want(name, options, /* candidate= */ false, term);
-    return Optional.ofNullable(acquirer.tryAcquire(want, 0));
+    return Optional.ofNullable(acquirer.tryAcquireForJob(want));
   }
 
   @Override

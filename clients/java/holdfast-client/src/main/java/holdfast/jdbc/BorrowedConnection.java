@@ -23,8 +23,7 @@ final class BorrowedConnection implements AutoCloseable {
 
   /** Borrows a connection for a transaction. */
   static BorrowedConnection forTransaction(JdbcGate gate) throws SQLException {
-    return borrow(
-        gate, gate.dataSource().getConnection(), connection -> connection.setAutoCommit(false));
+    return borrow(gate, gate.getConnection(), connection -> connection.setAutoCommit(false));
   }
 
   /** Takes over a connection in autocommit mode, with a limit on the wait for each reply. */

@@ -14,6 +14,9 @@ import holdfast.OutcomeUnknownException;
 import holdfast.RefusedException;
 import holdfast.UnavailableException;
 import holdfast.internal.Checks;
+import holdfast.internal.PoolActivity;
+import holdfast.internal.PoolWait;
+import holdfast.internal.session.GateAttempt;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -27,35 +30,39 @@ import org.jspecify.annotations.Nullable;
 
 /** The fenced block of a JDBC database. Use this type in code that works with either gate. */
 public abstract sealed class JdbcGate implements Gate permits PostgresGate, MySqlGate {
-  private static final Duration DEFAULT_POOL_WAIT = Duration.ofSeconds(3);
-
   // The data source of the innermost fenced block that this thread is running.
   private static final ThreadLocal<@Nullable DataSource> IN_BLOCK = new ThreadLocal<>();
 
   private final DataSource dataSource;
   private final String product;
-  private final Duration poolWait;
+  private final PoolActivity activity;
+  private final @Nullable Duration poolWait;
   private final Set<Runnable> preconditions;
   private final Set<Consumer<Grant>> armingListeners;
 
   JdbcGate(DataSource dataSource, String product) {
     this.dataSource = requireNonNull(dataSource, "dataSource");
     this.product = product;
-    this.poolWait = DEFAULT_POOL_WAIT;
+    this.activity = PoolActivity.of(dataSource);
+    this.poolWait = null;
     this.preconditions = new CopyOnWriteArraySet<>();
     this.armingListeners = new CopyOnWriteArraySet<>();
   }
 
-  JdbcGate(JdbcGate original, Duration poolWait) {
-    Checks.between("the pool wait", poolWait, Duration.ofMillis(1), Duration.ofDays(1));
+  JdbcGate(JdbcGate original, @Nullable Duration poolWait) {
     this.dataSource = original.dataSource;
     this.product = original.product;
+    this.activity = original.activity;
     this.poolWait = poolWait;
     this.preconditions = original.preconditions;
     this.armingListeners = original.armingListeners;
   }
 
-  /** Returns a copy whose arming waits this long for a pooled connection, instead of 3 seconds. */
+  /**
+   * Returns a copy whose arming fails after waiting this long for a pooled connection. Otherwise it
+   * waits until the acquire's explicit wait ends, or for 30 seconds without one. An acquire that
+   * does not wait, and your own call of {@link #arm}, get 3 seconds.
+   */
   public abstract JdbcGate withPoolWait(Duration limit);
 
   /** Returns the source of the gate's connections. */
@@ -109,7 +116,20 @@ public abstract sealed class JdbcGate implements Gate permits PostgresGate, MySq
   public void arm(Grant grant) throws InterruptedException {
     beforeAcquire(grant.name());
     grant.check();
-    try (BorrowedConnection borrowed = borrowForStatements()) {
+    GateAttempt attempt = GateAttempt.find(grant, this);
+    try {
+      armOnce(grant, attempt);
+    } catch (HoldfastException e) {
+      if (attempt != null) {
+        attempt.databaseFailed(e);
+      }
+      throw e;
+    }
+    armingListeners.forEach(listener -> listener.accept(grant));
+  }
+
+  private void armOnce(Grant grant, @Nullable GateAttempt attempt) throws InterruptedException {
+    try (BorrowedConnection borrowed = borrowForArming(attempt)) {
       raiseMark(borrowed.connection(), grant);
     } catch (SQLException e) {
       if (Thread.interrupted()) {
@@ -117,7 +137,6 @@ public abstract sealed class JdbcGate implements Gate permits PostgresGate, MySq
       }
       throw armingFailure(e);
     }
-    armingListeners.forEach(listener -> listener.accept(grant));
   }
 
   /**
@@ -208,12 +227,30 @@ public abstract sealed class JdbcGate implements Gate permits PostgresGate, MySq
   /** Returns whether a connection that came without autocommit is in someone's transaction. */
   abstract boolean hasOpenWork(Connection connection) throws SQLException;
 
-  Duration poolWait() {
+  @Nullable Duration poolWait() {
     return poolWait;
   }
 
+  static Duration checkPoolWait(Duration limit) {
+    return Checks.between("the pool wait", limit, Duration.ofMillis(1), Duration.ofDays(1));
+  }
+
+  Connection getConnection() throws SQLException {
+    Connection connection = dataSource.getConnection();
+    activity.served();
+    return connection;
+  }
+
   BorrowedConnection borrowForStatements() throws SQLException {
-    return BorrowedConnection.forStatements(this, PoolWait.getConnection(dataSource, poolWait));
+    long limit = poolWait == null ? PoolWait.DEFAULT_LIMIT : poolWait.toNanos();
+    return BorrowedConnection.forStatements(this, PoolWait.borrow(this::getConnection, limit));
+  }
+
+  private BorrowedConnection borrowForArming(@Nullable GateAttempt attempt) throws SQLException {
+    if (attempt == null || poolWait != null) {
+      return borrowForStatements();
+    }
+    return BorrowedConnection.forStatements(this, attempt.borrow(activity, this::getConnection));
   }
 
   static void requireTransaction(Connection connection) throws SQLException {

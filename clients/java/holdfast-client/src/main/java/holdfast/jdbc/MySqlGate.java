@@ -58,7 +58,7 @@ public final class MySqlGate extends JdbcGate {
 
   @Override
   public MySqlGate withPoolWait(Duration limit) {
-    return new MySqlGate(this, limit);
+    return new MySqlGate(this, checkPoolWait(limit));
   }
 
   @Override

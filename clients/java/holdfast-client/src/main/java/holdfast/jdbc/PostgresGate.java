@@ -52,7 +52,8 @@ public final class PostgresGate extends JdbcGate implements Gate {
     this.idleLimit = null;
   }
 
-  private PostgresGate(PostgresGate original, @Nullable Duration idleLimit, Duration poolWait) {
+  private PostgresGate(
+      PostgresGate original, @Nullable Duration idleLimit, @Nullable Duration poolWait) {
     super(original, poolWait);
     this.sql = original.sql;
     this.idleLimit = idleLimit;
@@ -90,7 +91,7 @@ public final class PostgresGate extends JdbcGate implements Gate {
 
   @Override
   public PostgresGate withPoolWait(Duration limit) {
-    return new PostgresGate(this, idleLimit, limit);
+    return new PostgresGate(this, idleLimit, checkPoolWait(limit));
   }
 
   @Override

@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import holdfast.DeniedException;
 import holdfast.Grant;
 import holdfast.InvalidException;
+import holdfast.LockOptions;
 import holdfast.UnavailableException;
 import holdfast.testsupport.TestServer;
 import java.lang.reflect.InvocationHandler;
@@ -131,7 +132,8 @@ class ArmTest extends GateFixture {
   void fullPoolIsNamedAndLeavesNoInterrupt() throws Exception {
     pool.setConnectionTimeout(Duration.ofHours(1).toMillis());
     try (Connection onlyConnection = pool.getConnection()) {
-      var error = assertThrows(UnavailableException.class, () -> acquire(new PostgresGate(pool)));
+      LockOptions options = LockOptions.noWait().arm(new PostgresGate(pool));
+      var error = assertThrows(UnavailableException.class, () -> client.acquire(lock, options));
       assertMentions("return their connections before they wait", error);
       assertFalse(Thread.interrupted());
     }

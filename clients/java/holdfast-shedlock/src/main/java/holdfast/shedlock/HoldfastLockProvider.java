@@ -137,7 +137,8 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
   }
 
   /**
-   * Tries the lock, without waiting.
+   * Tries the lock, without waiting for its holder. It waits for an absent service until 30 seconds
+   * after any job has first seen that outage, and for a gate's full pool for 30 seconds.
    *
    * @return nothing if the lock is held, or closed by {@code lockAtLeastFor}
    * @throws HoldfastException if the service cannot be reached, or a gate cannot be armed
@@ -152,8 +153,7 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
     Duration limit = configuration.getLockAtMostFor();
     Optional<SimpleLock> lock = Optional.empty();
     try {
-      Optional<Grant> grant =
-          early ? client.tryAcquire(name, options) : acquireFor(limit, name, options);
+      Optional<Grant> grant = early ? tryAcquire(name, options) : acquireFor(limit, name, options);
       if (grant.isPresent()) {
         lock = JobLock.start(grant.get(), other, configuration);
       }
@@ -173,7 +173,7 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
       throws InterruptedException {
     if (client instanceof DefaultClient own && !limit.isZero()) {
       try {
-        return own.tryAcquireFor(limit, name, options);
+        return own.tryAcquireForJob(limit, name, options);
       } catch (LimitException e) {
         // The other ways count the limit from the last contact, so a dead node costs more time.
       }
@@ -186,7 +186,7 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
     for (LockOptions choice :
         List.of(options.minTtl(ttl).lockDelay(delay.minus(ttl)), options.lockDelay(delay))) {
       try {
-        return client.tryAcquire(name, choice);
+        return tryAcquire(name, choice);
       } catch (LimitException e) {
         refusal = String.valueOf(e.getMessage());
       } catch (UnavailableException e) {
@@ -197,7 +197,7 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
         refusal = String.valueOf(e.getMessage());
       }
     }
-    Optional<Grant> grant = client.tryAcquire(name, options);
+    Optional<Grant> grant = tryAcquire(name, options);
     if (!warned.getAndSet(true)) {
       System.getLogger("holdfast")
           .log(
@@ -208,6 +208,12 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
                   + refusal);
     }
     return grant;
+  }
+
+  private Optional<Grant> tryAcquire(String name, LockOptions options) throws InterruptedException {
+    return client instanceof DefaultClient own
+        ? own.tryAcquireForJob(Duration.ZERO, name, options)
+        : client.tryAcquire(name, options);
   }
 
   private static LockOptions optionsFor(

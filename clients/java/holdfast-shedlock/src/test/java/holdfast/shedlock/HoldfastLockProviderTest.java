@@ -38,6 +38,7 @@ import org.junit.jupiter.api.parallel.Execution;
 import org.junit.jupiter.api.parallel.ExecutionMode;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
 
 @Execution(ExecutionMode.CONCURRENT)
 class HoldfastLockProviderTest {
@@ -162,12 +163,35 @@ class HoldfastLockProviderTest {
   }
 
   @Test
+  @Tag("full")
   void outageThrowsInsteadOfLookingBusy() {
     try (TestServer server = TestServer.start();
         HoldfastClient cutOff = connect(server, SECOND)) {
       server.pause();
       var unreachable = new HoldfastLockProvider(cutOff);
+      long start = System.nanoTime();
       assertThrows(UnavailableException.class, () -> unreachable.lock(limits(HOUR, ZERO)));
+      assertTrue(System.nanoTime() - start >= Duration.ofSeconds(30).toNanos());
+    }
+  }
+
+  // A job gave up after one search for a server, which takes five seconds.
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  @Tag("full")
+  void jobOutlastsAFrozenService(boolean hasSession) throws Exception {
+    try (TestServer server = TestServer.start();
+        HoldfastClient cutOff = connect(server)) {
+      var patient = new HoldfastLockProvider(cutOff).withEarlyTakeover(lock -> true);
+      if (hasSession) {
+        assertTrue(isFree(patient));
+      }
+      server.pause();
+      var job =
+          CompletableFuture.supplyAsync(() -> isFree(patient), task -> new Thread(task).start());
+      Thread.sleep(10_000);
+      server.resume();
+      assertTrue(job.get());
     }
   }
 

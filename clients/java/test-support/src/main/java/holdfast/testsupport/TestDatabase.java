@@ -94,6 +94,16 @@ public final class TestDatabase implements AutoCloseable {
     return jdbcUrl(name);
   }
 
+  /** Returns the server's {@code host:port}. */
+  public String address() {
+    return server.getHost() + ":" + server.getPort();
+  }
+
+  /** Returns the driver's address of this database behind a relay. */
+  public String jdbcUrlThrough(TestRelay relay) {
+    return jdbcUrl().replace(address(), relay.address());
+  }
+
   /** Returns the driver's address of this database on the server's streaming replica. */
   public String replicaJdbcUrl() {
     return jdbcUrl(URI.create(TestServer.resource("POSTGRES_REPLICA")), name);

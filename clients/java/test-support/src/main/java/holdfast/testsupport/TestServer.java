@@ -1,7 +1,13 @@
 package holdfast.testsupport;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import java.io.IOException;
+import java.io.InputStream;
 import java.io.UncheckedIOException;
+import java.net.Proxy;
+import java.net.URI;
+import java.net.URLConnection;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -25,32 +31,49 @@ public final class TestServer implements AutoCloseable {
   private static final Pattern LISTENING = Pattern.compile(" on (127\\.0\\.0\\.1:\\d+),");
 
   private final Path directory;
-  private final Process process;
+  private final List<String> arguments;
   private final Thread exitHook = new Thread(this::destroy);
   private final Map<String, String> clientEnvironment = new HashMap<>();
-  private final String address;
+  private volatile Process process;
+  private volatile String address;
 
   private TestServer(List<String> arguments) {
+    this.arguments = arguments;
     try {
       directory = Files.createTempDirectory("holdfast-test");
-      Path log = directory.resolve("server.log");
-      ProcessBuilder builder = command(arguments).directory(directory.toFile());
-      if (!arguments.contains("--listen")) {
-        builder.command().addAll(List.of("--listen", "127.0.0.1:0"));
-      }
-      process = builder.redirectErrorStream(true).redirectOutput(log.toFile()).start();
-      Runtime.getRuntime().addShutdownHook(exitHook);
-      until(
-          "the server to listen", () -> !process.isAlive() || LISTENING.matcher(read(log)).find());
-      Matcher listening = LISTENING.matcher(read(log));
-      if (!listening.find()) {
-        throw new AssertionError("the server did not start: " + read(log));
-      }
-      address = listening.group(1);
-      clientEnvironment.put("HOLDFAST_SERVER", address);
     } catch (IOException e) {
       throw new UncheckedIOException(e);
     }
+    process = launch();
+    Runtime.getRuntime().addShutdownHook(exitHook);
+    address = awaitAddress();
+  }
+
+  private Process launch() {
+    ProcessBuilder builder = command(arguments).directory(directory.toFile());
+    if (!arguments.contains("--listen")) {
+      builder.command().addAll(List.of("--listen", "127.0.0.1:0"));
+    }
+    try {
+      return builder.redirectErrorStream(true).redirectOutput(log().toFile()).start();
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
+    }
+  }
+
+  private String awaitAddress() {
+    until(
+        "the server to listen", () -> !process.isAlive() || LISTENING.matcher(read(log())).find());
+    Matcher listening = LISTENING.matcher(read(log()));
+    if (!listening.find()) {
+      throw new AssertionError("the server did not start: " + read(log()));
+    }
+    clientEnvironment.put("HOLDFAST_SERVER", listening.group(1));
+    return listening.group(1);
+  }
+
+  private Path log() {
+    return directory.resolve("server.log");
   }
 
   /** Returns the server that the tests of this JVM share. Do not close or pause it. */
@@ -133,6 +156,33 @@ public final class TestServer implements AutoCloseable {
     return execute(builder);
   }
 
+  /** Returns whether a client with this label has a session. The server must not need TLS. */
+  public boolean hasSession(String label) {
+    URI url = URI.create("http://" + address + "/holdfast.v1.LockService/ListSessions");
+    try {
+      URLConnection call = url.toURL().openConnection(Proxy.NO_PROXY);
+      call.setRequestProperty("Content-Type", "application/json");
+      call.setDoOutput(true);
+      call.getOutputStream().write("{}".getBytes(UTF_8));
+      try (InputStream sessions = call.getInputStream()) {
+        return new String(sessions.readAllBytes(), UTF_8).contains('"' + label + '"');
+      }
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
+    }
+  }
+
+  /** Kills the server, and keeps its data. */
+  public void stop() {
+    process.destroyForcibly().onExit().join();
+  }
+
+  /** Starts a stopped server on a new port, because another test may have taken the old one. */
+  public void startAgain() {
+    process = launch();
+    address = awaitAddress();
+  }
+
   /** Freezes the server. It can still answer a call until its last thread has stopped. */
   public void pause() {
     signal(process.pid(), "STOP");
@@ -174,7 +224,7 @@ public final class TestServer implements AutoCloseable {
   }
 
   private void destroy() {
-    process.destroyForcibly().onExit().join();
+    stop();
     try (Stream<Path> files = Files.walk(directory)) {
       for (Path file : files.sorted(Comparator.reverseOrder()).toList()) {
         Files.delete(file);

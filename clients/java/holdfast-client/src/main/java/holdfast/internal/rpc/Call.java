@@ -23,6 +23,7 @@ public final class Call {
   // The state of the attempts, which one carrier at a time changes.
   volatile long sentAt;
   volatile long failingSince;
+  volatile long resendUntil;
   final AtomicInteger failures = new AtomicInteger();
   volatile boolean acknowledged;
   volatile boolean reauthenticated;
@@ -47,6 +48,11 @@ public final class Call {
   /** Returns the call's result. */
   public Outcome<Reply> reply() {
     return reply;
+  }
+
+  /** Has the call resent until this time, even if it has been failing for a whole TTL. */
+  public void resendUntil(long time) {
+    resendUntil = time;
   }
 
   /** Stops sending the call, which may still take effect. Returns false if it was settled. */

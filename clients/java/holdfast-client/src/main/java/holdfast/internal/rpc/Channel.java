@@ -175,7 +175,8 @@ public final class Channel {
     call.lastFailure = error;
     // Giving up on a call that frees a lock would leave it taken for as long as the session lives.
     boolean frees = call.method == Method.RELEASE || call.method == Method.CANCEL;
-    boolean inTime = now - call.failingSince < rpc.settings.ttl();
+    boolean patient = now < call.resendUntil && !error.isMisconfigured();
+    boolean inTime = patient || now - call.failingSince < rpc.settings.ttl();
     // An older server answers a method that it lacks as another kind of server would.
     boolean unknown = call.method.frame.isEmpty() && error.isMisconfigured();
     boolean resend =

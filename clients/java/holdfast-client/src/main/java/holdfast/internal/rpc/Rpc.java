@@ -79,6 +79,11 @@ public final class Rpc {
     return local != null ? Long.MAX_VALUE : identity.clusterVersion();
   }
 
+  /** Returns whether the service has ever answered, so that its address is known to be right. */
+  public boolean hasReachedService() {
+    return !identity.header().isEmpty();
+  }
+
   /**
    * Returns whether a restored service has taken over, and may be granting this client's locks. The
    * delay keeps a short fault from costing a lock while a restored copy runs beside the service.

@@ -3,21 +3,17 @@ package holdfast.internal.session;
 import holdfast.BusyException;
 import holdfast.ClosedException;
 import holdfast.Gate;
-import holdfast.Grant;
-import holdfast.HeldByYouException;
 import holdfast.HoldfastException;
 import holdfast.InvalidException;
 import holdfast.LockSet;
 import holdfast.Run;
 import holdfast.internal.Checks;
 import holdfast.internal.Clock;
-import holdfast.internal.CurrentGrants;
 import holdfast.internal.rpc.RpcException;
-import java.util.ArrayList;
 import java.util.List;
 import org.jspecify.annotations.Nullable;
 
-/** Acquires a lock or a set, and arms its gates. It ends with all holds or none. */
+/** Starts each kind of acquire, and reports the skips that leave work undone. */
 public final class Acquirer {
   private final Sessions sessions;
 
@@ -28,13 +24,17 @@ public final class Acquirer {
 
   /** Acquires one lock. The wait is in nanoseconds, up to {@link Clock#FOREVER}. */
   public DefaultGrant acquire(Want want, long wait) throws InterruptedException {
-    return acquireInOrder(List.of(want), wait).get(0);
+    return acquireInOrder(List.of(want), Wait.of(wait)).get(0);
   }
 
   /** Like {@link #acquire}, but returns null if the lock is busy or closed. */
   public @Nullable DefaultGrant tryAcquire(Want want, long wait) throws InterruptedException {
+    return tryAcquire(want, Wait.of(wait));
+  }
+
+  private @Nullable DefaultGrant tryAcquire(Want want, Wait wait) throws InterruptedException {
     try {
-      return acquire(want, wait);
+      return acquireInOrder(List.of(want), wait).get(0);
     } catch (BusyException | ClosedException e) {
       if (leavesKeyUndone(want, e)) {
         warnOfSkip(want, e);
@@ -42,6 +42,11 @@ public final class Acquirer {
       warnIfUnfinished(want, e);
       return null;
     }
+  }
+
+  /** Tries a lock for a scheduler's job, which waits only for the service and for a pool. */
+  public @Nullable DefaultGrant tryAcquireForJob(Want want) throws InterruptedException {
+    return tryAcquire(want, Wait.ofJob(sessions.outage));
   }
 
   /** Like {@link #tryAcquire}, but throws if the lock is closed for a key that nobody has run. */
@@ -108,87 +113,16 @@ public final class Acquirer {
 
   /** Acquires a set, whose members are in the order of acquisition. */
   public LockSet acquireAll(List<Want> wants, long wait) throws InterruptedException {
-    return new DefaultLockSet(acquireInOrder(wants, wait));
+    return new DefaultLockSet(acquireInOrder(wants, Wait.of(wait)));
   }
 
-  private List<DefaultGrant> acquireInOrder(List<Want> wants, long wait)
+  private List<DefaultGrant> acquireInOrder(List<Want> wants, Wait wait)
       throws InterruptedException {
     for (Want want : wants) {
       for (Gate gate : want.options().getGates()) {
         gate.beforeAcquire(want.name());
       }
     }
-    long start = Clock.now();
-    long deadline = start + wait;
-    List<Hold> holds = new ArrayList<>(wants.size());
-    try {
-      try {
-        for (Want want : wants) {
-          boolean noWait = wait == 0 || (wait == Clock.FOREVER && joinsOwnSharedHold(want));
-          holds.add(new Request(sessions, want, holds, noWait, deadline).run());
-        }
-      } finally {
-        sessions.statistics.waits.increment();
-        sessions.statistics.waitNanos.add(Clock.now() - start);
-      }
-      return arm(holds, wait, deadline);
-    } catch (Throwable t) {
-      for (int i = 0; i < holds.size(); i++) { // an iterator would fail in a full heap
-        holds.get(i).release.startUnused();
-      }
-      if (!(t instanceof InterruptedException)) {
-        AbstractHeld.awaitFreed(holds);
-      }
-      throw t;
-    }
-  }
-
-  private List<DefaultGrant> arm(List<Hold> holds, long wait, long deadline)
-      throws InterruptedException {
-    sessions.checkOpen(); // closing may not have seen these holds
-    List<DefaultGrant> grants = new ArrayList<>(holds.size());
-    for (Hold hold : holds) {
-      DefaultGrant grant = new DefaultGrant(sessions, hold);
-      grants.add(grant);
-      hold.session.track(grant, hold);
-      for (Gate gate : grant.gates()) {
-        grant.check();
-        grant.arm(gate, wait == Clock.FOREVER ? wait : Math.max(deadline - Clock.now(), 0));
-      }
-    }
-    for (DefaultGrant grant : grants) {
-      grant.confirmRun();
-      grant.check();
-    }
-    return grants;
-  }
-
-  /**
-   * Looks for blocks on this thread's stack that hold the lock, behind which an endless wait would
-   * deadlock. A shared request can join them, but must not queue behind a writer.
-   *
-   * @throws HeldByYouException if those blocks leave no room for the request
-   */
-  private boolean joinsOwnSharedHold(Want want) {
-    int own = 0;
-    boolean allShared = want.options().isShared();
-    for (Grant current : CurrentGrants.all()) {
-      if (current instanceof DefaultGrant grant && grant.isEnclosingBlock(sessions, want.name())) {
-        own++;
-        allShared &= grant.isShared();
-      }
-    }
-    if (own < want.options().getLimit()) {
-      return false;
-    }
-    if (allShared) {
-      return true;
-    }
-    throw new HeldByYouException(
-        "lock "
-            + Checks.quote(want.name())
-            + " is already held by an enclosing call on this thread: grants are not reentrant",
-        want.name(),
-        null);
+    return new Acquisition(sessions, wants, wait).run();
   }
 }

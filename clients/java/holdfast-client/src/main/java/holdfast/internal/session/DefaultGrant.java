@@ -4,7 +4,6 @@ import static java.util.Objects.requireNonNull;
 
 import holdfast.Gate;
 import holdfast.Grant;
-import holdfast.HttpGate;
 import holdfast.InvalidException;
 import holdfast.LockNames;
 import holdfast.UnavailableException;
@@ -25,7 +24,9 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
   private final Session session;
   private final GrantHistory history;
   private @Nullable RevocationLookup revocationLookup;
-  private volatile long armingWait;
+
+  /** The attempt of the acquire that is arming one of the gates. */
+  volatile @Nullable GateAttempt attempt;
 
   DefaultGrant(Sessions client, Hold hold) {
     super(List.of(hold));
@@ -35,26 +36,12 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
     history = new GrantHistory(client, hold);
   }
 
-  /** Arms a gate for the acquire, of whose wait this many nanoseconds are left. */
-  void arm(Gate gate, long wait) throws InterruptedException {
-    // An application's wrapper may have a fallback, so it gets an error at once.
-    armingWait = gate instanceof HttpGate ? wait : 0;
+  void arm(GateAttempt next) throws InterruptedException {
+    attempt = next;
     try {
-      gate.arm(this);
+      next.gate.arm(this);
     } finally {
-      armingWait = 0;
-    }
-  }
-
-  /** Returns the wait of the acquire that is arming a gate, or 0 if there is none. */
-  public long armingWait() {
-    return armingWait;
-  }
-
-  /** Throws if the client was closed while an acquire is waiting for a gate. */
-  public void checkArmingWanted() {
-    if (armingWait > 0) {
-      client.checkOpen();
+      attempt = null;
     }
   }
 
@@ -119,22 +106,25 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
   public String sign(String audience) throws InterruptedException {
     Checks.label("audience", audience);
     String field = ",\"audience\":" + Json.quote(audience);
-    return call(Method.SIGN_TOKEN, field, "the token was not signed").text("sequencer");
+    return call(Method.SIGN_TOKEN, field, "the token was not signed", 0).text("sequencer");
   }
 
   /** Uses up the key of a run, if the service has left that until the work is about to start. */
-  void confirmRun() throws InterruptedException {
+  void confirmRun(long waitEnd) throws InterruptedException {
     if (hold.unconfirmed) {
-      call(Method.CONFIRM_RUN, "", "the start of the run was not confirmed");
+      call(Method.CONFIRM_RUN, "", "the start of the run was not confirmed", waitEnd);
     }
   }
 
-  /** Makes a call about this grant, which is repeated for at most one TTL. */
-  private Json call(Method method, String moreFields, String failure) throws InterruptedException {
+  /** Makes a call about this grant, which is repeated for one TTL or until a wait ends. */
+  private Json call(Method method, String moreFields, String failure, long waitEnd)
+      throws InterruptedException {
     check();
     Call call = session.submit(method, "\"token\":" + Json.quote(token()) + moreFields);
     try {
-      Call.Reply reply = call.reply().await(session.settings.ttl());
+      call.resendUntil(waitEnd);
+      Call.Reply reply =
+          call.reply().await(Math.max(session.settings.ttl(), waitEnd - Clock.now()));
       if (reply == null) {
         throw new UnavailableException(failure + ": " + call.describeDelay());
       }

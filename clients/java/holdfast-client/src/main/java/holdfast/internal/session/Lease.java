@@ -102,6 +102,11 @@ final class Lease {
     }
   }
 
+  /** Returns whether the latest renewal has failed. */
+  boolean isFailing() {
+    return !failure.isEmpty();
+  }
+
   /** Ends the lease and all its holds, unless it has ended. */
   void end(Loss loss) {
     while (remaining() > 0) {

@@ -18,6 +18,7 @@ final class Release extends Retries.Step {
 
   private final boolean hasOutcome;
   private volatile boolean carriesOutcome;
+  private volatile boolean refunded;
 
   // One thread at a time uses these.
   private boolean failed;
@@ -58,6 +59,11 @@ final class Release extends Retries.Step {
     return starts.get() > 0;
   }
 
+  /** Returns whether the service has confirmed the refund of {@link #startUnused}. */
+  boolean isRefunded() {
+    return refunded;
+  }
+
   /** Returns whether the service has yet to confirm how a run has ended. */
   boolean owesOutcome() {
     return carriesOutcome && !hold.freed.isSet();
@@ -82,6 +88,7 @@ final class Release extends Retries.Step {
     if (reply == null) {
       call.reply().onSet(this);
     } else if (refundDue) {
+      refunded = reply.error() == null;
       refundDue = false;
       call = null;
       perform();

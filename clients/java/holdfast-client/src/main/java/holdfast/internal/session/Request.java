@@ -1,8 +1,7 @@
 package holdfast.internal.session;
 
-import static java.util.concurrent.TimeUnit.NANOSECONDS;
-
 import holdfast.BusyException;
+import holdfast.ClosedException;
 import holdfast.Holder;
 import holdfast.HoldfastException;
 import holdfast.InvalidException;
@@ -10,6 +9,7 @@ import holdfast.UnavailableException;
 import holdfast.internal.Backoff;
 import holdfast.internal.Checks;
 import holdfast.internal.Clock;
+import holdfast.internal.Outcome;
 import holdfast.internal.config.Settings;
 import holdfast.internal.rpc.Call;
 import holdfast.internal.rpc.Json;
@@ -25,6 +25,7 @@ import org.jspecify.annotations.Nullable;
 final class Request {
   private static final long MIN_OPEN_WAIT = 2 * Clock.SECOND;
   private static final long MAX_OPEN_WAIT = 30 * Clock.SECOND;
+  private static final long MIN_JOB_WAIT = 5 * Clock.SECOND;
   private static final long POLL = 500 * Clock.MILLISECOND;
   private static final long LONG_WAIT = 10 * Clock.SECOND;
   private static final int ONCE_FOR_VERSION = 7;
@@ -36,10 +37,16 @@ final class Request {
   private final Want want;
   private final List<Hold> earlier;
   private final boolean noWait;
+  private final Wait wait;
   private final long deadline;
   private final long startedAt = Clock.now();
   private final AtomicBoolean waitReported = new AtomicBoolean();
   private long reportAfter = LONG_WAIT;
+
+  /** When the request was made, or its latest session was lost. */
+  private long absentSince = startedAt;
+
+  private boolean lostSession;
 
   /** The session has ended, or the grant had ended before it arrived. */
   private static final class AskAgain extends Exception {
@@ -54,31 +61,68 @@ final class Request {
    * Prepares a request.
    *
    * @param earlier the members of the same set that are already held
-   * @param noWait whether to try only once, however long the answer takes
-   * @param deadline when to stop waiting
+   * @param noWait whether to give up if the lock is busy
    */
-  Request(Sessions sessions, Want want, List<Hold> earlier, boolean noWait, long deadline) {
+  Request(Sessions sessions, Want want, List<Hold> earlier, boolean noWait, Wait wait) {
     this.sessions = sessions;
     this.settings = sessions.settings;
     this.want = want;
     this.earlier = earlier;
     this.noWait = noWait;
-    this.deadline = deadline;
+    this.wait = wait;
+    deadline = wait.end();
   }
 
   /** Returns the hold. If the session is lost meanwhile, it asks again in a new one. */
   Hold run() throws InterruptedException {
+    Outage outage = wait.outage();
+    try {
+      return outage == null ? askInAnySession() : askForJob(outage);
+    } catch (BusyException | ClosedException e) {
+      boolean mayBeOwn = outage != null || (want.hasPeriod() && e instanceof ClosedException);
+      if (lostSession && mayBeOwn) {
+        sessions.warn(
+            "the job of lock "
+                + Checks.quote(want.name())
+                + " was skipped after an outage, and may not have run anywhere: its own"
+                + " unanswered request may have taken the lock");
+      }
+      throw e;
+    }
+  }
+
+  private Hold askForJob(Outage outage) throws InterruptedException {
+    try {
+      Hold hold = askInAnySession();
+      outage.end();
+      return hold;
+    } catch (UnavailableException e) {
+      outage.begin(startedAt);
+      throw e;
+    } catch (BusyException | ClosedException e) {
+      outage.end();
+      throw e;
+    }
+  }
+
+  private Hold askInAnySession() throws InterruptedException {
     for (int attempt = 1; ; attempt++) {
       checkCaller();
       Session session =
           want.term().isZero()
               ? sessions.retain(want.options().getMinTtl())
               : sessions.retainForTerm(want.term());
+      boolean opened = false;
       try {
         awaitOpening(session);
+        opened = true;
         checkOnceForSupport();
         return ask(session);
       } catch (AskAgain e) {
+        if (opened) {
+          lostSession = true;
+          absentSince = Clock.now();
+        }
         sessions.pause(Backoff.after(attempt, settings.maxBackoff()));
       } finally {
         session.discharge();
@@ -86,26 +130,67 @@ final class Request {
     }
   }
 
-  private void awaitOpening(Session session) throws InterruptedException, AskAgain {
-    Boolean open = session.opened.get();
-    if (open == null) {
-      long timeout = noWait ? Clock.FOREVER : Math.max(deadline - Clock.now(), MIN_OPEN_WAIT);
-      open = session.opened.await(timeout);
+  /** Returns until when an absent service is waited for, beyond one search for a server. */
+  private long serviceDeadline() {
+    Outage outage = wait.outage();
+    if (outage != null) {
+      return outage.deadline(startedAt);
     }
+    if (wait.isExplicit()) {
+      return deadline;
+    }
+    // An idle client is as patient as one whose session is still open. An address that has never
+    // answered may be wrong, and a campaign has its own loop.
+    boolean patient = wait.isEndless() && !want.candidate() && sessions.rpc.hasReachedService();
+    return patient ? absentSince + settings.ttl() : 0;
+  }
+
+  /** Shortens a job's wait for an answer. A shutdown or another job can do that at any time. */
+  private long limitForJob(long giveUpAt) {
+    if (wait.outage() == null) {
+      return giveUpAt;
+    }
+    return Math.min(giveUpAt, Math.max(serviceDeadline(), startedAt + MIN_JOB_WAIT));
+  }
+
+  /** Returns when to stop waiting for an answer, which is at least some time from now. */
+  private long answerDeadline(long least) {
+    return wait.isExplicit() ? Math.max(deadline, Clock.now() + least) : Clock.FOREVER;
+  }
+
+  private <T> @Nullable T awaitForJob(Outcome<T> outcome) throws InterruptedException {
+    while (!outcome.isSet() && Clock.now() < limitForJob(Clock.FOREVER)) {
+      outcome.await(POLL);
+    }
+    return outcome.get();
+  }
+
+  private void awaitOpening(Session session) throws InterruptedException, AskAgain {
+    Boolean open =
+        wait.outage() == null
+            ? session.opened.await(answerDeadline(MIN_OPEN_WAIT) - Clock.now())
+            : awaitForJob(session.opened);
     if (open != null && open) {
       return;
     }
     sessions.checkOpen();
     RpcException failure = session.openFailure;
-    // A server that is only slow gets more time, if the caller has it.
-    boolean patient = !noWait && Clock.now() < Math.min(deadline, startedAt + MAX_OPEN_WAIT);
-    if (open != null && (failure == null || (failure.isTimeout() && patient))) {
+    if (open != null && (failure == null || shouldOpenAgain(failure))) {
       throw new AskAgain();
     }
     if (failure != null) {
       throw failure.toPublic(want.name());
     }
     throw unavailable("no server answered within the wait");
+  }
+
+  private boolean shouldOpenAgain(RpcException failure) {
+    long now = Clock.now();
+    // A server that is only slow gets more time, if the caller has it.
+    if (failure.isTimeout() && !noWait && now < Math.min(deadline, startedAt + MAX_OPEN_WAIT)) {
+      return true;
+    }
+    return failure.isTransient() && !failure.isMisconfigured() && now < serviceDeadline();
   }
 
   private void checkOnceForSupport() throws InterruptedException {
@@ -129,7 +214,7 @@ final class Request {
 
   private Hold ask(Session session) throws InterruptedException, AskAgain {
     if (noWait) {
-      return tryOnce(session, Clock.FOREVER);
+      return tryOnce(session, answerDeadline(settings.patience()));
     }
     // On older servers, cancelling a granted request uses up its period. So wait only if needed.
     if (want.hasPeriod() && Clock.now() < deadline) {
@@ -143,6 +228,7 @@ final class Request {
       return tryOnce(session, Clock.now() + settings.patience());
     }
     try {
+      checkCaller();
       return waitInQueue(session);
     } finally {
       session.waits.release();
@@ -150,19 +236,28 @@ final class Request {
   }
 
   private boolean takeWaitPermit(Session session) throws InterruptedException {
-    for (long left = deadline - Clock.now(); left > 0; left = deadline - Clock.now()) {
-      if (session.waits.tryAcquire(Math.min(left, POLL), NANOSECONDS)) {
-        return true;
-      }
-      checkCaller();
+    long left = deadline - Clock.now();
+    if (left <= 0) {
+      return false;
     }
+    if (session.waits.take(left, earlier.stream().map(hold -> hold.ended).toList())) {
+      return true;
+    }
+    checkCaller();
     return false;
+  }
+
+  /** The same request is resent for as long as the caller waits, since it may have been granted. */
+  private Call submit(Attempt attempt) {
+    Call call = attempt.submit();
+    call.resendUntil(serviceDeadline());
+    return call;
   }
 
   private Hold tryOnce(Session session, long giveUpAt) throws InterruptedException, AskAgain {
     Attempt attempt = new Attempt(session, want, false, sessions.rpc.clusterVersion());
     try {
-      Call call = attempt.submit();
+      Call call = submit(attempt);
       Call.Reply reply = await(call, giveUpAt);
       if (reply == null) {
         throw unavailable(call.describeDelay());
@@ -177,7 +272,7 @@ final class Request {
     Attempt attempt = new Attempt(session, want, true, sessions.rpc.clusterVersion());
     Call call;
     try {
-      call = attempt.submit();
+      call = submit(attempt);
       Call.Reply reply = await(call, deadline);
       if (reply == null && !call.abandon()) {
         reply = call.reply().get();
@@ -198,11 +293,28 @@ final class Request {
       return tryOnce(session, giveUpAt);
     } catch (BusyException e) {
       throw timedOut(e.holder().orElse(null));
+    } catch (ClosedException e) {
+      warnIfNotStarted(call, e);
+      throw e;
     } catch (UnavailableException e) {
       if (!call.wasQueued() || session.lease.remaining() == 0) {
         throw e;
       }
       throw timedOut(null);
+    }
+  }
+
+  /**
+   * The start of a key's work refuses its waiters. If this one was left to wait, the key only looks
+   * as if it were running: its holder is still arming, and may fail.
+   */
+  private void warnIfNotStarted(Call waiter, ClosedException refusal) {
+    boolean wasLeftToWait = waiter.wasQueued() || Clock.now() - startedAt > Clock.SECOND;
+    if (wasLeftToWait && refusal.run().filter(run -> run.outcome().equals("running")).isPresent()) {
+      sessions.warn(
+          "key %s of lock %s was skipped, and may never run: its holder has not started the work"
+              .formatted(
+                  Checks.quote(want.options().getOnceFor().orElse("")), Checks.quote(want.name())));
     }
   }
 
@@ -214,7 +326,7 @@ final class Request {
   /** Returns the reply, or null if it has not arrived in time. */
   private Call.@Nullable Reply await(Call call, long giveUpAt) throws InterruptedException {
     while (true) {
-      long left = giveUpAt - Clock.now();
+      long left = limitForJob(giveUpAt) - Clock.now();
       Call.Reply reply = call.reply().await(Math.min(left, POLL));
       if (reply != null || left <= 0) {
         return reply;

@@ -22,7 +22,7 @@ import java.lang.ref.ReferenceQueue;
 import java.security.SecureRandom;
 import java.util.HexFormat;
 import java.util.Objects;
-import java.util.concurrent.Semaphore;
+import java.util.OptionalLong;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
@@ -41,7 +41,7 @@ final class Session {
   final Workers workers;
   final Lease lease;
   final Lanes lanes = new Lanes();
-  final Semaphore waits = new Semaphore(MAX_WAITS);
+  final WaitPermits waits = new WaitPermits(MAX_WAITS);
 
   /** Set when the session is open, or cannot be opened. */
   final Outcome<Boolean> opened = new Outcome<>();
@@ -55,6 +55,7 @@ final class Session {
   private final Rpc rpc;
   private final long ttl;
   private final boolean forTerm;
+  private final long linger;
   private final AtomicInteger users = new AtomicInteger();
   private final ReferenceQueue<Object> dropped = new ReferenceQueue<>();
   private volatile long lastUsedAt = Clock.now();
@@ -77,15 +78,18 @@ final class Session {
    * A longer TTL than the settings' changes only the deadline, and not the pace of any call.
    *
    * @param forTerm whether the lease is renewed only if its holder's limit needs that
+   * @param linger how long the session may stay idle, if that is longer than one keepalive interval
    */
   Session(
       Settings settings,
       long ttl,
       boolean forTerm,
+      long linger,
       Rpc rpc,
       Workers workers,
       Statistics statistics) {
     this.forTerm = forTerm;
+    this.linger = linger;
     this.ttl = ttl;
     this.settings = settings;
     this.rpc = rpc;
@@ -203,6 +207,7 @@ final class Session {
   /** Starts closing: ends the waits for locks and for losses. The lease is still renewed. */
   void beginClose() {
     closing = true;
+    waits.close();
     for (Hold hold : lease.holds()) {
       if (hold.lossWaiters.get() > 0) {
         lease.lose(hold, Loss.CLOSED);
@@ -372,13 +377,24 @@ final class Session {
         if (rpc.isSuperseded()) {
           lease.end(Loss.RESTORED);
         }
-        if (Clock.now() - lastUsedAt > settings.interval() && users.compareAndSet(0, RETIRED)) {
+        if (hasBeenIdleTooLong() && users.compareAndSet(0, RETIRED)) {
           lease.end(Loss.CLOSED);
         }
       } catch (Throwable t) {
         LockSupport.parkNanos(settings.maxBackoff());
       }
     }
+  }
+
+  /** A session does not linger in an outage, in which it would delay calls that do not wait. */
+  private boolean hasBeenIdleTooLong() {
+    long idle = Clock.now() - lastUsedAt;
+    return idle > settings.interval() && (idle > linger || lease.isFailing());
+  }
+
+  /** Returns the last use of a session that has ended because it was idle. */
+  OptionalLong retiredAfterUseAt() {
+    return users.get() < RETIRED / 2 ? OptionalLong.of(lastUsedAt) : OptionalLong.empty();
   }
 
   // A handle can be collected while the method that acquired it still runs, so this frees nothing.

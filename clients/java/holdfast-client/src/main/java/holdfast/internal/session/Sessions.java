@@ -6,6 +6,7 @@ import holdfast.internal.Clock;
 import holdfast.internal.CurrentGrants;
 import holdfast.internal.Outcome;
 import holdfast.internal.Statistics;
+import holdfast.internal.Throttle;
 import holdfast.internal.Workers;
 import holdfast.internal.config.Settings;
 import holdfast.internal.rpc.Call;
@@ -32,6 +33,8 @@ public final class Sessions {
   private static final int MAX_TTLS = 64;
   private static final int MAX_TERMS = 32;
   private static final long MAX_TTL = Clock.nanos(Duration.ofDays(1));
+  private static final int REFUND_VERSION = 4;
+  private static final long MAX_LINGER = 30 * Clock.SECOND;
   private static final long POLL = 2 * Clock.MILLISECOND;
   // How long work that has outlasted the grace keeps its locks after it was told.
   private static final long STOP_TIME = Clock.SECOND;
@@ -45,10 +48,13 @@ public final class Sessions {
   final Settings settings;
   final Rpc rpc;
   final Workers workers = new Workers();
+  final Outage outage = new Outage(this);
+  final Throttle gateWarnings = new Throttle();
 
   // By TTL. The sessions for terms have negative keys.
   private final NavigableMap<Long, Session> current = new ConcurrentSkipListMap<>();
   private volatile @Nullable Session latest;
+  private volatile long recurringUntil;
   private final Set<Session> unfinished = ConcurrentHashMap.newKeySet();
   private final Outcome<Boolean> closing = new Outcome<>();
   private final Outcome<Boolean> closed = new Outcome<>();
@@ -74,6 +80,11 @@ public final class Sessions {
     Session session = latest;
     RpcException failure = session == null ? null : session.openFailure;
     return failure != null && failure.isMisconfigured();
+  }
+
+  /** Stops scheduled jobs from waiting for the service or a pool, as an application shuts down. */
+  public void abandonJobWaits() {
+    outage.abandon();
   }
 
   /** Sleeps for a number of nanoseconds, but not beyond the client's closing. */
@@ -171,6 +182,13 @@ public final class Sessions {
     }
   }
 
+  /** Returns whether releasing these holds can leave their period or key unused. */
+  boolean canRefund(List<Hold> holds) {
+    // Keys are newer than refunds.
+    return rpc.clusterVersion() >= REFUND_VERSION
+        || holds.stream().noneMatch(hold -> hold.want.hasPeriod());
+  }
+
   /** Returns the current session for a TTL, which it has retained, or starts one. */
   Session retain(Duration minTtl) {
     long ttl = Math.max(settings.ttl(), minTtl.toMillis() * Clock.MILLISECOND);
@@ -186,7 +204,7 @@ public final class Sessions {
       if (ttl != settings.ttl() && current.tailMap(0L).size() > MAX_TTLS) {
         throw new LimitException("the client already uses " + MAX_TTLS + " values of minTtl");
       }
-      Session next = new Session(settings, ttl, /* forTerm= */ false, rpc, workers, statistics);
+      Session next = newSession(ttl, /* forTerm= */ false);
       if (next.retain() && current.putIfAbsent(ttl, next) == null) {
         start(next, ttl);
         return next;
@@ -200,7 +218,7 @@ public final class Sessions {
     for (long key = -ttl; key < MAX_TERMS - ttl && ttl <= MAX_TTL; key++) {
       checkOpen();
       if (!current.containsKey(key) && current.headMap(0L).size() < MAX_TERMS) {
-        Session next = new Session(settings, ttl, /* forTerm= */ true, rpc, workers, statistics);
+        Session next = newSession(ttl, /* forTerm= */ true);
         if (next.retain() && current.putIfAbsent(key, next) == null) {
           start(next, key);
           return next;
@@ -247,9 +265,27 @@ public final class Sessions {
     }
   }
 
+  /**
+   * A session costs connections and threads. If it is needed soon after an idle one has ended, it
+   * therefore stays for longer, unless that could use up the sessions for other TTLs and terms.
+   */
+  private Session newSession(long ttl, boolean forTerm) {
+    boolean lingers = Clock.now() < recurringUntil && current.size() < MAX_TERMS / 2;
+    return new Session(settings, ttl, forTerm, lingers ? linger() : 0, rpc, workers, statistics);
+  }
+
+  private long linger() {
+    return Math.min(2 * settings.ttl(), MAX_LINGER);
+  }
+
+  private void noteEnd(Session session) {
+    session.retiredAfterUseAt().ifPresent(usedAt -> recurringUntil = usedAt + linger());
+  }
+
   private void start(Session session, long key) {
     latest = session;
     try {
+      session.lease.ended.onSet(() -> noteEnd(session));
       session.finished.onSet(() -> current.remove(key, session));
       session.finished.onSet(() -> unfinished.remove(session));
       unfinished.add(session);

@@ -1,0 +1,121 @@
+package holdfast.internal.session;
+
+import holdfast.internal.Backoff;
+import holdfast.internal.Clock;
+import holdfast.internal.PoolWait;
+import java.util.EnumMap;
+import java.util.Map;
+
+/**
+ * Decides what follows each failed attempt to arm one gate. It reads no clock, and its times are in
+ * nanoseconds.
+ */
+final class GateRetry {
+  /** How long a full pool is waited for in one attempt, and in all without an explicit wait. */
+  static final long POOL_WAIT = 30 * Clock.SECOND;
+
+  private static final long HTTP_WAIT = 60 * Clock.SECOND;
+  private static final long SHORTEST_HTTP_ATTEMPT = 2 * Clock.SECOND;
+  private static final long PAUSE = 200 * Clock.MILLISECOND;
+  private static final long LONGEST_PAUSE = 2 * Clock.SECOND;
+  private static final int PAUSES_PER_SLOW_ATTEMPT = 10;
+  private static final long NEVER_RETRY = 0;
+
+  enum Action {
+    FAIL,
+    KEEP_LOCK,
+    RELEASE_LOCK
+  }
+
+  /** What to do, and the pause before the next attempt. */
+  record Decision(Action action, long pause) {}
+
+  private final Wait wait;
+  private final long start;
+
+  // Each obstacle gets its own time, because a restarted proxy is first unreachable and then
+  // undrained.
+  private final Map<Obstacle, Long> since = new EnumMap<>(Obstacle.class);
+
+  private long timeout = Clock.FOREVER;
+  private long giveUpAt = Clock.FOREVER;
+  private int failures;
+
+  /** Takes the caller's wait, and the start of the first attempt. */
+  GateRetry(Wait wait, long start) {
+    this.wait = wait;
+    this.start = start;
+  }
+
+  /** Sets the limit that the user has given an HTTP gate. No wait extends it. */
+  void setTimeout(long timeout) {
+    this.timeout = timeout;
+  }
+
+  /** Returns how long an attempt at an HTTP gate may take. */
+  long httpLimit(long now) {
+    long left = giveUpAt - now;
+    if (timeout != Clock.FOREVER) {
+      return Math.max(Math.min(left, timeout), PAUSE);
+    }
+    return Math.max(Math.min(left, HTTP_WAIT), SHORTEST_HTTP_ATTEMPT);
+  }
+
+  /** Notes the obstacle of an attempt, and returns when to give up. */
+  long deadline(Obstacle obstacle, long began) {
+    long first = since.computeIfAbsent(obstacle, unused -> began);
+    long explicit = wait.isExplicit() ? wait.end() : NEVER_RETRY;
+    boolean hasTimeout = timeout != Clock.FOREVER;
+    return switch (obstacle) {
+      case UNDRAINED -> hasTimeout ? start + timeout : Math.max(first + HTTP_WAIT, explicit);
+      case UNREACHABLE ->
+          wait.isEndless() && !hasTimeout
+              ? first + HTTP_WAIT
+              : Math.min(start + timeout, wait.end());
+      case POOL_FULL -> wait.waitsForPool() && !wait.isExplicit() ? first + POOL_WAIT : explicit;
+      case DATABASE_UNDRAINED, DATABASE_DOWN -> explicit;
+    };
+  }
+
+  /**
+   * Decides about an attempt that has just failed.
+   *
+   * @param canRefund whether a release would leave the call's key or period unused
+   */
+  Decision decide(Obstacle obstacle, long began, long now, boolean canRefund) {
+    giveUpAt = deadline(obstacle, began);
+    long left = giveUpAt - now;
+    if (left <= 0) {
+      return new Decision(Action.FAIL, 0);
+    }
+    // Any other host would have to wait for the same write.
+    if (obstacle == Obstacle.UNDRAINED || obstacle == Obstacle.DATABASE_UNDRAINED) {
+      return new Decision(Action.KEEP_LOCK, Math.min(PAUSE, left));
+    }
+    long pause = Backoff.after(++failures, PAUSE * 5 / 4, LONGEST_PAUSE);
+    if (!canRefund) {
+      return new Decision(Action.KEEP_LOCK, Math.min(pause, left));
+    }
+    // The next grant may have other writes to wait for.
+    since.remove(Obstacle.UNDRAINED);
+    // A host whose packets are dropped must leave nine tenths of the time to the others. The
+    // attempt at a stuck pool has done so already, because it released the lock early.
+    if (obstacle != Obstacle.POOL_FULL) {
+      pause = Math.max(pause, PAUSES_PER_SLOW_ATTEMPT * (now - began - Clock.SECOND));
+    }
+    return new Decision(Action.RELEASE_LOCK, Math.min(pause, left));
+  }
+
+  /**
+   * Returns whether a holder that waits for a connection keeps its lock.
+   *
+   * @param waited how long it has waited
+   * @param quiet how long the pool has not been seen to serve anyone
+   * @param lastWait how long this call waited when the pool last served it, or 0
+   */
+  static boolean keepsLockForPool(long waited, long quiet, long lastWait, long lease) {
+    // A pool does not tell whom it serves, so a connection that came late is evidence too.
+    long patience = Math.max(PoolWait.DEFAULT_LIMIT, 2 * lastWait);
+    return waited < Math.min(lease, POOL_WAIT) && Math.min(quiet, waited) < patience;
+  }
+}
