@@ -7,7 +7,11 @@ import holdfast.Gate;
 import holdfast.Grant;
 import holdfast.HoldfastException;
 import holdfast.InvalidException;
+import holdfast.UnavailableException;
 import holdfast.internal.Checks;
+import holdfast.internal.PoolWait;
+import holdfast.internal.session.GateAttempt;
+import holdfast.internal.session.Obstacle;
 import holdfast.internal.spring.DataSourceFencing;
 import holdfast.internal.spring.DataSourceFencing.Unfenced;
 import holdfast.internal.spring.Dialect;
@@ -65,7 +69,7 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
 
         @Override
         public void arm(Grant grant) throws InterruptedException {
-          DataSourceGate.this.arm(grant);
+          DataSourceGate.this.arm(grant, GateAttempt.find(grant, this));
         }
       };
 
@@ -156,6 +160,10 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
    */
   @Override
   public void arm(Grant grant) throws InterruptedException {
+    arm(grant, GateAttempt.find(grant, this));
+  }
+
+  private void arm(Grant grant, @Nullable GateAttempt attempt) throws InterruptedException {
     beforeJob.run();
     if (!isEnabled()) {
       return;
@@ -170,15 +178,12 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
       return; // asking for a connection could fix the transaction's route
     }
     try {
-      Optional<FencedSource> source = primary.obtain();
-      if (source.isPresent()) {
-        source.get().armCurrentDatabase(grant);
-      }
+      armPrimary(grant, attempt);
     } catch (HoldfastException e) {
+      if (attempt != null) {
+        attempt.databaseFailed(e);
+      }
       throw e;
-    } catch (SQLException | RuntimeException e) {
-      // A routing data source may have no database until the job selects one.
-      System.getLogger("holdfast").log(DEBUG, "the database will be armed at its first use", e);
     }
     // After a commit, its listeners still use the connection that a refresh would close.
     var resources = TransactionSynchronizationManager.getResourceMap().values();
@@ -187,6 +192,35 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
         jpa.get().refresh();
       }
     }
+  }
+
+  private void armPrimary(Grant grant, @Nullable GateAttempt attempt) throws InterruptedException {
+    GateAttempt waiting = null;
+    try {
+      FencedSource source = primary.obtain().orElse(null);
+      if (source != null) {
+        // The job may select another route, so it must not wait for this one, or fail with it.
+        waiting = Takeovers.hasOneTarget(source.dataSource()) ? attempt : null;
+        source.armCurrentDatabase(grant, waiting);
+      }
+    } catch (HoldfastException e) {
+      throw e;
+    } catch (SQLException | RuntimeException e) {
+      if (waiting == null || !stopsWork(e, waiting)) {
+        // A routing data source may have no database until the job selects one.
+        System.getLogger("holdfast").log(DEBUG, "the database will be armed at its first use", e);
+      } else if (Thread.interrupted()) {
+        throw new InterruptedException("interrupted while arming the database's gate");
+      } else {
+        throw new UnavailableException("cannot arm the database's gate: " + e.getMessage(), e);
+      }
+    }
+  }
+
+  private static boolean stopsWork(Exception error, GateAttempt attempt) {
+    return attempt.hasReleasedLocks()
+        || error instanceof PoolWait.Expired
+        || (attempt.hasExplicitWait() && Obstacle.isDatabaseOutage(error));
   }
 
   @Override

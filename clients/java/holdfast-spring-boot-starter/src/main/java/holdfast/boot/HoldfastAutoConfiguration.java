@@ -4,6 +4,7 @@ import static java.lang.System.Logger.Level.WARNING;
 
 import holdfast.HoldfastClient;
 import holdfast.InvalidException;
+import holdfast.internal.DefaultClient;
 import holdfast.internal.spring.ShutdownOrder;
 import holdfast.testing.TestService;
 import org.springframework.beans.factory.ObjectProvider;
@@ -30,6 +31,7 @@ import org.springframework.core.env.Environment;
   FencingConfiguration.class,
   ShedLockConfiguration.class,
   HealthChecks.class,
+  ReactiveJobs.class,
   MonitoringConfiguration.Boot3Health.class,
   MonitoringConfiguration.Boot4Health.class,
   MonitoringConfiguration.Meters.class
@@ -69,6 +71,21 @@ public final class HoldfastAutoConfiguration {
   @Bean
   ApplicationListener<ContextClosedEvent> holdfastShutdownOrder(
       ConfigurableListableBeanFactory beans) {
-    return event -> ShutdownOrder.apply(beans);
+    return event -> {
+      ShutdownOrder.apply(beans);
+      // A context also gets the events of its children.
+      if (event.getApplicationContext().getAutowireCapableBeanFactory() == beans) {
+        abandonJobWaits(beans);
+      }
+    };
+  }
+
+  /** Spring waits for its scheduler before it closes the client, so an outage would delay it. */
+  private static void abandonJobWaits(ConfigurableListableBeanFactory beans) {
+    for (String name : beans.getBeanNamesForType(HoldfastClient.class, false, false)) {
+      if (beans.getSingleton(name) instanceof DefaultClient client) {
+        client.sessions().abandonJobWaits();
+      }
+    }
   }
 }

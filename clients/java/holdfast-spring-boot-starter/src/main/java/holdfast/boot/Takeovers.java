@@ -55,6 +55,12 @@ final class Takeovers {
     }
   }
 
+  /** Returns whether a data source is known to lead to only one database. */
+  static boolean hasOneTarget(DataSource dataSource) {
+    List<DataSource> targets = targets(dataSource).distinct().toList();
+    return targets.size() == 1 && !(targets.get(0) instanceof AbstractRoutingDataSource);
+  }
+
   private static Stream<DataSource> targets(DataSource dataSource) {
     if (dataSource instanceof Advised) {
       // Any call of a lazy or scoped proxy would create its bean. One that exists is listed itself.

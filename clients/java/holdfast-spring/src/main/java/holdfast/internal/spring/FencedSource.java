@@ -9,6 +9,9 @@ import holdfast.RefusedException;
 import holdfast.internal.Checks;
 import holdfast.internal.Clock;
 import holdfast.internal.CurrentGrants;
+import holdfast.internal.PoolActivity;
+import holdfast.internal.PoolWait;
+import holdfast.internal.session.GateAttempt;
 import holdfast.internal.spring.Dialect.Abilities;
 import holdfast.jdbc.SqlFunction;
 import holdfast.jdbc.TransactionFence;
@@ -34,6 +37,7 @@ public final class FencedSource {
 
   final DataSource dataSource;
   private final List<Dialect> candidates;
+  private volatile @Nullable PoolActivity proxyActivity;
 
   /**
    * What a grant has learned about each database, by {@link Dialect#locate}.
@@ -53,7 +57,9 @@ public final class FencedSource {
   /** Returns a proxy that has the data source's class if that can be kept. */
   public DataSource proxy() {
     fencing.sources.add(this);
-    return (DataSource) Proxies.advise(dataSource, this::intercept);
+    DataSource proxy = (DataSource) Proxies.advise(dataSource, this::intercept);
+    proxyActivity = PoolActivity.of(proxy);
+    return proxy;
   }
 
   private @Nullable Object intercept(MethodInvocation invocation) throws Throwable {
@@ -63,9 +69,13 @@ public final class FencedSource {
       arguments[i] = ConnectionProxy.targetOf(arguments[i]);
     }
     Method method = invocation.getMethod();
-    return Connection.class.isAssignableFrom(method.getReturnType())
-        ? borrow(method.getReturnType(), () -> Proxies.forward(dataSource, method, arguments))
-        : invocation.proceed();
+    if (!Connection.class.isAssignableFrom(method.getReturnType())) {
+      return invocation.proceed();
+    }
+    Object connection =
+        borrow(method.getReturnType(), () -> Proxies.forward(dataSource, method, arguments));
+    requireNonNull(proxyActivity).served();
+    return connection;
   }
 
   /** Wraps the call's result if it is a connection. It skips those that a successor has ended. */
@@ -122,15 +132,37 @@ public final class FencedSource {
 
   /** Runs the gate's own statements on a connection that has left all tokens. */
   private <T> T onOtherConnection(SqlFunction<T, RuntimeException> work) throws SQLException {
+    return onConnection(this::borrowOther, work);
+  }
+
+  private static <T> T onConnection(PoolWait.Source source, SqlFunction<T, RuntimeException> work)
+      throws SQLException {
     try (Grant.Scope scope = CurrentGrants.suspendFencing();
-        Connection other = (Connection) borrow(Connection.class, dataSource::getConnection)) {
-      return work.apply(requireNonNull(other));
+        Connection other = source.get()) {
+      return work.apply(other);
     }
   }
 
-  /** Arms the database to which the data source leads now, or reports it as unfenced. */
-  public void armCurrentDatabase(Grant grant) throws SQLException {
-    onOtherConnection(other -> arm(other, isReadOnly(other), grant, /* inTransaction= */ false));
+  private Connection borrowOther() throws SQLException {
+    return (Connection) requireNonNull(borrow(Connection.class, dataSource::getConnection));
+  }
+
+  /**
+   * Arms the database to which the data source leads now, or reports it as unfenced.
+   *
+   * @param attempt the acquire that may release its lock while it waits for the pool, or null
+   */
+  public void armCurrentDatabase(Grant grant, @Nullable GateAttempt attempt) throws SQLException {
+    PoolWait.Source source =
+        attempt == null
+            ? this::borrowOther
+            : () -> attempt.borrowWithoutLimit(PoolActivity.of(dataSource), this::borrowOther);
+    onConnection(source, other -> arm(other, isReadOnly(other), grant, /* inTransaction= */ false));
+  }
+
+  /** Returns the data source that this wraps. */
+  public DataSource dataSource() {
+    return dataSource;
   }
 
   /** Arms that database if it can. The job may never use it, so nothing is reported. */
