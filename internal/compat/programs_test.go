@@ -13,7 +13,7 @@ import (
 	"holdfast/internal/testkit/testbin"
 )
 
-// runnable returns the releases whose programs the tests run. The required tier builds only the newest.
+// runnable returns the releases whose programs the tests run. In the required tier, that is only the newest.
 func runnable() []release {
 	if os.Getenv("HOLDFAST_TEST_TIER") == "required" {
 		return releases[len(releases)-1:]
@@ -52,6 +52,9 @@ func (r release) programs(t *testing.T) releasePrograms {
 
 // TestReleasesBuild lets a run compile the releases before it starts any test in real time.
 func TestReleasesBuild(t *testing.T) {
+	// Required tests in other packages run these commands too.
+	testbin.Released(t, string(withEngineJobs))
+	testbin.Released(t, string(withRevisions))
 	eachProgram(t, func(t *testing.T, r release) {
 		if out := string(run(t, nil, r.binary(t), "--help")); !strings.Contains(out, "serve") {
 			t.Errorf("the help lacks the serve command:\n%s", out)

@@ -62,6 +62,7 @@ func (c *Cluster) create() error {
 	if err != nil {
 		return err
 	}
+	bypassWrapper()
 	if c.account, err = proc.AccountOf("postgres"); err != nil {
 		return err
 	}

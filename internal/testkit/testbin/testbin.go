@@ -11,6 +11,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -24,13 +25,35 @@ func Build(dir, pkg string, flags ...string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	// Unlike go build, go run keeps the executable in the build cache, so all test packages
-	// share one link step. With -exec it runs "cp <executable> <file>" in its place.
-	args := slices.Concat([]string{"-C", root, "run", "-exec", "cp"}, flags, []string{pkg, file})
-	if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build %s: %w\n%s", pkg, err, out)
+	cached, err := inBuildCache(root, slices.Concat(flags, []string{pkg}))
+	if err == nil {
+		err = run("cp", cached, file)
+	}
+	if err != nil {
+		return "", fmt.Errorf("build %s: %w", pkg, err)
 	}
 	return file, nil
+}
+
+// builds has a function for each program that this process has asked for. Even if nothing has
+// changed, the go command needs a second to find that out.
+var builds sync.Map
+
+// inBuildCache returns the path of a program in Go's build cache. Unlike go build, go run keeps
+// the executable there, so all test packages share one link step.
+func inBuildCache(module string, flagsAndPackage []string) (string, error) {
+	args := slices.Concat([]string{"-C", module, "run", "-exec", "echo"}, flagsAndPackage)
+	build, _ := builds.LoadOrStore(fmt.Sprintf("%q", args), sync.OnceValues(func() (string, error) {
+		file, err := goOutput(args...)
+		if err != nil {
+			return "", err
+		}
+		if _, err := os.Stat(file); err != nil {
+			return goOutput(args...) // the run that links the executable uses a temporary copy
+		}
+		return file, nil
+	}))
+	return build.(func() (string, error))()
 }
 
 // Holdfast returns the path of a holdfast executable that is removed when the test ends.
@@ -61,15 +84,7 @@ func Tool(pkg string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	args := []string{"-C", filepath.Join(root, "internal", "tools"), "run", "-exec", "echo", pkg}
-	file, err := goOutput(args...)
-	if err != nil {
-		return "", err
-	}
-	if _, err := os.Stat(file); err != nil {
-		return goOutput(args...) // the run that links the executable uses a temporary copy
-	}
-	return file, nil
+	return inBuildCache(filepath.Join(root, "internal", "tools"), []string{pkg})
 }
 
 // Root returns the folder of the root module, also from the tests of a module that requires it.
