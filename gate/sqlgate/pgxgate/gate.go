@@ -23,10 +23,13 @@ import (
 // A Gate is a [sqlgate.Postgres] on a pgx pool. It is safe for concurrent use.
 type Gate struct {
 	*sqlgate.Postgres
-	pool   *pgxpool.Pool
-	db     *sql.DB // on the same pool
-	waits  pools.Pool
-	config sqlgate.Config
+	pool  *pgxpool.Pool
+	db    *sql.DB // on the same pool
+	waits *pools.Pool
+	log   *slog.Logger
+
+	bound      time.Duration
+	boundGiven bool
 }
 
 // New opens the gate for c.Lock, as [sqlgate.NewPostgres] does. The caller must close
@@ -39,11 +42,12 @@ func New(ctx context.Context, pool *pgxpool.Pool, c sqlgate.Config) (*Gate, erro
 		return nil, fmt.Errorf("%w: the pool has one connection, so a slow callback would block arming: allow two or more (pool_max_conns)", sqlgate.ErrCannotFence)
 	}
 	c.Name = cmp.Or(c.Name, "pgxgate")
-	g := &Gate{pool: pool, db: stdlib.OpenDBFromPool(pool), waits: watch(pool), config: c}
-	pools.Wrap(g.db, g.waits)
+	g := &Gate{pool: pool, db: stdlib.OpenDBFromPool(pool), waits: new(watch(pool)), log: cmp.Or(c.Logger, slog.Default())}
+	g.bound, g.boundGiven = cmp.Or(c.Bound, sqlgate.DefaultBound), c.Bound != 0
+	pools.Wrap(g.db, *g.waits)
 	// Each gate has its own sql.DB, so sqlgate cannot see that they share a pool.
 	opening.ShareProbes(g.db, pool)
-	err := opening.Do(ctx, pool, g.bound(), func() (err error) {
+	err := opening.Do(ctx, pool, g.bound, func() (err error) {
 		g.Postgres, err = sqlgate.NewPostgres(ctx, g.db, c)
 		return err
 	})
@@ -121,11 +125,9 @@ func (g *Gate) Carry(ctx context.Context, tx *Tx, t fence.Token) error {
 	return g.CarryThrough(ctx, tx.script, t, tx.scan)
 }
 
-func (g *Gate) bound() time.Duration { return cmp.Or(g.config.Bound, sqlgate.DefaultBound) }
-
 // acquire waits for a connection as the gates on database/sql do.
 func (g *Gate) acquire(ctx context.Context, t fence.Token) (conn *pgxpool.Conn, _ error) {
-	wait := core.PoolWait(g.Name(), t, g.bound(), g.config.Bound != 0, cmp.Or(g.config.Logger, slog.Default()))
+	wait := core.PoolWait(g.Name(), t, g.bound, g.boundGiven, g.log)
 	err := g.waits.Take(ctx, wait, func(ctx context.Context) (err error) {
 		conn, err = g.pool.Acquire(ctx)
 		return err
