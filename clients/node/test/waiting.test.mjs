@@ -7,7 +7,7 @@ import pg from "pg";
 import { onServer, serverTest, startBackend } from "./support/backend.mjs";
 import { startHttpGate } from "./support/http-gate.mjs";
 import { startPostgres } from "./support/postgres.mjs";
-import { inFullTier, temporaryDirectory, until, unusedAddress } from "./support/processes.mjs";
+import { exclusiveAddress, inFullTier, temporaryDirectory, until } from "./support/processes.mjs";
 import { startProxy } from "./support/proxy.mjs";
 import { startRoute } from "./support/route.mjs";
 import { Server } from "./support/server.mjs";
@@ -86,7 +86,7 @@ function testBrokenHosts() {
   }
 
   test("a wait that ends behind another holder reports the gate's error, and no skip", async (t) => {
-    const absent = await unusedAddress();
+    const absent = await exclusiveAddress();
     const arm = () => [new HttpGate(`http://${absent}`)];
     const waiters = {
       "behind/try": (lock) => server.client(t).tryAcquire(lock, { waitMs: 3000, arm: arm() }),
@@ -102,7 +102,7 @@ function testBrokenHosts() {
   });
 
   test("a signal and the closing of the client each end the retries", async (t) => {
-    const [client, controller, absent] = [server.client(t), new AbortController(), await unusedAddress()];
+    const [client, controller, absent] = [server.client(t), new AbortController(), await exclusiveAddress()];
     const said = ["aborted", "closing"].map(cannotArm);
     const acquire = (lock, signal) => client.acquire(lock, { waitMs, signal, arm: [new HttpGate(`http://${absent}`)] });
     const aborted = assert.rejects(acquire("aborted", controller.signal), { name: "AbortError" });
@@ -120,7 +120,7 @@ function testLoneCallers() {
   for (const [kind, call] of Object.entries(all)) {
     test(`a lone ${kind} outlasts a restart of the proxy`, async (t) => {
       const lock = `lone ${kind}`;
-      const proxy = await startHttpGate(t, lock, (_, response) => response.end(), "--listen", await unusedAddress(), "--upstream-max-request", "1s");
+      const proxy = await startHttpGate(t, lock, (_, response) => response.end(), "--listen", await exclusiveAddress(), "--upstream-max-request", "1s");
       const [gate, work] = [new HttpGate(proxy.url), t.mock.fn()];
       await server.client(t).withLock(lock, { arm: [gate] }, (grant) => gate.fetch(grant, "/", { method: "POST" }));
       await proxy.kill();
@@ -132,7 +132,9 @@ function testLoneCallers() {
       assert.equal(work.mock.callCount(), 1);
     });
   }
+}
 
+function testKeptLocks() {
   test("a wait outlasts an older transaction that the gate may not end", async (t) => {
     await postgres.pool.query("CREATE ROLE modest LOGIN IN ROLE pg_read_all_data, pg_write_all_data");
     const gate = new PostgresGate(openPool(t, { connectionString: `postgres://modest@${postgres.server.address}/postgres` }));
@@ -147,6 +149,21 @@ function testLoneCallers() {
     };
     await healthyGate.transaction(older, overstay).catch((error) => assert.equal(error.kind, "stale", error));
     assert.equal((await acquired).token, holder.token);
+  });
+
+  serverTest("a period that the cluster is too old to refund is kept between attempts", async (t) => {
+    const answerAsOlder = async (response) => {
+      const status = { ...(await server.call("GetStatus", {})), clusterVersion: 3 };
+      response.writeHead(200, { "content-type": "application/json" }).end(JSON.stringify(status));
+    };
+    const { address } = await startProxy(server.address, undefined, (request, response) => request.url.endsWith("/GetStatus") && answerAsOlder(response));
+    const { gate, repair } = await routedDatabase(t, "refuse");
+    const [armed, said] = [t.mock.method(gate, "arm"), cannotArm("old cluster")];
+    const ran = calls["once-per"](server.client(t, { servers: address }), "old cluster", gate, () => {});
+    await Promise.race([said, ran]);
+    await repair();
+    assert.equal(await ran, true);
+    assert.equal(new Set(armed.mock.calls.map((call) => call.arguments[0].token)).size, 1);
   });
 
   test("any gate that is undrained is retried with the lock held, but only under a wait", async (t) => {
@@ -274,7 +291,7 @@ function testLongDisturbances() {
 
 function testLongOutagesOfTheService() {
   serverTest("a set starts again after an outage has cost it a member", async (t) => {
-    const flags = ["--listen", await unusedAddress(), "--data", temporaryDirectory({ inMemory: true })];
+    const flags = ["--listen", await exclusiveAddress(), "--data", temporaryDirectory({ inMemory: true })];
     let service = await Server.start(...flags);
     const [client, blocker] = [service.client(t, { ttlMs: 15_000 }), await service.client(t).acquire("b")];
     t.after(() => service.stop());
@@ -303,6 +320,7 @@ function testLongOutagesOfTheService() {
 describe("waiting", { concurrency: true }, () => {
   testBrokenHosts();
   testLoneCallers();
+  testKeptLocks();
   testUnarmedKeys();
   testPools();
   if (!inFullTier) return;

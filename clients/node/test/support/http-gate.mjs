@@ -10,7 +10,7 @@ export async function startHttpGate(t, lock, handler, ...flags) {
   const marks = join(temporaryDirectory({ inMemory: true }), "marks");
   const args = ["gate", "http", "--listen", "127.0.0.1:0", "--lock", lock, "--marks", marks];
   args.push("--upstream", upstream, "--upstream-max-request", "10m", ...flags);
-  const launch = () => start(binary, args, / on (127\.0\.0\.\d:\d+), marks/);
+  const launch = () => start(binary, args, / on (127\.[\d.]+:\d+), marks/);
   let proxy = await launch();
   t.after(async () => {
     await proxy.stop();

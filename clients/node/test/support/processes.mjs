@@ -81,9 +81,20 @@ export async function listen(server) {
 }
 
 /** Returns a loopback address on which nothing listens. Another address than 127.0.0.1 keeps other tests from taking it. */
-export async function unusedAddress() {
+export function unusedAddress() {
+  return freePortOf(process.platform === "linux" ? "127.0.0.2" : "127.0.0.1");
+}
+
+let exclusiveHosts = 0;
+
+/** Like `unusedAddress`, for many tests that run side by side. On Linux each gets its own host, so that none can get another's port. */
+export function exclusiveAddress() {
+  if (process.platform !== "linux") return unusedAddress();
+  return freePortOf(`127.${1 + ((process.pid >> 8) % 250)}.${process.pid % 256}.${1 + (exclusiveHosts++ % 250)}`);
+}
+
+async function freePortOf(host) {
   const server = createServer();
-  const host = process.platform === "linux" ? "127.0.0.2" : "127.0.0.1";
   await once(server.listen(0, host), "listening");
   const { port } = server.address();
   await once(server.close(), "close");

@@ -1,13 +1,13 @@
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
-import { unusedAddress } from "./processes.mjs";
+import { exclusiveAddress } from "./processes.mjs";
 
 /**
  * Starts one host's TCP route to a server. Until `restore`, it can `refuse` connections, `close` them as a proxy
  * without a backend does, or `drop` their data. Each fault also ends the open connections.
  */
 export async function startRoute(t, upstream) {
-  const address = await unusedAddress();
+  const address = await exclusiveAddress();
   const sockets = new Set();
   const track = (socket) => {
     sockets.add(socket);

@@ -48,7 +48,7 @@ export class Server extends Backend {
 
   static async startProgram(program, ...flags) {
     const args = ["serve", "--listen", "127.0.0.1:0", "--data", temporaryDirectory({ inMemory: true }), ...flags];
-    const { match, child, stop } = await start(program, args, /serving on (127\.0\.0\.\d:\d+),/);
+    const { match, child, stop } = await start(program, args, /serving on (127\.[\d.]+:\d+),/);
     return Object.assign(new Server(), { address: match[1], child, stop });
   }
 
