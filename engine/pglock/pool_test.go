@@ -54,6 +54,35 @@ func TestReplicasLeaveConnectionsFree(t *testing.T) {
 	}
 }
 
+// The pool forgot its demand after a second, so each burst logged in again.
+func TestRecurringBurstsReuseTheirConnections(t *testing.T) {
+	t.Parallel()
+	const bursts, locks, poolSize = 6, 20, 10
+	var logins atomic.Int32
+	l := connect(t, throughFilter(t, fmt.Sprint("127.0.0.1:", pgtest.Shared(t).Port()), func(*faultproxy.Conn) faultproxy.Filter {
+		logins.Add(1)
+		return func(_ faultproxy.Direction, data []byte) []byte { return data }
+	}), patient)
+	before := logins.Load()
+	for range bursts {
+		var jobs sync.WaitGroup
+		for i := range locks {
+			jobs.Go(func() {
+				if err := l.Run(t.Context(), fmt.Sprint("job", i), succeed); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		jobs.Wait()
+		<-time.After(3 * time.Second)
+	}
+	n := logins.Load() - before
+	t.Logf("%d logins", n)
+	if n > 2*poolSize {
+		t.Errorf("%d bursts made %d logins, want at most two for each connection", bursts, n)
+	}
+}
+
 // throughFilter returns the address of a new database behind a proxy.
 func throughFilter(t *testing.T, target string, newFilter func(*faultproxy.Conn) faultproxy.Filter) string {
 	name := database(t, testutil.OpenDB(t, "pgx", pgtest.Shared(t).Database(t)))
