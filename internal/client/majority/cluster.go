@@ -22,7 +22,7 @@ import (
 // a cluster announces may be unreachable, as behind a proxy or a forwarded port.
 type clusterState struct {
 	cluster    atomic.Pointer[redis.ClusterClient] // nil until the slots are known
-	members    atomic.Pointer[[]string]            // the IDs of the cluster's nodes
+	members    atomic.Pointer[[]string]            // the IDs of the cluster's nodes when it last had several
 	useCluster atomic.Bool                         // commands go to cluster
 	leaving    atomic.Bool                         // leaveFailedSeed is running
 	sharded    atomic.Bool                         // a script may use only one lock
@@ -87,31 +87,42 @@ func (n *node) memberClient(addr string) *redis.Client {
 		o.Network, o.Addr, o.NodeAddress, o.Dialer = "tcp", addr, addr, n.dialMember
 	}
 	client := redis.NewClient(o)
-	client.AddHook(reloadLimit{})
+	client.AddHook(slotsHook{})
 	return client
 }
 
-// reloadLimit is a hook that limits each CLUSTER SLOTS of a background reload to a second. go-redis
-// asks the nodes one at a time, so a frozen primary would delay the news of its own replacement.
-type reloadLimit struct{}
+var errNoSlots = errors.New("the node knows no slots, so it is not part of a working cluster")
+
+// slotsHook makes go-redis ask the next node when one has no useful answer to CLUSTER SLOTS.
+type slotsHook struct{}
 
 // ProcessHook implements [redis.Hook].
-func (reloadLimit) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+func (slotsHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
-		if _, limited := ctx.Deadline(); limited || cmd.Name() != "cluster" {
+		slots, ok := cmd.(*redis.ClusterSlotsCmd)
+		if !ok {
 			return next(ctx, cmd)
 		}
-		ctx, cancel := context.WithTimeout(ctx, time.Second)
-		defer cancel()
-		return next(ctx, cmd)
+		// A background reload asks the nodes one at a time, so a frozen primary would delay
+		// the news of its own replacement.
+		if _, limited := ctx.Deadline(); !limited {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, time.Second)
+			defer cancel()
+		}
+		err := next(ctx, cmd)
+		if err == nil && len(slots.Val()) == 0 { // a node that was removed keeps running, as an empty cluster
+			return errNoSlots
+		}
+		return err
 	}
 }
 
 // DialHook implements [redis.Hook].
-func (reloadLimit) DialHook(next redis.DialHook) redis.DialHook { return next }
+func (slotsHook) DialHook(next redis.DialHook) redis.DialHook { return next }
 
 // ProcessPipelineHook implements [redis.Hook].
-func (reloadLimit) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+func (slotsHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return next
 }
 
@@ -172,7 +183,7 @@ func memberIDs(ctx context.Context, client *redis.Client) ([]string, error) {
 // other nodes and can be reached at the addresses that it announces.
 func (n *node) leaveFailedSeed(cluster *redis.ClusterClient) {
 	known := n.members.Load()
-	if known == nil || len(*known) < 2 || !n.leaving.CompareAndSwap(false, true) {
+	if known == nil || !n.leaving.CompareAndSwap(false, true) {
 		return
 	}
 	go func() {

@@ -70,7 +70,10 @@ func (n *node) findPrimary(ctx context.Context, byName bool) (serverInfo, error)
 	}
 	if found.info.cluster {
 		n.sharded.Store(true)
-		n.members.Store(&found.info.members)
+		// A server that is being removed forgets the other nodes, just when the client needs them.
+		if len(found.info.members) > 1 {
+			n.members.Store(&found.info.members)
+		}
 		_ = n.loadSlots(ctx, found.addr.Addr) // a server that never redirects works without them
 	}
 	if same := old.addr == found.addr && old.info.runID == found.info.runID; !same && n.route.CompareAndSwap(old, found) {
