@@ -11,7 +11,10 @@ import (
 	"holdfast/internal/testkit/testwait"
 )
 
-const pastTheRelay = "past the relay"
+const (
+	pastTheRelay = "past the relay"
+	behindAProxy = "a tunnel or a port proxy"
+)
 
 // routes are the ways to a shop. Only over plain TCP does the server name a client's port.
 var routes = map[string]func(*shop) string{
@@ -43,7 +46,11 @@ func TestMakefileThatReloadsTheAddress(t *testing.T) {
 			s.lacksWarning(s.fenced(build + " -e"))
 
 			if name != "TCP" {
-				s.fenced(`psql "$(cut -d= -f2- "$SCRATCH/.env")" -Xc 'SELECT pg_sleep(3)'`).expect(0, pastTheRelay, "nothing connected through the relay")
+				// The warning came only when the command had ended.
+				job := s.fenced(`(` + awaitFile("go") + `echo SELECT) | psql "$(cut -d= -f2- "$SCRATCH/.env")" -X`)
+				job.awaitText(map[string]string{"socket": pastTheRelay, "NAT": behindAProxy}[name])
+				s.signal("go")
+				job.expect(0, pastTheRelay, "nothing connected through the relay")
 				return
 			}
 			release := s.hold("SELECT pg_advisory_xact_lock(1)")

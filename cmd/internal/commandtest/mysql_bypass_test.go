@@ -28,7 +28,11 @@ func TestMySQLDirectConnections(t *testing.T) {
 			s.client(`MYSQL_DATABASE=` + other.database + `;` + mysql + direct + ` -e 'DO SLEEP(1)'`).expect(0)
 
 			if route != "TCP" {
-				s.client(mysql+direct+` -e 'DO SLEEP(3)'`).expect(0, pastTheRelay, "nothing connected through the relay")
+				// The warning came only when the command had ended.
+				open := s.client(`(` + awaitFile("warned") + `echo 'DO 0') | (` + mysql + direct + `)`)
+				open.awaitText(map[string]string{"socket": pastTheRelay, "NAT": behindAProxy}[route])
+				s.signal("warned")
+				open.expect(0, pastTheRelay, "nothing connected through the relay")
 
 				// The watch cannot see the job's session, and blamed the web application's.
 				s.exec("ALTER USER " + other.name + " REQUIRE NONE")

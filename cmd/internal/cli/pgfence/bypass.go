@@ -16,7 +16,7 @@ const endBypass = `SELECT pg_terminate_backend($1) WHERE $1 NOT IN (SELECT pid F
 
 func (r *run) findSession(ctx context.Context, c sockets.Connection) (s relay.Session, err error) {
 	if r.translated {
-		return s, nil // a session with this port would be another client's
+		return s, relay.ErrTranslated // a session with this port would be another client's
 	}
 	args := []any{c.Local.Addr().String(), int(c.Local.Port()), r.sessions}
 	err = r.query(ctx, findSessionSQL, args, &s.ID, &s.IsHere, &s.IsSameRole, &s.IsEngine, &s.HasWritten)

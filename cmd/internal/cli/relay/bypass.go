@@ -17,6 +17,10 @@ import (
 
 var errBypassed = errors.New("connected to the database past the relay, where it is not fenced")
 
+// ErrTranslated means that the server does not see its clients' own ports, so it cannot say which
+// session belongs to a socket.
+var ErrTranslated = errors.New("a tunnel or a port proxy hides it from the server, so the command is not stopped")
+
 // A Session is what the server says about the client with a connection's address and port.
 type Session struct {
 	ID         uint32 // 0 if the server names no such client, or it has chosen no database yet
@@ -37,7 +41,7 @@ const (
 
 // A BypassWatch stops a command that connects to the fenced database directly. The command may
 // use the server's other databases, and only the server knows which one a connection has chosen.
-// Without the server's word, the watch only warns.
+// Without the server's word, the watch only warns, as soon as it is clear that none will come.
 type BypassWatch struct {
 	Variable string
 	Warn     func(text string)
@@ -52,6 +56,7 @@ type BypassWatch struct {
 	lease   context.Context
 	doubts  map[string]string // warnings, by the inode of a direct connection
 	engines map[string]bool   // the inodes of engines' connections, which need no warning
+	warned  bool              // one warning is enough for a command
 }
 
 // Start watches the command's sockets, and runs upkeep beside that. stop ends both.
@@ -77,16 +82,25 @@ func (w *BypassWatch) judge(c sockets.Connection) (done bool) {
 		return true
 	}
 	owner := c.Owner()
+	unknown := owner + " connected to the server past the relay, to an unknown database; if that is this one, it was not fenced"
 	if w.doubts[c.Inode] == "" && !w.engines[c.Inode] {
-		w.doubt(c, owner+" connected to the server past the relay, to an unknown database; if that is this one, it was not fenced")
+		w.doubt(c, unknown)
 	}
-	if c.Path != "" {
-		return true // the server cannot tell the clients of a Unix socket apart
+	if c.Path != "" { // the server cannot tell the clients of a Unix socket apart
+		w.warnOnce(unknown)
+		return true
 	}
 	session, err := w.Find(ctx, c)
 	switch {
+	case errors.Is(err, ErrTranslated):
+		w.warnOnce(unknown + "; " + err.Error())
+		return true
 	case err != nil || session.ID == 0:
-		return c.Look >= loginLooks
+		if c.Look < loginLooks {
+			return false
+		}
+		w.warnOnce(w.doubts[c.Inode])
+		return true
 	case !session.IsHere:
 		delete(w.doubts, c.Inode)
 		return true
@@ -98,7 +112,7 @@ func (w *BypassWatch) judge(c sockets.Connection) (done bool) {
 		w.engines[c.Inode] = true
 		return false // any program can take that name, so a write still stops it
 	case !session.IsSameRole && !session.HasWritten:
-		w.doubt(c, owner+" connected to the database past the relay, with another role; if it wrote, that was not fenced")
+		w.warnOnce(owner + " connected to the database past the relay, with another role; if it wrote, that was not fenced")
 		return false
 	case !c.IsOpen():
 		return true // another client may have the port by now
@@ -114,6 +128,14 @@ func (w *BypassWatch) doubt(c sockets.Connection, warning string) {
 	}
 }
 
+// warnOnce ignores an empty warning, which stands for no doubt.
+func (w *BypassWatch) warnOnce(warning string) {
+	if warning != "" && !w.warned {
+		w.warned = true
+		w.Warn("warning: " + warning)
+	}
+}
+
 // Conclude fails a command that went past the relay, and warns of one that may have. Call it
 // after stop. used says whether anything connected through the relay.
 func (w *BypassWatch) Conclude(end *supervise.Result, used bool) {
@@ -126,7 +148,7 @@ func (w *BypassWatch) Conclude(end *supervise.Result, used bool) {
 		end.Code = exit.Failure
 	default:
 		if len(w.doubts) > 0 {
-			w.Warn("warning: " + slices.Min(slices.Collect(maps.Values(w.doubts))))
+			w.warnOnce(slices.Min(slices.Collect(maps.Values(w.doubts))))
 		}
 		if end.Err == nil && !used {
 			w.Warn("nothing connected through the relay, so the command was not fenced; it must read the database's address from this variable")
