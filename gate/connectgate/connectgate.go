@@ -6,7 +6,10 @@
 // enforces them. Holders arm the gate over HTTP, using httpgate.Endpoint and
 // httpgate.Remote:
 //
-//	d, err := door.New(ctx, door.Config{Lock: "invoices", Marks: marks, MaxRequest: 30 * time.Second, AfterCancel: 30 * time.Second})
+//	d, err := door.New(ctx, door.Config{
+//		Lock: "invoices", Marks: marks, MaxRequest: 30 * time.Second,
+//		AfterCancel: 30 * time.Second, SlowFailure: 100 * time.Millisecond,
+//	})
 //	rule := func(method string) *door.Door { return d }
 //	mux.Handle(shopv1connect.NewInvoicesHandler(shop, connect.WithInterceptors(connectgate.New(rule))))
 //	mux.Handle(httpgate.ArmPath, httpgate.Endpoint(d))
@@ -62,8 +65,11 @@ func (i interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		defer visit.Leave()
 		ctx, cancel := visit.Context(ctx)
 		defer cancel()
-		response, err := next(ctx, r)
-		noteCancellation(visit, err)
+		var response connect.AnyResponse
+		err = runHandler(visit, func() (err error) {
+			response, err = next(ctx, r)
+			return err
+		})
 		return response, err
 	}
 }
@@ -89,8 +95,7 @@ func (i interceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) con
 		stream, ctx, cancel := visit.Stream(ctx)
 		defer cancel()
 		g := &guarded{StreamingHandlerConn: c, stream: stream}
-		err = next(ctx, g)
-		noteCancellation(visit, err)
+		err = runHandler(visit, func() error { return next(ctx, g) })
 		// Handlers often return nil when their context ends or a receive fails. Only a single
 		// response to the whole input shows that an overtaken handler has finished its work.
 		finished := err == nil && g.answer != nil && g.receivedAll.Load()
@@ -105,13 +110,23 @@ func (i interceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) con
 	}
 }
 
-// noteCancellation detects a deadline that the handler or an inner interceptor has set, which
-// the gate's context does not show.
-func noteCancellation(visit *door.Visit, err error) {
-	code := connect.CodeOf(err)
-	if code == connect.CodeCanceled || code == connect.CodeDeadlineExceeded || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		visit.MarkCancelled()
-	}
+var errPanicked = errors.New("the handler has panicked")
+
+// runHandler runs a handler, and tells the visit of a timeout that the gate's context does not show.
+// A deadline of the handler or an inner interceptor has its own code, but a driver's timeout
+// looks like any other error of the server.
+func runHandler(visit *door.Visit, handler func() error) (err error) {
+	err = errPanicked // unless the handler returns
+	defer func() {
+		switch code := connect.CodeOf(err); {
+		case err == nil:
+		case code == connect.CodeCanceled || code == connect.CodeDeadlineExceeded || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded):
+			visit.MarkCancelled()
+		case code == connect.CodeUnknown || code == connect.CodeInternal || code == connect.CodeUnavailable || code == connect.CodeDataLoss:
+			visit.MarkFailed()
+		}
+	}()
+	return handler()
 }
 
 // A guarded stream is what the handler of one gets. Its one answer is sent when the

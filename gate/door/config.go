@@ -49,6 +49,15 @@ type Config struct {
 	// With 0, a newer token does not wait, and the Door logs a warning if one arms within
 	// MaxRequest of a cancelled request. httpgate.Proxy cancels no work, and does not need it.
 	AfterCancel time.Duration
+	// SlowFailure makes a request count as cancelled if it fails after running for longer than
+	// this. The gate cannot see a timeout inside the handler or its driver, which may have
+	// abandoned a statement. Set it below the shortest such timeout; 100 ms suits most handlers.
+	// It needs AfterCancel, for which the next holder then waits after any slow failure. A
+	// failure is a panic, an HTTP status of 408, 499 or 5xx, or a gRPC code for a server's error.
+	//
+	// With 0, a newer token does not wait, and the Door logs a warning if one arms within
+	// MaxRequest of a request that failed after more than 100 ms.
+	SlowFailure time.Duration
 	// Name identifies the gate in errors, logs and reports. Default "door".
 	Name string
 	// Slots is the lock's number of permits. Each has its own mark. Default 1.
@@ -86,6 +95,10 @@ func (c Config) complete() (Config, error) {
 		return c, fmt.Errorf("%w: door: MaxRequest is %v: set it to how long a request may still take effect after this process was killed", fence.ErrMalformed, c.MaxRequest)
 	case c.AfterCancel < 0 || c.AfterCancel > MaxBound:
 		return c, fmt.Errorf("%w: door: AfterCancel is %v: want 0 to %v, the time for which a cancelled request may still take effect", fence.ErrMalformed, c.AfterCancel, MaxBound)
+	case c.SlowFailure < 0:
+		return c, fmt.Errorf("%w: door: SlowFailure is %v: want 0, or a time below the handlers' shortest timeout", fence.ErrMalformed, c.SlowFailure)
+	case c.SlowFailure > 0 && c.AfterCancel == 0:
+		return c, fmt.Errorf("%w: door: SlowFailure needs AfterCancel, the time for which a failed request may still take effect", fence.ErrMalformed)
 	}
 	c.MaxRequest = max(c.MaxRequest, c.AfterCancel) // a restart must not shorten the wait
 	return c, nil

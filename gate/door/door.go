@@ -20,6 +20,7 @@ type Door struct {
 	bound       time.Duration
 	maxRequest  time.Duration
 	afterCancel time.Duration
+	slowFailure time.Duration
 	self        string
 	verifier    fence.Verifier
 	last        atomic.Pointer[spelling] // most requests carry the token of the one before
@@ -46,7 +47,7 @@ func New(ctx context.Context, c Config) (*Door, error) {
 		return nil, err
 	}
 	d := &Door{guard: c.guard(), room: r, marks: c.Marks, bound: c.Bound, maxRequest: c.MaxRequest, self: gateconf.ProcessName(), verifier: c.Verifier, log: c.Logger}
-	d.afterCancel = c.AfterCancel
+	d.afterCancel, d.slowFailure = c.AfterCancel, c.SlowFailure
 	d.report = fence.Reporters(&d.tally, fence.Logging(c.Logger.WarnContext), c.Reporter)
 	waiting, cancel := context.WithTimeout(ctx, c.Bound)
 	defer cancel()
@@ -120,7 +121,7 @@ func (d *Door) verify(ctx context.Context, text string) (fence.Token, error) {
 func (d *Door) Enter(ctx context.Context, t fence.Token) (*Visit, error) {
 	v, err := d.pass(ctx, t, fence.ToWrite)
 	if err == nil {
-		v.afterCancel = d.afterCancel
+		v.afterCancel, v.slowFailure, v.entered = d.afterCancel, d.slowFailure, time.Now()
 	}
 	d.tell(ctx, fence.ToWrite, t, err)
 	return v, err

@@ -70,6 +70,8 @@ func TestNewRefusesBadConfig(t *testing.T) {
 		"no MaxRequest":        {Lock: "a", Marks: file},
 		"negative AfterCancel": {Lock: "a", Marks: memory, AfterCancel: -1},
 		"long AfterCancel":     {Lock: "a", Marks: memory, AfterCancel: 2 * door.MaxBound},
+		"negative SlowFailure": {Lock: "a", Marks: memory, AfterCancel: 1, SlowFailure: -1},
+		"only SlowFailure":     {Lock: "a", Marks: memory, SlowFailure: 1},
 	} {
 		if d, err := door.New(t.Context(), c); !errors.Is(err, fence.ErrMalformed) || d != nil {
 			t.Errorf("%s: New gave %v, %v; want nil and ErrMalformed", name, d, err)

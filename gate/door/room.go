@@ -54,8 +54,11 @@ type Visit struct {
 	token  fence.Token
 	tenure *tenure // in which it was let in
 
+	entered     time.Time
 	afterCancel time.Duration
+	slowFailure time.Duration
 	cancelled   atomic.Bool
+	suspect     atomic.Bool // it has failed slowly, and Config.SlowFailure is not set
 
 	mu struct {
 		sync.Mutex
@@ -78,14 +81,14 @@ func (v *Visit) Leave() {
 	repeated := v.mu.left
 	v.mu.left, v.mu.hurry = true, nil
 	v.mu.Unlock()
-	switch {
+	switch cancelled := v.cancelled.Load(); {
 	case repeated:
-	case !v.cancelled.Load():
-		v.remove()
-	case v.afterCancel > 0:
+	case cancelled && v.afterCancel > 0:
 		time.AfterFunc(v.afterCancel, v.remove)
+	case cancelled || v.suspect.Load():
+		v.room.noteCancellation(cancellation{token: v.token, at: time.Now(), isGuess: !cancelled})
+		v.remove()
 	default:
-		v.room.noteCancellation(v.token)
 		v.remove()
 	}
 }

@@ -6,7 +6,10 @@
 // pass a [Remote] to holdfast.Arm and make calls with the context from
 // [Remote.Carry].
 //
-//	d, err := door.New(ctx, door.Config{Lock: "invoices", Marks: marks, MaxRequest: 30 * time.Second, AfterCancel: 30 * time.Second})
+//	d, err := door.New(ctx, door.Config{
+//		Lock: "invoices", Marks: marks, MaxRequest: 30 * time.Second,
+//		AfterCancel: 30 * time.Second, SlowFailure: 100 * time.Millisecond,
+//	})
 //	rule := func(method string) *door.Door { return d }
 //	s := grpc.NewServer(grpc.ChainUnaryInterceptor(grpcgate.Unary(rule)), grpc.ChainStreamInterceptor(grpcgate.Stream(rule)))
 //	grpcgate.Register(s, d)

@@ -39,8 +39,11 @@ func Unary(rule Rule) grpc.UnaryServerInterceptor {
 		defer visit.Leave()
 		ctx, cancel := visit.Context(ctx)
 		defer cancel()
-		response, err := handler(ctx, req)
-		noteCancellation(visit, err)
+		var response any
+		err = runHandler(visit, func() (err error) {
+			response, err = handler(ctx, req)
+			return err
+		})
 		return response, err
 	}
 }
@@ -64,8 +67,7 @@ func Stream(rule Rule) grpc.StreamServerInterceptor {
 		stream, ctx, cancel := visit.Stream(s.Context())
 		defer cancel()
 		g := &guarded{ServerStream: s, stream: stream, ctx: ctx, single: !info.IsServerStream}
-		err = handler(srv, g)
-		noteCancellation(visit, err)
+		err = runHandler(visit, func() error { return handler(srv, g) })
 		// Handlers often return nil when their context ends or a receive fails. Only a single
 		// response to the whole input shows that an overtaken handler has finished its work.
 		finished := err == nil && g.answer != nil && g.receivedAll.Load()
@@ -80,13 +82,23 @@ func Stream(rule Rule) grpc.StreamServerInterceptor {
 	}
 }
 
-// noteCancellation detects a deadline that the handler or an inner interceptor has set, which
-// the gate's context does not show.
-func noteCancellation(visit *door.Visit, err error) {
-	code := status.Code(err)
-	if code == codes.Canceled || code == codes.DeadlineExceeded || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		visit.MarkCancelled()
-	}
+var errPanicked = errors.New("the handler has panicked")
+
+// runHandler runs a handler, and tells the visit of a timeout that the gate's context does not show.
+// A deadline of the handler or an inner interceptor has its own code, but a driver's timeout
+// looks like any other error of the server.
+func runHandler(visit *door.Visit, handler func() error) (err error) {
+	err = errPanicked // unless the handler returns
+	defer func() {
+		switch code := status.Code(err); {
+		case err == nil:
+		case code == codes.Canceled || code == codes.DeadlineExceeded || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded):
+			visit.MarkCancelled()
+		case code == codes.Unknown || code == codes.Internal || code == codes.Unavailable || code == codes.DataLoss:
+			visit.MarkFailed()
+		}
+	}()
+	return handler()
 }
 
 // A guarded stream is what the handler of one gets.

@@ -6,7 +6,10 @@
 // holdfast.Arm and send requests with [Remote.Do].
 //
 //	marks, err := door.SQLiteMarks(ctx, db)
-//	d, err := door.New(ctx, door.Config{Lock: "invoices", Marks: marks, MaxRequest: 30 * time.Second, AfterCancel: 30 * time.Second})
+//	d, err := door.New(ctx, door.Config{
+//		Lock: "invoices", Marks: marks, MaxRequest: 30 * time.Second,
+//		AfterCancel: 30 * time.Second, SlowFailure: 100 * time.Millisecond,
+//	})
 //	mux.Handle("/invoices/", httpgate.Guard(d, httpgate.Options{})(invoices))
 //	mux.Handle(httpgate.ArmPath, httpgate.Endpoint(d))
 package httpgate

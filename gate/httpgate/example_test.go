@@ -18,7 +18,7 @@ import (
 // refused once the next has armed the gate.
 func Example() {
 	ctx, quiet := context.Background(), slog.New(slog.DiscardHandler)
-	d, err := door.New(ctx, door.Config{Lock: "invoices", Name: "shop", Marks: door.MemoryMarks(), AfterCancel: 30 * time.Second, Logger: quiet})
+	d, err := door.New(ctx, door.Config{Lock: "invoices", Name: "shop", Marks: door.MemoryMarks(), AfterCancel: 30 * time.Second, SlowFailure: 100 * time.Millisecond, Logger: quiet})
 	if err != nil {
 		panic(err)
 	}

@@ -30,8 +30,8 @@ type Options struct {
 // for that.
 //
 // A statement can outlive a handler whose context was cancelled, so set the Door's
-// AfterCancel. Put middleware that sets a deadline outside Guard, which cannot see the end
-// of a context that is derived inside it.
+// AfterCancel. Guard cannot see a timeout inside the handler or its driver, only the error
+// status or panic that follows, so set the Door's SlowFailure too.
 //
 // When a newer holder is waiting, older requests have a quarter of the Door's bound
 // to finish sending their bodies. After that, Read fails, so that a paused client
@@ -69,9 +69,22 @@ func Guard(d *door.Door, o Options) func(http.Handler) http.Handler {
 				with.Body = b
 				r = &with
 			}
-			next.ServeHTTP(w, r)
+			serveVisit(visit, next, w, r)
 		})
 	}
+}
+
+// serveVisit runs the handler, and tells the visit if it has failed.
+func serveVisit(visit *door.Visit, handler http.Handler, w http.ResponseWriter, r *http.Request) {
+	w, response := observeStatus(w)
+	panicked := true
+	defer func() {
+		if panicked || isFailure(response.Status()) {
+			visit.MarkFailed()
+		}
+	}()
+	handler.ServeHTTP(w, r)
+	panicked = false
 }
 
 // removeUploads removes the temporary files of a form that was parsed on a copy of the

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"time"
 
 	"github.com/gin-gonic/gin"
 	"github.com/go-chi/chi/v5"
@@ -33,6 +34,7 @@ const (
 	gated         setup = "gate"
 	ungated       setup = "no-gate"
 	noAfterCancel setup = "no-AfterCancel"
+	slowFailure   setup = "SlowFailure"
 )
 
 func newDoor(t *testing.T, s setup) *door.Door {
@@ -40,8 +42,11 @@ func newDoor(t *testing.T, s setup) *door.Door {
 	marks := must(door.SQLiteMarks(t.Context(), db))(t)
 	t.Cleanup(func() { _ = marks.Close(context.Background()) })
 	c := door.Config{Lock: lock, Marks: marks, MaxRequest: maxRequest, AfterCancel: maxRequest, Logger: quiet}
-	if s == noAfterCancel {
+	switch s {
+	case noAfterCancel:
 		c.AfterCancel = 0
+	case slowFailure:
+		c.SlowFailure = 100 * time.Millisecond
 	}
 	return must(door.New(t.Context(), c))(t)
 }
