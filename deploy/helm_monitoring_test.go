@@ -55,7 +55,7 @@ func TestHelmMonitoring(t *testing.T) {
 		}
 	}
 	alerts := regexp.MustCompile(`alert: \w+`)
-	wantSame(t, alerts.FindAllString(rules, -1), alerts.FindAllString(find(t, "prometheus/alerts.yaml", `(?s)(.*)`), -1))
+	wantSame(t, alerts.FindAllString(rules, -1), append(alerts.FindAllString(find(t, "prometheus/alerts.yaml", `(?s)(.*)`), -1), "alert: HoldfastBackupOld"))
 	wantSame(t, field(all["PodMonitor/main"], "spec.podMetricsEndpoints.0.relabelings.0.replacement"), "main")
 	wantSame(t, field(all["PodMonitor/main"], "spec.selector"), field(all["StatefulSet/main"], "spec.selector"))
 	wantSame(t, field(all["ConfigMap/main-dashboard"], "data"), objects{"holdfast.json": find(t, "prometheus/dashboard.json", `(?s)(.*)`)})

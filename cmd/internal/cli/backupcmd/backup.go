@@ -2,6 +2,7 @@
 package backupcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,10 +83,11 @@ func NewBackup() *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, _, stop := interrupt.Notify(cmd.Context())
 		defer stop()
+		cmd.SetContext(ctx) // a signal also ends the search for a server
 		take := func(w io.Writer) (backup.Header, *core.State, error) {
 			client, err := remote.Dial(cmd)
 			if err != nil {
-				return backup.Header{}, nil, err
+				return backup.Header{}, nil, cmp.Or(interruption(ctx), err)
 			}
 			defer remote.Close(client)
 			return receiveBackup(ctx, client, w, cluster.BackupOptions{Stale: stale, By: remote.OperatorName()})
@@ -142,10 +144,15 @@ func receiveBackup(ctx context.Context, client *cluster.Client, w io.Writer, o c
 		}
 		err = bad
 	}
+	return h, nil, cmp.Or(interruption(ctx), fmt.Errorf("no backup was written: %w", err))
+}
+
+// interruption returns the error of a backup whose context a signal has ended, or nil.
+func interruption(ctx context.Context) error {
 	if s, ok := errors.AsType[interrupt.SignalError](context.Cause(ctx)); ok {
-		return h, nil, exit.WithCode(exit.Signal+int(s.Signal), errors.New("interrupted by a signal; no backup was written"))
+		return exit.WithCode(exit.Signal+int(s.Signal), errors.New("interrupted by a signal; no backup was written"))
 	}
-	return h, nil, fmt.Errorf("no backup was written: %w", err)
+	return nil
 }
 
 // writeBackup writes a file under another name beside it, and gives it its own

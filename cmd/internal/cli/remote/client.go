@@ -14,10 +14,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/cmd/internal/cli/diag"
+	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/driver"
 	"holdfast/engine/cluster"
+	"holdfast/internal/input"
 )
 
 // Time limits of one call, and of the search for a server.
@@ -25,6 +27,26 @@ const (
 	CallTimeout   = 10 * time.Second
 	searchTimeout = 2 * time.Second
 )
+
+// EnvConnectTimeout replaces searchTimeout for unattended commands. It is no flag, so that the
+// Helm chart can set it for any image: an older one would refuse a flag.
+const EnvConnectTimeout = "HOLDFAST_CONNECT_TIMEOUT"
+
+// connectTimeout returns how long [Dial] looks for a server.
+func connectTimeout() (time.Duration, error) {
+	text := input.Getenv(EnvConnectTimeout)
+	if text == "" {
+		return searchTimeout, nil
+	}
+	timeout, err := input.Duration(text)
+	if err == nil && timeout <= 0 {
+		err = errors.New("want a duration above 0, such as 1m")
+	}
+	if err != nil {
+		return 0, exit.Usagef("environment variable %s=%s: %w", EnvConnectTimeout, input.Quote(text), err)
+	}
+	return timeout, nil
+}
 
 // Dial connects an operator's command to the service.
 func Dial(cmd *cobra.Command) (*cluster.Client, error) { return dial(cmd, nil) }
@@ -68,8 +90,12 @@ func dial(cmd *cobra.Command, open func(ctx context.Context, network, address st
 	if err != nil {
 		return nil, err
 	}
+	timeout, err := connectTimeout()
+	if err != nil {
+		return nil, err
+	}
 	c, err := cluster.Dial(cmd.Context(), servers, &cluster.Options{
-		Label: "holdfast " + cmd.Name(), Host: HostName(), OpenTimeout: searchTimeout, Dialer: open, Resolver: net.DefaultResolver, TLSNow: secure, AuthTokenNow: token,
+		Label: "holdfast " + cmd.Name(), Host: HostName(), OpenTimeout: timeout, Dialer: open, Resolver: net.DefaultResolver, TLSNow: secure, AuthTokenNow: token,
 		ServiceDomain: ServiceDomain(cmd),
 	})
 	// Scripts may rely on the default server although the variable is set, so this only warns.

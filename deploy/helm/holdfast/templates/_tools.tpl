@@ -10,6 +10,7 @@ app.kubernetes.io/instance: {{ include "holdfast.name" (first .) | quote }}
 The pod template of a tool. It takes a dict:
   root, tool, args, resources, restartPolicy
   operator  whether it connects to the members, as an operator
+  patient   whether it runs unattended, and so waits for the members
   claims    volumes, each with a name, a claim and readOnly, to mount at /NAME
   stdin     whether it reads from "kubectl attach"
 */}}
@@ -36,6 +37,10 @@ spec:
         {{- range $name, $value := include "holdfast.clientSettings" .root | fromYaml }}
         - {name: {{ $name }}, value: {{ quote $value }}}
         {{- end }}
+        {{- end }}
+        {{- if .patient }}
+        {{- /* A NetworkPolicy can take many seconds to admit a new pod. */}}
+        - {name: HOLDFAST_CONNECT_TIMEOUT, value: 1m}
         {{- end }}
       args: {{- toYaml .args | nindent 8 }}
       {{- if .stdin }}
@@ -67,4 +72,11 @@ spec:
 
 {{- define "holdfast.backupClaim" -}}
 {{ default (printf "%s-backups" (include "holdfast.name" .)) (.Values.backup).existingClaim }}
+{{- end }}
+
+{{/* The name of a CronJob has at most 52 characters. */}}
+{{- define "holdfast.backupName" -}}
+{{- $name := include "holdfast.name" . -}}
+{{- if gt (len $name) 45 }}{{ $name = print (trunc 40 $name) (sha256sum $name | trunc 5) }}{{ end -}}
+{{ $name }}-backup
 {{- end }}

@@ -3,15 +3,10 @@
 {{- $claim := dict "name" "backups" "claim" (include "holdfast.backupClaim" .) }}
 {{- $pod := dict "root" . "tool" "backup" "claims" (list $claim) "resources" $backup.resources }}
 {{- $args := list "backup" "--dir=/backups" (printf "--keep=%d" (int (default 24 $backup.keep))) }}
-{{- /* The name of a CronJob has at most 52 characters. */}}
-{{- $name := include "holdfast.name" . }}
-{{- if gt (len $name) 45 }}
-{{- $name = print (trunc 40 $name) (sha256sum $name | trunc 5) }}
-{{- end }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ $name }}-backup
+  name: {{ include "holdfast.backupName" . }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "holdfast.selector" . | nindent 4 }}
 spec:
@@ -23,7 +18,7 @@ spec:
       backoffLimit: 3
       # A pod that cannot start must not block all later backups.
       activeDeadlineSeconds: 3000
-      template: {{- include "holdfast.toolPod" (merge (dict "operator" true "args" $args) $pod) | nindent 8 }}
+      template: {{- include "holdfast.toolPod" (merge (dict "operator" true "patient" true "args" $args) $pod) | nindent 8 }}
 {{- if not $backup.existingClaim }}
 ---
 apiVersion: v1

@@ -30,6 +30,9 @@ spec:
     {{- $_ := set . "expr" $expr }}
   {{- end }}
 {{- end }}
+{{- if and (.Values.backup).enabled (not .Values.stopped) }}
+  {{- $_ := set $rules "groups" (append $rules.groups (include "holdfast.backupRules" (list . $job) | fromYaml)) }}
+{{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule

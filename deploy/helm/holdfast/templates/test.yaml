@@ -1,6 +1,6 @@
 {{- if (.Values.admin).enabled }}
 {{- $args := list "run" "helm-test" "--wait=4m" "--ttl=1m" "--" "holdfast" "lock" "get" "helm-test" }}
-{{- $pod := include "holdfast.toolPod" (dict "root" . "tool" "test" "operator" true "args" $args "resources" .Values.admin.resources) | fromYaml }}
+{{- $pod := include "holdfast.toolPod" (dict "root" . "tool" "test" "operator" true "patient" true "args" $args "resources" .Values.admin.resources) | fromYaml }}
 apiVersion: v1
 kind: Pod
 metadata:
