@@ -19,14 +19,22 @@ import (
 func main() {
 	listen := flag.String("listen", "127.0.0.1:8080", "address to listen on")
 	flag.Parse()
+	// Arming has its own pool, because an old holder's requests may fill the other one.
+	gate, arming := openGate(10), openGate(2)
+	server := &http.Server{Addr: *listen, Handler: routes(gate, arming), ReadHeaderTimeout: time.Minute}
+	log.Fatal(server.ListenAndServe())
+}
+
+// openGate opens the gate on a new pool.
+func openGate(connections int) *sqlgate.Postgres {
 	db, err := sql.Open("pgx", os.Getenv("DATABASE_URL"))
 	if err != nil {
 		log.Fatal(err)
 	}
+	db.SetMaxOpenConns(connections)
 	gate, err := sqlgate.NewPostgres(context.Background(), db, sqlgate.Config{Lock: "invoices"})
 	if err != nil {
 		log.Fatal(err)
 	}
-	server := &http.Server{Addr: *listen, Handler: routes(gate), ReadHeaderTimeout: time.Minute}
-	log.Fatal(server.ListenAndServe())
+	return gate
 }

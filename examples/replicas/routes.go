@@ -11,13 +11,15 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"holdfast/fence"
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
 	"holdfast/gate/sqlgate"
 )
 
-func routes(gate *sqlgate.Postgres) http.Handler {
+func routes(gate, arming *sqlgate.Postgres) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+httpgate.ArmPath, func(w http.ResponseWriter, r *http.Request) {
 		switch query := r.URL.Query(); {
@@ -26,7 +28,7 @@ func routes(gate *sqlgate.Postgres) http.Handler {
 		case query.Get("wait") == "0": // this is how --arm http= recognizes a gate
 			http.Error(w, "wait must be above 0", http.StatusBadRequest)
 		default:
-			withToken(w, r, gate, gate.Arm)
+			withToken(w, r, arming, arming.Arm)
 		}
 	})
 	mux.HandleFunc("POST /invoices/{id}/reminders", func(w http.ResponseWriter, r *http.Request) {
@@ -71,7 +73,8 @@ func withToken(w http.ResponseWriter, r *http.Request, gate *sqlgate.Postgres, d
 		answer.Kind, answer.By = "undrained", "an older transaction"
 	case !errors.Is(err, fence.ErrRefused) && !errors.Is(err, fence.ErrMalformed):
 		log.Print(err)
-		http.Error(w, "the database has failed", http.StatusServiceUnavailable)
+		status := failureStatus(err)
+		http.Error(w, http.StatusText(status), status)
 		return
 	}
 	statuses := map[string]int{"missing": 428, "malformed": 400, "stale": 409, "undrained": 503, "unanswered": 504}
@@ -79,4 +82,19 @@ func withToken(w http.ResponseWriter, r *http.Request, gate *sqlgate.Postgres, d
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(cmp.Or(statuses[answer.Kind], http.StatusForbidden))
 	_ = json.NewEncoder(w).Encode(answer)
+}
+
+// failureStatus returns 503 only for an error that may pass, because clients retry that status.
+func failureStatus(err error) int {
+	answer, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok {
+		return http.StatusServiceUnavailable // the database has not answered
+	}
+	switch class := answer.Code[:2]; {
+	case class == "22", class == "23": // invalid data, or a violated constraint
+		return http.StatusUnprocessableEntity
+	case class == "08", class == "40", class == "53", class == "55", class == "57", answer.Code == "25006": // an outage, a conflict or a standby
+		return http.StatusServiceUnavailable
+	}
+	return http.StatusInternalServerError
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -15,6 +16,7 @@ import (
 	"holdfast/internal/harness/port"
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/testbin"
+	"holdfast/internal/testkit/testwait"
 )
 
 const takeovers = 200
@@ -131,6 +133,49 @@ func TestReplicasRefuseAsTheGateDoes(t *testing.T) {
 		if n := db.number(t, `SELECT sum(reminders) FROM invoice`); n != 1 {
 			t.Errorf("%d writes took effect, want 1", n)
 		}
+	})
+}
+
+// Arming waited for a connection of the pool that the old holder's requests had filled.
+func TestReplicasArmBesideAFullPool(t *testing.T) {
+	eachRecipe(t, func(t *testing.T, db *database, replicas []string) {
+		const requests = 14 // more than either recipe has connections
+		locker, gate := newLocker(t), holdfast.Arm(must(httpGate(replicas[0]))(t))
+		old := must(locker.Acquire(t.Context(), lock, gate))(t)
+		defer db.lockRows(t, `SELECT reminders FROM invoice WHERE id = 1`)()
+		ended := make(chan error, requests)
+		for range requests {
+			go func() { ended <- post(t.Context(), replicas[0], "/invoices/1/reminders", old.Token()) }()
+		}
+		poolSize := map[string]int{"Go": 10, "Python": 4}[filepath.Base(t.Name())]
+		testwait.Until(t, "a full pool", func() bool { return db.number(t, db.waiting) >= poolSize })
+		check(t, old.Release(t.Context()))
+		check(t, must(locker.Acquire(t.Context(), lock, gate))(t).Release(t.Context()))
+		for range requests {
+			if err := <-ended; err == nil {
+				t.Error("a request of the old holder has succeeded")
+			}
+		}
+	})
+}
+
+// The Go recipe answered each error of the database with 503, which tells a client to try again.
+func TestReplicasReportOnlyTemporaryErrorsAsUnavailable(t *testing.T) {
+	eachRecipe(t, func(t *testing.T, db *database, replicas []string) {
+		must(db.Exec(`ALTER TABLE invoice ADD CHECK (id <> 1 OR reminders = 0);
+			CREATE FUNCTION fail_with() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE USING ERRCODE = TG_ARGV[0]; END $$;
+			CREATE CONSTRAINT TRIGGER at_commit AFTER UPDATE ON invoice INITIALLY DEFERRED FOR EACH ROW WHEN (new.id = 2) EXECUTE FUNCTION fail_with('23505');
+			CREATE TRIGGER bug AFTER UPDATE ON invoice FOR EACH ROW WHEN (new.id = 3) EXECUTE FUNCTION fail_with('42703');
+			CREATE TRIGGER disk_full AFTER UPDATE ON invoice FOR EACH ROW WHEN (new.id = 4) EXECUTE FUNCTION fail_with('53100')`))(t)
+		grant := must(newLocker(t).Acquire(t.Context(), lock, holdfast.Arm(must(httpGate(replicas[0]))(t))))(t)
+		violation := map[string]string{"Go": "422", "Python": "500"}[filepath.Base(t.Name())]
+		for invoice, want := range map[int]string{1: violation, 2: violation, 3: "500", 4: "503"} {
+			err := post(t.Context(), replicas[0], fmt.Sprintf("/invoices/%d/reminders", invoice), grant.Token())
+			if err == nil || !strings.HasPrefix(err.Error(), want) {
+				t.Errorf("invoice %d: got %v, want the status %s", invoice, err, want)
+			}
+		}
+		check(t, grant.Release(t.Context()))
 	})
 }
 
