@@ -13,6 +13,14 @@ import (
 // concurrent use when the command has no such flag.
 func Lookup(cmd *cobra.Command, name string) *pflag.Flag { return cmd.Flags().Lookup(name) }
 
+// Value returns the value with which a running command's flag was defined, or nil.
+func Value(cmd *cobra.Command, name string) pflag.Value {
+	if f := Lookup(cmd, name); f != nil {
+		return rawValue(f)
+	}
+	return nil
+}
+
 // ValueOrEnv returns a flag's value if it was set, or else its environment variable.
 func ValueOrEnv(cmd *cobra.Command, name string) string {
 	f := Lookup(cmd, name)
@@ -39,6 +47,12 @@ func EnvName(flag string) string {
 
 // EnvEngine replaces --engine, and keeps a password out of the process list.
 const EnvEngine = "HOLDFAST_ENGINE"
+
+// The variables with the secret headers for an HTTP gate, and with the name of their file.
+const (
+	EnvArmHeader     = "HOLDFAST_ARM_HEADER"
+	EnvArmHeaderFile = "HOLDFAST_ARM_HEADER_FILE"
+)
 
 // Changed reports whether cmd has the flag and the command line set it.
 func Changed(cmd *cobra.Command, name string) bool {

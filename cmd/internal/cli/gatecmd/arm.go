@@ -23,7 +23,8 @@ Exit codes:
   0        armed
   1        the token was refused, or the resource failed; stderr says why
   64       bad usage: flags, or text that is not a token
-  66       the resource has no gate for this lock: see 'holdfast gate init'
+  66       the resource has no gate for this lock: see 'holdfast gate init';
+           or the gate's URL denies access
   75       not armed within --wait: an older write may still be running`
 
 func armCmd() *cobra.Command {
@@ -37,6 +38,7 @@ func armCmd() *cobra.Command {
 	}
 	target, wait := gateopen.AddFlags(cmd), time.Minute
 	target.Config.Unique = true
+	gateopen.AddHeaderFlag(cmd)
 	cmd.Flag("lock").Usage = "`NAME` of the lock whose tokens the gate accepts (default: the token's lock)"
 	cmd.Flags().String("token", "", "the whole fencing `TOKEN`, 33@… (default $"+flags.EnvName("token")+")")
 	signed := cmd.Flags().String("sequencer", "", "http: the token's signed `TEXT` from 'holdfast sequencer', if the gate requires it")

@@ -48,6 +48,7 @@ Exit codes:
 	}
 	target := gateopen.AddFlags(cmd)
 	target.Config.Create, target.Config.FullProbe = true, true
+	gateopen.AddHeaderFlag(cmd)
 	flags.AddBool(cmd.Flags(), &target.Config.Adopt, "adopt", "s3: put the gate's header into an existing object's data; every reader must then skip it, and every writer must use the gate")
 	format := flags.AddOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

@@ -80,6 +80,10 @@ func (o *Flags) Open(cmd *cobra.Command) (Gate, func(), error) {
 	if k.flag == DSNFlag {
 		o.Config.Place = flags.ValueOrEnv(cmd, DSNFlag)
 	}
+	if err := checkHeaderUse(cmd, k.name == "http" && isURL(o.Config.Place)); err != nil {
+		return nil, nil, err
+	}
+	o.Config.headers = headersOf(cmd)
 	return k.openAt(cmd.Context(), o.Config)
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"net/url"
 	"os"
 	"slices"
@@ -42,6 +43,8 @@ type Config struct {
 	Sign func(ctx context.Context, t fence.Token) (string, error)
 
 	hasTrustFlag bool // the command has --trust-locks
+	// headers gives the secret headers for a gate's URL, or nil if there are none.
+	headers func() (http.Header, error)
 }
 
 // MaxSlots is the most permits that a gate can be told its lock has.

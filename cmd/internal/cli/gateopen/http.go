@@ -96,8 +96,15 @@ func OpenHTTP(ctx context.Context, p Config) (Gate, func(), error) {
 }
 
 func openURL(ctx context.Context, p Config) (Gate, func(), error) {
-	g, err := httpgate.NewRemote(httpgate.RemoteConfig{URL: p.Place, Lock: p.Lock, Sign: p.Sign, Logger: DiscardLogger()})
+	client := &http.Client{}
+	g, err := httpgate.NewRemote(httpgate.RemoteConfig{URL: p.Place, Lock: p.Lock, Sign: p.Sign, Client: client, Logger: DiscardLogger()})
 	if err != nil {
+		return nil, nil, err
+	}
+	if p.headers == nil {
+		p.headers = func() (http.Header, error) { return nil, nil }
+	}
+	if _, err := p.headers(); err != nil {
 		return nil, nil, err
 	}
 	// A gate of this lock rejects the zero wait with 400 before it looks for a
@@ -107,7 +114,11 @@ func openURL(ctx context.Context, p Config) (Gate, func(), error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	resp, err := http.DefaultClient.Do(req)
+	client.Transport = gateTransport{gate: req.URL, headers: p.headers}
+	resp, err := client.Do(req)
+	if denied, ok := errors.AsType[deniedError](err); ok {
+		return nil, nil, exit.WithCode(exit.Missing, denied) // as for any other URL that shows no gate
+	}
 	if err != nil {
 		failure := fmt.Errorf("reach the gate at %s: %w", req.URL.Host, errors.Unwrap(err))
 		if arming.IsNetworkFailure(err) {
@@ -133,6 +144,9 @@ func (g httpGate) Arm(ctx context.Context, t fence.Token) error {
 	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
 	defer cancel()
 	err := g.Remote.Arm(ctx, t)
+	if denied, ok := errors.AsType[deniedError](err); ok {
+		return denied // without the request's URL
+	}
 	if errors.Is(err, errNoProxy) {
 		arming.Report(ctx, arming.Unreachable)
 	}

@@ -3,6 +3,7 @@ package gateopen
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -33,6 +34,11 @@ func (n Named) MarkOutage(err error) error {
 // OpenSpecs opens the gates given as KIND=PLACE arguments of --arm. All settings
 // but the location come from p. The returned function closes the gates.
 func OpenSpecs(ctx context.Context, cmd *cobra.Command, specs []string, p Config) (gates []Named, closeGates func(), err error) {
+	hasURL := slices.ContainsFunc(specs, func(spec string) bool { return isURL(strings.TrimPrefix(spec, "http=")) })
+	if err := checkHeaderUse(cmd, hasURL); err != nil {
+		return nil, nil, err
+	}
+	p.headers = headersOf(cmd)
 	var closers []func()
 	closeGates = func() {
 		for _, c := range closers {

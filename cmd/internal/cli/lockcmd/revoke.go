@@ -12,6 +12,7 @@ import (
 	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
+	"holdfast/cmd/internal/cli/gateopen"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/render"
@@ -66,6 +67,7 @@ gate that requires signed tokens.
 		Args: flags.ExactArgs("NAME"),
 	}
 	cmd.Flags().StringArrayVar(&arm, "arm", nil, armUsage)
+	gateopen.AddHeaderFlag(cmd)
 	cmd.Flags().StringVar(&token, "token", "", "`N`, the number of the grant, as 'holdfast lock get' shows it (required)")
 	flags.AddBool(cmd.Flags(), &now, "now", "free the lock at once, without waiting for the holder to stop")
 	cmd.Flags().StringVar(&audience, "audience", "", "`name` of a gate for which the revocation token is signed")

@@ -15,6 +15,7 @@ import (
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
+	"holdfast/cmd/internal/cli/gateopen"
 	"holdfast/cmd/internal/cli/interrupt"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
@@ -70,6 +71,7 @@ func newAcquire() *cobra.Command {
 	cmd.Flags().StringVar(&f.handle, "handle", "", "`file` to write, for 'lock renew' and 'lock release'")
 	cmd.Flags().StringVar(&f.label, "label", "", "the holder's display name, at most 256 bytes (default: user and command)")
 	cmd.Flags().StringArrayVar(&f.arm, "arm", nil, "`KIND=PLACE` of a gate to arm with the token, as in sqlite=/srv/shop.db; may be repeated")
+	gateopen.AddHeaderFlag(cmd)
 	cmd.Flags().StringVar(&f.audience, "audience", "", "with --arm: sign the token for the gate with this `name`")
 	return cmd
 }

@@ -79,6 +79,7 @@ func (f *jobFlags) register(cmd *cobra.Command) {
 	flags.AddBool(cmd.Flags(), &f.shareSession, "share-session", "give the command "+flags.EnvSession+", which lets it get its token signed (holdfast sequencer) and end the session")
 	flags.AddBool(cmd.Flags(), &f.fencing, "require-fencing", "refuse to use an engine that has no fencing tokens")
 	cmd.Flags().StringArrayVar(&f.arm, "arm", nil, "`KIND=PLACE` of a gate to arm before the command starts, as in sqlite=/srv/shop.db; fences only writes through that gate; may be repeated")
+	gateopen.AddHeaderFlag(cmd)
 	cmd.Flags().StringVar(&f.audience, "audience", "", "with --arm: sign the token for the gate with this `name`")
 	cmd.Flags().StringArrayVar(&f.fence, "fence", nil, "fence the command's connections to the PostgreSQL or MySQL database whose URL is in this environment `VARIABLE`; may be repeated")
 	flags.AddBool(cmd.Flags(), &f.trustProxy, "trust-proxy", "with --fence on PostgreSQL: accept a proxy that gives each client a database session of its own")
