@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -22,6 +23,8 @@ import (
 )
 
 var serve = flag.Bool("serve", false, "do not run pytest, but print the variables for it and wait for the end of the input")
+
+var onlyDeselected = regexp.MustCompile(`(?m)^\d+ deselected in `)
 
 func TestMain(m *testing.M) {
 	os.Exit(mariatest.Main(func() int { return pgtest.Main(m) }))
@@ -50,11 +53,16 @@ func TestPytest(t *testing.T) {
 	var output proc.Buffer
 	args := []string{testutil.Must(venv.Python())(t), "-m", "pytest", "-q", "-p", "no:cacheprovider"}
 	pytest := proc.Program{Args: args, Env: env, LogWriter: io.MultiWriter(&output, t.Output())}
-	if os.Getenv("HOLDFAST_TEST_TIER") == "required" {
+	required := os.Getenv("HOLDFAST_TEST_TIER") == "required"
+	if required {
 		pytest.Args = append(pytest.Args, "-m", "not full")
 	}
 	testutil.Check(t, pytest.Start())
 	err = pytest.Process().Wait()
+	if required && os.Getenv("PYTEST_ADDOPTS") != "" && onlyDeselected.MatchString(output.String()) {
+		t.Log("all selected tests are in the full tier")
+		return
+	}
 	if err != nil || strings.Contains(output.String(), " skipped") {
 		t.Fatalf("pytest has failed or skipped a test: %v", err)
 	}

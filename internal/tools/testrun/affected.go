@@ -89,7 +89,7 @@ type change struct {
 }
 
 // findSuspects notes the tests that name a changed file or quote a removed text. In a changed
-// suite, it also notes the files that are named after a changed one.
+// package or suite, it also notes the files that are named after a changed one.
 func (c *change) findSuspects(diff string) error {
 	sources, err := readTestSources()
 	if err != nil {
@@ -110,8 +110,8 @@ func (c *change) findSuspects(diff string) error {
 		}
 	}
 	for _, file := range sources.namesakes(c.files) {
-		if distance, found := c.reached[suiteOf(file)]; found && distance == 0 {
-			quoting[file] = append(quoting[file], "")
+		if distance, found := c.reached[cmp.Or(suiteOf(file), path.Dir(file))]; found && distance == 0 {
+			quoting[file] = append(quoting[file], "") // every test contains it
 		}
 	}
 	for _, file := range slices.Sorted(maps.Keys(quoting)) {
@@ -144,7 +144,15 @@ func suiteOf(file string) string {
 type step struct {
 	distance int
 	job      job
-	full     bool // it has tests of the full tier
+}
+
+// installFullTier comes just before a test that needs it, because its first run takes minutes.
+var installFullTier = command{
+	id: "deps", name: "make deps", stage: installStage, args: []string{"flock", "bin/deps.lock", "make", "--no-print-directory", "deps"}, prepares: true,
+}
+
+func buildReleases(required bool) command {
+	return unit{id: "releases", stage: compileStage}.command(nil, required)
 }
 
 // steps returns what runs of a unit: its suspects, its required tests if the change reaches it, and
@@ -171,15 +179,12 @@ func (c *change) steps(u unit, t tiers) (steps []step, err error) {
 			full = append(full, test)
 		}
 	}
-	add := func(distance int, tests []string, required bool) {
-		if len(tests) > 0 {
-			steps = append(steps, step{distance, job{u.command(tests, required)}, !required})
-		}
+	steps = []step{
+		{-1, job{u.command(first, true)}},
+		{distance, job{u.command(later, true)}},
+		{checkDistance, job{installFullTier, u.command(full, false)}},
 	}
-	add(-1, first, true)
-	add(distance, later, true)
-	add(checkDistance, full, false)
-	return steps, err
+	return slices.DeleteFunc(steps, func(s step) bool { return len(s.job[len(s.job)-1].tests) == 0 }), err
 }
 
 // suiteSteps returns at most one step, because two runs of a suite would share its build folder.
@@ -194,14 +199,13 @@ func (c *change) suiteSteps(u unit) []step {
 		s.job = append(s.job, u.command(u.pkg.tests, true))
 	}
 	if reached && distance == 0 && slices.Contains(testsByTier, u.id) {
-		s.job = append(s.job, makeTarget(u.stage, "releases"), u.command(u.pkg.tests, false))
-		s.full = true
+		s.job = append(s.job, installFullTier, buildReleases(false), u.command(u.pkg.tests, false))
 	}
 	if len(s.job) == 0 {
 		return nil
 	}
 	if u.pkg.path != "" { // a make target builds what it needs
-		s.job = slices.Insert(s.job, 0, unit{id: "releases", stage: u.stage}.command(nil, true))
+		s.job = slices.Insert(s.job, 0, buildReleases(true))
 	}
 	return []step{s}
 }
@@ -241,14 +245,10 @@ func planChange(t tiers, g graph, units []unit, files []string, diff string) ([]
 	if len(unknown) > 0 {
 		tests.name = "every required test, because no rule knows " + strings.Join(unknown, ", ")
 	}
-	deps := "required-deps"
 	for _, s := range steps {
 		tests.jobs = append(tests.jobs, s.job)
-		if s.full {
-			deps = "deps"
-		}
 	}
-	prepare := phase{name: "installation", jobs: []job{{makeTarget(installStage, deps)}}, required: true}
+	prepare := phase{name: "installation", jobs: []job{{makeTarget(installStage, "required-deps")}}, required: true}
 	return []phase{prepare, tests, {name: describeLeftOut(leftOut, units)}}, nil
 }
 

@@ -13,6 +13,7 @@ const commonPhrase = 4
 
 var (
 	testSource = regexp.MustCompile(`_test\.go$|^clients/.*/tests?/.*\.(py|mjs|java)$`)
+	testAffix  = regexp.MustCompile(`^test_|_test$|Test$`)
 	literal    = regexp.MustCompile("\"[^\"]*\"|'[^']*'|`[^`]*`")
 	word       = regexp.MustCompile(`[\w-]+`)
 )
@@ -53,8 +54,10 @@ func readTestSources() (testSources, error) {
 	files, err := git("ls-files", "-z", "--cached", "--others", "--exclude-standard")
 	sources := testSources{}
 	for _, file := range splitNames(files) {
-		if testSource.MatchString(file) && !strings.Contains(file, "/testdata/") {
-			text, _ := os.ReadFile(file) // it may have been deleted
+		if !testSource.MatchString(file) || strings.Contains(file, "/testdata/") {
+			continue
+		}
+		if text, err := os.ReadFile(file); err == nil { // it may have been deleted
 			sources[file] = string(text)
 		}
 	}
@@ -85,7 +88,7 @@ func (s testSources) quoting(texts []string, limit int) map[string][]string {
 func (s testSources) namesakes(changed []string) (files []string) {
 	stem := func(file string) string {
 		name, _, _ := strings.Cut(path.Base(file), ".")
-		return strings.Trim(strings.TrimSuffix(strings.TrimPrefix(name, "test_"), "Test"), "_")
+		return strings.Trim(testAffix.ReplaceAllString(name, ""), "_")
 	}
 	for file := range s {
 		if slices.ContainsFunc(changed, func(c string) bool { return strings.HasPrefix(stem(file), stem(c)) && stem(c) != "" }) {

@@ -40,6 +40,7 @@ func (s subset) String() string {
 func (s subset) of(phases []phase) ([]phase, error) {
 	found := subset{}
 	limit := func(j job) (kept job) {
+		needed := !slices.ContainsFunc(j, func(c command) bool { return c.stage != installStage && c.stage != compileStage })
 		for i, c := range j {
 			names, keep := s[c.id]
 			if names != nil {
@@ -50,10 +51,14 @@ func (s subset) of(phases []phase) ([]phase, error) {
 			}
 			if keep {
 				found[c.id] = append(found[c.id], c.tests...)
+				needed = true
 			}
 			if keep || c.prepares {
 				kept = append(kept, c)
 			}
+		}
+		if !needed {
+			return nil // it would only prepare for its own tests
 		}
 		return kept
 	}

@@ -12,9 +12,11 @@ func TestOnlyTheFailuresAreRepeated(t *testing.T) {
 	b, pkg := sampleModule(t)
 	script := func(id, text string) command { return command{id: id, name: id, args: []string{"sh", "-c", text}} }
 	install := script("deps", "true")
-	install.prepares = true
+	install.stage, install.prepares = installStage, true
+	unneeded := script("good-setup", "true")
+	unneeded.prepares = true
 	plan := func() []phase {
-		return []phase{{jobs: []job{{install, script("good", "true")}, {b.test(pkg, pkg.tests)}}, background: job{script("lint", "false")}}}
+		return []phase{{jobs: []job{{install}, {unneeded, script("good", "true")}, {b.test(pkg, pkg.tests)}}, background: job{script("lint", "false")}}}
 	}
 	const want = ".:TestFails lint"
 	if failed := run(io.Discard, plan(), 2, false); failed.String() != want {
