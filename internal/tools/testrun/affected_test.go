@@ -23,57 +23,59 @@ func position(lines []string, pattern string) int {
 	})
 }
 
+var selections = []struct {
+	file, diff string
+	// inOrder are commands that must run, and absent those that must not.
+	inOrder, absent []string
+}{
+	{
+		file:    "server/core/doc.go",
+		inOrder: []string{"holdfast/server/core:", "holdfast/cmd/holdfast:", "holdfast/clients/conformance:"},
+		absent:  []string{"holdfast/fence:", "make lint-java:", "holdfast/cmd/holdfast (full tier):"},
+	},
+	{file: "server/core/doc.go", inOrder: []string{"make test-simulator:", "make test-node:", "make compat:", "make lint-go:"}},
+	{file: "server/core/testdata/deleted.txt", inOrder: []string{"holdfast/server/core:"}, absent: []string{"holdfast/server:"}},
+	{file: "engine/zklock/versions_test.go", inOrder: []string{"holdfast/engine/zklock (full tier): TestZooKeeper39"}, absent: []string{"holdfast/cmd/holdfast:"}},
+	{file: "gate/httpgate/remote.go", inOrder: []string{"holdfast/gate/httpgate:", "holdfast/internal/frameworktest: TestMatrix/"}},
+	{
+		file:    "cmd/internal/cli/backupcmd/backup.go",
+		diff:    "-\treturn errors.New(\"store failed " + "in append\")\n",
+		inOrder: []string{"holdfast/cmd/holdfast: TestSystemCallFails ", "holdfast/cmd/internal/cli:", "holdfast/clients/python:"},
+		absent:  []string{"holdfast/server/core:"},
+	},
+	{
+		file:    "gate/sqlgate/internal/pgschema/sql/arm.sql",
+		inOrder: []string{"holdfast/gate/sqlgate/internal/pgschema:", "holdfast/gate/sqlgate:", "holdfast/clients/ormtest:"},
+	},
+	{
+		file:    "clients/python/src/holdfast/gates/_postgres.py",
+		inOrder: []string{"holdfast/clients/python: tests/test_postgres.py", "holdfast/clients/python (full tier):", "holdfast/clients/conformance:"},
+		absent:  []string{"holdfast/clients/java:", "make lint-go:"},
+	},
+	{file: "clients/node/test/locks.test.mjs", inOrder: []string{"make test-node: HOLDFAST_TEST_FILES="}, absent: []string{"holdfast/clients/conformance:"}},
+	{file: "clients/java/pom.xml", inOrder: []string{"holdfast/clients/java:", "make lint-java:", "holdfast/clients/ormtest:"}},
+	{
+		file:    "deploy/helm/holdfast/templates/statefulset.yaml",
+		inOrder: []string{"holdfast/deploy: TestHelmNetworkPolicy", "holdfast/deploy (full tier): TestHelmChart "},
+		absent:  []string{"holdfast/cmd/holdfast:"},
+	},
+	{
+		file:    "docs/gates/" + "mysql.md",
+		inOrder: []string{"holdfast/cmd/holdfast:", "make check-sources:", "holdfast/cmd/internal/cli:"},
+		absent:  []string{"holdfast/cmd/holdfast: TestSystemCallFails ", "holdfast/server:"},
+	},
+	{file: "docs/clients/" + "python-django.md", inOrder: []string{"holdfast/clients/python:"}, absent: []string{"holdfast/clients/java:"}},
+	{file: "docs/clients/" + "typescript.md", inOrder: []string{"make test-node:"}},
+	{file: "docs/clients/" + "java.md", inOrder: []string{"holdfast/clients/java: -Dtest=PageTest"}},
+}
+
 func TestChangesSelectTheirTests(t *testing.T) {
 	t.Chdir(root)
 	g, units, err := listUnits()
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range []struct {
-		file, diff string
-		// inOrder are commands that must run, and absent those that must not.
-		inOrder, absent []string
-	}{
-		{
-			file:    "server/core/doc.go",
-			inOrder: []string{"holdfast/server/core:", "holdfast/cmd/holdfast:", "holdfast/clients/conformance:"},
-			absent:  []string{"holdfast/fence:", "make lint-java:", "holdfast/cmd/holdfast (full tier):"},
-		},
-		{file: "server/core/doc.go", inOrder: []string{"make test-simulator:", "make test-node:", "make compat:", "make lint-go:"}},
-		{file: "server/core/testdata/deleted.txt", inOrder: []string{"holdfast/server/core:"}, absent: []string{"holdfast/server:"}},
-		{file: "engine/zklock/versions_test.go", inOrder: []string{"holdfast/engine/zklock (full tier): TestZooKeeper39"}, absent: []string{"holdfast/cmd/holdfast:"}},
-		{file: "gate/httpgate/remote.go", inOrder: []string{"holdfast/gate/httpgate:", "holdfast/internal/frameworktest: TestMatrix/"}},
-		{
-			file:    "cmd/internal/cli/backupcmd/backup.go",
-			diff:    "-\treturn errors.New(\"store failed " + "in append\")\n",
-			inOrder: []string{"holdfast/cmd/holdfast: TestSystemCallFails ", "holdfast/cmd/internal/cli:", "holdfast/clients/python:"},
-			absent:  []string{"holdfast/server/core:"},
-		},
-		{
-			file:    "gate/sqlgate/internal/pgschema/" + g["gate/sqlgate/internal/pgschema"].EmbedFiles[0],
-			inOrder: []string{"holdfast/gate/sqlgate/internal/pgschema:", "holdfast/gate/sqlgate:", "holdfast/clients/ormtest:"},
-		},
-		{
-			file:    "clients/python/src/holdfast/gates/_postgres.py",
-			inOrder: []string{"holdfast/clients/python: tests/test_postgres.py", "holdfast/clients/python (full tier):", "holdfast/clients/conformance:"},
-			absent:  []string{"holdfast/clients/java:", "make lint-go:"},
-		},
-		{file: "clients/node/test/locks.test.mjs", inOrder: []string{"make test-node: HOLDFAST_TEST_FILES="}, absent: []string{"holdfast/clients/conformance:"}},
-		{file: "clients/java/pom.xml", inOrder: []string{"holdfast/clients/java:", "make lint-java:", "holdfast/clients/ormtest:"}},
-		{
-			file:    "deploy/helm/holdfast/templates/statefulset.yaml",
-			inOrder: []string{"holdfast/deploy: TestHelmNetworkPolicy", "holdfast/deploy (full tier): TestHelmChart "},
-			absent:  []string{"holdfast/cmd/holdfast:"},
-		},
-		{
-			file:    "docs/gates/" + "mysql.md",
-			inOrder: []string{"holdfast/cmd/holdfast:", "make check-sources:", "holdfast/cmd/internal/cli:"},
-			absent:  []string{"holdfast/cmd/holdfast: TestSystemCallFails ", "holdfast/server:"},
-		},
-		{file: "docs/clients/" + "python-django.md", inOrder: []string{"holdfast/clients/python:"}, absent: []string{"holdfast/clients/java:"}},
-		{file: "docs/clients/" + "typescript.md", inOrder: []string{"make test-node:"}},
-		{file: "docs/clients/" + "java.md", inOrder: []string{"holdfast/clients/java: -Dtest=PageTest"}},
-	} {
+	for _, c := range selections {
 		phases, err := planChange(readTiers(t), g, units, []string{c.file}, c.diff)
 		if err != nil {
 			t.Fatal(err)
