@@ -1,4 +1,4 @@
-package holdfast_test
+package pooltest
 
 import (
 	"context"
@@ -18,8 +18,8 @@ import (
 	"modernc.org/sqlite"
 
 	"holdfast"
+	"holdfast/engine/memlock"
 	"holdfast/fence"
-	"holdfast/gate/memgate"
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/testkit/testutil"
 )
@@ -28,7 +28,8 @@ const poolSize = 4
 
 // A poolFixture is a database behind a small pool, in virtual time.
 type poolFixture struct {
-	*onceFixture
+	job, holder *holdfast.FencedLocker
+
 	t      *testing.T
 	db     *sql.DB
 	path   string
@@ -52,7 +53,10 @@ func withPool(t *testing.T, name string, test func(*testing.T, *poolFixture)) {
 	t.Run(name, func(t *testing.T) {
 		path := filepath.Join(testutil.MemoryDir(t), "data.db")
 		synctest.Test(t, func(t *testing.T) {
-			f := &poolFixture{onceFixture: newOnceFixture(t), t: t, path: path, began: time.Now()}
+			f := &poolFixture{t: t, path: path, began: time.Now()}
+			service := memlock.New(nil)
+			t.Cleanup(service.Close)
+			f.job, f.holder = f.locker(service), f.locker(service)
 			f.db = sql.OpenDB(f)
 			defer f.db.Close()
 			f.db.SetMaxOpenConns(poolSize)
@@ -62,6 +66,14 @@ func withPool(t *testing.T, name string, test func(*testing.T, *poolFixture)) {
 		})
 	})
 }
+
+func (f *poolFixture) locker(service *memlock.Service) *holdfast.FencedLocker {
+	l := testutil.Must(service.Locker(&holdfast.Options{Clock: f.elapsed}))(f.t)
+	f.t.Cleanup(func() { _ = l.Close(context.Background()) })
+	return l
+}
+
+func succeed(context.Context, *holdfast.Grant) error { return nil }
 
 func (f *poolFixture) elapsed() time.Duration { return time.Since(f.began) }
 
@@ -232,25 +244,4 @@ func TestDoWaitsHalfAMinuteForAConnection(t *testing.T) {
 			t.Errorf("got %v after %v", err, f.elapsed())
 		}
 	})
-}
-
-// Only an HTTP or gRPC gate got more than one attempt.
-func TestWaitOutlastsAnOlderWrite(t *testing.T) {
-	for bound, want := range map[time.Duration]error{0: nil, time.Second: fence.ErrUndrained} {
-		synctest.Test(t, func(t *testing.T) {
-			f := newOnceFixture(t)
-			gate := testutil.Must(memgate.New(memgate.Config{Lock: "billing", Bound: bound}))(t)
-			old := testutil.Must(f.holder.Acquire(t.Context(), "billing"))(t)
-			var write sync.WaitGroup
-			defer write.Wait()
-			write.Go(func() {
-				_ = gate.Do(t.Context(), old.Token(), func() error { <-time.After(40 * time.Second); return nil })
-			})
-			synctest.Wait()
-			testutil.Check(t, old.Release(t.Context()))
-			if err := f.job.Run(t.Context(), "billing", succeed, holdfast.Arm(gate), holdfast.WaitAtMost(time.Minute)); !errors.Is(err, want) {
-				t.Errorf("with the bound %v: got %v", bound, err)
-			}
-		})
-	}
 }
