@@ -13,6 +13,7 @@ from support import PATIENCE, Daemon, Server, reserved_address, until
 
 import holdfast
 import holdfast.testing
+from holdfast._session.reads import get_lock
 from holdfast.gates import HttpGate
 
 HOUR = 3600
@@ -138,6 +139,31 @@ def test_a_key_that_is_only_being_armed_is_not_skipped_in_silence(
     answer.set()
     assert healthy.result(PATIENCE)
     assert isinstance(broken.exception(PATIENCE), holdfast.Unavailable)
+
+
+def test_a_try_is_skipped_however_many_calls_wait(
+    connect, other, server, name, pool, monkeypatch, caplog
+):
+    """Its second request counted against `max_waits`, and so raised `Limit`."""
+    grants = [other.acquire(name), other.acquire(name + " 2")]
+
+    def look_between_two_holders(state, lock):
+        grants[0].release()
+        lookup = get_lock(state, lock)
+        grants[0] = other.acquire(name)
+        return lookup
+
+    monkeypatch.setattr("holdfast._work.get_lock", look_between_two_holders)
+    client = connect(max_waits=1)
+    waiter = pool.submit(client.acquire, name + " 2", wait=PATIENCE)
+    server.await_waiters(name + " 2", 1)
+    try:
+        assert not client.run_once_for(name, "monday", pytest.fail, wait=0)
+    finally:
+        for grant in grants:
+            grant.release()
+        waiter.result(PATIENCE).release()
+    until(lambda: "may never run" in caplog.text)
 
 
 @pytest.mark.parametrize("kind", ["lock", "set", "async key"])

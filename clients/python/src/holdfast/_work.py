@@ -13,7 +13,7 @@ from ._rpc.transport import Result
 from ._runtime.callbacks import warn
 from ._runtime.time import now
 from ._session.reads import get_lock, get_lock_async
-from .errors import Busy, Closed, HoldfastError, Invalid
+from .errors import Busy, Closed, HoldfastError, Invalid, Limit
 
 T = TypeVar("T")
 
@@ -54,6 +54,10 @@ async def call_async(work: Callable[[Grant], Awaitable[T]], grant: Grant) -> T:
 
 class _KeyIsHeld(Busy):
     """Another holder has the key, but may not have started the work."""
+
+
+class _SecondTry(Block[Grant]):
+    """A short wait that the caller has not asked for, so a limit on waits is a skip."""
 
 
 def run_or_skip(block: Block[Grant], work: Callable[[Grant], object]) -> bool:
@@ -100,7 +104,7 @@ def _run(block: Block[Grant], work: Callable[[Grant], object]) -> Busy | Closed 
         with block as grant:
             has_started = True
             call(work, grant)
-    except (Busy, Closed) as error:
+    except (Busy, Closed, Limit) as error:
         if has_started or not _is_skip(block, error):
             raise
         return _as_refusal(error, wait_until)
@@ -115,14 +119,16 @@ async def _run_async(
         async with block as grant:
             has_started = True
             await call_async(work, grant)
-    except (Busy, Closed) as error:
+    except (Busy, Closed, Limit) as error:
         if has_started or not _is_skip(block, error):
             raise
         return _as_refusal(error, wait_until)
     return None
 
 
-def _as_refusal(error: Busy | Closed, wait_until: float) -> Busy | Closed:
+def _as_refusal(error: Busy | Closed | Limit, wait_until: float) -> Busy | Closed:
+    if isinstance(error, Limit):
+        return Busy(str(error))
     # A waiting request is refused only for work that has started. One that cannot wait
     # any longer is also told that the key is running while its holder arms.
     if _outcome_of(error) == "running" and now() >= wait_until:
@@ -130,8 +136,10 @@ def _as_refusal(error: Busy | Closed, wait_until: float) -> Busy | Closed:
     return error.with_traceback(None)  # it would keep the caller's frames alive
 
 
-def _is_skip(block: Block[Grant], error: Busy | Closed) -> bool:
+def _is_skip(block: Block[Grant], error: Busy | Closed | Limit) -> bool:
     """A lock-delay or a period also refuses a key that nobody has run."""
+    if isinstance(error, Limit):
+        return isinstance(block, _SecondTry)
     return isinstance(error, Busy) or not _key(block) or error.run is not None
 
 
@@ -166,7 +174,7 @@ def _second_try(block: Block[Grant]) -> Block[Grant]:
     """Return a block that is refused as soon as another holder has started the work."""
     want = copy.copy(block._wants[0])
     want.fields = {k: v for k, v in want.fields.items() if k != "retryFailed"}
-    return Block(block._state, Grant, [want], _START_SECONDS)
+    return _SecondTry(block._state, Grant, [want], _START_SECONDS)
 
 
 def _report_skip(block: Block[Grant], error: Busy, outcome: str) -> None:
