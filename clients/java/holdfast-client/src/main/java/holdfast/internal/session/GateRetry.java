@@ -39,6 +39,7 @@ final class GateRetry {
 
   private long timeout = Clock.FOREVER;
   private long giveUpAt = Clock.FOREVER;
+  private long requeuedAt = Clock.FOREVER;
   private int failures;
 
   /** Takes the caller's wait, and the start of the first attempt. */
@@ -54,11 +55,11 @@ final class GateRetry {
 
   /** Returns how long an attempt at an HTTP gate may take. */
   long httpLimit(long now) {
-    long left = giveUpAt - now;
     if (timeout != Clock.FOREVER) {
-      return Math.max(Math.min(left, timeout), PAUSE);
+      // The time behind another holder must not leave a healthy gate too little to answer.
+      return Math.max(Math.min(giveUpAt - Math.min(now, requeuedAt), timeout), PAUSE);
     }
-    return Math.max(Math.min(left, HTTP_WAIT), SHORTEST_HTTP_ATTEMPT);
+    return Math.max(Math.min(giveUpAt - now, HTTP_WAIT), SHORTEST_HTTP_ATTEMPT);
   }
 
   /** Notes the obstacle of an attempt, and returns when to give up. */
@@ -84,6 +85,7 @@ final class GateRetry {
    */
   Decision decide(Obstacle obstacle, long began, long now, boolean canRefund) {
     giveUpAt = deadline(obstacle, began);
+    requeuedAt = Clock.FOREVER;
     long left = giveUpAt - now;
     if (left <= 0) {
       return new Decision(Action.FAIL, 0);
@@ -103,7 +105,9 @@ final class GateRetry {
     if (obstacle != Obstacle.POOL_FULL) {
       pause = Math.max(pause, PAUSES_PER_SLOW_ATTEMPT * (now - began - Clock.SECOND));
     }
-    return new Decision(Action.RELEASE_LOCK, Math.min(pause, left));
+    pause = Math.min(pause, left);
+    requeuedAt = now + pause;
+    return new Decision(Action.RELEASE_LOCK, pause);
   }
 
   /**

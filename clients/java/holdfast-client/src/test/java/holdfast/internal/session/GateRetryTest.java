@@ -76,6 +76,15 @@ class GateRetryTest {
     assertEquals(2 * SECOND, retry.httpLimit(90 * SECOND));
   }
 
+  /** After a long holder, the attempt had only 200 ms. */
+  @Test
+  void theTimeInTheQueueShortensNoAttempt() {
+    GateRetry retry = retry(600 * SECOND, 20 * SECOND);
+    long pause = retry.decide(UNREACHABLE, 0, 0, true).pause();
+    assertEquals(20 * SECOND - pause, retry.httpLimit(300 * SECOND));
+    assertEquals(Action.FAIL, retry.decide(UNREACHABLE, 300 * SECOND, 300 * SECOND, true).action());
+  }
+
   @ParameterizedTest
   @CsvSource({
     " 3,  3, 0,   13, false",
