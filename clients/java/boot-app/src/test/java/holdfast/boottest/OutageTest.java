@@ -22,6 +22,7 @@ import java.util.List;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
 import javax.sql.DataSource;
 import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.provider.jdbctemplate.JdbcTemplateLockProvider;
@@ -44,6 +45,7 @@ class OutageTest {
   private final TestRelay toDatabase;
   private final TestRelay toService;
   private final List<AnnotationConfigApplicationContext> replicas = new ArrayList<>();
+  private Duration poolTimeout = Duration.ofSeconds(30);
 
   static class NightlyJobs {
     private final JdbcTemplate jdbc;
@@ -70,6 +72,11 @@ class OutageTest {
     @SchedulerLock(name = "report", lockAtLeastFor = "10m", lockAtMostFor = "1h")
     public void report() {
       record("report");
+    }
+
+    @SchedulerLock(name = "alert", lockAtLeastFor = "10m")
+    public void alert(Runnable send) {
+      send.run();
     }
 
     private void record(String job) {
@@ -128,6 +135,21 @@ class OutageTest {
     assertThat(database.takeAudit())
         .map(entry -> entry.substring(0, entry.indexOf(' ')))
         .containsExactly("billing", "export", "report");
+  }
+
+  /** The starter arms its gate for all jobs, including those that use no database. */
+  @Test
+  void aJobStartsAfterThePoolHasTimedOut() throws Exception {
+    poolTimeout = Duration.ofSeconds(5); // the lock is released before that
+    NightlyJobs jobs = start("holdfast").getBean(NightlyJobs.class);
+    jobs.warmUp();
+    Thread.sleep(1000); // HikariCP does not check a connection that has just been used
+    toDatabase.cut();
+    AtomicInteger alerts = new AtomicInteger();
+    jobs.alert(alerts::incrementAndGet);
+    assertThat(alerts).hasValue(1);
+    jobs.alert(alerts::incrementAndGet);
+    assertThat(alerts).hasValue(1);
   }
 
   @Test
@@ -191,6 +213,7 @@ class OutageTest {
     var pool = new HikariDataSource();
     pool.setJdbcUrl(database.jdbcUrlThrough(toDatabase));
     pool.setMaximumPoolSize(2);
+    pool.setConnectionTimeout(poolTimeout.toMillis());
     return pool;
   }
 }

@@ -169,7 +169,7 @@ final class Acquisition {
         retries.remove(position);
         return;
       } catch (HoldfastException e) {
-        if (attempt.servedLate) {
+        if (attempt.answeredLate) {
           throw new NextRound(e, 0);
         }
         pools.dropSpare();

@@ -22,8 +22,8 @@ public final class GateAttempt {
   final long began = Clock.now();
   @Nullable Obstacle obstacle;
 
-  /** Whether the pool has given a connection after the locks were released. */
-  boolean servedLate;
+  /** Whether the pool has answered after the locks were released. */
+  boolean answeredLate;
 
   private final Thread thread = Thread.currentThread();
   private final Wait wait;
@@ -127,6 +127,6 @@ public final class GateAttempt {
     if (pools == null || !wait.waitsForPool()) {
       return source.get();
     }
-    return pools.borrow(this, holds, pool, source, Clock.FOREVER);
+    return pools.borrowWithoutLimit(this, holds, pool, source);
   }
 }

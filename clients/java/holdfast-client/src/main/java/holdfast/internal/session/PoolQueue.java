@@ -29,6 +29,10 @@ final class PoolQueue {
   private record Spare(PoolActivity pool, Connection connection) {}
 
   private @Nullable Spare spare;
+
+  /** Takes the place of a spare, if the pool has failed after the locks were released. */
+  private @Nullable Exception lateFailure;
+
   private volatile long lastWait;
   private volatile boolean advised;
 
@@ -38,13 +42,14 @@ final class PoolQueue {
   }
 
   boolean hasSpare() {
-    return spare != null;
+    return spare != null || lateFailure != null;
   }
 
   /** Returns the spare to its pool. A thread that waits for a lock must not keep a connection. */
   void dropSpare() {
     Spare unused = spare;
     spare = null;
+    lateFailure = null;
     try {
       if (unused != null) {
         unused.connection().close();
@@ -80,8 +85,31 @@ final class PoolQueue {
     dropSpare();
     spare = new Spare(pool, connection);
     lastWait = watch.waited();
-    attempt.servedLate = true;
+    attempt.answeredLate = true;
     throw new PoolWait.Expired(lastWait, null);
+  }
+
+  /**
+   * Like {@link #borrow}, for a gate that lets the work start if the pool fails. The work needs its
+   * locks back for that, so a late failure is repeated in the next attempt.
+   */
+  Connection borrowWithoutLimit(
+      GateAttempt attempt, List<Hold> holds, PoolActivity pool, PoolWait.Source source)
+      throws SQLException {
+    Exception kept = lateFailure;
+    if (kept != null) {
+      lateFailure = null;
+      throw new SQLException(kept.getMessage(), kept);
+    }
+    try {
+      return borrow(attempt, holds, pool, source, Clock.FOREVER);
+    } catch (SQLException | RuntimeException e) {
+      if (attempt.hasReleasedLocks() && !wait.isExplicit() && !(e instanceof PoolWait.Expired)) {
+        lateFailure = e;
+        attempt.answeredLate = true;
+      }
+      throw e;
+    }
   }
 
   private static SQLException explain(SQLException error, GateAttempt attempt, long waited) {
