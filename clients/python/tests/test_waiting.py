@@ -141,6 +141,30 @@ def test_a_key_that_is_only_being_armed_is_not_skipped_in_silence(
     assert isinstance(broken.exception(PATIENCE), holdfast.Unavailable)
 
 
+@pytest.mark.backends("psycopg")
+def test_a_try_learns_that_a_slow_holder_has_started(
+    client, other, server, name, pool, front, caplog, monkeypatch
+):
+    """The engine polled too late, and so warned that a running key may never run."""
+    monkeypatch.setattr("holdfast._work._START_SECONDS", HOUR)
+    monkeypatch.setattr("holdfast._engine.channel._KEY_START_SECONDS", HOUR)
+    monkeypatch.setattr("holdfast._engine.channel._MAX_POLL_SECONDS", HOUR)
+    answer, finish = threading.Event(), threading.Event()
+    front.status, front.before_answer = 204, lambda: answer.wait(PATIENCE)
+    gate = HttpGate(front.url)
+    holder = pool.submit(call, "key", client, name, lambda _: finish.wait(), gate)
+    try:
+        until(lambda: front.requests)
+        late = pool.submit(other.run_once_for, name, "monday", pytest.fail, wait=0)
+        server.await_waiters(name, 1)
+        time.sleep(0.3)  # longer than the pause before the first poll
+        answer.set()
+        assert late.result(PATIENCE) is False
+    finally:
+        finish.set()
+    assert holder.result(PATIENCE) and "may never run" not in caplog.text
+
+
 def test_a_try_is_skipped_however_many_calls_wait(
     connect, other, server, name, pool, monkeypatch, caplog
 ):

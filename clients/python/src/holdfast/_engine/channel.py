@@ -11,7 +11,7 @@ from collections.abc import Callable
 from .._config.settings import Settings
 from .._rpc.replies import Message, Misconfigured, NoAnswer, Retry
 from .._rpc.transport import Call, Result, members
-from .._runtime.time import Backoff
+from .._runtime.time import Backoff, now
 from .._runtime.worker import Timer, Worker
 from ..errors import Denied, Unavailable
 from .calls import Calls
@@ -24,6 +24,9 @@ from .steps import Outcome, Step
 _POLL_SECONDS = 0.1  # behind a pooler, where no notification arrives
 _MAX_POLL_SECONDS = 1.5
 _MAX_POLLS_PER_SECOND = 500  # for all locks together
+# A new waiter with a key polls quickly for this long. Otherwise the end of a short wait
+# could not tell a holder that has started the key from one that is still arming.
+_KEY_START_SECONDS = 1.0
 
 
 class _Operation:
@@ -31,6 +34,7 @@ class _Operation:
 
     def __init__(self, call: Call) -> None:
         self.call = call
+        self.began = now()
         self.request: Message = json.loads(f"{{{call.fields}}}")
         self.statement: Statement | None = None  # while one is in the pool
         self.timer: Timer | None = None  # for the next poll
@@ -167,6 +171,7 @@ class EngineChannel:
 
     def _park(self, operation: _Operation) -> None:
         is_new = not operation.call.queued
+        is_recent = now() - operation.began < _KEY_START_SECONDS
         operation.call.mark_queued()
         operation.is_parked, operation.pauses, operation.timeouts = True, None, 0
         queue = self._queues.setdefault(operation.call.lock, {})
@@ -175,8 +180,8 @@ class EngineChannel:
         if operation.is_woken:
             self._wake(operation)
         elif next(iter(queue)) is operation:
-            # Replicas ask for a key together, and the winner confirms it at once.
-            self._poll(operation, soon=is_new and has_key)
+            # Replicas ask for a key together, and the winner confirms it once armed.
+            self._poll(operation, soon=has_key and (is_new or is_recent))
         elif has_key:  # it cannot be next, but its key may get used
             self._wake_after(operation, max(1, _POLL_SECONDS * len(queue)))
 
