@@ -116,6 +116,14 @@ func (r *Retry) yield(a Attempt) time.Duration {
 	return took // a client that only tries the lock cannot be seen
 }
 
+// RefundDeadline returns until when a refund that begins now is repeated while it fails.
+func (r *Retry) RefundDeadline(now time.Time, ttl time.Duration) time.Time {
+	if end := now.Add(ttl); r.WaitUntil.IsZero() || end.Before(r.WaitUntil) {
+		return end
+	}
+	return r.WaitUntil
+}
+
 // RestartDrain restarts the clocks of draining, as for a new grant.
 func (r *Retry) RestartDrain() {
 	r.since[Undrained], r.since[StoreUndrained] = time.Time{}, time.Time{}

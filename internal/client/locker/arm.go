@@ -104,7 +104,7 @@ func (a *armer) armGate(ctx context.Context, h *Handle, g Gate, index int) error
 		if action == arming.Fail || ctx.Err() != nil {
 			return h.wrap(a.op, kind, cause)
 		}
-		if action == arming.GiveBack && h.refund(ctx) != cannotRefund {
+		if action == arming.GiveBack && a.refund(ctx, h) != cannotRefund {
 			a.givesBack = true
 			a.setback = &setback{grant: h, kind: kind, cause: cause, pause: pause}
 			return h.wrap(a.op, kind, cause)

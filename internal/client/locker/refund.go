@@ -2,9 +2,11 @@ package locker
 
 import (
 	"context"
+	"time"
 
 	"holdfast/driver"
 	"holdfast/internal/client/runs"
+	"holdfast/internal/sleep"
 )
 
 // A refundResult says what has become of the key or the once-per period of an unused grant.
@@ -21,6 +23,16 @@ const (
 func (h *Handle) refund(ctx context.Context) refundResult {
 	if h.refunded == notRefunded {
 		h.refunded = h.requestRefund(ctx)
+	}
+	return h.refunded
+}
+
+// refund is [Handle.refund] before another attempt. It outlasts an outage that the lease survives,
+// because a period that stays used would end the call. ctx ends with the grant.
+func (a *armer) refund(ctx context.Context, h *Handle) refundResult {
+	giveUp := a.rule.RefundDeadline(time.Now(), a.c.cfg.TTL)
+	for h.refund(ctx) == refundFailed && time.Now().Before(giveUp) && sleep.For(ctx, requeuePause) {
+		h.refunded = notRefunded
 	}
 	return h.refunded
 }

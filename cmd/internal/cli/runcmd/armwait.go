@@ -24,7 +24,7 @@ type armPolicy struct {
 	rule        arming.Retry // each gate starts with a copy
 	consequence string       // ends the message of a failure
 	// refund leaves the key or period of the grant unused. It returns false if the service has no refunds.
-	refund func() bool
+	refund func(context.Context) bool
 	// reportOutage says that the database of a gate is being waited for.
 	reportOutage func(error)
 }
@@ -54,7 +54,7 @@ func (r *runRequest) armRule() arming.Retry {
 func (r *runRequest) armPolicy(lock heldLock, consequence string) armPolicy {
 	return armPolicy{
 		rule: r.armRule(), consequence: consequence,
-		refund:       func() bool { return r.tryRefund(lock) },
+		refund:       func(ctx context.Context) bool { return r.tryRefund(ctx, lock) },
 		reportOutage: r.reportGateOutage,
 	}
 }
@@ -98,7 +98,7 @@ func (j *job) armGate(ctx context.Context, grant *holdfast.Grant, p armPolicy, i
 			return err
 		}
 		j.announce(w, p, attempt.Obstacle, err, attempt.Ended.Sub(start))
-		if action == arming.GiveBack && p.refund() {
+		if action == arming.GiveBack && p.refund(ctx) {
 			return &giveBackError{err, pause}
 		}
 		if !j.host.sleep(ctx, min(pause, arming.MaxPause)) {

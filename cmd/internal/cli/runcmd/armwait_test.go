@@ -42,6 +42,15 @@ func TestLockIsGivenBackBetweenAttempts(t *testing.T) {
 	}
 }
 
+func TestRefundIsRepeatedWhileTheServiceIsAway(t *testing.T) {
+	inWorld(t, "", func(w *world) {
+		w.blockGate(arming.Unreachable, time.Millisecond)
+		w.refundOutage = 5 * requeuePause / 2
+		w.run("--once-for=k --wait=1m", exit.OK, "still trying")
+		w.took("acquire refund refund refund refund " + ranOnce)
+	})
+}
+
 // The gate of a store got a minute, however long --wait was.
 func TestWaitForAnOlderWriteToAStore(t *testing.T) {
 	for flags, ends := range map[string]time.Duration{"": time.Minute, "--no-wait": time.Minute, "--wait=5s": time.Minute, "--wait=5m": 5 * time.Minute} {

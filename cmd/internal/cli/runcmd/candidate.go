@@ -244,7 +244,7 @@ func (r *campaign) armTerm(ctx context.Context, lock heldLock) error {
 	rule := arming.Retry{Patience: defaultPatience(), Candidate: true}
 	rule.Patience[arming.StoreDown] = arming.Forever
 	err := r.arm(ctx, lock, armPolicy{
-		rule: rule, consequence: notStarted, refund: func() bool { return true },
+		rule: rule, consequence: notStarted, refund: func(context.Context) bool { return true },
 		reportOutage: func(error) {}, // each one is printed below
 	})
 	if err == nil {

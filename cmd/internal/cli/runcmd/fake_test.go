@@ -46,6 +46,8 @@ type world struct {
 	maxTTL     time.Duration
 	look       func() (backend.Look, error)
 
+	refundOutage time.Duration // refunds fail for the first part of the test
+
 	steps   []string         // the calls that change something, in order
 	session holdfast.Options // of the last connection
 }
@@ -227,5 +229,8 @@ func (w *world) ConfirmRun(context.Context, fence.Token) error {
 
 func (w *world) RefundRun(context.Context, fence.Token) error {
 	w.step("refund")
+	if w.elapsed() < w.refundOutage {
+		return &driver.Error{Kind: driver.Unavailable}
+	}
 	return w.refundErr
 }

@@ -112,9 +112,15 @@ func (r *runRequest) refund(lock heldLock) (err error) {
 }
 
 // tryRefund returns false if the service has no refunds. After any other failure the refund may
-// have taken effect, so the grant must not be used.
-func (r *runRequest) tryRefund(lock heldLock) bool {
+// have taken effect, so the grant must not be used. It outlasts an outage that the lease survives,
+// because a period that stays used would end the run. ctx ends with the grant.
+func (r *runRequest) tryRefund(ctx context.Context, lock heldLock) bool {
+	rule := r.armRule()
+	giveUp := rule.RefundDeadline(r.host.now(), r.options.TTL)
 	kind := driver.KindOf(r.refund(lock))
+	for kind == driver.Unavailable && r.host.now().Before(giveUp) && r.host.sleep(ctx, requeuePause) {
+		kind = driver.KindOf(r.refund(lock))
+	}
 	return kind != driver.Unsupported && kind != driver.Denied
 }
 
