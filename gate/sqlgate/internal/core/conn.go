@@ -68,11 +68,29 @@ func (g *Base) poolWait(t fence.Token) pool.Wait {
 	return PoolWait(g.Guard.Gate, t, g.Bound, g.BoundGiven, g.Log)
 }
 
+// busyWithinBound returns g.Busy for one request for a connection. It stops matching after the
+// bound, because only a full pool is waited for longer.
+func (g *Base) busyWithinBound() func(error) bool {
+	if g.Busy == nil {
+		return nil
+	}
+	var since time.Time
+	return func(err error) bool {
+		if !g.Busy(err) {
+			return false
+		}
+		if since.IsZero() {
+			since = time.Now()
+		}
+		return time.Since(since) < g.Bound
+	}
+}
+
 // take borrows a connection.
 func (g *Base) take(ctx context.Context, w pool.Wait) (conn *sql.Conn, _ error) {
 	var readersBlocked error
 	err := g.pool.Take(ctx, w, func(ctx context.Context) (err error) {
-		if conn, err = Connect(ctx, g.DB, g.Busy); err != nil && g.Busy != nil && g.Busy(err) {
+		if conn, err = Connect(ctx, g.DB, g.busyWithinBound()); err != nil && g.Busy != nil && g.Busy(err) {
 			readersBlocked = ReadersBlocked(g.Guard.Gate, w.Token, err)
 			return nil // the pool had room
 		}
