@@ -5,6 +5,8 @@ package shard_test
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -42,6 +44,20 @@ func TestFailingWorkerLeavesItsShareToTheOthers(t *testing.T) {
 				t.Errorf("%d shards moved, want only the leaver's 3", moves)
 			}
 		})
+	}
+}
+
+// Nothing said that no worker ran the shard.
+func TestUnarmedShardIsReportedWithoutALogger(t *testing.T) {
+	var log strings.Builder
+	defer slog.SetDefault(slog.Default())
+	slog.SetDefault(slog.New(slog.NewTextHandler(&log, nil)))
+	virtual.Test(t, func(t *testing.T) {
+		opts := shard.Options{Rest: time.Hour, Gate: func(int) holdfast.Gate { return brokenGate{} }}
+		awaitProblem(t, newFixture(t, 1).start(testWorker{name: "a", opts: opts}), "resting after a failure")
+	})
+	if !strings.Contains(log.String(), "shard failed") || !strings.Contains(log.String(), "gate not armed") {
+		t.Errorf("the log has %q", &log)
 	}
 }
 

@@ -46,6 +46,8 @@ type Group struct {
 	count  int
 	opts   Options
 
+	hasLogger bool // the user has set one
+
 	latest atomic.Pointer[view] // nil before the first read
 
 	mu       sync.Mutex
@@ -74,6 +76,7 @@ func New(client *cluster.Client, name string, count int, o *Options) (*Group, er
 	if g.opts, err = o.withDefaults(); err != nil {
 		return nil, g.wrap(err)
 	}
+	g.hasLogger = o != nil && o.Logger != nil
 	g.opts.Logger = g.opts.Logger.With("group", name)
 	return g, nil
 }

@@ -36,7 +36,8 @@ type Options struct {
 	// worker with no other shard leaves the group for that time. The time doubles with
 	// each repeated failure, up to five minutes. The default is 5 s.
 	Rest time.Duration
-	// Logger receives moves and failures. If nil, nothing is logged.
+	// Logger receives moves and failures. If nil, only a gate that cannot be armed is
+	// reported, to slog's default logger.
 	Logger *slog.Logger
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -124,5 +125,9 @@ func (w *worker) recordFailure(index int, failure error) {
 		r.start(now, w.opts.Rest)
 		time.AfterFunc(r.until.Sub(now), w.refresh)
 	}
-	w.opts.Logger.Warn("shard failed", "shard", index, "error", failure, "rest", w.shardRests[index].length)
+	log := w.opts.Logger
+	if !w.hasLogger && errors.Is(failure, holdfast.ErrArm) {
+		log = slog.With("group", w.name) // the function was not called, so it cannot report this
+	}
+	log.Warn("shard failed", "shard", index, "error", failure, "rest", w.shardRests[index].length)
 }
