@@ -275,7 +275,8 @@ func (o *acquireOptions) extend(x driver.Extension) {
 
 // Queued sends on c when the service confirms that the request is queued. Nothing is
 // sent if the lock is granted immediately. The send does not block, so c should be
-// buffered. A request that is restarted in a new session sends again.
+// buffered. A request sends again if it is restarted in a new session, or after it has
+// given back a lock whose gate could not be armed.
 func Queued(c chan<- struct{}) HoldOption {
 	return holdOptionFunc(func(o *acquireOptions) {
 		if c == nil {
