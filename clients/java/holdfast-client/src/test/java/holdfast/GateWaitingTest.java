@@ -140,6 +140,35 @@ class GateWaitingTest extends ClientFixture {
   }
 
   @Test
+  void aWrapperThatPassesTheErrorOnGetsAnExplicitWait() throws Exception {
+    Gate wrapper = grant -> gate.arm(grant);
+    assertThrows(UnavailableException.class, () -> client.acquire(name, DEFAULTS.arm(wrapper)));
+    assertEquals(1, tokens.size());
+    Gate limited = grant -> gate.withTimeout(Duration.ofMillis(300)).arm(grant);
+    assertThrows(UnavailableException.class, () -> client.acquire(name, PATIENT.arm(limited)));
+
+    var waiter = new Background<>(() -> client.acquire(name, PATIENT.arm(wrapper)));
+    awaitAttempts(tokens.size() + 2);
+    other.acquire(name).close();
+    status = ARMED;
+    waiter.result().close();
+  }
+
+  @Test
+  void anApplicationsUndrainedGateGetsAnExplicitWait() throws Exception {
+    Gate own =
+        grant -> {
+          tokens.add(grant.token());
+          if (tokens.size() < 4) {
+            throw new RefusedException("undrained", "an older write");
+          }
+        };
+    assertThrows(RefusedException.class, () -> client.acquire(name, DEFAULTS.arm(own)));
+    client.acquire(name, PATIENT.arm(own)).close();
+    assertEquals(2, tokens.stream().distinct().count());
+  }
+
+  @Test
   void aWaitThatEndsBehindAnotherHolderReportsTheGate() throws Exception {
     var rival = new CompletableFuture<Background<Grant>>();
     Gate queueRival =

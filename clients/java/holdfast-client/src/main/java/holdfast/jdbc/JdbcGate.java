@@ -122,6 +122,8 @@ public abstract sealed class JdbcGate implements Gate permits PostgresGate, MySq
     } catch (HoldfastException e) {
       if (attempt != null) {
         attempt.databaseFailed(e);
+      } else {
+        GateAttempt.wrappedDatabaseFailed(grant, e, poolWait != null);
       }
       throw e;
     }

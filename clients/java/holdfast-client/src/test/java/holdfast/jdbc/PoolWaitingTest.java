@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
 import holdfast.BusyException;
+import holdfast.Gate;
 import holdfast.Grant;
 import holdfast.HoldfastException;
 import holdfast.LockOptions;
@@ -68,6 +69,23 @@ class PoolWaitingTest extends GateFixture {
     gate.arm(rival);
     write(rival);
     rival.close();
+    waiter.get().close();
+  }
+
+  @Test
+  @Tag("full")
+  void aWrapperOutlastsAStuckPool() throws Exception {
+    AtomicInteger attempts = new AtomicInteger();
+    Gate wrapper =
+        grant -> {
+          attempts.incrementAndGet();
+          plain.arm(grant);
+        };
+    FutureTask<Grant> waiter;
+    try (Connection onlyConnection = pool.getConnection()) {
+      waiter = start(() -> client.acquire(lock, PATIENT.arm(wrapper)));
+      until("a second attempt", () -> attempts.get() > 1);
+    }
     waiter.get().close();
   }
 

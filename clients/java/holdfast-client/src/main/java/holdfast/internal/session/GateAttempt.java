@@ -29,6 +29,11 @@ public final class GateAttempt {
   private final Wait wait;
   private final @Nullable PoolQueue pools;
   private final List<Hold> holds;
+  private @Nullable WrappedFailure wrapped;
+
+  /** The failure of a library gate that the application's gate has called, with its own timeout. */
+  private record WrappedFailure(
+      HoldfastException error, @Nullable Obstacle obstacle, long timeout) {}
 
   /** Makes one request to an HTTP gate. */
   @FunctionalInterface
@@ -50,10 +55,33 @@ public final class GateAttempt {
    * fallback, and so must get an error at once.
    */
   public static @Nullable GateAttempt find(Grant grant, Gate gate) {
+    GateAttempt attempt = onThisThread(grant);
+    return attempt != null && attempt.gate == gate ? attempt : null;
+  }
+
+  private static @Nullable GateAttempt onThisThread(Grant grant) {
     GateAttempt attempt = grant instanceof DefaultGrant own ? own.attempt : null;
-    boolean matches =
-        attempt != null && attempt.gate == gate && attempt.thread == Thread.currentThread();
-    return matches ? attempt : null;
+    return attempt != null && attempt.thread == Thread.currentThread() ? attempt : null;
+  }
+
+  /**
+   * Classifies the error of a database's gate that the application has called, in case its wrapper
+   * passes that error on to an acquire.
+   *
+   * @param hasPoolLimit whether the user has limited the gate's wait for a connection
+   */
+  public static void wrappedDatabaseFailed(
+      Grant grant, HoldfastException error, boolean hasPoolLimit) {
+    boolean isFull = !hasPoolLimit && error.getCause() instanceof PoolWait.Expired;
+    Obstacle obstacle = isFull ? Obstacle.POOL_FULL : Obstacle.ofDatabase(error);
+    noteWrapped(grant, new WrappedFailure(error, obstacle, Clock.FOREVER));
+  }
+
+  private static void noteWrapped(Grant grant, WrappedFailure failure) {
+    GateAttempt attempt = onThisThread(grant);
+    if (attempt != null) {
+      attempt.wrapped = failure;
+    }
   }
 
   /** Arms an HTTP gate that the application has called, as an acquire without a wait would. */
@@ -67,6 +95,7 @@ public final class GateAttempt {
         call.run(attempt);
         return;
       } catch (HoldfastException e) {
+        noteWrapped(grant, new WrappedFailure(e, attempt.obstacle, retry.timeout()));
         Clock.sleep(attempt.decide(e, /* canRefund= */ false).pause());
       }
     }
@@ -74,6 +103,9 @@ public final class GateAttempt {
 
   /** Returns how to go on after the gate's error, or throws that error. */
   GateRetry.Decision decide(HoldfastException error, boolean canRefund) {
+    if (obstacle == null && wait.isExplicit()) {
+      classifyApplicationsError(error);
+    }
     if (obstacle == null) {
       throw error;
     }
@@ -82,6 +114,16 @@ public final class GateAttempt {
       throw error;
     }
     return decision;
+  }
+
+  private void classifyApplicationsError(HoldfastException error) {
+    WrappedFailure failure = wrapped;
+    if (failure != null && failure.error() == error) {
+      obstacle = failure.obstacle();
+      retry.setTimeout(failure.timeout());
+    } else if (error.kind().equals("undrained")) {
+      obstacle = Obstacle.DATABASE_UNDRAINED;
+    }
   }
 
   /** Notes that the error which the gate is about to throw is temporary. */

@@ -53,6 +53,10 @@ final class GateRetry {
     this.timeout = timeout;
   }
 
+  long timeout() {
+    return timeout;
+  }
+
   /** Returns how long an attempt at an HTTP gate may take. */
   long httpLimit(long now) {
     if (timeout != Clock.FOREVER) {

@@ -19,7 +19,7 @@ public enum Obstacle {
   UNDRAINED,
   /** An HTTP gate cannot be reached. */
   UNREACHABLE,
-  /** An older holder's transaction has not ended. */
+  /** An older holder's transaction has not ended, or an application's gate is undrained. */
   DATABASE_UNDRAINED,
   /** The gate's database is down or silent. */
   DATABASE_DOWN,
