@@ -111,8 +111,7 @@ func gatesAreArmedInOrder(s *stage) {
 	anchor.release()
 }
 
-// failedArmRefundsPeriod: work that never started does not use up a once-per period. In
-// Go the caller refunds it.
+// failedArmRefundsPeriod: work that never started does not use up a once-per period.
 func failedArmRefundsPeriod(s *stage) {
 	a := s.start(longTTL)
 	a.anchor().release() // opens the session

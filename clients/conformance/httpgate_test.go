@@ -3,17 +3,18 @@
 package conformance
 
 import (
+	"encoding/json"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"regexp"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
 	"holdfast/internal/harness/port"
 	"holdfast/internal/harness/proc"
@@ -51,15 +52,22 @@ func eachLanguage(t *testing.T, languages []language, run func(*stage)) {
 
 // startGateProxy runs holdfast gate http before an API that answers with status.
 func (s *stage) startGateProxy(status int, maxRequest time.Duration) (p *proc.Program, url string) {
+	p, addr := s.startGateProxyFor([]string{"--lock", s.lock}, status, maxRequest)
+	return p, "http://" + addr
+}
+
+// startGateProxyFor is startGateProxy with the flags that name the locks.
+func (s *stage) startGateProxyFor(locks []string, status int, maxRequest time.Duration) (p *proc.Program, addr string) {
 	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }))
 	s.Cleanup(api.Close)
-	addr := port.For(s)
+	addr = port.For(s)
 	p = &proc.Program{Args: []string{*holdfastProgram, "gate", "http", "--listen", addr, "--upstream", api.URL,
-		"--lock", s.lock, "--marks", testutil.MemoryDir(s) + "/marks", "--upstream-max-request", maxRequest.String()}}
+		"--marks", testutil.MemoryDir(s) + "/marks", "--upstream-max-request", maxRequest.String()}}
+	p.Args = append(p.Args, locks...)
 	check(s, p.Start())
 	s.Cleanup(p.Kill)
 	must(p.AwaitOutput(regexp.MustCompile("holdfast: guarding")))(s)
-	return p, "http://" + addr
+	return p, addr
 }
 
 func (s *stage) post(url string, token fence.Token, want int) {
@@ -110,9 +118,11 @@ func armsAfterARestart(s *stage) {
 	proxy, url := s.startGateProxy(http.StatusOK, 5*time.Second)
 	old := s.rivalPosts(url, http.StatusOK)
 	proxy.Kill()
-	r := a.begin(command{Arm: []string{url}})
-	s.until("the grant", func() bool { return len(s.holders(s.lock)) > 0 })
-	<-time.After(time.Second) // for some refused connections
+	next := s.rivalHolds()
+	r := a.queue(command{Arm: []string{url}})
+	next.release()
+	// The lock passes on only because the client gives it back after a refused connection.
+	s.rivalHolds().release()
 	check(s, proxy.Start())
 	r.granted().release()
 	s.post(url, old, http.StatusConflict)
@@ -140,6 +150,11 @@ func respondWith(status int, refusal string) http.HandlerFunc {
 		}
 		w.WriteHeader(status)
 	}
+}
+
+func respondUndrained(w http.ResponseWriter, r *http.Request) {
+	respondWith(http.StatusServiceUnavailable, door.KindUndrained)(w, r)
+	_ = json.NewEncoder(w).Encode(door.Answer{Kind: door.KindUndrained}) // the client may have left
 }
 
 func (s *stage) wantNoGrant(r *request) {
@@ -170,7 +185,7 @@ func retriesOnlyAnOutage(s *stage) {
 	s.wantNoGrant(a.begin(command{Arm: []string{untrusted.URL}, WaitMs: new(hourMs)}))
 }
 
-// stopsRetryingAGate: the end of the wait, a cancellation and the loss of the grant each end the retries.
+// stopsRetryingAGate: the end of the wait, a cancellation and the loss of a kept grant each end the retries.
 func stopsRetryingAGate(s *stage) {
 	a := s.start(longTTL)
 	a.anchor().release()
@@ -179,32 +194,39 @@ func stopsRetryingAGate(s *stage) {
 	if n := requests.Load(); n > 10 {
 		s.Errorf("%d attempts within a wait of one second", n)
 	}
-	for _, end := range []func(*request){(*request).abandon, func(*request) { s.revoke(true) }} {
+	retrying := func(url string, requests *atomic.Int32) *request {
 		requests.Store(0)
 		r := a.begin(command{Arm: []string{url}, WaitMs: new(hourMs), Abandonable: true})
 		s.until("a retry", func() bool { return requests.Load() > 2 })
-		end(r)
-		s.wantNoGrant(r)
+		return r
 	}
+	r := retrying(url, requests)
+	r.abandon()
+	s.wantNoGrant(r)
+
+	// Only while an older write drains does the client keep its grant between attempts.
+	url, requests = s.failingGate(1<<30, respondUndrained)
+	r = retrying(url, requests)
+	next, attempts := s.rivalQueues(), requests.Load()
+	s.until("more retries", func() bool { return requests.Load() > attempts+2 })
+	if holders := s.holders(s.lock); !slices.Equal(holders, []string{a.label}) {
+		s.Fatalf("the holders are %q, want %s", holders, a.label)
+	}
+	s.revoke(true)
+	next.granted().release()
+	s.wantNoGrant(r)
+
+	r = retrying(url, requests)
+	r.abandon()
+	s.wantNoGrant(r)
 }
 
-// The clients of release 0.9.0 arm the current proxy. Its command stands for its Go client.
+// The clients of release 0.9.0 arm the current proxy. Its command stands for its Go client, which
+// does not retry an undrained gate.
 func TestReleasedClientsArmTheProxy(t *testing.T) {
-	const release = "309e8e5d"
-	tree := t.TempDir()
-	run := func(args ...string) { check(t, (&proc.Program{Args: args}).Run()) }
-	run("git", "-C", "../..", "archive", "-o", tree+"/release.tar", release)
-	run("tar", "-xf", tree+"/release.tar", "-C", tree)
-	clients := tree + "/clients"
-	check(t, os.Symlink(must(filepath.Abs("../node/node_modules"))(t), clients+"/node/node_modules"))
-	run("npm", "--prefix", clients+"/node", "run", "build", "--", "--no-types")
-	run("mvn", "--batch-mode", "--quiet", "--file", clients+"/java/pom.xml", "-Dmaven.test.skip=true", "-pl", "conformance", "-am", "package")
-	program := testbin.Released(t, release)
-	eachLanguage(t, []language{
-		{name: "python", json: true, prepare: findPython, command: []string{"env", "PYTHONPATH=" + clients + "/python/src", python, clients + "/conformance/adapters/adapter.py", "sync"}},
-		{name: "node", json: true, command: []string{"node", clients + "/conformance/adapters/adapter.mjs"}},
-		{name: "java", json: true, command: []string{"java", "-cp", clients + "/java/conformance/target/adapter.jar", "holdfast.conformance.Adapter"}},
-	}, func(s *stage) {
+	program := testbin.Released(t, oneAttemptRelease)
+	clients := slices.DeleteFunc(releasedLanguages(t), func(l language) bool { return l.name == "go" })
+	eachLanguage(t, clients, func(s *stage) {
 		a := s.start(longTTL)
 		_, url := s.startGateProxy(http.StatusAccepted, 4*time.Second)
 		old := s.rivalPosts(url, http.StatusAccepted)

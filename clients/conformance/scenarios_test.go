@@ -76,7 +76,7 @@ var scenarios = []scenario{
 	{name: "ExpelledHolder", run: expelledHolder},
 
 	{name: "Gates", run: gatesAreArmedInOrder},
-	{name: "FailedArmRefundsPeriod", run: failedArmRefundsPeriod, jsonOnly: true},
+	{name: "FailedArmRefundsPeriod", run: failedArmRefundsPeriod},
 	{name: "PausedHolder", run: pausedHolder},
 
 	{name: "SilentFirstAddress", run: silentFirstAddress},
