@@ -8,6 +8,8 @@
 // API, and exchanges JSON lines on its standard input and output. The types command and
 // event in actor_test.go define the messages. The Python and Node.js adapters are in the
 // folder adapters, Java's is in clients/java, and the test binary itself is the Go adapter.
+// The table of waiting uses a second kind, which runs many clients in one process; see
+// hostCommand in hosts_test.go.
 //
 // Clients of the JSON API reach each server through a proxy, which injects faults and
 // checks the rules for lanes and retries in every scenario. They run once on their

@@ -31,6 +31,7 @@ func must[T any](v T, err error) func(testing.TB) T { return testutil.Must(v, er
 type language struct {
 	name      string
 	command   []string     // starts the adapter
+	hosts     []string     // starts the host adapter
 	prepare   func() error // builds or finds what the command needs; may be nil
 	json      bool         // the client uses the JSON API
 	unary     bool         // the proxy refuses the multiplexed connection
@@ -47,11 +48,23 @@ var recentJDK, errRecentJDK = jdk.Recent("../..")
 func findPython() error { return errPython }
 
 var languages = []language{
-	{name: "go", command: []string{os.Args[0]}},
-	{name: "python-sync", command: []string{python, "adapters/adapter.py", "sync"}, prepare: findPython, json: true, hasDouble: true},
-	{name: "python-async", command: []string{python, "adapters/adapter.py", "async"}, prepare: findPython, json: true, eventLoop: true, secondAPI: true, hasDouble: true},
-	{name: "node", command: []string{"node", "adapters/adapter.mjs"}, prepare: buildNode, json: true, eventLoop: true, hasDouble: true},
-	{name: "java", command: []string{"../java/conformance/adapter"}, prepare: buildJava, json: true, hasDouble: true},
+	{name: "go", command: []string{os.Args[0]}, hosts: []string{os.Args[0], hostsArgument}},
+	{
+		name: "python-sync", command: []string{python, "adapters/adapter.py", "sync"}, hosts: []string{python, "adapters/hosts.py", "sync"},
+		prepare: findPython, json: true, hasDouble: true,
+	},
+	{
+		name: "python-async", command: []string{python, "adapters/adapter.py", "async"}, hosts: []string{python, "adapters/hosts.py", "async"},
+		prepare: findPython, json: true, eventLoop: true, secondAPI: true, hasDouble: true,
+	},
+	{
+		name: "node", command: []string{"node", "adapters/adapter.mjs"}, hosts: []string{"node", "adapters/hosts.mjs"},
+		prepare: buildNode, json: true, eventLoop: true, hasDouble: true,
+	},
+	{
+		name: "java", command: []string{"../java/conformance/adapter"}, hosts: []string{"../java/conformance/adapter", hostsArgument},
+		prepare: buildJava, json: true, hasDouble: true,
+	},
 }
 
 // variants returns the languages, and each again on its fallback and on its test double.
@@ -109,7 +122,11 @@ var (
 
 func TestMain(m *testing.M) {
 	if os.Getenv(adapterVariable) != "" {
-		runGoAdapter()
+		if os.Args[1] == hostsArgument {
+			runGoHosts()
+		} else {
+			runGoAdapter()
+		}
 		return
 	}
 	code, err := run(m)

@@ -27,15 +27,20 @@ public final class Adapter {
     this.client = client;
   }
 
-  /** Takes the TTL in milliseconds and the label. */
+  /** Takes the TTL in milliseconds and the label, or else "hosts" to run {@link Hosts}. */
   public static void main(String[] arguments) throws IOException {
+    BufferedReader input = new BufferedReader(new InputStreamReader(System.in, UTF_8));
+    if (arguments[0].equals("hosts")) {
+      new Hosts().serve(input);
+      return;
+    }
     Duration ttl = Duration.ofMillis(Long.parseLong(arguments[0]));
     HoldfastClient.Builder builder = HoldfastClient.builder().ttl(ttl).label(arguments[1]);
     String grace = System.getenv().getOrDefault("HOLDFAST_TEST_GRACE_MS", "10000");
     builder.closeTimeout(Duration.ofMillis(Long.parseLong(grace)));
     boolean usesDouble = "1".equals(System.getenv("HOLDFAST_TEST_DOUBLE"));
     try (HoldfastClient client = usesDouble ? DOUBLE.client(arguments[1]) : builder.build()) {
-      new Adapter(client).serve(new BufferedReader(new InputStreamReader(System.in, UTF_8)));
+      new Adapter(client).serve(input);
     }
   }
 

@@ -8,6 +8,7 @@ import java.lang.reflect.Proxy;
 import java.net.URI;
 import java.sql.SQLException;
 import java.sql.Statement;
+import javax.sql.DataSource;
 import org.postgresql.ds.PGSimpleDataSource;
 
 /** The gates that commands name by URL. */
@@ -16,9 +17,10 @@ final class Gates {
 
   static Gate open(String text) {
     URI url = URI.create(text);
-    if (url.getScheme().startsWith("http")) {
-      return new HttpGate(url);
-    }
+    return url.getScheme().startsWith("http") ? new HttpGate(url) : new PostgresGate(database(url));
+  }
+
+  static DataSource database(URI url) {
     PGSimpleDataSource database = new PGSimpleDataSource();
     String query = url.getRawQuery() == null ? "" : "?" + url.getRawQuery();
     database.setUrl(
@@ -26,7 +28,7 @@ final class Gates {
     String[] login = url.getUserInfo().split(":", 2);
     database.setUser(login[0]);
     database.setPassword(login.length > 1 ? login[1] : "");
-    return new PostgresGate(database);
+    return database;
   }
 
   /** Runs a statement through the grant's first gate. */
