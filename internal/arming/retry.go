@@ -46,6 +46,8 @@ type Retry struct {
 	// undrained.
 	since   [obstacleCount]time.Time
 	backoff time.Duration
+	// asksAgain is when the pause ends after the latest attempt, if that gave the lock back.
+	asksAgain time.Time
 }
 
 // An Attempt is a failed call of a gate's Arm.
@@ -71,6 +73,11 @@ const (
 
 // Next returns the action after a failed attempt, and the pause before the next one.
 func (r *Retry) Next(a Attempt) (Action, time.Duration) {
+	// After a long time in the queue, a failure says nothing about the earlier ones.
+	if !r.asksAgain.IsZero() && a.Began.Sub(r.asksAgain) > DefaultWait {
+		r.since, r.backoff = [obstacleCount]time.Time{}, 0
+	}
+	r.asksAgain = time.Time{}
 	if r.since[a.Obstacle].IsZero() {
 		r.since[a.Obstacle] = a.Began
 	}
@@ -89,7 +96,9 @@ func (r *Retry) Next(a Attempt) (Action, time.Duration) {
 	if !r.Deadline.IsZero() {
 		room = min(room, r.Deadline.Sub(a.Ended))
 	}
-	return GiveBack, min(max(jittered, min(r.yield(a), room-MaxPause)), left)
+	pause := min(max(jittered, min(r.yield(a), room-MaxPause)), left)
+	r.asksAgain = a.Ended.Add(pause)
+	return GiveBack, pause
 }
 
 // end returns when the retries of an obstacle end, if it was first met at since.

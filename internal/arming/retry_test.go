@@ -87,3 +87,15 @@ func TestPoolWait(t *testing.T) {
 		}
 	}
 }
+
+// The time behind a healthy holder counted as part of the first outage, so a second one got one attempt.
+func TestLongWaitInTheQueueRestartsTheClocks(t *testing.T) {
+	for queued, want := range map[time.Duration]Action{DefaultWait: Fail, time.Hour: GiveBack} {
+		r, now := Retry{Patience: Patience{Unreachable: DefaultWait}}, time.Unix(1, 0)
+		_, pause := r.Next(Attempt{Obstacle: Unreachable, Began: now, Ended: now})
+		now = now.Add(pause + queued)
+		if got, _ := r.Next(Attempt{Obstacle: Unreachable, Began: now, Ended: now}); got != want {
+			t.Errorf("after %v in the queue: got action %d, want %d", queued, got, want)
+		}
+	}
+}
