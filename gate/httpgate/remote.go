@@ -110,7 +110,11 @@ func (g *Remote) requestArm(ctx context.Context, t fence.Token) (status int, _ e
 	}
 	defer resp.Body.Close()
 	if err := confirmed(resp); err != nil {
-		return resp.StatusCode, fmt.Errorf("gate %s: not armed at %s: %w: is httpgate.Endpoint served there?", g.guard.Gate, g.arm, err)
+		advice := "is httpgate.Endpoint served there?"
+		if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden {
+			advice = "access was denied; check the credentials that the HTTP client sends"
+		}
+		return resp.StatusCode, fmt.Errorf("gate %s: not armed at %s: %w: %s", g.guard.Gate, g.arm, err, advice)
 	}
 	return resp.StatusCode, nil
 }
