@@ -22,8 +22,8 @@ import (
 
 // portableFlags take effect on other engines. The tests of foreignWorlds show that, except
 // for --health-listen, which uses no engine, and TLS, which package foreign implements.
-var portableFlags = strings.Fields(`engine ca cert key ttl grace label wait no-wait conflict-exit-code arm require-fencing
-	fence trust-proxy rest stop-on-success stop-on-failure health-listen help`)
+var portableFlags = strings.Fields(`engine ca cert key ttl grace label wait no-wait conflict-exit-code arm arm-header-file
+	require-fencing fence trust-proxy rest stop-on-success stop-on-failure health-listen help`)
 
 // keyFlags take effect on PostgreSQL, as keyCases and operatorCases show.
 var keyFlags = strings.Fields("schedule time-zone once-for remember retry-failed max-hold")
