@@ -129,7 +129,7 @@ rm deleted; echo '"one two three five"' >edited; touch new`
 		if got := strings.Join(files, ","); err != nil || got != want {
 			t.Errorf("since %s: got %s and %v, want %s", since, got, err, want)
 		}
-		if got := removedPhrases(diff); !slices.Equal(got, []string{"two three four"}) {
+		if got := removedPhrases(diff); !slices.Equal(got, []string{"three four"}) {
 			t.Errorf("since %s, the removed phrases are %q", since, got)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // commonPhrase is the number of test files above which a phrase says nothing about a change.
-const commonPhrase = 4
+const commonPhrase = 5
 
 var (
 	testSource = regexp.MustCompile(`_test\.go$|^clients/.*/tests?/.*\.(py|mjs|java)$`)
@@ -26,7 +26,7 @@ func namesOf(file string) []string {
 	return []string{short, strings.TrimSuffix(short, path.Ext(file)) + `"`, dir + "/*", "/" + dir + `/"`}
 }
 
-// removedPhrases returns each run of three words in the strings that a diff removes.
+// removedPhrases returns each pair of words in the strings that a diff removes.
 func removedPhrases(diff string) (phrases []string) {
 	var added strings.Builder
 	for line := range strings.Lines(diff) {
@@ -38,8 +38,8 @@ func removedPhrases(diff string) (phrases []string) {
 		}
 		for _, text := range literal.FindAllString(line, -1) {
 			words := word.FindAllStringIndex(text, -1)
-			for i := range len(words) - 2 {
-				phrases = append(phrases, text[words[i][0]:words[i+2][1]])
+			for i := range len(words) - 1 {
+				phrases = append(phrases, text[words[i][0]:words[i+1][1]])
 			}
 		}
 	}
