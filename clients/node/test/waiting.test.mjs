@@ -187,7 +187,7 @@ function testUnarmedKeys() {
     return () => Promise.all([fail(new Error("no gate")), failed]);
   }
 
-  test("a job that does not wait still gets a key that another host gives back", async (t) => {
+  test("a job with a short wait still gets a key that another host gives back", async (t) => {
     const client = server.client(t);
     let keys = 0;
     // A stall of the machine can outlast the short wait for the other host.
@@ -195,14 +195,29 @@ function testUnarmedKeys() {
       const key = `key ${++keys}`;
       const fail = await holdUnarmed(t, "given back", key);
       let ran;
-      const job = client.runOnceFor("given back", key, { waitMs: 0 }, () => {}).then((result) => (ran = result));
+      const job = client.runOnceFor("given back", key, { waitMs: 200 }, () => {}).then((result) => (ran = result));
       await until("the job to queue", async () => ran !== undefined || (await server.lock("given back")).waiters > 0);
       await fail();
       return job;
     });
   });
 
-  for (const [index, options] of [{ waitMs: 0 }, { waitMs: 200 }, { waitMs: 0, retryFailed: true }].entries()) {
+  for (const retryFailed of [false, true]) {
+    test(`a job that does not wait skips a key that is being armed, without a warning: retryFailed ${retryFailed}`, async (t) => {
+      const name = `being armed ${retryFailed}`;
+      const fail = await holdUnarmed(t, name, name);
+      const warnings = [];
+      const listen = ({ message }) => message.includes(name) && warnings.push(message);
+      process.on("warning", listen);
+      t.after(() => process.off("warning", listen));
+      assert.equal(await server.client(t).runOnceFor(name, name, { waitMs: 0, retryFailed }, assert.fail), false);
+      await sleep(0); // Warnings are emitted in the next tick.
+      assert.deepEqual(warnings, []);
+      await fail();
+    });
+  }
+
+  for (const [index, options] of [{ waitMs: 200 }, { waitMs: 200, retryFailed: true }].entries()) {
     test(`a skip behind a key that stays unarmed is reported: ${JSON.stringify(options)}`, async (t) => {
       const name = `unarmed ${index}`;
       const fail = await holdUnarmed(t, name, name);

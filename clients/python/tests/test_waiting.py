@@ -124,7 +124,8 @@ def test_a_key_that_is_only_being_armed_is_not_skipped_in_silence(
     client, other, server, name, pool, front, caplog, monkeypatch, retry_failed
 ):
     def run():
-        return other.run_once_for(name, "monday", id, wait=0, retry_failed=retry_failed)
+        options = {"wait": 0.05, "retry_failed": retry_failed}
+        return other.run_once_for(name, "monday", id, **options)
 
     answer = threading.Event()
     front.before_answer = lambda: answer.wait(PATIENCE)
@@ -142,7 +143,26 @@ def test_a_key_that_is_only_being_armed_is_not_skipped_in_silence(
 
 
 @pytest.mark.backends("psycopg")
-def test_a_try_learns_that_a_slow_holder_has_started(
+@pytest.mark.parametrize("kind", ["key", "async key"])
+def test_a_try_does_not_wait_for_a_holder_that_arms(
+    kind, client, other, name, pool, front, caplog, monkeypatch
+):
+    """It waited for a second, and then warned of a key that was about to run."""
+    monkeypatch.setattr("holdfast._work._START_SECONDS", HOUR)
+    answer, gate = threading.Event(), HttpGate(front.url)
+    front.status, front.before_answer = 204, lambda: answer.wait(HOUR)
+    holder = pool.submit(call, "key", client, name, id, gate)
+    try:
+        until(lambda: front.requests)
+        late = pool.submit(call, kind, other, name, pytest.fail, gate, wait=0)
+        assert late.result(PATIENCE) is False
+    finally:
+        answer.set()
+    assert holder.result(PATIENCE) and "may never run" not in caplog.text
+
+
+@pytest.mark.backends("psycopg")
+def test_a_short_wait_learns_that_a_slow_holder_has_started(
     client, other, server, name, pool, front, caplog, monkeypatch
 ):
     """The engine polled too late, and so warned that a running key may never run."""
@@ -155,7 +175,7 @@ def test_a_try_learns_that_a_slow_holder_has_started(
     holder = pool.submit(call, "key", client, name, lambda _: finish.wait(), gate)
     try:
         until(lambda: front.requests)
-        late = pool.submit(other.run_once_for, name, "monday", pytest.fail, wait=0)
+        late = pool.submit(other.run_once_for, name, "monday", pytest.fail, wait=0.05)
         server.await_waiters(name, 1)
         time.sleep(0.3)  # longer than the pause before the first poll
         answer.set()
@@ -165,7 +185,7 @@ def test_a_try_learns_that_a_slow_holder_has_started(
     assert holder.result(PATIENCE) and "may never run" not in caplog.text
 
 
-def test_a_try_is_skipped_however_many_calls_wait(
+def test_a_short_wait_is_skipped_however_many_calls_wait(
     connect, other, server, name, pool, monkeypatch, caplog
 ):
     """Its second request counted against `max_waits`, and so raised `Limit`."""
@@ -175,18 +195,18 @@ def test_a_try_is_skipped_however_many_calls_wait(
         grants[0].release()
         lookup = get_lock(state, lock)
         grants[0] = other.acquire(name)
+        waiters.append(pool.submit(client.acquire, name + " 2", wait=PATIENCE))
+        server.await_waiters(name + " 2", 1)
         return lookup
 
     monkeypatch.setattr("holdfast._work.get_lock", look_between_two_holders)
-    client = connect(max_waits=1)
-    waiter = pool.submit(client.acquire, name + " 2", wait=PATIENCE)
-    server.await_waiters(name + " 2", 1)
+    client, waiters = connect(max_waits=1), []
     try:
-        assert not client.run_once_for(name, "monday", pytest.fail, wait=0)
+        assert not client.run_once_for(name, "monday", pytest.fail, wait=0.05)
     finally:
         for grant in grants:
             grant.release()
-        waiter.result(PATIENCE).release()
+        waiters[0].result(PATIENCE).release()
     until(lambda: "may never run" in caplog.text)
 
 

@@ -17,7 +17,7 @@ from .errors import Busy, Closed, HoldfastError, Invalid, Limit
 
 T = TypeVar("T")
 
-# How long a caller that would skip its key waits for another holder to start it.
+# How much longer a caller whose wait has ended waits for another to start its key.
 _START_SECONDS = 1.0
 _TAKEN = ("running", "succeeded")
 
@@ -165,9 +165,10 @@ def _outcome_of(refusal: Busy | Closed) -> str:
 def _may_be_starting(block: Block[Grant], outcome: str) -> bool:
     """Report whether the holder that refused the caller may not do the work.
 
-    A key also counts as running while its holder arms, which may fail.
+    A key also counts as running while its holder arms, which may fail. A call that
+    does not wait skips it all the same.
     """
-    return outcome in ("running", "free") and block._wait < math.inf
+    return outcome in ("running", "free") and 0 < block._wait < math.inf
 
 
 def _second_try(block: Block[Grant]) -> Block[Grant]:
