@@ -21,6 +21,8 @@ import { warn } from "./warning.js";
 /** What an attempt gets however little of the wait is left. */
 const shortestAttemptMs = 1000;
 const warningIntervalMs = 60_000;
+/** After a longer time behind other holders, a call without an explicit wait forgets its failed attempts. */
+const longQueueMs = 60_000;
 
 /** When a warning last named each obstacle of a gate. Many calls can share the gate. */
 const warnedAt = new WeakMap<Gate, Partial<Record<Obstacle, number>>>();
@@ -79,6 +81,7 @@ export class Call {
     const cancellation = this.#goesOn ? new Cancellation() : this.#stopped;
     const cleanups = this.#goesOn ? [cancellation.follow(this.#stopped)] : [];
     const holdings: Holding[] = [];
+    const requestedAt = monotonicMs();
     let isConfirming = false;
     try {
       for (const { terms } of this.#plan.wants) {
@@ -88,6 +91,10 @@ export class Call {
         endWatch?.();
         holdings.push(holding);
         if (this.#goesOn) cleanups.push(holding.observe(() => cancellation.cancel(holding.error())));
+      }
+      if (this.#budget.totalMs === Infinity && monotonicMs() - requestedAt > longQueueMs) {
+        this.#series = undefined;
+        this.#failures = 0;
       }
       const interruption = this.#goesOn ? await this.#armAll(holdings, cancellation) : undefined;
       if (interruption) return await this.#giveBack(holdings, interruption);

@@ -280,6 +280,21 @@ function testLongDisturbances() {
     test(`${lock} lets a healthy host work`, async (t) => runBesideHealthyHost(t, "lock", lock, await prepare(t, lock), lease));
   }
 
+  test("a long time in the queue starts the gate's minute again", async (t) => {
+    const lock = "long queue";
+    const { gate, repair } = await routedProxy(t, lock, "refuse");
+    const said = cannotArm(lock);
+    const patient = server.client(t).withLock(lock, { arm: [gate] }, () => "done");
+    await said;
+    const rival = server.client(t);
+    await rival.withLock(lock, async () => {
+      await until("the call to queue", async () => (await server.lock(lock)).waiters > 0);
+      await sleep(61_000);
+    });
+    // The rival's next turn follows one more failed attempt.
+    assert.equal((await Promise.all([patient, rival.withLock(lock, repair)]))[0], "done");
+  });
+
   test("without a wait, waiters that hold all connections fail after 30 s", async (t) => {
     const start = Date.now();
     await assert.rejects(waitWithAllConnections(t, "all held without a wait", {}), fullPool);

@@ -13,6 +13,7 @@ from support import PATIENCE, Daemon, Server, reserved_address, until
 
 import holdfast
 import holdfast.testing
+from holdfast._runtime.time import now
 from holdfast._session.reads import get_lock
 from holdfast.gates import HttpGate
 
@@ -208,6 +209,25 @@ def test_a_short_wait_is_skipped_however_many_calls_wait(
             grant.release()
         waiters[0].result(PATIENCE).release()
     until(lambda: "may never run" in caplog.text)
+
+
+@pytest.mark.parametrize("kind", ["lock", "async key"])
+def test_a_long_time_in_the_queue_starts_the_gates_minute_again(
+    kind, client, other, server, name, pool, front, monkeypatch
+):
+    """The first attempt of a second outage ended the call."""
+    done, gate, skipped = [], HttpGate(front.url), 0
+    for module in ["_acquisition", "_recovery", "_arming.attempt"]:
+        monkeypatch.setattr(f"holdfast.{module}.now", lambda: now() + skipped)
+    patient = pool.submit(call, kind, client, name, done.append, gate, wait=None)
+    front.await_retry()
+    with other.lock(name):
+        server.await_waiters(name, 1)
+        skipped = HOUR
+    with other.lock(name):  # after one more attempt
+        front.status = 204
+    patient.result(PATIENCE)
+    assert len(done) == 1
 
 
 @pytest.mark.parametrize("kind", ["lock", "set", "async key"])

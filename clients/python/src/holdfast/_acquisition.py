@@ -51,6 +51,7 @@ class Acquisition(Generic[H]):
         self._wait = wait
         self._wait_until = now() + wait
         self._request: Request | None = None
+        self._requested_at = 0.0
         self._interrupted = False
         # The locks whose holds may be the caller's own.
         self._suspects: dict[Want, list[Hold]] = {}
@@ -315,7 +316,7 @@ class Acquisition(Generic[H]):
         request = Request(self._state, self._wants, wait, self._scope, signal)
         if wait:
             self._check_nesting(request, requester)
-        self._request = request
+        self._request, self._requested_at = request, now()
         request.submit()
         if self._interrupted:
             self.interrupt()
@@ -329,6 +330,8 @@ class Acquisition(Generic[H]):
                 # Its traceback would keep the caller's variables alive.
                 request.error = self._request = None
         assert request.session
+        if self._recovery:
+            self._recovery.after_grant(now() - self._requested_at)
         for hold in request.holds:
             nesting.assign(hold, requester)
         is_once = self._wants[0].fields.keys() & {"oncePerMs", "onceFor"}

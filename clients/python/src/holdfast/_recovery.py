@@ -12,6 +12,7 @@ from .errors import Busy, Closed, LockLost, Unavailable
 
 # The other causes are decisions of an operator or of the application.
 _OUTAGE_LOSSES = ("unreachable", "expired", "session-ended")
+_LONG_QUEUE_SECONDS = 60.0
 
 
 class Recovery:
@@ -35,6 +36,11 @@ class Recovery:
     def seconds_for(self, step: Hashable) -> float:
         """Return the most that the next attempt at a step may take."""
         return self._seconds if self._last and self._last[1] == step else math.inf
+
+    def after_grant(self, queued: float) -> None:
+        """Start the default limits again after a long time behind other holders."""
+        if queued > _LONG_QUEUE_SECONDS and self._wait_until == math.inf:
+            self._retries, self._seconds = Retries(self._wait_until), math.inf
 
     def after_setback(
         self, setback: Setback, step: Hashable, began: float, is_contended: bool

@@ -22,6 +22,7 @@ import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -88,6 +89,22 @@ class GateWaitingTest extends ClientFixture {
     assertEquals(tokens.size(), tokens.stream().distinct().count());
     assertFalse(other.tryWithLock(name, options, job));
     assertEquals(1, runs.get());
+  }
+
+  /** The first attempt of a second outage ended the call. */
+  @Test
+  @Tag("full")
+  void aLongTimeInTheQueueStartsTheGatesMinuteAgain() throws Exception {
+    var patient = new Background<>(() -> client.acquire(name, DEFAULTS.arm(gate)));
+    awaitAttempts(1);
+    Grant rival = other.acquire(name);
+    awaitWaiters(1);
+    Thread.sleep(61_000);
+    int attempts = tokens.size();
+    rival.close();
+    awaitAttempts(attempts + 1);
+    status = ARMED;
+    patient.result().close();
   }
 
   @Test

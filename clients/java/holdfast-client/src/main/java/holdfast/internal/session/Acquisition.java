@@ -27,6 +27,7 @@ import org.jspecify.annotations.Nullable;
  */
 final class Acquisition {
   private static final long POLL = 500 * Clock.MILLISECOND;
+  private static final long LONG_QUEUE = 60 * Clock.SECOND;
   private static final Set<LossReason> LOSSES_BY_OUTAGE =
       Set.of(LossReason.EXPIRED, LossReason.UNREACHABLE, LossReason.SESSION_ENDED);
 
@@ -137,6 +138,10 @@ final class Acquisition {
                 || pools.hasSpare()
                 || (wait.isEndless() && joinsOwnSharedHold(want));
         holds.add(new Request(sessions, want, holds, noWait, wait).run());
+      }
+      // A long time behind other holders must not use up the default limits.
+      if (wait.isEndless() && Clock.now() - start > LONG_QUEUE) {
+        retries.clear();
       }
     } catch (BusyException | ClosedException e) {
       if (failure == null) {
