@@ -152,6 +152,22 @@ class OutageTest {
     assertThat(alerts).hasValue(1);
   }
 
+  /** The pool fails before or after the lock is released, and before or after the wait ends. */
+  @ParameterizedTest
+  @CsvSource({"1, 2", "5, 2", "5, 3600"})
+  void theGateBeanLetsWorkStartWhileTheDatabaseIsDown(int poolSeconds, int waitSeconds)
+      throws Exception {
+    poolTimeout = Duration.ofSeconds(poolSeconds);
+    var replica = start("holdfast");
+    replica.getBean(NightlyJobs.class).warmUp();
+    Thread.sleep(1000); // HikariCP does not check a connection that has just been used
+    toDatabase.cut();
+    Gate gate = replica.getBean(Gate.class);
+    var options = LockOptions.waitAtMost(Duration.ofSeconds(waitSeconds)).arm(gate);
+    HoldfastClient client = replica.getBean(HoldfastClient.class);
+    assertThat(client.withLock("alert", options, Grant::tokenNumber)).isPositive();
+  }
+
   @Test
   void aShutdownEndsTheWaitForTheService() {
     var replica = start("holdfast");

@@ -11,7 +11,6 @@ import holdfast.UnavailableException;
 import holdfast.internal.Checks;
 import holdfast.internal.PoolWait;
 import holdfast.internal.session.GateAttempt;
-import holdfast.internal.session.Obstacle;
 import holdfast.internal.spring.DataSourceFencing;
 import holdfast.internal.spring.DataSourceFencing.Unfenced;
 import holdfast.internal.spring.Dialect;
@@ -218,9 +217,7 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
   }
 
   private static boolean stopsWork(Exception error, GateAttempt attempt) {
-    return attempt.hasReleasedLocks()
-        || error instanceof PoolWait.Expired
-        || (attempt.hasExplicitWait() && Obstacle.isDatabaseOutage(error));
+    return attempt.hasReleasedLocks() || error instanceof PoolWait.Expired;
   }
 
   @Override

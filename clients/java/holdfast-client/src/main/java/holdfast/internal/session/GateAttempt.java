@@ -144,11 +144,6 @@ public final class GateAttempt {
     return retry.httpLimit(began);
   }
 
-  /** Returns whether the caller has given a wait, through which an outage is retried. */
-  public boolean hasExplicitWait() {
-    return wait.isExplicit();
-  }
-
   /** Returns whether the locks were released while the gate waited for a connection. */
   public boolean hasReleasedLocks() {
     return holds.stream().anyMatch(hold -> hold.release.isStarted());

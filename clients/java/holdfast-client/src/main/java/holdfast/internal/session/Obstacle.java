@@ -55,7 +55,7 @@ public enum Obstacle {
    * Returns whether an error of a driver or a pool shows that its database is away. The SQLSTATE
    * class 08 does not, because drivers also use it for wrong certificates and missing passwords.
    */
-  public static boolean isDatabaseOutage(Throwable error) {
+  private static boolean isDatabaseOutage(Throwable error) {
     Throwable cause = error;
     for (int depth = 0; cause != null && depth < MAX_CAUSES; depth++) {
       if (cause instanceof PoolWait.Expired) {

@@ -104,7 +104,7 @@ final class PoolQueue {
     try {
       return borrow(attempt, holds, pool, source, Clock.FOREVER);
     } catch (SQLException | RuntimeException e) {
-      if (attempt.hasReleasedLocks() && !wait.isExplicit() && !(e instanceof PoolWait.Expired)) {
+      if (attempt.hasReleasedLocks() && !(e instanceof PoolWait.Expired)) {
         lateFailure = e;
         attempt.answeredLate = true;
       }
