@@ -55,7 +55,7 @@ var selections = []struct {
 	{file: "clients/node/test/locks.test.mjs", inOrder: []string{"make test-node: HOLDFAST_TEST_FILES="}, absent: []string{"holdfast/clients/conformance:"}},
 	{file: "clients/java/pom.xml", inOrder: []string{"holdfast/clients/java:", "make lint-java:", "holdfast/clients/ormtest:"}},
 	{
-		file:    "deploy/helm/holdfast/templates/statefulset.yaml",
+		file:    "deploy/helm/holdfast/templates/sample.yaml",
 		inOrder: []string{"holdfast/deploy: TestHelmNetworkPolicy", "holdfast/deploy (full tier): TestHelmChart "},
 		absent:  []string{"holdfast/cmd/holdfast:"},
 	},
