@@ -76,6 +76,9 @@ func (d *Door) Lock() string { return d.guard.Lock }
 // Bound returns how long the Door waits for in-flight requests.
 func (d *Door) Bound() time.Duration { return d.bound }
 
+// SlowFailure returns Config.SlowFailure.
+func (d *Door) SlowFailure() time.Duration { return d.slowFailure }
+
 // Refusals returns how many tokens this door has refused, by kind.
 func (d *Door) Refusals() map[fence.Kind]uint64 { return d.tally.Counts() }
 

@@ -69,17 +69,17 @@ func Guard(d *door.Door, o Options) func(http.Handler) http.Handler {
 				with.Body = b
 				r = &with
 			}
-			serveVisit(visit, next, w, r)
+			serveVisit(d, visit, next, w, r)
 		})
 	}
 }
 
 // serveVisit runs the handler, and tells the visit if it has failed.
-func serveVisit(visit *door.Visit, handler http.Handler, w http.ResponseWriter, r *http.Request) {
-	w, response := observeStatus(w)
+func serveVisit(d *door.Door, visit *door.Visit, handler http.Handler, w http.ResponseWriter, r *http.Request) {
+	w, response := observeStatus(w, d.SlowFailure() > 0)
 	panicked := true
 	defer func() {
-		if panicked || isFailure(response.Status()) {
+		if panicked || response != nil && isFailure(response.Status()) {
 			visit.MarkFailed()
 		}
 	}()

@@ -103,7 +103,7 @@ type hijackingWriter struct{ http.ResponseWriter }
 func (hijackingWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) { return nil, nil, io.EOF }
 
 func TestGuardKeepsTheWritersInterfaces(t *testing.T) {
-	d := newDoor(t, door.Config{})
+	d := newDoor(t, door.Config{AfterCancel: time.Millisecond, SlowFailure: time.Hour})
 	compare := func(w http.ResponseWriter, _ *http.Request) {
 		var got string
 		postThrough(d, w, func(w http.ResponseWriter, _ *http.Request) {
@@ -128,5 +128,15 @@ func TestGuardKeepsTheWritersInterfaces(t *testing.T) {
 		if body := testutil.Must(io.ReadAll(resp.Body))(t); string(body) != "ab" {
 			t.Errorf("%s: got the body %q", resp.Proto, body)
 		}
+	}
+}
+
+// Watching for a slow failure hid the writer of the application's middleware from its handlers.
+func TestGuardPassesOnAMiddlewaresWriter(t *testing.T) {
+	own := &hijackingWriter{httptest.NewRecorder()}
+	var got http.ResponseWriter
+	postThrough(newDoor(t, door.Config{}), own, func(w http.ResponseWriter, _ *http.Request) { got = w })
+	if got != own {
+		t.Errorf("the handler got a %T", got)
 	}
 }
