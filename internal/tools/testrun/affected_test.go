@@ -36,6 +36,7 @@ var selections = []struct {
 	{file: "server/core/doc.go", inOrder: []string{"make test-simulator:", "make test-node:", "make compat:", "make lint-go:"}},
 	{file: "server/core/testdata/deleted.txt", inOrder: []string{"holdfast/server/core:"}, absent: []string{"holdfast/server:"}},
 	{file: "engine/zklock/versions_test.go", inOrder: []string{"holdfast/engine/zklock (full tier): TestZooKeeper39"}, absent: []string{"holdfast/cmd/holdfast:"}},
+	{file: "engine/cluster/doc.go", inOrder: []string{"holdfast/engine/cluster:", "holdfast/elect:", "holdfast/engine/cluster (full tier):"}},
 	{file: "gate/httpgate/remote.go", inOrder: []string{"holdfast/gate/httpgate:", "holdfast/internal/frameworktest: TestMatrix/"}},
 	{
 		file:    "cmd/internal/cli/backupcmd/backup.go",
@@ -64,6 +65,7 @@ var selections = []struct {
 		inOrder: []string{"holdfast/cmd/holdfast:", "make check-sources:", "holdfast/cmd/internal/cli:"},
 		absent:  []string{"holdfast/cmd/holdfast: TestSystemCallFails ", "holdfast/server:"},
 	},
+	{file: "docs/gates/" + "http-replicas.md", inOrder: []string{"holdfast/internal/frameworktest (full tier): TestReplicasPageShowsTheTestedCode"}},
 	{file: "docs/clients/" + "python-django.md", inOrder: []string{"holdfast/clients/python:"}, absent: []string{"holdfast/clients/java:"}},
 	{file: "docs/clients/" + "typescript.md", inOrder: []string{"make test-node:"}},
 	{file: "docs/clients/" + "java.md", inOrder: []string{"holdfast/clients/java: -Dtest=PageTest"}},
