@@ -83,3 +83,36 @@ func TestAFailureIsPrintedAtOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestTestsWithoutAVerdictAreRepeated(t *testing.T) {
+	const events = `{"Action":"pass","Test":"TestPasses"}
+{"Action":"fail","Test":"TestFails"}
+{"Action":"run","Test":"TestExits"}`
+	exits := command{
+		id: "server", args: []string{"sh", "-c", `printf %s "$0"; exit 1`, events},
+		tests: []string{"TestPasses", "TestFails", "TestExits", "TestNotReached/row"},
+	}
+	const want = "server:TestExits,TestFails,TestNotReached"
+	if failed := run(io.Discard, []phase{{jobs: []job{{exits}}}}, 2, false); failed.String() != want {
+		t.Errorf("got %q, want %q", failed, want)
+	}
+}
+
+// A read from a pipe can end anywhere in a line.
+func TestAFailureIsPrintedIfItArrivesInPieces(t *testing.T) {
+	const events = `{"Action":"output","Test":"TestA","Output":"the cause\n"}
+{"Action":"fail","Test":"TestA"}
+`
+	for size := 1; size <= len(events); size++ {
+		var printed string
+		w := newWatcher(command{name: "server"}, func(text string) { printed += text })
+		for piece := range slices.Chunk([]byte(events), size) {
+			if _, err := w.Write(piece); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if want := "FAIL   server TestA\nthe cause\n"; printed != want {
+			t.Fatalf("with pieces of %d bytes: got %q, want %q", size, printed, want)
+		}
+	}
+}
