@@ -99,3 +99,19 @@ func TestLongWaitInTheQueueRestartsTheClocks(t *testing.T) {
 		}
 	}
 }
+
+func TestRefundEndsWithTheLeaseOrTheWait(t *testing.T) {
+	const ttl = 10 * s
+	for name, c := range map[string]struct {
+		retry Retry
+		want  time.Duration
+	}{
+		"no limit":     {Retry{}, ttl},
+		"a long wait":  {Retry{WaitUntil: start.Add(time.Hour)}, ttl},
+		"a short wait": {Retry{WaitUntil: start.Add(s)}, s},
+	} {
+		if got := c.retry.RefundDeadline(start, ttl).Sub(start); got != c.want {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
