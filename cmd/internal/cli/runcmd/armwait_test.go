@@ -42,6 +42,15 @@ func TestLockIsGivenBackBetweenAttempts(t *testing.T) {
 	}
 }
 
+func TestEachUnusedGrantIsRefunded(t *testing.T) {
+	inWorld(t, "", func(w *world) {
+		// With any jitter, this is between the second attempt and the third.
+		w.blockGate(arming.Unreachable, 5*arming.Pause/4)
+		w.run("--once-for=k --wait=1m", exit.OK, "still trying")
+		w.took("acquire refund acquire refund " + ranOnce)
+	})
+}
+
 func TestRefundIsRepeatedWhileTheServiceIsAway(t *testing.T) {
 	inWorld(t, "", func(w *world) {
 		w.blockGate(arming.Unreachable, time.Millisecond)
