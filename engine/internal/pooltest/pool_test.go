@@ -205,6 +205,21 @@ func TestSilentDatabaseIsNoFullPool(t *testing.T) {
 	})
 }
 
+// A call without a wait outlasts a full pool, but not a silent database.
+func TestFullPoolIsNotBlamedOnAnEarlierOutage(t *testing.T) {
+	withPool(t, "silent, then full", func(t *testing.T, f *poolFixture) {
+		arm := holdfast.Arm(f.gate("billing", 0))
+		f.db.SetMaxIdleConns(0)
+		f.silent.Store(true)
+		time.AfterFunc(10*time.Second, func() { f.silent.Store(false) })
+		testutil.Check(t, f.holder.Run(t.Context(), "billing", succeed, arm, holdfast.WaitAtMost(time.Minute)))
+		f.occupy(poolSize, time.Minute, f.elapsed()+12*time.Second)
+		if err := f.holder.Run(t.Context(), "billing", succeed, arm); err != nil {
+			t.Errorf("got %v after %v", err, f.elapsed())
+		}
+	})
+}
+
 // Do waited only 3 s for a connection, which failed transactions that succeed without a gate.
 func TestManyShardsShareASmallPool(t *testing.T) {
 	withPool(t, "32 shards", func(t *testing.T, f *poolFixture) {
