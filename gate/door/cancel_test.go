@@ -82,6 +82,25 @@ func TestAfterCancel(t *testing.T) {
 	}
 }
 
+func TestOnlyAFailureBeyondSlowFailureDelaysArming(t *testing.T) {
+	const afterCancel = 20 * time.Second
+	for _, limit := range []time.Duration{time.Millisecond, 5 * time.Second} {
+		for takes, want := range map[time.Duration]time.Duration{limit: 0, limit + 1: afterCancel} {
+			synctest.Test(t, func(t *testing.T) {
+				d := newDoor(t, door.Config{Marks: door.MemoryMarks(), AfterCancel: afterCancel, SlowFailure: limit, Bound: time.Hour})
+				v := mustEnter(t, d, 1)
+				<-time.After(takes)
+				v.MarkFailed()
+				v.Leave()
+				began := time.Now()
+				if err := d.Arm(t.Context(), token(2)); err != nil || time.Since(began) != want {
+					t.Errorf("SlowFailure %v, a failure after %v: got %v after %v, want %v", limit, takes, err, time.Since(began), want)
+				}
+			})
+		}
+	}
+}
+
 func TestAfterCancelOutlastsARestart(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "marks.db")
 	c := door.Config{Marks: mustOpen(t, path), MaxRequest: time.Nanosecond, AfterCancel: time.Hour, Bound: time.Minute}
