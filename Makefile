@@ -112,6 +112,7 @@ COUNT ?= 10
 
 .PHONY: stress test-affected
 stress test-affected: REPEAT += SINCE=$$(git rev-parse --short '$(SINCE)')
+stress: REPEAT += COUNT=$(COUNT)
 
 test-affected: test-runner ## run the tests that the changes after the commit SINCE can break, the nearest first
 	@$(TESTRUN) -timings=$(or $(TIMINGS),0) affected '$(SINCE)'

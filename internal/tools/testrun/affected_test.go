@@ -54,6 +54,8 @@ var selections = []struct {
 		absent:  []string{"holdfast/clients/java:", "make lint-go:"},
 	},
 	{file: "clients/node/test/locks.test.mjs", inOrder: []string{"make test-node: HOLDFAST_TEST_FILES="}, absent: []string{"holdfast/clients/conformance:"}},
+	{file: "internal/compat/api_test.go", inOrder: []string{"make compat:"}},
+	{file: "cmd/holdfast/sim_planted_test.go", inOrder: []string{"make test-simulator:"}},
 	{file: "clients/java/pom.xml", inOrder: []string{"holdfast/clients/java:", "make lint-java:", "holdfast/clients/ormtest:"}},
 	{
 		file:    "deploy/helm/holdfast/templates/sample.yaml",

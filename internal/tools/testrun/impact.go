@@ -36,7 +36,8 @@ var rules = []rule{
 	{`examples/python/`, "", "python"},
 	{`lab/page(_test)?/|server/internal/console/page/`, "test-page", ""},
 	{`bench/`, "bench", ""},
-	{`internal/compat/clients/`, "compat", ""},
+	{`internal/compat/(clients/|surface|api_test|testdata/\w+/surface)`, "compat", ""},
+	{`internal/planted/|.*planted_test\.go$`, "", "test-simulator"},
 }
 
 // The distances at which tests run that no import leads to. A changed package has distance 0.
