@@ -97,7 +97,7 @@ lab: build ## serve the interactive version of the drill and print its URL
 	$(BIN) lab
 
 # A run that fails prints this command with ONLY, which then names its failures.
-REPEAT = make $@$(foreach v,STAGES FOLDERS TESTRUN_FLAGS,$(if $($v), $v='$($v)'))
+REPEAT = $(strip make $@ $(foreach v,STAGES FOLDERS TESTRUN_FLAGS,$(if $($v),$v='$($v)')))
 TESTRUN = bin/testrun -only '$(ONLY)' -repeat "$(REPEAT)"
 
 test: test-runner ## run the fast tests (Go only, no root, three to four minutes); TIMINGS=1 lists the slowest
