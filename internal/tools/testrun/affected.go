@@ -193,7 +193,8 @@ func (c *change) suiteSteps(u unit) []step {
 	s := step{distance: distance}
 	if parts := c.suspects[u.id]; len(parts) > 0 {
 		first, _ := u.command(u.pkg.tests, true).limitedTo(parts)
-		s.distance, s.job = min(distance, 0), job{first}
+		// The whole suite follows and takes minutes, so the closest importers go first.
+		s.distance, s.job = min(distance, checkDistance), job{first}
 	}
 	if reached {
 		s.job = append(s.job, u.command(u.pkg.tests, true))

@@ -56,6 +56,7 @@ var selections = []struct {
 	{file: "clients/node/test/locks.test.mjs", inOrder: []string{"make test-node: HOLDFAST_TEST_FILES="}, absent: []string{"holdfast/clients/conformance:"}},
 	{file: "internal/compat/api_test.go", inOrder: []string{"make compat:"}},
 	{file: "cmd/holdfast/sim_planted_test.go", inOrder: []string{"make test-simulator:"}},
+	{file: "clients/node/sql/" + "postgresql" + ".sql", inOrder: []string{"make check-sources:", "make test-node:"}},
 	{file: "clients/java/pom.xml", inOrder: []string{"holdfast/clients/java:", "make lint-java:", "holdfast/clients/ormtest:"}},
 	{
 		file:    "deploy/helm/holdfast/templates/sample.yaml",
