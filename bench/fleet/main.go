@@ -5,7 +5,8 @@
 // HOLDFAST_* variables, and the TTL from BENCH_TTL_SECONDS.
 // For each line of input, a worker creates a client, prints "asked",
 // and waits for the lock of that name. It then prints "held", "lost REASON" or
-// "failed REASON".
+// "failed REASON". With BENCH_GRACE_SECONDS, the workers of the kinds go and etcd also print "late"
+// whenever less than that is left of a lease.
 //
 // Connections and packets are counted by the kernel, so nothing else may run on the machine.
 package main
@@ -29,13 +30,15 @@ var (
 	ttl             = flag.Duration("ttl", 15*time.Second, "the clients' TTL, in whole seconds")
 	ramp            = flag.Duration("ramp", 0, "time over which the holders start (default a third of the TTL)")
 	baselineProgram = flag.String("baseline", "", "another Holdfast executable for the table run")
+	upgradeFrom     = flag.String("upgrade-from", "", "a Holdfast executable that the members run until a rolling restart")
+	handoverTime    = flag.String("handover-time", "", "the Holdfast members' HOLDFAST_HANDOVER_TIME; the systemd unit sets 20s")
 	zookeeperPath   = flag.String("zookeeper", systems.DebianZooKeeper, "ZooKeeper's Java class path")
 	holdfastProgram = flag.String("holdfast", "bin/holdfast", "the Holdfast executable")
 	etcdProgram     = flag.String("etcd", "bin/etcd", "the etcd executable")
 	goWorker        = flag.String("goworker", "bin/fleet-worker", "the built bench/fleet/goworker")
 	tree            = flag.String("tree", ".", "the source tree with the built Python, Node.js and Java clients")
 	kindNames       = flag.String("kinds", "go,etcd", "the clients to measure: go, etcd, zookeeper, python, node, java")
-	eventNames      = flag.String("events", "kill,freeze,rolling", "what happens to them, in order: idle, kill, stop, freeze, rolling, restart, jobs")
+	eventNames      = flag.String("events", "kill,freeze,rolling,rolling-leader-first", "what happens to them, in order: idle, kill, stop, freeze, rolling (the leader last), rolling-leader-first, restart, jobs")
 	holders         = flag.Int("holders", 3000, "clients that hold a lock; during events, a tenth as many wait for one")
 	doubleUpTo      = flag.Int("double", 0, "double the holders, up to this number, until locks are lost")
 	processes       = flag.Int("processes", 3, "worker processes")
@@ -43,6 +46,7 @@ var (
 	settle          = flag.Duration("settle", 15*time.Second, "pause before each event or measurement")
 	window          = flag.Duration("window", 25*time.Second, "how long the clients are observed after an event, or while idle")
 	rollingPause    = flag.Duration("rolling-pause", 0, "pause between the members of a rolling restart")
+	memberCPU       = flag.Float64("member-cpu", 0, "once the fleet has started, limit each member to this share of a core")
 	verbose         = flag.Bool("v", false, "print the state of the fleet and its use of CPU every two seconds")
 	outputDir       = flag.String("out", "", "a directory for the members' logs and their CPU profiles of each event")
 )
@@ -74,6 +78,8 @@ func run(ctx context.Context) error {
 	switch {
 	case *holders < 1 || *processes < 1 || *window <= 0:
 		return errors.New("-holders, -processes and -window must be positive")
+	case *memberCPU < 0 || *memberCPU > 0 && strings.Contains(*eventNames, "freeze"):
+		return errors.New("-member-cpu must be positive, and would end the event freeze")
 	case *ramp < 0:
 		return errors.New("-ramp must not be negative")
 	case *ttl < 2*time.Second || *ttl%time.Second != 0:

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"holdfast"
 	"holdfast/bench/internal/systems"
 	"holdfast/bench/internal/testbed"
 	"holdfast/internal/harness/localcluster"
@@ -17,10 +19,11 @@ import (
 
 // A trial is one cluster with one fleet.
 type trial struct {
-	cluster *testbed.Cluster
-	env     []string // of its clients
-	fleet   fleet
-	clients int
+	cluster    *testbed.Cluster
+	env        []string // of its clients
+	fleet      fleet
+	clients    int
+	countsLate bool // its workers report late holders
 	// newcomers is a worker whose clients show that the service takes new work.
 	newcomers fleet
 }
@@ -39,7 +42,7 @@ func startTrial(ctx context.Context, kind string) (*trial, error) {
 	case "zookeeper":
 		server = systems.ZooKeeper{ClassPath: *zookeeperPath}
 	default:
-		server, config.PprofFlag = systems.Holdfast{Binary: *holdfastProgram}, "--pprof"
+		server, config.PprofFlag = systems.Holdfast{Binary: cmp.Or(*upgradeFrom, *holdfastProgram), HandoverTime: *handoverTime}, "--pprof"
 	}
 	cluster, err := testbed.Start(ctx, server, config, "")
 	if err != nil {
@@ -70,10 +73,21 @@ func measure(ctx context.Context, kind string, holders int) (lost int, err error
 		return 0, err
 	}
 	defer t.close()
+	_, grace, err := holdfast.RunTiming(*ttl, 0)
+	if err != nil {
+		return 0, err
+	}
+	t.env = append(t.env, fmt.Sprint("BENCH_GRACE_SECONDS=", grace.Seconds()))
+	t.countsLate = kind == "go" || kind == "etcd"
 	t.clients = holders + holders/10
 	fmt.Printf("%s: %d holders and %d waiters\n", kind, holders, t.clients-holders)
 	if err := t.populate(ctx, workerCommand(kind), holders); err != nil {
 		return 0, err
+	}
+	if *memberCPU > 0 {
+		for _, n := range t.cluster.Nodes {
+			go throttle(ctx, n, *memberCPU)
+		}
 	}
 	for i, name := range strings.Split(*eventNames, ",") {
 		if i > 0 {
@@ -127,22 +141,28 @@ func (t *trial) observe(ctx context.Context, name string) error {
 		return err
 	}
 	t.profile(ctx, name)
+	began := time.Now()
 	if err := events[name](ctx, t, leader); err != nil {
 		return err
 	}
+	took := time.Since(began)
 	waitErr := testbed.Wait(ctx, *window)
 	kernelNow, err := readKernel()
 	if err := errors.Join(err, waitErr, t.fleet.err()); err != nil {
 		return err
 	}
 	now, clients := t.fleet.counts(), float64(t.clients)
-	fmt.Printf("  %s: %d lost, %d acquires failed, %d held; per client, %.2f connections of %.2f attempts; %.0f s of CPU; %d log lines\n",
-		name, now.lost-counts.lost, now.failed-counts.failed, now.held-now.lost, float64(kernelNow.accepted-kernel.accepted)/clients,
+	late := ""
+	if t.countsLate {
+		late = fmt.Sprintf("%d late, ", now.late-counts.late)
+	}
+	fmt.Printf("  %s (%.1f s): %s%d lost, %d acquires failed, %d held; per client, %.2f connections of %.2f attempts; %.0f s of CPU; %d log lines\n",
+		name, took.Seconds(), late, now.lost-counts.lost, now.failed-counts.failed, now.held-now.lost, float64(kernelNow.accepted-kernel.accepted)/clients,
 		float64(kernelNow.attempted-kernel.attempted)/clients, (kernelNow.busy - kernel.busy).Seconds(), t.logLines()-lines)
 	if now.lost+now.failed > counts.lost+counts.failed {
 		fmt.Printf("    last error: %.300s\n", now.reason)
 	}
-	began := time.Now()
+	began = time.Now()
 	if err := t.newcomers.add(ctx, fmt.Sprintf("new/%d/", began.UnixNano()), 1, 0, held); err != nil {
 		return fmt.Errorf("the service has not recovered: %w", err)
 	}
@@ -157,7 +177,7 @@ func (t *trial) observe(ctx context.Context, name string) error {
 
 // repair brings back the members that an event has stopped or frozen.
 func (t *trial) repair(ctx context.Context) (err error) {
-	lost := t.fleet.counts().lost
+	before := t.fleet.counts()
 	for _, n := range t.cluster.Nodes {
 		if n.Running() {
 			err = errors.Join(err, n.Process().Resume())
@@ -166,8 +186,8 @@ func (t *trial) repair(ctx context.Context) (err error) {
 		}
 	}
 	err = errors.Join(err, testbed.Wait(ctx, *settle))
-	if more := t.fleet.counts().lost - lost; more > 0 {
-		fmt.Printf("    %d more were lost before the next event\n", more)
+	if now := t.fleet.counts(); now.late+now.lost > before.late+before.lost {
+		fmt.Printf("    %d more were late and %d lost before the next event\n", now.late-before.late, now.lost-before.lost)
 	}
 	return err
 }
@@ -188,8 +208,8 @@ func (t *trial) trace(ctx context.Context) {
 	for testbed.Wait(ctx, interval) == nil {
 		kernel, _ := readKernel()
 		now := t.fleet.counts()
-		fmt.Printf("      %d held, %d lost, %d failed, %d new connections; CPU %% of members %v, of workers %v\n",
-			now.held-now.lost, now.lost, now.failed, kernel.accepted-last.accepted, load(t.cluster.PIDs()), load(t.fleet.pids()))
+		fmt.Printf("      %d held, %d late, %d lost, %d failed, %d new connections; CPU %% of members %v, of workers %v\n",
+			now.held-now.lost, now.late, now.lost, now.failed, kernel.accepted-last.accepted, load(t.cluster.PIDs()), load(t.fleet.pids()))
 		last = kernel
 	}
 }

@@ -20,8 +20,8 @@ const startingAtOnce = 50
 
 // A tally counts the lines that workers have printed.
 type tally struct {
-	asked, held, lost, failed int
-	reason                    string // of the latest loss or failure
+	asked, held, late, lost, failed int
+	reason                          string // of the latest loss or failure
 }
 
 // A fleet is a set of worker processes.
@@ -50,7 +50,7 @@ func (f *fleet) start(program, env []string, n int) error {
 
 func (f *fleet) read(output io.ReadCloser) {
 	defer output.Close()
-	counters := map[string]*int{"asked": &f.tally.asked, "held": &f.tally.held, "lost": &f.tally.lost, "failed": &f.tally.failed}
+	counters := map[string]*int{"asked": &f.tally.asked, "held": &f.tally.held, "late": &f.tally.late, "lost": &f.tally.lost, "failed": &f.tally.failed}
 	for lines := bufio.NewScanner(output); lines.Scan(); {
 		word, reason, hasReason := strings.Cut(lines.Text(), " ")
 		f.mu.Lock()

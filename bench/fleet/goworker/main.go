@@ -5,6 +5,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -31,7 +32,8 @@ type dialer func(ctx context.Context, s settings) (acquire, error)
 type settings struct {
 	servers []string
 	ttl     time.Duration
-	tls     *tls.Config // nil without TLS
+	grace   time.Duration // a holder with less of its lease left is late; 0 if that is not reported
+	tls     *tls.Config   // nil without TLS
 }
 
 func readSettings() (settings, error) {
@@ -40,6 +42,9 @@ func readSettings() (settings, error) {
 		return settings{}, fmt.Errorf("BENCH_TTL_SECONDS: %w", err)
 	}
 	s := settings{servers: strings.Split(os.Getenv("HOLDFAST_SERVER"), ","), ttl: ttl}
+	if s.grace, err = time.ParseDuration(cmp.Or(os.Getenv("BENCH_GRACE_SECONDS"), "0") + "s"); err != nil {
+		return settings{}, fmt.Errorf("BENCH_GRACE_SECONDS: %w", err)
+	}
 	paths := tlsfiles.Files{CA: os.Getenv("HOLDFAST_CA"), Cert: os.Getenv("HOLDFAST_CERT"), Key: os.Getenv("HOLDFAST_KEY")}
 	if paths.CA == "" {
 		return s, nil
@@ -108,6 +113,9 @@ func dialHoldfast(ctx context.Context, s settings) (acquire, error) {
 		if grant, err = client.Locker().Acquire(ctx, name); err != nil {
 			return nil, err
 		}
+		if s.grace > 0 {
+			go reportLate(grant.Context(), os.Stdout, s.grace, grant.Deadline)
+		}
 		return grant.Context(), nil
 	}, nil
 }
@@ -126,6 +134,14 @@ func dialEtcd(_ context.Context, s settings) (acquire, error) {
 		if err := concurrency.NewMutex(session, name).Lock(session.Ctx()); err != nil {
 			session.Orphan()
 			return nil, err
+		}
+		if s.grace > 0 {
+			left, err := followEtcdLease(session, s.ttl)
+			if err != nil {
+				session.Orphan()
+				return nil, err
+			}
+			go reportLate(session.Ctx(), os.Stdout, s.grace, left)
 		}
 		return session.Ctx(), nil
 	}, nil

@@ -17,12 +17,17 @@ import (
 type Holdfast struct {
 	Binary  string
 	EtcdAPI bool // serve etcd's API on each node's Etcd address
+	// HandoverTime is set in the environment, where older releases ignore it.
+	HandoverTime string
 }
 
 // Command implements [localcluster.Server].
 func (h Holdfast) Command(_ *localcluster.Cluster, n *localcluster.Node) ([]string, error) {
 	n.Command = []string{h.Binary, "serve"}
 	argv := append(n.ServeArgs(), "--log-level", "warn")
+	if h.HandoverTime != "" {
+		n.Env = append(n.Env, "HOLDFAST_HANDOVER_TIME="+h.HandoverTime)
+	}
 	if h.EtcdAPI {
 		argv = append(argv, "--etcd-listen", n.Etcd)
 	}
