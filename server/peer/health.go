@@ -40,6 +40,8 @@ type Status struct {
 	Health
 	// Connected is set while the member answers pings. Otherwise all fields are zero.
 	Connected bool
+	// ConnectedFor is how long it has answered pings since its connection last failed.
+	ConnectedFor time.Duration
 	// Reaches lists the members that it could lead; nil if its release does not say.
 	Reaches []uint64
 	// Trip is the latest ping time from this member, and Trips are its own, by member.
@@ -57,6 +59,7 @@ type Status struct {
 // connection, so a pause of either process, or a partition, counts against none.
 type linkHealth struct {
 	responsive      atomic.Int64 // one ping interval for each answered ping
+	failedAt        atomic.Int64 // responsive when the heartbeat connection last failed
 	lastTrip        atomic.Int64 // of the latest ping
 	silent          atomic.Bool  // the heartbeat connection has failed, or is overdue
 	reportsProgress atomic.Bool  // see Welcome.Progress
@@ -89,6 +92,7 @@ func (l *link) status() Status {
 		return Status{}
 	}
 	s := Status{Connected: true, Trip: time.Duration(l.lastTrip.Load()), Blocked: l.entriesBlocked() || l.incomingBlocked(), ForwardingBlocked: l.forwardingBlocked()}
+	s.ConnectedFor = l.responsiveSince(l.failedAt.Load())
 	if r := l.report.Load(); r != nil {
 		s.Health, s.Reaches, s.Trips, s.Blocked = r.Health, r.Reaches, r.Trips, s.Blocked || r.ForwardingBlocked
 	}
@@ -177,6 +181,7 @@ func (l *link) pingAnswered(trip time.Duration) {
 // disconnected is called when the heartbeat connection fails or cannot be opened.
 func (l *link) disconnected() {
 	l.silent.Store(true)
+	l.failedAt.Store(l.responsive.Load())
 	l.report.Store(nil)
 	l.doubtedAt.Store(0)
 }

@@ -154,17 +154,20 @@ func (l *Loop) demoteFor(to uint64, reason string, force bool) bool {
 // replacement returns the best voter that could lead a majority without this node,
 // or 0. If good is set, it must accept all members of that majority.
 func (l *Loop) replacement(good criterion) uint64 {
-	return l.bestVoter(func(id uint64, p PeerStatus) bool {
-		acceptable := func(id uint64, member PeerStatus) bool { return good == nil || good(p, id, member) }
-		majority := 1
-		for m := range l.otherVoters {
-			other := l.cfg.Peers.Peer(m.ID)
-			if m.ID != id && acceptable(m.ID, other) && (slices.Contains(p.Reaches, m.ID) || p.Reaches == nil && other.Fit) {
-				majority++
-			}
+	return l.bestVoter(func(id uint64, p PeerStatus) bool { return l.leadsWithoutSelf(id, p, good) })
+}
+
+// leadsWithoutSelf reports whether a voter could lead a majority without this node.
+func (l *Loop) leadsWithoutSelf(id uint64, p PeerStatus, good criterion) bool {
+	acceptable := func(id uint64, member PeerStatus) bool { return good == nil || good(p, id, member) }
+	majority := 1
+	for m := range l.otherVoters {
+		other := l.cfg.Peers.Peer(m.ID)
+		if m.ID != id && acceptable(m.ID, other) && (slices.Contains(p.Reaches, m.ID) || p.Reaches == nil && other.Fit) {
+			majority++
 		}
-		return acceptable(id, p) && majority >= l.quorum()
-	})
+	}
+	return acceptable(id, p) && majority >= l.quorum()
 }
 
 // abstains reports whether the node leaves an election to the others. If they take

@@ -31,11 +31,12 @@ type PeerStatus struct {
 	Supports    uint32        // newest cluster version that it can apply; 0 if unknown
 	RoundTrip   time.Duration // as measured by the transport; 0 if unknown
 
-	Connected   bool          // it answers pings; otherwise the fields below are zero
-	DiskLatency time.Duration // see [Health]
-	Demoted     bool
-	Paused      bool
-	Reaches     []uint64 // the members that it could lead; nil if it does not say
+	Connected    bool          // it answers pings; otherwise the fields below are zero
+	ConnectedFor time.Duration // since its connection last failed
+	DiskLatency  time.Duration // see [Health]
+	Demoted      bool
+	Paused       bool
+	Reaches      []uint64 // the members that it could lead; nil if it does not say
 	// Trip is the latest ping time from this node, and Trips are its own, by member.
 	Trip  time.Duration
 	Trips map[uint64]time.Duration

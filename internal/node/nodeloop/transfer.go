@@ -24,6 +24,35 @@ func (l *Loop) Successor() uint64 {
 	return cmp.Or(l.replacement(nil), l.bestVoter(func(uint64, PeerStatus) bool { return true }))
 }
 
+const (
+	// clientsReturnWithin is how long clients take to connect to a member that has restarted.
+	clientsReturnWithin = 20 * time.Second
+	// maxPipelineLag is by how many entries a healthy voter can trail another.
+	maxPipelineLag = 8
+)
+
+// PlannedSuccessor is [Loop.Successor] for a stop. Among equally healthy voters it avoids one
+// that has just reconnected, because every client would need a TLS handshake with it.
+func (l *Loop) PlannedSuccessor() uint64 {
+	best := l.Successor()
+	if best == 0 || l.retryingTransfer() {
+		return best
+	}
+	progress, first := l.replica.Progress(), l.cfg.Peers.Peer(best)
+	least, independent := progress[best].Match, l.replacement(nil) != 0
+	for m := range l.otherVoters {
+		p := l.cfg.Peers.Peer(m.ID)
+		healthy := p.Fit && progress[m.ID].Active && progress[m.ID].Match+maxPipelineLag >= least &&
+			(!l.slow(p) || l.slow(first)) && (!p.Paused || first.Paused) && (!independent || l.leadsWithoutSelf(m.ID, p, nil))
+		if current := l.cfg.Peers.Peer(best).ConnectedFor; healthy && current < clientsReturnWithin && p.ConnectedFor > current {
+			best = m.ID
+		}
+	}
+	return best
+}
+
+func (l *Loop) slow(p PeerStatus) bool { return p.Demoted || p.DiskLatency >= l.patience()/4 }
+
 // bestVoter returns the fit and eligible voter with the longest log, or 0. One that
 // is demoted or has a slow disk comes last.
 func (l *Loop) bestVoter(eligible func(uint64, PeerStatus) bool) (best uint64) {
@@ -33,7 +62,7 @@ func (l *Loop) bestVoter(eligible func(uint64, PeerStatus) bool) (best uint64) {
 		if !status.Fit || progress != nil && !p.Active || !eligible(m.ID, status) {
 			continue
 		}
-		slow := status.Demoted || status.DiskLatency >= l.patience()/4
+		slow := l.slow(status)
 		if best == 0 || bestSlow && !slow || bestSlow == slow && p.Match > progress[best].Match {
 			best, bestSlow = m.ID, slow
 		}
@@ -51,6 +80,9 @@ func (l *Loop) HandOver(reason string) bool {
 		return true
 	}
 	to := l.Successor()
+	if l.leaving {
+		to = l.PlannedSuccessor()
+	}
 	l.yieldTo(to, reason, false)
 	return to != 0
 }

@@ -66,6 +66,12 @@ func (n *Node) Redirect() *nodeloop.NotLeaderError {
 	return &nodeloop.NotLeaderError{Leader: s.LeaderID, Addr: s.LeaderAddr, Term: s.Term}
 }
 
+// PlannedSuccessor returns the member to which [Node.StepAside] would now transfer leadership, or 0.
+func (n *Node) PlannedSuccessor(ctx context.Context) uint64 {
+	id, _ := call(ctx, n, true, func(l *nodeloop.Loop, done func(uint64, error)) { done(l.PlannedSuccessor(), nil) })
+	return id
+}
+
 // StepAside hands leadership over, if this node leads and another one can, and
 // waits until it is done, but not for long: it stops.
 func (n *Node) StepAside(ctx context.Context) {

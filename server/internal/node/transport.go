@@ -121,7 +121,7 @@ func (t *transport) Peer(id uint64) (s nodeloop.PeerStatus) {
 		s.Supports, _ = port.Supports(id)
 		link := port.Status(id)
 		s.Connected, s.DiskLatency, s.Demoted, s.Reaches = link.Connected, link.DiskLatency, link.Demoted, link.Reaches
-		s.Paused = link.Paused
+		s.Paused, s.ConnectedFor = link.Paused, link.ConnectedFor
 		s.Trip, s.Trips, s.Blocked, s.ForwardingBlocked = link.Trip, link.Trips, link.Blocked, link.ForwardingBlocked
 	}
 	return s
