@@ -177,10 +177,10 @@ func (k *controlPlane) resetFewestReady() (fewest int) {
 	return fewest
 }
 
-// deploy installs or upgrades the chart, and starts the restart script.
+// deploy installs or upgrades the chart, and starts the restart script with a pause of 4 s.
 func (k *controlPlane) deploy(tag string) *proc.Program {
 	run(k.t, "helm", "upgrade", "--install", "holdfast", chart, "-n", "locks", "--create-namespace", "--set", "image.tag="+tag)
-	return startProgram(k.t, "helm/restart", "locks", "holdfast")
+	return startProgram(k.t, "helm/restart", "locks", "holdfast", "4")
 }
 
 func (k *controlPlane) finishes(script *proc.Program) {
@@ -200,7 +200,11 @@ func TestChartOnKubernetes(t *testing.T) {
 	k.await("v1 v1 v1", 3)
 
 	k.resetFewestReady()
-	k.finishes(k.deploy("v2"))
+	script = k.deploy("v2")
+	k.finishes(script)
+	if pauses := strings.Count(script.Output(), "waiting 4 seconds"); pauses != 2 {
+		t.Errorf("the script paused %d times between three members:\n%s", pauses, script.Output())
+	}
 	k.await("v2 v2 v2", 3)
 
 	script = k.deploy("broken")
