@@ -20,6 +20,9 @@ x-member: &member
   <<: *container
   command: [serve, --config, /etc/holdfast/holdfast.yaml, --metrics-listen, "0.0.0.0:7435"]
   restart: unless-stopped
+  environment:
+    # A leader with many clients moves them gradually, within the grace period.
+    HOLDFAST_HANDOVER_TIME: 20s
   stop_grace_period: 30s
 
 services:

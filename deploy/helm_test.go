@@ -271,9 +271,9 @@ func TestHelmUpgradeRestartsNoMember(t *testing.T) {
 
 func TestHelmImageAndEnvironment(t *testing.T) {
 	for values, want := range map[string]string{
-		"replicas=3":       "holdfast:" + find(t, chart+"/Chart.yaml", `appVersion: (v\S+)`) + " IfNotPresent [{POD_NAME }]",
-		"image.tag=latest": "holdfast:latest Always [{POD_NAME }]",
-		"image.tag=7,image.pullPolicy=Never,extraEnv[0].name=GOMEMLIMIT,extraEnv[0].value=1GiB": "holdfast:7 Never [{POD_NAME } {GOMEMLIMIT 1GiB}]",
+		"replicas=3":       "holdfast:" + find(t, chart+"/Chart.yaml", `appVersion: (v\S+)`) + " IfNotPresent [{POD_NAME } {HOLDFAST_HANDOVER_TIME 20s}]",
+		"image.tag=latest": "holdfast:latest Always [{POD_NAME } {HOLDFAST_HANDOVER_TIME 20s}]",
+		"image.tag=7,image.pullPolicy=Never,extraEnv[0].name=GOMEMLIMIT,extraEnv[0].value=1GiB": "holdfast:7 Never [{POD_NAME } {HOLDFAST_HANDOVER_TIME 20s} {GOMEMLIMIT 1GiB}]",
 	} {
 		c := render(t, values).Containers[0]
 		if got := fmt.Sprintf("%s %s %v", c.Image, c.Pull, c.Env); got != want {

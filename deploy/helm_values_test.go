@@ -103,10 +103,12 @@ func TestHelmReleasedValues(t *testing.T) {
 		args := []string{"--set", "image.tag=v0.9.0," + values}
 		for _, dir := range []string{chart, reused} {
 			got := renderAll(t, dir, args...)
-			if values == "replicas=1" {
-				server := field(got.pods()["StatefulSet/holdfast"], "spec.containers.0").(map[string]any)
-				server["env"] = slices.DeleteFunc(server["env"].([]any), func(v any) bool { return field(v, "name") == "HOLDFAST_SIBLINGS" })
-			}
+			// The released image ignores these variables.
+			server := field(got.pods()["StatefulSet/holdfast"], "spec.containers.0").(map[string]any)
+			server["env"] = slices.DeleteFunc(server["env"].([]any), func(v any) bool {
+				name := field(v, "name")
+				return name == "HOLDFAST_HANDOVER_TIME" || name == "HOLDFAST_SIBLINGS" && values == "replicas=1"
+			})
 			wantSame(t, got, renderAll(t, released, args...))
 		}
 	}

@@ -24,6 +24,10 @@ const DefaultListen = "127.0.0.1:7433"
 // DefaultMaxStateBytes is the default of [Config.MaxStateBytes].
 const DefaultMaxStateBytes = node.DefaultMaxStateBytes
 
+// DefaultHandoverTime is the default of [Config.HandoverTime]. It lets a stop end before Docker
+// kills the process, which it does after 10 s.
+const DefaultHandoverTime = 7 * time.Second
+
 // Config configures a [Server]. Only Dir is required.
 type Config struct {
 	// Listen is the host:port of the client port; default [DefaultListen]. Port 0 picks a
@@ -82,6 +86,9 @@ type Config struct {
 	SnapshotEntries uint64
 	Tick            time.Duration
 	ElectionTimeout time.Duration
+	// HandoverTime is the longest time over which a stopping leader with many clients moves
+	// them to its successor; default [DefaultHandoverTime]. If it is negative, they move at once.
+	HandoverTime time.Duration
 	// Registry gets all metrics and is served at /metrics; default a new one.
 	Registry *prometheus.Registry
 	// Version is the version that the server reports; default "dev".
@@ -106,6 +113,7 @@ func (c Config) withDefaults() Config {
 		c.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	}
 	c.Version = cmp.Or(c.Version, "dev")
+	c.HandoverTime = cmp.Or(c.HandoverTime, DefaultHandoverTime)
 	hosts := make([]string, 0, len(c.AllowedHosts))
 	for _, h := range c.AllowedHosts {
 		hosts = append(hosts, hostName(h))

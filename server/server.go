@@ -198,13 +198,14 @@ func (s *Server) run(served <-chan error) {
 	ctx := context.Background()
 	select {
 	case ctx = <-s.stop:
+		s.service.HandOver(ctx, s.cfg.HandoverTime, func() { _ = s.listener.Close() })
 	case <-s.node.Done():
 		s.err = cmp.Or(s.node.Err(), ErrStopped)
 		s.cfg.Logger.Error("node stopped; shutting down the server", "error", s.err)
 	case err := <-served:
 		s.err = fmt.Errorf("client listener failed: %w", err)
+		s.node.StepAside(ctx)
 	}
-	s.node.StepAside(ctx)
 	s.service.Stop()
 	s.stopStandard()
 	s.etcd.stop(ctx)
@@ -261,8 +262,9 @@ func (s *Server) Wait() error {
 }
 
 // Stop shuts the server down. Short calls finish, waiting calls are told to retry,
-// and sessions survive in the data directory. If ctx ends first, Stop returns and
-// the shutdown continues. It may be called more than once.
+// and sessions survive in the data directory. A leader with many clients first moves
+// them to its successor, within [Config.HandoverTime] and well before the deadline of ctx.
+// If ctx ends first, Stop returns and the shutdown continues. It may be called more than once.
 func (s *Server) Stop(ctx context.Context) error {
 	select {
 	case s.stop <- ctx:

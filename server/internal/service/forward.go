@@ -12,10 +12,13 @@ import (
 	"holdfast/server/core"
 )
 
-// Peers asks another member, which must be the leader, to write records to the log.
+// Peers asks another member, which must be the leader, to write records to the log or to renew sessions.
 type Peers interface {
 	RecordAudit(ctx context.Context, member uint64, record core.Audit) error
 	RecordRefusals(ctx context.Context, member uint64, records []core.Command) error
+	// Renew returns a lease for each session, whose Err is nil or [ErrSessionLost].
+	// Without sessions it succeeds at any member that knows the call.
+	Renew(ctx context.Context, member uint64, sessions []core.SessionID) ([]Lease, error)
 }
 
 // ErrUnreachable reports that no connection to the leader could be made, so
@@ -82,14 +85,14 @@ func (s *Service) whileLeads(ctx context.Context, leader uint64) (context.Contex
 }
 
 // leaderChanged closes the streams that do not end at the new leader, so that
-// their clients move there at once.
+// their clients move there at once. [Service.HandOver] closes its own.
 func (s *Service) leaderChanged(now *NotLeaderError) {
 	self, reason := &NotLeaderError{Leader: s.node.Status().NodeID}, unknownEffect(now)
 	s.attachments.mu.Lock()
 	streams := slices.Collect(maps.Keys(s.attachments.streams))
 	s.attachments.mu.Unlock()
 	for _, st := range streams {
-		if cmp.Or(st.ForwardTo, self).Leader != now.Leader {
+		if cmp.Or(st.ForwardTo, self).Leader != now.Leader && !st.relayed() {
 			st.Close(reason)
 		}
 	}

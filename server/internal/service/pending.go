@@ -74,7 +74,9 @@ func (p *pending) answered(a nodeloop.Answer) {
 func (p *pending) renewed(l Lease) {
 	st := p.stream
 	st.leave()
-	l.Err = st.call.s.renewalError(p.session, l.Err)
-	st.responder.Renewed(p.id, p.session, l, l.Err)
+	if !st.relay(p.id, p.session, l.Err) {
+		l.Err = st.call.s.renewalError(p.session, l.Err)
+		st.responder.Renewed(p.id, p.session, l, l.Err)
+	}
 	p.free()
 }

@@ -40,7 +40,7 @@ var rules = map[string]rule{
 	"SetJob": audited, "RetireJob": audited, "DismissFailures": audited, "ClearRuns": audited, "ListJobs": identified, "ReportStartFailure": identified,
 	"EnsureJob": identified,
 
-	"Record": public, "Report": public, // served to peers only
+	"Record": public, "Report": public, "Renew": public, // served to peers only
 
 	"etcd.Authenticate": public, "etcd.AuthStatus": public, "etcd.MemberList": public, "etcd.Check": public,
 	"etcd.LeaseKeepAlive": byOwner, "etcd.LeaseRevoke": byOwner,

@@ -49,6 +49,8 @@ type Service struct {
 	log         *slog.Logger
 	metrics     *metrics
 	attachments attachments
+	handingOver atomic.Bool // see HandOver
+	relayQueue  relayQueue
 	pools       pools
 	keys        keyService
 	backups     atomic.Int32
@@ -83,7 +85,7 @@ func (s *Service) Stop() { s.stop() }
 
 // Ready reports whether this member can serve, and the reason if it cannot.
 func (s *Service) Ready() (bool, string) {
-	if s.stopping.Err() != nil {
+	if s.stopping.Err() != nil || s.HandingOver() {
 		return false, "the server is stopping"
 	}
 	return s.node.Ready()

@@ -59,11 +59,12 @@ func (c *Call) OpenStream(unreached string, r Responder) (*Stream, error) {
 	if leader != nil && (c.local || unreached != leader.Addr) {
 		return nil, leader
 	}
+	if c.s.HandingOver() {
+		return nil, errStopping
+	}
 	st := &Stream{ForwardTo: leader, call: c, responder: r, answered: make(chan struct{}, 1), sessions: map[core.SessionID]struct{}{}}
 	st.ctx, st.cancel = context.WithCancelCause(context.Background())
-	stop := context.AfterFunc(c.s.stopping, func() {
-		st.Close(unknownEffect(Refuse(driver.Unavailable, "the server is stopping; its sessions live on: connect again")))
-	})
+	stop := context.AfterFunc(c.s.stopping, func() { st.Close(unknownEffect(errStopping)) })
 	context.AfterFunc(st.ctx, func() { stop(); a.streamEnded(st) })
 	a.streams[st] = struct{}{}
 	if leader != nil {
@@ -238,10 +239,10 @@ func (st *Stream) KeepAlive(id uint64, session core.SessionID) error {
 	return err
 }
 
-// Probe returns an error unless this member leads. A deposed leader that hears of no
+// Probe returns an error unless this member leads or relays. A deposed leader that hears of no
 // successor keeps its streams, so their waiting clients must ask.
 func (st *Stream) Probe() error {
-	if s := st.call.s.node.Status(); s.LeaderID != s.NodeID {
+	if s := st.call.s.node.Status(); s.LeaderID != s.NodeID && !st.relayed() {
 		return cmp.Or(st.call.s.node.Redirect(), &NotLeaderError{Term: s.Term})
 	}
 	return nil

@@ -118,10 +118,13 @@ func (p *Peers) RecordRefusals(ctx context.Context, member uint64, records []cor
 }
 
 // PeerHandler returns the handler for authenticated peer connections. It accepts
-// records and, with clientCalls, the forwardable RPCs.
+// records and, with clientCalls, the forwardable RPCs and relayed keepalives.
 func (a *API) PeerHandler(clientCalls bool) http.Handler {
 	mux := http.NewServeMux()
 	accepted := slices.DeleteFunc(routes(), func(r route) bool { return !r.forwardable || !clientCalls })
+	if clientCalls {
+		accepted = append(accepted, unary(renewProcedure, local, renewForPeer))
+	}
 	for _, r := range append(accepted, unary(auditProcedure, local, recordAudit), unary(refusalsProcedure, local, recordRefusals)) {
 		mux.Handle(r.procedure, a.withCall(peerCaller, r.handler))
 	}

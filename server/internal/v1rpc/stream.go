@@ -77,6 +77,10 @@ func (c *call) openStream(ctx context.Context, header http.Header) (_ *stream, e
 	c.request.Pace()
 	st := &stream{out: newOutbox()}
 	if st.Stream, err = c.OpenStream(header.Get(wire.UnreachedHeader), st); err != nil {
+		if c.api.Service.HandingOver() {
+			// The client would otherwise prefer this connection for its next try.
+			c.request.Header().Set("Connection", "close")
+		}
 		return nil, err
 	}
 	st.out.schedule = st.AfterAnswers

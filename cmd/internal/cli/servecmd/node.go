@@ -1,6 +1,7 @@
 package servecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,7 +50,7 @@ func serverConfig(ctx context.Context, s *serveSettings, log *slog.Logger) (serv
 		MetricsListen: s.metricsListen, AllowedHosts: hosts, EtcdListen: s.etcdListen, EtcdAdvertise: s.etcdAdvertise,
 		Listen: s.listen, TLS: s.tls.Files(), ClientCertsOptional: s.tls.clientCerts == certsOptional,
 		OperatorTokenFile: s.tls.tokens, OperatorCertNames: s.tls.operatorNames(), Dir: s.data, Insecure: s.insecure, SequencerKeys: s.sequencerKeys(), Pprof: s.pprof, Console: s.console,
-		Tick: s.cluster.heartbeat, ElectionTimeout: s.cluster.election,
+		Tick: s.cluster.heartbeat, ElectionTimeout: s.cluster.election, HandoverTime: cmp.Or(s.handoverTime, -1),
 		Cluster: s.cluster.config(), MaxSessions: s.maxSessions, MaxStateBytes: int64(s.maxStateBytes), SnapshotEntries: uint64(s.snapshotEvery), Logger: log, Version: buildinfo.Read().Version,
 	}
 	if err := cfg.CheckEtcd(ctx); err != nil {

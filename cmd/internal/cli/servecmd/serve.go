@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -38,6 +39,7 @@ type serveSettings struct {
 	maxStateBytes   byteSize
 	snapshotEvery   int    // entries; 0: the server's default
 	keys            string // files that tokens are signed with, a list with commas
+	handoverTime    time.Duration
 	tls             tlsSettings
 	cluster         clusterSettings
 }
@@ -50,6 +52,8 @@ const (
 	defaultSnapshotEvery = 100_000
 	lowestSnapshotEvery  = 100
 	highestSnapshotEvery = 10_000_000
+
+	highestHandoverTime = 10 * time.Minute
 )
 
 func (s *serveSettings) register(fs *pflag.FlagSet, listen string) {
@@ -70,7 +74,7 @@ func (s *serveSettings) register(fs *pflag.FlagSet, listen string) {
 
 // NewServe returns the serve command.
 func NewServe() *cobra.Command {
-	s := &serveSettings{snapshotEvery: defaultSnapshotEvery}
+	s := &serveSettings{snapshotEvery: defaultSnapshotEvery, handoverTime: server.DefaultHandoverTime}
 	var config string
 	var check bool
 	cmd := &cobra.Command{
@@ -96,7 +100,8 @@ The cluster bootstraps once all of them are up. After that, members find each
 other even if an address changes; update the list only if all addresses change.
 
 SIGTERM or SIGINT stops the node cleanly, after it has transferred leadership; a
-second signal stops it immediately. Acknowledged changes also survive kill -9.
+second signal stops it immediately. A leader with 100 clients or more takes up to
+--handover-time to move them. Acknowledged changes also survive kill -9.
 SIGHUP is ignored: certificate and token files are reloaded when they change.
 
 ` + serveExitTable,
@@ -108,6 +113,7 @@ SIGHUP is ignored: certificate and token files are reloaded when they change.
 	flags.AddBool(cmd.Flags(), &check, "check", "only validate the settings, certificates and keys; open no port and leave the data alone")
 	flags.AddBool(cmd.Flags(), &s.console, "console", "serve the web console at /console; see docs/operate/console.md")
 	cmd.Flags().Var(flags.Int(&s.snapshotEvery, lowestSnapshotEvery, highestSnapshotEvery), "snapshot-every", "write a snapshot after this many log `entries`, or after 64 MiB of log")
+	cmd.Flags().Var(flags.Duration(&s.handoverTime, 0, highestHandoverTime), "handover-time", "longest time over which a stopping leader with many clients moves them to its successor; 0 moves them at once")
 	s.register(cmd.Flags(), remote.DefaultServer)
 	s.tls.register(cmd.Flags())
 	s.cluster.register(cmd.Flags())
@@ -202,17 +208,22 @@ func serve(cmd *cobra.Command, s *serveSettings, ready func(w io.Writer, log *sl
 		case err := <-ended:
 			return exit.WithCode(endCode(err), fmt.Errorf("the server has failed: %w", err))
 		}
-		log.Info("stopping", "reason", context.Cause(ctx).Error(), "at_most", daemon.StopTimeout.String())
+		log.Info("stopping", "reason", context.Cause(ctx).Error(), "at_most", s.stopTimeout().String())
 	}
 	notes.Stopping()
 	stop() // a second signal has its usual effect
-	end, cancel := context.WithTimeout(context.Background(), daemon.StopTimeout)
+	end, cancel := context.WithTimeout(context.Background(), s.stopTimeout())
 	defer cancel()
 	if err := srv.Stop(end); err != nil {
 		return exit.WithCode(exit.Failure, fmt.Errorf("stopping: %w", err))
 	}
 	log.Info("stopped")
 	return told
+}
+
+// stopTimeout bounds a clean stop. A longer handover does not shorten the rest of it.
+func (s *serveSettings) stopTimeout() time.Duration {
+	return daemon.StopTimeout + max(s.handoverTime-server.DefaultHandoverTime, 0)
 }
 
 const serveExitTable = `Exit codes:

@@ -73,6 +73,9 @@ spec:
       containers:
         - name: holdfast
           {{- include "holdfast.container" . | nindent 10 }}
+            # A leader with many clients moves them gradually, within the pod's grace period.
+            - name: HOLDFAST_HANDOVER_TIME
+              value: 20s
             {{- if eq (int (default .Values.replicas .Values.initialReplicas)) 1 }}
             # On an empty volume, the first pod asks the others before it starts a service alone.
             # An older image would refuse a flag, but ignores a variable.
