@@ -188,6 +188,8 @@ func (g *guardian) handleOrder(o order) {
 	case orderSignal:
 		g.endAll = g.endAll || IsStopSignal(syscall.Signal(o.Signal))
 		g.kill(syscall.Signal(o.Signal))
+	case orderReload:
+		g.reload()
 	case orderKill:
 		g.stop.killBy(o.KillAt)
 	}
@@ -341,6 +343,16 @@ func (g *guardian) kill(s syscall.Signal) {
 	if denied && !g.denied {
 		g.denied = true
 		g.conn.send(report{Event: reportDenied, Signal: int(s)})
+	}
+}
+
+// reload sends SIGHUP to the command's own process. Its children would often die of it.
+func (g *guardian) reload() {
+	if g.exited != 0 {
+		return // the process may have been reaped, and its ID reused
+	}
+	if unix.Kill(g.pgid, unix.SIGHUP) == unix.EPERM {
+		g.conn.send(report{Event: reportDenied, Signal: int(unix.SIGHUP)})
 	}
 }
 

@@ -46,6 +46,9 @@ func Enclosing() (envs [][]string) {
 	return envs
 }
 
+// CatchSIGHUP makes a later [Notify] include SIGHUP, even under nohup.
+func CatchSIGHUP() { signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP) }
+
 // Notify catches the signals to forward, for the rest of the process's life.
 // Ignored signals (nohup) stay ignored, also in the command.
 func Notify() <-chan os.Signal {

@@ -30,6 +30,7 @@ const (
 	orderExtend orderKind = "extend" // the lease was renewed: schedule.extend
 	orderEnd    orderKind = "end"    // the lock is lost: schedule.end from now on
 	orderSignal orderKind = "signal" // forward Signal to the group
+	orderReload orderKind = "reload" // send SIGHUP to the command alone
 	orderKill   orderKind = "kill"   // it was asked to end: schedule.killBy
 )
 

@@ -56,6 +56,8 @@ type Command struct {
 	// Service marks a command that the caller may start again. A stop signal
 	// leaves a service Grace to exit; other commands may take any time.
 	Service bool
+	// Reloads makes SIGHUP no stop signal. It then goes only to the command's own process.
+	Reloads bool
 
 	Lease   Lease
 	Renewed <-chan struct{}  // optional; receives after each renewal

@@ -23,6 +23,9 @@ func LookPath(string) (string, error) { return "", Supported() }
 // Notify returns nil: there is no command to forward signals to.
 func Notify() <-chan os.Signal { return nil }
 
+// CatchSIGHUP does nothing on this system.
+func CatchSIGHUP() {}
+
 // ReapIfInit does nothing on this system.
 func ReapIfInit() {}
 

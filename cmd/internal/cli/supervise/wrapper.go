@@ -186,9 +186,17 @@ func waitFor(pid int) error {
 
 // forward passes a signal to the command. The terminal's signals reach it directly.
 func (w *wrapper) forward(s syscall.Signal) {
+	isReload := s == unix.SIGHUP && w.cmd.Reloads
+	if isReload && !w.launched {
+		return // the command has yet to read its settings, and to install its handler
+	}
 	if !w.running {
 		w.pending = append(w.pending, s)
 		_ = unix.Kill(w.guardPID, unix.SIGCONT) // it may have been stopped between the exec and its report
+		return
+	}
+	if isReload {
+		w.conn.send(order{Op: orderReload})
 		return
 	}
 	w.conn.send(order{Op: orderSignal, Signal: int(s)})
