@@ -26,12 +26,12 @@ type Board interface {
 	Observe(ctx context.Context, lock string, see func(token fence.Token, label, host string, value []byte) bool) error
 }
 
-// A Primary describes the current primary, as reported by a [Board]. It may be out of
+// A Primary describes the current primary, as reported by an [Observer]. It may be out of
 // date. Use it for routing, and rely on a gate for mutual exclusion.
 type Primary struct {
 	// Token is the primary's fencing token, or zero if there is no primary.
 	Token fence.Token
-	// Label and Host are reported by the primary, for display.
+	// Label and Host come from the options of the primary's locker.
 	Label string
 	Host  string
 	// Value is the published value, or nil.
@@ -41,32 +41,21 @@ type Primary struct {
 // None reports whether there is no primary.
 func (p Primary) None() bool { return p.Token.IsZero() }
 
-// Observe yields the current primary and every later change, until ctx is done or the
-// loop exits. It needs no Elector. The error of ctx, or a permanent error, is yielded
-// as the last element.
+// Observe is [Follow] for a Board, which reports every change.
 func Observe(ctx context.Context, b Board, name string) iter.Seq2[Primary, error] {
-	return func(yield func(Primary, error) bool) {
-		left := false
-		err := b.Observe(ctx, name, func(token fence.Token, label, host string, value []byte) bool {
-			left = !yield(Primary{Token: token, Label: label, Host: host, Value: value}, nil)
-			return !left
-		})
-		if err != nil && !left {
-			yield(Primary{}, fmt.Errorf("elect %q: observe: %w", name, err))
-		}
-	}
+	return Follow(ctx, b, name)
 }
 
-// Observe is [Observe] for this election; it needs [Options].Board.
+// Observe is [Follow] for this election. It uses [Options].Board, or else the locker.
 func (e *Elector) Observe(ctx context.Context) iter.Seq2[Primary, error] {
-	if e.o.Board == nil {
-		return func(yield func(Primary, error) bool) { yield(Primary{}, e.fail(errNoBoard)) }
+	if e.o.Board != nil {
+		return Follow(ctx, e.o.Board, e.name)
 	}
-	return Observe(ctx, e.o.Board, e.name)
+	return Follow(ctx, e.locker, e.name)
 }
 
 // errNoBoard refuses what only a board can do.
-var errNoBoard = fmt.Errorf("%w: values, observers and preference need Options.Board", holdfast.ErrUnsupported)
+var errNoBoard = fmt.Errorf("%w: values and preference need Options.Board", holdfast.ErrUnsupported)
 
 // lookTimeout bounds what a candidate that was granted the lock waits for the
 // board before it takes office all the same.

@@ -33,9 +33,10 @@ var (
 // An Elector is a candidate in one election. It is safe for concurrent use, and runs
 // no goroutines outside Run.
 type Elector struct {
-	hold holding
-	name string
-	o    Options // complete
+	hold   holding
+	locker *holdfast.FencedLocker // nil in an EfficiencyElector
+	name   string
+	o      Options // complete
 
 	hasLogger bool // the user has set one
 	unarmed   bool // the last attempt has failed at a gate; only Run uses it
@@ -58,7 +59,7 @@ type holding func(ctx context.Context, lock string, serve func(context.Context, 
 // New returns a candidate for the election on the named lock. A nil o selects the
 // defaults. No request is sent until [Elector.Run].
 func New(l *holdfast.FencedLocker, name string, o *Options) (*Elector, error) {
-	e := &Elector{name: name}
+	e := &Elector{name: name, locker: l}
 	if l == nil {
 		return nil, e.fail(errNoLocker)
 	}

@@ -65,6 +65,15 @@ func (b *Board) Observe(ctx context.Context, lock string, see func(token fence.T
 	}
 }
 
+// An observedEngine is a driver whose locker can observe a lock.
+type observedEngine struct {
+	fencedDriver
+	*Board
+}
+
+// fencedDriver renames the embedded field, which would hide the method Fenced.
+type fencedDriver = driver.Fenced
+
 // observation is one call of Observe.
 type observation struct {
 	c    *Client

@@ -47,14 +47,12 @@ func Dial(ctx context.Context, endpoints string, o *Options) (*Client, error) {
 		return nil, err
 	}
 	engine := m.EngineFor(watchdog.Settings{TTL: o.TTL, Margin: o.Margin, Interval: o.KeepaliveInterval, CallTimeout: o.CallTimeout})
-	locker, err := holdfast.NewFencedLocker(engine, o.locker())
+	c := &Client{mux: m, ttl: cmp.Or(o.TTL, holdfast.DefaultTTL)}
+	c.locker, err = holdfast.NewFencedLocker(observedEngine{engine, c.Board()}, o.locker())
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{
-		mux: m, locker: locker, presence: newPresence(m, o), refusals: newRefusals(m, o),
-		ttl: cmp.Or(o.TTL, holdfast.DefaultTTL),
-	}
+	c.presence, c.refusals = newPresence(m, o), newRefusals(m, o)
 	if err := m.Connect(ctx, o.searchTimeout()); err != nil {
 		m.Close()
 		return nil, err
@@ -72,7 +70,7 @@ func (c *Client) TTL() time.Duration { return c.ttl }
 // Engine returns a driver for creating additional lockers, for example with a
 // different TTL. Each has its own session on the client's connection. Close them
 // before closing the client.
-func (c *Client) Engine() driver.Fenced { return c.mux.Engine() }
+func (c *Client) Engine() driver.Fenced { return observedEngine{c.mux.Engine(), c.Board()} }
 
 // Close ends the client's sessions, freeing its locks, and stops its connections and
 // goroutines. It ignores cancellation of ctx and returns in bounded time; if no

@@ -154,12 +154,12 @@ func (s *session) granted(lock string, a *ask, own *mvccpb.KeyValue) driver.Gran
 	if !a.over {
 		s.mu.held[a.key] = a
 	}
-	return driver.Grant{ID: a.key, Token: s.token(lock, own)}
+	return driver.Grant{ID: a.key, Token: s.line.token(lock, own)}
 }
 
-func (s *session) token(lock string, kv *mvccpb.KeyValue) fence.Token {
+func (l lineage) token(lock string, kv *mvccpb.KeyValue) fence.Token {
 	return fence.Token{
-		Domain: s.line.domain, Incarnation: s.line.incarnation,
+		Domain: l.domain, Incarnation: l.incarnation,
 		Lock: lock, Mode: fence.Exclusive, Number: uint64(kv.GetCreateRevision()),
 	}
 }
@@ -178,7 +178,7 @@ func (s *session) busy(lock string, head []*mvccpb.KeyValue, requests int) *driv
 	e.Waiters = requests - 1
 	e.Holder = &driver.Holder{
 		Label: who.Label, Host: who.Host, Session: fmt.Sprintf("%016x", head[0].GetLease()),
-		GrantNumber: uint64(head[0].GetCreateRevision()), Token: s.token(lock, head[0]).String(),
+		GrantNumber: uint64(head[0].GetCreateRevision()), Token: s.line.token(lock, head[0]).String(),
 		Held: max(0, time.Since(who.Asked)),
 	}
 	return e

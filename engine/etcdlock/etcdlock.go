@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast"
@@ -108,7 +109,7 @@ type lineage struct {
 // cluster's ID is part of the incarnation: a copy of the data in a cluster that
 // was founded in another way mints tokens that gates tell from the old ones.
 func (e *engine) lineage(ctx context.Context, delay time.Duration) (lineage, error) {
-	key := e.prefix + "lineage"
+	key := e.lineageKey()
 	r, failed := e.do(ctx, delay, clientv3.OpGet(key))
 	if failed != nil {
 		return lineage{}, failed
@@ -126,9 +127,15 @@ func (e *engine) lineage(ctx context.Context, delay time.Duration) (lineage, err
 		responses := t.Txn().Responses
 		kvs = responses[len(responses)-1].GetResponseRange().GetKvs()
 	}
-	text := string(kvs[0].Value)
+	return parseLineage(kvs[0], r.Get().Header.GetClusterId())
+}
+
+func (e *engine) lineageKey() string { return e.prefix + "lineage" }
+
+func parseLineage(stored *mvccpb.KeyValue, cluster uint64) (lineage, error) {
+	key, text := stored.GetKey(), string(stored.GetValue())
 	domain, incarnation, _ := strings.Cut(text, ".")
-	line := lineage{cluster: r.Get().Header.GetClusterId()}
+	line := lineage{cluster: cluster}
 	var err error
 	line.domain, err = fence.ParseDomain(domain)
 	number, err2 := strconv.ParseUint(incarnation, 16, 64)

@@ -48,7 +48,7 @@ func (s *session) stream(ctx context.Context) (w *watchStream, opened bool, err 
 		return s.watch, false, nil
 	}
 	s.watch, err = call(ctx, s.router, s.delay, func(ctx context.Context, r *route) (*watchStream, error) {
-		w := &watchStream{watcher: r.watcher, key: s.prefix + "lineage"}
+		w := &watchStream{watcher: r.watcher, key: s.lineageKey()}
 		w.ctx, w.close = context.WithCancel(metadata.AppendToOutgoingContext(clientv3.WithRequireLeader(r.ctx), "holdfast-stream", rand.Text()))
 		defer context.AfterFunc(ctx, w.close)()
 		if err := w.watchKey(w.ctx); err != nil {

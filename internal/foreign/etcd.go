@@ -39,7 +39,7 @@ func parseEtcd(text string, secure func() *tls.Config) (*System, error) {
 		return nil, errors.New("user and password must be set together: give both, or neither")
 	}
 	d := &dialler{hosts: a.hosts, secure: secure, protocols: []string{"h2"}}
-	return &System{Name: "etcd", Fenced: true, shown: a.shown(), kind: &etcd{a, d}, dial: d}, nil
+	return &System{Name: "etcd", Fenced: true, ShowsHolders: true, shown: a.shown(), kind: &etcd{a, d}, dial: d}, nil
 }
 
 // dialOptions make gRPC redial a member soon after it returns.

@@ -66,7 +66,7 @@ func parsePostgres(text string, secure func() *tls.Config) (*System, error) {
 	}
 	p := &postgres{config: config, secure: secure, origin: a.ApplicationSchema()}
 	p.system = &System{
-		Name: "PostgreSQL", Fenced: true, KeepsRuns: true, shown: "postgres://" + strings.Join(hosts, ",") + "/" + cmp.Or(config.Database, config.User),
+		Name: "PostgreSQL", Fenced: true, KeepsRuns: true, ShowsHolders: true, shown: "postgres://" + strings.Join(hosts, ",") + "/" + cmp.Or(config.Database, config.User),
 		kind: p, dial: d,
 	}
 	return p.system, nil

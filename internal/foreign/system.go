@@ -24,6 +24,8 @@ type System struct {
 	Fenced bool
 	// KeepsRuns says whether it can run a job once for each key.
 	KeepsRuns bool
+	// ShowsHolders says whether [System.Observer] works on it.
+	ShowsHolders bool
 	// HasCA says whether the caller, and not the address, has asked for TLS.
 	HasCA bool
 	// Notify, if not nil, is told when the system's first use has created tables.
