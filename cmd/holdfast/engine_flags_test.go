@@ -21,9 +21,9 @@ import (
 )
 
 // portableFlags take effect on other engines. The tests of foreignWorlds show that, except
-// for --health-listen, which uses no engine, and TLS, which package foreign implements.
+// for --health-listen and --forward-sighup, which use no engine, and TLS, which package foreign implements.
 var portableFlags = strings.Fields(`engine ca cert key ttl grace label wait no-wait conflict-exit-code arm arm-header-file
-	require-fencing fence trust-proxy rest stop-on-success stop-on-failure health-listen help`)
+	require-fencing fence trust-proxy rest stop-on-success stop-on-failure health-listen forward-sighup help`)
 
 // keyFlags take effect on PostgreSQL, as keyCases and operatorCases show.
 var keyFlags = strings.Fields("schedule time-zone once-for remember retry-failed max-hold")
@@ -67,7 +67,8 @@ func TestEveryFlagIsPortableOrRefused(t *testing.T) {
 				code, _, stderr := execute(command, "a", arg, "--engine", engine, "--", "/no/such/command")
 				refused := code == exit.Usage && (strings.Contains(stderr, name+" cannot be used with") || strings.Contains(stderr, name+" requires --show"))
 				portable := slices.Contains(portableFlags, name) || command == "run" && name == "output" ||
-					scheme == "postgres://" && slices.Contains(keyFlags, name)
+					scheme == "postgres://" && slices.Contains(keyFlags, name) ||
+					name == "show" && (scheme == "postgres://" || scheme == "etcd://")
 				if refused == portable {
 					t.Errorf("%s %s on %s: code %d, %q", command, arg, scheme, code, stderr)
 				}

@@ -174,7 +174,7 @@ func TestEngineUsage(t *testing.T) {
 		{"run a --engine " + etcd + " --share-session", "signing tokens"},
 		{"run a --engine " + etcd + " --server 127.0.0.1:1", "--server cannot be used with --engine"},
 		{"elect a --engine " + etcd + " --prefer", "primary to step down"},
-		{"elect a --engine " + etcd + " --show", "looking up the primary"},
+		{"elect a --engine zk://127.0.0.1:1 --show", "looking up the primary requires a Holdfast server, PostgreSQL or etcd"},
 		{"run a --engine redlock://a,b", "odd number"},
 		{"run a --engine mysql://h", "want one of: etcd://"},
 		{"run a --engine etcd://h:0", "want HOST or HOST:PORT"},

@@ -33,7 +33,7 @@ var flagGroups = map[string][]flagGroup{
 		leaseFlags, serviceFlags,
 	},
 	"holdfast elect": {
-		{"Campaigning", "prefer rest stop-on-success stop-on-failure health-listen"},
+		{"Campaigning", "prefer rest stop-on-success stop-on-failure forward-sighup health-listen"},
 		{"Observing", "show follow output"},
 		fencingFlags, leaseFlags, serviceFlags,
 	},

@@ -42,7 +42,7 @@ func AddEngineFlag(cmd *cobra.Command) {
 var anyEngine = []string{
 	"engine", "ca", "cert", "key", "help", "output", "ttl", "wait",
 	"grace", "label", "arm", "arm-header-file", "fence", "trust-proxy", "require-fencing", "no-wait", "conflict-exit-code", // run
-	"rest", "stop-on-success", "stop-on-failure", "health-listen", // elect
+	"rest", "stop-on-success", "stop-on-failure", "health-listen", "forward-sighup", // elect
 	"fencing", "gate", "dsn", "endpoint", "a", "b", // drill
 	"kind", "path", "lock", "schema", "slots", "trust-locks", "all", // gate move
 	"job-role", "read-role", "print", // engine install
@@ -54,6 +54,9 @@ var runFlags = []string{"schedule", "time-zone", "once-for", "retry-failed", "re
 // operatorFlags lists the flags that work with such an engine because it also keeps jobs and revocations.
 var operatorFlags = []string{"max-hold", "token", "now", "declared", "unhealthy", "every", "failures"}
 
+// holderFlags lists the flags that also work with an engine that shows holders.
+var holderFlags = []string{"show", "follow"}
+
 // refusalReasons explains some of the refused flags.
 var refusalReasons = map[string]string{
 	"server":        "it selects a Holdfast server",
@@ -64,8 +67,8 @@ var refusalReasons = map[string]string{
 	"value":         "publishing a value requires a Holdfast server",
 	"share-session": "signing tokens requires a Holdfast server",
 	"prefer":        "asking the primary to step down requires a Holdfast server",
-	"show":          "looking up the primary requires a Holdfast server",
-	"follow":        "looking up the primary requires a Holdfast server",
+	"show":          "looking up the primary requires a Holdfast server, PostgreSQL or etcd",
+	"follow":        "looking up the primary requires a Holdfast server, PostgreSQL or etcd",
 	"nodes":         "it starts a Holdfast cluster",
 	"kill-leader":   "it kills a Holdfast server",
 }
@@ -91,7 +94,7 @@ func Engine(cmd *cobra.Command, secure func() *tls.Config) (*foreign.System, err
 	}
 	system.Notify = diag.Printer(cmd)
 	cmd.Flags().Visit(func(f *pflag.Flag) {
-		if system.KeepsRuns && slices.Contains(operatorFlags, f.Name) {
+		if system.KeepsRuns && slices.Contains(operatorFlags, f.Name) || system.ShowsHolders && slices.Contains(holderFlags, f.Name) {
 			return
 		}
 		reason := cmp.Or(refusalReasons[f.Name], "it requires a Holdfast server")

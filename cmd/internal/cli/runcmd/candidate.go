@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -55,6 +56,9 @@ func (r *campaign) run(cmd *cobra.Command) error {
 	ctx, cancel := context.WithCancel(cmd.Context())
 	defer cancel()
 	r.cancel = cancel
+	if r.flags.forwardSIGHUP {
+		supervise.CatchSIGHUP()
+	}
 	if r.flags.health != "" {
 		if err := r.serveHealth(r.flags.health); err != nil {
 			return err
@@ -194,7 +198,7 @@ func (r *campaign) dispatch(signals <-chan os.Signal) {
 	for s := range signals {
 		r.mu.Lock()
 		command := r.signals
-		if supervise.IsStopSignal(s) {
+		if supervise.IsStopSignal(s) && (s != syscall.SIGHUP || !r.flags.forwardSIGHUP) {
 			r.stopping = true
 			if command == nil {
 				r.cancel()
@@ -277,7 +281,7 @@ func (r *campaign) runTerm(ctx context.Context, lock heldLock) error {
 		token = "token " + output.Number(grant.Token().Number)
 	}
 	r.stderr.Printf("became primary in election %q, %s: starting %s", r.name, token, output.Printable(r.argv[0]))
-	end := r.execute(lock, supervise.Command{Lease: term{lock, ctx}, Signals: signals, Service: true})
+	end := r.execute(lock, supervise.Command{Lease: term{lock, ctx}, Signals: signals, Service: true, Reloads: r.flags.forwardSIGHUP})
 	r.ran = r.ran || end.Err == nil
 	execErr, _ := errors.AsType[*supervise.ExecError](end.Err)
 	switch {

@@ -12,7 +12,6 @@ import (
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
-	"holdfast/cmd/internal/cli/remote"
 	"holdfast/fence"
 )
 
@@ -24,6 +23,7 @@ type electFlags struct {
 	prefer, stopOnSuccess, stopOnFailure bool
 	rest                                 time.Duration
 	health                               string
+	forwardSIGHUP                        bool
 	show, follow                         bool
 	format                               *string
 }
@@ -48,22 +48,27 @@ fails, CMD is not started, and the term counts as failed. If only the database i
 away, the candidate keeps trying.
 
 --value, such as the primary's address, is published during the term.
-'holdfast elect NAME --show' prints the primary and its value, which may be out of
-date when you read it; --follow prints each change.
+'holdfast elect NAME --show' prints the primary's label, host, token and value,
+which may be out of date when you read them; --follow prints each change.
 
 --prefer marks the candidate that should be primary. After it has queued for 10s,
 the primary hands over. It loses the preference when its CMD exits or its grant
 is revoked, so that the role does not flap.
 
---engine holds the election on a lock system that you already run. --value,
---prefer and --show need 'holdfast serve'. The two Redis engines have no tokens
-and may have two primaries after a failover; --require-fencing refuses them.
+--engine holds the election on a lock system that you already run. --value and
+--prefer need 'holdfast serve'. --show also works on PostgreSQL and etcd, where
+--label can carry an address. The two Redis engines have no tokens and may have
+two primaries after a failover; --require-fencing refuses them.
 
 SIGHUP, SIGINT, SIGQUIT and SIGTERM end holdfast elect: the signal is forwarded,
 and whatever still runs after --grace is killed. A second SIGINT, SIGQUIT or
 SIGTERM, at least half a second later, kills at once. SIGUSR1, SIGUSR2 and SIGWINCH
 are only forwarded. On a terminal, Ctrl-C ends both CMD and holdfast elect. To make
 a primary step down and campaign again: 'holdfast lock revoke NAME --token N'.
+
+--forward-sighup is for a daemon that reloads on SIGHUP. That signal then goes
+only to CMD's own process, not to its children, and the term continues. A
+candidate that is not primary ignores it.
 
 --health-listen HOST:PORT serves two HTTP probes, which return the state as JSON:
   GET /standing   200 while this candidate is primary or queued, or was so less
@@ -107,6 +112,7 @@ func (f *electFlags) register(cmd *cobra.Command) {
 	flags.AddBool(fs, &f.prefer, "prefer", "prefer this candidate: other primaries hand over to it")
 	flags.AddBool(fs, &f.stopOnSuccess, "stop-on-success", "exit when CMD exits with code 0")
 	flags.AddBool(fs, &f.stopOnFailure, "stop-on-failure", "exit with CMD's code when CMD fails")
+	flags.AddBool(fs, &f.forwardSIGHUP, "forward-sighup", "only forward SIGHUP to CMD's own process, for a reload, instead of exiting")
 	durationFlag(cmd, &f.rest, "rest", time.Millisecond, 0, "pause before campaigning again after CMD exited or a revoke (default 5s)")
 	fs.StringVar(&f.health, "health-listen", "", "serve /standing and /primary at this `host:port`")
 	flags.AddBool(fs, &f.show, "show", "print the current primary without joining the election")
@@ -147,13 +153,10 @@ func checkElection(name string) error {
 
 // withShow are elect's own flags that --show goes with. It also takes every flag that
 // connects to the service; those are the persistent ones.
-var withShow = map[string]bool{"show": true, "follow": true, "output": true}
+var withShow = map[string]bool{"show": true, "follow": true, "output": true, "engine": true}
 
 // checkShow checks the command line of --show.
 func checkShow(cmd *cobra.Command, args []string) (name string, err error) {
-	if _, err := remote.Engine(cmd, nil); err != nil {
-		return "", err
-	}
 	cmd.Flags().Visit(func(fl *pflag.Flag) {
 		if !withShow[fl.Name] && cmd.LocalNonPersistentFlags().Lookup(fl.Name) != nil && err == nil {
 			err = exit.Usagef("--show does not join the election and cannot be combined with --%s", fl.Name)
@@ -176,6 +179,6 @@ const electExitHelp = `Exit codes:
   1        failed for another reason; stderr says why
   64       bad usage; nothing was started
   66       --show: there is no primary
-  69       --show: no server reachable (a candidate keeps trying instead)
+  69       --show: no server or engine reachable (a candidate keeps trying instead)
   126      the command is not executable; nothing was started
   127      the command was not found; nothing was started`

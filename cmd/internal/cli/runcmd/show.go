@@ -2,21 +2,21 @@ package runcmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"reflect"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"holdfast"
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/interrupt"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
+	"holdfast/driver"
 	"holdfast/elect"
 	"holdfast/internal/sleep"
 )
@@ -34,9 +34,16 @@ type PrimaryJSON struct {
 
 // showPrimary prints the primary, once or on each change.
 func (f *electFlags) showPrimary(cmd *cobra.Command, args []string) error {
+	system, err := remote.Engine(cmd, nil)
+	if err != nil {
+		return err
+	}
 	name, err := checkShow(cmd, args)
 	if err != nil {
 		return err
+	}
+	if system != nil {
+		return f.showOnEngine(cmd, name)
 	}
 	conn := &remote.OutageReporter{W: cmd.ErrOrStderr(), Silent: !f.follow}
 	client, closeClient, err := remote.DialReporting(cmd, conn)
@@ -44,10 +51,31 @@ func (f *electFlags) showPrimary(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	defer closeClient()
+	return f.showFrom(cmd, client.Board(), name, exit.Explain)
+}
+
+func (f *electFlags) showOnEngine(cmd *cobra.Command, name string) error {
+	secure, err := remote.TLSConfig(cmd, diag.Printer(cmd))
+	if err != nil {
+		return err
+	}
+	system, err := remote.Engine(cmd, secure)
+	if err != nil {
+		return err
+	}
+	log := slog.New(slog.DiscardHandler)
+	if f.follow {
+		log = slog.New(diag.Handler{Printf: diag.Printer(cmd)})
+	}
+	return f.showFrom(cmd, system.Observer(log), name, func(err error) error { return remote.EngineError(system, err) })
+}
+
+// showFrom prints what an observer reports. explain words the observer's errors.
+func (f *electFlags) showFrom(cmd *cobra.Command, o elect.Observer, name string, explain func(error) error) error {
 	ctx, interrupted, stop := interrupt.Notify(cmd.Context())
 	defer stop()
 	if f.follow {
-		err := followPrimary(ctx, cmd, client.Board(), name, *f.format)
+		err := f.followPrimary(ctx, cmd, o, name, explain)
 		if interrupted() != 0 {
 			return nil
 		}
@@ -55,10 +83,10 @@ func (f *electFlags) showPrimary(cmd *cobra.Command, args []string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
 	defer cancel()
-	for p, err := range elect.Observe(ctx, client.Board(), name) {
+	for p, err := range elect.Follow(ctx, o, name) {
 		switch {
 		case err != nil:
-			return exit.Explain(err)
+			return explain(err)
 		case p.None():
 			return exit.WithCode(exit.Missing, fmt.Errorf("election %q has no primary", name))
 		}
@@ -67,24 +95,25 @@ func (f *electFlags) showPrimary(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// followPrimary prints each change. A denial is final only at the start: later, the
-// right may be restored.
-func followPrimary(ctx context.Context, cmd *cobra.Command, board elect.Board, name, format string) error {
+// followPrimary prints each change. A denial or an outage is final only at the start:
+// later, the right may be restored.
+func (f *electFlags) followPrimary(ctx context.Context, cmd *cobra.Command, o elect.Observer, name string, explain func(error) error) error {
 	var last *elect.Primary
-	for denied := false; ; sleep.For(ctx, remote.WatchRetry) {
-		for p, err := range elect.Observe(ctx, board, name) {
+	for broken := false; ; sleep.For(ctx, remote.WatchRetry) {
+		for p, err := range elect.Follow(ctx, o, name) {
+			temporary := driver.KindOf(err) == driver.Denied || driver.KindOf(err) == driver.Unavailable
 			switch {
-			case err != nil && (last == nil || !errors.Is(err, holdfast.ErrDenied)):
-				return exit.Explain(err)
-			case err != nil && !denied:
+			case err != nil && (last == nil || !temporary || ctx.Err() != nil):
+				return explain(err)
+			case err != nil && !broken:
 				diag.Printer(cmd)("the watch was interrupted (%s); trying again", exit.Message(err))
-			case err == nil && (!denied || !reflect.DeepEqual(p, *last)):
-				if err := printChange(cmd.OutOrStdout(), name, p, format); err != nil {
+			case err == nil && (!broken || !reflect.DeepEqual(p, *last)):
+				if err := printChange(cmd.OutOrStdout(), name, p, *f.format); err != nil {
 					return exit.WithCode(exit.Failure, err)
 				}
 				last = &p
 			}
-			denied = err != nil
+			broken = err != nil
 		}
 	}
 }
