@@ -164,7 +164,7 @@ var rules = [ruleEnd]struct {
 	rulePublished:      {Denied, "the value was published with a grant: only its holder, with the fencing token, or an operator with a credential can change it"},
 	ruleSessionQuota:   {TooMany, quotaText(policy.Sessions, "end a session or lease")},
 	ruleLockQuota:      {TooMany, quotaText(policy.Locks, "release a lock")},
-	ruleByteQuota:      {TooMany, quotaText(policy.StoredBytes, "delete values or keys")},
+	ruleByteQuota:      {TooMany, quotaText(policy.StoredBytes, "have an operator clear old runs (holdfast job clear), or delete values or keys")},
 	ruleTTLQuota:       {TooMany, quotaText(policy.MaxTTL, "use a shorter TTL")},
 	ruleClosingQuota:   {TooMany, quotaText(policy.MaxClosing, "use a shorter once-per period or lock-delay")},
 	ruleJobsVersion:    {TooNew, fmt.Sprintf("once-for and extending a session need cluster version %d", JobsVersion)},
