@@ -46,7 +46,7 @@ func TestScheduledRunDeclaresItsJob(t *testing.T) {
 }
 
 // Its identity also has a quota below the default TTL of the schedule.
-func TestScheduledRunWithoutTheRightToDeclare(t *testing.T) {
+func TestScheduledRunWithTheLockRight(t *testing.T) {
 	t.Parallel()
 	s, dir := dev(t), t.TempDir()
 	write := func(name, text string) string {
@@ -58,15 +58,25 @@ func TestScheduledRunWithoutTheRightToDeclare(t *testing.T) {
 	}
 	run(t, 0, s.on(), "auth", "apply", write("policy", `
 roles: {admin: [{allow: operate, locks: "*"}], team: [{allow: lock, locks: "*"}]}
-identities: {ops: {roles: admin, tokens: ops-0123456789abcdef}, cron: {roles: team, tokens: cron-0123456789abcdef, quotas: {max-ttl: 1m}}}
+identities:
+  ops: {roles: admin, tokens: ops-0123456789abcdef}
+  cron: {roles: team, tokens: cron-0123456789abcdef, quotas: {max-ttl: 1m}}
+  small: {roles: team, tokens: small-0123456789abcdef, quotas: {stored-bytes: 1KiB}}
 `))
-	run(t, 0, as("cron"), "run", "job", "--schedule", "@yearly", "--", "true").quiet()
-	run(t, 0, as("cron"), "run", "job", "--schedule", "0 0 2 1 *", "--", "true").says("the previous run", "@yearly")
+	scheduled := func(identity, cron string) *program {
+		return run(t, 0, as(identity), "run", "job", "--schedule", cron, "--", "true")
+	}
+	// Near its quota, an identity leaves the job undeclared.
+	scheduled("small", "@yearly").quiet()
+	scheduled("small", "0 0 2 1 *").says("the previous run", "@yearly")
 	run(t, 0, as("ops"), "job", "list").prints("not declared")
-	run(t, 0, as("ops"), "run", "job", "--schedule", "0 0 2 1 *", "--", "true")
-	run(t, 0, as("cron"), "run", "job", "--schedule", "0 0 3 1 *", "--", "true").says("is declared as 0 0 2 1 *")
-	if audit := run(t, 0, as("ops"), "audit").stdout.String(); strings.Count(audit, "set-job") != 1 {
-		t.Errorf("each run leaves a refusal in the audit:\n%s", audit)
+
+	scheduled("cron", "0 0 2 1 *").quiet()
+	scheduled("cron", "0 0 3 1 *").says("now declared as 0 0 3 1 *")
+	run(t, 0, as("ops"), "job", "set", "job", "--schedule", "0 0 3 1 *")
+	scheduled("cron", "0 0 4 1 *").says("is declared as 0 0 3 1 *")
+	if audit := run(t, 0, as("ops"), "audit").stdout.String(); strings.Count(audit, "set-job") != 3 {
+		t.Errorf("want a record of each declaration, and none of a refusal:\n%s", audit)
 	}
 }
 

@@ -77,6 +77,9 @@ func (c *Client) SetJob(ctx context.Context, name string, s Schedule, by string)
 
 // EnsureJob is [Client.SetJob] for a job that is neither declared nor retired. It returns
 // another job as it is. A refusal is not audited.
+//
+// With [Schedule.AutomaticGrace] and without [Schedule.Failures], the lock right is enough. Near
+// a quota or limit, the server skips such a declaration, and the job then has no Schedule.
 func (c *Client) EnsureJob(ctx context.Context, name string, s Schedule, by string) (*Job, error) {
 	res, err := newerCall(ctx, c.mux, always, clients.EnsureJob, &holdfastv1.EnsureJobRequest{Lock: name, Schedule: s.message(), By: by}, "cannot declare a job for its run")
 	if err != nil {
@@ -86,7 +89,8 @@ func (c *Client) EnsureJob(ctx context.Context, name string, s Schedule, by stri
 }
 
 // RetireJob removes a job's schedule, and ends its alerts until it is declared again or has a run
-// without a schedule. Its keys stay used. It is an audited operator call.
+// without a schedule. Its keys stay used. It is audited. It needs an operator, or the lock right
+// for a job with an automatic declaration.
 func (c *Client) RetireJob(ctx context.Context, name, by string) error {
 	_, err := newerCall(ctx, c.mux, ifNot, clients.RetireJob, &holdfastv1.RetireJobRequest{Lock: name, By: by}, noSchedules)
 	return err

@@ -148,6 +148,12 @@ func (c *Calendar) Includes(other *Calendar, now time.Time) bool {
 	return sameOffsets(c.zone, other.zone, now)
 }
 
+// Is reports whether expressions in a time zone are c, however they are spelled.
+func (c *Calendar) Is(expressions, zone string, now time.Time) bool {
+	other, err := Parse(expressions, zone)
+	return err == nil && c.Includes(other, now) && other.Includes(c, now)
+}
+
 // Next returns the first occurrence after t, or the zero time if five years have none.
 func (c *Calendar) Next(t time.Time) time.Time { return c.next(t, false) }
 

@@ -41,7 +41,7 @@ func (l *Loop) admitStorage(cmd core.Command, batched int64) error {
 	case s.level == spaceNoData:
 		reason = s.advice(s.watermark() + s.reserve/3)
 	case keyBytes > 0: // the keyspace has its own limits
-	case usage.Stored+batched+data > l.cfg.StoredBytes && !overwrites(st, cmd):
+	case usage.Stored+batched+data > l.cfg.StoredBytes && !overwrites(st, cmd) && !redeclares(st, cmd):
 		reason = fmt.Sprintf("quota exceeded: values, runs and once-per records take %d of %d bytes: clear runs (holdfast job clear), delete values or raise --max-state-bytes", usage.Stored+batched, l.cfg.StoredBytes)
 	}
 	if reason == "" || IsRetry(st, cmd) {
@@ -108,6 +108,17 @@ func overwrites(st *core.State, cmd core.Command) bool {
 	}
 	v, _ := st.Lock(c.Lock, 0)
 	return v.HasValue && len(c.Value) <= len(v.Value) && (v.ValueGrant == 0 || c.Token != 0 && !c.Bind) && (v.ValueSession == 0 || c.Bind)
+}
+
+// redeclares reports whether cmd changes the schedule of a declared job, which adds no record.
+// A run has only one chance to make its job's declaration follow an edited schedule.
+func redeclares(st *core.State, cmd core.Command) bool {
+	c, ok := cmd.(core.DeclareJob)
+	if !ok {
+		return false
+	}
+	job, _ := st.Job(c.Lock)
+	return job.Declared()
 }
 
 // IsRetry reports whether a request has been executed already. It adds nothing,

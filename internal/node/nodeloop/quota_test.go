@@ -65,6 +65,17 @@ func TestDataAboveTheQuota(t *testing.T) {
 	n.do(put(10, 1))
 }
 
+func TestDeclaredJobChangesAboveTheQuota(t *testing.T) {
+	n := newTestLoop(t)
+	declare := func(lock, cron string) core.Command {
+		return core.DeclareJob{SetJob: core.SetJob{Lock: lock, Schedule: core.Schedule{Cron: cron}}}
+	}
+	n.do(declare("job", "@daily"))
+	n.cfg.StoredBytes = 1
+	n.do(declare("job", "@hourly"))
+	n.refused("quota", declare("new", "@daily"))
+}
+
 func TestSessionStateIsLimited(t *testing.T) {
 	n := newTestLoop(t)
 	s := n.sessionWith(100, func(s core.SessionID, i int) core.Command { return acquire(s, i, fmt.Sprint(i)) })

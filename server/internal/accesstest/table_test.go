@@ -87,13 +87,14 @@ var table = []row{
 	{"RevokeGrant", operators, `{"lock":"$NAME","grant":$GRANT}`, "", ""},
 	{"ReopenLock", operators, `{"lock":"team/a"}`, "nothing to reopen", ""},
 	{"SetJob", operators, `{"lock":"$NAME","schedule":{"everyMs":1000}}`, "", ""},
-	{"RetireJob", operators, `{"lock":"team/a"}`, "no job", ""},
+	{"RetireJob", lockers, `{"lock":"team/a"}`, "no job", ""},
 	{"DismissFailures", operators, `{"lock":"team/a"}`, "no job", ""},
 	{"ClearRuns", operators, `{"prefix":"team/a/"}`, "", ""},
 	{"ClearRuns", admins, `{"prefix":"team/a"}`, "", ""},
 	{"ListJobs", readers, `{"prefix":"team/a/"}`, "", ""},
 	{"ReportStartFailure", lockers, `{"lock":"$NAME","key":"k"}`, "", ""},
 	{"EnsureJob", operators, `{"lock":"$NAME","schedule":{"everyMs":1000}}`, "", ""},
+	{"EnsureJob", lockers, `{"lock":"$NAME","schedule":{"cron":"@daily","automaticGrace":true}}`, "", ""},
 	{"ClearRun", operators, `{"lock":"team/a","key":"k"}`, "no run of key", ""},
 	{"RecordMove", operators, `{"lock":"team/a"}`, "from:", ""},
 	{"ExpelSession", admins, `{"sessionId":1}`, "no session", ""},
@@ -210,7 +211,7 @@ func (r row) run(leader, m *member, protocol, identity string) {
 	switch {
 	case !allowed || denial.MatchString(out):
 		ok = !allowed && denial.MatchString(out)
-	case m != leader && slices.Contains(leaderOnly, r.method):
+	case m != leader && slices.Contains(leaderOnly, r.method) && identity != "locker": // only operators are redirected
 		ok = field(out, "leaderAddress") == leader.Addr()
 	case r.fails != "":
 		ok = strings.Contains(out, r.fails)

@@ -7,7 +7,6 @@ import (
 
 	"holdfast/driver"
 	"holdfast/internal/jobhealth"
-	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 )
 
@@ -19,25 +18,58 @@ type Declaration struct {
 	Job         JobHealth
 	Occurrences []time.Time
 	Now         Moment
+
+	state *core.State
 }
 
-// SetJob declares a job's schedule, for an operator.
+// isNew reports whether [Call.EnsureJob] would declare the job.
+func (d *Declaration) isNew() bool {
+	return !d.Job.Declared() && !d.Job.Retired && d.state.Version() >= core.ConfirmVersion
+}
+
+// SetJob declares a job's schedule, for an operator. With the lock right, the holder of a run can
+// make an automatic declaration follow that run's schedule.
 func (c *Call) SetJob(ctx context.Context, r JobRequest) (Declaration, error) {
-	return c.declare(ctx, r, false)
+	var reason needsOperator
+	if isAutomatic(r) && c.hasOnlyLockRight(ctx, r.Lock) {
+		d, err := c.followSchedule(ctx, r)
+		if reason = asNeedsOperator(err); reason == "" {
+			return d, err
+		}
+	}
+	d, err := c.declare(ctx, r, false)
+	return d, reason.explain(r.Lock, err)
 }
 
-// EnsureJob is [Call.SetJob] for a job that is neither declared nor retired. Every run with a
-// schedule tries it, so a caller that is no operator leaves no record of its refusal.
+// EnsureJob is [Call.SetJob] for a job that is neither declared nor retired. An automatic
+// declaration needs only the lock right, and is skipped near a limit. Every run with a schedule
+// tries it, so a caller that lacks the right leaves no record of its refusal.
 func (c *Call) EnsureJob(ctx context.Context, r JobRequest) (Declaration, error) {
-	c.s.cfg.Auth.Reload()
-	if _, err := c.operatorCredential(); err != nil || !c.identity().Can(policy.Operate, r.Lock) {
-		return Declaration{}, Refuse(driver.Denied, "permission denied: declaring a job needs an operator with the operate right on lock %s", quote(r.Lock))
+	if isAutomatic(r) && c.hasOnlyLockRight(ctx, r.Lock) {
+		return c.declareAutomatically(ctx, r)
 	}
-	d, err := c.s.declaration(ctx, r.Lock)
-	if err != nil || d.Job.Declared() || d.Job.Retired || c.s.node.Status().Version < core.ConfirmVersion {
-		return d, err
+	if _, err := c.operator(ctx, r.Lock); err != nil {
+		return Declaration{}, Refuse(driver.Denied,
+			"permission denied: declaring job %s needs the lock right and an automatic grace without a rule for failures, or else an operator", quote(r.Lock))
 	}
-	return c.declare(ctx, r, true)
+	c.local = true // an operator's call is not forwarded
+	before, err := c.s.declaration(ctx, r.Lock)
+	if err != nil || !before.isNew() {
+		return before, err
+	}
+	if cmd, _, invalid := r.Command(time.Now()); invalid == nil && isAutomatic(r) {
+		if n, limit := before.state.ScheduleCount(); n >= limit {
+			return c.skipDeclaration(before, "the cluster has no room for another declared job")
+		}
+		if limit := c.storageLimit(before, cmd, 1); limit != "" {
+			return c.skipDeclaration(before, limit)
+		}
+	}
+	d, err := c.declare(ctx, r, true)
+	if isAutomatic(r) && isFull(err) {
+		return c.skipDeclaration(before, err.Error())
+	}
+	return d, err
 }
 
 func (c *Call) declare(ctx context.Context, r JobRequest, ifNew bool) (d Declaration, err error) {
@@ -47,13 +79,18 @@ func (c *Call) declare(ctx context.Context, r JobRequest, ifNew bool) (d Declara
 		if err != nil {
 			return Invalid("%v", err)
 		}
+		unlock, err := c.s.jobs.lock(ctx, r.Lock)
+		if err != nil {
+			return err
+		}
+		defer unlock()
 		before, err := c.s.declaration(ctx, r.Lock)
 		if err != nil {
 			return err
 		}
 		cmd.Owner, cmd.IfNew, cmd.Restart = c.identity().ID, ifNew, ifNew || before.Job.Restarts(cmd.Schedule)
 		op.on += describeSchedule(cmd.Schedule)
-		if _, err := c.s.doAudited(ctx, op, c.s.oldestForm(cmd)); err != nil {
+		if _, err := c.s.doAudited(untilAnswered(ctx), op, c.s.oldestForm(cmd)); err != nil {
 			return err
 		}
 		if d, err = c.s.declaration(ctx, r.Lock); err != nil {
@@ -93,5 +130,5 @@ func (s *Service) declaration(ctx context.Context, lock string) (Declaration, er
 	status.Retired = state.IsRetired(lock)
 	job := judgeJob(status, time.Now())
 	job.addFailures(state, jobhealth.FailuresListed)
-	return Declaration{Job: job, Now: now.Moment}, nil
+	return Declaration{Job: job, Now: now.Moment, state: state}, nil
 }

@@ -21,7 +21,8 @@ const (
 	byRequest
 	// identified calls need an identity, and count against its request rate.
 	identified
-	// audited calls go through [Call.operate], which also records a refusal.
+	// audited calls go through [Call.operate], which also records a refusal. SetJob and RetireJob
+	// first try what the lock right allows.
 	audited
 )
 

@@ -13,16 +13,30 @@ func jobOperation(call, lock, by string) *operation {
 	return &operation{call: call, lock: lock, by: by, on: fmt.Sprintf("job %q", Clip(lock)), attrs: []any{"lock", loggedName(lock)}}
 }
 
-// RetireJob ends a job's alerts, for an operator.
+// RetireJob ends a job's alerts, for an operator. The lock right is enough for a job with an
+// automatic declaration.
 func (c *Call) RetireJob(ctx context.Context, lock, by string) error {
+	var reason needsOperator
+	if c.hasOnlyLockRight(ctx, lock) {
+		err := c.retireAutomatic(ctx, lock, by)
+		if reason = asNeedsOperator(err); reason == "" {
+			return err
+		}
+	}
 	op := jobOperation("retire-job", lock, by)
-	return c.operate(ctx, op, func() error {
+	err := c.operate(ctx, op, func() error {
 		if err := checkLock(lock); err != nil {
 			return err
 		}
-		_, err := c.s.doAudited(ctx, op, core.RetireJob{Lock: lock})
+		unlock, err := c.s.jobs.lock(ctx, lock)
+		if err != nil {
+			return err
+		}
+		defer unlock()
+		_, err = c.s.doAudited(untilAnswered(ctx), op, core.RetireJob{Lock: lock})
 		return err
 	})
+	return reason.explain(lock, err)
 }
 
 // DismissFailures dismisses a failed key for an operator, or all if key is nil.

@@ -57,6 +57,7 @@ type Service struct {
 	watchers    atomic.Int32
 	denials     denials
 	reports     reportLimiter
+	jobs        jobChanges
 	rotation    rotation
 	logins      *auth.Logins
 	usage       sync.Map // policy.ID → *usage

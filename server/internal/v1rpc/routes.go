@@ -63,14 +63,14 @@ func routes() []route {
 		unary(rpc.PeriodServiceRefundPeriodProcedure, forwardable, refundPeriod),
 		unary(rpc.JobServiceClearRunProcedure, local, clearRun),
 		unary(rpc.JobServiceExtendSessionProcedure, forwardable, extendSession),
-		unary(rpc.ScheduleServiceSetJobProcedure, local, setJob),
-		unary(rpc.ScheduleServiceRetireJobProcedure, local, retireJob),
+		unary(rpc.ScheduleServiceSetJobProcedure, forwardable, setJob),       // not for operators
+		unary(rpc.ScheduleServiceRetireJobProcedure, forwardable, retireJob), // not for operators
 		unary(rpc.ScheduleServiceDismissFailuresProcedure, local, dismissFailures),
 		unary(rpc.ScheduleServiceClearRunsProcedure, local, clearRuns),
 		unary(rpc.ScheduleServiceListJobsProcedure, forwardable, listJobs),
 		unary(rpc.ScheduleServiceReportStartFailureProcedure, forwardable, reportStartFailure),
 		unary(rpc.RunServiceConfirmRunProcedure, forwardable, confirmRun),
-		unary(rpc.RunServiceEnsureJobProcedure, local, ensureJob),
+		unary(rpc.RunServiceEnsureJobProcedure, forwardable, ensureJob), // not for operators
 		unary(rpc.KeyServiceKeyTokenProcedure, forwardable, keyToken),
 		unary(rpc.DiagnosticsServiceDiagnoseProcedure, forwardable, diagnose),
 		unary(rpc.DiagnosticsServiceInspectLockProcedure, forwardable, inspectLock),

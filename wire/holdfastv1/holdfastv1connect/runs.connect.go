@@ -48,6 +48,8 @@ type RunServiceClient interface {
 	ConfirmRun(context.Context, *connect.Request[holdfastv1.ConfirmRunRequest]) (*connect.Response[holdfastv1.ConfirmRunResponse], error)
 	// EnsureJob declares a job that is neither declared nor retired (operator). For another job,
 	// or before cluster version 10, it changes nothing. A refusal is not audited.
+	// With automatic_grace and without failures, the lock right is enough, and near a quota or
+	// limit the job stays undeclared.
 	EnsureJob(context.Context, *connect.Request[holdfastv1.EnsureJobRequest]) (*connect.Response[holdfastv1.EnsureJobResponse], error)
 }
 
@@ -100,6 +102,8 @@ type RunServiceHandler interface {
 	ConfirmRun(context.Context, *connect.Request[holdfastv1.ConfirmRunRequest]) (*connect.Response[holdfastv1.ConfirmRunResponse], error)
 	// EnsureJob declares a job that is neither declared nor retired (operator). For another job,
 	// or before cluster version 10, it changes nothing. A refusal is not audited.
+	// With automatic_grace and without failures, the lock right is enough, and near a quota or
+	// limit the job stays undeclared.
 	EnsureJob(context.Context, *connect.Request[holdfastv1.EnsureJobRequest]) (*connect.Response[holdfastv1.EnsureJobResponse], error)
 }
 

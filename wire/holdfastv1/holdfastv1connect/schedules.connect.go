@@ -57,9 +57,11 @@ const (
 // ScheduleServiceClient is a client for the holdfast.v1.ScheduleService service.
 type ScheduleServiceClient interface {
 	// SetJob declares when a job must succeed (operator). It is idempotent.
+	// With the lock right, the holder of a run can give an automatic declaration that run's schedule.
 	SetJob(context.Context, *connect.Request[holdfastv1.SetJobRequest]) (*connect.Response[holdfastv1.SetJobResponse], error)
 	// RetireJob removes a job's schedule, and ends its alerts until it is declared again or has a
 	// run without a schedule (operator). Its keys stay used.
+	// The lock right is enough for a job with an automatic declaration.
 	RetireJob(context.Context, *connect.Request[holdfastv1.RetireJobRequest]) (*connect.Response[holdfastv1.RetireJobResponse], error)
 	// DismissFailures stops reporting failed keys, without freeing them (operator).
 	DismissFailures(context.Context, *connect.Request[holdfastv1.DismissFailuresRequest]) (*connect.Response[holdfastv1.DismissFailuresResponse], error)
@@ -165,9 +167,11 @@ func (c *scheduleServiceClient) ReportStartFailure(ctx context.Context, req *con
 // ScheduleServiceHandler is an implementation of the holdfast.v1.ScheduleService service.
 type ScheduleServiceHandler interface {
 	// SetJob declares when a job must succeed (operator). It is idempotent.
+	// With the lock right, the holder of a run can give an automatic declaration that run's schedule.
 	SetJob(context.Context, *connect.Request[holdfastv1.SetJobRequest]) (*connect.Response[holdfastv1.SetJobResponse], error)
 	// RetireJob removes a job's schedule, and ends its alerts until it is declared again or has a
 	// run without a schedule (operator). Its keys stay used.
+	// The lock right is enough for a job with an automatic declaration.
 	RetireJob(context.Context, *connect.Request[holdfastv1.RetireJobRequest]) (*connect.Response[holdfastv1.RetireJobResponse], error)
 	// DismissFailures stops reporting failed keys, without freeing them (operator).
 	DismissFailures(context.Context, *connect.Request[holdfastv1.DismissFailuresRequest]) (*connect.Response[holdfastv1.DismissFailuresResponse], error)

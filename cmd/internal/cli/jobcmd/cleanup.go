@@ -21,7 +21,10 @@ func retireCmd() *cobra.Command {
 		Short: "End a job's alerts, and keep its keys",
 		Long: `Removes a job's schedule and dismisses its failed keys. Used keys stay used. The
 job stays retired until 'job set', even if 'run --schedule' still starts it. After
-a run with --once-for it is monitored as an undeclared job. Only operators may do this.
+a run with --once-for it is monitored as an undeclared job.
+
+The lock right is enough for a job that 'run --schedule' has declared. Only
+operators may retire other jobs. On a server, 'holdfast audit' shows it.
 
 ` + exit.HelpFor("there is no such job"),
 		Args: flags.ExactArgs("NAME"),

@@ -27,7 +27,7 @@ const setHelp = `Declares when the job NAME must succeed. NAME is the lock of it
 occurrence's grace has passed, and no run that began since then has succeeded.
 
 With --grace auto, a run must start within an hour, and succeed within an hour after
-the next occurrence. 'run --schedule' declares a job in that way, if it may. It also
+the next occurrence. 'run --schedule' declares a job in that way. It also
 makes such a declaration follow an edited crontab line, unless it has --failures.
 
 --failures per-key reports a failed key until that key succeeds, as billing dates

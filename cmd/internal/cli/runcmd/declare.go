@@ -33,8 +33,9 @@ type difference struct {
 	now      time.Time
 }
 
-// remedy says whether the declaration follows the start's schedule. Nothing records who has made
-// a declaration, so it counts as a run's if it is just what the previous run would have declared.
+// remedy says whether the declaration follows the start's schedule. A declaration counts as a run's
+// if it is just what the previous run would have declared. A server checks that again, unless the
+// caller is an operator.
 //
 // A replacement must be followed by a run with the new schedule. Otherwise the declaration looks
 // like an operator's from then on. A weekly line that is always skipped, on one of the hosts of a
@@ -42,7 +43,7 @@ type difference struct {
 // the occurrence replaces it.
 func (d difference) remedy() remedy {
 	runs := slices.DeleteFunc(slices.Clone(d.runs), func(r cluster.Run) bool { return r.Schedule == "" })
-	isOwn := func(r cluster.Run) bool { return isSchedule(d.own.calendar, r.Schedule, "", d.now) }
+	isOwn := func(r cluster.Run) bool { return d.own.calendar.Is(r.Schedule, "", d.now) }
 	key := d.own.occurrence.Key()
 	isUnderWay := len(runs) > 0 && runs[0].Key == key && runs[0].Outcome == cluster.RunRunning && isOwn(runs[0])
 	if isUnderWay { // on this host, or on another with the same line
@@ -53,7 +54,7 @@ func (d difference) remedy() remedy {
 		return reportDifference
 	}
 	switch previous := runs[0]; {
-	case !isSchedule(declared, previous.Schedule, "", d.now):
+	case !declared.Is(previous.Schedule, "", d.now):
 		return reportDifference
 	case declared.Includes(d.own.calendar, d.now) && slices.ContainsFunc(runs, isOwn):
 		return reportDifference // a line with only some of the job's schedules
@@ -65,12 +66,6 @@ func (d difference) remedy() remedy {
 		return reportDifference // another line has run this occurrence
 	}
 	return replaceIfGranted
-}
-
-// isSchedule reports whether expressions in a time zone are c, however they are spelled.
-func isSchedule(c *calendar.Calendar, expressions, zone string, now time.Time) bool {
-	other, err := calendar.Parse(expressions, zone)
-	return err == nil && c.Includes(other, now) && other.Includes(c, now)
 }
 
 // checkSchedule declares the job if it can, or makes its declaration follow an edited schedule. It
@@ -125,12 +120,17 @@ func (a *acquisition) declare(ctx context.Context) (*cluster.Schedule, error) {
 		return nil, err
 	}
 	a.schedule.retired = job.Retired
+	// Under cron, this would send a mail for each run.
+	if job.Schedule == nil && !job.Retired && a.host.atTerminal {
+		a.stderr.Printf("warning: job %q was not declared, so it may stop without an alert\n"+
+			"a quota or limit may be almost reached: see 'holdfast auth usage' and the leader's log", a.name)
+	}
 	return job.Schedule, nil
 }
 
 func (a *acquisition) compareDeclaration(ctx context.Context, declared *cluster.Schedule, granted bool) error {
 	own, now := a.schedule, a.host.now()
-	if isSchedule(own.calendar, declared.Cron, declared.TimeZone, now) {
+	if own.calendar.Is(declared.Cron, declared.TimeZone, now) {
 		return nil
 	}
 	runs, err := a.conn.Newest(ctx, a.name)

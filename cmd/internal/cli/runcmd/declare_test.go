@@ -62,3 +62,21 @@ func TestRemedyForAnotherDeclaration(t *testing.T) {
 		}
 	}
 }
+
+func TestSkippedDeclarationIsReportedAtATerminal(t *testing.T) {
+	for name, c := range map[string]struct {
+		job      *cluster.Job
+		terminal bool
+		says     string
+	}{
+		"at a terminal": {&cluster.Job{}, true, "was not declared"},
+		"under cron":    {&cluster.Job{}, false, ""},
+		"retired":       {&cluster.Job{Retired: true}, true, ""},
+		"declared":      {nil, true, ""},
+	} {
+		inWorld(t, name, func(w *world) {
+			w.job, w.host.atTerminal = c.job, c.terminal
+			w.run("--schedule=@daily --time-zone=UTC", 0, c.says)
+		})
+	}
+}

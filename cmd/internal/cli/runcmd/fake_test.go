@@ -44,6 +44,7 @@ type world struct {
 	result     supervise.Result
 	forgotten  int // keys, too early
 	maxTTL     time.Duration
+	job        *cluster.Job // nil: the start declares it
 	look       func() (backend.Look, error)
 
 	refundOutage time.Duration // refunds fail for the first part of the test
@@ -200,7 +201,10 @@ func (w *world) Look(context.Context, string, string) (backend.Look, error) { re
 
 func (*world) Newest(context.Context, string) ([]cluster.Run, error) { return nil, nil }
 
-func (*world) Declare(_ context.Context, _ string, s cluster.Schedule) (*cluster.Job, error) {
+func (w *world) Declare(_ context.Context, _ string, s cluster.Schedule) (*cluster.Job, error) {
+	if w.job != nil {
+		return w.job, nil
+	}
 	return &cluster.Job{Schedule: &s}, nil
 }
 
