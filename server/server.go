@@ -99,7 +99,7 @@ func (s *Server) start(ctx context.Context) error {
 	// With TLS, the certificate already defeats DNS rebinding.
 	s.http = s.tracker.NewServer(checkOrigin(loopback && s.tls == nil, cfg.AllowedHosts, s.guardPages(v1rpc.LimitLength(http.HandlerFunc(s.serveHTTP)))))
 	served := make(chan error, 1)
-	go func() { served <- s.tls.serve(s.http, s.tracker, s.listener) }()
+	go func() { served <- s.serveClients() }()
 	if err = s.startNode(ctx); err == nil {
 		if err = s.startService(); err != nil {
 			err = errors.Join(err, s.node.Stop(context.WithoutCancel(ctx)))
@@ -186,6 +186,7 @@ func (s *Server) startService() error {
 		}
 		s.closeRelays = func() { _, _ = conns.Close(), closeKeys() }
 		port.ServeRelays(conns.Put)
+		go s.sharePresentations(port)
 	}
 	s.node.OnDrain(s.tracker.Drain)
 	s.routes.Store(s.newRoutes(api))

@@ -6,19 +6,20 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net"
-	"net/http"
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"holdfast/server/internal/service"
 	"holdfast/server/internal/transport"
+	"holdfast/server/internal/trust"
 	"holdfast/server/tlsfiles"
 )
 
 // portTLS is the TLS of one port; nil stands for a port without.
 type portTLS struct {
 	set     *tlsfiles.Set
+	trust   *trust.Watcher // nil without a CA
 	metrics []prometheus.Collector
 	to      prometheus.Registerer
 	stop    context.CancelFunc
@@ -68,6 +69,10 @@ func openTLS(cfg Config, role tlsfiles.Role, files tlsfiles.Files, suits func(*x
 	ctx, stop := context.WithCancel(context.Background())
 	p.stop = stop
 	go set.Watch(ctx)
+	if files.CA != "" {
+		p.trust = trust.NewWatcher(files.CA, func() *x509.CertPool { return set.Server().ClientCAs }, cfg.Logger)
+		go p.trust.Run(ctx)
+	}
 	return p, nil
 }
 
@@ -110,16 +115,49 @@ func (p *portTLS) close() {
 	p.unregister()
 }
 
-// serve serves a port until it is closed: as srv.Serve, or with TLS.
-func (p *portTLS) serve(srv *http.Server, tracker *transport.Tracker, l net.Listener) error {
-	l = tracker.Listen(l)
-	if p == nil {
-		return srv.Serve(l)
+// serveClients serves the client port until it is closed.
+func (s *Server) serveClients() error {
+	l := s.tracker.Listen(s.listener)
+	if s.tls == nil {
+		return s.http.Serve(l)
 	}
-	srv.Protocols.SetUnencryptedHTTP2(false)
-	srv.Protocols.SetHTTP2(true)
-	srv.TLSConfig = tracker.LimitHandshakes(p.set.Server())
-	return srv.ServeTLS(l, "", "")
+	s.http.Protocols.SetUnencryptedHTTP2(false)
+	s.http.Protocols.SetHTTP2(true)
+	s.http.TLSConfig = s.tracker.LimitHandshakes(s.watchClients(s.tls.set.Server()))
+	return s.http.ServeTLS(l, "", "")
+}
+
+// watchClients makes config report each connection with a client certificate, for as long as
+// it is open, whichever protocol it goes on to use. config is nil without TLS. Otherwise its
+// GetConfigForClient must return a new configuration each time.
+func (s *Server) watchClients(config *tls.Config) *tls.Config {
+	if config == nil {
+		return nil
+	}
+	current := config.GetConfigForClient
+	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		c, err := current(hello)
+		if err != nil {
+			return nil, err
+		}
+		conn := hello.Conn
+		c.VerifyConnection = func(state tls.ConnectionState) error { return s.admitClient(conn, state) }
+		return c, nil
+	}
+	return config
+}
+
+func (s *Server) admitClient(conn net.Conn, state tls.ConnectionState) error {
+	if len(state.VerifiedChains) == 0 {
+		return nil
+	}
+	closed, err := s.tls.trust.Admit(state, func() { _ = conn.Close() })
+	if err != nil {
+		return err
+	}
+	transport.OnClose(conn, closed)
+	transport.OnClose(conn, s.auth.TrackConnection(conn.RemoteAddr().String(), state.PeerCertificates[0]))
+	return nil
 }
 
 // openClientTLS is openTLS for the client port. It only warns of a certificate that lacks an
@@ -168,7 +206,7 @@ func (p *portTLS) members(c *PeerConfig) {
 	peers := tlsfiles.NewPeerTLS(p.set)
 	c.ListenTLS = peers.Server
 	c.DialTLS = func() *tls.Config { return peers.Client("") }
-	c.Verify = tlsfiles.Verify
+	c.Verify, c.Secured = tlsfiles.Verify, p.trust.Admit
 }
 
 // certificates returns the expiry of each TLS file in use.

@@ -97,7 +97,7 @@ func TestClientCertificatesAreReported(t *testing.T) {
 	if got := issuers(); strings.Contains(got, stale) {
 		t.Errorf("the replaced certificate is still listed:\n%s", got)
 	}
-	wantTexts(t, run(t, 0, as("operator"), "cluster", "status", "--clients").stdout.String(), "ISSUER", "billing")
+	wantTexts(t, run(t, 0, as("operator"), "cluster", "status", "--clients").stdout.String(), "ISSUER", "billing", "CONNECTION", "open")
 
 	saveFile(t, dir+"/a/server.key", "damaged")
 	eventually(t, "the refused reload", func() bool { return strings.Contains(metrics(), `holdfast_certificate_reload_failing{use="server"} 1`) })

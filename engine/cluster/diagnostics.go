@@ -54,6 +54,8 @@ type ClientCertificate struct {
 	Host     string        // the address from which it was used
 	ValidFor time.Duration // 0 if it has expired
 	Lifetime time.Duration // its whole validity period
+	// Connected reports that the host has an open connection with it. Older servers never set it.
+	Connected bool
 }
 
 // Queues returns the queues and possible deadlocks.
@@ -88,7 +90,7 @@ func waiterOf(w *holdfastv1.Waiter) Waiter {
 
 func clientCertificatesOf(list []*holdfastv1.ClientCertificate) (out []ClientCertificate) {
 	for _, c := range list {
-		out = append(out, ClientCertificate{c.GetIdentity(), c.GetIssuer(), c.GetHost(), wire.FromMillis(c.GetValidForMs()), wire.FromMillis(c.GetLifetimeMs())})
+		out = append(out, ClientCertificate{c.GetIdentity(), c.GetIssuer(), c.GetHost(), wire.FromMillis(c.GetValidForMs()), wire.FromMillis(c.GetLifetimeMs()), c.GetConnected()})
 	}
 	return out
 }

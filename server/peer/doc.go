@@ -16,5 +16,7 @@
 // Only [Ask] is answered without this check. New nodes use it to find each other during
 // bootstrap.
 //
+// When a member's certificate changes, both ends replace their connections (renewal.go).
+//
 // Start reading at [Port], then [Hello].
 package peer

@@ -38,6 +38,7 @@ const (
 	kindProgress   kind = 15 // empty: the receiver of entries or a snapshot is making progress
 	kindPadding    kind = 16 // ignored, except that a probe's is echoed
 	kindDataReport kind = 17 // JSON, a DataReport
+	kindBroadcast  kind = 18 // the message of Port.Broadcast
 )
 
 // ErrFrame is wrapped by the errors of a frame that is not well formed: the

@@ -124,10 +124,13 @@ func (n *lane) hasRoom(size int) bool {
 }
 
 // tell sends a control message, unless the lane is down or full.
-func (n *lane) tell(k kind, message any) {
+func (n *lane) tell(k kind, message any) { n.putFrame(appendFrame(nil, k, encode(message))) }
+
+// putFrame sends a frame, unless the lane is down or full.
+func (n *lane) putFrame(frame []byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if frame := appendFrame(nil, k, encode(message)); n.hasRoom(len(frame)) {
+	if n.hasRoom(len(frame)) {
 		_, _ = n.mu.conn.Write(frame) // its sender repeats it
 	}
 }
@@ -159,7 +162,7 @@ func (n *lane) run(self Self, events Events) {
 	tries, stalled := 0, false
 	for n.l.ctx.Err() == nil {
 		began, addr := time.Now(), n.l.where.next()
-		stood, err := n.session(addr, self, n.dialTimeout(tries), stalled)
+		stood, err := n.session(addr, self, events, n.dialTimeout(tries), stalled)
 		n.setConn(nil)
 		if stood {
 			stalled = n.purpose == bulk && errors.Is(err, errSilent)
@@ -220,39 +223,93 @@ func (n *lane) pause(tries int) {
 // session dials, shakes hands and writes until something fails; stood reports
 // whether the handshake succeeded. After a stall it begins with a large frame, so
 // that a path which loses large packets does not look healthy again.
-func (n *lane) session(addr string, self Self, timeout time.Duration, stalled bool) (stood bool, err error) {
+func (n *lane) session(addr string, self Self, events Events, timeout time.Duration, stalled bool) (stood bool, err error) {
 	dialing, stop := context.WithTimeout(n.l.ctx, timeout)
 	c, r, err := n.l.dialAt(dialing, addr, self.hello(n.purpose, n.l.member.ID))
 	if stop(); err != nil {
 		return false, err
 	}
-	defer n.l.p.let(raw(c))
-	out := raw(c).(*outConn)
-	out.start(n.wake)
-	ctx, cancel := context.WithCancelCause(n.l.ctx)
-	defer cancel(nil)
-	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
-	if stalled {
-		_, _ = c.Write(paddingFrame()) // flush reports errors
-	}
-	n.setConn(c)
+	n.attach(c, stalled)
 	n.l.p.notes.forget(n.key(addr))
 	if n.purpose == prompt {
 		n.l.p.log.Info("peer connected", "member", fmt.Sprintf("%016x", n.l.member.ID), "name", n.l.member.Name, "address", addr)
 	}
-	w := &pinger{n: n, c: c}
-	n.l.p.running.Go(func() { cancel(w.read(r)) })
+	for current := (&laneConn{c, r}); ; {
+		if current, err = n.carry(current, self); current == nil {
+			return true, err
+		}
+		n.attach(current.conn, false)
+		if n.purpose == bulk {
+			events.Unreachable(n.l.member.ID) // the last entries on the old connection may be lost
+		}
+	}
+}
+
+// A laneConn is a connection that the member has accepted.
+type laneConn struct {
+	conn net.Conn
+	r    *bufio.Reader
+}
+
+// attach makes c the connection that messages are written to.
+func (n *lane) attach(c net.Conn, padded bool) {
+	raw(c).(*outConn).start(n.wake)
+	if padded {
+		_, _ = c.Write(paddingFrame()) // flush reports errors
+	}
+	n.setConn(c)
+}
+
+// carry serves a connection and closes it. It returns the successor that has replaced it
+// after a change of certificates, or else the reason why it ended.
+func (n *lane) carry(c *laneConn, self Self) (*laneConn, error) {
+	defer n.l.p.let(raw(c.conn))
+	ctx, cancel := context.WithCancelCause(n.l.ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(ctx, func() { _ = c.conn.Close() })()
+	w := &pinger{n: n, c: c.conn}
+	n.l.p.running.Go(func() { cancel(w.read(c.r)) })
 	n.l.p.running.Go(func() { cancel(w.run(ctx)) })
+	offers := make(chan chan *laneConn)
+	n.l.p.onOutdated(c.conn, func() error { return n.offerSuccessor(ctx, self, offers) })
+	var successor chan *laneConn // not nil while one is being dialled
 	for {
 		select {
 		case <-n.wake:
-			if err := out.spool.Flush(); err != nil {
+			if err := raw(c.conn).(*outConn).spool.Flush(); err != nil {
 				cancel(err)
 			}
+		case successor = <-offers:
+		case next := <-successor:
+			if next != nil {
+				return next, nil
+			}
+			successor = nil
 		case <-ctx.Done():
-			return true, context.Cause(ctx)
+			// The member closes the old connection as soon as it has accepted the new one.
+			if successor != nil {
+				return <-successor, context.Cause(ctx)
+			}
+			return nil, context.Cause(ctx)
 		}
 	}
+}
+
+// offerSuccessor tells carry that a new connection is being dialled, and then passes it that
+// connection, or nil. ctx ends with the old connection.
+func (n *lane) offerSuccessor(ctx context.Context, self Self, offers chan<- chan *laneConn) error {
+	successor := make(chan *laneConn, 1)
+	defer close(successor)
+	select {
+	case offers <- successor:
+	case <-ctx.Done():
+		return nil // the lane dials again by itself
+	}
+	c, r, err := n.l.open(n.l.ctx, n.l.where.next(), self.hello(n.purpose, n.l.member.ID))
+	if err == nil {
+		successor <- &laneConn{c, r}
+	}
+	return err
 }
 
 // dial opens a connection to the member.
@@ -260,21 +317,29 @@ func (l *link) dial(ctx context.Context, self Self, why purpose) (net.Conn, *buf
 	return l.dialAt(ctx, l.where.next(), self.hello(why, l.member.ID))
 }
 
-func (l *link) dialAt(ctx context.Context, addr string, h Hello) (c net.Conn, r *bufio.Reader, err error) {
+// dialAt is open, and notes whether the member was found at the address.
+func (l *link) dialAt(ctx context.Context, addr string, h Hello) (net.Conn, *bufio.Reader, error) {
+	c, r, err := l.open(ctx, addr, h)
+	switch {
+	case err == nil:
+		l.where.found(addr)
+	case h.Purpose == bulk || !l.prompt.isUp(): // an open connection can outlive its address
+		l.notAt(addr, err)
+	}
+	return c, r, err
+}
+
+// open connects to an address, and completes both handshakes.
+func (l *link) open(ctx context.Context, addr string, h Hello) (net.Conn, *bufio.Reader, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.p.greeting())
 	defer cancel()
-	defer func() {
-		switch {
-		case err == nil:
-			l.where.found(addr)
-		case h.Purpose == bulk || !l.prompt.isUp(): // an open connection can outlive its address
-			l.notAt(addr, err)
-		}
-	}()
-	if c, err = l.p.connect(ctx, addr, l.member.Name, h.Purpose); err != nil {
+	own := l.p.ownChain() // first, so that a change during the handshake is not missed
+	c, err := l.p.connect(ctx, addr, l.member.Name, h.Purpose)
+	if err != nil {
 		return nil, nil, err
 	}
-	r = bufio.NewReaderSize(c, 4<<10)
+	l.p.noteDialled(c, h, own)
+	r := bufio.NewReaderSize(c, 4<<10)
 	if err := l.hello(ctx, c, r, addr, h); err != nil {
 		l.p.let(raw(c))
 		return nil, nil, err
@@ -324,6 +389,9 @@ func (p *Port) connect(ctx context.Context, addr, name string, why purpose) (net
 		return nil, net.ErrClosed
 	}
 	secured, err := secure(ctx, c, p.cfg, addr, name)
+	if t, ok := secured.(*tls.Conn); ok {
+		err = p.admit(t)
+	}
 	if err != nil {
 		p.let(c)
 		return nil, err

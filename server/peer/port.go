@@ -41,6 +41,9 @@ type Config struct {
 	// the name of the member that should be there ("" if that is not known);
 	// nil accepts what TLS accepted. Plain connections are not verified.
 	Verify func(state tls.ConnectionState, name string) error
+	// Secured, if set, is called after each TLS handshake, with a function that closes the
+	// connection. An error refuses it. Otherwise closed is called when it has ended.
+	Secured func(state tls.ConnectionState, abort func()) (closed func(), err error)
 }
 
 // Events is what a [Port] tells. The functions are called by many goroutines
@@ -87,6 +90,7 @@ type Port struct {
 	diskLatency atomic.Int64
 	room        atomic.Int64 // largest snapshot that is accepted
 	relay       atomic.Pointer[func(net.Conn)]
+	broadcasts  atomic.Pointer[func([]byte, net.Addr)]
 	notes       notes
 	taking      chan struct{} // full while a snapshot is being received
 
@@ -108,6 +112,10 @@ type Port struct {
 		names   map[uint64]string    // of the other members, as far as they have one
 		flags   map[uint64]byte      // from each member's latest ping or pong
 		knows   map[uint64]uint32    // the newest cluster version that a member can apply
+
+		admitted  map[net.Conn]func()   // the results of Config.Secured
+		dialled   map[net.Conn]*dialled // only those with TLS
+		presented map[uint64]chainSum   // on the latest connection that each member opened
 
 		caller            Member    // see Port.Caller
 		otherServiceUntil time.Time // see Stats.OtherService
@@ -148,7 +156,13 @@ func New(cfg Config) *Port {
 	p.mu.flags = map[uint64]byte{}
 	p.room.Store(math.MaxInt64)
 	p.mu.knows = map[uint64]uint32{}
+	p.mu.admitted = map[net.Conn]func(){}
+	p.mu.dialled = map[net.Conn]*dialled{}
+	p.mu.presented = map[uint64]chainSum{}
 	p.running.Go(p.accept)
+	if cfg.DialTLS != nil {
+		p.running.Go(p.renewConnections)
+	}
 	return p
 }
 
@@ -333,6 +347,11 @@ func (p *Port) let(c net.Conn) {
 	defer p.mu.Unlock()
 	delete(p.mu.conns, c)
 	delete(p.mu.relays, c)
+	delete(p.mu.dialled, c)
+	if closed := p.mu.admitted[c]; closed != nil {
+		delete(p.mu.admitted, c)
+		closed()
+	}
 	for key, t := range p.mu.taken {
 		if t == c {
 			delete(p.mu.taken, key)

@@ -20,10 +20,16 @@ const abandonedAfter = 900 * time.Millisecond
 // handshakes are added to it.
 const relayDialTimeout = 2 * time.Second
 
+// retirementTime is how long the calls on an outdated forwarding connection have to finish.
+const retirementTime = 2 * time.Second
+
 // RelayLine opens a line to a member by which this one passes calls of clients
 // on. What goes over it is not this package's business. Both ends have
 // compared who they are, as on every line: whoever accepts it knows that a
 // member speaks.
+//
+// After a change of certificates, the connection's method Retired returns true. The caller
+// should then use a new one for further calls, because this one is closed two seconds later.
 func (p *Port) RelayLine(ctx context.Context, to uint64) (net.Conn, error) {
 	p.mu.Lock()
 	l, self := p.mu.links[to], p.mu.self
@@ -52,6 +58,7 @@ func (p *Port) RelayLine(ctx context.Context, to uint64) (net.Conn, error) {
 			l.doubtForwarding()
 		}
 	}
+	p.onOutdated(c, line.retire)
 	return line, nil
 }
 
@@ -85,8 +92,18 @@ type relayLine struct {
 	once   sync.Once
 	closed chan struct{}
 
+	retired   atomic.Bool
 	opened    time.Time
 	readAfter atomic.Int64 // time from opened to the latest input
+}
+
+// Retired reports whether the connection is about to be closed.
+func (c *relayLine) Retired() bool { return c.retired.Load() }
+
+func (c *relayLine) retire() error {
+	c.retired.Store(true)
+	time.AfterFunc(retirementTime, func() { _ = c.Close() })
+	return nil
 }
 
 // Read implements net.Conn.

@@ -19,7 +19,11 @@ func (p *Port) serve(c net.Conn) {
 	_ = c.SetDeadline(time.Now().Add(p.greeting()))
 	if p.cfg.ListenTLS != nil {
 		t := tls.Server(c, p.cfg.ListenTLS())
-		if err := t.HandshakeContext(p.ctx); err != nil {
+		err := t.HandshakeContext(p.ctx)
+		if err == nil {
+			err = p.admit(t)
+		}
+		if err != nil {
 			p.refusedTLS(c, err)
 			return
 		}
@@ -103,6 +107,7 @@ func (p *Port) greet(in *input, r *bufio.Reader, body []byte) {
 		return
 	}
 	p.learn(h.From, h.Supports)
+	p.notePresented(h.From, c)
 	if h.Probe {
 		if _, _, err := readFrame(r, maxControl); err == nil {
 			_, _ = c.Write(paddingFrame())
@@ -257,6 +262,10 @@ func (p *Port) receive(c net.Conn, r *bufio.Reader, h Hello, self Self, events E
 		case kindDataReport:
 			if err := self.receiveDataReport(h.From, body); err != nil {
 				return err
+			}
+		case kindBroadcast:
+			if receive := p.broadcasts.Load(); receive != nil {
+				(*receive)(body, c.RemoteAddr())
 			}
 		default: // a newer release may say more
 		}

@@ -7010,6 +7010,7 @@ type ClientCertificate struct {
 	Host          string                 `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`                                  // the address from which it was used
 	ValidForMs    uint64                 `protobuf:"varint,4,opt,name=valid_for_ms,json=validForMs,proto3" json:"valid_for_ms,omitempty"` // 0 if it has expired
 	LifetimeMs    uint64                 `protobuf:"varint,5,opt,name=lifetime_ms,json=lifetimeMs,proto3" json:"lifetime_ms,omitempty"`   // its whole validity period
+	Connected     bool                   `protobuf:"varint,6,opt,name=connected,proto3" json:"connected,omitempty"`                       // the host has an open connection with it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7077,6 +7078,13 @@ func (x *ClientCertificate) GetLifetimeMs() uint64 {
 		return x.LifetimeMs
 	}
 	return 0
+}
+
+func (x *ClientCertificate) GetConnected() bool {
+	if x != nil {
+		return x.Connected
+	}
+	return false
 }
 
 var File_holdfast_v1_holdfast_proto protoreflect.FileDescriptor
@@ -7670,7 +7678,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x03use\x18\x01 \x01(\tR\x03use\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12 \n" +
 	"\fvalid_for_ms\x18\x03 \x01(\x04R\n" +
-	"validForMs\"\x9e\x01\n" +
+	"validForMs\"\xbc\x01\n" +
 	"\x11ClientCertificate\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x16\n" +
 	"\x06issuer\x18\x02 \x01(\tR\x06issuer\x12\x12\n" +
@@ -7678,7 +7686,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\fvalid_for_ms\x18\x04 \x01(\x04R\n" +
 	"validForMs\x12\x1f\n" +
 	"\vlifetime_ms\x18\x05 \x01(\x04R\n" +
-	"lifetimeMs2\xcc\x11\n" +
+	"lifetimeMs\x12\x1c\n" +
+	"\tconnected\x18\x06 \x01(\bR\tconnected2\xcc\x11\n" +
 	"\vLockService\x12P\n" +
 	"\vOpenSession\x12\x1f.holdfast.v1.OpenSessionRequest\x1a .holdfast.v1.OpenSessionResponse\x12J\n" +
 	"\tKeepAlive\x12\x1d.holdfast.v1.KeepAliveRequest\x1a\x1e.holdfast.v1.KeepAliveResponse\x12M\n" +

@@ -12,6 +12,9 @@ const (
 	// interval of a daily job.
 	certificateMemory = 25 * time.Hour
 	maxCertificates   = 10_000
+	// connectionPause is the time without a call after which an open connection counts as idle.
+	// The Go client keeps its standby connections for a while after it has changed certificates.
+	connectionPause = 10 * time.Second
 )
 
 // A ClientCertificate is a certificate that a client on one host has presented.
@@ -19,15 +22,20 @@ type ClientCertificate struct {
 	Caller              Caller // only its names and address are set
 	Issuer              string
 	NotBefore, NotAfter time.Time
+	Connected           bool // a connection with it is open
 
-	calls    int // in progress
-	lastUsed time.Time
+	calls       int // in progress
+	lastUsed    time.Time
+	presented   Presentation
+	presentedAt time.Time // when the latest call began
+	replaced    bool      // the client has presented a newer certificate since then
 }
 
 // certificates records the client certificates that are in use.
 type certificates struct {
 	mu       sync.Mutex
 	seen     map[certificateKey]*ClientCertificate
+	conns    map[certificateKey]int // the open ones
 	prunedAt time.Time
 }
 
@@ -43,12 +51,31 @@ func (a *Authenticator) Track(c Caller) (done func()) {
 	defer s.mu.Unlock()
 	entry := s.entry(c, c.chain[0])
 	entry.calls++
-	entry.lastUsed = time.Now()
+	entry.presentedAt, entry.replaced = time.Now(), false
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		entry.calls--
 		entry.lastUsed = time.Now()
+	}
+}
+
+// TrackConnection notes an open connection with a certificate, until closed is called.
+func (a *Authenticator) TrackConnection(addr string, leaf *x509.Certificate) (closed func()) {
+	s, key := &a.certificates, certificateKey{Caller{Addr: addr}.Host(), string(leaf.Signature)}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.conns == nil {
+		s.conns = map[certificateKey]int{}
+	}
+	s.conns[key]++
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.conns[key]--
+		if s.conns[key] == 0 {
+			delete(s.conns, key)
+		}
 	}
 }
 
@@ -62,34 +89,27 @@ func (s *certificates) entry(c Caller, leaf *x509.Certificate) *ClientCertificat
 		s.prune()
 	}
 	entry := &ClientCertificate{Caller: Caller{Addr: c.Addr, CertNames: c.CertNames}, Issuer: leaf.Issuer.String(), NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter}
+	entry.presented = newPresentation(key, entry)
 	if len(s.seen) < maxCertificates {
 		s.seen[key] = entry
 	}
 	return entry
 }
 
-// prune forgets the idle certificates that are old, or that their host has since replaced.
+// prune forgets the idle certificates that are old, or that their client has replaced.
 func (s *certificates) prune() {
-	type client struct{ host, name string }
-	latest := map[client]*ClientCertificate{}
-	for key, c := range s.seen {
-		if id := (client{key.host, c.Name()}); latest[id] == nil || c.lastUse().After(latest[id].lastUse()) {
-			latest[id] = c
-		}
-	}
+	s.markReplaced(nil)
 	maps.DeleteFunc(s.seen, func(key certificateKey, c *ClientCertificate) bool {
-		return c.calls == 0 && (time.Since(c.lastUsed) > certificateMemory || latest[client{key.host, c.Name()}] != c)
+		unused := time.Since(c.lastUsed)
+		if c.calls > 0 || s.conns[key] > 0 && unused < connectionPause {
+			return false
+		}
+		return c.replaced || unused > certificateMemory
 	})
-	if s.prunedAt = time.Now(); s.seen == nil {
+	s.prunedAt = time.Now()
+	if s.seen == nil {
 		s.seen = map[certificateKey]*ClientCertificate{}
 	}
-}
-
-func (c *ClientCertificate) lastUse() time.Time {
-	if c.calls > 0 {
-		return time.Now()
-	}
-	return c.lastUsed
 }
 
 // Name returns the first of the certificate's names.
@@ -108,7 +128,8 @@ func (a *Authenticator) ClientCertificates() (list []ClientCertificate) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.prune()
-	for _, c := range s.seen {
+	for key, c := range s.seen {
+		c.Connected = s.conns[key] > 0
 		list = append(list, *c)
 	}
 	return list

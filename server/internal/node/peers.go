@@ -29,9 +29,10 @@ type PeerConfig struct {
 	Join []string
 	// Siblings are peer addresses that a new node asks before it bootstraps alone.
 	Siblings []string
-	// ListenTLS, DialTLS and Verify are as in [peer.Config].
+	// ListenTLS, DialTLS, Verify and Secured are as in [peer.Config].
 	ListenTLS, DialTLS func() *tls.Config
 	Verify             func(state tls.ConnectionState, name string) error
+	Secured            func(state tls.ConnectionState, abort func()) (closed func(), err error)
 	// Waits, if set, is told what the start waits for.
 	Waits func(reason string)
 
@@ -51,7 +52,7 @@ func openPort(cfg Config, answer func(peer.Question) peer.Answer, load func(term
 	c.Listener, c.Answer, c.LoadSnapshot = cfg.Peers.Listener, answer, load
 	c.Dir = filepath.Join(cfg.Dir, "incoming")
 	c.Election, c.Logger = cfg.ElectionTimeout, cfg.Logger
-	c.ListenTLS = cfg.Peers.ListenTLS
+	c.ListenTLS, c.Secured = cfg.Peers.ListenTLS, cfg.Peers.Secured
 	return peer.New(c)
 }
 

@@ -99,13 +99,25 @@ func (c *Client) linkTo(member uint64) *clientLink {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l := c.links[member]
-	if l == nil || l.ctx.Err() != nil {
+	if l == nil || l.ctx.Err() != nil || l.isRetired() {
 		l = &clientLink{link: newLink(c.ctx, queuedRequests), dialed: make(chan struct{}), pending: map[uint64]chan []byte{}}
 		c.links[member] = l
 		go c.connect(l, member)
 		go c.monitor(l, member)
 	}
 	return l
+}
+
+// isRetired reports whether the peer port is about to close the link's connection. Calls in
+// progress still get their responses.
+func (l *clientLink) isRetired() bool {
+	select {
+	case <-l.dialed:
+		conn, ok := l.input.conn.(interface{ Retired() bool })
+		return ok && conn.Retired()
+	default:
+		return false
+	}
 }
 
 func (c *Client) connect(l *clientLink, member uint64) {

@@ -14,7 +14,7 @@ import (
 
 var (
 	clientExpiryDesc = prometheus.NewDesc("holdfast_client_certificate_expiry_timestamp_seconds",
-		"Earliest expiry of the certificates that an identity has used at this member within a day, as a Unix timestamp.", []string{"identity"}, nil)
+		"Earliest expiry of the certificates that an identity has used at this member within a day and not replaced, as a Unix timestamp.", []string{"identity"}, nil)
 	clientLifetimeDesc = prometheus.NewDesc("holdfast_client_certificate_lifetime_seconds",
 		"Whole validity period of the certificate of an identity that expires first.", []string{"identity"}, nil)
 )
@@ -26,6 +26,7 @@ type ClientCertificate struct {
 	Host             string
 	NotAfter         time.Time
 	Lifetime         time.Duration
+	Connected        bool // the host has an open connection with it
 }
 
 // ClientCertificates lists the certificates that clients have used at this member, those
@@ -47,8 +48,8 @@ func (s *Service) clientCertificates() []ClientCertificate {
 			}
 		}
 		key := [2]string{strings.ToValidUTF8(Clip(name), ""), strings.ToValidUTF8(Clip(c.Issuer), "")}
-		if old, ok := first[key]; !ok || c.NotAfter.Before(old.NotAfter) {
-			first[key] = ClientCertificate{key[0], key[1], c.Caller.Host(), c.NotAfter, c.NotAfter.Sub(c.NotBefore)}
+		if old, ok := first[key]; !ok || c.NotAfter.Before(old.NotAfter) || c.NotAfter.Equal(old.NotAfter) && c.Connected {
+			first[key] = ClientCertificate{key[0], key[1], c.Caller.Host(), c.NotAfter, c.NotAfter.Sub(c.NotBefore), c.Connected}
 		}
 	}
 	list := slices.SortedFunc(maps.Values(first), func(a, b ClientCertificate) int {

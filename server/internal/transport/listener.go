@@ -108,6 +108,23 @@ type conn struct {
 	inTurn  atomic.Bool // it has a turn at a handshake
 
 	spool atomic.Pointer[spool.Writer] // set by an upgrade
+
+	onClose []func() // guarded by Tracker.mu
+}
+
+// OnClose calls f once when c is closed, or at once if it already is. c must be a connection
+// of [Tracker.Listen] or [Tracker.Split], as a TLS configuration sees it in the client's hello.
+func OnClose(c net.Conn, f func()) {
+	tracked := c.(*conn)
+	tracked.tracker.mu.Lock()
+	_, open := tracked.tracker.conns[tracked]
+	if open {
+		tracked.onClose = append(tracked.onClose, f)
+	}
+	tracked.tracker.mu.Unlock()
+	if !open {
+		f()
+	}
 }
 
 // Read implements [net.Conn].
@@ -129,7 +146,12 @@ func (c *conn) Close() error {
 	c.tracker.mu.Lock()
 	delete(c.tracker.conns, c)
 	c.tracker.crowded.Store(len(c.tracker.conns) > pacedConns)
+	onClose := c.onClose
+	c.onClose = nil
 	c.tracker.mu.Unlock()
+	for _, f := range onClose {
+		f()
+	}
 	return c.Conn.Close()
 }
 

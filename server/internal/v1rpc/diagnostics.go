@@ -81,5 +81,8 @@ func certificateMessage(now time.Time, c *service.Certificate) *pb.Certificate {
 }
 
 func clientCertificateMessage(now time.Time, c *service.ClientCertificate) *pb.ClientCertificate {
-	return &pb.ClientCertificate{Identity: c.Identity, Issuer: c.Issuer, Host: c.Host, ValidForMs: wire.Millis(c.NotAfter.Sub(now)), LifetimeMs: wire.Millis(c.Lifetime)}
+	return &pb.ClientCertificate{
+		Identity: c.Identity, Issuer: c.Issuer, Host: c.Host, Connected: c.Connected,
+		ValidForMs: wire.Millis(c.NotAfter.Sub(now)), LifetimeMs: wire.Millis(c.Lifetime),
+	}
 }

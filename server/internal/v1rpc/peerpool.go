@@ -28,6 +28,7 @@ type peerConn struct {
 	cancel   context.CancelFunc
 	dialed   chan struct{} // closed when conn or err is set
 	conn     *http.ClientConn
+	socket   net.Conn // below conn
 	err      error
 }
 
@@ -62,7 +63,12 @@ func (p *peerPool) dial(host string) *peerConn {
 	c := &peerConn{cancel: cancel, dialed: make(chan struct{})}
 	go func() {
 		defer close(c.dialed)
-		c.conn, c.err = p.transport.NewClientConn(ctx, "http", net.JoinHostPort(host, "80"))
+		transport := p.transport.Clone()
+		transport.DialContext = func(ctx context.Context, network, addr string) (_ net.Conn, err error) {
+			c.socket, err = p.transport.DialContext(ctx, network, addr)
+			return c.socket, err
+		}
+		c.conn, c.err = transport.NewClientConn(ctx, "http", net.JoinHostPort(host, "80"))
 	}()
 	return c
 }
@@ -84,10 +90,13 @@ func (p *peerPool) close() {
 }
 
 // broken reports whether the connection has failed, or its member takes no more requests
-// on it. It then closes by itself.
+// on it, or the peer port has retired it. It then closes by itself.
 func (c *peerConn) broken() bool {
 	select {
 	case <-c.dialed:
+		if socket, ok := c.socket.(interface{ Retired() bool }); ok && socket.Retired() {
+			return true
+		}
 		return c.err != nil || c.conn.Err() != nil || c.requests == 0 && c.conn.Available() == 0
 	default:
 		return false

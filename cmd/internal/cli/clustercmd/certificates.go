@@ -15,6 +15,9 @@ import (
 // How long before its expiry a member's and a client's certificate is reported.
 const expiryWarning, clientExpiryWarning = 30 * 24 * time.Hour, 7 * 24 * time.Hour
 
+// surveySkew is how much the members' reports of one certificate's remaining time may differ.
+const surveySkew = time.Minute
+
 // ClientCertificateJSON is, of an identity's certificates from one issuer, the one that
 // expires first.
 type ClientCertificateJSON struct {
@@ -22,6 +25,7 @@ type ClientCertificateJSON struct {
 	Issuer     string `json:"issuer"`
 	Host       string `json:"host"`
 	ValidForMs int64  `json:"valid_for_ms"`
+	Connected  bool   `json:"connected"`
 }
 
 // clientCertificates merges the members' lists.
@@ -31,23 +35,41 @@ func (s *survey) clientCertificates() (all []cluster.ClientCertificate) {
 			all = append(all, m.own.ClientCertificates...)
 		}
 	}
+	return firstToExpire(all)
+}
+
+// firstToExpire returns one certificate for each issuer and identity. Among those that expire
+// together, it prefers one with an open connection.
+func firstToExpire(all []cluster.ClientCertificate) (first []cluster.ClientCertificate) {
 	slices.SortFunc(all, func(a, b cluster.ClientCertificate) int {
 		return cmp.Or(cmp.Compare(a.Issuer, b.Issuer), cmp.Compare(a.Identity, b.Identity), cmp.Compare(a.ValidFor, b.ValidFor))
 	})
-	return slices.CompactFunc(all, func(a, b cluster.ClientCertificate) bool { return a.Issuer == b.Issuer && a.Identity == b.Identity })
+	for _, c := range all {
+		last := len(first) - 1
+		if last < 0 || first[last].Issuer != c.Issuer || first[last].Identity != c.Identity {
+			first = append(first, c)
+		} else if c.Connected && !first[last].Connected && c.ValidFor-first[last].ValidFor < surveySkew {
+			first[last] = c
+		}
+	}
+	return first
 }
 
 func (s *survey) printClients(w io.Writer) error {
 	var rows [][]string
 	for _, c := range s.clientCertificates() {
-		rows = append(rows, []string{c.Identity, c.Issuer, c.Host, expiryText(c.ValidFor)})
+		connection := "-"
+		if c.Connected {
+			connection = "open"
+		}
+		rows = append(rows, []string{c.Identity, c.Issuer, c.Host, expiryText(c.ValidFor), connection})
 	}
 	if len(rows) == 0 {
 		_, err := fmt.Fprintln(w, "\nno member reports a client certificate")
 		return err
 	}
 	fmt.Fprintln(w)
-	return output.Table(w, []string{"CLIENT", "ISSUER", "HOST", "CERTIFICATE"}, rows)
+	return output.Table(w, []string{"CLIENT", "ISSUER", "HOST", "CERTIFICATE", "CONNECTION"}, rows)
 }
 
 func expiryText(left time.Duration) string {

@@ -208,7 +208,7 @@ func (s *survey) json() ClusterJSON {
 		OtherServices: s.foreign,
 	}
 	for _, c := range s.clientCertificates() {
-		out.Clients = append(out.Clients, ClientCertificateJSON{c.Identity, c.Issuer, c.Host, output.Millis(c.ValidFor)})
+		out.Clients = append(out.Clients, ClientCertificateJSON{c.Identity, c.Issuer, c.Host, output.Millis(c.ValidFor), c.Connected})
 	}
 	if s.seen.LeaderID != 0 {
 		out.LeaderID = output.MemberID(s.seen.LeaderID)

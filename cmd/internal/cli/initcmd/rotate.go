@@ -37,9 +37,11 @@ func (r *request) beginRotation() (string, error) {
 1. Copy every subdirectory to where it is used, in any order. Clients that have
    only a token or password need the new ca.pem.
 2. Reissue any certificate that has no subdirectory here.
-3. Check that 'holdfast cluster status --clients' shows only the new issuer,
-   ` + r.clients.signer.Cert.Subject.String() + `.
-4. Run 'holdfast cluster cert rotate-ca --finish'.`, u.apply()
+3. Restart the clients that never reload their files.
+4. Wait 15 seconds, and check that 'holdfast cluster status --clients' shows only
+   the new issuer, ` + r.clients.signer.Cert.Subject.String() + `.
+   etcdctl and Java clients before 0.11 may stay listed with an open connection.
+5. Run 'holdfast cluster cert rotate-ca --finish'.`, u.apply()
 }
 
 // finishRotation removes the old authorities from all CA files.
@@ -76,5 +78,5 @@ func (r *request) finishRotation() (string, error) {
 	for _, ca := range []*authority{r.clients, r.peers} {
 		u.add(r.path(caDir, ca.file+".pem"), ca.signer.CertPEM)
 	}
-	return "Removed the old authorities from the CA files.\nCopy every subdirectory to where it is used. Members then refuse older certificates.", u.apply()
+	return "Removed the old authorities from the CA files.\nCopy every subdirectory to where it is used. Members then refuse older certificates,\nand close the connections that use one within 20 seconds.", u.apply()
 }
