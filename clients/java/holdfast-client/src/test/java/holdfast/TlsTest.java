@@ -70,6 +70,32 @@ class TlsTest extends ClientFixture {
     }
   }
 
+  // The stream used to keep the first certificate for as long as its session lived.
+  @Test
+  void theStreamMovesToARenewedCertificate() throws Exception {
+    String cluster = scratch.resolve("cluster").toString();
+    server.cli("cluster", "init", "n1=127.0.0.1", "--dir", cluster);
+    try (TestServer own = serve(Path.of(cluster), cluster + "/client/ca.pem");
+        HoldfastClient holder = builder().environment(own.environment()).build();
+        Grant grant = holder.acquire(name)) {
+      server.cli("cluster", "cert", "rotate-ca", "--dir", cluster);
+      TestServer.until(
+          "the old certificate to have no connection",
+          () -> {
+            try {
+              holder.inspect(name); // with this TTL, no keepalive offers the new certificate
+            } catch (InterruptedException e) {
+              throw new AssertionError(e);
+            }
+            return own.cli("cluster", "status", "--clients")
+                .lines()
+                .noneMatch(line -> line.matches(".*client CA +127.*open"));
+          });
+      holder.acquire(name + "/after").close();
+      assertTrue(grant.isHeld());
+    }
+  }
+
   @ParameterizedTest
   @CsvSource({
     "EC PRIVATE KEY, ecparam -name prime256v1 -genkey",

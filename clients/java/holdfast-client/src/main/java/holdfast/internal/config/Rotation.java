@@ -53,6 +53,11 @@ public final class Rotation {
     }
   }
 
+  /** Returns whether a server has accepted a certificate that has replaced this one. */
+  public synchronized boolean hasReplacedCertificate(Credentials used) {
+    return accepted == newest && !accepted.contents.cert().equals(used.contents.cert());
+  }
+
   /** Records a failure, so that the next call uses the other credentials. */
   public synchronized void failed(Credentials used) {
     retryAt = used == newest ? Clock.now() + RETRY_INTERVAL : 0;

@@ -285,7 +285,7 @@ public final class Channel {
     } finally {
       carrier = null;
       closed.remove(close);
-      lostSecureConnection = connection.credentials.tls() != null;
+      lostSecureConnection = connection.credentials.tls() != null && !frames.isOutdated();
       if (frames.isProven()) {
         failures = 0;
         fruitless = 0;

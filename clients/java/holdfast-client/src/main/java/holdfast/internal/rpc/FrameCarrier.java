@@ -3,6 +3,7 @@ package holdfast.internal.rpc;
 import holdfast.internal.Clock;
 import holdfast.internal.Workers;
 import java.io.IOException;
+import java.net.SocketException;
 import java.net.SocketTimeoutException;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
@@ -38,6 +39,7 @@ final class FrameCarrier implements Carrier, AutoCloseable {
   private long quiet;
   private boolean probing;
   private boolean proven;
+  private boolean outdated;
   private long checkedAt;
 
   FrameCarrier(Channel channel, Rpc rpc, SessionRef session, HttpConnection connection) {
@@ -55,7 +57,10 @@ final class FrameCarrier implements Carrier, AutoCloseable {
     LockSupport.unpark(writer);
   }
 
-  /** Attaches the session, and serves the connection. It ends only by throwing. */
+  /**
+   * Attaches the session, and serves the connection. It returns only when the client has a new
+   * certificate, and otherwise ends by throwing.
+   */
   void run(Workers workers, String attachFields) throws RpcException {
     try {
       connection.watch(this::waited);
@@ -66,6 +71,9 @@ final class FrameCarrier implements Carrier, AutoCloseable {
         dispatch(connection.in.frame());
       }
     } catch (IOException e) {
+      if (outdated) {
+        return;
+      }
       if (!closed) {
         rpc.servers.failed(connection.route);
       }
@@ -83,6 +91,11 @@ final class FrameCarrier implements Carrier, AutoCloseable {
   /** Returns whether the service has settled or queued a call on this connection. */
   boolean isProven() {
     return proven;
+  }
+
+  /** Returns whether the connection was given up for a new certificate. */
+  boolean isOutdated() {
+    return outdated;
   }
 
   @Override
@@ -186,7 +199,7 @@ final class FrameCarrier implements Carrier, AutoCloseable {
     }
   }
 
-  /** Notices a server that is silent or deposed, and a call that has been lost on the way. */
+  /** Notices a server that is silent or deposed, a lost call, and a new certificate. */
   private void waited(long nanos, boolean heard) throws IOException {
     if (heard && probing) {
       connection.route.suspect = false;
@@ -211,6 +224,12 @@ final class FrameCarrier implements Carrier, AutoCloseable {
       checkedAt = now;
       if (!paused && channel.hasOverdue(this)) {
         throw new SocketTimeoutException();
+      }
+      // The server would close this connection once the old certificate's authority is removed.
+      if (rpc.rotation.hasReplacedCertificate(connection.credentials)) {
+        outdated = true;
+        close();
+        throw new SocketException("the client's certificate has changed");
       }
     }
   }
