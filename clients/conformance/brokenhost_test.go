@@ -60,7 +60,7 @@ func (s *stage) newBrokenRoute(drops bool) *brokenRoute {
 // TestJobsBesideABrokenHost compares a healthy host's jobs with those on a release whose clients
 // gave up after one attempt to arm. Retrying used to keep the lock from the healthy host.
 func TestJobsBesideABrokenHost(t *testing.T) {
-	released := append(releasedLanguages(t), language{name: runCommand, command: []string{testbin.Released(t, oneAttemptRelease)}})
+	released := append(releasedLanguages(t, oneAttemptRelease), language{name: runCommand, command: []string{testbin.Released(t, oneAttemptRelease)}})
 	current := append(slices.Clone(languages), language{name: runCommand, command: []string{*holdfastProgram}})
 	for i, l := range current {
 		if l.prepare != nil {

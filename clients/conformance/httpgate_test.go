@@ -225,7 +225,7 @@ func stopsRetryingAGate(s *stage) {
 // does not retry an undrained gate.
 func TestReleasedClientsArmTheProxy(t *testing.T) {
 	program := testbin.Released(t, oneAttemptRelease)
-	clients := slices.DeleteFunc(releasedLanguages(t), func(l language) bool { return l.name == "go" })
+	clients := slices.DeleteFunc(releasedLanguages(t, oneAttemptRelease), func(l language) bool { return l.name == "go" })
 	eachLanguage(t, clients, func(s *stage) {
 		a := s.start(longTTL)
 		_, url := s.startGateProxy(http.StatusAccepted, 4*time.Second)

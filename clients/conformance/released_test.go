@@ -13,11 +13,11 @@ import (
 // oneAttemptRelease is 0.9.0, whose clients never retry an unreachable gate.
 const oneAttemptRelease = "309e8e5d"
 
-// releasedLanguages builds the adapters of that release, in the order of languages.
-func releasedLanguages(t *testing.T) []language {
+// releasedLanguages builds the adapters of a release, in the order of languages.
+func releasedLanguages(t *testing.T, commit string) []language {
 	tree := t.TempDir()
 	run := func(args ...string) { check(t, (&proc.Program{Args: args}).Run()) }
-	run("git", "-C", "../..", "archive", "-o", tree+"/release.tar", oneAttemptRelease)
+	run("git", "-C", "../..", "archive", "-o", tree+"/release.tar", commit)
 	run("tar", "-xf", tree+"/release.tar", "-C", tree)
 	clients := tree + "/clients"
 	check(t, os.Symlink(must(filepath.Abs("../node/node_modules"))(t), clients+"/node/node_modules"))
