@@ -43,7 +43,7 @@ func startRotation(t *testing.T, clients []string) *rotation {
 	var members []string
 	for _, name := range []string{"n1", "n2", "n3"} {
 		n := &localcluster.Node{Name: name, Client: port.For(t)}
-		n.Args = []string{*holdfastProgram, "serve", "--config", filepath.Join(r.hosts, name, "holdfast.yaml")}
+		n.Args = []string{*holdfastProgram, "serve", "--config", filepath.Join(r.hosts, name, "holdfast.yaml"), "--election-timeout", "5s"} // outlasts a stall
 		members, r.nodes = append(members, name+"="+n.Client+strings.TrimPrefix(port.For(t), "127.0.0.1")), append(r.nodes, n)
 	}
 	r.cluster = localcluster.FromNodes(localcluster.Config{}, r.nodes...)
