@@ -15,14 +15,13 @@ import (
 var codeBlock = regexp.MustCompile("(?ms)^```(\\w+)\\n(.*?)^```$")
 
 // TestGoGuideExamples checks that the Go code of the README and of docs/clients/go.md is the code
-// that package examples tests, or the example of package cluster. The guide's whole files begin
+// that the folder examples tests. The guide's whole files begin
 // with their names, and internal/release runs them.
 func TestGoGuideExamples(t *testing.T) {
 	tested := ""
-	for _, name := range []string{"examples/guide_test.go", "engine/cluster/example_invoice_test.go"} {
+	for _, name := range []string{"examples/guide_test.go", "examples/invoice/main.go"} {
 		tested += strings.Join(strings.Fields(tracked(t, name)[name]), " ")
 	}
-	asExample := strings.NewReplacer("package main", "package cluster_test", "func main(", "func Example_fencedFile(")
 	wholeFile := regexp.MustCompile(`\A// \w+\.go\n`)
 	for _, page := range []string{"README.md", "docs/clients/go.md"} {
 		shown := 0
@@ -31,7 +30,7 @@ func TestGoGuideExamples(t *testing.T) {
 				continue
 			}
 			shown++
-			if !strings.Contains(tested, strings.Join(strings.Fields(asExample.Replace(m[2])), " ")) {
+			if !strings.Contains(tested, strings.Join(strings.Fields(m[2]), " ")) {
 				t.Errorf("the code of %s is in no test or example:\n%s", page, m[2])
 			}
 		}
