@@ -40,6 +40,7 @@ else
 TAGS := -tags grpcnotrace
 endif
 LINK = $(TAGS) -ldflags '-w -X main.version=$(VERSION)'
+BUILD = $(GO) build $(LINK) -o $(BIN) ./cmd/holdfast
 
 .PHONY: help build install dist module test-portable drill lab patroni test test-all deps compat test-integration test-virtual test-runner releases compile-test-programs test-page test-node test-java test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-output bench-overload bench-scale bench-shards bench-spring bench-programs chaos steady fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
 
@@ -47,7 +48,7 @@ help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
 
 build: ## build bin/holdfast
-	$(GO) build $(LINK) -o $(BIN) ./cmd/holdfast
+	$(BUILD)
 
 install: ## install holdfast into Go's bin directory (GOBIN selects another)
 	$(GO) install $(LINK) ./cmd/holdfast
@@ -90,7 +91,9 @@ test-kubernetes: ## as root, run the manual's Kubernetes page on a real kubelet 
 module: ## write a copy that go get can fetch to dist/module: make module MODULE=host/path
 	@$(GO) run ./internal/release/modcopy '$(MODULE)' '$(MODULE_VERSION)' '$(DIST)/module'
 
-drill: build ## show a paused lock holder corrupting data, and fencing preventing it
+drill: ## show a paused lock holder corrupting data, and fencing preventing it
+	@echo "make drill: downloading modules and compiling $(BIN). The first time takes about three minutes on two cores."
+	@$(BUILD)
 	$(BIN) drill
 
 lab: build ## serve the interactive version of the drill and print its URL
