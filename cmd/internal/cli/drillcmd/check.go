@@ -52,7 +52,7 @@ func (s *scenario) report(h workerMessage) {
 		h.from.holds = false
 		e.Text = "releases " + orNone(n, "token %d", "the lock")
 	case stage.SaidLost:
-		e.Text = fmt.Sprintf("(detects the loss too late to stop the write: %s)", h.said.Text)
+		e.Text = fmt.Sprintf("its lease timer reports the loss, too late to stop the write: %s", h.said.Text)
 	}
 	s.out.tell(e)
 }

@@ -43,6 +43,8 @@ type reporter struct {
 	fencing, act string
 
 	showedRenewal bool            // in the text of this scenario
+	writing       bool            // A has been resumed, and the result of its write is not known yet
+	lossNote      string          // printed after that result
 	results       strings.Builder // the ledgers and verdicts, with which the text ends
 }
 
@@ -137,8 +139,21 @@ func (t *reporter) printText(at time.Duration, e Event) {
 			return
 		}
 		t.showedRenewal = true
+	case "continued":
+		t.writing = true
+	case stage.SaidLost:
+		// The timer and the write resume together, and the write is past its last check. Printed
+		// first, the loss would read as if A had known of it and written anyway.
+		if t.writing {
+			t.lossNote = fmt.Sprintf("%9s  %-7s  (meanwhile, at %.3fs, %s)\n", "", e.Worker, at.Seconds(), e.Text)
+			return
+		}
 	}
 	fmt.Fprintf(t.w, "%8.3fs  %-7s  %s\n", at.Seconds(), e.Worker, e.Text)
+	if e.Verdict != "" {
+		fmt.Fprint(t.w, t.lossNote)
+		t.writing, t.lossNote = false, ""
+	}
 }
 
 func numberOf(text string) string {

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"holdfast/lab/stage"
 )
@@ -56,5 +57,26 @@ func TestJSONHasEveryEventInOrder(t *testing.T) {
 	perScenario := strings.Repeat(stage.SaidPulse+" ", 3) + "verdict "
 	if want := perScenario + perScenario + "end"; strings.Join(got, " ") != want {
 		t.Errorf("got the events %q, want %q", got, want)
+	}
+}
+
+// The loss was printed before the write, as if A had known that it was stale.
+func TestRefusalComesBeforeTheLoss(t *testing.T) {
+	var out strings.Builder
+	r := newReporter(&out, false)
+	r.printText(1000*time.Millisecond, Event{Event: "continued", Worker: "A", Text: "resumed"})
+	r.printText(1001*time.Millisecond, Event{Event: stage.SaidLost, Worker: "A", Text: "lost"})
+	r.printText(1005*time.Millisecond, Event{Event: stage.SaidRefused, Worker: "A", Verdict: "refused", Text: "REFUSED"})
+	r.printText(2000*time.Millisecond, Event{Event: stage.SaidLost, Worker: "B", Text: "lost"})
+	r.printText(3000*time.Millisecond, Event{Event: "written", Worker: "B", Verdict: "accepted", Text: "writes"})
+	want := `
+   1.000s  A        resumed
+   1.005s  A        REFUSED
+           A        (meanwhile, at 1.001s, lost)
+   2.000s  B        lost
+   3.000s  B        writes
+`
+	if got := "\n" + out.String(); got != want {
+		t.Errorf("got%swant%s", got, want)
 	}
 }
