@@ -186,6 +186,17 @@ export function overlapsOf(bands) {
 	return found.sort((a, b) => a.from - b.from);
 }
 
+/**
+ * The times in which a worker thinks that it holds a lock which the service has already freed.
+ * @param {{bands: Band[], serviceBands: ServiceBand[]}} timeline @returns {Band[]}
+ */
+export function staleBandsOf({ bands, serviceBands }) {
+	return bands.flatMap((band) => {
+		const freed = serviceBands.find((one) => one.worker === band.worker && one.token === band.token && one.cause !== 'released')?.to ?? null;
+		return freed !== null && freed < (band.to ?? Infinity) ? [{ ...band, from: Math.max(freed, band.from) }] : [];
+	});
+}
+
 /** The worker holds no longer, by its own lights. @param {State} state @param {Name} name @param {LabEvent} event */
 function letGo(state, name, event) {
 	return withBands(state, close(state.timeline.bands, event.atMs, (band) => band.worker === name));

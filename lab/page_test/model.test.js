@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import test from 'node:test';
-import { can, initial, overlapsOf, reduce } from '../page/model.js';
+import { can, initial, overlapsOf, reduce, staleBandsOf } from '../page/model.js';
 
 const log = JSON.parse(readFileSync(new URL('./fixture-five-steps.json', import.meta.url), 'utf8'));
 const live = reduce(initial(), { kind: 'live', atMs: 0, on: true });
@@ -144,4 +144,11 @@ test('overlaps are of different workers only, and touch is no overlap', () => {
 	assert.deepEqual(overlapsOf([band('A', 33, 0, 10), band('B', 34, 10, 20)]), []);
 	assert.deepEqual(overlapsOf([band('A', 33, 0, null), band('A', 34, 5, null)]), []);
 	assert.deepEqual(overlapsOf([band('B', 34, 5, null), band('A', 33, 0, 10)]), [{ from: 5, to: 10, tokens: [33, 34] }]);
+});
+
+test('only the holder whose lease has expired is stale, from that moment', () => {
+	assert.deepEqual(staleBandsOf(until((e) => e.kind === 'svc-freed').timeline), []);
+	const { timeline } = until((e) => e.kind === 'acquired' && e.who === 'B');
+	assert.deepEqual(staleBandsOf(timeline).map(({ worker, token, from, to }) => [worker, token, from, to]),
+		[['A', 33, timeline.serviceBands[1].to, null]]);
 });

@@ -4,8 +4,9 @@
  * the events, and the line below says the one that is marked, in words.
  */
 
+import { staleBandsOf } from '../model.js';
 import { h, Piece, put, s, say } from './dom.js';
-import { bandShape, dropShape, lanes, layers, markShape, overlapShape, serviceShape, stopShape, tickShape } from './timeline_shapes.js';
+import { bandShape, dropShape, lanes, layers, markShape, overlapShape, serviceShape, staleShape, stopShape, tickShape } from './timeline_shapes.js';
 import { tellSeq } from './timeline_words.js';
 
 /** @typedef {import('../types.js').State} State */
@@ -173,6 +174,7 @@ export class Timeline extends Piece {
 		this.#keep(seen, 'bands', timeline.bands, (one) => `band ${one.seq}`, (one) => bandShape(one, () => this.#stopIn(one)));
 		this.#keep(seen, 'bands', timeline.serviceBands, (one) => `service ${one.seq}`, serviceShape);
 		this.#keep(seen, 'stops', timeline.stops, (one) => `stop ${one.seq}`, stopShape);
+		this.#keep(seen, 'stale', staleBandsOf(timeline), (one) => `stale ${one.seq}`, (one) => staleShape(one, () => this.#stopAt(one)));
 		this.#keep(seen, 'ticks', timeline.ticks, (one) => `tick ${one.lane} ${one.seq}`, tickShape);
 		this.#keep(seen, 'drops', timeline.drops, (one) => `drop ${one.seq}`, dropShape);
 		this.#keep(seen, 'marks', timeline.marks, (one) => `mark ${one.kind} ${one.lane} ${one.seq}`, markShape);
@@ -237,6 +239,11 @@ export class Timeline extends Piece {
 	#stopIn(band) {
 		const stop = this.state?.timeline.stops.find((one) => one.worker === band.worker && one.from >= band.from);
 		return stop && (band.to === null || stop.from < band.to) ? stop.from : null;
+	}
+
+	/** When the stop began in which a band begins. @param {import('../types.js').Band} band */
+	#stopAt(band) {
+		return this.state?.timeline.stops.findLast((one) => one.worker === band.worker && one.from <= band.from)?.from ?? null;
 	}
 
 	/** @param {State} state */

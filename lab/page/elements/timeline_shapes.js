@@ -35,7 +35,7 @@ export const lanes = {
 };
 
 /** The drawing order, from below. */
-export const layers = ['ticks', 'bands', 'stops', 'drops', 'marks', 'overlaps'];
+export const layers = ['ticks', 'bands', 'stops', 'stale', 'drops', 'marks', 'overlaps'];
 
 /** @param {number} at @param {string} className */
 const groupOf = (at, className) => s('g', { class: className, 'data-at': Math.round(at) });
@@ -50,7 +50,38 @@ export function bandShape(band, stopOf) {
 	const el = groupOf(band.from, 'band');
 	put(el, 'data-band', band.worker);
 	put(el, 'data-token', band.token);
-	return spanShape(el, band, { y, height: lanes.band, lane: band.worker, words: `thinks it holds ${band.token}`, stopOf });
+	return spanShape(el, band, { y, height: lanes.band, lane: band.worker, words: `holds ${band.token}`, stopOf });
+}
+
+/**
+ * The label of a time in which a worker thinks that it holds a lock which the service has freed.
+ * @param {Band} band @param {() => number|null} stopOf when the worker was stopped
+ * @returns {Shape}
+ */
+export function staleShape(band, stopOf) {
+	const y = lanes.middle[band.worker === 'B' ? 'B' : 'A'];
+	const el = groupOf(band.from, 'stale');
+	put(el, 'data-stale', band.worker);
+	const plate = s('rect', { y: y - 8.5, height: 17, rx: 2, class: 'stop-plate' });
+	const label = s('text', { y: y + 4.4, class: 'stop-label' });
+	el.append(plate, label);
+	const widthOf = (/** @type {string} */ text) => text.length * 6.6 + 12;
+	const choices = [`still thinks it holds ${band.token}`, `thinks it holds ${band.token}`];
+	return {
+		el, from: band.from, to: band.to, seq: null, lane: band.worker,
+		place(x, now) {
+			const stop = stopOf();
+			const afterPauseLabel = stop === null ? 0 : Math.max(x(stop), 0) + 68;
+			const start = Math.max(x(band.from), afterPauseLabel, 0) + 4;
+			const end = x(band.to ?? now) - 8;
+			const text = choices.find((one) => widthOf(one) <= end - start) ?? '';
+			say(label, text);
+			put(plate, 'visibility', text ? null : 'hidden');
+			put(plate, 'x', (end - widthOf(text)).toFixed(1));
+			put(plate, 'width', widthOf(text).toFixed(1));
+			put(label, 'x', (end - widthOf(text) / 2).toFixed(1));
+		},
+	};
 }
 
 /** A time in which somebody holds by the service's books. @param {ServiceBand} band @returns {Shape} */
