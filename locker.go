@@ -3,6 +3,7 @@ package holdfast
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"strings"
 
@@ -105,6 +106,10 @@ func (l *FencedLocker) Close(ctx context.Context) error {
 // Stats returns the locker's counters.
 func (l *FencedLocker) Stats() Stats { return Stats(l.c.Stats()) }
 
+// Logger returns Options.Logger, which may be nil. Packages that build on a locker, such as
+// elect, use it if they have no logger of their own.
+func (l *FencedLocker) Logger() *slog.Logger { return l.c.Logger() }
+
 // Acquire waits until the lock is granted; see [FencedLocker.Acquire].
 func (l *EfficiencyLocker) Acquire(ctx context.Context, name string, opts ...HoldOption) (*Hold, error) {
 	return l.acquire(ctx, name, false, opts)
@@ -131,6 +136,9 @@ func (l *EfficiencyLocker) Close(ctx context.Context) error {
 
 // Stats returns the locker's counters.
 func (l *EfficiencyLocker) Stats() Stats { return Stats(l.c.Stats()) }
+
+// Logger returns Options.Logger, which may be nil; see [FencedLocker.Logger].
+func (l *EfficiencyLocker) Logger() *slog.Logger { return l.c.Logger() }
 
 // Stats holds a locker's cumulative counters.
 type Stats struct {

@@ -61,6 +61,8 @@ type Options struct {
 	// about an abandoned [Grant] always goes to standard error too, and package pglock
 	// then sends its rare warnings about the database's set-up to slog's default logger.
 	// So does [FencedLocker.RunOnceFor] when it skips work that may never be done.
+	// Elections and shard groups inherit this logger, and without one send their failures
+	// to the default logger.
 	Logger *slog.Logger
 	// OnPulse, if not nil, is called on one of the locker's goroutines after each
 	// keepalive succeeds or fails. It must return promptly.

@@ -29,7 +29,7 @@ func NewEfficiencyElector(l *holdfast.EfficiencyLocker, name string, o *Options)
 		}
 		return l.Run(ctx, lock, func(ctx context.Context, h *holdfast.Hold) error { return serve(ctx, h) }, plain...)
 	}
-	e, err := e.complete(o)
+	e, err := e.complete(o, l.Logger())
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -38,9 +39,6 @@ type Elector struct {
 	name   string
 	o      Options // complete
 
-	hasLogger bool // the user has set one
-	unarmed   bool // the last attempt has failed at a gate; only Run uses it
-
 	mu struct {
 		sync.Mutex
 		position
@@ -49,6 +47,9 @@ type Elector struct {
 		value   []byte
 		passed  fence.Token // the request for the office that was last met
 		asksNot bool        // preferred, but it left office by its own will
+
+		failedTerms uint64
+		lastError   error
 	}
 	puts chan struct{} // holds the right to put a value, so that puts are in order
 }
@@ -66,23 +67,22 @@ func New(l *holdfast.FencedLocker, name string, o *Options) (*Elector, error) {
 	e.hold = func(ctx context.Context, lock string, serve func(context.Context, held) error, opts []holdfast.AcquireOption) error {
 		return l.Run(ctx, lock, func(ctx context.Context, g *holdfast.Grant) error { return serve(ctx, g) }, opts...)
 	}
-	return e.complete(o)
+	return e.complete(o, l.Logger())
 }
 
 var errNoLocker = fmt.Errorf("%w: no locker", holdfast.ErrInvalid)
 
 // complete checks the settings of a new candidate.
-func (e *Elector) complete(o *Options) (*Elector, error) {
+func (e *Elector) complete(o *Options, inherited *slog.Logger) (*Elector, error) {
 	err := fence.ValidateLockName(e.name)
 	if err != nil {
 		err = fmt.Errorf("%w: %w", holdfast.ErrInvalid, err)
 	} else {
-		e.o, err = o.complete(e.name)
+		e.o, err = o.complete(e.name, inherited)
 	}
 	if err != nil {
 		return nil, e.fail(err)
 	}
-	e.hasLogger = o != nil && o.Logger != nil
 	e.puts = make(chan struct{}, 1)
 	e.mu.value = bytes.Clone(e.o.Value)
 	e.mu.out, e.mu.since = time.Now(), time.Now()
@@ -129,7 +129,7 @@ func (e *Elector) run(ctx context.Context, work func(context.Context, held) erro
 	tries := 0
 	for {
 		end := e.stand(ctx, work)
-		e.log(ctx, end)
+		e.report(ctx, end)
 		stop, err := e.isLast(ctx, end)
 		if stop {
 			why = cmp.Or(err, errReturned)

@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"log/slog"
 	"sync"
 	"time"
 
 	"holdfast"
 	"holdfast/fence"
+	"holdfast/internal/arming"
 	"holdfast/internal/sleep"
 )
 
@@ -90,6 +90,7 @@ func (e *Elector) stand(ctx context.Context, work func(context.Context, held) er
 			e.leave(o)
 		}
 	}()
+	ctx = arming.Listen(ctx, arming.Listener{Lock: e.name, Outage: e.reportOutage})
 	err = e.hold(ctx, e.name, func(ctx context.Context, lock held) error {
 		granted()
 		if e.passes(ctx) {
@@ -227,25 +228,6 @@ func (e *Elector) persist(ctx context.Context, warning string, task func() error
 		if !sleep.For(ctx, e.pause(tries)) {
 			return
 		}
-	}
-}
-
-// log tells what became of a try.
-func (e *Elector) log(ctx context.Context, end ending) {
-	wasUnarmed := e.unarmed
-	e.unarmed = !end.worked && errors.Is(end.err, holdfast.ErrArm)
-	switch {
-	case !end.worked && ctx.Err() != nil:
-	case e.unarmed && !wasUnarmed && !e.hasLogger:
-		slog.Warn("a candidate cannot arm its gate, and keeps trying", "election", e.name, "error", end.err)
-	case end.passed:
-		e.o.Logger.Info("yielded to a preferred candidate")
-	case !end.worked:
-		e.o.Logger.Warn("lock not granted", "error", end.err)
-	case end.told != nil:
-		e.o.Logger.Info("no longer primary", "cause", end.told, "after", end.held)
-	default:
-		e.o.Logger.Info("the function returned", "error", end.err, "after", end.held)
 	}
 }
 

@@ -1,12 +1,14 @@
 package elect
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"time"
 
 	"holdfast"
 	"holdfast/fence"
+	"holdfast/internal/faillog"
 )
 
 // Defaults of [Options].
@@ -63,8 +65,9 @@ type Options struct {
 	// Acquire holds options for each acquire, such as gates to arm or a liveness
 	// callback. Engine-specific options cannot be combined with Value.
 	Acquire []holdfast.AcquireOption
-	// Logger receives election events. If nil, only a gate that cannot be armed is
-	// reported, to slog's default logger.
+	// Logger receives election events, and failures as warnings. The default is the locker's
+	// logger. If that is nil too, only failures are logged, to slog's default logger: each kind
+	// with at most five different errors a minute, and each of those once.
 	Logger *slog.Logger
 }
 
@@ -72,8 +75,9 @@ type Options struct {
 // while it asks.
 const markerSuffix = "/preferred"
 
-// complete returns a copy with the defaults filled in, or the broken rule.
-func (o *Options) complete(name string) (Options, error) {
+// complete returns a copy with the defaults filled in, or the broken rule. inherited is the
+// locker's logger, or nil.
+func (o *Options) complete(name string, inherited *slog.Logger) (Options, error) {
 	var c Options
 	if o != nil {
 		c = *o
@@ -93,10 +97,7 @@ func (o *Options) complete(name string) (Options, error) {
 			*d.value = d.standard
 		}
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	c.Logger = c.Logger.With("election", name)
+	c.Logger = cmp.Or(c.Logger, inherited, faillog.New()).With("election", name)
 	if c.Board == nil {
 		if c.Value != nil || c.Prefer {
 			return c, errNoBoard

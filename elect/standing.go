@@ -52,6 +52,12 @@ type Standing struct {
 	Token fence.Token
 	// Offices is the number of times that the candidate has become primary.
 	Offices uint64
+	// FailedTerms is the number of those terms that ended because the function returned an error
+	// without being cancelled, or because the lock was lost. A revocation does not count.
+	FailedTerms uint64
+	// LastError is why the latest failed term ended, or why a later attempt to become primary
+	// failed. It is nil before the first failure, and a success does not reset it.
+	LastError error
 
 	ever bool // it stood at some time
 }
@@ -109,6 +115,7 @@ func (e *Elector) Standing() Standing {
 	defer e.mu.Unlock()
 	p := e.mu.position
 	s := Standing{State: p.state, For: time.Since(p.since), Offices: p.offices, ever: p.ever}
+	s.FailedTerms, s.LastError = e.mu.failedTerms, e.mu.lastError
 	if lost != nil && e.mu.office == office && s.State == InOffice {
 		s.State, s.For, s.Why = Leaving, 0, lost // the news is on its way
 		return s

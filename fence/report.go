@@ -5,6 +5,8 @@ import (
 	"errors"
 	"maps"
 	"sync"
+
+	"holdfast/internal/arming/probectx"
 )
 
 // A Kind is the class of a refusal, for counters and logs.
@@ -118,9 +120,13 @@ type ReporterFunc func(ctx context.Context, r Refusal)
 // Report calls f.
 func (f ReporterFunc) Report(ctx context.Context, r Refusal) { f(ctx, r) }
 
-// Reporters returns a [Reporter] that calls each non-nil reporter in order.
+// Reporters returns a [Reporter] that calls each non-nil reporter in order. It omits the
+// refusal of an old token with which package shard only tests whether a gate answers.
 func Reporters(rs ...Reporter) Reporter {
 	return ReporterFunc(func(ctx context.Context, r Refusal) {
+		if r.Kind == KindStale && probectx.IsMarked(ctx) {
+			return
+		}
 		for _, to := range rs {
 			if to != nil {
 				to.Report(ctx, r)

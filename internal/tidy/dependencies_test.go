@@ -47,7 +47,7 @@ func TestImportClosure(t *testing.T) {
 		{"holdfast/adaptor/gocronlock", []string{"holdfast/server", "holdfast/engine", "holdfast/wire", "holdfast/gate", "google.golang.org"}},
 	}
 	// Package tlsfiles only reads certificates, for clients too. The others import only the standard library.
-	shared := []string{"holdfast/server/tlsfiles", "holdfast/internal/arming", "holdfast/internal/lazyregexp", "holdfast/internal/mysqlsetup", "holdfast/internal/pgsetup"}
+	shared := []string{"holdfast/server/tlsfiles", "holdfast/internal/arming", "holdfast/internal/arming/probectx", "holdfast/internal/lazyregexp", "holdfast/internal/mysqlsetup", "holdfast/internal/pgsetup"}
 	for _, c := range cases {
 		cmd := exec.Command("go", "list", "-deps", c.pkg)
 		cmd.Dir = root

@@ -33,8 +33,8 @@ var allowedImports = map[string][]string{
 	"fence/sequencer":          {"fence", "internal/input"},
 	"driver":                   {"fence"},
 	"wire":                     {"fence", "driver", "internal/protoscan"},
-	"elect":                    {"", "fence"},
-	"shard":                    {"", "fence", "engine/cluster"},
+	"elect":                    {"", "fence", "internal/faillog"},
+	"shard":                    {"", "fence", "engine/cluster", "internal/faillog"},
 	"idempotency":              nil,
 	"engine":                   {"", "fence", "driver", "internal/client", "engine/internal", "internal/input/pgaddr", "internal/pgruns"},
 	"engine/cluster":           {"", "fence", "driver", "internal/client", "wire", "internal/sessionconn", "internal/input", "server/tlsfiles"},
@@ -109,6 +109,7 @@ var allowedImports = map[string][]string{
 
 	"internal/arming":     nil,
 	"internal/asynclog":   nil,
+	"internal/faillog":    nil,
 	"internal/input":      nil,
 	"internal/jobtime":    nil,
 	"internal/lazyregexp": nil,

@@ -26,6 +26,8 @@ type armer struct {
 	rule    arming.Retry              // each gate starts with a copy
 	retries map[gateKey]*arming.Retry // of the gates that have failed
 
+	listener arming.Listener // of the lock whose gates are being armed
+
 	grants    []*Handle // the present ones
 	began     time.Time // when the arming of the present grants began
 	givesBack bool      // the present grants are to be given back
@@ -75,6 +77,10 @@ func (a *armer) arm(ctx context.Context, h *Handle, gates []Gate) error {
 	if len(gates) == 0 {
 		return h.checkUsable(ctx, a.op)
 	}
+	a.listener = arming.ListenerOf(ctx, h.lock)
+	if a.listener.Begin != nil {
+		a.listener.Begin(a.c.newProbe(h.token, gates))
+	}
 	armCtx, cancel := context.WithCancelCause(h.context())
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() { cancel(contextError(ctx)) })()
@@ -101,7 +107,11 @@ func (a *armer) armGate(ctx context.Context, h *Handle, g Gate, index int) error
 		a.retries[key] = retry
 		kind, cause := kindOfGateError(attempt.Obstacle, err), a.c.cfg.Errors.GateFailed(g, index, err)
 		action, pause := retry.Next(attempt)
-		if action == arming.Fail || ctx.Err() != nil {
+		retried := action != arming.Fail
+		if a.listener.Outage != nil && ctx.Err() == nil && isOutage(attempt.Obstacle, err, retried) {
+			a.listener.Outage(h.wrap(a.op, kind, cause), retried)
+		}
+		if !retried || ctx.Err() != nil {
 			return h.wrap(a.op, kind, cause)
 		}
 		if action == arming.GiveBack && a.refund(ctx, h) != cannotRefund {
@@ -122,16 +132,27 @@ func (a *armer) armGate(ctx context.Context, h *Handle, g Gate, index int) error
 	return nil
 }
 
-// attempt calls the gate once, for at most the length of a lease.
+// attempt calls the gate once, and lets it wait for its pool as long as retry allows.
 func (a *armer) attempt(ctx context.Context, h *Handle, g Gate, retry *arming.Retry) (arming.Attempt, error) {
-	began, lease := time.Now(), a.c.cfg.TTL-a.c.cfg.Margin
+	began := time.Now()
+	ctx = arming.WithPoolWait(ctx, retry.PoolWait(began, began.Sub(a.began), a.c.cfg.TTL-a.c.cfg.Margin))
+	obstacle, err := a.c.callGate(ctx, g, h.token)
+	if err == nil {
+		return arming.Attempt{}, nil
+	}
+	return arming.Attempt{Obstacle: obstacle, Began: began, Ended: time.Now(), Contended: slices.ContainsFunc(a.grants, isWanted)}, err
+}
+
+// callGate calls a gate's Arm for at most the length of a lease, and classifies its error.
+func (c *Client) callGate(ctx context.Context, g Gate, token fence.Token) (arming.Obstacle, error) {
+	lease := c.cfg.TTL - c.cfg.Margin
 	tooLong := fmt.Errorf("%w: arming took longer than the lease of %v", context.DeadlineExceeded, lease)
 	ctx, cancel := context.WithTimeoutCause(ctx, lease, tooLong)
 	defer cancel()
-	ctx, reported := arming.Observe(arming.WithPoolWait(ctx, retry.PoolWait(began, began.Sub(a.began), lease)))
-	err := armOne(ctx, g, h.token)
+	ctx, reported := arming.Observe(ctx)
+	err := armOne(ctx, g, token)
 	if err == nil {
-		return arming.Attempt{}, nil
+		return arming.None, nil
 	}
 	obstacle := classify(reported(), err)
 	if ctx.Err() != nil {
@@ -140,7 +161,7 @@ func (a *armer) attempt(ctx context.Context, h *Handle, g Gate, retry *arming.Re
 			obstacle = arming.Silent
 		}
 	}
-	return arming.Attempt{Obstacle: obstacle, Began: began, Ended: time.Now(), Contended: slices.ContainsFunc(a.grants, isWanted)}, err
+	return obstacle, err
 }
 
 // isWanted reports whether others are known to use the lock of h.

@@ -83,6 +83,14 @@ func (c *Client) Stats() Stats {
 	}
 }
 
+// Logger returns the logger that the user has supplied, or nil.
+func (c *Client) Logger() *slog.Logger {
+	if !c.ownLogger {
+		return nil
+	}
+	return c.cfg.Logger
+}
+
 // retire makes the next acquire open a new session, if s is still the current one.
 func (c *Client) retire(s *session) {
 	c.mu.Lock()

@@ -90,10 +90,10 @@ func (r *campaign) options() *elect.Options {
 	log := diag.Handler{Printf: (&dedupPrinter{next: r.stderr.Printf}).printf}
 	o := &elect.Options{
 		Rest: r.flags.rest, Tolerance: 2 * r.job.options.TTL, StopOnReturn: r.flags.stopOnSuccess, StopOnFailure: r.flags.stopOnFailure,
-		Value: r.value, Prefer: r.flags.prefer, Logger: slog.New(engineLogHandler{log, r}),
+		Value: r.value, Prefer: r.flags.prefer, Logger: slog.New(withoutTerms{engineLogHandler{log, r}}),
 	}
 	if server := r.conn.Server; server != nil {
-		o.Board, o.Logger = server.Board(), slog.New(log)
+		o.Board, o.Logger = server.Board(), slog.New(withoutTerms{log})
 	}
 	return o
 }
