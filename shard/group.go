@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -46,13 +47,14 @@ type Group struct {
 	count  int
 	opts   Options
 
-	hasLogger bool // the user has set one
-
 	latest atomic.Pointer[view] // nil before the first read
 
 	mu       sync.Mutex
 	problem  error             // nil while joined or on standby
 	stopping map[int]time.Time // shards whose functions were cancelled, and when
+
+	failures    uint64
+	lastFailure error
 }
 
 // New returns a worker for the named group, which has count shards, from 1 to
@@ -72,11 +74,14 @@ func New(client *cluster.Client, name string, count int, o *Options) (*Group, er
 			return nil, g.wrap(fmt.Errorf("%w: %w", holdfast.ErrInvalid, err))
 		}
 	}
+	var inherited *slog.Logger
+	if locker := client.Locker(); locker != nil {
+		inherited = locker.Logger()
+	}
 	var err error
-	if g.opts, err = o.withDefaults(); err != nil {
+	if g.opts, err = o.withDefaults(inherited); err != nil {
 		return nil, g.wrap(err)
 	}
-	g.hasLogger = o != nil && o.Logger != nil
 	g.opts.Logger = g.opts.Logger.With("group", name)
 	return g, nil
 }
@@ -93,7 +98,8 @@ func (g *Group) wrap(err error) error { return fmt.Errorf("shard group %q: %w", 
 //   - The cause of ctx.
 //
 // If work returns earlier, or the shard's gate cannot be armed, the shard is released
-// for another worker to try; see Options.Rest. If work panics, Run stops and releases
+// for another worker to try; see Options.Rest. A worker that cannot reach its gates
+// requests no shard until one of them answers. If work panics, Run stops and releases
 // the other shards, and then continues the panic.
 //
 // Run retries through outages and rejoins after a lost session. It returns after all
@@ -158,6 +164,22 @@ func (g *Group) Check() error {
 		return g.wrap(g.problem)
 	}
 	return nil
+}
+
+// Failures returns how often a shard has failed on this worker, and the latest error, which a
+// success does not reset. It counts functions that returned early, attempts at a gate that
+// failed, and shards that were lost other than by a revocation.
+func (g *Group) Failures() (count uint64, last error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.failures, g.lastFailure
+}
+
+func (g *Group) countFailure(err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.failures++
+	g.lastFailure = err
 }
 
 // stopTime returns how long ago a shard's function was cancelled, and whether it should

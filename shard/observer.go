@@ -28,6 +28,11 @@ func (v *view) abandoned(index int, now time.Time) bool {
 	return v.shards[index].holder == 0 && !now.Before(v.abandonAt[index])
 }
 
+// unclaimed reports whether a shard is free, and no member is going to request it.
+func (v *view) unclaimed(index int, now time.Time) bool {
+	return v.abandoned(index, now) || v.shards[index].holder == 0 && len(v.members) == 0
+}
+
 // An observer reads the group after every change, and at least once per TTL.
 type observer struct {
 	*Group

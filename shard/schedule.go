@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -25,6 +24,8 @@ func (w *worker) follow(ctx, functions context.Context, permit *holdfast.Grant) 
 		case t := <-w.finished:
 			w.reap(t)
 			w.refresh()
+		case <-w.outage.due:
+			w.startProbe(ctx)
 		case <-w.updated:
 			v := w.latest.Load()
 			if v == nil || permit.Err() != nil {
@@ -37,8 +38,11 @@ func (w *worker) follow(ctx, functions context.Context, permit *holdfast.Grant) 
 			now := time.Now()
 			w.resting = w.resting && w.rest.active(now)
 			w.apply(functions, v, self, now)
-			if w.idle() && w.rest.active(now) {
-				w.resting = true
+			if !w.idle() {
+				continue
+			}
+			w.resting, w.outage.cutOff = w.rest.active(now), len(w.outage.gates) > 0
+			if w.resting || w.outage.cutOff {
 				return
 			}
 		}
@@ -54,9 +58,10 @@ func (w *worker) apply(ctx context.Context, v *view, self uint64, now time.Time)
 		t := w.tasks[index]
 		free := v.shards[index].holder == 0
 		onTrial := !free && a.shards[index].holder == 0
-		allowed := !w.shardRests[index].active(now) && !onTrial && (free || !w.resting)
+		allowed := !w.shardRests[index].active(now) && !w.outage.affects(index) && !onTrial && (free || !w.resting)
 		wanted := action == request && allowed
 		switch {
+		case t == nil && w.outage.cutOff:
 		case t == nil && wanted:
 			w.start(ctx, index, false)
 		case t == nil && allowed && v.abandoned(index, now):
@@ -79,12 +84,15 @@ func (w *worker) apply(ctx context.Context, v *view, self uint64, now time.Time)
 // withoutRetries returns the assignment of v, in which a shard that failed here counts as
 // free while another worker tries it. Otherwise each try would put that worker above its
 // quota, and this one would take a healthy shard from it. The failure is forgotten once
-// the shard has run for as long as its last rest.
+// the shard has run for as long as its last rest. A shard whose gate this worker cannot reach
+// counts as free too, unless it still runs here.
 func (w *worker) withoutRetries(v *view, self uint64, now time.Time) *assignment {
 	a := &assignment{members: v.members, shards: slices.Clone(v.shards)}
 	for index, shard := range v.shards {
 		r := &w.shardRests[index]
 		switch {
+		case w.outage.affects(index) && w.tasks[index] == nil:
+			a.shards[index] = shardState{}
 		case r.length == 0 || shard.holder == 0 || shard.holder == self:
 		case !r.active(now) && now.Sub(v.heldSince[index]) > max(r.length, DefaultRest):
 			*r = rest{}
@@ -105,13 +113,25 @@ func (w *worker) idle() bool {
 	return true
 }
 
-// reap removes a finished task, and starts the rests if it failed.
+// reap removes a finished task, and records its failure.
 func (w *worker) reap(t *task) {
-	delete(w.tasks, t.index)
+	if t.isProbe {
+		w.endProbe(t)
+	} else {
+		delete(w.tasks, t.index)
+	}
+	if t.outage != nil {
+		w.recordOutage(t)
+	}
+	w.outage.schedule()
 	switch {
 	case t.failure == nil:
 	case !t.started.Load() && !errors.Is(t.failure, holdfast.ErrArm) && isPermanent(t.failure):
 		w.fail(fmt.Errorf("shard %d: %w", t.index, t.failure))
+	case t.outage != nil:
+		// The outage explains the function's failure, so the rests do not grow.
+		w.rest, w.shardRests[t.index] = rest{}, rest{}
+		w.recordFailure(t.index, t.failure)
 	default:
 		w.recordFailure(t.index, t.failure)
 	}
@@ -120,14 +140,11 @@ func (w *worker) reap(t *task) {
 // recordFailure logs the failure of a shard and starts the rests.
 func (w *worker) recordFailure(index int, failure error) {
 	w.lastError = fmt.Errorf("shard %d: %w", index, failure)
+	w.countFailure(w.lastError)
 	now := time.Now()
 	for _, r := range []*rest{&w.rest, &w.shardRests[index]} {
 		r.start(now, w.opts.Rest)
 		time.AfterFunc(r.until.Sub(now), w.refresh)
 	}
-	log := w.opts.Logger
-	if !w.hasLogger && errors.Is(failure, holdfast.ErrArm) {
-		log = slog.With("group", w.name) // the function was not called, so it cannot report this
-	}
-	log.Warn("shard failed", "shard", index, "error", failure, "rest", w.shardRests[index].length)
+	w.opts.Logger.Warn("shard failed", "shard", index, "error", failure, "rest", w.shardRests[index].length)
 }

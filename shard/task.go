@@ -11,6 +11,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/cluster"
+	"holdfast/internal/arming"
 )
 
 var (
@@ -22,9 +23,14 @@ var (
 type task struct {
 	index   int
 	try     bool // it does not queue
+	isProbe bool // it only arms the shard's gate
 	cancel  context.CancelCauseFunc
-	started atomic.Bool // the shard was acquired and its gate armed
-	failure error       // why the worker should rest; valid once the task has finished
+	started atomic.Bool  // the shard was acquired and its gate armed
+	gate    arming.Probe // nil without a gate; valid once the task has started or finished
+
+	// These are valid once the task has finished.
+	failure error // why the worker should rest
+	outage  error // why the gate could not be reached
 }
 
 // cancelWait cancels the task unless its function has started.
@@ -34,30 +40,35 @@ func (t *task) cancelWait() {
 	}
 }
 
-// start runs a task, which sends itself on w.finished when it has released its shard.
+// start runs the task of a shard.
 func (w *worker) start(ctx context.Context, index int, try bool) {
 	t := &task{index: index, try: try}
-	ctx, t.cancel = context.WithCancelCause(ctx)
 	w.tasks[index] = t
+	w.spawn(ctx, t, func(ctx context.Context) {
+		if grant := w.acquire(ctx, t); grant != nil {
+			w.call(ctx, t, grant)
+		}
+	})
+}
+
+// spawn calls run on a new goroutine, and then sends the task on w.finished.
+func (w *worker) spawn(ctx context.Context, t *task, run func(context.Context)) {
+	ctx, t.cancel = context.WithCancelCause(ctx)
 	go func() {
 		defer func() {
 			if value := recover(); value != nil {
-				w.reportPanic(index, value)
+				w.reportPanic(t.index, value)
 			}
 			t.cancel(nil)
 			w.finished <- t
 		}()
-		grant, err := w.acquire(ctx, t)
-		switch {
-		case err == nil:
-			w.call(ctx, t, grant)
-		case ctx.Err() == nil && !isTransient(err):
-			t.failure = err
-		}
+		run(ctx)
 	}()
 }
 
-func (w *worker) acquire(ctx context.Context, t *task) (*holdfast.Grant, error) {
+// acquire returns the task's shard with its gate armed. Otherwise it returns nil, and notes in
+// the task what has failed.
+func (w *worker) acquire(ctx context.Context, t *task) *holdfast.Grant {
 	opts := slices.Clip(w.opts.Acquire)
 	if w.opts.AcquireFor != nil {
 		opts = append(opts, w.opts.AcquireFor(t.index)...)
@@ -65,7 +76,20 @@ func (w *worker) acquire(ctx context.Context, t *task) (*holdfast.Grant, error) 
 	if w.opts.Gate != nil {
 		opts = append(opts, holdfast.Arm(w.opts.Gate(t.index)))
 	}
-	return w.client.Acquire(ctx, Lock(w.name, w.count, t.index), cluster.AcquireOptions{Try: t.try, Value: w.opts.Value}, opts...)
+	lock := Lock(w.name, w.count, t.index)
+	ctx = arming.Listen(ctx, arming.Listener{
+		Lock:  lock,
+		Begin: func(gate arming.Probe) { t.gate = gate },
+		Outage: func(err error, _ bool) {
+			t.outage = err
+			t.cancel(err) // a retry would queue again, and take the shard from its next holder
+		},
+	})
+	grant, err := w.client.Acquire(ctx, lock, cluster.AcquireOptions{Try: t.try, Value: w.opts.Value}, opts...)
+	if err != nil && ctx.Err() == nil && !isTransient(err) {
+		t.failure = err
+	}
+	return grant
 }
 
 // isTransient reports whether an acquire may be repeated without a rest.
@@ -93,14 +117,20 @@ func (w *worker) call(stop context.Context, t *task, grant *holdfast.Grant) {
 	switch lost := grant.Cause(); {
 	case lost != nil && lost.Cause == holdfast.CauseLiveness:
 		t.failure = lost
-	case lost != nil:
+	case lost != nil && lost.Cause != holdfast.CauseClosed:
 		t.failure = nil
+		if lost.Cause != holdfast.CauseRevoked {
+			w.countFailure(fmt.Errorf("shard %d: %w", t.index, lost))
+		}
 		w.opts.Logger.Warn("shard lost", "shard", t.index, "cause", lost)
-	case ctx.Err() != nil:
+	case lost != nil || ctx.Err() != nil:
 		t.failure = nil
 		w.opts.Logger.Info("shard stopped", "shard", t.index, "cause", context.Cause(ctx), "result", err)
 	case err != nil:
 		t.failure = err
+	}
+	if t.failure != nil {
+		t.checkGate(stop)
 	}
 }
 

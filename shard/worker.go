@@ -10,6 +10,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/cluster"
+	"holdfast/internal/arming"
 	"holdfast/internal/sleep"
 )
 
@@ -18,7 +19,7 @@ import (
 const leaveTimeout = 500 * time.Millisecond
 
 // A worker is the state of one call of Run. It joins the group, serves as a member, and
-// joins again. Only the goroutine of Run uses tasks and the rests.
+// joins again. Only the goroutine of Run uses tasks, the rests and the outage.
 type worker struct {
 	*observer
 	work     func(context.Context, int, *holdfast.Grant) error
@@ -31,12 +32,14 @@ type worker struct {
 	resting    bool   // no shard was left, so it takes none that another worker runs
 	shardRests []rest // from each shard that failed
 	lastError  error  // of the last shard that failed
+	outage     outage
 }
 
 func newWorker(g *Group, work func(context.Context, int, *holdfast.Grant) error) *worker {
 	return &worker{
 		observer: newObserver(g), work: work,
-		tasks: map[int]*task{}, finished: make(chan *task, g.count), shardRests: make([]rest, g.count),
+		tasks: map[int]*task{}, finished: make(chan *task, g.count+1), shardRests: make([]rest, g.count),
+		outage: outage{gates: map[int]arming.Probe{}},
 	}
 }
 
@@ -162,7 +165,7 @@ func (w *worker) leave(ctx context.Context, permit *holdfast.Grant, lost bool, s
 }
 
 func (w *worker) awaitTasks() {
-	for len(w.tasks) > 0 {
+	for len(w.tasks) > 0 || w.outage.probing {
 		w.reap(<-w.finished)
 	}
 }
@@ -196,24 +199,40 @@ func (w *worker) findOtherCount(ctx context.Context) error {
 	return nil
 }
 
-// restOutside waits for the end of the rest without a permit, so that the other members
-// and the standbys cover this worker's share. It returns earlier if nobody else is
-// taking a shard that has not failed here.
+// restOutside waits without a permit until the rest has ended and a gate answers, so that
+// the other members and the standbys cover this worker's share. It cuts the rest short if
+// nobody else is taking a shard that has not failed here.
 func (w *worker) restOutside(ctx context.Context) {
-	for w.rest.active(time.Now()) {
+	ctx, cancel := context.WithCancel(ctx) // ends a probe
+	defer cancel()
+	for w.outage.cutOff || w.rest.active(time.Now()) {
+		var restEnded <-chan time.Time
+		if !w.outage.cutOff {
+			restEnded = time.After(time.Until(w.rest.until))
+		}
 		select {
 		case <-w.updated:
-		case <-time.After(time.Until(w.rest.until)):
-			return
+		case <-restEnded:
+		case <-w.outage.due:
+			w.startProbe(ctx)
+		case t := <-w.finished:
+			w.reap(t)
 		case <-ctx.Done():
 			return
 		}
-		v, now := w.latest.Load(), time.Now()
-		for index, shard := range v.shards {
-			unclaimed := v.abandoned(index, now) || shard.holder == 0 && len(v.members) == 0
-			if unclaimed && !w.shardRests[index].active(now) {
-				return
-			}
+		if !w.outage.cutOff && w.isNeeded() {
+			return
 		}
 	}
+}
+
+// isNeeded reports whether nobody is taking a shard that has not failed here.
+func (w *worker) isNeeded() bool {
+	v, now := w.latest.Load(), time.Now()
+	for index := range v.shards {
+		if v.unclaimed(index, now) && !w.shardRests[index].active(now) && !w.outage.affects(index) {
+			return true
+		}
+	}
+	return false
 }
