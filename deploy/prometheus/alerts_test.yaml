@@ -384,6 +384,20 @@ tests:
           - {labels: '{alertname="HoldfastLimitAlmostReached"}', value: 1}
           - {labels: '{alertname="HoldfastQuotaAlmostReached"}', value: 1}
           - {labels: '{alertname="HoldfastJobKeysForgotten"}', value: 1}
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_capacity_used{job="holdfast",limit="etcd-keys"}', values: 89x30 90x30}
+      - {series: 'holdfast_capacity_limit{job="holdfast",limit="etcd-keys"}', values: 100x60}
+      - {series: 'holdfast_capacity_used{job="holdfast",limit="etcd-bytes"}', values: 89x45 90x15}
+      - {series: 'holdfast_capacity_limit{job="holdfast",limit="etcd-bytes"}', values: 100x60}
+      - {series: 'holdfast_capacity_used{job="holdfast",limit="sessions"}', values: 95x60}
+      - {series: 'holdfast_capacity_limit{job="holdfast",limit="sessions"}', values: 100x60}
+    promql_expr_test:
+      - {expr: 'ALERTS{severity="critical"}', eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing",severity="critical"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastKeyspaceAlmostFull"}', value: 2}
   # A later success does not hide a failed key. No member reports it while the leader changes.
   - interval: 1m
     input_series:

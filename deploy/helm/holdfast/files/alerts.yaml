@@ -108,6 +108,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The limit {{ $labels.limit }} is {{ $value | humanizePercentage }} used. Raise it, or free space, as with holdfast job clear."
+      # These limits cannot be raised, and etcd's own alerts on its database size do not apply.
+      - alert: HoldfastKeyspaceAlmostFull
+        expr: max by (job, namespace, limit) (holdfast_capacity_used{limit=~"etcd-.+"} / holdfast_capacity_limit) >= 0.9
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The keyspace uses {{ $value | humanizePercentage }} of its limit {{ $labels.limit }}, and will soon refuse puts and locks. Delete keys; compaction frees nothing."
       # A very small quota is full in normal use.
       - alert: HoldfastQuotaAlmostReached
         expr: max by (job, namespace, identity, quota) (holdfast_identity_usage / (holdfast_identity_limit >= 10)) >= 0.8
