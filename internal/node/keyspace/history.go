@@ -133,6 +133,17 @@ func (s *Store) TrimmedSoon() int64 {
 	return s.first + (s.revision-s.first)/4
 }
 
+// LastingRevision returns the oldest revision that a client can expect to find after it
+// has reconnected. Unlike TrimmedSoon, it foresees that a nearly full history will be
+// trimmed, and it is never below CompactRevision.
+func (s *Store) LastingRevision() int64 {
+	if len(s.changes) <= HistoryChanges/4*3 && s.retained <= HistoryBytes/4*3 {
+		return max(s.CompactRevision(), s.TrimmedSoon())
+	}
+	oldest := max(s.CompactRevision(), s.changes[0].KV.ModRevision)
+	return oldest + (s.revision-oldest)/4
+}
+
 // scanAt is scan at a past revision, at least the one before the history. A
 // version of that time is either still current or was replaced by a later change.
 // It returns how much it looked at beyond the visited keys, measured in keys.

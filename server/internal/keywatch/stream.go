@@ -192,13 +192,18 @@ func (s *Stream) NotifyOutdated() {
 	}
 }
 
-// FinalProgress returns an update for each watch that can resume at a later revision
-// than its client knows. It assumes that all earlier updates were delivered.
+// FinalProgress returns the updates that precede a stop, and assumes that all earlier
+// ones were delivered. Programs that did not ask for progress may expect an event in
+// every update, so their watches get one only if they might not be able to resume.
 func (s *Stream) FinalProgress() (updates []*Update) {
 	_, _ = s.hub.advance() // after a failure the hub's store is only older
 	s.hub.mu.Lock()
 	defer s.hub.mu.Unlock()
+	lasting := s.hub.store.LastingRevision()
 	for _, w := range s.watches {
+		if !w.NotifyProgress && w.told >= lasting {
+			continue
+		}
 		revision := s.hub.store.Revision()
 		if w.queued {
 			revision = w.from - 1
