@@ -17,7 +17,7 @@ import (
 )
 
 // A scenario takes locks and starts watches through one endpoint. The function that
-// it returns checks that they survived the leader's death, and goes on using them.
+// it returns checks that they survived a member's fault, and goes on using them.
 type scenario func(t *testing.T, c *cluster, endpoint string) (afterKill func(*testing.T))
 
 func TestClientsAcrossALeaderKill(t *testing.T) {
@@ -67,12 +67,15 @@ func etcdctlScenario(t *testing.T, c *cluster, endpoint string) func(*testing.T)
 	for _, step := range [][2]string{
 		{"put ctl/a before", "OK"}, {"get --prefix ctl/", "ctl/a\nbefore"}, {"lease grant 600", "TTL(600s)"}, {"lease list", "found "},
 		{"member list", "started, m2"}, {"endpoint health --cluster", "is healthy"}, {"endpoint status --cluster -w table", "3.6.0"},
-		{"--user name:password get ctl/a", "before"},
+		{"--user name:password get ctl/a", "before"}, {"defrag --cluster", "Finished defragmenting"},
 	} {
 		p := c.etcdctl(t, endpoint, strings.Fields(step[0])...)
 		if check(t, p.Run()); !strings.Contains(p.Output(), step[1]) {
 			t.Fatalf("etcdctl %s printed %q, want %q", step[0], p.Output(), step[1])
 		}
+	}
+	if p := c.etcdctl(t, endpoint, "snapshot", "save", t.TempDir()+"/snapshot"); p.Run() == nil || !strings.Contains(p.Output(), "holdfast backup") {
+		t.Fatalf("etcdctl snapshot save printed %q, want a refusal that names holdfast backup", p.Output())
 	}
 	watcher := start(t, c.etcdctl(t, endpoint, "watch", "--rev=1", "ctl/a"))
 	holder := start(t, c.etcdctl(t, endpoint, "lock", "--ttl=60", "ctl/lock"))

@@ -23,8 +23,9 @@ import (
 	"holdfast/server/store"
 )
 
-// Allocating log segments of the full size would take much of a short test's time.
-var useSmallSegments = sync.OnceFunc(func() { store.SetSegmentBytes(256 << 10) })
+// UseSmallSegments must precede a server that a test starts by itself beside those of this
+// package. Allocating log segments of the full size would take much of a short test's time.
+var UseSmallSegments = sync.OnceFunc(func() { store.SetSegmentBytes(256 << 10) })
 
 // A Server is a running server. It is stopped when the test ends, and the test fails
 // if it ended with an error.
@@ -73,7 +74,7 @@ func start(t testing.TB, servers ...*Server) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(nethook.With(t.Context(), virtual.Network(t)), testwait.Timeout)
 	defer cancel()
-	useSmallSegments()
+	UseSmallSegments()
 	errs := make([]error, len(servers))
 	var starting sync.WaitGroup
 	for i, s := range servers {

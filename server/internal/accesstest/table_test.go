@@ -109,6 +109,7 @@ var table = []row{
 	{"etcd.MemberList", everyone, `{}`, "", "cluster/member/list"},
 	{"etcd.Status", identities, `{}`, "", "maintenance/status"},
 	{"etcd.Alarm", identities, `{}`, "", "maintenance/alarm"},
+	{"etcd.Defragment", admins, `{}`, "", "maintenance/defragment"},
 	{"etcd.Range", readers, `{"key":<team/a/>,"range_end":<team/a0>,"limit":1}`, "", "kv/range"},
 	{"etcd.Range", readers, `{"key":<team/a>,"serializable":true}`, "", "kv/range"},
 	{"etcd.Range", admins, `{"key":<team/a>,"range_end":<team/b>,"count_only":true}`, "", "kv/range"},

@@ -55,6 +55,11 @@ func listAlarms(_ context.Context, c *call, m *pb.AlarmRequest) (*pb.AlarmRespon
 	return &pb.AlarmResponse{Header: c.header(c.api.Service.KeyRevision())}, nil
 }
 
+// defragment answers without a header, as etcd does.
+func defragment(ctx context.Context, c *call, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
+	return &pb.DefragmentResponse{}, c.Defragment(ctx)
+}
+
 func authenticate(ctx context.Context, c *call, m *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
 	token, err := c.Login(ctx, m.Name, m.Password)
 	return &pb.AuthenticateResponse{Header: c.header(c.api.Service.KeyRevision()), Token: token}, err

@@ -49,6 +49,7 @@ var exchanges = []exchange{
 	{"observe", "v3electionpb.Election.Observe", "POST /v3/election/observe", `{"name":"YQ=="}`},
 	{"members", "etcdserverpb.Cluster.MemberList", "POST /v3/cluster/member/list", `{}`},
 	{"status", "etcdserverpb.Maintenance.Status", "POST /v3/maintenance/status", `{}`},
+	{"defragment", "etcdserverpb.Maintenance.Defragment", "POST /v3/maintenance/defragment", `{}`},
 	{"auth status", "etcdserverpb.Auth.AuthStatus", "POST /v3/auth/status", `{}`},
 	{"wrong password", "etcdserverpb.Auth.Authenticate", "POST /v3/auth/authenticate", `{"name":"ann","password":"wrong"}`},
 	{"version", "", "GET /version", ""},

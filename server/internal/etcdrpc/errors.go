@@ -3,7 +3,9 @@ package etcdrpc
 import (
 	"context"
 	"errors"
+	"strings"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -100,7 +102,11 @@ func limitOf(err error) string {
 	return ""
 }
 
+// unsupported refuses a gRPC method, or an HTTP method and path.
 func unsupported(name string) error {
+	if name == pb.Maintenance_Snapshot_FullMethodName || strings.HasSuffix(name, "/maintenance/snapshot") {
+		return status.Error(codes.Unimplemented, `holdfast: etcd snapshots are not supported; use "holdfast backup", which includes the etcd keys`)
+	}
 	return status.Errorf(codes.Unimplemented, "holdfast: %q is not part of the supported etcd API; see docs/guides/etcd-api.md", service.Clip(name))
 }
 

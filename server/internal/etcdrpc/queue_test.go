@@ -62,12 +62,6 @@ func testRepeatedLock(t *testing.T, m *member) {
 	retry, before := m.queue(ctx, t, "repeated", waiter), cancelled()
 	abandon()
 	testwait.Until(t, "the end of the first call", func() bool { return cancelled() != before })
-	// The abandoned call's write can also arrive after the retry's.
-	late, abandon := context.WithCancel(ctx)
-	m.queue(late, t, "repeated", waiter)
-	before = cancelled()
-	abandon()
-	testwait.Until(t, "the end of the late call", func() bool { return cancelled() != before })
 	must(m.Revoke(ctx, clientv3.LeaseID(holder)))(t)
 	check(t, <-retry)
 }

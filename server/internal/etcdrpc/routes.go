@@ -49,6 +49,7 @@ func routes() []route {
 		unary(pb.Cluster_MemberList_FullMethodName, listMembers, "cluster/member/list"),
 		unary(pb.Maintenance_Status_FullMethodName, memberStatus, "maintenance/status"),
 		unary(pb.Maintenance_Alarm_FullMethodName, listAlarms, "maintenance/alarm"),
+		unary(pb.Maintenance_Defragment_FullMethodName, defragment, "maintenance/defragment"),
 		unary(pb.Auth_Authenticate_FullMethodName, authenticate, "auth/authenticate"),
 		unary(pb.Auth_AuthStatus_FullMethodName, authStatus, "auth/status"),
 		unary(grpc_health_v1.Health_Check_FullMethodName, checkHealth),
@@ -152,7 +153,7 @@ func (c *call) run(ctx context.Context, r *route) (err error) {
 	}
 	if r.stream {
 		var cancel context.CancelFunc
-		ctx, cancel = c.api.Service.StreamContext(ctx, needLeader)
+		ctx, cancel = c.StreamContext(ctx, needLeader)
 		defer cancel()
 	}
 	return r.serve(ctx, c)

@@ -107,6 +107,7 @@ func (n *Node) shutDown() {
 func (n *Node) publish() {
 	s, h := n.loop.Status(), n.loop.Health()
 	n.noQuorum.Store(h.NoQuorum)
+	n.stalled.Store(h.Stalled)
 	n.behind.Store(!h.CaughtUp || h.Stalled)
 	if old := n.status.Load(); old == nil || *old != s {
 		n.status.Store(new(s))

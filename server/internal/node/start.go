@@ -40,10 +40,10 @@ type Node struct {
 	identity identity
 	checker  *integrity.Checker
 
-	status                 atomic.Pointer[nodeloop.Status]
-	beat                   atomic.Uint64 // counts the loop's steps: it moves
-	hung, noQuorum, behind atomic.Bool
-	led                    chan struct{} // signalled when a leader is known
+	status                          atomic.Pointer[nodeloop.Status]
+	beat                            atomic.Uint64 // counts the loop's steps: it moves
+	hung, noQuorum, behind, stalled atomic.Bool
+	led                             chan struct{} // signalled when a leader is known
 
 	stopping chan struct{} // closed by Stop
 	stopOnce sync.Once

@@ -45,6 +45,12 @@ func (n *Node) NoQuorum() bool { return n.noQuorum.Load() }
 // caught up since it started, or it has stopped applying entries.
 func (n *Node) Behind() bool { return n.behind.Load() }
 
+// Stalled reports whether the node has a leader, but has stopped applying entries.
+func (n *Node) Stalled() bool { return n.stalled.Load() }
+
+// ElectionTimeout returns the effective value of [Config.ElectionTimeout].
+func (n *Node) ElectionTimeout() time.Duration { return n.cfg.ElectionTimeout }
+
 // CannotForward reports whether forwarding connections to the leader are blocked.
 func (n *Node) CannotForward() bool {
 	return n.port != nil && n.port.Status(n.status.Load().LeaderID).ForwardingBlocked

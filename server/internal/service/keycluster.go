@@ -5,7 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/internal/node/keyspace"
 	"holdfast/internal/node/nodeloop"
+	"holdfast/internal/node/policy"
 	"holdfast/internal/sleep"
 	"holdfast/server/core"
 	"holdfast/server/internal/relay"
@@ -59,6 +61,15 @@ func (c *Call) KeyspaceSize(ctx context.Context) (encoded, current int64, err er
 	return store.EncodedSize(), store.Bytes(), c.admitKeys(ctx)
 }
 
+// Defragment does nothing for a caller that may compact, because the keyspace has no
+// file of its own. Maintenance jobs that were written for etcd then keep succeeding.
+func (c *Call) Defragment(ctx context.Context) error {
+	if err := c.admitKeys(ctx); err != nil {
+		return err
+	}
+	return c.authorize(ctx, onKeys(policy.Operate, keyspace.Prefix(nil)))
+}
+
 // KeyAuthStatus reports whether an access policy is in force, and its revision.
 func (c *Call) KeyAuthStatus(ctx context.Context) (enabled bool, revision uint64) {
 	c.s.syncPolicy(ctx)
@@ -93,7 +104,9 @@ func (s *Service) KeyRevision() int64 {
 
 // StreamContext returns the context for a stream, which ends when the server stops.
 // With needLeader it also ends when an election takes too long.
-func (s *Service) StreamContext(ctx context.Context, needLeader bool) (context.Context, context.CancelFunc) {
+func (c *Call) StreamContext(ctx context.Context, needLeader bool) (context.Context, context.CancelFunc) {
+	s := c.s
+	c.needsLeader = needLeader
 	ctx, stop := s.untilStop(ctx)
 	ctx, cancel := context.WithCancelCause(ctx)
 	if needLeader {

@@ -1,7 +1,6 @@
 package service
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 	"holdfast/internal/node/keyspace"
 	"holdfast/internal/node/policy"
 	"holdfast/internal/sleep"
-	"holdfast/server/core"
 	"holdfast/server/internal/keywatch"
 	"holdfast/server/internal/relay"
 )
@@ -35,7 +33,7 @@ func headOf(name []byte) *keyspace.Range {
 
 // JoinQueue puts a lease's key into a queue and waits until it is the head. A
 // repeated call keeps the key's place. A call that stops waiting deletes the key,
-// unless another call has written it too: that one may hold the lock.
+// unless another call may need it: see [leaveTxn].
 func (c *Call) JoinQueue(ctx context.Context, name, value []byte, lease int64) (own *keyspace.KeyValue, revision int64, err error) {
 	if err := c.authorize(ctx, onKeys(policy.Lock, queueSpan(name))); err != nil {
 		return nil, 0, err
@@ -60,50 +58,74 @@ func (c *Call) JoinQueue(ctx context.Context, name, value []byte, lease int64) (
 		return nil, 0, err
 	}
 	own, revision = res.Results[1].KVs[0], res.Revision
+	cutOff := false
 	if res.Results[2].KVs[0].CreateRevision != own.CreateRevision {
-		revision, err = c.awaitHead(ctx, name, own)
-	} else {
+		waiting, g := c.withGrace(ctx)
+		revision, err = c.awaitHead(waiting, g, name, own)
+		c.s.endGrace(g)
+		cutOff = g.expired.Load()
+	}
+	if err == nil {
 		err = context.Cause(ctx)
 	}
-	if err != nil && own.Version == 1 {
-		leave := txnOf(&keyspace.Delete{Span: key})
-		leave.If = []keyspace.Compare{{Span: key, Target: keyspace.CompareMod, Number: own.ModRevision}}
-		_, _ = c.writeAs(context.WithoutCancel(ctx), anyCaller, func(a core.Actor) core.Command { // otherwise the key ends with its lease
-			// The lease's owner cleans up, even if the caller's credential was removed meanwhile.
-			return core.KVTxn{Txn: leave, Actor: core.Actor{ID: cmp.Or(c.s.leaseHolder(put.Lease).Owner, caller), Policy: a.Policy}}
-		})
+	if err != nil {
+		// Callers expect the key to be gone when the call fails. But a member that is cut
+		// off must not keep them waiting.
+		d := departure{call: c, txn: leaveTxn(name, own), lease: put.Lease, caller: caller}
+		if cutOff || !d.try(ctx) {
+			go d.repeat(ctx)
+		}
 	}
 	return own, revision, err
 }
 
 // awaitHead returns a revision at which own exists and no older key does.
-func (c *Call) awaitHead(ctx context.Context, name []byte, own *keyspace.KeyValue) (int64, error) {
+func (c *Call) awaitHead(ctx context.Context, g *grace, name []byte, own *keyspace.KeyValue) (int64, error) {
 	ctx, cancel := c.s.untilStop(ctx)
 	defer cancel()
 	key := keyspace.Span{Key: own.Key}
 	check := txnOf(&keyspace.Range{Span: queueSpan(name), Limit: 1, SortBy: keyspace.SortByCreate, Order: keyspace.SortDescend, MaxCreate: own.CreateRevision - 1, KeysOnly: true})
 	check.If = []keyspace.Compare{{Span: key, Target: keyspace.CompareCreate, Number: own.CreateRevision}}
 	for {
-		res, err := c.Txn(ctx, check, false)
+		res, err := c.readQueue(ctx, g, check)
 		switch {
 		case err != nil:
+			return 0, err
 		case !res.Succeeded:
 			return 0, ErrLeftQueue
 		case len(res.Results[0].KVs) == 0:
 			return res.Revision, c.check(onKeys(policy.Lock, key))
-		default:
-			previous := keyspace.Span{Key: res.Results[0].KVs[0].Key}
-			err = c.followKeys(ctx, res.Revision, func(keyspace.Event) error { return io.EOF }, key, previous)
 		}
+		previous := keyspace.Span{Key: res.Results[0].KVs[0].Key}
+		err = c.followKeys(ctx, res.Revision, func(keyspace.Event) error { return io.EOF }, key, previous)
 		if err != nil && !(temporary(err) && sleep.For(ctx, holdRetry)) {
 			return 0, err
 		}
 	}
 }
 
-// temporary reports whether a read may succeed later. A waiter then keeps its place.
+// readQueue repeats the read of an open call until it has an answer or ctx ends. Failed
+// reads use up the grace, because a member can follow a leader that it cannot call.
+func (c *Call) readQueue(ctx context.Context, g *grace, read *keyspace.Txn) (keyspace.Result, error) {
+	for {
+		res, err := c.Txn(ctx, read, false)
+		g.unanswered.Store(unanswered(err))
+		if !temporary(err) {
+			return res, err
+		}
+		if !sleep.For(ctx, holdRetry) {
+			return res, context.Cause(ctx)
+		}
+	}
+}
+
+func unanswered(err error) bool {
+	return errors.Is(err, relay.ErrNoLeader) || errors.Is(err, relay.ErrUnknownOutcome)
+}
+
+// temporary reports whether a request may succeed later. A waiter then keeps its place.
 func temporary(err error) bool {
-	return errors.Is(err, relay.ErrNoLeader) || errors.Is(err, relay.ErrUnknownOutcome) || errors.Is(err, relay.ErrOverloaded) || driver.KindOf(err) == driver.Overloaded
+	return unanswered(err) || errors.Is(err, relay.ErrOverloaded) || driver.KindOf(err) == driver.Overloaded
 }
 
 // followKeys passes the events after a revision to fn. It returns nil when the
@@ -113,7 +135,7 @@ func (c *Call) followKeys(ctx context.Context, after int64, fn func(keyspace.Eve
 	for _, span := range spans {
 		requests <- keywatch.Create{Cursor: keyspace.Cursor{Span: span, Next: after + 1}}
 	}
-	err := c.WatchKeys(ctx, requests, func(u *keywatch.Update) error {
+	err := c.runWatches(ctx, requests, func(u *keywatch.Update) error {
 		for _, e := range u.Events {
 			if err := fn(e); err != nil {
 				return err
@@ -132,7 +154,10 @@ func (c *Call) followKeys(ctx context.Context, after int64, fn func(keyspace.Eve
 
 // QueueHead returns the head of a queue, or nil if the queue is empty.
 func (c *Call) QueueHead(ctx context.Context, name []byte) (head *keyspace.KeyValue, revision int64, err error) {
-	res, err := c.Txn(ctx, txnOf(headOf(name)), false)
+	return headIn(c.Txn(ctx, txnOf(headOf(name)), false))
+}
+
+func headIn(res keyspace.Result, err error) (head *keyspace.KeyValue, revision int64, _ error) {
 	if err == nil && len(res.Results[0].KVs) > 0 {
 		head = res.Results[0].KVs[0]
 	}
@@ -142,27 +167,36 @@ func (c *Call) QueueHead(ctx context.Context, name []byte) (head *keyspace.KeyVa
 // ObserveQueue sends the head of a queue, and each new head or value, until an
 // error occurs.
 func (c *Call) ObserveQueue(ctx context.Context, name []byte, send func(head *keyspace.KeyValue, revision int64) error) error {
-	for {
-		c.metered = true // the stream counts as one request
-		head, revision, err := c.QueueHead(ctx, name)
-		if head != nil {
-			err = send(head, revision)
-		}
-		if err != nil {
+	c.metered = true // the stream counts as one request
+	head, revision, err := c.QueueHead(ctx, name)
+	ctx, g := c.withGrace(ctx)
+	defer c.s.endGrace(g)
+	for err == nil {
+		if err := c.followHead(ctx, name, head, revision, send); err != nil {
 			return err
 		}
-		err = c.followKeys(ctx, revision, func(e keyspace.Event) error {
-			switch {
-			case head != nil && string(e.KV.Key) != string(head.Key):
-				return nil
-			case e.Deleted():
-				return io.EOF
-			}
-			head = e.KV
-			return send(head, head.ModRevision)
-		}, queueSpan(name))
-		if err != nil {
+		c.metered = true
+		head, revision, err = headIn(c.readQueue(ctx, g, txnOf(headOf(name))))
+	}
+	return err
+}
+
+// followHead sends the head at a revision, or else the first key that joins, and then
+// its new values. It returns nil when the caller should read the head again.
+func (c *Call) followHead(ctx context.Context, name []byte, head *keyspace.KeyValue, revision int64, send func(*keyspace.KeyValue, int64) error) error {
+	if head != nil {
+		if err := send(head, revision); err != nil {
 			return err
 		}
 	}
+	return c.followKeys(ctx, revision, func(e keyspace.Event) error {
+		switch {
+		case head != nil && string(e.KV.Key) != string(head.Key):
+			return nil
+		case e.Deleted():
+			return io.EOF
+		}
+		head = e.KV
+		return send(head, head.ModRevision)
+	}, queueSpan(name))
 }

@@ -44,6 +44,8 @@ type keyService struct {
 	watches         *keywatch.Hub
 	held            heldBytes
 	seen            position
+	open            openCalls
+	leaving         chan struct{} // a semaphore for repeated clean-ups
 	// Expensive reads move on from lookups to lists, and large responses to results.
 	lookups, lists, events, backlog, results *pool
 }
@@ -53,6 +55,7 @@ func (s *Service) startKeys() {
 	few := cap(s.pools.lists.workers)
 	k.lookups, k.lists = newPool(cores, 256), newPool(few, 4)
 	k.events, k.backlog, k.results = newPool(cores, 0), newPool(few, 0), newPool(cores, 0)
+	k.open.graces, k.leaving = map[*grace]struct{}{}, make(chan struct{}, maxLeaving)
 	if port := s.node.Port(); port != nil {
 		ctx, cancel := context.WithCancel(context.Background())
 		go func() { <-s.node.Done(); cancel() }()

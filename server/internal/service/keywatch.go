@@ -13,7 +13,8 @@ import (
 // idleProgress is how often an idle watch that asked for it is told its revision.
 const idleProgress = 10 * time.Minute
 
-// WatchKeys runs a stream of watches on this member until ctx ends or send fails.
+// WatchKeys runs a stream of watches on this member until ctx ends, send fails, or the
+// member has been out of date for longer than the grace.
 func (c *Call) WatchKeys(ctx context.Context, requests <-chan keywatch.Request, send func(*keywatch.Update) error) error {
 	if err := c.admitKeys(ctx); err != nil {
 		return err
@@ -21,6 +22,13 @@ func (c *Call) WatchKeys(ctx context.Context, requests <-chan keywatch.Request, 
 	if err := c.s.awaitCurrent(ctx); err != nil {
 		return err
 	}
+	ctx, g := c.withGrace(ctx)
+	defer c.s.endGrace(g)
+	return c.runWatches(ctx, requests, send)
+}
+
+// runWatches is WatchKeys for a call that is already open, and whose ctx has a grace.
+func (c *Call) runWatches(ctx context.Context, requests <-chan keywatch.Request, send func(*keywatch.Update) error) error {
 	stream := c.s.keys.watches.NewStream()
 	guard := watchGuard{call: c, stream: stream, watches: map[int64]keyspace.Span{}}
 	defer guard.close()
@@ -30,14 +38,13 @@ func (c *Call) WatchKeys(ctx context.Context, requests <-chan keywatch.Request, 
 		c.End()
 		select {
 		case r := <-requests:
-			if _, err = c.s.localKeys(ctx, true); err == nil {
+			if err = c.s.awaitCatchUp(ctx); err == nil {
 				update, err = guard.handle(ctx, r)
 			}
 		case <-stream.Ready():
 			update, err = c.nextUpdate(ctx, stream)
 		case <-recheck:
 			stream.NotifyOutdated()
-			err = c.s.checkQuorum()
 		case <-idle:
 			stream.NotifyIdle()
 		case <-ctx.Done():
@@ -65,7 +72,7 @@ func (c *Call) WatchKeys(ctx context.Context, requests <-chan keywatch.Request, 
 	}
 }
 
-// awaitCurrent refuses a watch on a member that would not deliver its events. The
+// awaitCurrent refuses a new stream on a member that would not deliver its events. The
 // short wait slows down clients that reconnect at once.
 func (s *Service) awaitCurrent(ctx context.Context) error {
 	for began := time.Now(); s.checkQuorum() != nil && time.Since(began) < shortHoldTime && sleep.For(ctx, holdRetry); {
@@ -73,8 +80,20 @@ func (s *Service) awaitCurrent(ctx context.Context) error {
 	return s.checkQuorum()
 }
 
-// sendFinalProgress lets clients resume at the current revision, because older ones may
-// leave the history while they reconnect. It skips the watch of an unsent update.
+// awaitCatchUp delays a request on an open stream, so that a new watch does not start
+// at a revision that is known to be old.
+func (s *Service) awaitCatchUp(ctx context.Context) error {
+	for s.node.Behind() {
+		if !sleep.For(ctx, holdRetry) {
+			return context.Cause(ctx)
+		}
+	}
+	_, err := s.localKeys(ctx, true)
+	return err
+}
+
+// sendFinalProgress sends [keywatch.Stream.FinalProgress], except for the watch of an
+// unsent update.
 func sendFinalProgress(stream *keywatch.Stream, unsent *keywatch.Update, send func(*keywatch.Update) error) {
 	for _, u := range stream.FinalProgress() {
 		if (unsent == nil || unsent.ID != u.ID) && send(u) != nil {

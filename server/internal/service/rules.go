@@ -49,7 +49,7 @@ var rules = map[string]rule{
 	"etcd.Range": identified, "etcd.Put": identified, "etcd.Compact": identified,
 	"etcd.LeaseGrant": identified, "etcd.LeaseTimeToLive": identified, "etcd.LeaseLeases": identified,
 	"etcd.Lock": identified, "etcd.Campaign": identified, "etcd.Proclaim": identified, "etcd.Leader": identified,
-	"etcd.Observe": identified, "etcd.Status": identified, "etcd.Alarm": identified,
+	"etcd.Observe": identified, "etcd.Status": identified, "etcd.Alarm": identified, "etcd.Defragment": identified,
 }
 
 // Admit must precede every call of an adapter. It refuses a method without a rule,

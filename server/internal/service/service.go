@@ -107,6 +107,8 @@ type Call struct {
 	metered  bool        // counted against the request rate
 	queueing bool        // waits for an etcd lock, which uses no watch quota
 
+	needsLeader bool // an etcd stream whose client requires a leader
+
 	answeredByLeader bool // which has then counted a refusal
 }
 
