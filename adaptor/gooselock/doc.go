@@ -1,16 +1,19 @@
-// Package gooselock serializes github.com/pressly/goose/v3 migrations on any
-// database. Concurrent migrators wait for the lock, then find nothing to do.
+// Package gooselock lets one github.com/pressly/goose/v3 process at a time migrate a
+// database. The others wait for the lock, and then find nothing to do.
 //
-//	locker, err := gooselock.New(client.Locker(), "migrations/shop")
-//	p, err := goose.NewProvider(goose.DialectPostgres, db, files, goose.WithLocker(locker))
+// On PostgreSQL, use [NewPostgresProvider]. The database then rolls back the migration of
+// a process that has lost the lock, so no migration is applied twice:
 //
-// A migrator paused for longer than its lease can overlap its successor.
-// [Locker.Store] then refuses to record the version, which rolls back the migration's
-// transaction. By default this check uses only the local clock. On PostgreSQL the
-// database can enforce it: guard goose's version table with sqlgate.GuardTable, arm
-// the gate on acquire, and pass Store the statement that carries the token.
+//	config := gooselock.PostgresConfig{Lock: "migrations/shop"}
+//	provider, err := gooselock.NewPostgresProvider(ctx, client.Locker(), db, files, config)
 //
-// Changes outside a transaction ("NO TRANSACTION" migrations and MariaDB DDL) are
-// left unrecorded but are not rolled back. A migrator paused in a transaction keeps
-// its database locks, so set idle_in_transaction_session_timeout below the lease.
+// On other databases, give goose a [Locker] and its [Locker.Store]. The store refuses to
+// record a version once the process knows that the lock is lost, which rolls the migration
+// back. A process that is paused between that check and its commit is not stopped. Without
+// the store, goose never learns of a loss, and an outage of the lock service can make it
+// apply a migration twice.
+//
+// Only migrations that run in a transaction are protected. Other changes, such as
+// "NO TRANSACTION" migrations and MySQL's DDL, are left unrecorded but are not rolled
+// back, so they must be safe to repeat. See docs/guides/adaptors.md.
 package gooselock

@@ -9,13 +9,14 @@ import (
 	"testing/fstest"
 
 	"github.com/pressly/goose/v3"
+	"github.com/pressly/goose/v3/database"
 	_ "modernc.org/sqlite"
 
 	"holdfast/adaptor/gooselock"
 	"holdfast/engine/memlock"
 )
 
-// Only the lock's holder migrates the database.
+// Only the lock's holder migrates the database. On PostgreSQL, use NewPostgresProvider instead.
 func Example() {
 	ctx := context.Background()
 	service := memlock.New(nil) // in production: cluster.Dial, and its Locker
@@ -41,7 +42,12 @@ func Example() {
 	if err != nil {
 		panic(err)
 	}
-	provider, err := goose.NewProvider(goose.DialectSQLite3, db, files, goose.WithLocker(migrations))
+	versions, err := database.NewStore(database.DialectSQLite3, goose.DefaultTablename)
+	if err != nil {
+		panic(err)
+	}
+	provider, err := goose.NewProvider(goose.DialectCustom, db, files,
+		goose.WithLocker(migrations), goose.WithStore(migrations.Store(versions, "")))
 	if err != nil {
 		panic(err)
 	}

@@ -1,11 +1,14 @@
 package gooselock
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
+	"sync/atomic"
 
 	"github.com/pressly/goose/v3/database"
 
@@ -27,12 +30,18 @@ type Locker struct {
 	name   string
 	opts   []holdfast.AcquireOption
 
+	hasStore atomic.Bool // Store was called
+	warning  sync.Once   // about a missing store
+
 	mu    sync.Mutex
 	grant *holdfast.Grant // nil while not locked
 }
 
 // New returns a Locker for the named lock. All migrators of a database must use the
 // same name. opts apply to each acquire, for example to arm a gate.
+//
+// Give goose [Locker.Store] too, or a migration goes on after the lock is lost and may be
+// applied twice. On PostgreSQL, use [NewPostgresProvider] instead.
 func New(l *holdfast.FencedLocker, name string, opts ...holdfast.AcquireOption) (*Locker, error) {
 	if l == nil {
 		return nil, errors.New("gooselock: no locker")
@@ -43,8 +52,24 @@ func New(l *holdfast.FencedLocker, name string, opts ...holdfast.AcquireOption) 
 	return &Locker{locker: l, name: name, opts: opts}, nil
 }
 
-// Lock waits until the lock is granted or ctx is done.
+func (l *Locker) logger() *slog.Logger { return cmp.Or(l.locker.Logger(), slog.Default()) }
+
+// held returns the grant, or nil while not locked.
+func (l *Locker) held() *holdfast.Grant {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.grant
+}
+
+const storeMissing = "gooselock: a migration can be applied twice if the lock is lost: " +
+	"use NewPostgresProvider, or pass Locker.Store to goose.WithStore"
+
+// Lock waits until the lock is granted or ctx is done. If [Locker.Store] has not been
+// called, it logs one warning, to the locker's Logger or else to slog's default logger.
 func (l *Locker) Lock(ctx context.Context, _ *sql.DB) error {
+	if !l.hasStore.Load() {
+		l.warning.Do(func() { l.logger().Warn(storeMissing, "lock", l.name) })
+	}
 	g, err := l.locker.Acquire(ctx, l.name, l.opts...)
 	if err != nil {
 		return err
@@ -68,11 +93,10 @@ func (l *Locker) Unlock(ctx context.Context, _ *sql.DB) error {
 	if g == nil {
 		return ErrNotLocked
 	}
-	lost := g.Cause()
-	if err := g.Release(ctx); err != nil || lost == nil {
-		return err
+	if lost := g.Cause(); lost != nil {
+		return errors.Join(fmt.Errorf("%w: %w", ErrLockLost, lost), g.Release(ctx))
 	}
-	return fmt.Errorf("%w: %w", ErrLockLost, lost)
+	return g.Release(ctx)
 }
 
 // Store returns a store for goose.WithStore that records up and down migrations only
@@ -85,8 +109,9 @@ func (l *Locker) Unlock(ctx context.Context, _ *sql.DB) error {
 //
 //	SELECT holdfast.holdfast_carry($1)
 //
-// The version table exists, and can be guarded, only after goose's first run.
+// Without carry, only the local clock says whether the lock is held.
 func (l *Locker) Store(inner database.Store, carry string) database.Store {
+	l.hasStore.Store(true)
 	return &store{Store: inner, l: l, carry: carry}
 }
 
@@ -100,9 +125,7 @@ type store struct {
 // the token, if there is a statement for it. A migration without a transaction
 // has none to give, so its record gets one of its own.
 func (s *store) record(ctx context.Context, db database.DBTxConn, write func(database.DBTxConn) error) error {
-	s.l.mu.Lock()
-	g := s.l.grant
-	s.l.mu.Unlock()
+	g := s.l.held()
 	if g == nil {
 		return ErrNotLocked
 	}

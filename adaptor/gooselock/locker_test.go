@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/fstest"
+	"testing/synctest"
 	"time"
 
 	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
@@ -257,6 +258,24 @@ func TestLossIsTold(t *testing.T) {
 	if err := l.Unlock(t.Context(), db); !errors.Is(err, gooselock.ErrNotLocked) {
 		t.Errorf("unlocked again: %v", err)
 	}
+}
+
+// In an outage the release fails too, and its error used to hide the loss.
+func TestLossIsToldInAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		link, began := drivertest.NewFencedLink(newService(t).Driver()), time.Now()
+		locker := testutil.Must(holdfast.NewFencedLocker(link, &holdfast.Options{Clock: func() time.Duration { return time.Since(began) }}))(t)
+		defer locker.Close(t.Context())
+		l := testutil.Must(gooselock.New(locker, lockName))(t)
+		testutil.Check(t, l.Lock(t.Context(), nil))
+		link.Cut()
+		for locker.Stats().Losses == 0 {
+			<-time.After(10 * time.Millisecond)
+		}
+		if err := l.Unlock(t.Context(), nil); !errors.Is(err, gooselock.ErrLockLost) || !errors.Is(err, holdfast.ErrReleasePending) {
+			t.Errorf("got %v, want the loss and the pending release", err)
+		}
+	})
 }
 
 func TestNothingStaysHeld(t *testing.T) {

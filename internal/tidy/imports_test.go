@@ -40,7 +40,7 @@ var allowedImports = map[string][]string{
 	"engine/cluster":           {"", "fence", "driver", "internal/client", "wire", "internal/sessionconn", "internal/input", "server/tlsfiles"},
 	"engine/memlock":           {"", "fence", "driver", "internal/client/runs", "internal/client/terms", "server/core", "server/lease"},
 	"engine/internal/oncetest": nil,
-	"adaptor":                  {"", "fence", "driver", "engine", "elect"},
+	"adaptor":                  {"", "fence", "driver", "engine", "elect", "gate/sqlgate"},
 
 	"internal/client":              with(leaves, "fence", "driver"),
 	"internal/client/clientconfig": with(leaves, "server/tlsfiles"),
