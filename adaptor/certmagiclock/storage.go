@@ -1,10 +1,12 @@
 package certmagiclock
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync"
 	"time"
@@ -100,15 +102,19 @@ const requeuePause = 100 * time.Millisecond
 
 // acquire waits for a lock in its queue. If the session is lost that waits
 // there, it goes to the end of the queue in another one, however long there is
-// no service that opens one: certmagic would not ask again.
+// no service that opens one: certmagic would not ask again. certmagic sees
+// no error meanwhile, so each outage is logged once.
 func (s *Storage) acquire(ctx context.Context, name string) (*holdfast.Hold, error) {
-	for queued := false; ; {
+	for queued, unreachable := false, false; ; {
 		h, err := s.locker.Acquire(ctx, s.lockName(name))
 		switch {
 		case errors.Is(err, holdfast.ErrSessionLost):
-			queued = true
+			queued, unreachable = true, false
 		case !queued || !errors.Is(err, holdfast.ErrUnavailable) && !errors.Is(err, holdfast.ErrOverloaded):
 			return h, err
+		case !unreachable:
+			unreachable = true
+			cmp.Or(s.locker.Logger(), slog.Default()).Warn("certmagiclock: cannot reach the lock service, and keeps waiting", "lock", s.lockName(name), "error", err)
 		}
 		select {
 		case <-time.After(requeuePause):
@@ -177,11 +183,10 @@ func (s *Storage) Unlock(ctx context.Context, name string) error {
 	u.hold = nil
 	s.mu.Unlock()
 	defer s.leave(name, u)
-	lost := h.Cause()
-	if err := h.Release(ctx); err != nil || lost == nil {
-		return err
+	if lost := h.Cause(); lost != nil {
+		return errors.Join(fmt.Errorf("%w: %w", ErrLockLost, lost), h.Release(ctx))
 	}
-	return fmt.Errorf("%w: %w", ErrLockLost, lost)
+	return h.Release(ctx)
 }
 
 // RenewLockLease returns nil if the lock is held. It ignores the duration, because

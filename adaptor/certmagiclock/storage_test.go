@@ -8,10 +8,12 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
+	"log/slog"
 	"math/big"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/caddyserver/certmagic"
@@ -22,6 +24,8 @@ import (
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
 	"holdfast/engine/memlock"
+	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/testutil"
 )
 
 var (
@@ -260,6 +264,9 @@ func TestWaitOutlastsAnOutage(t *testing.T) {
 	w := newWorld(t)
 	ctx, name := t.Context(), "issue_cert_example.com"
 	link := drivertest.NewFencedLink(w.service.Driver())
+	var log proc.Buffer
+	defer slog.SetDefault(slog.Default())
+	slog.SetDefault(slog.New(slog.NewTextHandler(&log, nil)))
 	one, other := w.serverAt(link, "one"), w.server("other")
 	for _, err := range []error{one.Lock(ctx, name), one.Unlock(ctx, name), other.Lock(ctx, name)} {
 		if err != nil {
@@ -279,7 +286,7 @@ func TestWaitOutlastsAnOutage(t *testing.T) {
 		if began.IsZero() {
 			began = c.At
 		}
-		if c.At.Sub(began) < 3*time.Second {
+		if c.At.Sub(began) < 5*time.Second {
 			f.Refuse = &driver.Error{Kind: driver.Unavailable, Msg: "out of order"}
 		}
 		return f
@@ -298,6 +305,28 @@ func TestWaitOutlastsAnOutage(t *testing.T) {
 	if err := <-locked; err != nil {
 		t.Error(err)
 	}
+	if warnings := strings.Count(log.String(), "keeps waiting"); warnings != 1 {
+		t.Errorf("the outage was logged %d times, want once", warnings)
+	}
+}
+
+// In an outage the release fails too, and its error used to hide the loss.
+func TestUnlockTellsInAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, began := newWorld(t), time.Now()
+		link := drivertest.NewFencedLink(w.service.Driver())
+		locker := testutil.Must(holdfast.NewEfficiencyLocker(link, &holdfast.Options{Clock: func() time.Duration { return time.Since(began) }}))(t)
+		defer locker.Close(t.Context())
+		s := testutil.Must(certmagiclock.New(w.folder, locker, "t/"))(t)
+		testutil.Check(t, s.Lock(t.Context(), "name"))
+		link.Cut()
+		for locker.Stats().Losses == 0 {
+			<-time.After(10 * time.Millisecond)
+		}
+		if err := s.Unlock(t.Context(), "name"); !errors.Is(err, certmagiclock.ErrLockLost) || !errors.Is(err, holdfast.ErrReleasePending) {
+			t.Errorf("got %v, want the loss and the pending release", err)
+		}
+	})
 }
 
 func TestUnlockTells(t *testing.T) {

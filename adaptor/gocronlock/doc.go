@@ -10,6 +10,13 @@
 // corrupt data. gocron neither passes a token to a job nor tells it of a lost lock.
 // [Locker.Task] does both: it passes the grant and a context that ends with the lock.
 //
+// # Failures
+//
+// gocron drops a job's error unless the job has a listener for it. This package therefore logs
+// a lock that cannot be acquired or released, a lost lock, the error of a task, and a task whose
+// job has another name. It uses the locker's Logger, or else slog's default logger. A failure
+// that repeats is logged once a minute. A lock that another run holds is not a failure.
+//
 // # Running each occurrence once
 //
 // gocron releases the lock when a run ends, and does not tell a locker which occurrence is

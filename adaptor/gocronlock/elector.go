@@ -2,7 +2,10 @@ package gocronlock
 
 import (
 	"context"
+	"fmt"
+	"log/slog"
 	"sync"
+	"sync/atomic"
 
 	"holdfast"
 	"holdfast/elect"
@@ -17,6 +20,8 @@ import (
 type Elector struct {
 	mu     sync.Mutex
 	office *office // nil while not in office
+
+	tasks atomic.Int64 // made by Task
 }
 
 // office is one time in office.
@@ -24,6 +29,8 @@ type office struct {
 	ctx   context.Context
 	grant *holdfast.Grant
 	jobs  sync.WaitGroup
+
+	failures failureLog
 }
 
 // Serve is the work function for [elect.Elector.Run]. It blocks until ctx is done and
@@ -59,7 +66,11 @@ func (e *Elector) IsLeader(context.Context) error {
 // Task returns a job function for gocron's NewTask. It calls work with the primary's
 // grant and a context that ends when gocron cancels the job or the term ends. Other
 // jobs are not cancelled, and may overlap those of the next primary.
+//
+// An error of work goes to slog's default logger. gocron does not tell a task its job's name,
+// so the log numbers the tasks in the order of the calls to Task.
 func (e *Elector) Task(work func(ctx context.Context, g *holdfast.Grant) error) func(context.Context) error {
+	number := e.tasks.Add(1)
 	return func(ctx context.Context) error {
 		e.mu.Lock()
 		o := e.office
@@ -70,6 +81,9 @@ func (e *Elector) Task(work func(ctx context.Context, g *holdfast.Grant) error) 
 		o.jobs.Add(1) // with mu held: Serve waits only after it has left
 		e.mu.Unlock()
 		defer o.jobs.Done()
-		return within(ctx, o.ctx, func(ctx context.Context) error { return work(ctx, o.grant) })
+		err := within(ctx, o.ctx, func(ctx context.Context) error { return work(ctx, o.grant) })
+		job := fmt.Sprintf("task %d of %s", number, o.grant.Lock())
+		o.failures.report(slog.Default(), jobFailed, job, unlessStopped(ctx, unlessStopped(o.ctx, err)))
+		return err
 	}
 }

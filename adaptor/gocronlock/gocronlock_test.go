@@ -3,6 +3,7 @@ package gocronlock_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -230,6 +231,7 @@ func oncePerHour(t *testing.T) holdfast.AcquireOption {
 func TestCasebookC60_ShortJobAndSkewedClocks(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		dial, once := hosts(t), oncePerHour(t)
+		log := captureDefaultLog(t)
 		ticks := func(job string, result error, opts ...holdfast.AcquireOption) (all [2]outcome) {
 			for i := range all {
 				c := dial()
@@ -244,6 +246,9 @@ func TestCasebookC60_ShortJobAndSkewedClocks(t *testing.T) {
 		}
 		if all := ticks("once", nil, once); all[0] != (outcome{}) || !all[1].skipped || !errors.Is(all[1].err, holdfast.ErrClosed) {
 			t.Errorf("once per hour: %v", all)
+		}
+		if strings.Contains(log.String(), "gocronlock") {
+			t.Errorf("a closed lock was logged as a failure:\n%s", log)
 		}
 		failure := errors.New("no paper")
 		if all := ticks("failing", failure, once); all[0].err != failure || all[1].err != failure {

@@ -1,9 +1,11 @@
 package gocronlock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 
 	"github.com/go-co-op/gocron/v2"
@@ -24,8 +26,12 @@ type Held interface {
 // job's name, is free at that moment. Otherwise this run is skipped, and
 // gocron's listener AfterLockError gets the reason. A job does not overlap
 // itself within one scheduler either.
+//
+// gocron logs no failure, so the Locker does; see the package documentation.
 type Locker[H Held] struct {
-	try func(ctx context.Context, job string) (H, error)
+	try      func(ctx context.Context, job string) (H, error)
+	logger   func() *slog.Logger // of the locker; it may return nil
+	failures failureLog
 
 	mu    sync.Mutex
 	runs  map[string]*run[H] // by the name of the job
@@ -34,7 +40,7 @@ type Locker[H Held] struct {
 
 // Efficiency returns a Locker for jobs whose duplicate runs are harmless.
 func Efficiency(l *holdfast.EfficiencyLocker, opts ...holdfast.HoldOption) *Locker[*holdfast.Hold] {
-	return newLocker(func(ctx context.Context, job string) (*holdfast.Hold, error) {
+	return newLocker(l.Logger, func(ctx context.Context, job string) (*holdfast.Hold, error) {
 		return l.TryAcquire(ctx, job, opts...)
 	})
 }
@@ -42,13 +48,25 @@ func Efficiency(l *holdfast.EfficiencyLocker, opts ...holdfast.HoldOption) *Lock
 // Fenced returns a Locker for jobs that need mutual exclusion for correctness. They
 // must write through a gate, with the token from [Locker.Task].
 func Fenced(l *holdfast.FencedLocker, opts ...holdfast.AcquireOption) *Locker[*holdfast.Grant] {
-	return newLocker(func(ctx context.Context, job string) (*holdfast.Grant, error) {
+	return newLocker(l.Logger, func(ctx context.Context, job string) (*holdfast.Grant, error) {
 		return l.TryAcquire(ctx, job, opts...)
 	})
 }
 
-func newLocker[H Held](try func(context.Context, string) (H, error)) *Locker[H] {
-	return &Locker[H]{try: try, runs: make(map[string]*run[H]), tasks: make(map[string]bool)}
+func newLocker[H Held](logger func() *slog.Logger, try func(context.Context, string) (H, error)) *Locker[H] {
+	return &Locker[H]{try: try, logger: logger, runs: make(map[string]*run[H]), tasks: make(map[string]bool)}
+}
+
+func (l *Locker[H]) report(message, job string, err error) {
+	l.failures.report(cmp.Or(l.logger(), slog.Default()), message, job, err)
+}
+
+// unlessTaken returns err, or nil if it says only that another run has, or had, its turn.
+func unlessTaken(err error) error {
+	if errors.Is(err, holdfast.ErrBusy) || errors.Is(err, holdfast.ErrHeldByYou) || errors.Is(err, holdfast.ErrClosed) {
+		return nil
+	}
+	return err
 }
 
 // run is one run of a job. It implements [gocron.Lock].
@@ -62,6 +80,7 @@ type run[H Held] struct {
 // Lock is called by gocron before each run of a job.
 func (l *Locker[H]) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	held, err := l.try(ctx, job)
+	l.report(lockFailed, job, unlessStopped(ctx, unlessTaken(err)))
 	if err != nil {
 		return nil, err
 	}
@@ -76,18 +95,28 @@ func (l *Locker[H]) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 // Unlock is called by gocron after the run, also if it panicked.
 func (r *run[H]) Unlock(ctx context.Context) error {
 	r.l.mu.Lock()
-	delete(r.l.runs, r.job) // first: once released, the next run may be there
-	r.l.mu.Unlock()
-	if r.failed {
-		return r.held.Release(ctx, holdfast.Failed())
+	if r.l.runs[r.job] == r { // after a loss, the next run may have begun
+		delete(r.l.runs, r.job)
 	}
-	return r.held.Release(ctx)
+	r.l.mu.Unlock()
+	var lost error
+	if cause := r.held.Cause(); cause != nil {
+		lost = cause
+	}
+	r.l.report(lockLost, r.job, lost)
+	var opts []holdfast.ReleaseOption
+	if r.failed {
+		opts = append(opts, holdfast.Failed())
+	}
+	err := r.held.Release(ctx, opts...)
+	r.l.report(releaseFailed, r.job, err)
+	return err
 }
 
 // Task returns a job function for [gocron.NewTask]. It calls work with the held lock
 // and a context that ends, with the cause, when gocron cancels the job or the lock is
 // lost. The job must have the given name ([gocron.WithName]) and use this Locker, or
-// it fails without calling work. A run counts as failed if it loses its lock,
+// it logs an error and does not call work. A run counts as failed if it loses its lock,
 // whatever work returns, or if gocron skips it after locking.
 func (l *Locker[H]) Task(job string, work func(ctx context.Context, held H) error) func(context.Context) error {
 	l.mu.Lock()
@@ -98,10 +127,13 @@ func (l *Locker[H]) Task(job string, work func(ctx context.Context, held H) erro
 		r := l.runs[job]
 		l.mu.Unlock()
 		if r == nil {
-			return fmt.Errorf("gocronlock: job %q runs without its lock: set gocron.WithName(%[1]q), and configure the scheduler with this Locker and no Elector", job)
+			err := fmt.Errorf("gocronlock: job %q runs without its lock: set gocron.WithName(%[1]q), and configure the scheduler with this Locker and no Elector", job)
+			l.report(lockMissing, job, err)
+			return err
 		}
 		r.failed = true // unless work returns
 		err := within(ctx, r.held.Context(), func(ctx context.Context) error { return work(ctx, r.held) })
+		l.report(jobFailed, job, unlessStopped(ctx, unlessStopped(r.held.Context(), err))) // Unlock reports a loss
 		if lost := r.held.Cause(); lost != nil {
 			err = errors.Join(err, lost)
 		}
