@@ -5,7 +5,8 @@ BIN     := bin/holdfast
 RELEASE := $(shell sed -n 's/^const Release = "\(.*\)"$$/\1/p' cmd/internal/cli/buildinfo/buildinfo.go)
 VERSION ?= $(RELEASE)
 ADAPTORS := $(patsubst %/go.mod,%,$(wildcard adaptor/*/go.mod))
-MODULES := . internal/browsertest internal/frameworktest internal/tools $(ADAPTORS)
+EXAMPLES := $(patsubst %/go.mod,%,$(wildcard examples/*/go.mod))
+MODULES := . internal/browsertest internal/frameworktest internal/tools $(ADAPTORS) $(EXAMPLES)
 # client-go has 716 packages. To save time, its adaptor is only type-checked and not linted.
 CLIENTGO := adaptor/clientgolock
 SHELL   := /bin/bash -o pipefail

@@ -1,7 +1,7 @@
 version: 2
 updates:
   - package-ecosystem: gomod
-    directories: [/, /internal/browsertest, /internal/frameworktest, /internal/tools, /internal/tools/addons, "/adaptor/*"]
+    directories: [/, /internal/browsertest, /internal/frameworktest, /internal/tools, /internal/tools/addons, "/adaptor/*", /examples/gocron, /examples/goose]
     schedule: {interval: weekly}
     groups:
       compatible: {update-types: [minor, patch]}

@@ -59,7 +59,7 @@ jobs:
       matrix:
         include:
           - language: Go
-            command: for module in . adaptor/*/; do go run golang.org/x/vuln/cmd/govulncheck@latest -C "$module" ./...; done
+            command: for module in . adaptor/*/ examples/gocron examples/goose; do go run golang.org/x/vuln/cmd/govulncheck@latest -C "$module" ./...; done
           - language: Python
             command: pipx run pip-audit clients/python
           - language: TypeScript

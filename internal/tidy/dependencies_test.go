@@ -5,7 +5,9 @@ package tidy
 import (
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -42,7 +44,7 @@ func TestImportClosure(t *testing.T) {
 		{"holdfast/idempotency", []string{"holdfast/fence", "holdfast/driver", "holdfast/internal", "modernc.org", "github.com", "golang.org/x", "google.golang.org"}},
 		{"holdfast/gate/filegate", []string{"holdfast/driver", "holdfast/internal", "database/sql", "github.com", "golang.org/x", "google.golang.org"}},
 		{"holdfast/adaptor/certmagiclock", []string{"holdfast/server", "holdfast/engine", "holdfast/wire", "holdfast/gate", "google.golang.org"}},
-		{"holdfast/adaptor/gooselock", []string{"holdfast/server", "holdfast/engine", "holdfast/wire", "holdfast/gate", "google.golang.org", "github.com/jackc", "modernc.org"}},
+		{"holdfast/adaptor/gooselock", []string{"holdfast/server", "holdfast/engine", "holdfast/wire", "holdfast/gate/door", "google.golang.org", "github.com/jackc", "modernc.org"}},
 		{"holdfast/adaptor/clientgolock", []string{"holdfast/server", "holdfast/engine/memlock", "holdfast/gate", "go.etcd.io"}},
 		{"holdfast/adaptor/gocronlock", []string{"holdfast/server", "holdfast/engine", "holdfast/wire", "holdfast/gate", "google.golang.org"}},
 	}
@@ -99,6 +101,30 @@ func TestAdaptorsAreModules(t *testing.T) {
 		}
 		if strings.Contains(read("go.mod"), library+" ") {
 			t.Errorf("the root module requires %s", library)
+		}
+	}
+}
+
+// An example in its own module must build with the libraries that its adaptor is tested with.
+func TestExampleModulesAreKnown(t *testing.T) {
+	requirement := regexp.MustCompile(`(?m)^\t(\S+) (v\S+)`)
+	read := func(name string) string { return tracked(t, name)[name] }
+	examples := tracked(t, "examples/*/go.mod")
+	if len(examples) == 0 {
+		t.Error("no example has a module")
+	}
+	for file, mod := range examples {
+		dir := path.Dir(file)
+		tested := read("adaptor/"+path.Base(dir)+"lock/go.mod") + read("go.mod")
+		for _, m := range requirement.FindAllStringSubmatch(mod, -1) {
+			if strings.Contains(tested, "\t"+m[1]+" ") && !strings.Contains(tested, m[0]) {
+				t.Errorf("%s requires %s %s, unlike its adaptor and the root module", file, m[1], m[2])
+			}
+		}
+		for _, list := range []string{".github/dependabot.yml", ".github/workflows/ci.yml", "internal/tools/testrun/tiers.txt"} {
+			if !strings.Contains(read(list), dir) {
+				t.Errorf("%s does not list %s", list, dir)
+			}
 		}
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"holdfast/internal/testkit/exampletest"
 )
 
 var codeBlock = regexp.MustCompile("(?ms)^```(\\w+)\\n(.*?)^```$")
@@ -71,7 +73,7 @@ func TestNoGateExamples(t *testing.T) {
 }
 
 // TestAdaptorExamples holds the Go code of docs/guides/adaptors.md to the adaptors'
-// examples, which run.
+// examples, which run, and checks that the page quotes the two programs whole.
 func TestAdaptorExamples(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(root, "docs", "guides", "adaptors.md"))
 	if err != nil {
@@ -83,6 +85,10 @@ func TestAdaptorExamples(t *testing.T) {
 		if within(s.dir(), "adaptor") && path.Base(s.path) == "example_test.go" {
 			adaptors++
 			run += strings.Join(strings.Fields(string(s.text)), " ")
+		}
+		if s.path == "examples/gocron/main.go" || s.path == "examples/goose/main.go" {
+			run += strings.Join(strings.Fields(string(s.text)), " ")
+			exampletest.CheckQuote(t, filepath.Join(root, "docs", "guides", "adaptors.md"), filepath.Join(root, s.path))
 		}
 	}
 	shown := 0

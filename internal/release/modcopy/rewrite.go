@@ -47,8 +47,8 @@ func rewriteImports(to module.Version, name string, data []byte) ([]byte, error)
 	return format.Source(data) // sorts the imports
 }
 
-// rewriteGoMod also makes an adaptor require the published version, because its replace
-// directive has no effect in the programs that import it.
+// rewriteGoMod also makes an adaptor or example require the published versions, because
+// replace directives have no effect in other modules.
 func rewriteGoMod(to module.Version, name string, data []byte) ([]byte, error) {
 	file, err := modfile.Parse(name, data, nil)
 	if err != nil {
@@ -56,9 +56,10 @@ func rewriteGoMod(to module.Version, name string, data []byte) ([]byte, error) {
 	}
 	err = file.AddModuleStmt(rename(to, file.Module.Mod.Path))
 	for _, r := range file.Replace {
-		if dir := r.New.Path; r.Old.Path == original {
-			err = errors.Join(err, file.DropReplace(original, ""), file.AddReplace(to.Path, "", dir, ""),
-				file.DropRequire(original), file.AddRequire(to.Path, to.Version))
+		old, dir := r.Old.Path, r.New.Path
+		if renamed := rename(to, old); renamed != old {
+			err = errors.Join(err, file.DropReplace(old, ""), file.AddReplace(renamed, "", dir, ""),
+				file.DropRequire(old), file.AddRequire(renamed, to.Version))
 		}
 	}
 	if err != nil {

@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"os"
+	"strings"
 	"testing"
 
 	"golang.org/x/mod/module"
@@ -25,6 +27,22 @@ var names = []string{
 	got, err := rewrite(module.Version{Path: "example.com/locks"}, "p.go", fmt.Appendf(nil, source, original))
 	if want := fmt.Sprintf(source, "example.com/locks"); string(got) != want {
 		t.Errorf("got %v\n%s\nwant\n%s", err, got, want)
+	}
+}
+
+func TestExampleRequiresTheCopiedAdaptor(t *testing.T) {
+	source, err := os.ReadFile("../../../examples/goose/go.mod")
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := rewrite(module.Version{Path: "example.com/locks", Version: "v0.1.0"}, "go.mod", source)
+	if err != nil || strings.Contains(string(got), original) {
+		t.Fatalf("got %v\n%s", err, got)
+	}
+	for _, line := range []string{" v0.1.0", " => ../..", "/adaptor/gooselock v0.1.0", "/adaptor/gooselock => ../../adaptor/gooselock"} {
+		if !strings.Contains(string(got), "example.com/locks"+line+"\n") {
+			t.Errorf("no line ends with %q:\n%s", line, got)
+		}
 	}
 }
 

@@ -37,6 +37,8 @@ var selections = []struct {
 	{file: "server/core/testdata/deleted.txt", inOrder: []string{"holdfast/server/core:"}, absent: []string{"holdfast/server:"}},
 	{file: "engine/zklock/versions_test.go", inOrder: []string{"holdfast/engine/zklock (full tier): TestZooKeeper39"}, absent: []string{"holdfast/cmd/holdfast:"}},
 	{file: "engine/cluster/doc.go", inOrder: []string{"holdfast/engine/cluster:", "holdfast/elect:", "holdfast/engine/cluster (full tier):"}},
+	{file: "examples/goose/main.go", inOrder: []string{"holdfast/examples/goose (full tier):", "make lint-go:"}, absent: []string{"holdfast/server:"}},
+	{file: "examples/gocron/main.go", inOrder: []string{"holdfast/examples/gocron (full tier):"}, absent: []string{"holdfast/server:"}},
 	{file: "gate/httpgate/remote.go", inOrder: []string{"holdfast/gate/httpgate:", "holdfast/internal/frameworktest: TestMatrix/"}},
 	{
 		file:    "cmd/internal/cli/backupcmd/backup.go",

@@ -255,7 +255,11 @@ func (p *plan) addOtherModules() error {
 	if err != nil {
 		return err
 	}
-	for _, file := range append(adaptors, "internal/browsertest/go.mod", "internal/frameworktest/go.mod", "internal/tools/go.mod") {
+	examples, err := filepath.Glob("examples/*/go.mod")
+	if err != nil {
+		return err
+	}
+	for _, file := range append(slices.Concat(adaptors, examples), "internal/browsertest/go.mod", "internal/frameworktest/go.mod", "internal/tools/go.mod") {
 		b := build{filepath.Dir(file), []string{"-tags=integration"}}
 		if path := module + "/" + b.dir; !p.selected.hasPackage(path) || p.required && p.tiers.full.has(path) {
 			continue
