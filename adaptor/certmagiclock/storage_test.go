@@ -8,7 +8,6 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
-	"log/slog"
 	"math/big"
 	"strings"
 	"sync/atomic"
@@ -24,7 +23,7 @@ import (
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
 	"holdfast/engine/memlock"
-	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/logtest"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -264,9 +263,7 @@ func TestWaitOutlastsAnOutage(t *testing.T) {
 	w := newWorld(t)
 	ctx, name := t.Context(), "issue_cert_example.com"
 	link := drivertest.NewFencedLink(w.service.Driver())
-	var log proc.Buffer
-	defer slog.SetDefault(slog.Default())
-	slog.SetDefault(slog.New(slog.NewTextHandler(&log, nil)))
+	log := logtest.CaptureDefault(t)
 	one, other := w.serverAt(link, "one"), w.server("other")
 	for _, err := range []error{one.Lock(ctx, name), one.Unlock(ctx, name), other.Lock(ctx, name)} {
 		if err != nil {

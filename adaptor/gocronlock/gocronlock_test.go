@@ -17,6 +17,7 @@ import (
 	"holdfast/elect"
 	"holdfast/engine/cluster"
 	"holdfast/engine/memlock"
+	"holdfast/internal/testkit/logtest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
@@ -231,7 +232,7 @@ func oncePerHour(t *testing.T) holdfast.AcquireOption {
 func TestCasebookC60_ShortJobAndSkewedClocks(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		dial, once := hosts(t), oncePerHour(t)
-		log := captureDefaultLog(t)
+		log := logtest.CaptureDefault(t)
 		ticks := func(job string, result error, opts ...holdfast.AcquireOption) (all [2]outcome) {
 			for i := range all {
 				c := dial()

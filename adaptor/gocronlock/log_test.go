@@ -17,6 +17,7 @@ import (
 	"holdfast/elect"
 	"holdfast/engine/memlock"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/logtest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 )
@@ -67,16 +68,9 @@ func (r *replica) wantLogged(text string, times int) {
 func succeed(context.Context, *holdfast.Grant) error { return nil }
 func fail(context.Context, *holdfast.Grant) error    { return errNoPaper }
 
-func captureDefaultLog(t *testing.T) *proc.Buffer {
-	log, previous := new(proc.Buffer), slog.Default()
-	slog.SetDefault(slog.New(slog.NewTextHandler(log, nil)))
-	t.Cleanup(func() { slog.SetDefault(previous) })
-	return log
-}
-
 // Without WithName, gocron locks the name of the function, and dropped the task's complaint.
 func TestJobWithoutANameIsLogged(t *testing.T) {
-	log := captureDefaultLog(t)
+	log := logtest.CaptureDefault(t)
 	jobs := gocronlock.Fenced(newLocker(t, newService(t)))
 	scheduler := testutil.Must(gocron.NewScheduler(gocron.WithDistributedLocker(jobs)))(t)
 	defer scheduler.Shutdown()
@@ -169,7 +163,7 @@ func TestLateUnlockLeavesTheNextRun(t *testing.T) {
 }
 
 func TestElectorLogsFailedTasks(t *testing.T) {
-	log := captureDefaultLog(t)
+	log := logtest.CaptureDefault(t)
 	synctest.Test(t, func(t *testing.T) {
 		var elector gocronlock.Elector
 		candidate := testutil.Must(elect.New(newReplica(t).locker, "scheduler", nil))(t)
