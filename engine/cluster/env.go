@@ -68,12 +68,12 @@ func (o *Options) readEnv() (endpoints string, err error) {
 		return "", fmt.Errorf("HOLDFAST_SERVER: %w", err)
 	}
 	o.ServiceDomain = cmp.Or(o.ServiceDomain, strings.ToLower(input.Getenv("HOLDFAST_SERVICE_DOMAIN")))
-	path := func(name string) string {
+	path := func(name string, resolve func(string, input.Lookup) (string, error)) string {
 		raw, _ := input.LookupEnv(name)
 		if input.Clean(raw) == "" {
 			return ""
 		}
-		path, pathErr := input.Path(raw, input.LookupEnv)
+		path, pathErr := resolve(raw, input.LookupEnv)
 		if pathErr != nil && err == nil {
 			err = fmt.Errorf("%s: %w", name, pathErr)
 		}
@@ -81,7 +81,7 @@ func (o *Options) readEnv() (endpoints string, err error) {
 	}
 	if o.TLS == nil && o.TLSNow == nil {
 		names := clientconfig.Names{CA: "HOLDFAST_CA", Cert: "HOLDFAST_CERT", Key: "HOLDFAST_KEY"}
-		if files := (tlsfiles.Files{CA: path(names.CA), Cert: path(names.Cert), Key: path(names.Key)}); err == nil {
+		if files := (tlsfiles.Files{CA: path(names.CA, input.Path), Cert: path(names.Cert, input.Path), Key: path(names.Key, input.Path)}); err == nil {
 			o.TLSNow, err = clientconfig.TLS(files, transport, names, o.logger())
 		}
 	}
@@ -89,7 +89,7 @@ func (o *Options) readEnv() (endpoints string, err error) {
 		if o.AuthToken != "" || o.OperatorToken != "" || o.AuthTokenNow != nil {
 			break
 		}
-		if file := path(name); file != "" && err == nil {
+		if file := path(name, input.SecretPath); file != "" && err == nil {
 			if o.AuthTokenNow, err = clientconfig.Token(file, o.logger()); err != nil {
 				err = fmt.Errorf("%s: %w", name, err)
 			}

@@ -144,3 +144,14 @@ func TestDialEnvNamesTheBadVariable(t *testing.T) {
 		}
 	}
 }
+
+func TestDialEnvDoesNotShowATokenInPlaceOfItsPath(t *testing.T) {
+	for _, name := range []string{"AUTH_TOKEN_FILE", "OPERATOR_TOKEN_FILE"} {
+		for _, token := range []string{"s3cr3t", "x$s3cr3t"} {
+			setEnv(t, map[string]string{name: token})
+			if _, err := DialEnv(t.Context(), nil); !errors.Is(err, holdfast.ErrInvalid) || strings.Contains(err.Error(), "s3cr3t") {
+				t.Errorf("%s=%s: %v", name, token, err)
+			}
+		}
+	}
+}

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { inspect } from "node:util";
 import { Client, HttpGate, PostgresGate } from "holdfast-client";
 import pg from "pg";
 import { unusedAddress } from "./support/processes.mjs";
@@ -43,6 +44,23 @@ test("wrong client options are refused with their cause", () => {
   ]) {
     assert.throws(() => new Client(options), { name: "InvalidError", code: "invalid", message });
   }
+});
+
+test("a token in place of its file's path is never shown", () => {
+  const hidden = (error) => /not the secret itself/.test(error.message) && !inspect(error).includes("s3cr3t");
+  for (const token of ["s3cr3t", "ann:s3cr3t", "/s3cr3t/x+y=", "x/s3cr3t", "x$s3cr3t", "~s3cr3t"]) {
+    assert.throws(() => new Client({ servers, authTokenFile: token }), hidden);
+    for (const name of ["HOLDFAST_AUTH_TOKEN_FILE", "HOLDFAST_OPERATOR_TOKEN_FILE"]) {
+      process.env[name] = token;
+      try {
+        assert.throws(() => new Client({ servers }), hidden);
+      } finally {
+        delete process.env[name];
+      }
+    }
+  }
+  assert.throws(() => new Client({ servers, authTokenFile: Buffer.from("s3cr3t") }), { message: "authTokenFile is not a string: want the path of a file" });
+  assert.throws(() => new Client({ servers, authTokenFile: `${process.cwd()}/mistyped/token` }), /mistyped/);
 });
 
 test("wrong lock arguments are refused with their cause", async () => {

@@ -64,6 +64,29 @@ def test_invalid_settings(options, message):
 
 
 @pytest.mark.parametrize(
+    "token", ["s3cr3t", "ann:s3cr3t", "/s3cr3t/x+y=", "x/s3cr3t", "x$s3cr3t", "~s3cr3t"]
+)
+@pytest.mark.parametrize(
+    "variable", ["", "HOLDFAST_AUTH_TOKEN_FILE", "HOLDFAST_OPERATOR_TOKEN_FILE"]
+)
+def test_token_in_place_of_its_path_is_never_shown(monkeypatch, variable, token):
+    if variable:
+        monkeypatch.setenv(variable, token)
+    with pytest.raises(holdfast.Invalid, match="not the secret itself") as caught:
+        holdfast.Client(auth_token_file=None if variable else token)
+    assert "s3cr3t" not in f"{caught.value} {caught.value.__cause__}"
+
+
+def test_mistyped_token_path_is_shown(monkeypatch, tmp_path):
+    with pytest.raises(holdfast.Invalid, match="mistyped"):
+        holdfast.Client(auth_token_file=tmp_path / "mistyped" / "token")
+    monkeypatch.chdir(tmp_path)
+    Path("empty").touch()
+    with pytest.raises(holdfast.Invalid, match=r"empty\) contains no token"):
+        holdfast.Client(auth_token_file="empty")
+
+
+@pytest.mark.parametrize(
     "options, message",
     [
         ({"name": ""}, "0 bytes"),

@@ -40,7 +40,7 @@ func Token(path string, log *slog.Logger) (func() string, error) {
 func readToken(path string) (string, error) {
 	data, err := input.ReadText(path, 64<<10)
 	if err != nil {
-		return "", err
+		return "", input.HideSecretPath(err)
 	}
 	var token string
 	for line := range strings.Lines(data) {

@@ -53,7 +53,7 @@ func (a *Authenticator) load() error {
 	path := a.cfg.TokenFile
 	data, exposed, err := ReadSecretFile(path)
 	if err != nil || sha256.Sum256(data) == a.sum {
-		return err
+		return input.HideSecretPath(err)
 	}
 	tokens, err := parseTokens(data)
 	if err != nil {

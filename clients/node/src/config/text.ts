@@ -25,15 +25,39 @@ export function variable(name: string): string | undefined {
 
 /** Returns an absolute path with `~`, `$NAME` and `${NAME}` expanded, unless the path exists as written. */
 export function expandPath(raw: string): string {
+  return resolve(expand(raw));
+}
+
+/** Like {@link expandPath} for a file with a secret. It refuses, and does not show, what may be the secret itself. */
+export function expandSecretPath(raw: string): string {
+  const advice = "want the path of a file, not the secret itself";
+  let path;
+  try {
+    path = expand(raw);
+  } catch (error) {
+    if (!mayBeSecret(raw)) throw error;
+  }
+  if (path === undefined) throw new Error(`the value names no file, or has a variable that is not set: ${advice}`);
+  if (mayBeSecret(path)) throw new Error(`(not shown): ENOENT: no such file or directory: ${advice}`);
+  return resolve(path);
+}
+
+/** Reports whether nothing shows that a text is a path. Base64 has slashes too. */
+function mayBeSecret(raw: string): boolean {
+  const firstDirectory = /^[/\\]*[^/\\]+[/\\]/.exec(clean(raw))?.[0] ?? "";
+  return !existsSync(raw) && !existsSync(firstDirectory) && !/^(~|\$[A-Z_][A-Z0-9_]*|\$\{\w+\})[/\\]/.test(clean(raw));
+}
+
+function expand(raw: string): string {
   const literal = [raw, clean(raw)].find((path) => existsSync(path));
-  if (literal !== undefined) return resolve(literal);
+  if (literal !== undefined) return literal;
   const expanded = clean(raw).replace(/\$(?:[A-Za-z_]\w*|\{[A-Za-z_]\w*\})/g, (reference) => {
     const name = reference.replace(/[${}]/g, "");
     const value = variable(name);
     if (value === undefined) throw new Error(`the variable ${name} is not set, or is empty`);
     return clean(value);
   });
-  return resolve(expanded.replace(/^~(?=$|[/\\])/, () => homedir()));
+  return expanded.replace(/^~(?=$|[/\\])/, () => homedir());
 }
 
 /** Reads a file or pipe of at most `limit` bytes. */

@@ -126,7 +126,7 @@ func checkEnvPaths(fs *pflag.FlagSet) (err error) {
 		}
 		text, _ := input.LookupEnv(name)
 		if _, _, cause := kindOf(f).normalize(text, input.LookupEnv); cause != nil {
-			err = exit.Usagef("environment variable %s=%s: %w", name, input.Quote(text), cause)
+			err = exit.Usagef("environment variable %s=%s: %w", name, Quote(f, text), cause)
 		}
 	})
 	return err
@@ -137,7 +137,7 @@ func flagError(cmd *cobra.Command, err error) error {
 		return MissingDash(cmd, append(args, "…"))
 	}
 	if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
-		return exit.Usagef("invalid value %s for --%s: %w", input.Quote(e.GetValue()), e.GetFlag().Name, e.Unwrap())
+		return exit.Usagef("invalid value %s for --%s: %w", Quote(e.GetFlag(), e.GetValue()), e.GetFlag().Name, e.Unwrap())
 	}
 	if e, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		if name := SimilarFlag(cmd.Flags(), e.GetSpecifiedName()); name != "" {

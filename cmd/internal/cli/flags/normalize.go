@@ -22,7 +22,8 @@ const (
 	verbatim kind = iota // the user's own text, or a value that parses itself
 	word
 	path
-	place // a path, a URL or a DSN
+	secretPath // of a file with a secret, which may be given in its place by mistake
+	place      // a path, a URL or a DSN
 	gateSpec
 	prefix
 	address
@@ -46,6 +47,7 @@ var kindByName = map[string]kind{
 	"server": verbatim, // parsed by package remote, where https turns TLS on
 	"dsn":    word, "endpoint": word, "sequencer": word, "name": word,
 	"path": place, "marks": place, "sequencer-keys": place, "arm": gateSpec,
+	"auth-token-file": secretPath, "operator-token-file": secretPath, "report-token-file": secretPath, "arm-header-file": secretPath,
 }
 
 func kindOf(f *pflag.Flag) kind {
@@ -66,7 +68,15 @@ func IsList(f *pflag.Flag) bool {
 }
 
 // IsPath reports whether f names a file or a directory.
-func IsPath(f *pflag.Flag) bool { return kindOf(f) == path || kindOf(f) == place }
+func IsPath(f *pflag.Flag) bool { return slices.Contains([]kind{path, secretPath, place}, kindOf(f)) }
+
+// Quote formats a value of f for an error message.
+func Quote(f *pflag.Flag, text string) string {
+	if kindOf(f) == secretPath && input.MayBeSecret(text) {
+		return input.NotShown
+	}
+	return input.Quote(text)
+}
 
 func (k kind) normalize(text string, lookup input.Lookup) (_ string, transport input.Transport, err error) {
 	if text == "" {
@@ -80,6 +90,8 @@ func (k kind) normalize(text string, lookup input.Lookup) (_ string, transport i
 		items[0] = norm.NFC.String(text)
 	case path:
 		items[0], err = input.Path(text, lookup)
+	case secretPath:
+		items[0], err = input.SecretPath(text, lookup)
 	case place:
 		items[0], err = normalizePlace(text, lookup)
 	case gateSpec:

@@ -62,7 +62,7 @@ func (f *headerFile) read(path string) (http.Header, error) {
 		f.last = header
 	} else if f.last == nil {
 		// Not wrapped: a missing file would be taken for a missing gate.
-		return nil, exit.Usagef("--%s: %s", headerFlag, err.Error())
+		return nil, exit.Usagef("--%s: %s", headerFlag, input.HideSecretPath(err).Error())
 	}
 	return f.last, nil
 }

@@ -33,7 +33,7 @@ func layerConfig(fs *pflag.FlagSet, lookup input.Lookup) error {
 		}
 		f.Changed = true
 		if err := flags.Set(f, v, lookup); err != nil {
-			failed = append(failed, fmt.Errorf("environment variable %s=%s: %w", flags.EnvName(f.Name), input.Quote(v), err))
+			failed = append(failed, fmt.Errorf("environment variable %s=%s: %w", flags.EnvName(f.Name), flags.Quote(f, v), err))
 		}
 	})
 	if len(failed) > 0 {

@@ -88,7 +88,7 @@ func setFromFile(f *pflag.Flag, node *yaml.Node, dir string, lookup input.Lookup
 		err = checkRelative(f.Value.String(), dir)
 	}
 	if err != nil {
-		return fmt.Errorf("invalid value %s for %s: %w", input.Quote(text), f.Name, err)
+		return fmt.Errorf("invalid value %s for %s: %w", flags.Quote(f, text), f.Name, err)
 	}
 	f.Changed = true
 	return nil
@@ -136,7 +136,7 @@ func flagText(f *pflag.Flag, node *yaml.Node) (string, error) {
 			return "", err
 		}
 		if strings.Contains(strings.TrimSuffix(item, ","), ",") {
-			return "", fmt.Errorf("has a comma inside the list item %s: write one value per item", input.Quote(item))
+			return "", fmt.Errorf("has a comma inside the list item %s: write one value per item", flags.Quote(f, item))
 		}
 		items = append(items, item)
 	}

@@ -14,6 +14,9 @@ _BOM = "\ufeff"
 _QUOTES = ('""', "''", "\u201c\u201d", "\u2018\u2019")
 _MAX_FILE_BYTES = 1 << 20
 _VARIABLE = re.compile(r"\$(?:([A-Za-z_]\w*)|\{([A-Za-z_]\w*)\})")
+_FIRST_DIRECTORY = re.compile(r"[/\\]*[^/\\]+[/\\]")
+_EXPANDABLE = re.compile(r"(~|\$[A-Z_][A-Z0-9_]*|\$\{\w+\})[/\\]")
+_SECRET_ADVICE = "want the path of a file, not the secret itself"
 _PEM_BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \1-----", re.S)
 
 
@@ -47,14 +50,37 @@ def getenv(name: str) -> str:
     return value if clean(value) else ""
 
 
+def _may_be_secret(text: str) -> bool:
+    """Report whether nothing shows that text is a path. Base64 has slashes too."""
+    first = _FIRST_DIRECTORY.match(clean(text))
+    return not (
+        os.path.lexists(text)
+        or (first and os.path.lexists(first[0]))
+        or _EXPANDABLE.match(clean(text))
+    )
+
+
 def resolve_path(setting: str, written: StrPath) -> str:
     """Return an absolute path. Unless it exists as written, expand ~ and $NAME."""
+    return _absolute(_expand_path(setting, written, secret=False))
+
+
+def _absolute(path: str) -> str:
+    return path if os.path.isabs(path) else os.path.join(os.getcwd(), path)
+
+
+def _expand_path(setting: str, written: StrPath, secret: bool) -> str:
     if not isinstance(written, (str, os.PathLike)):
         raise Invalid(f"{setting} has the type {type(written).__name__}: want a path")
 
     def expand(match: re.Match[str]) -> str:
         if value := clean(getenv(match[1] or match[2])):
             return value
+        if secret and _may_be_secret(match.string):
+            raise Invalid(
+                f"{setting} names no file, or has a variable that is not set: "
+                + _SECRET_ADVICE
+            )
         raise Invalid(f"{setting}: the variable {match[0]} is not set, or is empty")
 
     path = os.fspath(written)
@@ -62,20 +88,25 @@ def resolve_path(setting: str, written: StrPath) -> str:
         path = os.path.expanduser(_VARIABLE.sub(expand, clean(path)))
     if not path:
         raise Invalid(f"{setting} is empty: want a path")
-    return path if os.path.isabs(path) else os.path.join(os.getcwd(), path)
+    return path
 
 
 class SettingFile:
-    """A file that a setting names, and that may be replaced at any time."""
+    """A file that a setting names, and that may be replaced at any time.
 
-    def __init__(self, setting: str, path: StrPath) -> None:
+    With `secret`, errors do not show a path that may be the file's content instead.
+    """
+
+    def __init__(self, setting: str, path: StrPath, *, secret: bool = False) -> None:
+        expanded = _expand_path(setting, path, secret)
         self._setting = setting
-        self._path = resolve_path(setting, path)
+        self._path = _absolute(expanded)
+        self._hidden = secret and _may_be_secret(expanded)
         self._pipe_content: bytes | None = None
         self._parsed: tuple[bytes, str] | None = None  # keepalives reread the file
 
     def __str__(self) -> str:
-        return f"{self._setting} ({self._path})"
+        return f"{self._setting} ({'not shown' if self._hidden else self._path})"
 
     def text(self) -> str:
         """Return the content, decoded from UTF-8 or UTF-16, with plain newlines."""
@@ -119,7 +150,8 @@ class SettingFile:
                 data = file.read(_MAX_FILE_BYTES + 1)
         except (OSError, ValueError) as error:
             cause = getattr(error, "strerror", error)
-            raise Invalid(f"{self} cannot be read: {cause}") from None
+            advice = f": {_SECRET_ADVICE}" if self._hidden else ""
+            raise Invalid(f"{self} cannot be read: {cause}{advice}") from None
         if len(data) > _MAX_FILE_BYTES:
             raise Invalid(f"{self} is longer than {_MAX_FILE_BYTES} bytes")
         if not os.path.isfile(self._path):

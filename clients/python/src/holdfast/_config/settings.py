@@ -170,15 +170,15 @@ def _domain() -> str:
     return domain
 
 
-def _variable_file(name: str) -> SettingFile | None:
-    return SettingFile(name, path) if (path := getenv(name)) else None
+def _variable_file(name: str, *, secret: bool = False) -> SettingFile | None:
+    return SettingFile(name, path, secret=secret) if (path := getenv(name)) else None
 
 
 def _token_file(path: StrPath | None) -> SettingFile | None:
     if path is not None:
-        return SettingFile("auth_token_file", path)
-    own = _variable_file("HOLDFAST_AUTH_TOKEN_FILE")
-    return own or _variable_file("HOLDFAST_OPERATOR_TOKEN_FILE")
+        return SettingFile("auth_token_file", path, secret=True)
+    own = _variable_file("HOLDFAST_AUTH_TOKEN_FILE", secret=True)
+    return own or _variable_file("HOLDFAST_OPERATOR_TOKEN_FILE", secret=True)
 
 
 def _tls_files(context: ssl.SSLContext | None, https: bool | None) -> CredentialFiles:

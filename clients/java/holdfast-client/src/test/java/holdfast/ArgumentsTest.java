@@ -80,6 +80,27 @@ class ArgumentsTest extends ClientFixture {
     assertInvalid("unencrypted", builder.servers("remote.test:7433")::build);
   }
 
+  @ParameterizedTest
+  @ValueSource(strings = {"s3cr3t", "ann:s3cr3t", "/s3cr3t/x+y=", "x/s3cr3t", "x$s3cr3t"})
+  void tokenInPlaceOfItsPathIsNeverShown(String token) {
+    for (HoldfastClient.Builder builder :
+        List.of(
+            builder().authTokenFile(Path.of(token)),
+            builder().environment(Map.of("HOLDFAST_AUTH_TOKEN_FILE", token)),
+            builder().environment(Map.of("HOLDFAST_OPERATOR_TOKEN_FILE", token)))) {
+      InvalidException e = assertThrows(InvalidException.class, builder::build);
+      assertTrue(e.getMessage().contains("not the secret itself"), e.getMessage());
+      assertFalse((e + " " + e.getCause()).contains("s3cr3t"), e.getMessage());
+    }
+  }
+
+  @Test
+  void mistypedTokenPathIsShown(@TempDir Path directory) {
+    assertInvalid("mistyped", builder().authTokenFile(directory.resolve("mistyped/token"))::build);
+    Map<String, String> unset = Map.of("HOLDFAST_AUTH_TOKEN_FILE", "$UNSET_NAME/token");
+    assertInvalid("UNSET_NAME", builder().environment(unset)::build);
+  }
+
   @Test
   void wrongOptionsFailBeforeAnyCall() {
     assertInvalid("ttl", builder().ttl(Duration.ofMillis(15))::build);

@@ -36,9 +36,9 @@ public final class CredentialFiles {
       Input input, @Nullable Path tokenFile, @Nullable SSLContext context, boolean https) {
     SettingFile ownToken =
         tokenFile != null
-            ? new SettingFile("authTokenFile", tokenFile)
-            : variable(input, "HOLDFAST_AUTH_TOKEN_FILE");
-    token = ownToken != null ? ownToken : variable(input, "HOLDFAST_OPERATOR_TOKEN_FILE");
+            ? SettingFile.ofSecret("authTokenFile", tokenFile)
+            : secretVariable(input, "HOLDFAST_AUTH_TOKEN_FILE");
+    token = ownToken != null ? ownToken : secretVariable(input, "HOLDFAST_OPERATOR_TOKEN_FILE");
     this.context = context;
     boolean system = Input.clean(input.get("HOLDFAST_CA")).equals("system");
     ca = context != null || system ? null : variable(input, "HOLDFAST_CA");
@@ -77,6 +77,10 @@ public final class CredentialFiles {
 
   private static @Nullable SettingFile variable(Input input, String name) {
     return input.get(name).isEmpty() ? null : new SettingFile(name, input.path(name));
+  }
+
+  private static @Nullable SettingFile secretVariable(Input input, String name) {
+    return input.get(name).isEmpty() ? null : SettingFile.ofSecret(name, input.secretPath(name));
   }
 
   private static String read(@Nullable SettingFile file) {

@@ -1,6 +1,7 @@
 package holdfast.internal.config;
 
 import holdfast.InvalidException;
+import java.io.File;
 import java.nio.file.Files;
 import java.nio.file.InvalidPathException;
 import java.nio.file.LinkOption;
@@ -14,10 +15,14 @@ import java.util.regex.Pattern;
 /** Reads environment variables in the spellings that the CLI accepts. */
 final class Input {
   static final String BLANK = "\\p{IsWhite_Space}\\p{Cf}";
+  static final String SECRET_ADVICE = "want the path of a file, not the secret itself";
 
   private static final Pattern BLANK_ENDS = Pattern.compile("^[" + BLANK + "]+|[" + BLANK + "]+$");
   private static final Pattern VARIABLE =
       Pattern.compile("\\$(?:([A-Za-z_]\\w*)|\\{([A-Za-z_]\\w*)})");
+  private static final Pattern FIRST_DIRECTORY = Pattern.compile("[/\\\\]*[^/\\\\]+[/\\\\]");
+  private static final Pattern EXPANDABLE =
+      Pattern.compile("(~|\\$[A-Z_][A-Z0-9_]*|\\$\\{\\w+})[/\\\\]");
   private static final List<String> QUOTES = List.of("\"\"", "''", "“”", "‘’");
 
   private final Map<String, String> environment;
@@ -71,6 +76,27 @@ final class Input {
     } catch (InvalidPathException e) {
       throw new InvalidException(name + " is not a path: " + e.getReason(), e);
     }
+  }
+
+  /** Returns the path of a file with a secret. Errors do not show what may be the secret itself. */
+  Path secretPath(String name) {
+    try {
+      return path(name);
+    } catch (InvalidException e) {
+      if (!mayBeSecret(get(name))) {
+        throw e;
+      }
+    }
+    throw new InvalidException(
+        name + " names no file, or has a variable that is not set: " + SECRET_ADVICE);
+  }
+
+  /** Returns whether nothing shows that a text is a path. Base64 has slashes too. */
+  static boolean mayBeSecret(String text) {
+    Matcher firstDirectory = FIRST_DIRECTORY.matcher(clean(text));
+    return !new File(text).exists()
+        && !(firstDirectory.lookingAt() && new File(firstDirectory.group()).exists())
+        && !EXPANDABLE.matcher(clean(text)).lookingAt();
   }
 
   private String expand(String setting, MatchResult match) {

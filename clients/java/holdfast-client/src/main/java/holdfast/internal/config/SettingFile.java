@@ -26,6 +26,15 @@ final class SettingFile {
     this.path = path.toAbsolutePath();
   }
 
+  /** Returns a file with a secret. It refuses, and does not show, what may be the secret itself. */
+  static SettingFile ofSecret(String setting, Path path) {
+    if (Input.mayBeSecret(path.toString())) {
+      throw new InvalidException(
+          setting + " (not shown) cannot be read: No such file: " + Input.SECRET_ADVICE);
+    }
+    return new SettingFile(setting, path);
+  }
+
   /** Returns the content, decoded from UTF-8 or UTF-16, with plain newlines. */
   String read() {
     if (pipeContent != null) {
