@@ -18,11 +18,16 @@ const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; 
 // contentTypes does not depend on the host's MIME database, unlike package mime.
 var contentTypes = map[string]string{".html": "text/html", ".js": "text/javascript", ".css": "text/css", ".svg": "image/svg+xml"}
 
-// Register adds /console and its files to mux.
+// Register adds /console and its files to mux. The page uses only relative addresses, so a
+// proxy may serve it under any path.
 func Register(mux *http.ServeMux) {
 	mux.HandleFunc("GET /console", func(w http.ResponseWriter, r *http.Request) { serve(w, r, "index.html") })
 	mux.HandleFunc("GET /console/{file}", func(w http.ResponseWriter, r *http.Request) { serve(w, r, r.PathValue("file")) })
-	mux.Handle("GET /console/{$}", http.RedirectHandler("/console", http.StatusFound))
+	mux.HandleFunc("GET /console/{$}", func(w http.ResponseWriter, _ *http.Request) {
+		// http.Redirect would make the path absolute, and so drop a proxy's prefix.
+		w.Header().Set("Location", "../console")
+		w.WriteHeader(http.StatusFound)
+	})
 }
 
 func serve(w http.ResponseWriter, r *http.Request, name string) {

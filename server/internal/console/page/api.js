@@ -1,6 +1,9 @@
 /** @import {Responses} from "./types.js" */
 
-const tokenKey = "holdfast-token";
+/** The path under which a proxy serves this server, with a final slash. */
+export const root = new URL(".", location.href).pathname;
+// One proxy may serve several clusters, and none may get another's token.
+const tokenKey = `holdfast-token ${root}`;
 const timeoutMs = 5000;
 
 /** A failed call. The kind is the service's, or "unreachable" if it did not answer. */
@@ -39,7 +42,7 @@ export async function call(method, request, signal, token = savedToken()) {
   const timeout = AbortSignal.timeout(timeoutMs + Number(request.waitMs ?? 0));
   let response, body;
   try {
-    response = await fetch(`/holdfast.v1.${method}`, {
+    response = await fetch(`./holdfast.v1.${method}`, {
       method: "POST",
       headers: { "Content-Type": "application/json", ...(token && { Authorization: `Bearer ${token}` }) },
       body: JSON.stringify(request),

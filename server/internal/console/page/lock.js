@@ -1,6 +1,6 @@
 /** @import {Cluster, Inspection, Lock, Query, View} from "./types.js" */
 import { freeNow, reopen, revoke } from "./actions.js";
-import { call } from "./api.js";
+import { call, root } from "./api.js";
 import { h } from "./dom.js";
 import { count, duration, ownerName, time, value } from "./format.js";
 import { jobBadges, jobCards } from "./jobs.js";
@@ -46,8 +46,17 @@ export async function loadLock({ params, allowStale, signal }) {
 /** Followers do not forward operator calls. @param {Cluster} cluster */
 function leaderNotice(cluster) {
   const leader = cluster.members?.find((m) => m.id === cluster.leaderId);
+  const name = leader?.name ?? "the leader";
+  const proxied = root !== "/" && leader?.name && memberRoute(cluster, leader.name);
   return h("p", { class: "notice info" }, "This member is a follower. Only the leader can revoke and reopen.",
-    leader?.clientAddress && h("a", { href: `${location.protocol}//${leader.clientAddress}/console${location.hash}` }, `Open this lock on ${leader.name ?? "the leader"}`));
+    proxied && h("a", { href: proxied }, `Open this lock on ${name} through the proxy`),
+    leader?.clientAddress && h("a", { href: `${location.protocol}//${leader.clientAddress}/console${location.hash}` }, `Open this lock on ${name}${proxied ? " directly" : ""}`));
+}
+
+/** Returns this view's address at PREFIX/NAME/, where the manual has a proxy serve each member. @param {Cluster} cluster @param {string} name */
+function memberRoute(cluster, name) {
+  const onMemberRoute = cluster.members?.some((m) => m.id === cluster.nodeId && root.endsWith(`/${encodeURIComponent(m.name ?? "")}/`));
+  return `${onMemberRoute ? ".." : "."}/${encodeURIComponent(name)}/console${location.hash}`;
 }
 
 /** @param {Inspection} inspection @param {boolean} live @param {boolean} operate */
