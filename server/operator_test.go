@@ -130,7 +130,7 @@ func TestOperatorCertificates(t *testing.T) {
 				t.Errorf("%s: %v, want %v", name, got, want)
 			}
 		}
-		if len(s.log.lines(`"credential":"certificate ops"`)) == 0 || len(s.log.lines(`"credential":"certificate root.example"`)) == 0 {
+		if len(s.log.lines(`"credential":"certificate ops (ops.example)"`)) == 0 || len(s.log.lines(`"credential":"certificate root.example (root)"`)) == 0 {
 			t.Errorf("the records do not name the certificates:\n%s", s.log)
 		}
 		_, err := startOn(t.Context(), t, Config{Listen: "127.0.0.1:0", Dir: t.TempDir(), OperatorCertNames: []string{"ops"}})

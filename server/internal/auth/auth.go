@@ -164,7 +164,7 @@ func (a *Authenticator) Operator(c Caller) (credential string, err error) {
 			if err := a.verify(c.chain); err != nil {
 				return "", fmt.Errorf("the operator certificate %q is no longer valid: %w; reconnect with a valid one", name, err)
 			}
-			return "certificate " + name, nil
+			return "certificate " + name + c.otherName(name), nil
 		}
 	}
 	return "", errors.New("only operators may do this: present a valid operator credential")

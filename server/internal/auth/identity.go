@@ -69,7 +69,7 @@ func (a *Authenticator) Resolve(p *policy.Policy, c Caller) Subject {
 	if c.HasToken() {
 		return is(p.ByToken(c.TokenSum), "token", "the token is not in the access policy")
 	}
-	otherwise := "no credential was presented"
+	credential, otherwise := "none", "no credential was presented"
 	if c.NoCertificate { // anonymous would open the cluster to the whole network
 		return is(policy.Nobody, "", otherwise)
 	}
@@ -77,9 +77,12 @@ func (a *Authenticator) Resolve(p *policy.Policy, c Caller) Subject {
 		if who := p.ByCertificate(name); who != policy.Nobody {
 			return Subject{Identity: who, Credential: "certificate " + name, certificate: name}
 		}
-		otherwise = "the certificate's names are not in the access policy"
 	}
-	return is(p.ByName(policy.Anonymous), "none", otherwise)
+	if len(c.CertNames) > 0 {
+		otherwise = c.UnlistedCertificate()
+		credential += " (" + otherwise + ")"
+	}
+	return is(p.ByName(policy.Anonymous), credential, otherwise)
 }
 
 // HasToken reports whether the caller presented a token.
@@ -99,6 +102,15 @@ func (a *Authenticator) ServerCredential(c Caller) string {
 	return ""
 }
 
+// IsServerCredential reports whether a recorded credential is that of an operator from
+// this server's configuration.
+func (a *Authenticator) IsServerCredential(recorded policy.Credential) bool {
+	if tokens := a.tokens.Load(); tokens != nil && slices.ContainsFunc(*tokens, func(t token) bool { return recorded == policy.TokenCredential(t.sum) }) {
+		return true
+	}
+	return slices.ContainsFunc(a.cfg.CertNames, func(name string) bool { return strings.Contains(recorded, policy.CertificateCredential(name)) })
+}
+
 // Generation changes when the operator tokens do.
 func (a *Authenticator) Generation() uint64 { return a.generation.Load() }
 
@@ -110,10 +122,12 @@ func (a *Authenticator) Confirm(c Caller, s Subject) (credential string, err err
 	if c.Forwarded || s.Identity == policy.ServerOperator {
 		return a.Operator(c)
 	}
-	if s.HasCertificate() {
-		if err := a.verify(c.chain); err != nil {
-			return "", fmt.Errorf("the %s is no longer valid: %w; reconnect with a valid one", s.Credential, err)
-		}
+	credential = fmt.Sprintf("identity %s (%s)", s.Identity.Name, s.Credential)
+	if !s.HasCertificate() {
+		return credential, nil
 	}
-	return fmt.Sprintf("identity %s (%s)", s.Identity.Name, s.Credential), nil
+	if err := a.verify(c.chain); err != nil {
+		return "", fmt.Errorf("the %s is no longer valid: %w; reconnect with a valid one", s.Credential, err)
+	}
+	return credential + c.otherName(s.certificate), nil
 }

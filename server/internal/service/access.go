@@ -105,6 +105,8 @@ func (c *Call) deny(a *access, lacks string) error {
 	switch {
 	case lacks == "":
 		return nil
+	case a.Identity.Name == policy.Anonymous && len(c.caller.CertNames) > 0:
+		return Refuse(driver.Denied, "permission denied: identity %q lacks %s, and %s", a.Identity.Name, lacks, c.caller.UnlistedCertificate())
 	case a.Identity != policy.Nobody:
 		return Refuse(driver.Denied, "permission denied: identity %q lacks %s", a.Identity.Name, lacks)
 	}
@@ -193,12 +195,26 @@ func (c *Call) operatorNow(lock string) (credential string, err error) {
 	c.s.cfg.Auth.Reload()
 	a := c.access()
 	if err := c.deny(a, n(a.Identity)); err != nil {
-		return unless(a.Identity == policy.Nobody, "identity "+a.Identity.Name), err
+		return c.deniedCredential(a), err
 	}
 	if credential, err = c.operatorCredential(); err != nil {
-		return "", Refuse(driver.Denied, "%v", err)
+		return c.deniedCredential(a), Refuse(driver.Denied, "%v", err)
 	}
 	return credential, nil
+}
+
+// deniedCredential says for the audit what is known of a caller that is no operator.
+func (c *Call) deniedCredential(a *access) string {
+	identity, certificate := a.Identity.Name, c.caller.CertificateName()
+	switch {
+	case certificate == "":
+		return unless(identity == "", "identity "+identity)
+	case identity == "":
+		return "certificate " + certificate
+	case identity == policy.Anonymous:
+		return "identity " + identity + " (certificate " + certificate + ")"
+	}
+	return "identity " + identity
 }
 
 // operatorCredential returns the credential with which the caller may act as an operator.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"sync"
 	"time"
 
 	"holdfast/driver"
@@ -18,9 +17,6 @@ const (
 	// recordTimeout bounds the wait for an audit record to be committed.
 	recordTimeout = 5 * time.Second
 	recordRetry   = 20 * time.Millisecond
-	// deniedEvery limits the records of denied calls, so that unauthorized callers
-	// cannot push other records out of the audit.
-	deniedEvery = time.Minute
 )
 
 // operation is an operator call that is being audited.
@@ -53,8 +49,8 @@ func (c *Call) operate(ctx context.Context, op *operation, do func() error) erro
 	var denied error
 	if op.credential, denied = c.operator(ctx, op.lock); denied != nil {
 		s.logAudit(op, core.AuditDenied, denied)
-		if n := s.denials.due(op.call, time.Now()); n > 0 {
-			_ = s.commitAudit(ctx, op.record(core.AuditDenied, driver.Denied.String(), n), false) // it is logged and counted
+		if record, due := s.denials.add(op.record(core.AuditDenied, driver.Denied.String(), 1), time.Now()); due {
+			_ = s.commitAudit(ctx, record, false) // it is logged and counted
 		}
 		return denied
 	}
@@ -149,24 +145,4 @@ func (s *Service) commitAudit(ctx context.Context, record core.Audit, retry bool
 			return err
 		}
 	}
-}
-
-// denials counts, by call, the denied calls that have no record yet.
-type denials struct {
-	mu       sync.Mutex
-	count    map[string]uint32
-	recorded map[string]time.Time
-}
-
-// due counts a denied call, and returns the number to record now, if any.
-func (d *denials) due(call string, now time.Time) (n uint32) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.count == nil {
-		d.count, d.recorded = map[string]uint32{}, map[string]time.Time{}
-	}
-	if d.count[call]++; now.Sub(d.recorded[call]) >= deniedEvery {
-		n, d.count[call], d.recorded[call] = d.count[call], 0, now
-	}
-	return n
 }

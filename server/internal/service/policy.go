@@ -127,7 +127,10 @@ func (c *Call) WhoAmI(ctx context.Context) (p Profile, err error) {
 	_, err = c.query(ctx, c.s.pools.lookups, true, nil, func(s *core.State, _ Moment) int {
 		credential, denied := c.operatorNow("")
 		a := c.access()
-		p = Profile{Identity: a.Identity, Enforced: a != withoutPolicy, Operator: denied == nil, Credential: cmp.Or(a.Credential, credential)}
+		p = Profile{Identity: a.Identity, Enforced: a != withoutPolicy, Operator: denied == nil, Credential: a.Credential}
+		if p.Operator {
+			p.Credential = cmp.Or(a.Credential, credential)
+		}
 		if used := s.AccountOf(p.ID); p.Enforced {
 			p.Used = map[policy.Quota]int64{policy.Sessions: used.Sessions, policy.Locks: used.Locks, policy.StoredBytes: used.Bytes, policy.Watches: a.usage.watches.Load()}
 		}

@@ -165,22 +165,6 @@ func TestARepeatedOpenOfALostSession(t *testing.T) {
 	}
 }
 
-func TestDenialsAreRecordedOncePerMinute(t *testing.T) {
-	var d denials
-	now := time.Now()
-	for _, step := range []struct {
-		after time.Duration
-		want  uint32
-	}{{0, 1}, {time.Second, 0}, {2 * time.Second, 0}, {deniedEvery, 3}, {deniedEvery + time.Second, 0}, {3 * deniedEvery, 2}} {
-		if got := d.due("x", now.Add(step.after)); got != step.want {
-			t.Errorf("after %v: %d, want %d", step.after, got, step.want)
-		}
-	}
-	if got := d.due("y", now); got != 1 {
-		t.Errorf("another call: %d", got)
-	}
-}
-
 // A response that arrives after its stream has ended must not attach a session.
 func TestAStreamThatEndedSpeaksForNobody(t *testing.T) {
 	s, _ := startService(t)

@@ -14,11 +14,12 @@ import (
 
 const auditHelp = `Shows the latest operator calls, oldest first: revoked and reopened locks, ended
 sessions, membership changes, backups, and denied calls. The replicated log keeps
-1000 records.
+1000 records. A backup takes two, so hourly backups displace all others in 21 days.
 
 A "begun" record is written before the call acts, and a second one gives the
 outcome; if that is missing, the node died during the call. Denied calls are
-recorded at most once a minute, with a count; the node's own log has each one.`
+recorded at most once a minute, with a count. Where the calls of one record differ,
+it lists each value with its own count. The node's own log has each call.`
 
 const refusalsHelp = `Shows the tokens that gates refused most recently, oldest first. Most come from a
 process that lost its lock without noticing. OFFERED is the token's number, SEEN
