@@ -52,6 +52,14 @@ type Begun struct {
 	Ended core.Size
 	// Left counts the state that was kept.
 	Left core.Size
+	// Policy describes the access policy that was kept. It is zero if there is none.
+	Policy PolicySummary
+}
+
+// PolicySummary gives the revision and size of an access policy.
+type PolicySummary struct {
+	Revision          uint64
+	Identities, Roles int
 }
 
 var (
@@ -134,7 +142,16 @@ func begin(s *core.State, term uint64, o Options, what string) (Begun, error) {
 	return Begun{
 		Dir: d.place, Domain: s.Domain(), Incarnation: s.Incarnation(), Epoch: s.Epoch(), Lowest: s.LastNumber() + 1, NodeID: d.store.Meta().NodeID,
 		Ended: core.Size{Sessions: before.Sessions, Grants: before.Grants, Waits: before.Waits, Keys: before.Keys - s.Size().Keys}, Left: s.Size(),
+		Policy: summarizePolicy(s),
 	}, nil
+}
+
+func summarizePolicy(s *core.State) PolicySummary {
+	p, revision := s.Policy()
+	if p == nil {
+		return PolicySummary{}
+	}
+	return PolicySummary{revision, len(p.Document.Identities), len(p.Document.Roles)}
 }
 
 // recordOf is the record of who began a service, and how.

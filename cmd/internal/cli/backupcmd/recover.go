@@ -62,7 +62,7 @@ never be started on their old data again.
 		if err := s.print(cmd.OutOrStdout(), *b.format); err != nil {
 			return err
 		}
-		return b.print(cmd.OutOrStdout(), "recovered", RestoredJSON{From: args[0], Index: found.Last, LastNumber: found.LastNumber, Survivor: s}, begun,
+		return b.print(cmd, "recovered", RestoredJSON{From: args[0], Index: found.Last, LastNumber: found.LastNumber, Survivor: s}, begun,
 			"holdfast recover "+output.ShellQuote(args[0])+" --i-am-the-only-one")
 	}
 	return cmd

@@ -3,7 +3,6 @@ package backupcmd
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"strconv"
 	"time"
@@ -47,6 +46,9 @@ All sessions end, and their locks are released after any lock-delay. Values that
 are not bound to a session are kept. Locks closed by lock-delay or once-per stay
 closed for their remaining time; downtime does not count. This node is the only
 member of the new service; others join afterwards, with empty directories.
+
+The access policy is the one in the data, so credentials that were withdrawn later
+work again. Apply the current policy as soon as the service has started.
 
 DIR must not exist, or be empty apart from lost+found; it may be a mount point.
 A server never starts on partly restored data. After a crash, run the command
@@ -145,7 +147,7 @@ being reused. Stop all remaining members of the old service first.
 		if err != nil {
 			return cannotBegin(err)
 		}
-		return b.print(cmd.OutOrStdout(), "restored", RestoredJSON{From: args[0], Index: h.Index, LastNumber: h.LastNumber, TakenAt: &h.TakenAt}, begun,
+		return b.print(cmd, "restored", RestoredJSON{From: args[0], Index: h.Index, LastNumber: h.LastNumber, TakenAt: &h.TakenAt}, begun,
 			"holdfast restore "+output.ShellQuote(args[0]))
 	}
 	return cmd
@@ -179,10 +181,18 @@ type RestoredJSON struct {
 	Ended       map[string]int `json:"ended"`
 	Left        map[string]int `json:"left"`
 	Next        string         `json:"next_on_this_day,omitempty"`
+	Policy      *policyJSON    `json:"policy,omitempty"`
 }
 
 // print tells what was made, what is lost, and what to do next.
-func (b *beginning) print(w io.Writer, done string, j RestoredJSON, begun backup.Begun, again string) error {
+func (b *beginning) print(cmd *cobra.Command, done string, j RestoredJSON, begun backup.Begun, again string) error {
+	w, access := cmd.OutOrStdout(), "none: every client can use every name; if the old service had one, apply it again"
+	if p := begun.Policy; p != (backup.PolicySummary{}) {
+		j.Policy = new(policyJSON(p))
+		access = fmt.Sprintf("revision %d (identities: %d, roles: %d); later changes are lost", p.Revision, p.Identities, p.Roles)
+		defer diag.Printer(cmd)("warning: the access policy is back at revision %d: tokens, passwords and certificates that were withdrawn since then work again, "+
+			"and newer ones do not; run 'holdfast auth apply' with the current policy before clients can reach the service", p.Revision)
+	}
 	j.Data, j.NodeID, j.Domain = begun.Dir, fmt.Sprintf("%016x", begun.NodeID), fence.Domain(begun.Domain).String()
 	j.NewDomain, j.Incarnation = b.fresh, fence.Incarnation(begun.Incarnation).String()
 	j.Epoch, j.Lowest = begun.Epoch, begun.Lowest
@@ -210,12 +220,13 @@ func (b *beginning) print(w io.Writer, done string, j RestoredJSON, begun backup
   ended        %d sessions, with %d grants and %d waits
   kept         %d locks that have a value or are closed (%d closed)
   etcd keys    %d kept, %d deleted with their leases
+  policy       %s
 start it with this member's config file, or with the flags that it had before:
   holdfast serve --data %s --config FILE
 restore no other member; start each of those with an empty directory and --join,
 and add it with 'holdfast cluster add'; then give this member --join too
 `, done, output.Printable(j.From), output.Printable(j.Data), j.Domain, domain, j.Epoch, tokens, j.Lowest, j.LastNumber, j.Incarnation, j.NodeID,
-		begun.Ended.Sessions, begun.Ended.Grants, begun.Ended.Waits, begun.Left.Locks, begun.Left.Closed, begun.Left.Keys, begun.Ended.Keys, output.ShellQuote(j.Data))
+		begun.Ended.Sessions, begun.Ended.Grants, begun.Ended.Waits, begun.Left.Locks, begun.Left.Closed, begun.Left.Keys, begun.Ended.Keys, access, output.ShellQuote(j.Data))
 	if err == nil && j.Next != "" {
 		_, err = fmt.Fprintf(w, `repeating this command today would issue the same token numbers again, which
 gates report as a forked domain; to repeat it, stop this service first and use:
