@@ -119,7 +119,7 @@ func TestAuthApplyShowsItsEffect(t *testing.T) {
 	run(t, exit.Failure, as("ops"), "auth", "apply", "--if-revision", "7", stale).says("at revision 1, not 7")
 	run(t, 0, as("team"), "auth", "can", "lock", "team")
 
-	changed := saveFile(t, dir+"/changed", strings.Replace(head, "locks: team", "locks: crew", 1)+"  crew: {roles: team, tokens: team-0123456789abcdef, quotas: {sessions: 3}}\n")
+	changed := saveFile(t, dir+"/changed", strings.Replace(head, "locks: team", "locks: [team, crew]", 1)+"  crew: {roles: team, tokens: team-0123456789abcdef, quotas: {sessions: 3}}\n")
 	p := run(t, 0, as("ops"), "auth", "apply", "--if-revision", "1", changed)
 	wantTexts(t, p.stdout.String(), `~ identity "team": renamed to "crew"; quota sessions was unlimited, is 3`, `~ role "team": loses rule lock on locks ["team"]`, "applied revision 2")
 	if all := p.stdout.String() + p.stderr.String(); strings.Contains(all, "0123456789abcdef") || strings.Contains(all, "warning") {

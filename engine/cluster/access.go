@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"holdfast/driver"
 	"holdfast/engine/cluster/internal/dial"
 	"holdfast/engine/cluster/internal/mux"
 	"holdfast/wire/holdfastv1"
@@ -89,11 +90,46 @@ func (c *Client) ApplyPolicyIf(ctx context.Context, file, by string, ifRevision 
 }
 
 func (c *Client) applyPolicy(ctx context.Context, req *holdfastv1.ApplyPolicyRequest) (revision uint64, err error) {
-	if d := c.mux.Dialer(); d.TLS() == nil && slices.ContainsFunc(d.Endpoints, func(addr string) bool { return !dial.IsLoopback(addr) }) {
-		return 0, invalid("", "refusing to send the policy to another machine in the clear: use TLS (--ca FILE, or Options.TLS), or connect over loopback")
+	if err := c.checkPolicyTransport(); err != nil {
+		return 0, err
 	}
 	res, err := accessCall(ctx, c.mux, ifNot, clients.ApplyPolicy, req)
 	return res.GetRevision(), err
+}
+
+func (c *Client) checkPolicyTransport() error {
+	if d := c.mux.Dialer(); d.TLS() == nil && slices.ContainsFunc(d.Endpoints, func(addr string) bool { return !dial.IsLoopback(addr) }) {
+		return invalid("", "refusing to send the policy to another machine in the clear: use TLS (--ca FILE, or Options.TLS), or connect over loopback")
+	}
+	return nil
+}
+
+// PolicyPreview says what a policy would do to the live sessions and etcd leases.
+type PolicyPreview struct {
+	// Warnings describe the clients that would lose the right to a lock which they hold or wait
+	// for. For a first policy, they also describe the clients that would have no identity.
+	Warnings []string
+	// TokensInUse are those of the policy's token hashes that a session has presented.
+	TokensInUse []string
+}
+
+// PreviewPolicy compares a YAML file with the live sessions, and changes nothing. It is an
+// operator call. With a leader of release 0.10 or older, the error has kind [driver.Unsupported].
+func (c *Client) PreviewPolicy(ctx context.Context, file string) (*PolicyPreview, error) {
+	if file == "" {
+		return nil, invalid("", "the policy is empty")
+	}
+	if err := c.checkPolicyTransport(); err != nil {
+		return nil, err
+	}
+	res, err := accessCall(ctx, c.mux, always, clients.GetPolicy, &holdfastv1.GetPolicyRequest{Proposed: file})
+	if err != nil {
+		return nil, err
+	}
+	if res.Preview == nil { // an older server ignores the field
+		return nil, withSentinel(&driver.Error{Kind: driver.Unsupported, Outcome: driver.No, Msg: "the leader runs a release that cannot preview a policy"})
+	}
+	return &PolicyPreview{res.Preview.Warnings, res.Preview.TokensInUse}, nil
 }
 
 // RemovePolicy turns access control off. It is an audited operator call.

@@ -154,6 +154,14 @@ func (t *step) bindLease(c BindLease) error {
 	return nil
 }
 
+// SessionHolder returns the owner of a session or lease, with its recorded credential.
+func (s *State) SessionHolder(id SessionID) policy.Holder {
+	if x, ok := s.session(id); ok {
+		return x.who.holder()
+	}
+	return policy.Holder{}
+}
+
 // RenewalEnd returns when a session whose credential was removed can no longer be
 // renewed. For any other session ok is false.
 func (s *State) RenewalEnd(id SessionID) (end time.Time, ok bool) {

@@ -334,6 +334,7 @@ func (x *CanResponse) GetAllowed() bool {
 
 type GetPolicyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Proposed      string                 `protobuf:"bytes,1,opt,name=proposed,proto3" json:"proposed,omitempty"` // YAML of another policy; if set, the response has a preview of it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -368,10 +369,18 @@ func (*GetPolicyRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_access_proto_rawDescGZIP(), []int{5}
 }
 
+func (x *GetPolicyRequest) GetProposed() string {
+	if x != nil {
+		return x.Proposed
+	}
+	return ""
+}
+
 type GetPolicyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Policy        string                 `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`      // YAML that ApplyPolicy accepts; empty if there is no policy
 	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"` // number of policy changes so far
+	Preview       *PolicyPreview         `protobuf:"bytes,3,opt,name=preview,proto3" json:"preview,omitempty"`    // only if a policy was proposed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -420,6 +429,66 @@ func (x *GetPolicyResponse) GetRevision() uint64 {
 	return 0
 }
 
+func (x *GetPolicyResponse) GetPreview() *PolicyPreview {
+	if x != nil {
+		return x.Preview
+	}
+	return nil
+}
+
+// PolicyPreview says what a proposed policy would do to the live sessions and leases.
+type PolicyPreview struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Warnings      []string               `protobuf:"bytes,1,rep,name=warnings,proto3" json:"warnings,omitempty"`                            // human-readable; at most 20, and then a count of the rest
+	TokensInUse   []string               `protobuf:"bytes,2,rep,name=tokens_in_use,json=tokensInUse,proto3" json:"tokens_in_use,omitempty"` // those of its token hashes that a session presented
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PolicyPreview) Reset() {
+	*x = PolicyPreview{}
+	mi := &file_holdfast_v1_access_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PolicyPreview) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PolicyPreview) ProtoMessage() {}
+
+func (x *PolicyPreview) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_access_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PolicyPreview.ProtoReflect.Descriptor instead.
+func (*PolicyPreview) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_access_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *PolicyPreview) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *PolicyPreview) GetTokensInUse() []string {
+	if x != nil {
+		return x.TokensInUse
+	}
+	return nil
+}
+
 type ApplyPolicyRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Policy string                 `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`  // YAML
@@ -433,7 +502,7 @@ type ApplyPolicyRequest struct {
 
 func (x *ApplyPolicyRequest) Reset() {
 	*x = ApplyPolicyRequest{}
-	mi := &file_holdfast_v1_access_proto_msgTypes[7]
+	mi := &file_holdfast_v1_access_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -445,7 +514,7 @@ func (x *ApplyPolicyRequest) String() string {
 func (*ApplyPolicyRequest) ProtoMessage() {}
 
 func (x *ApplyPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_access_proto_msgTypes[7]
+	mi := &file_holdfast_v1_access_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -458,7 +527,7 @@ func (x *ApplyPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ApplyPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_access_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_v1_access_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ApplyPolicyRequest) GetPolicy() string {
@@ -498,7 +567,7 @@ type ApplyPolicyResponse struct {
 
 func (x *ApplyPolicyResponse) Reset() {
 	*x = ApplyPolicyResponse{}
-	mi := &file_holdfast_v1_access_proto_msgTypes[8]
+	mi := &file_holdfast_v1_access_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -510,7 +579,7 @@ func (x *ApplyPolicyResponse) String() string {
 func (*ApplyPolicyResponse) ProtoMessage() {}
 
 func (x *ApplyPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_access_proto_msgTypes[8]
+	mi := &file_holdfast_v1_access_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -523,7 +592,7 @@ func (x *ApplyPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ApplyPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_access_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_v1_access_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ApplyPolicyResponse) GetRevision() uint64 {
@@ -564,11 +633,16 @@ const file_holdfast_v1_access_proto_rawDesc = "" +
 	"\x03key\x18\x03 \x01(\fR\x03key\x12\x1a\n" +
 	"\bidentity\x18\x04 \x01(\tR\bidentity\"'\n" +
 	"\vCanResponse\x12\x18\n" +
-	"\aallowed\x18\x01 \x01(\bR\aallowed\"\x12\n" +
-	"\x10GetPolicyRequest\"G\n" +
+	"\aallowed\x18\x01 \x01(\bR\aallowed\".\n" +
+	"\x10GetPolicyRequest\x12\x1a\n" +
+	"\bproposed\x18\x01 \x01(\tR\bproposed\"}\n" +
 	"\x11GetPolicyResponse\x12\x16\n" +
 	"\x06policy\x18\x01 \x01(\tR\x06policy\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\x8a\x01\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x124\n" +
+	"\apreview\x18\x03 \x01(\v2\x1a.holdfast.v1.PolicyPreviewR\apreview\"O\n" +
+	"\rPolicyPreview\x12\x1a\n" +
+	"\bwarnings\x18\x01 \x03(\tR\bwarnings\x12\"\n" +
+	"\rtokens_in_use\x18\x02 \x03(\tR\vtokensInUse\"\x8a\x01\n" +
 	"\x12ApplyPolicyRequest\x12\x16\n" +
 	"\x06policy\x18\x01 \x01(\tR\x06policy\x12\x16\n" +
 	"\x06remove\x18\x02 \x01(\bR\x06remove\x12\x0e\n" +
@@ -596,7 +670,7 @@ func file_holdfast_v1_access_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_access_proto_rawDescData
 }
 
-var file_holdfast_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_holdfast_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_holdfast_v1_access_proto_goTypes = []any{
 	(*WhoAmIRequest)(nil),       // 0: holdfast.v1.WhoAmIRequest
 	(*WhoAmIResponse)(nil),      // 1: holdfast.v1.WhoAmIResponse
@@ -605,24 +679,26 @@ var file_holdfast_v1_access_proto_goTypes = []any{
 	(*CanResponse)(nil),         // 4: holdfast.v1.CanResponse
 	(*GetPolicyRequest)(nil),    // 5: holdfast.v1.GetPolicyRequest
 	(*GetPolicyResponse)(nil),   // 6: holdfast.v1.GetPolicyResponse
-	(*ApplyPolicyRequest)(nil),  // 7: holdfast.v1.ApplyPolicyRequest
-	(*ApplyPolicyResponse)(nil), // 8: holdfast.v1.ApplyPolicyResponse
+	(*PolicyPreview)(nil),       // 7: holdfast.v1.PolicyPreview
+	(*ApplyPolicyRequest)(nil),  // 8: holdfast.v1.ApplyPolicyRequest
+	(*ApplyPolicyResponse)(nil), // 9: holdfast.v1.ApplyPolicyResponse
 }
 var file_holdfast_v1_access_proto_depIdxs = []int32{
 	2, // 0: holdfast.v1.WhoAmIResponse.quotas:type_name -> holdfast.v1.Quota
-	0, // 1: holdfast.v1.AccessService.WhoAmI:input_type -> holdfast.v1.WhoAmIRequest
-	3, // 2: holdfast.v1.AccessService.Can:input_type -> holdfast.v1.CanRequest
-	5, // 3: holdfast.v1.AccessService.GetPolicy:input_type -> holdfast.v1.GetPolicyRequest
-	7, // 4: holdfast.v1.AccessService.ApplyPolicy:input_type -> holdfast.v1.ApplyPolicyRequest
-	1, // 5: holdfast.v1.AccessService.WhoAmI:output_type -> holdfast.v1.WhoAmIResponse
-	4, // 6: holdfast.v1.AccessService.Can:output_type -> holdfast.v1.CanResponse
-	6, // 7: holdfast.v1.AccessService.GetPolicy:output_type -> holdfast.v1.GetPolicyResponse
-	8, // 8: holdfast.v1.AccessService.ApplyPolicy:output_type -> holdfast.v1.ApplyPolicyResponse
-	5, // [5:9] is the sub-list for method output_type
-	1, // [1:5] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	7, // 1: holdfast.v1.GetPolicyResponse.preview:type_name -> holdfast.v1.PolicyPreview
+	0, // 2: holdfast.v1.AccessService.WhoAmI:input_type -> holdfast.v1.WhoAmIRequest
+	3, // 3: holdfast.v1.AccessService.Can:input_type -> holdfast.v1.CanRequest
+	5, // 4: holdfast.v1.AccessService.GetPolicy:input_type -> holdfast.v1.GetPolicyRequest
+	8, // 5: holdfast.v1.AccessService.ApplyPolicy:input_type -> holdfast.v1.ApplyPolicyRequest
+	1, // 6: holdfast.v1.AccessService.WhoAmI:output_type -> holdfast.v1.WhoAmIResponse
+	4, // 7: holdfast.v1.AccessService.Can:output_type -> holdfast.v1.CanResponse
+	6, // 8: holdfast.v1.AccessService.GetPolicy:output_type -> holdfast.v1.GetPolicyResponse
+	9, // 9: holdfast.v1.AccessService.ApplyPolicy:output_type -> holdfast.v1.ApplyPolicyResponse
+	6, // [6:10] is the sub-list for method output_type
+	2, // [2:6] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_access_proto_init() }
@@ -631,14 +707,14 @@ func file_holdfast_v1_access_proto_init() {
 		return
 	}
 	file_holdfast_v1_access_proto_msgTypes[2].OneofWrappers = []any{}
-	file_holdfast_v1_access_proto_msgTypes[7].OneofWrappers = []any{}
+	file_holdfast_v1_access_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_access_proto_rawDesc), len(file_holdfast_v1_access_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

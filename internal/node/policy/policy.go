@@ -165,7 +165,7 @@ func (c *compiler) addIdentity(name string, spec IdentitySpec) (err error) {
 
 func (c *compiler) addCredentials(i *Identity, spec IdentitySpec) error {
 	for _, token := range spec.Tokens {
-		sum, err := parseToken(token)
+		sum, err := ParseToken(token)
 		if err != nil {
 			return err
 		}

@@ -26,7 +26,8 @@ func HashToken(token string) string {
 	return fmt.Sprintf("%s%x", TokenScheme, sha256.Sum256([]byte(token)))
 }
 
-func parseToken(text string) (Digest, error) {
+// ParseToken returns the digest in the stored form of a bearer token.
+func ParseToken(text string) (Digest, error) {
 	var sum []byte
 	if _, err := fmt.Sscanf(text, TokenScheme+"%x", &sum); err != nil || len(sum) != sha256.Size || len(text) != len(TokenScheme)+hex.EncodedLen(sha256.Size) {
 		return Digest{}, errors.New("malformed token hash: want sha256: and 64 hex digits")

@@ -82,7 +82,7 @@ func (h history) predecessor(name string, taken map[ID]bool) *Identity {
 	spec := h.next.Document.Identities[name]
 	names := slices.Clone(spec.FormerNames)
 	for _, token := range spec.Tokens {
-		sum, _ := parseToken(token)
+		sum, _ := ParseToken(token)
 		names = append(names, h.previous.ByToken(sum).Name)
 	}
 	for _, certificate := range spec.Certificates {

@@ -35,9 +35,15 @@ func can(ctx context.Context, c *call, m *pb.CanRequest) (*pb.CanResponse, error
 	return &pb.CanResponse{Allowed: allowed}, err
 }
 
-func getPolicy(ctx context.Context, c *call, _ *pb.GetPolicyRequest) (*pb.GetPolicyResponse, error) {
+func getPolicy(ctx context.Context, c *call, m *pb.GetPolicyRequest) (*pb.GetPolicyResponse, error) {
 	file, revision, err := c.Policy(ctx)
-	return &pb.GetPolicyResponse{Policy: file, Revision: revision}, err
+	out := &pb.GetPolicyResponse{Policy: file, Revision: revision}
+	if err != nil || m.Proposed == "" {
+		return out, err
+	}
+	preview, err := c.PreviewPolicy(ctx, m.Proposed)
+	out.Preview = &pb.PolicyPreview{Warnings: preview.Warnings, TokensInUse: preview.TokensInUse}
+	return out, err
 }
 
 func applyPolicy(ctx context.Context, c *call, m *pb.ApplyPolicyRequest) (*pb.ApplyPolicyResponse, error) {

@@ -38,9 +38,13 @@ machine. Secrets are hashed before they are sent. An invalid file, or one withou
 an operator, changes nothing. To rotate a credential, list the new one beside the
 old one, switch the clients, and then remove the old one.
 
-It prints what changes, and warns if an identity with live sessions loses
-something. --dry-run does only that, and prints the current revision. Pass that
-to --if-revision, so that an outdated file cannot undo someone else's change.
+It prints what changes, and warns if a client with live sessions would lose its
+identity, a role, or the right to one of its locks. --dry-run does only that, and
+prints the current revision. Pass that to --if-revision, so that an outdated file
+cannot undo someone else's change.
+
+A token may be given as sha256:HEX. Hash it without the newline of its file:
+  ` + hashCommand + `
 
   roles:
     admin:
@@ -104,15 +108,20 @@ func readPolicy(cmd *cobra.Command, path string) (string, error) {
 
 func checkOrApply(cmd *cobra.Command, draft *policyfile.Draft, o applyOptions) error {
 	warnings, objection := draft.Check(nil)
+	token, tokenErr := remote.BearerToken(cmd, diag.Printer(cmd)) // --check works without one
+	own := ownTokenOf(cmd, token)
 	if o.check {
-		if objection != nil {
-			return objection
+		if _, err := own.check(nil, draft.Outline); objection != nil || err != nil {
+			return cmp.Or(objection, err)
 		}
 		warn(cmd, warnings)
 		_, err := fmt.Fprintf(cmd.OutOrStdout(), "the policy is valid %s\n", summary(draft.Outline))
 		return err
 	}
-	client, err := remote.Dial(cmd)
+	if tokenErr != nil {
+		return cmp.Or(objection, tokenErr)
+	}
+	client, err := remote.DialWithToken(cmd, token)
 	if err != nil {
 		return cmp.Or(objection, err)
 	}
@@ -132,7 +141,11 @@ func checkOrApply(cmd *cobra.Command, draft *policyfile.Draft, o applyOptions) e
 	if warnings, err = draft.Check(previous); err != nil {
 		return err
 	}
-	warn(cmd, warnings)
+	ownWarnings, err := own.check(previous, draft.Outline)
+	if err != nil {
+		return err
+	}
+	warn(cmd, append(warnings, ownWarnings...))
 	p, err := draft.Finish(cmd.Context(), previous, policyfile.HashOptions{Workers: runtime.GOMAXPROCS(0), Progress: hashProgress(cmd)})
 	if err != nil {
 		return err
@@ -140,11 +153,17 @@ func checkOrApply(cmd *cobra.Command, draft *policyfile.Draft, o applyOptions) e
 	if err := printDiff(cmd, client, diffPolicies(previous, p)); err != nil {
 		return err
 	}
+	hashed, err := policyfile.Format(p)
+	if err != nil {
+		return err
+	}
+	inUse := preview(cmd, client, hashed)
+	warn(cmd, unverifiedHashes(draft, previous, append(inUse, own.sum)))
 	if o.dryRun {
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), "nothing was changed; the policy is at revision %d\n", revision)
 		return err
 	}
-	return apply(cmd, client, p, o)
+	return apply(cmd, client, p, hashed, o)
 }
 
 func printDiff(cmd *cobra.Command, client *cluster.Client, diff *policyDiff) error {
@@ -162,6 +181,22 @@ func printDiff(cmd *cobra.Command, client *cluster.Client, diff *policyDiff) err
 		warn(cmd, diff.warnings(report.Identities))
 	}
 	return nil
+}
+
+// preview prints the leader's warnings about live sessions, and returns the hashes of their tokens.
+func preview(cmd *cobra.Command, client *cluster.Client, file string) (inUse []policy.Digest) {
+	p, err := client.PreviewPolicy(cmd.Context(), file)
+	if err != nil {
+		warn(cmd, []string{"cannot check whether live sessions keep their rights: " + err.Error()})
+		return nil
+	}
+	warn(cmd, p.Warnings)
+	for _, hash := range p.TokensInUse {
+		if sum, err := policy.ParseToken(hash); err == nil {
+			inUse = append(inUse, sum)
+		}
+	}
+	return inUse
 }
 
 func warn(cmd *cobra.Command, warnings []string) {
@@ -187,11 +222,7 @@ func hashProgress(cmd *cobra.Command) func(done, total int) {
 	}
 }
 
-func apply(cmd *cobra.Command, client *cluster.Client, p *policy.Policy, o applyOptions) error {
-	hashed, err := policyfile.Format(p)
-	if err != nil {
-		return err
-	}
+func apply(cmd *cobra.Command, client *cluster.Client, p *policy.Policy, hashed string, o applyOptions) (err error) {
 	var revision uint64
 	if o.conditional {
 		revision, err = client.ApplyPolicyIf(cmd.Context(), hashed, remote.OperatorName(), uint64(o.ifRevision))

@@ -77,16 +77,28 @@ func DialReporting(cmd *cobra.Command, o *OutageReporter) (*cluster.Client, func
 	return client, func() { o.Stop(); Close(client) }, err
 }
 
-func dial(cmd *cobra.Command, open func(ctx context.Context, network, address string) (net.Conn, error)) (*cluster.Client, error) {
+type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
+
+func dial(cmd *cobra.Command, open dialFunc) (*cluster.Client, error) {
+	token, err := BearerToken(cmd, diag.Printer(cmd))
+	if err != nil {
+		return nil, err
+	}
+	return dialWith(cmd, open, token)
+}
+
+// DialWithToken is Dial for a command that has called [BearerToken] itself. The token's file may
+// be a pipe, which can be read only once.
+func DialWithToken(cmd *cobra.Command, token func() string) (*cluster.Client, error) {
+	return dialWith(cmd, nil, token)
+}
+
+func dialWith(cmd *cobra.Command, open dialFunc, token func() string) (*cluster.Client, error) {
 	servers, err := Servers(cmd)
 	if err != nil {
 		return nil, err
 	}
 	secure, err := TLSConfig(cmd, diag.Printer(cmd))
-	if err != nil {
-		return nil, err
-	}
-	token, err := BearerToken(cmd, diag.Printer(cmd))
 	if err != nil {
 		return nil, err
 	}

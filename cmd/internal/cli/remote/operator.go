@@ -25,19 +25,28 @@ func AddOperatorFlag(cmd *cobra.Command) {
 	cmd.PersistentFlags().String(TokenFileFlag, "", "`file` that contains an operator token, as TOKEN or NAME:TOKEN (default $"+flags.EnvName(TokenFileFlag)+")")
 }
 
-// BearerToken returns the source of the configured token, or nil. A flag goes before a
-// variable, and then an operator's token before an ordinary one. Reload errors go to logf.
+// BearerToken returns the source of the configured token, or nil. Reload errors go to logf.
 func BearerToken(cmd *cobra.Command, logf func(format string, args ...any)) (func() string, error) {
+	flag, path := TokenFile(cmd)
+	if path == "" {
+		return nil, nil
+	}
+	return TokenFrom(flag, path, slog.New(diag.Handler{Printf: logf}))
+}
+
+// TokenFile returns the configured token file, or "", and the name of its flag. A flag goes
+// before a variable, and then an operator's token before an ordinary one.
+func TokenFile(cmd *cobra.Command) (flag, path string) {
 	names := []string{TokenFileFlag, AuthTokenFlag}
 	if flags.Changed(cmd, AuthTokenFlag) && !flags.Changed(cmd, TokenFileFlag) {
 		names = names[1:]
 	}
 	for _, name := range names {
 		if flags.Lookup(cmd, name) != nil && flags.ValueOrEnv(cmd, name) != "" {
-			return TokenFrom(name, flags.ValueOrEnv(cmd, name), slog.New(diag.Handler{Printf: logf}))
+			return name, flags.ValueOrEnv(cmd, name)
 		}
 	}
-	return nil, nil
+	return "", ""
 }
 
 // TokenFrom follows the token file that a flag names.

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"holdfast/internal/input"
 	"holdfast/internal/lazyregexp"
 	"holdfast/internal/node/policy"
 )
@@ -32,6 +33,16 @@ func hashToken(token string) (string, error) {
 		return "", errors.New("a token " + referenceIn(token))
 	}
 	return "", errors.New("a token must have 16 to 512 ASCII characters without spaces, colons or a leading #, as from 'openssl rand -hex 32'")
+}
+
+// GivenHashes returns the tokens of an identity that the file gives as hashes.
+func (d *Draft) GivenHashes(identity string) (sums []policy.Digest) {
+	for _, token := range d.file.Identities[identity].Tokens {
+		if sum, err := policy.ParseToken(input.Trim(token)); err == nil {
+			sums = append(sums, sum)
+		}
+	}
+	return sums
 }
 
 func isHashed(password string) bool { return strings.HasPrefix(password, policy.PasswordScheme) }
