@@ -96,7 +96,7 @@ func (a *Authenticator) ServerCredential(c Caller) string {
 	}
 	for _, name := range a.cfg.CertNames {
 		if slices.Contains(c.CertNames, name) {
-			return "certificate " + name
+			return "certificate " + name + c.otherName(name)
 		}
 	}
 	return ""

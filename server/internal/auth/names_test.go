@@ -23,3 +23,11 @@ func TestCertificateNames(t *testing.T) {
 		t.Errorf("a long name: %s", got)
 	}
 }
+
+// The record of a replaced value takes its credential from here.
+func TestServerCredentialNamesTheOperator(t *testing.T) {
+	a := &Authenticator{cfg: Config{CertNames: []string{"ops"}}}
+	if got := a.ServerCredential(Caller{CertNames: []string{"ann", "ops"}}); got != "certificate ops (ann)" {
+		t.Errorf("got %q", got)
+	}
+}
