@@ -89,7 +89,7 @@ func (s *Service) moveGradually(ctx context.Context, streams []*Stream, pace *ha
 			n := pace.Answered(now, now.Sub(began), len(streams))
 			s.dismiss(streams[:n])
 			streams = streams[n:]
-		case status.LeaderID == status.NodeID, Classify(err).Kind == driver.Denied, !pace.Retries(now):
+		case ctx.Err() != nil, status.LeaderID == status.NodeID, Classify(err).Kind == driver.Denied, !pace.Retries(now):
 			return streams, err
 		}
 		sleep.For(ctx, handover.Pause)
