@@ -75,6 +75,23 @@ func TestClientsMoveGradually(t *testing.T) {
 	})
 }
 
+func TestCancelledStopEndsTheMove(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		f := startFleet(t, longMove, 0, 200)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		time.AfterFunc(time.Second, cancel)
+		_ = f.leader.Stop(ctx) // the shutdown continues
+		sleep.For(t.Context(), 500*time.Millisecond)
+		if n := f.streams(); n > 0 {
+			t.Errorf("%d streams are still open", n)
+		}
+		_ = f.leader.Wait() // it may report the cancellation
+		f.leader.Restart(t)
+	})
+}
+
 func TestStoppingLeaderTakesNoNewClients(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
@@ -85,10 +102,12 @@ func TestStoppingLeaderTakesNoNewClients(t *testing.T) {
 			_ = conn.Close()
 			t.Error("it accepted a connection")
 		}
-		res := testutil.Must(f.http.Get("http://" + f.leader.Addr() + "/readyz"))(t)
-		testutil.Check(t, res.Body.Close())
-		if res.StatusCode != http.StatusServiceUnavailable {
-			t.Errorf("/readyz answers %s", res.Status)
+		for _, path := range []string{"/readyz", "/healthz"} { // deploy/proxy/haproxy.cfg checks the second
+			res := testutil.Must(f.http.Get("http://" + f.leader.Addr() + path))(t)
+			testutil.Check(t, res.Body.Close())
+			if res.StatusCode != http.StatusServiceUnavailable {
+				t.Errorf("%s answers %s", path, res.Status)
+			}
 		}
 		forward := http.Header{wire.UnreachedHeader: {leaderOf(t, f.others).Addr()}}
 		if err := f.openStream(forward); err == nil || !strings.Contains(err.Error(), "is stopping") {
