@@ -67,7 +67,7 @@ func (s *Server) newRoutes(api *v1rpc.API) *http.ServeMux {
 	return mux
 }
 
-// serveHealth fails when the process should be restarted, or has closed its client port to stop.
+// serveHealth fails when the process should be restarted.
 func (s *Server) serveHealth(w http.ResponseWriter, _ *http.Request) {
 	select {
 	case <-s.node.Done():
@@ -75,11 +75,6 @@ func (s *Server) serveHealth(w http.ResponseWriter, _ *http.Request) {
 	default:
 		if s.node.Hung() {
 			plain(w, http.StatusServiceUnavailable, "the node loop is not making progress")
-			return
-		}
-		if s.service.HandingOver() {
-			// A proxy that checks the metrics port must not send clients to the closed client port.
-			plain(w, http.StatusServiceUnavailable, "the server is stopping, and accepts no connections")
 			return
 		}
 		plain(w, http.StatusOK, "ok")

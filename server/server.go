@@ -199,7 +199,7 @@ func (s *Server) run(served <-chan error) {
 	ctx := context.Background()
 	select {
 	case ctx = <-s.stop:
-		s.service.HandOver(ctx, s.cfg.HandoverTime, func() { _ = s.listener.Close() })
+		s.service.HandOver(ctx, s.cfg.HandoverTime)
 	case <-s.node.Done():
 		s.err = cmp.Or(s.node.Err(), ErrStopped)
 		s.cfg.Logger.Error("node stopped; shutting down the server", "error", s.err)

@@ -3,6 +3,7 @@ package handover_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -56,10 +57,11 @@ func startFleet(t *testing.T, handoverTime time.Duration, holders, streams int) 
 	f.rpc = rpc.NewLockServiceClient(f.http, "http://"+f.leader.Addr())
 	for i := range holders {
 		h := &holder{name: fmt.Sprint("lock/", i)}
-		h.client = f.dial(func(addr string) {
-			if addr != f.leader.Addr() {
+		h.client = f.dial(func(addr string) bool {
+			if addr != f.leader.Config.Listen {
 				h.moved.Store(true)
 			}
+			return true
 		}, f.leader)
 		h.grant = testutil.Must(h.client.Locker().Acquire(t.Context(), h.name))(t)
 		f.holders = append(f.holders, h)
@@ -94,8 +96,10 @@ func leaderOf(t *testing.T, members []*servertest.Server) (leader *servertest.Se
 	return leader
 }
 
-// dial returns a client that reports each new connection.
-func (f *fleet) dial(connected func(addr string), members ...*servertest.Server) *cluster.Client {
+func anyAddress(string) bool { return true }
+
+// dial returns a client that asks before each new connection whether it can reach the address.
+func (f *fleet) dial(reaches func(addr string) bool, members ...*servertest.Server) *cluster.Client {
 	var addrs []string
 	for _, s := range members {
 		addrs = append(addrs, s.Addr())
@@ -103,7 +107,9 @@ func (f *fleet) dial(connected func(addr string), members ...*servertest.Server)
 	client := testutil.Must(cluster.Dial(f.t.Context(), strings.Join(addrs, ","), &cluster.Options{
 		Clock: virtual.Clock(f.t),
 		Dialer: func(ctx context.Context, _, addr string) (net.Conn, error) {
-			connected(addr)
+			if !reaches(addr) {
+				return nil, errors.New("no route to host")
+			}
 			return virtual.Dialer(f.t)(ctx, addr)
 		},
 	}))(f.t)
@@ -116,7 +122,7 @@ func (f *fleet) dial(connected func(addr string), members ...*servertest.Server)
 }
 
 // newcomer returns a client that does not know the first leader.
-func (f *fleet) newcomer() *cluster.Client { return f.dial(func(string) {}, f.others...) }
+func (f *fleet) newcomer() *cluster.Client { return f.dial(anyAddress, f.others...) }
 
 // openStream opens a stream to the first leader, which lasts until the test ends.
 func (f *fleet) openStream(header http.Header) error {

@@ -3,6 +3,7 @@ package handover_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -92,31 +93,51 @@ func TestCancelledStopEndsTheMove(t *testing.T) {
 	})
 }
 
-func TestStoppingLeaderTakesNoNewClients(t *testing.T) {
+func TestStoppingLeaderTakesNoNewStreams(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		f := startFleet(t, 0, 0, 200)
 		defer f.stop(t.Context())()
 		sleep.For(t.Context(), time.Second)
-		if conn, err := virtual.Dialer(t)(t.Context(), f.leader.Addr()); err == nil {
-			_ = conn.Close()
-			t.Error("it accepted a connection")
-		}
-		for _, path := range []string{"/readyz", "/healthz"} { // deploy/proxy/haproxy.cfg checks the second
+		for path, want := range map[string]int{"/readyz": http.StatusServiceUnavailable, "/healthz": http.StatusOK} {
 			res := testutil.Must(f.http.Get("http://" + f.leader.Addr() + path))(t)
 			testutil.Check(t, res.Body.Close())
-			if res.StatusCode != http.StatusServiceUnavailable {
+			if res.StatusCode != want {
 				t.Errorf("%s answers %s", path, res.Status)
 			}
 		}
 		forward := http.Header{wire.UnreachedHeader: {leaderOf(t, f.others).Addr()}}
-		if err := f.openStream(forward); err == nil || !strings.Contains(err.Error(), "is stopping") {
+		if err := f.openStream(forward); err == nil || !strings.Contains(err.Error(), "not the leader") {
 			t.Errorf("a request to forward a stream got %v", err)
 		}
 		sleep.For(t.Context(), 100*time.Millisecond)
-		if _, err := f.rpc.GetStatus(t.Context(), statusRequest()); err == nil {
-			t.Error("the refused client can go on using its connection")
+		// That refusal has ended the use of the connection, so these requests come on a new one.
+		if err := f.openStream(nil); err == nil || !strings.Contains(err.Error(), "not the leader") {
+			t.Errorf("a new stream got %v", err)
 		}
+		if err := f.openStream(forward); err != nil {
+			t.Errorf("a client that has no other member got %v", err)
+		}
+	})
+}
+
+// A member that closed its port for the whole move cost such a client its lock, although it was
+// back within a second of its exit.
+func TestClientThatReachesOnlyTheStoppingLeader(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		f := startFleet(t, longMove, 0, 900)
+		for i := range 10 {
+			h := &holder{name: fmt.Sprint("tunnel/", i)}
+			h.client = f.dial(func(addr string) bool { return addr == f.leader.Config.Listen }, f.leader)
+			h.grant = testutil.Must(h.client.Locker().Acquire(t.Context(), h.name))(t)
+			f.holders = append(f.holders, h)
+		}
+		wait := f.stop(t.Context())
+		f.watchLeases(17*time.Second, 5*time.Second)
+		wait()
+		f.leader.Restart(t)
+		f.watchLeases(8*time.Second, 5*time.Second)
 	})
 }
 
@@ -168,7 +189,7 @@ func TestWaitersAreGrantedDuringAStop(t *testing.T) {
 		f := startFleet(t, longMove, 10, 500)
 		granted := make(chan error, len(f.holders))
 		for _, h := range f.holders {
-			waiter := f.dial(func(string) {}, f.leader, f.others[0], f.others[1])
+			waiter := f.dial(anyAddress, f.leader, f.others[0], f.others[1])
 			go func() {
 				_, err := waiter.Locker().Acquire(t.Context(), h.name)
 				granted <- err

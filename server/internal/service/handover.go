@@ -25,8 +25,8 @@ var errStopping = Refuse(driver.Unavailable, "the server is stopping; its sessio
 // a few at a time, within limit, and relays the keepalives of the others to its successor (C8).
 // Otherwise all its clients would queue at the successor together, while their leases run out.
 //
-// HandOver calls refuseConnections before such a move begins. [Service.Stop] must follow.
-func (s *Service) HandOver(ctx context.Context, limit time.Duration, refuseConnections func()) {
+// [Service.Stop] must follow.
+func (s *Service) HandOver(ctx context.Context, limit time.Duration) {
 	stopBy, _ := ctx.Deadline()
 	end := handover.End(time.Now(), limit, stopBy)
 	moving, cancel := context.WithDeadline(ctx, end)
@@ -35,8 +35,7 @@ func (s *Service) HandOver(ctx context.Context, limit time.Duration, refuseConne
 		s.node.StepAside(ctx)
 		return
 	}
-	s.handingOver.Store(true)
-	refuseConnections()
+	s.handoverBegan.Store(new(time.Now()))
 	s.node.StepAside(ctx)
 
 	streams := s.directStreams()
@@ -60,7 +59,7 @@ func (st *Stream) direct() bool { return !st.call.local && st.ForwardTo == nil }
 
 // relayed reports whether the stream stays open although this member no longer leads. All its
 // requests except keepalives are refused as usual, so a client that waits moves at once.
-func (st *Stream) relayed() bool { return st.call.s.handingOver.Load() && st.direct() }
+func (st *Stream) relayed() bool { return st.call.s.handingOver() && st.direct() }
 
 // successorAcceptsRelay reports whether this member leads, and the next leader will answer relayed
 // keepalives. One of release 0.10.0 or earlier refuses them.
@@ -109,5 +108,15 @@ func (s *Service) dismiss(streams []*Stream) {
 	}
 }
 
-// HandingOver reports whether this member is moving its clients away, and so takes no new stream.
-func (s *Service) HandingOver() bool { return s.handingOver.Load() }
+func (s *Service) handingOver() bool { return s.handoverBegan.Load() != nil }
+
+// Dismisses reports whether this member is moving away the client of a connection that was
+// accepted at the given time. Such a connection gets no new stream, not even a forwarded one:
+// clients prefer a connection that they have, and would gather here again.
+//
+// A client that connects later and cannot reach the leader may have no other member. Its stream is
+// forwarded, because the move can last longer than its lease.
+func (s *Service) Dismisses(connected time.Time) bool {
+	began := s.handoverBegan.Load()
+	return began != nil && !connected.After(*began)
+}

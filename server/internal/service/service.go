@@ -44,23 +44,23 @@ type Config struct {
 
 // Service serves the calls of one member. It is safe for concurrent use.
 type Service struct {
-	cfg         Config
-	node        *node.Node
-	log         *slog.Logger
-	metrics     *metrics
-	attachments attachments
-	handingOver atomic.Bool // see HandOver
-	relayQueue  relayQueue
-	pools       pools
-	keys        keyService
-	backups     atomic.Int32
-	watchers    atomic.Int32
-	denials     denials
-	reports     reportLimiter
-	jobs        jobChanges
-	rotation    rotation
-	logins      *auth.Logins
-	usage       sync.Map // policy.ID → *usage
+	cfg           Config
+	node          *node.Node
+	log           *slog.Logger
+	metrics       *metrics
+	attachments   attachments
+	handoverBegan atomic.Pointer[time.Time] // see HandOver
+	relayQueue    relayQueue
+	pools         pools
+	keys          keyService
+	backups       atomic.Int32
+	watchers      atomic.Int32
+	denials       denials
+	reports       reportLimiter
+	jobs          jobChanges
+	rotation      rotation
+	logins        *auth.Logins
+	usage         sync.Map // policy.ID → *usage
 	// stopping ends long waits at shutdown. Short calls run to completion.
 	stopping context.Context
 	stop     context.CancelFunc
@@ -86,7 +86,7 @@ func (s *Service) Stop() { s.stop() }
 
 // Ready reports whether this member can serve, and the reason if it cannot.
 func (s *Service) Ready() (bool, string) {
-	if s.stopping.Err() != nil || s.HandingOver() {
+	if s.stopping.Err() != nil || s.handingOver() {
 		return false, "the server is stopping"
 	}
 	return s.node.Ready()

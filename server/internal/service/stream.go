@@ -59,7 +59,7 @@ func (c *Call) OpenStream(unreached string, r Responder) (*Stream, error) {
 	if leader != nil && (c.local || unreached != leader.Addr) {
 		return nil, leader
 	}
-	if c.s.HandingOver() {
+	if leader == nil && c.s.handingOver() {
 		return nil, errStopping
 	}
 	st := &Stream{ForwardTo: leader, call: c, responder: r, answered: make(chan struct{}, 1), sessions: map[core.SessionID]struct{}{}}

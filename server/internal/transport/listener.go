@@ -63,7 +63,7 @@ func (t *Tracker) add(c net.Conn, reserved bool) *conn {
 	if len(t.conns) <= t.cfg.MaxConns*9/10 {
 		t.refusing, t.evicting = false, false
 	}
-	tracked := &conn{Conn: c, tracker: t, usage: usage{lastUsed: time.Now()}}
+	tracked := &conn{Conn: c, tracker: t, accepted: time.Now(), usage: usage{lastUsed: time.Now()}}
 	_, socket := c.(*net.TCPConn)
 	tracked.paced = socket && !reserved
 	t.conns[tracked] = struct{}{}
@@ -102,10 +102,11 @@ func (t *Tracker) evict(limit int) {
 type conn struct {
 	net.Conn
 	input
-	usage   usage
-	tracker *Tracker
-	paced   bool        // it is a socket of a client
-	inTurn  atomic.Bool // it has a turn at a handshake
+	usage    usage
+	tracker  *Tracker
+	accepted time.Time
+	paced    bool        // it is a socket of a client
+	inTurn   atomic.Bool // it has a turn at a handshake
 
 	spool atomic.Pointer[spool.Writer] // set by an upgrade
 

@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"crypto/tls"
 	"math"
 	"os"
 	"sync"
@@ -123,11 +122,7 @@ func (c *conn) pace(prio priority) {
 // Pace waits behind the input of established connections, if the server has many. It is for
 // work that thousands of clients may ask for at once.
 func (r *Request) Pace() {
-	raw := r.conn
-	if secure, ok := raw.(*tls.Conn); ok {
-		raw = secure.NetConn()
-	}
-	if c, ok := raw.(*conn); ok {
+	if c := r.clientConn(); c != nil {
 		c.pace(newWork)
 	}
 }

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"crypto/tls"
 	"io"
 	"net"
 	"net/http"
@@ -87,6 +88,24 @@ func (r *Request) ifActive(fn func()) {
 	if r.control != nil {
 		fn()
 	}
+}
+
+// ConnectedAt returns when a client's connection was accepted. It is zero for a peer's.
+func (r *Request) ConnectedAt() time.Time {
+	if c := r.clientConn(); c != nil {
+		return c.accepted
+	}
+	return time.Time{}
+}
+
+// clientConn returns the connection below TLS, or nil if it is a peer's.
+func (r *Request) clientConn() *conn {
+	raw := r.conn
+	if secure, ok := raw.(*tls.Conn); ok {
+		raw = secure.NetConn()
+	}
+	c, _ := raw.(*conn)
+	return c
 }
 
 // Received lifts the time limit on the body.

@@ -76,11 +76,12 @@ func (c *call) openStream(ctx context.Context, header http.Header) (_ *stream, e
 	c.AwaitElection(ctx)
 	c.request.Pace()
 	st := &stream{out: newOutbox()}
-	if st.Stream, err = c.OpenStream(header.Get(wire.UnreachedHeader), st); err != nil {
-		if c.api.Service.HandingOver() {
-			// The client would otherwise prefer this connection for its next try.
-			c.request.Header().Set("Connection", "close")
-		}
+	unreached := header.Get(wire.UnreachedHeader)
+	if c.api.Service.Dismisses(c.request.ConnectedAt()) {
+		unreached = ""
+		c.request.Header().Set("Connection", "close") // or the client would use it for its next try
+	}
+	if st.Stream, err = c.OpenStream(unreached, st); err != nil {
 		return nil, err
 	}
 	st.out.schedule = st.AfterAnswers
