@@ -16,6 +16,8 @@ const (
 	// maxCatchUp is how many times faster than the even rate clients may have to move after a
 	// slow period. Holding them back for longer would leave a crowd for the last moment.
 	maxCatchUp = 2
+	// A successor counts as busy for busyFor after a call that took busyDelay longer than it needs.
+	busyDelay, busyFor = 200 * time.Millisecond, 2 * time.Second
 	// maxFailing is how long the relay may fail. By then the clients are leaving by themselves.
 	maxFailing = 3 * time.Second
 	// maxReserve is the time that the rest of a stop may need for its running calls.
@@ -35,11 +37,12 @@ func End(now time.Time, limit time.Duration, stopBy time.Time) time.Time {
 // A Pace spreads the clients over the time that is left, and holds them back while the successor
 // is slow.
 type Pace struct {
-	end      time.Time
-	evenRate float64       // clients per second that would use the whole time
-	answered time.Time     // when the successor last did, or the start
-	fastest  time.Duration // of its answers
-	due      float64       // the fraction of a client that earlier rounds have left
+	end       time.Time
+	evenRate  float64   // clients per second that would use the whole time
+	answered  time.Time // when the successor last did, or the start
+	busyUntil time.Time
+	fastest   time.Duration // of its answers
+	due       float64       // the fraction of a client that earlier rounds have left
 }
 
 // NewPace returns the pace of a move of so many clients, which must be over at end.
@@ -51,6 +54,9 @@ func NewPace(now, end time.Time, clients int) *Pace {
 // clients are to move now.
 func (p *Pace) Answered(now time.Time, latency time.Duration, remaining int) int {
 	p.answered, p.fastest = now, min(p.fastest, latency)
+	if latency > 2*p.fastest+busyDelay {
+		p.busyUntil = now.Add(busyFor)
+	}
 	left := p.end.Sub(now)
 	if left <= Pause+latency {
 		return remaining // there is no time for another round
@@ -67,6 +73,9 @@ func (p *Pace) Answered(now time.Time, latency time.Duration, remaining int) int
 	p.due -= float64(n)
 	return n
 }
+
+// Busy reports whether the successor has lately been slow.
+func (p *Pace) Busy(now time.Time) bool { return now.Before(p.busyUntil) }
 
 // Retries reports whether a call that has failed is to be repeated.
 func (p *Pace) Retries(now time.Time) bool {

@@ -101,3 +101,16 @@ func TestRetries(t *testing.T) {
 		t.Error("after an answer, want retries until the end")
 	}
 }
+
+func TestBusy(t *testing.T) {
+	now := time.Now()
+	p := NewPace(now, now.Add(time.Minute), 100)
+	p.Answered(now, 100*time.Millisecond, 100)
+	if p.Answered(now, 400*time.Millisecond, 100); p.Busy(now) {
+		t.Error("a distant successor counts as busy")
+	}
+	p.Answered(now, 401*time.Millisecond, 100)
+	if !p.Busy(now.Add(1900*time.Millisecond)) || p.Busy(now.Add(2*time.Second)) {
+		t.Error("want a slow successor to count as busy for 2 s")
+	}
+}

@@ -254,6 +254,25 @@ func TestSlowRelayReleasesNoCrowd(t *testing.T) {
 	})
 }
 
+func TestNothingIsForwardedToABusySuccessor(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		f := startFleet(t, 0, 0, 200)
+		defer f.stop(t.Context())()
+		sleep.For(t.Context(), time.Second)
+		f.stallRelays()
+		sleep.For(t.Context(), 500*time.Millisecond)
+		f.restoreLinks()
+		forward := http.Header{wire.UnreachedHeader: {leaderOf(t, f.others).Addr()}}
+		for range 2 { // on the old connection, and on a new one
+			sleep.For(t.Context(), 100*time.Millisecond)
+			if f.openStream(forward) == nil {
+				t.Error("a stream was forwarded")
+			}
+		}
+	})
+}
+
 func TestRelayFollowsTheNextLeader(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {

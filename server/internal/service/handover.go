@@ -86,6 +86,7 @@ func (s *Service) moveGradually(ctx context.Context, streams []*Stream, pace *ha
 		switch {
 		case err == nil:
 			n := pace.Answered(now, now.Sub(began), len(streams))
+			s.successorBusy.Store(pace.Busy(now))
 			s.dismiss(streams[:n])
 			streams = streams[n:]
 		case ctx.Err() != nil, status.LeaderID == status.NodeID, Classify(err).Kind == driver.Denied, !pace.Retries(now):
@@ -115,8 +116,9 @@ func (s *Service) handingOver() bool { return s.handoverBegan.Load() != nil }
 // clients prefer a connection that they have, and would gather here again.
 //
 // A client that connects later and cannot reach the leader may have no other member. Its stream is
-// forwarded, because the move can last longer than its lease.
+// forwarded, because the move can last longer than its lease. A busy leader seems unreachable to
+// many clients, so there is no such exception then.
 func (s *Service) Dismisses(connected time.Time) bool {
 	began := s.handoverBegan.Load()
-	return began != nil && !connected.After(*began)
+	return began != nil && (!connected.After(*began) || s.successorBusy.Load())
 }

@@ -50,6 +50,7 @@ type Service struct {
 	metrics       *metrics
 	attachments   attachments
 	handoverBegan atomic.Pointer[time.Time] // see HandOver
+	successorBusy atomic.Bool
 	relayQueue    relayQueue
 	pools         pools
 	keys          keyService
