@@ -322,7 +322,7 @@ bench-overload: bench-runner ## measure holders under read floods, and expiry wi
 	$(BENCH_GROUP) overload
 
 .PHONY: bench-fleet
-bench-fleet: bench-programs ## measure changes of leader with 3,300 clients, beside etcd (10 minutes; FLEETFLAGS=-help)
+bench-fleet: bench-programs ## measure changes of leader with 3,300 clients, beside etcd (15 minutes; FLEETFLAGS=-help)
 	@$(if $(findstring python,$(FLEETFLAGS)),internal/tools/require-venv)
 	@$(if $(findstring node,$(FLEETFLAGS)),$(NODE_CLIENT_DEPS) && npm --prefix clients/node run --silent build -- --no-types)
 	@$(if $(findstring java,$(FLEETFLAGS)),internal/tools/require 'make bench-fleet' $(JAVA_NEEDS) && $(MAVEN) -Pbench -Dmaven.test.skip=true --projects bench --also-make package)
