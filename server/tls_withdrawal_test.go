@@ -166,6 +166,38 @@ func TestMembersReplaceTheirConnectionsBeforeAWithdrawal(t *testing.T) {
 	})
 }
 
+// A renewal used to end the wait of a caller that reaches the leader through a follower.
+func TestForwardedAcquireWaitsThroughARenewal(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := startRotating(t)
+		client := r.client(r.worlds[1], r.credential(r.next), true)
+		newRequest := func() *connect.Request[holdfastv1.AcquireRequest] {
+			opened := testutil.Must(client.OpenSession(t.Context(), connect.NewRequest(&holdfastv1.OpenSessionRequest{TtlMs: 600_000})))(t).Msg
+			session := &holdfastv1.SessionRef{Id: opened.GetSessionId(), Secret: opened.GetSecret()}
+			return connect.NewRequest(&holdfastv1.AcquireRequest{Session: session, Request: &holdfastv1.RequestID{N: 1}, Lock: "a", WaitForever: true})
+		}
+		holder, waiter, waited := newRequest(), newRequest(), make(chan error, 1)
+		grant := testutil.Must(client.Acquire(t.Context(), holder))(t).Msg.GetGrant()
+		go func() {
+			_, err := client.Acquire(t.Context(), waiter)
+			waited <- err
+		}()
+		<-time.After(time.Second)
+		r.renewMembers()
+		<-time.After(20 * time.Second)
+		testutil.Must(client.Release(t.Context(), connect.NewRequest(&holdfastv1.ReleaseRequest{Session: holder.Msg.GetSession(), Grant: grant.GetNumber()})))(t)
+		testutil.Check(t, <-waited)
+
+		<-time.After(3 * time.Second)
+		r.withdraw()
+		<-time.After(10 * time.Second)
+		if closings := r.worlds[1].log.lines("authority was removed"); len(closings) > 0 {
+			t.Errorf("the old connection outlasted the call: %v", closings)
+		}
+	})
+}
+
 func TestWithdrawnAuthorityClosesPeerConnections(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {

@@ -30,6 +30,7 @@ const retirementTime = 2 * time.Second
 //
 // After a change of certificates, the connection's method Retired returns true. The caller
 // should then use a new one for further calls, because this one is closed two seconds later.
+// Its method KeepWhile postpones that.
 func (p *Port) RelayLine(ctx context.Context, to uint64) (net.Conn, error) {
 	p.mu.Lock()
 	l, self := p.mu.links[to], p.mu.self
@@ -93,6 +94,7 @@ type relayLine struct {
 	closed chan struct{}
 
 	retired   atomic.Bool
+	busy      atomic.Pointer[func() bool]
 	opened    time.Time
 	readAfter atomic.Int64 // time from opened to the latest input
 }
@@ -100,10 +102,22 @@ type relayLine struct {
 // Retired reports whether the connection is about to be closed.
 func (c *relayLine) Retired() bool { return c.retired.Load() }
 
+// KeepWhile keeps a retired connection open for as long as busy returns true. The withdrawal of
+// its authority still closes it.
+func (c *relayLine) KeepWhile(busy func() bool) { c.busy.Store(&busy) }
+
 func (c *relayLine) retire() error {
 	c.retired.Store(true)
-	time.AfterFunc(retirementTime, func() { _ = c.Close() })
+	time.AfterFunc(retirementTime, c.closeWhenIdle)
 	return nil
+}
+
+func (c *relayLine) closeWhenIdle() {
+	if busy := c.busy.Load(); busy != nil && (*busy)() {
+		time.AfterFunc(retirementTime, c.closeWhenIdle)
+		return
+	}
+	_ = c.Close()
 }
 
 // Read implements net.Conn.

@@ -171,6 +171,19 @@ func TestRetiredConnectionFinishesItsCalls(t *testing.T) {
 	})
 }
 
+func TestBusyConnectionOutlastsItsRetirement(t *testing.T) {
+	testPair(t, "one minute", func(t *testing.T, p *securedPair) {
+		idleAt := time.Now().Add(time.Minute)
+		p.forwarding.KeepWhile(func() bool { return time.Now().Before(idleAt) })
+		p.issue(1, p.ca, "new")
+		_ = p.forwarding.SetReadDeadline(idleAt.Add(time.Minute))
+		_, err := p.forwarding.Read(make([]byte, 1))
+		if late := time.Since(idleAt); err == nil || late < 0 || late > 2*time.Second {
+			t.Errorf("it ended %v after its last call, with %v", late, err)
+		}
+	})
+}
+
 // Closing first would take a member with a wrong certificate out of its cluster.
 func TestRefusedCertificateCostsNoConnection(t *testing.T) {
 	for name, spoil := range map[string]func(*securedPair){

@@ -15,6 +15,8 @@ type peerPool struct {
 	transport *http.Transport
 	// spread is the number of connections to a member from which on requests share them.
 	spread int
+	// finishes keeps a retired connection open until its requests have ended.
+	finishes bool
 
 	mu    sync.Mutex
 	conns map[string][]*peerConn // by host
@@ -66,11 +68,20 @@ func (p *peerPool) dial(host string) *peerConn {
 		transport := p.transport.Clone()
 		transport.DialContext = func(ctx context.Context, network, addr string) (_ net.Conn, err error) {
 			c.socket, err = p.transport.DialContext(ctx, network, addr)
+			if socket, ok := c.socket.(interface{ KeepWhile(func() bool) }); ok && p.finishes {
+				socket.KeepWhile(func() bool { return p.isBusy(c) })
+			}
 			return c.socket, err
 		}
 		c.conn, c.err = transport.NewClientConn(ctx, "http", net.JoinHostPort(host, "80"))
 	}()
 	return c
+}
+
+func (p *peerPool) isBusy(c *peerConn) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return c.requests > 0
 }
 
 func (p *peerPool) close() {

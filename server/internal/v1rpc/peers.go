@@ -67,7 +67,8 @@ func NewPeers(dial func(ctx context.Context, member uint64) (net.Conn, error)) *
 		},
 	}
 	t.Protocols.SetUnencryptedHTTP2(true)
-	return &Peers{calls: peerPool{transport: t, spread: 1}, streams: peerPool{transport: t, spread: streamConns}}
+	// An acquire may wait for hours, and its caller may not resend it. A stream never ends by itself.
+	return &Peers{calls: peerPool{transport: t, spread: 1, finishes: true}, streams: peerPool{transport: t, spread: streamConns}}
 }
 
 // Close closes the connections.
