@@ -138,6 +138,7 @@ func (w *Watcher) readFile() (*x509.CertPool, error) {
 	}
 	pool := x509.NewCertPool()
 	for _, ca := range authorities {
+		ca.NotBefore = time.Time{} // an authority is not absent because it was reissued with a later start
 		pool.AddCert(ca)
 	}
 	return pool, nil
@@ -186,10 +187,20 @@ func (c *conn) isTrustedBy(roots *x509.CertPool) bool {
 		return true
 	}
 	// An authority that was reissued for the same key was not valid yet at the handshake.
-	opts.CurrentTime = time.Now()
-	if opts.CurrentTime.After(leaf.NotAfter) {
-		opts.CurrentTime = leaf.NotAfter
+	opts.CurrentTime, opts.Intermediates = time.Now(), x509.NewCertPool()
+	for _, intermediate := range c.presented[1:] {
+		opts.Intermediates.AddCert(c.prolong(intermediate, opts.CurrentTime))
 	}
-	_, err := leaf.Verify(opts)
+	_, err := c.prolong(leaf, opts.CurrentTime).Verify(opts)
 	return err == nil
+}
+
+// prolong returns a copy of a certificate that ends at a given time, unless it had already
+// expired at the handshake.
+func (c *conn) prolong(cert *x509.Certificate, until time.Time) *x509.Certificate {
+	prolonged := *cert
+	if !cert.NotAfter.Before(c.began) {
+		prolonged.NotAfter = until
+	}
+	return &prolonged
 }

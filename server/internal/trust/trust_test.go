@@ -47,7 +47,27 @@ func (p *port) write(text []byte) { testutil.Check(p.t, os.WriteFile(p.file, tex
 
 func (p *port) reload(authorities ...*x509.Certificate) {
 	p.write(pki.Encode(authorities...))
-	p.inUse.Store(testutil.Must(p.readFile())(p.t))
+	pool := x509.NewCertPool()
+	for _, ca := range authorities {
+		pool.AddCert(ca)
+	}
+	p.inUse.Store(pool)
+}
+
+// reissue replaces the old authority by one with the same key that starts after a delay.
+func (p *port) reissue(delay time.Duration) {
+	template := *p.old.Cert
+	template.NotBefore = time.Now().Add(delay)
+	der := testutil.Must(x509.CreateCertificate(rand.Reader, &template, &template, template.PublicKey, p.old.Key()))(p.t)
+	p.reload(testutil.Must(x509.ParseCertificate(der))(p.t))
+}
+
+// shortCrossSignature lets the old authority vouch for the next one for a minute.
+func (p *port) shortCrossSignature() *x509.Certificate {
+	short := *p.next
+	short.Cert = new(*p.next.Cert)
+	short.Cert.NotAfter = time.Now().Add(time.Minute)
+	return testutil.Must(p.old.CrossSign(&short))(p.t)
 }
 
 // handshake returns the state of a connection whose certificate lasts an hour.
@@ -144,36 +164,51 @@ func TestConnectionsThatStayOpen(t *testing.T) {
 		p.reload(p.old.Cert, p.next.Cert)
 		p.after(time.Minute, 0)
 	})
-	testPort(t, "admitted by a cross-signature that has expired", func(t *testing.T, p *port) {
-		short := *p.next
-		short.Cert = new(*p.next.Cert)
-		short.Cert.NotAfter = time.Now().Add(time.Minute)
-		p.connect(p.handshake(p.next, testutil.Must(p.old.CrossSign(&short))(t)))
+	testPort(t, "admitted by a cross-signature that has expired", func(_ *testing.T, p *port) {
+		p.connect(p.handshake(p.next, p.shortCrossSignature()))
 		p.after(2*time.Hour, 0)
 		p.reload(p.next.Cert)
 		p.after(time.Minute, 0)
 	})
-	for name, wait := range map[string]time.Duration{"authority reissued": time.Minute, "authority reissued, and expired since": 2 * time.Hour} {
-		testPort(t, name, func(t *testing.T, p *port) {
-			p.connect(p.handshake(p.old))
-			template := *p.old.Cert
-			template.NotBefore = time.Now().Add(time.Minute)
-			der := testutil.Must(x509.CreateCertificate(rand.Reader, &template, &template, template.PublicKey, p.old.Key()))(t)
-			p.after(wait, 0)
-			p.reload(testutil.Must(x509.ParseCertificate(der))(t))
-			p.after(time.Minute, 0)
-		})
-	}
-	testPort(t, "dialled, so without verified chains", func(t *testing.T, p *port) {
-		short := *p.next
-		short.Cert = new(*p.next.Cert)
-		short.Cert.NotAfter = time.Now().Add(time.Minute)
-		state := p.handshake(p.next, testutil.Must(p.old.CrossSign(&short))(t))
+	testPort(t, "dialled, so without verified chains", func(_ *testing.T, p *port) {
+		state := p.handshake(p.next, p.shortCrossSignature())
 		state.VerifiedChains = nil
 		p.connect(state)
 		p.after(2*time.Minute, 0)
 		p.reload(p.old.Cert)
 		p.after(time.Minute, 0)
+	})
+}
+
+// cert-manager renews an authority with the same key, and without backdating it.
+func TestReissuedAuthorityClosesNothing(t *testing.T) {
+	for name, age := range map[string]time.Duration{"valid chains": 30 * time.Second, "expired chains": 2 * time.Hour} {
+		testPort(t, name, func(t *testing.T, p *port) {
+			p.connect(p.handshake(p.old))
+			p.connect(p.handshake(p.next, p.shortCrossSignature()))
+			p.after(age, 0)
+			p.reissue(0)
+			if n := len(p.untrusted(p.inUse.Load(), nil)); n != 0 {
+				t.Errorf("%d connections would be verified again every second", n)
+			}
+			p.after(time.Minute, 0)
+		})
+	}
+	testPort(t, "by a clock that is ahead", func(_ *testing.T, p *port) {
+		p.connect(p.handshake(p.old))
+		p.reissue(time.Minute)
+		p.after(2*time.Minute, 0)
+	})
+}
+
+func TestCrossSignatureThatHadExpiredKeepsNoConnection(t *testing.T) {
+	testPort(t, "withdrawn", func(_ *testing.T, p *port) {
+		expired := p.shortCrossSignature()
+		p.reload(p.old.Cert, p.next.Cert)
+		p.after(2*time.Minute, 0)
+		p.connect(p.handshake(p.next, expired))
+		p.reload(p.old.Cert)
+		p.after(time.Minute, 1)
 	})
 }
 
