@@ -23,11 +23,15 @@ var contentTypes = map[string]string{".html": "text/html", ".js": "text/javascri
 func Register(mux *http.ServeMux) {
 	mux.HandleFunc("GET /console", func(w http.ResponseWriter, r *http.Request) { serve(w, r, "index.html") })
 	mux.HandleFunc("GET /console/{file}", func(w http.ResponseWriter, r *http.Request) { serve(w, r, r.PathValue("file")) })
-	mux.HandleFunc("GET /console/{$}", func(w http.ResponseWriter, _ *http.Request) {
-		// http.Redirect would make the path absolute, and so drop a proxy's prefix.
-		w.Header().Set("Location", "../console")
-		w.WriteHeader(http.StatusFound)
-	})
+	mux.HandleFunc("GET /console/{$}", redirect)
+	mux.HandleFunc("GET /console/index.html", redirect)
+}
+
+// redirect leads to the only address at which the page finds its files. [http.Redirect] would
+// make the path absolute, and so drop a proxy's prefix.
+func redirect(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Location", "../console")
+	w.WriteHeader(http.StatusFound)
 }
 
 func serve(w http.ResponseWriter, r *http.Request, name string) {

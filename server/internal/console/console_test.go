@@ -27,12 +27,15 @@ func TestAddressesAreRelative(t *testing.T) {
 	Register(mux)
 	proxy := httptest.NewServer(http.StripPrefix("/prefix", mux))
 	defer proxy.Close()
-	res, err := proxy.Client().Get(proxy.URL + "/prefix/console/")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer res.Body.Close()
-	if page, _ := io.ReadAll(res.Body); res.Request.URL.Path != "/prefix/console" || !strings.Contains(string(page), "Holdfast console") {
-		t.Errorf("the redirect led to %s: %s", res.Request.URL, res.Status)
+	for _, address := range []string{"/prefix/console/", "/prefix/console/index.html"} {
+		res, err := proxy.Client().Get(proxy.URL + address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		page, _ := io.ReadAll(res.Body)
+		_ = res.Body.Close()
+		if res.Request.URL.Path != "/prefix/console" || !strings.Contains(string(page), "Holdfast console") {
+			t.Errorf("%s led to %s: %s", address, res.Request.URL, res.Status)
+		}
 	}
 }
