@@ -17,6 +17,7 @@ import (
 	"holdfast/gate/door"
 	"holdfast/gate/grpcgate"
 	"holdfast/internal/arming"
+	"holdfast/internal/arming/probectx"
 	"holdfast/internal/harness/port"
 	"holdfast/internal/testkit/testutil"
 )
@@ -63,6 +64,26 @@ func TestInnerDeadlineCountsAsCancelled(t *testing.T) {
 		_, _ = intercept(ctx, nil, &grpc.UnaryServerInfo{}, func(context.Context, any) (any, error) { return nil, result })
 		if err := d.Arm(t.Context(), token(2)); errors.Is(err, fence.ErrUndrained) != cancelled {
 			t.Errorf("after %v, Arm got %v", result, err)
+		}
+	}
+}
+
+// A shard worker that came back from an outage raised the alert about stale writes.
+func TestStaleProbeIsRefusedButNotReported(t *testing.T) {
+	d := testutil.Must(door.New(t.Context(), door.Config{Lock: "invoices", Marks: door.MemoryMarks(), Logger: quiet}))(t)
+	testutil.Check(t, d.Arm(t.Context(), token(2)))
+	conn := serve(t, grpc.NewServer(), func(s *grpc.Server) { grpcgate.Register(s, d) })
+	remote := testutil.Must(grpcgate.NewRemote(grpcgate.RemoteConfig{Conn: conn, Lock: "invoices"}))(t)
+	for _, c := range []struct {
+		probe    bool
+		reported uint64
+	}{{true, 0}, {false, 1}} {
+		ctx := t.Context()
+		if c.probe {
+			ctx = probectx.Mark(ctx)
+		}
+		if err := remote.Arm(ctx, token(1)); fence.KindOf(err) != fence.KindStale || d.Refusals()[fence.KindStale] != c.reported {
+			t.Errorf("%+v: got %v, and the gate has counted %v", c, err, d.Refusals())
 		}
 	}
 }

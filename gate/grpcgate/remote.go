@@ -19,6 +19,7 @@ import (
 	"holdfast/gate/door"
 	"holdfast/gate/door/rpcdoor"
 	"holdfast/internal/arming"
+	"holdfast/internal/arming/probectx"
 )
 
 // Refusal converts the error of a call refused by a gate to its typed form, such as
@@ -141,6 +142,9 @@ func (g *Remote) armOnce(ctx context.Context, t fence.Token) error {
 		return err
 	}
 	ctx = metadata.AppendToOutgoingContext(ctx, lockMetadata, g.guard.Lock)
+	if probectx.IsMarked(ctx) {
+		ctx = metadata.AppendToOutgoingContext(ctx, probeMetadata, "1")
+	}
 	err = g.conn.Invoke(ctx, armPath, &emptypb.Empty{}, &emptypb.Empty{})
 	if refused := Refusal(err); refused != nil {
 		return refused

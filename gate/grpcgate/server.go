@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/door"
 	"holdfast/gate/door/rpcdoor"
+	"holdfast/internal/arming/probectx"
 )
 
 // A Rule returns the Door that guards a method, given its full name, such as
@@ -157,12 +159,13 @@ func refusal(d *door.Door, err error) error {
 	return s.Err()
 }
 
-// The service by which holders arm a gate, and the metadata that names its lock.
+// The service by which holders arm a gate, and the metadata of its calls.
 const (
-	armService   = "fencing.v1.Gate"
-	armMethod    = "Arm"
-	armPath      = "/" + armService + "/" + armMethod
-	lockMetadata = "fencing-lock-bin"
+	armService    = "fencing.v1.Gate"
+	armMethod     = "Arm"
+	armPath       = "/" + armService + "/" + armMethod
+	lockMetadata  = "fencing-lock-bin"
+	probeMetadata = "fencing-probe"
 )
 
 // Register adds the service that holders call to arm a gate before reading:
@@ -174,7 +177,8 @@ const (
 //
 // The token is in the call's metadata, as in every call. If there are several Doors,
 // the fencing-lock-bin metadata names the lock. Arm succeeds when no older call can
-// still take effect.
+// still take effect. If the fencing-probe metadata is 1, which a shard worker sends to
+// learn whether the gate answers, a stale token is refused but not reported.
 func Register(s grpc.ServiceRegistrar, doors ...*door.Door) {
 	registerDescriptor()
 	s.RegisterService(&grpc.ServiceDesc{
@@ -228,6 +232,9 @@ func armDoor(ctx context.Context, d *door.Door) error {
 	t, err := d.Token(ctx, fence.ToArm, metadata.ValueFromIncomingContext(ctx, rpcdoor.Metadata))
 	if err != nil {
 		return err
+	}
+	if slices.Contains(metadata.ValueFromIncomingContext(ctx, probeMetadata), "1") {
+		ctx = probectx.Mark(ctx)
 	}
 	if deadline, ok := ctx.Deadline(); ok {
 		// The server gives up first, so that its answer, which says who is in

@@ -8,6 +8,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/door"
+	"holdfast/internal/arming/probectx"
 )
 
 // Header is the name of the header that carries the token in its text form. It has no
@@ -137,7 +138,8 @@ const ArmPath = "/.well-known/fencing/arm"
 // Endpoint returns the handler that holders call to arm a gate before reading. It
 // takes a POST with the token header, and returns 204 once no older request can take
 // effect. The lock query parameter selects among several Doors. The wait parameter, a
-// duration such as 800ms, shortens the Door's bound.
+// duration such as 800ms, shortens the Door's bound. With probe=1, which a shard worker
+// sends to learn whether the gate answers, a stale token is refused but not reported.
 func Endpoint(doors ...*door.Door) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodPost {
@@ -152,6 +154,9 @@ func Endpoint(doors ...*door.Door) http.Handler {
 			return
 		}
 		ctx := door.WithCaller(r.Context(), r.RemoteAddr)
+		if query.Get("probe") == "1" {
+			ctx = probectx.Mark(ctx)
+		}
 		if text := query.Get("wait"); text != "" {
 			wait, err := time.ParseDuration(text)
 			if err != nil || wait <= 0 {

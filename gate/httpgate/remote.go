@@ -16,6 +16,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/door"
 	"holdfast/internal/arming"
+	"holdfast/internal/arming/probectx"
 )
 
 // RemoteConfig configures a [Remote]. URL and Lock are required.
@@ -90,6 +91,9 @@ func (g *Remote) Arm(ctx context.Context, t fence.Token) error {
 // requestArm also returns the status of a response that is not a refusal.
 func (g *Remote) requestArm(ctx context.Context, t fence.Token) (status int, _ error) {
 	query := url.Values{"lock": {g.guard.Lock}}
+	if probectx.IsMarked(ctx) {
+		query.Set("probe", "1")
+	}
 	if deadline, ok := ctx.Deadline(); ok {
 		// The server gives up first, so that its answer, which says who is
 		// in the way, still arrives.
