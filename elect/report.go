@@ -14,6 +14,10 @@ func (e *Elector) report(ctx context.Context, end ending) {
 	log := e.o.Logger
 	switch {
 	case end.worked:
+		if end.told == nil {
+			// The function's context ends a moment after ctx, which may also have stopped its input.
+			end.told = context.Cause(ctx)
+		}
 		e.reportTerm(end)
 	case ctx.Err() != nil, errors.Is(end.err, holdfast.ErrLockerClosed):
 	case end.passed:

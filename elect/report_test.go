@@ -99,3 +99,21 @@ func TestLockersLoggerIsInherited(t *testing.T) {
 		}
 	}
 }
+
+// The function's context ends a moment after that of Run.
+func TestReturnAtAShutdownIsNoFailure(t *testing.T) {
+	log := logtest.CaptureDefault(t)
+	inBubble(t, func(w *world) {
+		c := w.candidate("a", elect.Options{})
+		ctx, stop := context.WithCancel(w.Context())
+		defer stop()
+		_ = c.Run(ctx, func(context.Context, *holdfast.Grant) error {
+			stop()
+			return ctx.Err()
+		})
+		c.hasFailed(0, nil)
+	})
+	if got := log.String(); got != "" {
+		t.Errorf("the log has:\n%s", got)
+	}
+}

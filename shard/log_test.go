@@ -72,3 +72,27 @@ func TestRevocationAndCloseAreNoFailures(t *testing.T) {
 		t.Errorf("want a warning about the revocation only:\n%s", got)
 	}
 }
+
+// The functions' contexts end only after the worker has left the group, so a function whose input
+// stopped with Run's context was logged as failed at every shutdown.
+func TestReturnAtAShutdownIsNoFailure(t *testing.T) {
+	log := logtest.CaptureDefault(t)
+	virtual.Test(t, func(t *testing.T) {
+		f := newFixture(t, 4)
+		input := make(chan struct{})
+		a := f.start(testWorker{name: "a", work: func(context.Context, int, *holdfast.Grant) error {
+			<-input
+			return errBroken
+		}})
+		f.awaitBalance("a")
+		a.cancel(nil)
+		close(input)
+		receive(t, a.done)
+		if count, last := a.Failures(); count != 0 {
+			t.Errorf("%d failures, the last is %v", count, last)
+		}
+	})
+	if got := log.String(); got != "" {
+		t.Errorf("the log has:\n%s", got)
+	}
+}

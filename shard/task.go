@@ -123,7 +123,8 @@ func (w *worker) call(stop context.Context, t *task, grant *holdfast.Grant) {
 			w.countFailure(fmt.Errorf("shard %d: %w", t.index, lost))
 		}
 		w.opts.Logger.Warn("shard lost", "shard", t.index, "cause", lost)
-	case lost != nil || ctx.Err() != nil:
+	case lost != nil || ctx.Err() != nil || w.stopErr() != nil:
+		// ctx ends later than Run's context, which may also have stopped the function's input.
 		t.failure = nil
 		w.opts.Logger.Info("shard stopped", "shard", t.index, "cause", context.Cause(ctx), "result", err)
 	case err != nil:

@@ -24,6 +24,7 @@ type worker struct {
 	*observer
 	work     func(context.Context, int, *holdfast.Grant) error
 	fail     context.CancelCauseFunc // ends Run
+	stopErr  func() error            // the Err of Run's context
 	panicked atomic.Pointer[any]     // the first panic of a task
 
 	tasks      map[int]*task
@@ -47,6 +48,7 @@ func newWorker(g *Group, work func(context.Context, int, *holdfast.Grant) error)
 func (w *worker) run(ctx context.Context) error {
 	var background sync.WaitGroup
 	defer background.Wait()
+	w.stopErr = ctx.Err
 	ctx, w.fail = context.WithCancelCause(ctx)
 	defer w.fail(nil)
 	defer w.awaitTasks()
