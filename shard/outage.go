@@ -50,7 +50,7 @@ func (t *task) checkGate(ctx context.Context) {
 	bounded, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	if outage, err := t.gate(bounded); outage && ctx.Err() == nil {
-		t.outage = err
+		t.outage, t.unsure = err, bounded.Err() != nil
 	}
 }
 

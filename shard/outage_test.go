@@ -309,3 +309,21 @@ func TestShardsResumeAfterAnOutageOfTheService(t *testing.T) {
 		}
 	})
 }
+
+// The check after each failure timed out, which reset the rest of a shard that always failed.
+func TestBrokenShardBehindASlowGateGetsGrowingRests(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		d := newDatabase(t, 1, func(ctx context.Context) error {
+			select {
+			case <-time.After(1500 * time.Millisecond):
+				return nil
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		})
+		d.connect("a", 1, alwaysFail)
+		if starts := d.expectLoads(2 * time.Minute); starts != 5 {
+			t.Errorf("%d starts, want the first and those after rests of 5, 10, 20 and 40 s", starts)
+		}
+	})
+}

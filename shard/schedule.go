@@ -128,7 +128,7 @@ func (w *worker) reap(t *task) {
 	case t.failure == nil:
 	case !t.started.Load() && !errors.Is(t.failure, holdfast.ErrArm) && isPermanent(t.failure):
 		w.fail(fmt.Errorf("shard %d: %w", t.index, t.failure))
-	case t.outage != nil:
+	case t.outage != nil && !t.unsure:
 		// The outage explains the function's failure, so the rests do not grow.
 		w.rest, w.shardRests[t.index] = rest{}, rest{}
 		w.recordFailure(t.index, t.failure)

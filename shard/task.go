@@ -31,6 +31,7 @@ type task struct {
 	// These are valid once the task has finished.
 	failure error // why the worker should rest
 	outage  error // why the gate could not be reached
+	unsure  bool  // the outage is only a check that took too long, so the gate may just be slow
 }
 
 // cancelWait cancels the task unless its function has started.
