@@ -141,7 +141,8 @@ func TestCertificatesAreNamed(t *testing.T) {
 
 		must(root.ApplyPolicy(t.Context(), policyOf("team lock a")+"  anonymous: {roles: team}\n", ""))(t)
 		wantError(t, `"anonymous" lacks the read right on lock "b", and `+named, errOf(stranger.Get(t.Context(), "b", cluster.GetOptions{})))
-		wantEqual(t, "an anonymous credential", must(stranger.WhoAmI(t.Context()))(t).Credential, "none ("+named+")")
+		wantEqual(t, "an anonymous credential", must(stranger.WhoAmI(t.Context()))(t).Credential, "none")
+		wantEqual(t, "an operator's credential", must(root.WhoAmI(t.Context()))(t).Credential, "certificate root")
 		audited(stranger, "identity anonymous (certificate stranger host)")
 	})
 }

@@ -69,7 +69,7 @@ func (a *Authenticator) Resolve(p *policy.Policy, c Caller) Subject {
 	if c.HasToken() {
 		return is(p.ByToken(c.TokenSum), "token", "the token is not in the access policy")
 	}
-	credential, otherwise := "none", "no credential was presented"
+	otherwise := "no credential was presented"
 	if c.NoCertificate { // anonymous would open the cluster to the whole network
 		return is(policy.Nobody, "", otherwise)
 	}
@@ -80,9 +80,8 @@ func (a *Authenticator) Resolve(p *policy.Policy, c Caller) Subject {
 	}
 	if len(c.CertNames) > 0 {
 		otherwise = c.UnlistedCertificate()
-		credential += " (" + otherwise + ")"
 	}
-	return is(p.ByName(policy.Anonymous), credential, otherwise)
+	return is(p.ByName(policy.Anonymous), "none", otherwise)
 }
 
 // HasToken reports whether the caller presented a token.

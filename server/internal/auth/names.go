@@ -20,6 +20,16 @@ func (c Caller) otherName(authorized string) string {
 	return ""
 }
 
+// TrimOtherName removes from an operator's credential the name that is added for the audit.
+func (c Caller) TrimOtherName(credential string) string {
+	for _, name := range c.CertNames {
+		if plain := "certificate " + name; credential == plain+c.otherName(name) {
+			return plain
+		}
+	}
+	return credential
+}
+
 // CertificateName returns the first name of the caller's certificate, or "".
 func (c Caller) CertificateName() string {
 	if i := slices.IndexFunc(c.CertNames, func(name string) bool { return name != "" }); i >= 0 {

@@ -129,7 +129,7 @@ func (c *Call) WhoAmI(ctx context.Context) (p Profile, err error) {
 		a := c.access()
 		p = Profile{Identity: a.Identity, Enforced: a != withoutPolicy, Operator: denied == nil, Credential: a.Credential}
 		if p.Operator {
-			p.Credential = cmp.Or(a.Credential, credential)
+			p.Credential = c.caller.TrimOtherName(cmp.Or(a.Credential, credential)) // scripts compare it
 		}
 		if used := s.AccountOf(p.ID); p.Enforced {
 			p.Used = map[policy.Quota]int64{policy.Sessions: used.Sessions, policy.Locks: used.Locks, policy.StoredBytes: used.Bytes, policy.Watches: a.usage.watches.Load()}
