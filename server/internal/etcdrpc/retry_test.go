@@ -9,8 +9,13 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/client/v3/concurrency"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
+	"holdfast/internal/harness/faultnet"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/internal/testkit/virtual"
 )
 
@@ -152,5 +157,38 @@ func TestLateCleanUpDeletesAHeadThatWasWrittenOnce(t *testing.T) {
 		healthy.wantQueue("b")
 		heal()
 		healthy.wantQueue()
+	})
+}
+
+// The member waits for the outcome of the write, although its caller has left.
+func TestCallerThatGivesUpDuringTheWriteLeavesNoKey(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := startQueue(t)
+		leader, m := c.members[0], c.members[1]
+		c.disturb(m, `"purpose":"relay"`, faultnet.Fault{Delay: 300 * time.Millisecond})
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		if err := m.lock(ctx, "x", waiterLease); status.Code(err) != codes.DeadlineExceeded {
+			t.Fatalf("got %v, want the end of the deadline", err)
+		}
+		testwait.Until(t, "the write", func() bool { return len(leader.keys("x/")) == 2 })
+		leader.wantQueue("a")
+	})
+}
+
+// The lost write would have made the same key as the retry, so no clean-up is safe.
+func TestWriteWithAnUnknownOutcomeSparesTheRetry(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := startQueue(t)
+		healthy, faulty := c.members[0], c.members[1]
+		heal := c.cut(faulty)
+		wantStatus(t, faulty.lock(t.Context(), "x", waiterLease), rpctypes.ErrGRPCTimeout)
+		retry := healthy.wait(t.Context())
+		heal()
+		healthy.wantQueue("a", "b")
+		healthy.unlock("x/a")
+		wantGranted(t, retry)
 	})
 }
