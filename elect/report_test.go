@@ -9,6 +9,7 @@ import (
 
 	"holdfast"
 	"holdfast/elect"
+	"holdfast/fence"
 	"holdfast/internal/testkit/logtest"
 	"holdfast/internal/testkit/testutil"
 )
@@ -114,6 +115,21 @@ func TestReturnAtAShutdownIsNoFailure(t *testing.T) {
 		c.hasFailed(0, nil)
 	})
 	if got := log.String(); got != "" {
+		t.Errorf("the log has:\n%s", got)
+	}
+}
+
+type gateWithoutTable struct{}
+
+func (gateWithoutTable) Arm(context.Context, fence.Token) error { return errNoTable }
+
+func TestBrokenGateIsTheLastError(t *testing.T) {
+	log := logtest.CaptureDefault(t)
+	inBubble(t, func(w *world) {
+		o := elect.Options{Acquire: []holdfast.AcquireOption{holdfast.Arm(gateWithoutTable{})}}
+		w.candidate("a", o).stand().hasFailed(0, errNoTable)
+	})
+	if got := log.String(); !strings.Contains(got, "cannot arm its gate") || !strings.Contains(got, errNoTable.Error()) {
 		t.Errorf("the log has:\n%s", got)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/internal/client/observe"
+	"holdfast/internal/testkit/logtest"
 )
 
 // A failingReader is an engine whose holder cannot be read. It has no sessions.
@@ -56,5 +57,22 @@ func TestObserveEnds(t *testing.T) {
 				t.Errorf("%+v: got %v and the log %q", c, err, &log)
 			}
 		})
+	}
+}
+
+func TestObserveReportsAnOutageWithoutALogger(t *testing.T) {
+	log := logtest.CaptureDefault(t)
+	synctest.Test(t, func(t *testing.T) {
+		l, err := holdfast.NewFencedLocker(failingReader{kind: driver.Unavailable}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.AfterFunc(time.Minute, func() { _ = l.Close(t.Context()) })
+		if err := l.Observe(t.Context(), "a", nil); !errors.Is(err, holdfast.ErrLockerClosed) {
+			t.Errorf("got %v", err)
+		}
+	})
+	if got := log.String(); strings.Count(got, "cannot read the lock's holder") != 1 {
+		t.Errorf("the log has:\n%s", got)
 	}
 }
