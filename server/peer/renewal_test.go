@@ -222,3 +222,16 @@ func TestBroadcast(t *testing.T) {
 		}
 	})
 }
+
+// A connection depends on the authority of its chain, which can change without the leaf.
+func TestConnectionsFollowANewChain(t *testing.T) {
+	testPair(t, "same leaf", func(t *testing.T, p *securedPair) {
+		longer, changed := *p.certificates[1].Load(), time.Now()
+		longer.Certificate = [][]byte{longer.Certificate[0], p.ca.Cert.Raw}
+		p.certificates[1].Store(&longer)
+		p.staysConnected(8 * time.Second)
+		if made := p.showing("old1"); len(made) != 4 || made[0].Before(changed) {
+			t.Errorf("the chain changed at %v, and the connections were made at %v", changed, made)
+		}
+	})
+}

@@ -146,3 +146,15 @@ func TestCertificatesAreNamed(t *testing.T) {
 		audited(stranger, "identity anonymous (certificate stranger host)")
 	})
 }
+
+// The server reads the sessions in pages of a thousand.
+func TestPreviewCoversEverySession(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		m := start(t, config(t))
+		for range 1001 {
+			m.open("", "")
+		}
+		wantWarnings(t, m.native("admin"), policyOf(), "(sessions: 1001,")
+	})
+}

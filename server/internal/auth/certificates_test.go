@@ -127,3 +127,14 @@ func TestLoopbackIsTheSameHostOnlyOnOneMachine(t *testing.T) {
 		})
 	}
 }
+
+// Another process on the host may still use an even older certificate.
+func TestOlderCertificateHidesNoRenewal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var a Authenticator
+		visit(&a, oldHolder)
+		visit(&a, newHolder)
+		visit(&a, holder("10.0.0.1", "app", "first", 0, 10))
+		wantListed(t, &a, "first new")
+	})
+}
