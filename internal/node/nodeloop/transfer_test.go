@@ -40,3 +40,11 @@ func TestPlannedSuccessor(t *testing.T) {
 		}
 	}
 }
+
+func TestPlannedSuccessorIsFit(t *testing.T) {
+	_, lead := newTestCluster(t, 3)
+	lead.peerStatus = map[uint64]PeerStatus{2: {Fit: true, ConnectedFor: time.Second}, 3: {ConnectedFor: time.Hour}}
+	if got := lead.PlannedSuccessor(); got != 2 {
+		t.Errorf("the successor is %d, want 2", got)
+	}
+}
