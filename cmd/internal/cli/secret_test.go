@@ -26,7 +26,7 @@ func TestTokenInPlaceOfItsPathIsNotShown(t *testing.T) {
 	for _, token := range []string{"ann:s3cr3t/x+y=", "x$s3cr3t"} {
 		for line, flag := range map[string]string{
 			"lock list" + server:                     "auth-token-file",
-			"run --wait 1s" + server + " a -- true":      "auth-token-file",
+			"run --wait 1s" + server + " a -- true":  "auth-token-file",
 			"elect" + server + " a -- true":          "auth-token-file",
 			"session end 7" + server:                 "operator-token-file",
 			"serve --check --data data":              "operator-token-file",
