@@ -216,17 +216,28 @@ func TestRelayPromisesNothingWithoutAMajority(t *testing.T) {
 		f := startFleet(t, longMove, 20, 900)
 		wait := f.stop(t.Context())
 		f.watchLeases(3*time.Second, punctual)
+		// A keepalive is to go through the relay just after the fault, while the leader is not yet deposed.
+		for f.unmoved()[0].grant.Deadline() > 11300*time.Millisecond {
+			sleep.For(t.Context(), 10*time.Millisecond)
+		}
 		// The successor can still be reached, but Raft's messages stop.
 		for _, s := range append([]*servertest.Server{f.leader}, f.others...) {
 			s.Peers.StallIf(func(greeting []byte) bool { return !strings.Contains(string(greeting), `"relay"`) })
 		}
-		sleep.For(t.Context(), holdfast.DefaultTTL*9/10+100*time.Millisecond)
-		for _, h := range f.holders {
-			if h.grant.Err() == nil {
-				t.Errorf("%s is held for %v more", h.name, h.grant.Deadline())
+		sleep.For(t.Context(), 10*time.Millisecond) // for responses that are on their way
+		ends := make([]time.Time, len(f.holders))
+		for i, h := range f.holders {
+			ends[i] = time.Now().Add(h.grant.Deadline())
+		}
+		for range 140 {
+			sleep.For(t.Context(), 100*time.Millisecond)
+			for i, h := range f.holders {
+				if time.Since(ends[i]) > 10*time.Millisecond && h.grant.Err() == nil {
+					t.Fatalf("%s is held for %v more", h.name, h.grant.Deadline())
+				}
 			}
 		}
-		if took := wait(); took > 13*time.Second {
+		if took := wait(); took > 15*time.Second {
 			t.Errorf("the stop took %v, although the relay had long failed", took)
 		}
 	})
