@@ -12,12 +12,13 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
 
 /** Tests the choice of servers. Nothing here makes a connection. */
 class ServersTest {
   @Test
-  void aTokenNeverFollowsTheServiceOffThisMachineWithoutTls() {
-    Servers servers = servers("127.0.0.1:1", Path.of("token"));
+  void aTokenNeverFollowsTheServiceOffThisMachineWithoutTls(@TempDir Path directory) {
+    Servers servers = servers("127.0.0.1:1", directory.resolve("token"));
     assertFalse(servers.follow("192.0.2.1:7433"));
     servers.setMembers(List.of("192.0.2.1:7433", "not an address", "127.0.0.1:2"));
     for (int port : new int[] {2, 1, 2}) {
