@@ -42,7 +42,9 @@ type PostgresConfig struct {
 //
 // opts are passed to goose. They must not set a locker, a store or a table name, or disable
 // versioning.
-func NewPostgresProvider(ctx context.Context, l *holdfast.FencedLocker, db *sql.DB, files fs.FS, c PostgresConfig, opts ...goose.ProviderOption) (*goose.Provider, error) {
+func NewPostgresProvider(
+	ctx context.Context, l *holdfast.FencedLocker, db *sql.DB, files fs.FS, c PostgresConfig, opts ...goose.ProviderOption,
+) (*goose.Provider, error) {
 	c.Table, c.GateSchema = cmp.Or(c.Table, goose.DefaultTablename), cmp.Or(c.GateSchema, sqlgate.DefaultSchema)
 	locker, err := New(l, c.Lock)
 	if err != nil {

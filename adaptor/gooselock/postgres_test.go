@@ -112,7 +112,7 @@ func TestGuardWaitsForAMigratorWithoutAGate(t *testing.T) {
 	wantPrice(t, db, 500)
 }
 
-// The paused host's clock stands still, so only the database can stop it.
+// The paused host does not notice the loss, so only the database can stop it.
 func TestProviderFencesAPausedMigrator(t *testing.T) {
 	for _, route := range []string{"direct", "pooled"} {
 		t.Run(route, func(t *testing.T) {

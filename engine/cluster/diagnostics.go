@@ -90,7 +90,10 @@ func waiterOf(w *holdfastv1.Waiter) Waiter {
 
 func clientCertificatesOf(list []*holdfastv1.ClientCertificate) (out []ClientCertificate) {
 	for _, c := range list {
-		out = append(out, ClientCertificate{c.GetIdentity(), c.GetIssuer(), c.GetHost(), wire.FromMillis(c.GetValidForMs()), wire.FromMillis(c.GetLifetimeMs()), c.GetConnected()})
+		out = append(out, ClientCertificate{
+			c.GetIdentity(), c.GetIssuer(), c.GetHost(),
+			wire.FromMillis(c.GetValidForMs()), wire.FromMillis(c.GetLifetimeMs()), c.GetConnected(),
+		})
 	}
 	return out
 }

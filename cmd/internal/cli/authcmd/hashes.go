@@ -55,7 +55,8 @@ func (own ownToken) check(previous, next *policy.Policy) (warnings []string, err
 		if !lists(next, sum) {
 			continue
 		}
-		text := fmt.Sprintf("identity %q: a token hash is that of your own token with the newline of its file, so it matches no token; use: %s", next.ByToken(sum).Name, hashCommand)
+		text := fmt.Sprintf("identity %q: a token hash is that of your own token with the newline of its file, so it matches no token; use: %s",
+			next.ByToken(sum).Name, hashCommand)
 		if !lists(previous, sum) || lists(previous, own.sum) && !lists(next, own.sum) {
 			return nil, policyfile.Error{Err: errors.New(text)}
 		}

@@ -78,5 +78,7 @@ func (r *request) finishRotation() (string, error) {
 	for _, ca := range []*authority{r.clients, r.peers} {
 		u.add(r.path(caDir, ca.file+".pem"), ca.signer.CertPEM)
 	}
-	return "Removed the old authorities from the CA files.\nCopy every subdirectory to where it is used. Members then refuse older certificates,\nand close the connections that use one within 20 seconds.", u.apply()
+	return "Removed the old authorities from the CA files.\n" +
+		"Copy every subdirectory to where it is used. Members then refuse older certificates,\n" +
+		"and close the connections that use one within 20 seconds.", u.apply()
 }
