@@ -23,7 +23,11 @@ import (
 	"holdfast/server/peer"
 )
 
-const peerPort = 7434
+const (
+	peerPort = 7434
+	// A member that is further behind a snapshot than this gets that snapshot.
+	trailingEntries = 10
+)
 
 // faultCluster is three members in virtual time. Each has its own host, so that it can
 // be paused or cut off.
@@ -42,7 +46,7 @@ type faultMember struct {
 
 func (m *faultMember) addr(port uint16) string { return netip.AddrPortFrom(m.IP, port).String() }
 
-func startFaultCluster(t *testing.T, electionTimeout time.Duration) *faultCluster {
+func startFaultCluster(t *testing.T, electionTimeout time.Duration, options ...func(*server.Config)) *faultCluster {
 	servertest.UseSmallSegments()
 	c := &faultCluster{t: t}
 	var founders []peer.Founder
@@ -55,6 +59,9 @@ func startFaultCluster(t *testing.T, electionTimeout time.Duration) *faultCluste
 		cfg := server.Config{
 			Dir: virtual.Dir(t), Listen: m.addr(7433), EtcdListen: m.addr(2379), ElectionTimeout: electionTimeout, Logger: slog.New(slog.DiscardHandler),
 			Cluster: server.ClusterConfig{Name: m.Name, PeerListen: m.addr(peerPort), Founders: founders},
+		}
+		for _, option := range options {
+			option(&cfg)
 		}
 		starting.Go(func() { m.start(t, cfg) })
 	}
@@ -80,6 +87,7 @@ func (m *faultMember) start(t *testing.T, cfg server.Config) {
 	ctx := node.WithHooks(t.Context(), node.Hooks{
 		Network: nethook.Network{Listen: m.Listen, Dial: m.Dial}, BeforeTurn: m.WaitWhilePaused, Started: func(n *node.Node) { m.node = n },
 		HangCheck: time.Hour, // in a paused process, the watchdog is paused too
+		Trailing:  trailingEntries,
 	})
 	var err error
 	if m.server, err = server.Start(ctx, cfg); err != nil {

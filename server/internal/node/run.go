@@ -66,6 +66,7 @@ func (n *Node) observer(peers *transport) nodeloop.Observer {
 		Applied: func(a replica.Applied) {
 			n.publishPolicy(n.loop.State())
 			n.hub.publish(a.Did.Events)
+			n.claims.applied(a.Entry.Commands)
 			n.keys.publish(n.loop.State().Keys(), nil)
 			n.offerState(n.loop.State())
 			for _, e := range a.Did.Events {
@@ -77,6 +78,7 @@ func (n *Node) observer(peers *transport) nodeloop.Observer {
 		Installed: func(st *core.State) {
 			n.publishPolicy(st)
 			n.hub.start(st.Revision())
+			n.claims.skippedEntries()
 			n.keys.publish(st.Keys(), nil)
 			n.offerState(st)
 		},

@@ -30,6 +30,7 @@ type Node struct {
 	in     inbox
 	hub    hub
 	keys   keyFeed
+	claims claimWatches
 	policy atomic.Pointer[AppliedPolicy]
 	met    *nodeMetrics
 

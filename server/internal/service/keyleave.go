@@ -7,12 +7,15 @@ import (
 
 	"holdfast/internal/node/keyspace"
 	"holdfast/server/core"
+	"holdfast/server/internal/relay"
 )
 
 const (
-	// maxLeaving failed calls repeat their clean-up at once. The others wait for their turn.
+	// maxLeaving repeated clean-ups call the leader at once. The others wait for their turn.
 	maxLeaving = 64
 	leaveRetry = 100 * time.Millisecond
+	// leaveDelay follows a fault, so that the requests which have waited for its end come first.
+	leaveDelay = 500 * time.Millisecond
 )
 
 // leaveTxn deletes the key that a failed call has written. It may be applied late or
@@ -38,30 +41,89 @@ type departure struct {
 	caller uint64
 }
 
-// try reports whether the leader has decided on the clean-up.
+// start deletes the key. Callers expect it to be gone when the call fails, but a member that
+// is cut off must not keep them waiting, and continues in the background.
+//
+// etcd's client libraries adopt an existing key with a conditional put, which leaves it
+// unchanged. Such a caller may hold the lock, so its put ends the clean-up.
+func (d departure) start(ctx context.Context, key []byte, cutOff bool) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stopWatching := d.call.s.node.WatchClaims(key, cancel)
+	finish := func() { stopWatching(); cancel() }
+	if (!cutOff || d.call.s.leaderAnswers()) && d.tryBriefly(ctx) {
+		finish()
+		return
+	}
+	go func() {
+		defer finish()
+		d.repeat(ctx)
+	}()
+}
+
+// try reports whether the clean-up is over: the leader has decided on it, or ctx has ended.
 func (d departure) try(ctx context.Context) bool {
-	_, err := d.call.writeAs(context.WithoutCancel(ctx), anyCaller, func(a core.Actor) core.Command {
+	_, err := d.call.writeAs(awaitingOutcome(ctx), anyCaller, func(a core.Actor) core.Command {
 		// The lease's owner cleans up, even if the caller's credential was removed meanwhile.
 		return core.KVTxn{Txn: d.txn, Actor: core.Actor{ID: cmp.Or(d.call.s.leaseHolder(d.lease).Owner, d.caller), Policy: a.Policy}}
 	})
 	return !temporary(err)
 }
 
-// repeat tries until the leader decides or the node stops. A key that stayed behind
-// would become the head, and nobody would know that it holds the lock.
+// tryBriefly outlasts a burst of clean-ups, such as those of a member that stops.
+func (d departure) tryBriefly(ctx context.Context) bool {
+	for began := time.Now(); !d.try(ctx); {
+		if time.Since(began) >= leaveDelay || !d.call.s.runsAfter(leaveRetry) {
+			return false
+		}
+	}
+	return true
+}
+
+// repeat tries until the leader decides, ctx ends or the node stops. A key that stayed
+// behind would become the head, and nobody would know that it holds the lock.
 func (d departure) repeat(ctx context.Context) {
 	s := d.call.s
+	leave := func() bool { return s.followsLeader() && d.try(ctx) }
+	for ctx.Err() == nil {
+		if s.inTurn(s.followsLeader) && s.runsAfter(leaveDelay) && s.inTurn(leave) {
+			return
+		}
+		if !s.runsAfter(leaveRetry) {
+			return
+		}
+	}
+}
+
+// leaderAnswers reports whether this member can call the leader now.
+func (s *Service) leaderAnswers() bool {
+	ctx, cancel := context.WithTimeout(context.Background(), s.node.ElectionTimeout()/2)
+	defer cancel()
+	return s.askOnce(ctx, relay.Request{Kind: relay.ReadRevision}, nil).Err == nil
+}
+
+// followsLeader waits briefly for the leader, and reports whether this member has caught up with its log.
+func (s *Service) followsLeader() bool {
+	return s.askLeader(context.Background(), relay.Request{Kind: relay.ReadRevision}, nil).Err == nil && !s.node.Behind()
+}
+
+// inTurn runs a step of a repeated clean-up when fewer than maxLeaving others run. It returns
+// the step's result, or false if the node stops first.
+func (s *Service) inTurn(step func() bool) bool {
 	select {
 	case s.keys.leaving <- struct{}{}:
 		defer func() { <-s.keys.leaving }()
+		return step()
 	case <-s.node.Done():
-		return
+		return false
 	}
-	for !d.try(ctx) {
-		select {
-		case <-time.After(leaveRetry):
-		case <-s.node.Done():
-			return
-		}
+}
+
+// runsAfter waits for d, and returns false if the node stops first.
+func (s *Service) runsAfter(d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-s.node.Done():
+		return false
 	}
 }

@@ -69,12 +69,7 @@ func (c *Call) JoinQueue(ctx context.Context, name, value []byte, lease int64) (
 		err = context.Cause(ctx)
 	}
 	if err != nil {
-		// Callers expect the key to be gone when the call fails. But a member that is cut
-		// off must not keep them waiting.
-		d := departure{call: c, txn: leaveTxn(name, own), lease: put.Lease, caller: caller}
-		if cutOff || !d.try(ctx) {
-			go d.repeat(ctx)
-		}
+		departure{call: c, txn: leaveTxn(name, own), lease: put.Lease, caller: caller}.start(ctx, own.Key, cutOff)
 	}
 	return own, revision, err
 }
