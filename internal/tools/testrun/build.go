@@ -49,8 +49,29 @@ func (b build) test(p testPackage, tests []string, flags ...string) command {
 	return command{id: folderOf(p.path), name: b.label(p.path), stage: stageOf(p.path), args: append(args, p.path), isGoTest: true, tests: tests}
 }
 
+// splitTests is like test, but with the race detector it runs the tests in virtual time
+// apart from the others, on one processor. In Go 1.26, the timers of a synctest bubble share
+// one context of the detector, which crashes if two threads fire them at once.
+func (b build) splitTests(p testPackage, tests []string, flags ...string) (commands []command) {
+	if !b.hasRace() {
+		return []command{b.test(p, tests, flags...)}
+	}
+	realTime := without(tests, p.virtual)
+	if virtual := without(tests, realTime); len(virtual) > 0 {
+		c := b.test(p, virtual, append(slices.Clone(flags), "-cpu=1")...)
+		c.name += " in virtual time"
+		commands = append(commands, c)
+	}
+	if len(realTime) > 0 {
+		commands = append(commands, b.test(p, realTime, flags...))
+	}
+	return commands
+}
+
+func (b build) hasRace() bool { return slices.Contains(b.flags, "-race") }
+
 func (b build) label(name string) string {
-	if slices.Contains(b.flags, "-race") {
+	if b.hasRace() {
 		return name + " (race)"
 	}
 	return name

@@ -218,15 +218,24 @@ func (p *plan) addMainModule() error {
 			continue
 		}
 		*list = append(*list, pkg)
-		if test := b.test(pkg, tests, p.timeout()); computeOnly.has(pkg.path) {
-			p.background = append(p.background, test)
-		} else {
-			p.add(pkg.path, append(job{test}, p.followers(pkg.path)...)...)
-		}
+		p.addTests(b, pkg, tests)
 	}
 	p.addCompilation(plain, plainPackages)
 	p.addCompilation(race, racePackages)
 	return nil
+}
+
+func (p *plan) addTests(b build, pkg testPackage, tests []string) {
+	commands := b.splitTests(pkg, tests, p.timeout())
+	if computeOnly.has(pkg.path) {
+		p.background = append(p.background, commands...)
+		return
+	}
+	last := len(commands) - 1
+	for _, c := range commands[:last] {
+		p.add(pkg.path, c)
+	}
+	p.add(pkg.path, append(job{commands[last]}, p.followers(pkg.path)...)...)
 }
 
 func (p *plan) addCompilation(b build, packages []testPackage) {
@@ -279,7 +288,7 @@ func (p *plan) addOtherModules() error {
 			}
 			if len(tests) > 0 {
 				tested = append(tested, pkg)
-				p.add(pkg.path, b.test(pkg, tests, p.timeout()))
+				p.addTests(b, pkg, tests)
 			}
 		}
 		p.addCompilation(b, tested)

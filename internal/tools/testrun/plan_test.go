@@ -13,31 +13,58 @@ func TestEachPlanRunsItsTests(t *testing.T) {
 	b, _ := sampleModule(t)
 	t.Chdir(b.dir)
 	all := tiers{fast: group{"."}, fullTests: map[string][]string{module: {"TestExits"}}}
+	everything := []string{"-run=^TestPasses$", "-run=^TestSkips$|^TestFails$|^TestCrashes$|^TestExits$"}
 	for name, c := range map[string]struct {
 		plan plan
-		want []string // the -run flags; without one, every test runs
+		want []string // the -run flag of each job
 	}{
 		// The untagged tests are left to make test, unless the plan adds the race detector.
 		"required": {plan{tiers: all, required: true}, []string{"-run=^TestCrashes$"}},
 		"required, with the race detector": {
 			plan{tiers: tiers{fast: all.fast, race: group{"."}, fullTests: all.fullTests}, required: true},
-			[]string{"-run=^TestPasses$|^TestSkips$|^TestFails$|^TestCrashes$"},
+			[]string{"-run=^TestPasses$", "-run=^TestSkips$|^TestFails$|^TestCrashes$"},
 		},
 		"required, as an exception to the race detector": {
 			plan{tiers: tiers{fast: all.fast, race: group{"."}, noRace: group{"."}, fullTests: all.fullTests}, required: true},
 			[]string{"-run=^TestCrashes$"},
 		},
 		"a stage of the required tier": {plan{tiers: all, required: true, selected: selection{"other"}}, []string{"-run=^TestCrashes$"}},
-		"full":                         {plan{tiers: all}, nil},
-		"one stage":                    {plan{tiers: all, selected: selection{"other"}}, nil},
+		"full":                         {plan{tiers: all}, everything},
+		"one stage":                    {plan{tiers: all, selected: selection{"other"}}, everything},
 	} {
-		if err := c.plan.addMainModule(); err != nil || len(c.plan.realTime) != 1 {
-			t.Fatalf("%s: got %v and %v, want one job", name, c.plan.realTime, err)
+		if err := c.plan.addMainModule(); err != nil || len(c.plan.realTime) != len(c.want) {
+			t.Fatalf("%s: got the jobs %v and the error %v", name, c.plan.realTime, err)
 		}
-		if args := c.plan.realTime[0][0].args; slices.Contains(args, "-timeout=20m") != c.plan.required {
-			t.Errorf("%s: the wrong timeout in %q", name, args)
+		var got []string
+		for _, j := range c.plan.realTime {
+			if slices.Contains(j[0].args, "-timeout=20m") != c.plan.required {
+				t.Errorf("%s: the wrong timeout in %q", name, j[0].args)
+			}
+			got = append(got, slices.DeleteFunc(j[0].args, func(arg string) bool { return !strings.HasPrefix(arg, "-run=") })...)
 		}
-		got := slices.DeleteFunc(c.plan.realTime[0][0].args, func(arg string) bool { return !strings.HasPrefix(arg, "-run=") })
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+// On two processors, the race detector crashed in the timers of virtual time.
+func TestRaceDetectorRunsVirtualTimeOnOneProcessor(t *testing.T) {
+	pkg := testPackage{path: module + "/server", tests: []string{"TestReal", "TestVirtual"}, virtual: []string{"TestVirtual"}}
+	for name, c := range map[string]struct{ flags, tests, want []string }{
+		"both kinds":           {raceFlags, pkg.tests, []string{"-run=^TestVirtual$ -cpu=1", "-run=^TestReal$"}},
+		"only virtual time":    {raceFlags, pkg.virtual, []string{"-run=^TestVirtual$ -cpu=1"}},
+		"only real time":       {raceFlags, []string{"TestReal"}, []string{"-run=^TestReal$"}},
+		"without the detector": {nil, pkg.tests, []string{""}},
+	} {
+		var p plan
+		p.addTests(build{".", c.flags}, pkg, c.tests)
+		var got []string
+		for _, j := range p.realTime {
+			got = append(got, strings.Join(slices.DeleteFunc(j[0].args, func(arg string) bool {
+				return !strings.HasPrefix(arg, "-run=") && !strings.HasPrefix(arg, "-cpu=")
+			}), " "))
+		}
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
