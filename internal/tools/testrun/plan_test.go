@@ -71,6 +71,21 @@ func TestRaceDetectorRunsVirtualTimeOnOneProcessor(t *testing.T) {
 	}
 }
 
+// A half of a split run that the plan leaves out fails nowhere.
+func TestBackgroundRunsBothHalvesOfARaceRun(t *testing.T) {
+	pkg := testPackage{path: module + "/server/core", tests: []string{"TestReal", "TestVirtual"}, virtual: []string{"TestVirtual"}}
+	var p plan
+	p.addTests(build{".", raceFlags}, pkg, pkg.tests)
+	var got []string
+	for _, c := range p.background {
+		got = append(got, c.tests...)
+	}
+	slices.Sort(got)
+	if !slices.Equal(got, pkg.tests) || len(p.realTime) != 0 {
+		t.Errorf("the background runs %q beside %d other jobs, want %q and none", got, len(p.realTime), pkg.tests)
+	}
+}
+
 func TestRequiredTierRunsEveryPartOfMakeCheck(t *testing.T) {
 	makefile, err := os.ReadFile(root + "/Makefile")
 	if err != nil {
