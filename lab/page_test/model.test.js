@@ -152,3 +152,10 @@ test('only the holder whose lease has expired is stale, from that moment', () =>
 	assert.deepEqual(staleBandsOf(timeline).map(({ worker, token, from, to }) => [worker, token, from, to]),
 		[['A', 33, timeline.serviceBands[1].to, null]]);
 });
+
+test('a worker that takes the lock again after an expiry is not stale under its new token', () => {
+	const [expired, current] = [{ worker: 'A', token: 33, from: 0 }, { worker: 'A', token: 35, from: 20, to: null }];
+	const bands = [{ ...expired, to: 15 }, current];
+	const serviceBands = [{ ...expired, to: 10, cause: 'expired' }, { ...current, cause: '' }];
+	assert.deepEqual(staleBandsOf({ bands, serviceBands }), [{ ...expired, from: 10, to: 15 }]);
+});
