@@ -3365,14 +3365,14 @@ type AuditCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Call  string                 `protobuf:"bytes,1,opt,name=call,proto3" json:"call,omitempty"` // revoke, expel, add-member, …
 	By    string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`     // the name that the caller gave; not verified
-	// How the caller was authenticated: "token NAME", "certificate NAME" or "this
-	// machine". Empty if it was not.
+	// How the caller was authenticated: "token NAME", "certificate NAME" or "this machine".
+	// A further name may follow in parentheses. Empty if it was not authenticated.
 	Credential    string `protobuf:"bytes,3,opt,name=credential,proto3" json:"credential,omitempty"`
 	Peer          string `protobuf:"bytes,4,opt,name=peer,proto3" json:"peer,omitempty"`       // the caller's address
 	On            string `protobuf:"bytes,5,opt,name=on,proto3" json:"on,omitempty"`           // human-readable target of the call
 	Outcome       string `protobuf:"bytes,6,opt,name=outcome,proto3" json:"outcome,omitempty"` // done, refused, denied, unknown, or begun (recorded in advance)
 	Kind          string `protobuf:"bytes,7,opt,name=kind,proto3" json:"kind,omitempty"`       // refused: the kind of the error
-	Count         uint32 `protobuf:"varint,8,opt,name=count,proto3" json:"count,omitempty"`    // denied: how many calls since the last record; else 1
+	Count         uint32 `protobuf:"varint,8,opt,name=count,proto3" json:"count,omitempty"`    // denied: how many calls since the last record, whose differing values the texts list; else 1
 	Told          string `protobuf:"bytes,9,opt,name=told,proto3" json:"told,omitempty"`       // time of day at the node that wrote the record, RFC 3339
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
