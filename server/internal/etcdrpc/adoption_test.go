@@ -8,9 +8,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
+	election "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 
 	"holdfast/internal/harness/faultnet"
-	"holdfast/internal/testkit/testwait"
 	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
 )
@@ -103,15 +103,46 @@ func TestLateCleanUpEndsWithASnapshot(t *testing.T) {
 	})
 }
 
-func TestLateCleanUpIgnoresTheLocksOfOtherKeys(t *testing.T) {
+func TestLateCleanUpIgnoresWhatAdoptsNothing(t *testing.T) {
+	t.Parallel()
+	for name, disturb := range map[string]func(t *testing.T, a api){
+		"another lock": func(t *testing.T, a api) {
+			check(t, concurrency.NewMutex(a.waiterSession(), "y").Lock(t.Context()))
+		},
+		"a proclamation for an earlier term": func(t *testing.T, a api) {
+			earlier := &election.LeaderKey{Name: []byte("x"), Key: []byte("x/b"), Rev: 1, Lease: waiterLease}
+			wantStatus(t, errOf(a.elections.Proclaim(t.Context(), &election.ProclaimRequest{Leader: earlier})), concurrency.ErrElectionNotLeader)
+		},
+	} {
+		virtual.Run(t, name, func(t *testing.T) {
+			c := startQueue(t)
+			healthy, faulty := c.members[0], c.members[1]
+			failed, heal := faulty.wait(t.Context()), c.cut(faulty)
+			failed.awaitEnd(t)
+			disturb(t, healthy.api)
+			heal()
+			healthy.wantQueue("a")
+		})
+	}
+}
+
+// The member applies that Mutex's entries only after its own call has failed.
+func TestLateCleanUpIgnoresAnEarlierMutex(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		c := startQueue(t)
+		c := startFaultCluster(t, time.Second)
 		healthy, faulty := c.members[0], c.members[1]
+		healthy.grantLeases()
+		mutex := concurrency.NewMutex(healthy.waiterSession(), "x")
+		healLog := c.disturb(faulty, `"purpose":"bulk"`, faultnet.Fault{Drop: true})
+		check(t, mutex.Lock(t.Context()))
+		check(t, mutex.Unlock(t.Context()))
+		check(t, healthy.lock(t.Context(), "x", holderLease))
 		failed, heal := faulty.wait(t.Context()), c.cut(faulty)
 		failed.awaitEnd(t)
-		check(t, concurrency.NewMutex(healthy.waiterSession(), "y").Lock(t.Context()))
+		healthy.wantQueue("a", "b")
 		heal()
-		testwait.Until(t, "the clean-up", func() bool { return len(healthy.keys("x/")) == 1 })
+		healLog()
+		healthy.wantQueue("a")
 	})
 }

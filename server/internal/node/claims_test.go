@@ -18,11 +18,11 @@ func TestStoppingAClaimWatchSparesTheOthers(t *testing.T) {
 		Then: []keyspace.Op{&keyspace.Put{Key: key}},
 	}}
 	var first, second int
-	stopFirst := n.WatchClaims(key, func() { first++ })
-	stopSecond := n.WatchClaims(key, func() { second++ })
-	n.claims.applied([]core.Command{claim})
+	stopFirst := n.WatchClaims(&keyspace.KeyValue{Key: key, ModRevision: 7}, func() { first++ })
+	stopSecond := n.WatchClaims(&keyspace.KeyValue{Key: key, ModRevision: 7}, func() { second++ })
+	n.claims.applied([]core.Command{claim}, 7)
 	stopFirst()
-	n.claims.applied([]core.Command{claim})
+	n.claims.applied([]core.Command{claim}, 7)
 	if first != 1 || second != 2 {
 		t.Errorf("the watches saw %d and %d claims, want 1 and 2", first, second)
 	}

@@ -66,8 +66,9 @@ func (n *Node) observer(peers *transport) nodeloop.Observer {
 		Applied: func(a replica.Applied) {
 			n.publishPolicy(n.loop.State())
 			n.hub.publish(a.Did.Events)
-			n.claims.applied(a.Entry.Commands)
-			n.keys.publish(n.loop.State().Keys(), nil)
+			keys := n.loop.State().Keys()
+			n.claims.applied(a.Entry.Commands, keys.Revision())
+			n.keys.publish(keys, nil)
 			n.offerState(n.loop.State())
 			for _, e := range a.Did.Events {
 				if e.Kind == core.EventEnded && e.Cause == core.CauseExpired {
@@ -78,7 +79,7 @@ func (n *Node) observer(peers *transport) nodeloop.Observer {
 		Installed: func(st *core.State) {
 			n.publishPolicy(st)
 			n.hub.start(st.Revision())
-			n.claims.skippedEntries()
+			n.claims.skippedTo(st.Keys().Revision())
 			n.keys.publish(st.Keys(), nil)
 			n.offerState(st)
 		},

@@ -46,9 +46,9 @@ type departure struct {
 //
 // etcd's client libraries adopt an existing key with a conditional put, which leaves it
 // unchanged. Such a caller may hold the lock, so its put ends the clean-up.
-func (d departure) start(ctx context.Context, key []byte, cutOff bool) {
+func (d departure) start(ctx context.Context, own *keyspace.KeyValue, cutOff bool) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stopWatching := d.call.s.node.WatchClaims(key, cancel)
+	stopWatching := d.call.s.node.WatchClaims(own, cancel)
 	finish := func() { stopWatching(); cancel() }
 	if (!cutOff || d.call.s.leaderAnswers()) && d.tryBriefly(ctx) {
 		finish()

@@ -69,7 +69,7 @@ func (c *Call) JoinQueue(ctx context.Context, name, value []byte, lease int64) (
 		err = context.Cause(ctx)
 	}
 	if err != nil {
-		departure{call: c, txn: leaveTxn(name, own), lease: put.Lease, caller: caller}.start(ctx, own.Key, cutOff)
+		departure{call: c, txn: leaveTxn(name, own), lease: put.Lease, caller: caller}.start(ctx, own, cutOff)
 	}
 	return own, revision, err
 }
