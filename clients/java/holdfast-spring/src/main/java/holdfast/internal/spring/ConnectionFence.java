@@ -212,7 +212,7 @@ final class ConnectionFence implements SelfFencing {
       }
       forgetTransaction();
     }
-    return call.run();
+    return enabled ? call.run() : explaining(call);
   }
 
   @Nullable Object close(JdbcCall call) throws SQLException {

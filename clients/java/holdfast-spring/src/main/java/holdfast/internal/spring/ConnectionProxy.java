@@ -64,7 +64,11 @@ final class ConnectionProxy implements InvocationHandler {
       case "getMetaData" -> wrapMetaData(proxy, target.getMetaData());
       case "commit" -> fence.commit(call);
       case "rollback" -> arguments.length == 0 ? fence.rollback(call) : fence.explaining(call);
-      case "releaseSavepoint" -> fence.explaining(call);
+      case "releaseSavepoint",
+          "setReadOnly",
+          "getTransactionIsolation",
+          "setTransactionIsolation" ->
+          fence.explaining(call);
       case "setAutoCommit" -> fence.setAutoCommit((Boolean) arguments[0], call);
       case "setSavepoint", "getCopyAPI" -> fence.execute(null, "", call);
       case "close" -> fence.close(call);
