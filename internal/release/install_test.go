@@ -21,6 +21,10 @@ import (
 	"holdfast/internal/testkit/testwait"
 )
 
+// tidy tolerates missing modules, because the cache may lack the versions that only the tests
+// of a new module's dependencies need. The build that follows misses any other.
+const tidy = "go mod tidy -e"
+
 // offline restricts the go command to the module cache and a proxy directory, and
 // returns a unique host name to publish under. The real cache is used because its
 // location is part of the build cache's keys; what the test adds to it is removed.
@@ -82,7 +86,7 @@ func serve(t *testing.T, binary string, args ...string) string {
 func runExample(t *testing.T, app, modulePath string) {
 	addr := serve(t, os.Getenv("GOBIN")+"/holdfast")
 	program := strings.NewReplacer("127.0.0.1:7433", addr, "\t\"holdfast", "\t\""+modulePath).Replace(pageBlock(t, "README.md", "package main"))
-	contains(t, sh(t, app, `mkdir readme; cd readme; echo "$1" >main.go; go mod tidy; go run .`, program), "token 1")
+	contains(t, sh(t, app, `mkdir readme; cd readme; echo "$1" >main.go; `+tidy+"; go run .", program), "token 1")
 	contains(t, sh(t, app, `"$GOBIN/holdfast" run next --server "$1" -- printenv HOLDFAST_TOKEN_NUMBER`, addr), "2")
 }
 
@@ -109,7 +113,7 @@ func TestInstallFromGitURL(t *testing.T) {
 	sh(t, t.TempDir(), url.Replace(pageBlock(t, "docs/start/install.md", "go install holdfast/cmd/holdfast")))
 	contains(t, sh(t, app, `"$GOBIN/holdfast" version`), sh(t, repos, "git -C holdfast.git rev-parse --short=12 HEAD"))
 	runExample(t, app, "holdfast")
-	runGoGuide(t, app, os.Getenv("GOBIN")+"/holdfast", "go mod tidy")
+	runGoGuide(t, app, os.Getenv("GOBIN")+"/holdfast", tidy)
 	sh(t, app, `go mod edit -replace "holdfast/$2=$1/holdfast.git/$2@main"; go get "holdfast/$2"; go build "holdfast/$2"`, host, "adaptor/gocronlock")
 }
 
