@@ -35,12 +35,13 @@ class EndedConnectionsTest {
   @ParameterizedTest
   @CsvSource({
     "MYSQL, AUTOCOMMIT",
-    "MYSQL, READ_ONLY",
+    "POSTGRES, READ_ONLY",
     "POSTGRES, READ_ISOLATION",
     "POSTGRES, SET_ISOLATION"
   })
   void setUpReportsTheTakeover(Database database, SetUp setUp) {
-    String url = database.url();
+    // By default, PostgreSQL's driver does not send the read-only mode until the next statement.
+    String url = database.url() + (setUp == SetUp.READ_ONLY ? "&readOnlyMode=always" : "");
     Node.run(
         true,
         url,
