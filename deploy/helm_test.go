@@ -271,8 +271,10 @@ func TestHelmUpgradeRestartsNoMember(t *testing.T) {
 
 func TestHelmImageAndEnvironment(t *testing.T) {
 	for values, want := range map[string]string{
-		"replicas=3":       "holdfast:" + find(t, chart+"/Chart.yaml", `appVersion: (v\S+)`) + " IfNotPresent [{POD_NAME } {HOLDFAST_HANDOVER_TIME 20s}]",
-		"image.tag=latest": "holdfast:latest Always [{POD_NAME } {HOLDFAST_HANDOVER_TIME 20s}]",
+		"replicas=3":                  "holdfast:" + find(t, chart+"/Chart.yaml", `appVersion: (v\S+)`) + " IfNotPresent [{POD_NAME } {HOLDFAST_HANDOVER_TIME 20s}]",
+		"image.tag=latest":            "holdfast:latest Always [{POD_NAME } {HOLDFAST_HANDOVER_TIME 20s}]",
+		"image.tag=7,handoverTime=5s": "holdfast:7 IfNotPresent [{POD_NAME } {HOLDFAST_HANDOVER_TIME 5s}]",
+		"image.tag=7,handoverTime=":   "holdfast:7 IfNotPresent [{POD_NAME }]",
 		"image.tag=7,image.pullPolicy=Never,extraEnv[0].name=GOMEMLIMIT,extraEnv[0].value=1GiB": "holdfast:7 Never [{POD_NAME } {HOLDFAST_HANDOVER_TIME 20s} {GOMEMLIMIT 1GiB}]",
 	} {
 		c := render(t, values).Containers[0]
@@ -299,6 +301,7 @@ func TestHelmChartRefusesBadValues(t *testing.T) {
 
 		"--set fullnameOverride=locks-":               "fullnameOverride",
 		"--set updateStrategy=Rolling":                "RollingUpdate",
+		"--set handoverTime=21s":                      "handoverTime",
 		"--set backup.keep=0":                         "keep",
 		`--set podLabels.app\.kubernetes\.io/name=x`:  "podLabels",
 		"--set tls.enabled=false,tls.shared=true":     "require tls.enabled",

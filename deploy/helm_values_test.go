@@ -103,17 +103,17 @@ func TestHelmReleasedValues(t *testing.T) {
 		args := []string{"--set", "image.tag=v0.9.0," + values}
 		for _, dir := range []string{chart, reused} {
 			got := renderAll(t, dir, args...)
-			// The released image ignores these variables.
+			// The released image ignores these variables. Reused values get no handover time.
 			server := field(got.pods()["StatefulSet/holdfast"], "spec.containers.0").(map[string]any)
 			server["env"] = slices.DeleteFunc(server["env"].([]any), func(v any) bool {
 				name := field(v, "name")
-				return name == "HOLDFAST_HANDOVER_TIME" || name == "HOLDFAST_SIBLINGS" && values == "replicas=1"
+				return name == "HOLDFAST_HANDOVER_TIME" && dir == chart || name == "HOLDFAST_SIBLINGS" && values == "replicas=1"
 			})
 			wantSame(t, got, renderAll(t, released, args...))
 		}
 	}
 	// This also shows that the templates generate nothing at random.
-	wantSame(t, renderAll(t, reused, "--set", allFeatures), renderAll(t, chart, "--set", allFeatures))
+	wantSame(t, renderAll(t, reused, "--set", allFeatures+",handoverTime=20s"), renderAll(t, chart, "--set", allFeatures))
 }
 
 func TestHelmValuesReachEveryPod(t *testing.T) {

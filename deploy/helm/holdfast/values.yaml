@@ -32,6 +32,10 @@ stopped: false
 # can restart a member while another is down, which leaves three members without a majority.
 updateStrategy: OnDelete
 
+# How long a stopping leader may take to move many clients to its successor. At most 20s, because
+# a pod has 30s to stop. If it is empty, the server's default applies.
+handoverTime: 20s
+
 tls:
   # By default, needs a Secret POD-tls for each pod, with the files of "holdfast cluster init".
   # Without TLS, anyone who can reach a pod can take over locks and replication.

@@ -73,9 +73,10 @@ spec:
       containers:
         - name: holdfast
           {{- include "holdfast.container" . | nindent 10 }}
-            # A leader with many clients moves them gradually, within the pod's grace period.
+            {{- with .Values.handoverTime }}
             - name: HOLDFAST_HANDOVER_TIME
-              value: 20s
+              value: {{ quote . }}
+            {{- end }}
             {{- if eq (int (default .Values.replicas .Values.initialReplicas)) 1 }}
             # On an empty volume, the first pod asks the others before it starts a service alone.
             # An older image would refuse a flag, but ignores a variable.
