@@ -32,26 +32,35 @@ func TestStopTimeoutIncludesTheHandover(t *testing.T) {
 
 // A supervisor that kills the member during its handover would release the remaining clients together.
 func TestSupervisorsWaitForTheHandover(t *testing.T) {
-	for file, limit := range map[string]string{
-		"systemd/holdfast.service":                 `TimeoutStopSec=(\d+)`,
-		"compose.yaml":                             `stop_grace_period: (\d+)s`,
-		"helm/holdfast/templates/statefulset.yaml": `terminationGracePeriodSeconds: (\d+)`,
-	} {
+	seconds := func(file, pattern string) time.Duration {
 		text, err := os.ReadFile("../../../../deploy/" + file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		seconds := func(pattern string) time.Duration {
-			match := regexp.MustCompile(pattern).FindSubmatch(text)
-			if match == nil {
-				t.Fatalf("%s has no %s", file, pattern)
-			}
-			d, _ := time.ParseDuration(string(match[1]) + "s")
-			return d
+		match := regexp.MustCompile(pattern).FindSubmatch(text)
+		if match == nil {
+			t.Fatalf("%s has no %s", file, pattern)
 		}
-		s := serveSettings{handoverTime: seconds(`HOLDFAST_HANDOVER_TIME(?:=|: |\s+value: )(\d+)s`)}
-		if s.handoverTime <= server.DefaultHandoverTime || s.stopTimeout() >= seconds(limit) {
-			t.Errorf("%s: the handover takes %v, and the supervisor waits %v", file, s.handoverTime, seconds(limit))
+		d, _ := time.ParseDuration(string(match[1]) + "s")
+		return d
+	}
+	for supervisor, times := range map[string]struct{ handover, limit time.Duration }{
+		"systemd": {
+			seconds("systemd/holdfast.service", `HOLDFAST_HANDOVER_TIME=(\d+)s`),
+			seconds("systemd/holdfast.service", `TimeoutStopSec=(\d+)`),
+		},
+		"Compose": {
+			seconds("compose.yaml", `HOLDFAST_HANDOVER_TIME: (\d+)s`),
+			seconds("compose.yaml", `stop_grace_period: (\d+)s`),
+		},
+		"Kubernetes": {
+			seconds("helm/holdfast/values.yaml", `handoverTime: (\d+)s`),
+			seconds("helm/holdfast/templates/statefulset.yaml", `terminationGracePeriodSeconds: (\d+)`),
+		},
+	} {
+		s := serveSettings{handoverTime: times.handover}
+		if s.handoverTime <= server.DefaultHandoverTime || s.stopTimeout() >= times.limit {
+			t.Errorf("%s: the handover takes %v, and the supervisor waits %v", supervisor, s.handoverTime, times.limit)
 		}
 	}
 }
