@@ -3,6 +3,7 @@
 package pgoperator
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -21,8 +22,12 @@ func refuse(kind driver.Kind, format string, args ...any) error {
 	return &driver.Error{Kind: kind, Outcome: driver.No, Msg: fmt.Sprintf(format, args...)}
 }
 
-// Get reads a lock that has a holder, a waiter or a run. It counts the waiters, but does not list them.
-func (c Client) Get(ctx context.Context, name string, _ cluster.GetOptions) (*cluster.Lock, error) {
+// defaultQueueLimit is that of [cluster.GetOptions].
+const defaultQueueLimit = 100
+
+// Get reads a lock that has a holder, a waiter or a run. Of a waiter, the engine knows only the
+// label, the host and the place.
+func (c Client) Get(ctx context.Context, name string, o cluster.GetOptions) (*cluster.Lock, error) {
 	a, err := c.Store.Access(ctx)
 	if err != nil {
 		return nil, err
@@ -31,7 +36,19 @@ func (c Client) Get(ctx context.Context, name string, _ cluster.GetOptions) (*cl
 	if err != nil {
 		return nil, err
 	}
-	return describeLock(name, found[0])
+	l, err := describeLock(name, found[0])
+	if err != nil || l.Waiters == 0 {
+		return l, err
+	}
+	queue, err := c.Store.Queue(ctx, name, cmp.Or(o.QueueLimit, defaultQueueLimit))
+	if err != nil {
+		return nil, err
+	}
+	for i, w := range queue {
+		l.Queue = append(l.Queue, cluster.Waiter{Label: w.Label, Host: w.Host, Place: i + 1})
+	}
+	l.Waiters = max(l.Waiters, len(l.Queue)) // more may have arrived between the two reads
+	return l, nil
 }
 
 func describeLock(name string, found pgruns.Lock) (_ *cluster.Lock, err error) {

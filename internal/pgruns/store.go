@@ -45,6 +45,9 @@ type Holder struct {
 	RevokeCause, RevokedBy string // empty unless it is revoked
 }
 
+// A Waiter is a client in the queue of a lock.
+type Waiter struct{ Label, Host string }
+
 // Token returns the token of a grant, from the engine's columns.
 func Token(lock string, number uint64, domain, incarnation string) (fence.Token, error) {
 	d, err := fence.ParseDomain(domain)
@@ -90,6 +93,12 @@ FROM json_array_elements_text($1::json) WITH ORDINALITY AS page (name, place)`
 		}
 	}
 	return locks, nil
+}
+
+// Queue returns the first waiters of a lock, at most limit.
+func (s Store) Queue(ctx context.Context, name string, limit uint32) (waiters []Waiter, err error) {
+	err = s.queryExisting(ctx, &waiters, SQL("query/queue"), name, limit)
+	return waiters, err
 }
 
 // Newest returns the newest runs of a lock, at most limit.

@@ -127,8 +127,11 @@ func printLock(w io.Writer, l *cluster.Lock, job *cluster.Job, servers string) e
 		if q.OnceFor != "" {
 			mode = fmt.Sprintf(", key %q", q.OnceFor)
 		}
-		p.Line(fmt.Sprintf("  place %d", q.Place), fmt.Sprintf("%s, session %d, for %s%s",
-			render.WaiterName(q), q.SessionID, output.Duration(q.Waited), mode))
+		text := render.WaiterName(q)
+		if q.SessionID != 0 { // a database has no session numbers, and does not know when a wait began
+			text += fmt.Sprintf(", session %d, for %s", q.SessionID, output.Duration(q.Waited))
+		}
+		p.Line(fmt.Sprintf("  place %d", q.Place), text+mode)
 	}
 	if rest := l.Waiters - len(l.Queue); rest > 0 && len(l.Queue) > 0 {
 		p.Line("  …", fmt.Sprintf("and %d more", rest))

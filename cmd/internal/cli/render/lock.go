@@ -77,7 +77,7 @@ type waiterJSON struct {
 	Label    string `json:"label"`
 	Host     string `json:"host"`
 	Shared   bool   `json:"shared"`
-	WaitedMS int64  `json:"waited_ms"`
+	WaitedMS *int64 `json:"waited_ms"` // null: a database does not know it
 	OnceFor  string `json:"once_for,omitempty"`
 }
 
@@ -147,9 +147,13 @@ func ToLockJSON(l *cluster.Lock, servers string) LockJSON {
 		out.Holders = append(out.Holders, ToHolderJSON(l.Name, h, servers))
 	}
 	for _, w := range l.Queue {
+		var waited *int64
+		if w.SessionID != 0 {
+			waited = new(output.Millis(w.Waited))
+		}
 		out.Queue = append(out.Queue, waiterJSON{
 			Place: w.Place, Session: output.Number(w.SessionID), Identity: w.Identity, Label: w.Label, Host: w.Host,
-			Shared: w.Shared, WaitedMS: output.Millis(w.Waited), OnceFor: w.OnceFor,
+			Shared: w.Shared, WaitedMS: waited, OnceFor: w.OnceFor,
 		})
 	}
 	return out
