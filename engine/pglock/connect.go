@@ -21,8 +21,7 @@ import (
 //
 // The locker has connections of its own, so the application's statements cannot delay the renewal
 // of a lease. It opens at most ten as it needs them, and one more to wait for a lock. A few seconds
-// after a burst, one or two are left. If bursts recur within 30 s, their connections stay until
-// 30 s after the last one. The address's pool_max_conns lowers the ten to as few as three.
+// after a burst, one or two are left. The address's pool_max_conns lowers the ten to as few as three.
 //
 // Connect gives up after o.OpenTimeout if ctx has no deadline. [New] lists the rights that it needs.
 func Connect(ctx context.Context, address string, o *Options) (*holdfast.FencedLocker, error) {

@@ -20,6 +20,12 @@ const (
 	// fewestConnections has one for acquires, one for releases and one for keepalives.
 	fewestConnections = 3
 	ownIdleTime       = time.Minute
+
+	// shrinkInterval is the period whose demand decides how many connections stay.
+	shrinkInterval = time.Second
+	// spareTime is how long a second connection outlasts its last use. It exceeds the default
+	// keepalive interval, or each keepalive beside a busy goroutine would need a login.
+	spareTime = 3 * time.Second
 )
 
 // poolLimit returns the size of the pool for the value of pool_max_conns, or the default with an
@@ -39,10 +45,15 @@ func poolLimit(setting string) (int, error) {
 // own settings cannot do that: a low limit on idle connections makes a burst log in again and
 // again, and a short idle time would close the connection of the keepalives too.
 func (e *engine) shrinkPool(limit int) {
-	var recent demand
+	var lastOverlap time.Time
 	for sleep.For(e.open, shrinkInterval) {
-		peak := e.share.peak.Swap(e.share.calls.Load())
-		e.db.SetMaxIdleConns(recent.sample(int(peak), time.Now()))
+		needed := max(int(e.share.peak.Swap(e.share.calls.Load())), 1)
+		if needed > 1 {
+			lastOverlap = time.Now()
+		} else if time.Since(lastOverlap) < spareTime {
+			needed = 2
+		}
+		e.db.SetMaxIdleConns(needed)
 		e.db.SetMaxIdleConns(limit)
 	}
 }

@@ -54,32 +54,36 @@ func TestReplicasLeaveConnectionsFree(t *testing.T) {
 	}
 }
 
-// The pool forgot its demand after a second, so each burst logged in again.
-func TestRecurringBurstsReuseTheirConnections(t *testing.T) {
+// Replicas kept the connections of recurring bursts, and so locked the application out.
+func TestRecurringBurstsLeaveASmallDatabaseFree(t *testing.T) {
 	t.Parallel()
-	const bursts, locks, poolSize = 6, 20, 10
-	var logins atomic.Int32
-	l := connect(t, throughFilter(t, fmt.Sprint("127.0.0.1:", pgtest.Shared(t).Port()), func(*faultproxy.Conn) faultproxy.Filter {
-		logins.Add(1)
-		return func(_ faultproxy.Direction, data []byte) []byte { return data }
-	}), patient)
-	before := logins.Load()
+	const replicas, bursts, locks, applicationLogins = 3, 3, 20, 20
+	c := testutil.Must(pgtest.Start("max_connections=40"))(t)
+	t.Cleanup(func() { testutil.Check(t, c.Stop()) })
+	db := installed(t, c.DSN("postgres"))
+	var lockers []*holdfast.FencedLocker
+	for range replicas {
+		lockers = append(lockers, connect(t, c.DSN("postgres")+"&application_name=replica", patient))
+	}
 	for range bursts {
 		var jobs sync.WaitGroup
-		for i := range locks {
+		for i := range replicas * locks {
 			jobs.Go(func() {
-				if err := l.Run(t.Context(), fmt.Sprint("job", i), succeed); err != nil {
+				if err := lockers[i/locks].Run(t.Context(), fmt.Sprint("job", i), succeed); err != nil {
 					t.Error(err)
 				}
 			})
 		}
 		jobs.Wait()
-		<-time.After(3 * time.Second)
+		// The limit is below the 30 s for which the connections were kept.
+		testwait.Within(t, 25*time.Second, "the end of the burst's connections", func() bool {
+			return number(t, db, `SELECT count(*) FROM pg_stat_activity WHERE application_name = 'replica'`) <= 2*replicas
+		})
 	}
-	n := logins.Load() - before
-	t.Logf("%d logins", n)
-	if n > 2*poolSize {
-		t.Errorf("%d bursts made %d logins, want at most two for each connection", bursts, n)
+	application := testutil.OpenDB(t, "pgx", c.DSN("postgres"))
+	for range applicationLogins {
+		conn := testutil.Must(application.Conn(t.Context()))(t)
+		defer conn.Close()
 	}
 }
 
