@@ -144,7 +144,7 @@ func (e *engine) checkServer(ctx context.Context, conn *pgx.Conn) error {
 	case version < 130000:
 		return fmt.Errorf("%w: the server's version is %d: want PostgreSQL 13 or newer", holdfast.ErrInvalid, version/10000)
 	case isReadOnly && isReadOnlyByDefault && !isStandby:
-		return errReadOnlyByDefault
+		return whyReadOnly(ctx, conn)
 	case isReadOnly: // also if the promotion has ended since this transaction began
 		return errStandby
 	case isolation != "read committed":

@@ -35,6 +35,7 @@ var (
 	errReadOnly          = errors.New("the database cannot be written")
 	errStandby           = fmt.Errorf("%w: %w: name the primary in the connection string", errReadOnly, pgsetup.ErrStandby)
 	errReadOnlyByDefault = fmt.Errorf("%w: default_transaction_read_only is on: name the primary in the connection string, and a role that may write", errReadOnly)
+	errReadOnlyForAll    = fmt.Errorf("%w: %w: name the primary in the connection string, or turn that setting off", errReadOnly, pgsetup.ErrReadOnlyForAll)
 )
 
 // A route is the pool that statements use. Normally it is the caller's. But pgx
@@ -84,7 +85,7 @@ func (e *engine) connect(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var denial atomic.Pointer[error]
-	var unreachable, readOnlyByDefault atomic.Bool
+	var unreachable, readOnlyByDefault, readOnlyForAll atomic.Bool
 	err := e.findPrimary(ctx, e.checkServer, func(err error) error {
 		if code := pgsetup.SQLState(err); errors.Is(err, holdfast.ErrInvalid) || code == invalidPassword || code == unknownDatabase {
 			return endpoint.Final(err)
@@ -96,6 +97,8 @@ func (e *engine) connect(ctx context.Context) error {
 			unreachable.Store(true)
 		} else if errors.Is(err, errReadOnlyByDefault) {
 			readOnlyByDefault.Store(true)
+		} else if errors.Is(err, errReadOnlyForAll) {
+			readOnlyForAll.Store(true)
 		}
 		return err
 	})
@@ -107,8 +110,19 @@ func (e *engine) connect(ctx context.Context) error {
 		return err
 	case readOnlyByDefault.Load(): // no promotion will change that
 		return fmt.Errorf("%w: %w", holdfast.ErrInvalid, errReadOnlyByDefault)
+	case readOnlyForAll.Load():
+		return fmt.Errorf("%w: %w", holdfast.ErrInvalid, errReadOnlyForAll)
 	}
 	return fmt.Errorf("%w: %w", holdfast.ErrInvalid, errStandby)
+}
+
+// whyReadOnly returns the error for a primary on which default_transaction_read_only is on.
+func whyReadOnly(ctx context.Context, conn *pgx.Conn) error {
+	var isOwn bool
+	if err := conn.QueryRow(ctx, `SELECT `+pgsetup.IsOwnReadOnly, pgx.QueryExecModeExec).Scan(&isOwn); err == nil && !isOwn {
+		return errReadOnlyForAll
+	}
+	return errReadOnlyByDefault
 }
 
 // search looks for a better route in the background, if there can be one.

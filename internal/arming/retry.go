@@ -91,12 +91,12 @@ func (r *Retry) Next(a Attempt) (Action, time.Duration) {
 	r.backoff = min(max(2*r.backoff, Pause), MaxPause)
 	jittered := r.backoff - rand.N(r.backoff/2)
 
-	// A long pause ends early enough for a last request to pass through the queue.
+	// A long pause leaves half of the wait, for the queue and for further attempts.
 	room := left
 	if !r.Deadline.IsZero() {
 		room = min(room, r.Deadline.Sub(a.Ended))
 	}
-	pause := min(max(jittered, min(r.yield(a), room-MaxPause)), left)
+	pause := min(max(jittered, min(r.yield(a), room/2)), left)
 	r.asksAgain = a.Ended.Add(pause)
 	return GiveBack, pause
 }

@@ -50,8 +50,8 @@ func TestNext(t *testing.T) {
 		"the wait is about to end":   {waits(s / 100), Unreachable, 0, false, GiveBack, s / 100, s / 100},
 		"dropped, alone":             {waits(time.Hour), Unreachable, 10 * s, false, GiveBack, 10 * s, 10 * s},
 		"dropped, beside others":     {waits(time.Hour), Unreachable, 10 * s, true, GiveBack, 100 * s, 100 * s},
-		"dropped, with a short wait": {waits(30 * s), Unreachable, 10 * s, true, GiveBack, 18 * s, 18 * s},
-		"dropped, with a deadline":   {Retry{Patience: usual, Deadline: start.Add(20 * s)}, Unreachable, 10 * s, true, GiveBack, 8 * s, 8 * s},
+		"dropped, with a short wait": {waits(30 * s), Unreachable, 10 * s, true, GiveBack, 10 * s, 10 * s},
+		"dropped, with a deadline":   {Retry{Patience: usual, Deadline: start.Add(20 * s)}, Unreachable, 10 * s, true, GiveBack, 5 * s, 5 * s},
 		"dropped, in an election":    {Retry{Patience: usual, Candidate: true}, Unreachable, 10 * s, true, GiveBack, Pause / 2, Pause},
 		"a full pool":                {Retry{Patience: usual}, PoolFull, 12 * s, true, GiveBack, MaxPause, MaxPause},
 	} {

@@ -26,6 +26,19 @@ var ErrRestoring = errors.New("a restore is never interrupted")
 // ErrStandby is wrapped by errors that last until the server is promoted.
 var ErrStandby = errors.New("the server is a read-only standby")
 
+// ErrReadOnlyForAll is wrapped by errors that last until a whole server or database accepts writes
+// again, as after a managed disk has been full.
+var ErrReadOnlyForAll = errors.New("default_transaction_read_only is on for all roles")
+
+// IsOwnReadOnly is an SQL condition that tells a read-only role or address from [ErrReadOnlyForAll].
+const IsOwnReadOnly = `(SELECT source IN ('user', 'database user', 'client', 'session')
+	FROM pg_settings WHERE name = 'default_transaction_read_only')`
+
+// MayBecomeWritable reports whether err is [ErrStandby] or [ErrReadOnlyForAll].
+func MayBecomeWritable(err error) bool {
+	return errors.Is(err, ErrStandby) || errors.Is(err, ErrReadOnlyForAll)
+}
+
 // ErrPublished is wrapped by Create if it would stop logical replication.
 var ErrPublished = errors.New("a logical replica that lacks them would stop")
 

@@ -135,6 +135,34 @@ func TestStartDuringAnOutage(t *testing.T) {
 	}
 }
 
+// A full managed disk ended a scheduled job at once, although a standby was waited for.
+func TestStartOnABrieflyReadOnlyDatabase(t *testing.T) {
+	t.Parallel()
+	for name, scope := range map[string]string{"server": "SYSTEM", "database": "DATABASE postgres"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, server := newPrivateShop(t)
+			s.start(binary, "engine", "install", "--job-role", "app").expect(0)
+			admin := testutil.OpenDB(t, "pgx", server.TCP("postgres")+"?default_transaction_read_only=off")
+			setReadOnly := func(value string) {
+				testutil.Must(admin.Exec("ALTER " + scope + " SET default_transaction_read_only = " + value))(t)
+				testutil.Must(admin.Exec("SELECT pg_reload_conf()"))(t)
+				testwait.Until(t, "the setting", func() bool {
+					var got string
+					check(t, s.db.QueryRow("SHOW default_transaction_read_only").Scan(&got))
+					return got == value
+				})
+			}
+			setReadOnly("on")
+			commands := s.startWaiting(psql+`-c "INSERT INTO item VALUES ('$0')"`, map[string][]string{"plain": nil, "fenced": {"--fence", "DATABASE_URL"}})
+			s.run("true", "--no-wait").expect(64, "default_transaction_read_only")
+			s.fenced("true").expect(1, "default_transaction_read_only")
+			setReadOnly("off")
+			s.expectEachRanOnce(commands)
+		})
+	}
+}
+
 var mysqlOutages = map[string]func(*mysqlShop) (end func()){
 	"stopped": func(s *mysqlShop) func() {
 		check(s.t, s.server.End())

@@ -18,11 +18,20 @@ type stateError interface {
 	SQLState() string
 }
 
-// IsOutage reports whether a gate has failed because its database is stopped, starting, full
-// or failing over. It goes by codes and texts, because a locker must link no database's driver.
-func IsOutage(err error) bool {
+// Classify judges an error of PostgreSQL, MySQL or MariaDB. It goes by codes and texts, because a
+// locker must link no database's driver.
+func Classify(err error) Verdict {
 	if coded, ok := errors.AsType[stateError](err); ok {
-		return isOutageState(coded.SQLState(), coded.Error())
+		return ofPostgres(coded.SQLState(), coded.Error())
+	}
+	return ofMySQL(err)
+}
+
+// IsOutage reports whether a gate has failed because its database is stopped, starting, full
+// or failing over.
+func IsOutage(err error) bool {
+	if verdict := Classify(err); verdict != NoCode {
+		return verdict != Permanent
 	}
 	if _, ok := errors.AsType[*net.OpError](err); ok {
 		return arming.IsNetworkFailure(err)
@@ -37,18 +46,6 @@ func IsOutage(err error) bool {
 		"conn closed",                                                               // pgx
 		"invalid connection", "Too many connections", "Server shutdown in progress", // MySQL
 		"is loading the dataset", "max number of clients reached") // Redis
-}
-
-func isOutageState(state, message string) bool {
-	switch state {
-	case "08P01": // PgBouncer has this code for all its errors
-		return containsAny(message, "no more connections", "_timeout", "cannot connect", "has been failing", "is disabled", "conn crashed", "the database system is")
-	case "55000":
-		return containsAny(message, "accepting connections", "recovery is in progress")
-	case "25006", "53200", "53300": // a standby, no memory, and too many connections
-		return true
-	}
-	return strings.HasPrefix(state, "08") || strings.HasPrefix(state, "57P")
 }
 
 func containsAny(text string, parts ...string) bool {

@@ -86,8 +86,9 @@ func TestHealthyHostWorksBesideOneThatCannotArm(t *testing.T) {
 					for ; b.clock() < time.Minute; jobs++ {
 						testutil.Check(b.T, healthy.Run(b.ctx, "x", func(context.Context, *holdfast.Grant) error { pass(time.Second); return nil }))
 					}
-					if afterOneAttempt := (time.Minute - attempt).Seconds(); float64(jobs) < 0.9*afterOneAttempt {
-						b.Errorf("%d jobs in a minute, want about %v", jobs, afterOneAttempt)
+					// Pauses of half the remaining wait leave room for three slow attempts.
+					if want := (time.Minute - 3*attempt).Seconds(); float64(jobs) < 0.9*want {
+						b.Errorf("%d jobs in a minute, want about %v", jobs, want)
 					}
 				})
 			})

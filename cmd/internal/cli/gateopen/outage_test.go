@@ -9,8 +9,11 @@ import (
 	"testing"
 
 	"github.com/go-sql-driver/mysql"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"holdfast/fence"
+	"holdfast/internal/arming/storeerr"
+	"holdfast/internal/testkit/waitcases"
 )
 
 func TestMarkOutage(t *testing.T) {
@@ -38,6 +41,27 @@ func TestMarkOutage(t *testing.T) {
 		}
 		if got != c.want || !errors.Is(marked, c.err) {
 			t.Errorf("%s: got %s (%v), want %s", name, got, marked, c.want)
+		}
+	}
+}
+
+// The command and the Go client had different lists of errors.
+func TestSharedTableOfErrors(t *testing.T) {
+	for _, database := range []string{"postgresql", "mysql"} {
+		for _, c := range waitcases.Errors(t, "../../../..", database) {
+			var err error = &pgconn.PgError{Severity: "ERROR", Code: c.SQLState, Message: c.Message}
+			if database == "mysql" {
+				err = &mysql.MySQLError{Number: c.Number, SQLState: [5]byte([]byte(c.SQLState)), Message: c.Message}
+			}
+			err = fmt.Errorf("gate sql: %w", err)
+			passes := c.Verdict != "permanent"
+			if storeerr.IsOutage(err) != passes {
+				t.Errorf("the Go client misjudges %v, which is %s", err, c.Verdict)
+			}
+			outage, isOutage := errors.AsType[*Outage](MarkOutage(err))
+			if isOutage != passes || (isOutage && outage.IsStandby) != (c.Verdict == "read-only") {
+				t.Errorf("the command misjudges %v, which is %s", err, c.Verdict)
+			}
 		}
 	}
 }

@@ -19,10 +19,15 @@ import (
 // suspected to be a previous holder's write.
 const suspectWait = 15 * time.Second
 
+// firstGrantPatience is how long a run keeps its place in the queue although it cannot arm.
+const firstGrantPatience = 5 * time.Second
+
 // An armPolicy is what the commands do differently about a gate that cannot be armed.
 type armPolicy struct {
 	rule        arming.Retry // each gate starts with a copy
 	consequence string       // ends the message of a failure
+	// keepFor returns how much longer the lock is kept after an attempt that would give it back. It may be nil.
+	keepFor func(arming.Attempt) time.Duration
 	// refund leaves the key or period of the grant unused. It returns false if the service has no refunds.
 	refund func(context.Context) bool
 	// reportOutage says that the database of a gate is being waited for.
@@ -54,8 +59,25 @@ func (r *runRequest) armRule() arming.Retry {
 func (r *runRequest) armPolicy(lock heldLock, consequence string) armPolicy {
 	return armPolicy{
 		rule: r.armRule(), consequence: consequence,
+		keepFor:      r.keepFirstGrant(),
 		refund:       func(ctx context.Context) bool { return r.tryRefund(ctx, lock) },
 		reportOutage: r.reportGateOutage,
+	}
+}
+
+// keepFirstGrant returns [armPolicy.keepFor]. A run has reached its gates before it queued, so a
+// failure is probably a brief restart, which should not reorder the queue. The order does not
+// matter to hosts that share a key or a period.
+func (r *runRequest) keepFirstGrant() func(arming.Attempt) time.Duration {
+	if r.unarmed != nil || r.acquire.OnceFor != "" || r.acquire.OncePer > 0 {
+		return nil
+	}
+	var until time.Time
+	return func(a arming.Attempt) time.Duration {
+		if until.IsZero() {
+			until = a.Began.Add(firstGrantPatience)
+		}
+		return until.Sub(a.Ended)
 	}
 }
 
@@ -98,6 +120,12 @@ func (j *job) armGate(ctx context.Context, grant *holdfast.Grant, p armPolicy, i
 			return err
 		}
 		j.announce(w, p, attempt.Obstacle, err, attempt.Ended.Sub(start))
+		if action == arming.GiveBack && p.keepFor != nil {
+			if left := p.keepFor(attempt); left > 0 {
+				action = arming.Keep
+				pause = min(pause, left)
+			}
+		}
 		if action == arming.GiveBack && p.refund(ctx) {
 			return &giveBackError{err, pause}
 		}
@@ -138,7 +166,15 @@ func (j *job) nextStep(w *gateWait, a arming.Attempt, err error, held time.Durat
 	if !j.gateOutage.mayEnd(err, a.Ended) {
 		return arming.Fail, 0
 	}
-	return action, max(pause, j.gateOutage.pause(a.Ended)) // each attempt is a login
+	if a.Ended.Sub(j.gateOutage.since) < arming.DefaultWait {
+		return action, pause
+	}
+	// Each attempt is a login, so a long outage gets fewer of them.
+	slower := j.gateOutage.pause(a.Ended)
+	if !j.waitUntil.IsZero() {
+		slower = min(slower, j.waitUntil.Sub(a.Ended)/2)
+	}
+	return action, max(pause, slower)
 }
 
 // isMaintenance reports whether a concurrent index build, a table repair or a restore blocks a

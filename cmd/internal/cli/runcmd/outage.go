@@ -40,7 +40,7 @@ func (o *outage) mayEnd(err error, now time.Time) bool {
 	if o.since.IsZero() {
 		o.since = now
 	}
-	if !errors.Is(err, pgsetup.ErrStandby) && !(isOutage && gate.IsStandby) {
+	if !pgsetup.MayBecomeWritable(err) && !(isOutage && gate.IsStandby) {
 		o.standbySince = time.Time{}
 		return isOutage
 	}
@@ -59,6 +59,9 @@ func (o *outage) pause(now time.Time) time.Duration {
 
 // describe says in one line what is being waited for.
 func (o *outage) describe(err error) string {
+	if errors.Is(err, pgsetup.ErrReadOnlyForAll) {
+		return pgsetup.ErrReadOnlyForAll.Error() + "; waiting at most a minute for the database to accept writes"
+	}
 	if !o.standbySince.IsZero() { // the error's own text advises another address
 		return "the database is a read-only standby; waiting at most a minute for its promotion"
 	}

@@ -111,6 +111,10 @@ func checkServer(ctx context.Context, conn core.Queryer) (version string, err er
 	case standby:
 		return "", core.CannotFence("%w: connect to the primary (target_session_attrs=read-write)", pgsetup.ErrStandby)
 	case readOnly != "off":
+		var isOwn bool
+		if err := conn.QueryRowContext(ctx, `SELECT `+pgsetup.IsOwnReadOnly).Scan(&isOwn); err == nil && !isOwn {
+			return "", core.CannotFence("its transactions are read-only by default: %w", pgsetup.ErrReadOnlyForAll)
+		}
 		return "", core.CannotFence("its transactions are read-only by default: set default_transaction_read_only to off")
 	}
 	return version, nil
