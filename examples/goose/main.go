@@ -1,13 +1,16 @@
 // This example migrates a PostgreSQL database with goose. Any number of copies may run it
-// at once, and each exits when the database is up to date.
+// at once, and each exits when the database is up to date or a migration has failed.
 package main
 
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"flag"
+	"io"
 	"log/slog"
+	"net"
 	"os"
 	"os/signal"
 	"slices"
@@ -21,6 +24,7 @@ import (
 	"holdfast"
 	"holdfast/adaptor/gooselock"
 	"holdfast/engine/cluster"
+	"holdfast/fence"
 )
 
 var (
@@ -40,7 +44,7 @@ func main() {
 			return
 		}
 		slog.Error("migration failed", "error", err)
-		if ctx.Err() != nil || isMistake(err) {
+		if ctx.Err() != nil || !mayRetry(err) {
 			os.Exit(1)
 		}
 		<-time.After(time.Second)
@@ -69,12 +73,26 @@ func migrate(ctx context.Context) error {
 	return err
 }
 
-// isMistake recognizes the usual errors that another attempt would only repeat.
-func isMistake(err error) bool {
+// outages are the errors of a lock service or a database that is away or busy for a while.
+var outages = []error{
+	holdfast.ErrUnavailable, holdfast.ErrOverloaded, holdfast.ErrSessionLost, holdfast.ErrLost,
+	holdfast.ErrSuperseded, holdfast.ErrReleasePending, fence.ErrUndrained,
+	driver.ErrBadConn, pgconn.ErrConnClosed, io.EOF, io.ErrUnexpectedEOF, context.DeadlineExceeded,
+}
+
+// mayRetry reports whether err is a lost lock, or an outage that interrupted no migration.
+func mayRetry(err error) bool {
+	if errors.Is(err, gooselock.ErrLockLost) {
+		return true
+	}
+	if _, failed := errors.AsType[*goose.PartialError](err); failed {
+		return false // without a transaction, a part of the migration may have been applied
+	}
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
 		// The classes of bad data, a violated constraint, a refused login, no database, and bad SQL.
-		return slices.Contains([]string{"22", "23", "28", "3D", "42"}, e.Code[:2])
+		return !slices.Contains([]string{"22", "23", "28", "3D", "42"}, e.Code[:2])
 	}
-	_, badDSN := errors.AsType[*pgconn.ParseConfigError](err)
-	return badDSN || errors.Is(err, goose.ErrNoMigrations) || errors.Is(err, holdfast.ErrInvalid)
+	_, network := errors.AsType[*net.OpError](err)
+	_, connecting := errors.AsType[*pgconn.ConnectError](err)
+	return network || connecting || slices.ContainsFunc(outages, func(outage error) bool { return errors.Is(err, outage) })
 }

@@ -132,6 +132,15 @@ func (s *shop) finish(price int, copies ...*proc.Program) {
 	}
 }
 
+// expectFailure waits until the copy has exited with an error that names the cause.
+func (s *shop) expectFailure(p *proc.Program, cause string) {
+	s.Helper()
+	testwait.Until(s, "the exit after "+cause, func() bool { return !p.Running() })
+	if p.Process().Wait() == nil || !strings.Contains(p.Output(), cause) {
+		s.Errorf("the program did not fail with %q", cause)
+	}
+}
+
 // outageOfTheLockService lasts until the holder has lost its lock and the waiter has failed.
 func (s *shop) outageOfTheLockService(holder, waiter *proc.Program) {
 	awaitHolder, awaitWaiter := exampletest.WatchLogs(s, holder), exampletest.WatchLogs(s, waiter)
@@ -166,9 +175,10 @@ var faults = map[string]func(s *shop, holder, waiter *proc.Program) []*proc.Prog
 		testutil.Check(s, s.postgres.End())
 		awaitHolder("migration failed")
 		awaitWaiter("migration failed")
+		s.expectFailure(holder, "partial migration error")
 		<-time.After(10 * time.Second) // two TTLs
 		testutil.Check(s, s.postgres.Run())
-		return []*proc.Program{holder, waiter}
+		return []*proc.Program{waiter}
 	},
 	"an outage of the lock service": func(s *shop, holder, waiter *proc.Program) []*proc.Program {
 		await := exampletest.WatchLogs(s, holder)
@@ -223,10 +233,53 @@ func TestMistakesAreNotRetried(t *testing.T) {
 		"--ttl=1m": "syntax error", "--ttl=1ms": "TTL", "--dir=" + t.TempDir(): "no migrations", "--dsn=postgres://:x": "cannot parse",
 		"--dsn=" + s.postgres.DSN("missing"): "does not exist",
 	} {
-		p := s.start(flag)
-		testwait.Until(t, "the exit with "+flag, func() bool { return !p.Running() })
-		if p.Process().Wait() == nil || !strings.Contains(p.Output(), cause) {
-			t.Errorf("with %s, the program did not fail with %q", flag, cause)
+		s.expectFailure(s.start(flag), cause)
+	}
+	s.write("3_broken.sql", "-- +goose StatementBegin\nSELECT 1;")
+	s.expectFailure(s.start(), "failed to prepare migration")
+}
+
+// The program used to retry every error that it did not know as a mistake.
+func TestFailedMigrationIsAppliedOncePerStart(t *testing.T) {
+	s := newShop(t)
+	price := 500
+	for cause, failure := range map[string]string{
+		"P0001": "DO 'BEGIN RAISE ''no''; END';",
+		"40001": "DO 'BEGIN RAISE serialization_failure; END';",
+		"57014": "SET statement_timeout = 100;\nSELECT pg_sleep(600);",
+		"57P01": "SELECT pg_terminate_backend(pg_backend_pid()), pg_sleep(600);",
+	} {
+		s.write("3_double.sql", "-- +goose NO TRANSACTION\nUPDATE price SET amount = amount * 2;\n"+failure)
+		s.expectFailure(s.start("--ttl=1m"), cause)
+		price *= 2
+		s.finish(price)
+	}
+}
+
+func TestReplicasWaitForTheirServices(t *testing.T) {
+	s := newShop(t)
+	testutil.Check(t, s.postgres.End())
+	s.server.Kill()
+	copies := []*proc.Program{s.start(), s.start(), s.start()}
+	awaitInAll := func(text string) {
+		for _, p := range copies {
+			testutil.Check(t, p.Await(text, func() bool { return strings.Contains(p.Output(), text) }))
 		}
 	}
+	awaitInAll("migration failed")
+	s.server.Resume(t)
+	awaitInAll("failed to connect")
+	testutil.Check(t, s.postgres.Run())
+	s.finish(500, copies...)
+}
+
+func TestMigrationMustResetItsRole(t *testing.T) {
+	s := newShop(t)
+	s.finish(500, s.start())
+	s.exec(`CREATE ROLE pricing; GRANT ALL ON price, goose_db_version TO pricing`)
+	const raise = "SET LOCAL ROLE pricing;\nUPDATE price SET amount = amount + 1;\n"
+	s.write("3_raise.sql", raise)
+	s.expectFailure(s.start(), "permission denied")
+	s.write("3_raise.sql", raise+"RESET ROLE;")
+	s.finish(501, s.start())
 }
