@@ -10,9 +10,9 @@ import (
 // false. A zero token means that the lock is free. Observe opens no session and never requests
 // the lock. Follow in package elect offers the same as an iterator.
 //
-// The Holdfast server reports each change, with the published value. PostgreSQL and etcd are read
-// twice a second, so a shorter hold may be missed, and value is always nil. What see receives may
-// be out of date: use it for routing, not as permission to write.
+// The Holdfast server and memlock report each change. PostgreSQL and etcd are read twice a second,
+// so a shorter hold may be missed. Only the Holdfast server has a published value. What see receives
+// may be out of date: use it for routing, not as permission to write.
 //
 // Observe outlasts outages, during which see is not called. It returns nil if see has ended it.
 // Otherwise the error is [ErrInvalid], [ErrDenied], [ErrLockerClosed], the cause of ctx, or

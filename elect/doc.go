@@ -9,8 +9,8 @@
 // handover primaries never overlap. Still pass the token to a gate at the resource: a
 // paused primary cannot know that it has been replaced.
 //
-// Any client can [Follow] an election on the Holdfast server, PostgreSQL or etcd. An
-// optional [Board] lets the primary publish a value, and supports a preferred candidate
+// Any client can [Follow] an election on the Holdfast server, PostgreSQL, etcd or memlock.
+// An optional [Board] lets the primary publish a value, and supports a preferred candidate
 // (see Options.Prefer).
 //
 // On engines without tokens, such as Redis, use an [EfficiencyElector]. It suits work

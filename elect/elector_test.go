@@ -415,7 +415,8 @@ func TestOptionsAreChecked(t *testing.T) {
 		if err := e.SetValue(context.Background(), nil); !errors.Is(err, holdfast.ErrUnsupported) {
 			t.Errorf("a value without a board: %v", err)
 		}
-		for _, err := range e.Observe(context.Background()) {
+		unobservable := w.candidate("a", elect.Options{}) // its link hides the engine's Observe
+		for _, err := range unobservable.Observe(context.Background()) {
 			if !errors.Is(err, holdfast.ErrUnsupported) {
 				t.Errorf("an observer without a board: %v", err)
 			}

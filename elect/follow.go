@@ -9,7 +9,7 @@ import (
 )
 
 // An Observer reports the holder of a lock. Every [Board] is one. So is a holdfast.FencedLocker on
-// the Holdfast server, PostgreSQL or etcd.
+// the Holdfast server, PostgreSQL, etcd or memlock.
 type Observer interface {
 	// Observe is as in [Board].
 	Observe(ctx context.Context, lock string, see func(token fence.Token, label, host string, value []byte) bool) error
@@ -19,8 +19,8 @@ type Observer interface {
 // needs no Elector, and never requests the lock. During an outage it yields nothing. The error of
 // ctx, or a permanent error, is yielded as the last element.
 //
-// Only the Holdfast server has values. On PostgreSQL and etcd, put the primary's address into its
-// locker's label. Those two are read twice a second, so a shorter term may be missed.
+// Only the Holdfast server has values. On the others, put the primary's address into its
+// locker's label. PostgreSQL and etcd are read twice a second, so a shorter term may be missed.
 func Follow(ctx context.Context, o Observer, name string) iter.Seq2[Primary, error] {
 	return func(yield func(Primary, error) bool) {
 		left := false

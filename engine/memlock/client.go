@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 	"sync/atomic"
+	"time"
 
 	"holdfast/driver"
 	"holdfast/fence"
@@ -20,6 +21,9 @@ type client struct{ s *Service }
 
 // Fenced marks the engine as one with tokens.
 func (c *client) Fenced() {}
+
+// ServiceTime is the default clock of the driver's locker.
+func (c *client) ServiceTime() time.Duration { return c.s.now() }
 
 // Close has nothing to free.
 func (c *client) Close() error { return nil }

@@ -41,6 +41,8 @@ type Service struct {
 		pulses  map[lease.Handle]pulseWait
 		handles lease.Handle
 		waits   map[waitKey]chan<- core.Result
+
+		observers []*observer
 	}
 }
 
@@ -174,6 +176,9 @@ func (s *Service) commit(now lease.Instant, cmd core.Command) core.Result {
 			c <- n.Result
 			delete(s.mu.waits, k)
 		}
+	}
+	for _, o := range s.mu.observers {
+		o.note(s.holderOf(o.lock))
 	}
 	return a.Results[0]
 }

@@ -66,10 +66,25 @@ func New(d driver.Driver, cfg Config) *Client {
 		c.cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	if cfg.Clock == nil {
-		c.cfg.Clock = defaultClock.read
+		c.cfg.Clock = clockOf(d)
 	}
 	c.mu.sessions = make(map[*session]struct{})
 	return c
+}
+
+// A localDriver has its service in this process.
+type localDriver interface {
+	// ServiceTime reads the clock by which the service ends leases.
+	ServiceTime() time.Duration
+}
+
+// clockOf returns the default clock for the clients of d. A service in this process may run on
+// virtual time, in which a client that read the machine's clock would never renew its lease.
+func clockOf(d driver.Driver) func() time.Duration {
+	if local, ok := d.(localDriver); ok {
+		return local.ServiceTime
+	}
+	return defaultClock.read
 }
 
 // Stats holds a client's cumulative counters. It converts to holdfast.Stats.
