@@ -2,6 +2,7 @@ package holdfast
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -73,16 +74,20 @@ func (l *FencedLocker) Acquire(ctx context.Context, name string, opts ...Acquire
 }
 
 // TryAcquire is like Acquire but does not queue. If the lock is held, it returns
-// [ErrBusy], or [ErrHeldByYou] if this locker is the holder. If the engine keeps
-// failing, it returns [ErrUnavailable] with the last failure after about one TTL.
+// [ErrBusy], or [ErrHeldByYou] if this locker is the holder, so goroutines that share a
+// locker must test for both. If the engine keeps failing, it returns [ErrUnavailable]
+// with the last failure after about one TTL.
 func (l *FencedLocker) TryAcquire(ctx context.Context, name string, opts ...AcquireOption) (*Grant, error) {
 	return l.acquire(ctx, name, true, opts)
 }
 
 // Run acquires the lock, calls fn, and releases the lock once fn returns or panics,
-// never earlier. The context passed to fn is cancelled, with the cause, when ctx is
-// done or the grant is lost. The release reports success if and only if fn returned
-// nil.
+// never earlier. The release reports success if and only if fn returned nil.
+//
+// The context passed to fn has the values and the deadline of ctx. If ctx ends first, it ends
+// with the same error. Its cause then matches that error, and also the cause of ctx unless that
+// wraps the error itself. If the grant ends first, the context is cancelled with the cause [*Lost]
+// or [ErrReleased]. Each call to its Err or Done rechecks the lease against the clock.
 //
 // Run returns the error from Acquire or fn, joined with any loss of the grant before
 // fn returned or failure to release it.
@@ -196,5 +201,10 @@ func acquire[O AcquireOption](ctx context.Context, c *locker.Client, req locker.
 	if err != nil {
 		return nil, wrapOptionsError(req.Op(), req.Lock, err)
 	}
-	return c.Acquire(ctx, req)
+	h, err := c.Acquire(ctx, req)
+	if e, ok := errors.AsType[*Error](err); ok && e.Kind == ErrHeldByYou && req.HasLimitedWait() {
+		// WaitAtMost promises ErrBusy, also if the holder is another goroutine of this locker.
+		e.Err = locker.AlsoMatching(e.Err, ErrBusy)
+	}
+	return h, err
 }

@@ -54,8 +54,9 @@ type Options struct {
 	// Clock returns the time since an arbitrary fixed point, including time spent
 	// suspended. The default on Linux is CLOCK_BOOTTIME. Do not use a wall clock: a
 	// forward step looks like a suspend and loses the lease, and a backward step hides
-	// the time since the last reading (up to a second). Tests that use virtual time
-	// should supply a clock based on package time.
+	// the time since the last reading (up to a second). A locker of package memlock
+	// uses its service's clock by default. With any other engine, tests that use virtual
+	// time should supply a clock based on package time.
 	Clock func() time.Duration
 	// Logger receives losses and failures. If nil, nothing is logged. The warning
 	// about an abandoned [Grant] always goes to standard error too, and package pglock
@@ -203,7 +204,7 @@ func Arm(gates ...Gate) AcquireOption {
 
 // WaitAtMost limits how long a call waits for the lock, but not the work. If the lock is still
 // busy then, [FencedLocker.RunOnceFor] skips the job, and Acquire and Run fail with [ErrBusy].
-// With 0, the call asks once, as TryAcquire does.
+// If this locker is the holder, that error matches [ErrHeldByYou] too. With 0, the call asks once.
 //
 // Within the limit, the call also waits for a service that cannot be reached and for a gate that
 // cannot be armed yet, and queues again if it loses its session. If the wait ends after a gate has

@@ -47,7 +47,7 @@ func (l *FencedLocker) TryAcquireAll(ctx context.Context, wants []Want) (*Set, e
 	return l.acquireAll(ctx, wants, true)
 }
 
-// RunAll is [FencedLocker.Run] for a set. The context passed to fn is cancelled when ctx is
+// RunAll is [FencedLocker.Run] for a set. The context passed to fn ends when ctx is
 // done or any member is lost. The other members stay held until fn returns.
 func (l *FencedLocker) RunAll(ctx context.Context, wants []Want, fn func(ctx context.Context, s *Set) error) error {
 	s, err := l.AcquireAll(ctx, wants)

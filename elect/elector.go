@@ -100,7 +100,8 @@ func (e *Elector) Name() string { return e.name }
 // calls work on the calling goroutine. work may use g for its token, deadline and
 // [holdfast.Grant.Contended]; Run releases it.
 //
-// work must return promptly once its context is cancelled. The cause is one of:
+// The context of work has the deadline of ctx, and its Err and Done recheck the lease against
+// the clock. work must return promptly once that context ends. The cause is one of:
 //
 //   - [*holdfast.Lost]: another candidate may take over as soon as the lease allows.
 //   - [ErrSteppedDown] or [ErrPreferred]: the handover waits for work to return.

@@ -10,6 +10,7 @@ import (
 	"holdfast"
 	"holdfast/fence"
 	"holdfast/internal/arming"
+	"holdfast/internal/client/workctx"
 	"holdfast/internal/sleep"
 )
 
@@ -142,7 +143,7 @@ func (e *Elector) queue(ctx context.Context, queued <-chan struct{}) {
 // serve is one time in office: it calls work, and sees to it that work's
 // context ends when it must.
 func (e *Elector) serve(lease context.Context, o *office, end *ending, published []byte, work func(context.Context, held) error) {
-	ctx, cancel := context.WithCancelCause(lease)
+	ctx, cancel := workctx.WithCancelCause(lease)
 	o.end = cancel
 	var helpers sync.WaitGroup
 	defer helpers.Wait()
@@ -154,10 +155,11 @@ func (e *Elector) serve(lease context.Context, o *office, end *ending, published
 	e.mu.Unlock()
 	e.o.Logger.Info("became primary", "token", tokenOf(o.lock).String())
 	defer context.AfterFunc(ctx, func() {
+		cause := context.Cause(ctx) // it takes the session's mutex
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		if e.mu.office == o && e.mu.state == InOffice {
-			e.mu.move(Leaving, context.Cause(ctx))
+			e.mu.move(Leaving, cause)
 		}
 	})()
 	if e.o.Board != nil {

@@ -57,6 +57,47 @@ func TestGuideSkipsABusyLock(t *testing.T) {
 	})
 }
 
+func TestGuideTryTestsForBothErrors(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		client := guideClient(t)
+		other := testutil.Must(holdfast.NewFencedLocker(client.Engine(), &holdfast.Options{Clock: virtual.Clock(t)}))(t)
+		defer other.Close(t.Context())
+		errDone := errors.New("the first job has run")
+		unexpected := func(context.Context, *holdfast.Grant) error { return errors.New("a second job has run") }
+		err := runUnlessHeld(t.Context(), client.Locker(), func(ctx context.Context, _ *holdfast.Grant) error {
+			testutil.Check(t, runUnlessHeld(ctx, client.Locker(), unexpected))
+			testutil.Check(t, runUnlessHeld(ctx, other, unexpected))
+			for _, wait := range []time.Duration{0, time.Nanosecond, time.Second} {
+				_, err := client.Acquire(ctx, "invoices", cluster.AcquireOptions{}, holdfast.WaitAtMost(wait))
+				if !errors.Is(err, holdfast.ErrBusy) || !errors.Is(err, holdfast.ErrHeldByYou) {
+					t.Errorf("a wait of %v returned %v", wait, err)
+				}
+			}
+			return errDone
+		})
+		if !errors.Is(err, errDone) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
+// The loop used to take the job's own error for an outage before its start, and repeat the job.
+func TestGuideDoesNotRepeatAFailedJob(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		gate := testutil.Must(memgate.New(memgate.Config{Lock: "invoices"}))(t)
+		runs := 0
+		err := runToCompletion(ctx, guideClient(t).Locker(), gate, func(context.Context, *holdfast.Grant) error {
+			runs++
+			return holdfast.ErrOverloaded
+		})
+		if runs != 1 || !errors.Is(err, holdfast.ErrOverloaded) {
+			t.Errorf("got %d runs and error %v", runs, err)
+		}
+	})
+}
+
 func TestGuideShutdown(t *testing.T) {
 	other := guideClient(t).Locker()
 	var whileStopping error

@@ -62,14 +62,31 @@ func runIfFree(ctx context.Context, locker *holdfast.FencedLocker, wait time.Dur
 	return job(grant.Context(), grant)
 }
 
-// runToCompletion starts the job again after a lost lock or an outage, until ctx ends.
+// runUnlessHeld skips the job if this process or another one holds the lock.
+func runUnlessHeld(ctx context.Context, locker *holdfast.FencedLocker, job work) error {
+	grant, err := locker.TryAcquire(ctx, "invoices")
+	if errors.Is(err, holdfast.ErrBusy) || errors.Is(err, holdfast.ErrHeldByYou) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer grant.Release(ctx)
+	return job(grant.Context(), grant)
+}
+
+// runToCompletion waits through outages and starts the job again after a lost lock, until ctx ends.
 func runToCompletion(ctx context.Context, locker *holdfast.FencedLocker, gate holdfast.Gate, job work) error {
 	for {
-		err := locker.Run(ctx, "invoices", job, holdfast.Arm(gate))
+		started := false
+		err := locker.Run(ctx, "invoices", func(ctx context.Context, g *holdfast.Grant) error {
+			started = true
+			return job(ctx, g)
+		}, holdfast.Arm(gate))
 		_, stale := errors.AsType[*fence.StaleError](err)
 		lost := errors.Is(err, holdfast.ErrLost) || errors.Is(err, holdfast.ErrSessionLost)
 		outage := errors.Is(err, holdfast.ErrUnavailable) || errors.Is(err, holdfast.ErrOverloaded)
-		if !stale && !lost && !outage {
+		if !stale && !lost && (started || !outage) {
 			return err
 		}
 		slog.Warn("starting the job again", "error", err)

@@ -97,6 +97,9 @@ func (g *Group) wrap(err error) error { return fmt.Errorf("shard group %q: %w", 
 //   - [*holdfast.Lost]: the shard or the worker's membership was lost or revoked.
 //   - The cause of ctx.
 //
+// The context's Err and Done recheck the lease against the clock. It has no deadline, because
+// it outlasts ctx while the worker leaves the group.
+//
 // If work returns earlier, or the shard's gate cannot be armed, the shard is released
 // for another worker to try; see Options.Rest. A worker that cannot reach its gates
 // requests no shard until one of them answers. If work panics, Run stops and releases

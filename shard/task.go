@@ -12,6 +12,7 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/internal/arming"
+	"holdfast/internal/client/workctx"
 )
 
 var (
@@ -107,7 +108,7 @@ func (w *worker) call(stop context.Context, t *task, grant *holdfast.Grant) {
 	if stop.Err() != nil {
 		return
 	}
-	ctx, cancel := context.WithCancelCause(grant.Context())
+	ctx, cancel := workctx.WithCancelCause(grant.Context())
 	defer cancel(nil)
 	defer context.AfterFunc(stop, func() { cancel(context.Cause(stop)) })()
 	defer w.trackStop(ctx, t.index)()

@@ -144,8 +144,25 @@ func (l *Locker[H]) Task(job string, work func(ctx context.Context, held H) erro
 
 // within calls work with the context of a lease that also ends with ctx.
 func within(ctx, lease context.Context, work func(context.Context) error) error {
-	lease, cancel := context.WithCancelCause(lease)
+	job, cancel := context.WithCancelCause(lease)
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })()
-	return work(lease)
+	return work(&jobContext{Context: job, lease: lease})
+}
+
+// A jobContext is a child of a lease's context that still checks the clock. After a pause, the job
+// may run before the timer that ends the lease.
+type jobContext struct {
+	context.Context
+	lease context.Context // its Err ends the child if the lease has expired
+}
+
+func (c *jobContext) Done() <-chan struct{} {
+	_ = c.lease.Err()
+	return c.Context.Done()
+}
+
+func (c *jobContext) Err() error {
+	_ = c.lease.Err()
+	return c.Context.Err()
 }

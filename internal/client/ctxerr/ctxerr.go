@@ -1,12 +1,23 @@
-// Package ctxerr keeps the end of an internal context from being mistaken for the
-// end of the caller's.
+// Package ctxerr describes the end of the caller's context, and keeps the end of an internal
+// context from being mistaken for it.
 package ctxerr
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 )
+
+// WithCause returns an error that wraps both ctx.Err and the cause of ctx. If the cause already
+// matches ctx.Err, it returns only ctx.Err.
+func WithCause(ctx context.Context) error {
+	err, cause := ctx.Err(), context.Cause(ctx)
+	if cause == nil || errors.Is(cause, err) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", err, cause)
+}
 
 // Hide returns an error that matches everything that err matches, except
 // context.Canceled and context.DeadlineExceeded.

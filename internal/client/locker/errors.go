@@ -80,13 +80,16 @@ func kindOf(err error) error {
 }
 
 // contextError returns an error that wraps both ctx.Err and the cause of ctx.
-func contextError(ctx context.Context) error {
-	err, cause := ctx.Err(), context.Cause(ctx)
-	if cause == nil || errors.Is(cause, err) {
-		return err
-	}
-	return fmt.Errorf("%w: %w", err, cause)
-}
+func contextError(ctx context.Context) error { return ctxerr.WithCause(ctx) }
+
+// AlsoMatching returns an error with the text and the chain of err that matches sentinel too.
+func AlsoMatching(err, sentinel error) error { return &alsoMatching{err, sentinel} }
+
+type alsoMatching struct{ err, sentinel error }
+
+func (e *alsoMatching) Error() string        { return e.err.Error() }
+func (e *alsoMatching) Is(target error) bool { return target == e.sentinel }
+func (e *alsoMatching) Unwrap() error        { return e.err }
 
 // interrupted returns the kind and the error of an acquire that ctx ended. A
 // deadline also reports what the time was spent on; a cancellation is its own cause.

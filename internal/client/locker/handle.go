@@ -11,6 +11,7 @@ import (
 	"holdfast/fence"
 	"holdfast/internal/client/inflight"
 	"holdfast/internal/client/watchdog"
+	"holdfast/internal/client/workctx"
 )
 
 // A Handle is the state behind a holdfast.Grant or Hold. It is never reused, because the
@@ -51,7 +52,8 @@ type Handle struct {
 	releaseErr    error           // of the last attempt to release
 	checkDone     chan struct{}   // closed when the latest liveness check has returned
 	waits         inflight.List[releaseWait]
-	onLoss        func(error) // of the set that the grant belongs to, or nil
+	onLoss        func(error)  // of the set that the grant belongs to, or nil
+	work          *workctx.Run // nil unless the grant is in a call of Run
 
 	// Also guarded by s.mu; see [Handle.deliverOutcome].
 	delivery        chan struct{} // set once; closed when the delivery has succeeded or failed
@@ -93,6 +95,9 @@ func (h *Handle) end(cause error) {
 	}
 	if h.endCause = cause; h.cancel != nil {
 		h.cancel(cause)
+	}
+	if h.work != nil {
+		h.work.Cancel(cause)
 	}
 	if h.contended != nil {
 		close(h.contended)
@@ -174,15 +179,26 @@ func (h *Handle) Remaining() time.Duration {
 	return h.s.limitLease(h.id, left)
 }
 
-// Run calls fn with a context that ends with ctx or with lease, the grant's context. It
+// attach makes the end of the grant cancel the work.
+func (h *Handle) attach(work *workctx.Run) {
+	h.s.mu.Lock()
+	defer h.s.mu.Unlock()
+	h.work = work
+	if h.endCause != nil {
+		work.Cancel(h.endCause)
+	}
+}
+
+// Run calls fn with a context that ends with ctx or with the grant, whose context is lease. It
 // releases the grant after fn has returned, panicked or ended its goroutine.
 func (h *Handle) Run(ctx context.Context, lease *LeaseContext, fn func(context.Context) error) (err error) {
-	runCtx, cancel := context.WithCancelCause(lease)
-	defer cancel(nil)
-	defer context.AfterFunc(ctx, func() { cancel(contextError(ctx)) })()
+	work := workctx.Start(ctx, h)
+	h.attach(work)
 	failed := true
 	defer func() {
+		work.Finish()
 		released := h.Release(ctx, failed)
+		runtime.KeepAlive(lease) // fn need not keep its grant
 		if loss := h.Loss(); loss != nil {
 			released = h.wrap("run", nil, loss)
 		}
@@ -190,7 +206,7 @@ func (h *Handle) Run(ctx context.Context, lease *LeaseContext, fn func(context.C
 			err = errors.Join(err, released)
 		}
 	}()
-	err = fn(runCtx)
+	err = fn(work.Context())
 	failed = err != nil
 	return err
 }

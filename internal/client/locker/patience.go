@@ -59,6 +59,9 @@ func (c *Client) obtainWithin(ctx context.Context, req Request) (*Handle, error)
 	if lastErr == nil || keyIsUsed || !isBusy(err) {
 		return h, hideOwnDeadline(ctx, lastErr)
 	}
+	if errors.Is(lastErr, ErrHeldByYou) {
+		return nil, AlsoMatching(hideOwnDeadline(ctx, err), ErrHeldByYou)
+	}
 	return nil, hideOwnDeadline(ctx, err)
 }
 

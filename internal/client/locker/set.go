@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/internal/client/workctx"
 )
 
 // A Set is the state behind a holdfast.Set. Its handles must not refer to it, so that the
@@ -33,6 +34,11 @@ func newSet(ctx context.Context, size int) *Set {
 // add makes h the next member.
 func (s *Set) add(h *Handle) {
 	s.handles = append(s.handles, h)
+	s.follow(h)
+}
+
+// follow makes the loss of h end the set.
+func (s *Set) follow(h *Handle) {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
 	if h.onLoss = s.cancel; h.loss != nil {
@@ -115,13 +121,25 @@ func releaseAll(ctx context.Context, handles []*Handle, failed bool) error {
 	return errors.Join(errs...)
 }
 
+// attach makes the end of the set cancel the work. It is called before the set is shared.
+func (s *Set) attach(work *workctx.Run) {
+	ctx, cancel := s.ctx, s.cancel // the handles must not refer to s
+	s.cancel = func(cause error) {
+		cancel(cause)
+		work.Cancel(context.Cause(ctx))
+	}
+	for _, h := range s.handles {
+		s.follow(h)
+	}
+}
+
 // Run is [Handle.Run] for a set.
 func (s *Set) Run(ctx context.Context, fn func(context.Context) error) (err error) {
-	runCtx, cancel := context.WithCancelCause(s.Context())
-	defer cancel(nil)
-	defer context.AfterFunc(ctx, func() { cancel(contextError(ctx)) })()
+	work := workctx.Start(ctx, s.handles[0])
+	s.attach(work)
 	failed := true
 	defer func() {
+		work.Finish()
 		lock, loss := s.loss()
 		released := s.Release(ctx, failed)
 		if loss != nil {
@@ -131,7 +149,7 @@ func (s *Set) Run(ctx context.Context, fn func(context.Context) error) (err erro
 			err = errors.Join(err, released)
 		}
 	}()
-	err = fn(runCtx)
+	err = fn(work.Context())
 	failed = err != nil
 	return err
 }
