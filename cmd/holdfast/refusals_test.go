@@ -170,3 +170,15 @@ func TestGateHTTPWithoutTheService(t *testing.T) {
 	run(t, exit.Usage, nil, append(bad, "--report-to", "127.0.0.1:1", "--report-key", "x")...).says("go together")
 	run(t, exit.Usage, nil, "refusals", "--limit", "0").says("1 to 1000")
 }
+
+// An empty table looked like proof that no gate had refused anything.
+func TestEmptyRefusalsSayWhoReports(t *testing.T) {
+	t.Parallel()
+	fleet := newFleet(t, 1, "--log-level", "warn")
+	on := []string{remote.EnvServer + "=" + fleet.leader().Client}
+	awaitNewestVersion(t, fleet, on)
+	empty := run(t, 0, on, "refusals").says("only what a Go gate with a Reporter or 'holdfast gate http --report-to' reports")
+	if table := empty.stdout.String(); strings.Count(table, "\n") != 1 {
+		t.Errorf("want only the header on standard output:\n%s", table)
+	}
+}

@@ -89,7 +89,7 @@ groups:
         expr: max by (job, namespace) (increase(holdfast_gate_refusals_total{kind="stale"}[15m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "A gate rejected a client that had lost its lock. Run holdfast refusals to find the client."
+          summary: "A gate rejected a client that had lost its lock. Run holdfast refusals to find the client. Only a Go gate with a Reporter and holdfast gate http report refusals, so other gates never raise this alert."
       - alert: HoldfastRequestsRefused
         expr: rate(holdfast_requests_refused_total[5m]) > 0
         for: 10m

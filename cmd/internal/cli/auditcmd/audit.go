@@ -26,9 +26,12 @@ process that lost its lock without noticing. OFFERED is the token's number, SEEN
 the highest that the gate had seen, and OFFERED FROM the client's address ("-" for
 the gate's own process).
 
-Gates report refusals only if configured to, and the service does not verify the
-reports. Identical refusals are counted together. The service keeps 1000, at most
-200 per reporting address.`
+Only a Go gate with a Reporter and 'holdfast gate http --report-to' report their
+refusals, and the service does not verify the reports. Identical refusals are
+counted together. The service keeps 1000, at most 200 per reporting address.`
+
+const noRefusalsNote = `No refusal was reported. This list has only what a Go gate with a Reporter or 'holdfast gate http --report-to' reports.
+For other gates, including 'run --fence', see the logs of the application and the database.`
 
 // NewAudit returns the audit command.
 func NewAudit() *cobra.Command {
@@ -53,7 +56,7 @@ func NewAudit() *cobra.Command {
 // NewRefusals returns the refusals command.
 func NewRefusals() *cobra.Command {
 	return recordLog[cluster.RefusalRecord, render.RefusalJSON]{
-		fetch: (*cluster.Client).Refusals, toJSON: render.ToRefusalJSON,
+		fetch: (*cluster.Client).Refusals, toJSON: render.ToRefusalJSON, ifEmpty: noRefusalsNote,
 		fromEvent: func(e *cluster.Event) *cluster.RefusalRecord {
 			if e.Refused == nil {
 				return nil

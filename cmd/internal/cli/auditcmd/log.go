@@ -25,6 +25,7 @@ type recordLog[R, J any] struct {
 	line      func(*R) string // with --follow
 	header    []string
 	row       func(*R) []string
+	ifEmpty   string // a note under an empty table, or ""
 }
 
 func (l recordLog[R, J]) command(use, short, long string) *cobra.Command {
@@ -53,11 +54,7 @@ func (l recordLog[R, J]) command(use, short, long string) *cobra.Command {
 		}
 		w := cmd.OutOrStdout()
 		if *format == flags.FormatText && !follow {
-			var rows [][]string
-			for _, r := range records {
-				rows = append(rows, l.row(&r))
-			}
-			return output.Table(w, l.header, rows)
+			return l.printTable(cmd, records)
 		}
 		for _, r := range records {
 			if err := l.print(w, &r, *format); err != nil {
@@ -72,6 +69,21 @@ func (l recordLog[R, J]) command(use, short, long string) *cobra.Command {
 		})
 	}
 	return cmd
+}
+
+func (l recordLog[R, J]) printTable(cmd *cobra.Command, records []R) error {
+	var rows [][]string
+	for _, r := range records {
+		rows = append(rows, l.row(&r))
+	}
+	if err := output.Table(cmd.OutOrStdout(), l.header, rows); err != nil {
+		return err
+	}
+	if len(rows) == 0 && l.ifEmpty != "" {
+		// Scripts count the lines of standard output.
+		fmt.Fprintln(cmd.ErrOrStderr(), l.ifEmpty)
+	}
+	return nil
 }
 
 func (l recordLog[R, J]) print(w io.Writer, r *R, format string) error {
