@@ -73,7 +73,7 @@ var installer = sync.OnceValue(func() string {
 		case "missing ":
 			return strings.TrimSpace(pgsetup.SkipExisting(file + "\n"))
 		case "functions ":
-			guarded, rows := guardFunctions(file)
+			guarded, rows := guardFunctions(includeBlocks(file))
 			checksums = append(checksums, rows...)
 			return guarded
 		default:
@@ -95,11 +95,23 @@ var installer = sync.OnceValue(func() string {
 
 var (
 	directive = lazyregexp.New(`\{\{(missing |functions |)(\w+/\w+)\}\}`)
+	// The groups are the indentation and the file.
+	blockDirective = lazyregexp.New(`(?m)^(\t+)\{\{(\w+/\w+)\}\}$`)
 	// The groups are the header, the name, the part's prefix and the body.
 	definition = lazyregexp.New(`(?ms)^(CREATE OR REPLACE FUNCTION @\.((holdfast_[a-z]+)\w+)\(.*?)\$body\$(.*?)\$body\$;`)
 )
 
 func source(name string) string { return strings.TrimSpace(strings.ReplaceAll(SQL(name), "\r", "")) }
+
+// includeBlocks copies shared code into the functions of a file. It cannot be a function of its own,
+// because the schema must get no further object.
+func includeBlocks(file string) string {
+	return blockDirective().ReplaceAllStringFunc(file, func(match string) string {
+		fields := blockDirective().FindStringSubmatch(match)
+		indent := fields[1]
+		return indent + strings.ReplaceAll(source(fields[2]), "\n", "\n"+indent)
+	})
+}
 
 // guardFunctions puts the revision into each function of a file, and makes its definition depend
 // on plan.sql. It also returns the rows by which plan.sql recognizes the functions.

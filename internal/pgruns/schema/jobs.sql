@@ -225,6 +225,8 @@ $body$;
 CREATE OR REPLACE FUNCTION @.holdfast_job_start_failed(
 	of_lock text, of_key text, new_label text, new_host text, new_reason text, keep_for interval)
 RETURNS void LANGUAGE plpgsql AS $body$
+DECLARE
+	log_records json[];
 BEGIN
 	-- Another host has done the work.
 	IF EXISTS (
@@ -236,6 +238,17 @@ BEGIN
 	) THEN
 		RETURN;
 	END IF;
+
+	-- The job's next success deletes the row below, and then only the log has the reason.
+	log_records := ARRAY[json_build_object(
+		'event', 'run did not start',
+		'time', clock_timestamp(),
+		'lock', of_lock,
+		'label', new_label,
+		'host', new_host,
+		'key', of_key,
+		'reason', coalesce(nullif(new_reason, ''), 'its holder gave the lock back or lost it before the start'))];
+	{{schema/log}}
 
 	-- The job is in use again.
 	UPDATE @.holdfast_job

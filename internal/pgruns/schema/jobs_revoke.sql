@@ -71,6 +71,7 @@ CREATE OR REPLACE FUNCTION @.holdfast_job_revoke(of_lock text, of_number bigint,
 RETURNS json LANGUAGE plpgsql AS $body$
 DECLARE
 	revocation @.holdfast_job_revocation;
+	log_records json[];
 BEGIN
 	-- A mistyped name leaves no row.
 	PERFORM @.holdfast_job_enter(name) FROM @.holdfast_lock WHERE name = of_lock;
@@ -98,6 +99,23 @@ BEGIN
 		SET fence = revocation.fence
 		WHERE lock = of_lock
 			AND number = of_number;
+
+		log_records := ARRAY(
+			SELECT json_build_object(
+				'event', 'revoked',
+				'time', clock_timestamp(),
+				'lock', of_lock,
+				'token', of_number::text,
+				'label', s.label,
+				'host', s.host,
+				'since', r.since,
+				'held_seconds', round(extract(epoch FROM clock_timestamp() - r.since)::numeric, 3),
+				'by', new_by,
+				'at_once', at_once)
+			FROM @.holdfast_lock_request AS r
+			JOIN @.holdfast_lock_session AS s ON s.id = r.session
+			WHERE (r.session, r.lane, r.n) = (revocation.session, revocation.lane, revocation.n));
+		{{schema/log}}
 	END IF;
 
 	IF at_once THEN
@@ -118,6 +136,7 @@ DECLARE
 	revocation record;
 	revoked jsonb;
 	began timestamptz;
+	log_records json[] := '{}';
 BEGIN
 	IF NOT EXISTS (SELECT FROM @.holdfast_job_revocation WHERE session = of_session) THEN
 		RETURN '{}';
@@ -150,7 +169,7 @@ BEGIN
 		AND due <= began;
 
 	FOR revocation IN
-		SELECT r.*, s.ttl
+		SELECT r.*, s.ttl, s.label, s.host
 		FROM @.holdfast_job_revocation AS r
 		JOIN @.holdfast_lock_session AS s ON s.id = r.session
 		WHERE r.session = of_session
@@ -167,6 +186,23 @@ BEGIN
 			SET told = clock_timestamp()
 			WHERE lock = revocation.lock
 				AND number = revocation.number;
+
+			-- A maximum hold takes effect now. An operator's revocation was logged when it was made.
+			IF revocation.cause = 'max-hold' THEN
+				log_records := array_append(log_records, CASE WHEN cardinality(log_records) < 10 THEN (
+					SELECT json_build_object(
+						'event', 'maximum hold reached',
+						'time', revocation.due,
+						'lock', revocation.lock,
+						'token', revocation.number::text,
+						'label', revocation.label,
+						'host', revocation.host,
+						'since', max(since),
+						'held_seconds', round(extract(epoch FROM revocation.due - max(since))::numeric, 3))
+					FROM @.holdfast_lock_request
+					WHERE (session, lane, n) = (revocation.session, revocation.lane, revocation.n)
+				) END);
+			END IF;
 		ELSE
 			-- The holder has had a whole TTL to stop, as if its lease had run out.
 			PERFORM @.holdfast_run_end(revocation.lock, revocation.number, 'lost', NULL, NULL);
@@ -179,6 +215,9 @@ BEGIN
 		-- A late answer would cost the session its other locks. The next keepalive continues.
 		EXIT WHEN clock_timestamp() - began > least(revocation.ttl / 30, interval '1 s');
 	END LOOP;
+	IF cardinality(log_records) > 0 THEN
+		{{schema/log}}
+	END IF;
 	RETURN revoked;
 END
 $body$;

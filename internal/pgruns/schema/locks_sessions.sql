@@ -1,10 +1,16 @@
 -- Opens, renews and ends sessions. locks_tables.sql has the rules.
 
--- Deletes the given sessions if they have expired. It skips a locked row, whose session is being
--- renewed or ended, because waiting for it could deadlock.
+-- Deletes the given sessions if they have expired, and logs that. It skips a locked row, whose
+-- session is being renewed or ended, because waiting for it could deadlock.
 CREATE OR REPLACE FUNCTION @.holdfast_lock_reap(ids text[])
 RETURNS void LANGUAGE plpgsql AS $body$
+DECLARE
+	log_records json[];
 BEGIN
+	IF cardinality(ids) = 0 THEN
+		RETURN;
+	END IF;
+
 	-- The clock was set back. Without this, a dead session would last until the clock catches up.
 	WITH in_future AS (
 		SELECT id FROM @.holdfast_lock_session
@@ -22,10 +28,46 @@ BEGIN
 		WHERE id = ANY (ids)
 			AND clock_timestamp() - heard > ttl
 		FOR UPDATE SKIP LOCKED
+	), deleted AS (
+		DELETE FROM @.holdfast_lock_session AS s
+		USING expired
+		WHERE s.id = expired.id
+		RETURNING s.*
+	), ranked AS (
+		-- Holders come first, because a call may have to omit records.
+		SELECT *, row_number() OVER (ORDER BY id IN (
+			SELECT session FROM @.holdfast_lock_request
+			WHERE session = ANY (ids)
+				AND state = 'held') DESC, heard) AS place
+		FROM deleted
 	)
-	DELETE FROM @.holdfast_lock_session AS s
-	USING expired
-	WHERE s.id = expired.id;
+	SELECT array_agg(CASE WHEN place <= 10 THEN json_build_object(
+		'event', 'session expired',
+		'time', heard + ttl,
+		'label', label,
+		'host', host,
+		'last_renewal', heard,
+		'lock_count', (
+			SELECT count(*) FROM @.holdfast_lock_request
+			WHERE session = ranked.id
+				AND state = 'held'),
+		'locks', (
+			SELECT json_agg(json_build_object(
+				'lock', lock,
+				'token', number::text,
+				'since', since,
+				'held_seconds', round(greatest(extract(epoch FROM heard + ttl - since), 0)::numeric, 3)) ORDER BY since)
+			FROM (
+				SELECT lock, number, since FROM @.holdfast_lock_request
+				WHERE session = ranked.id
+					AND state = 'held'
+				ORDER BY since
+				LIMIT 16
+			) AS oldest)
+	) END ORDER BY place)
+	INTO log_records
+	FROM ranked;
+	{{schema/log}}
 END
 $body$;
 
@@ -36,11 +78,12 @@ BEGIN
 	PERFORM @.holdfast_lock_durably();
 
 	-- No other call removes the rows of a dead client whose locks nobody wants. The limits keep this
-	-- call short.
+	-- call short, and let it log each session that it deletes.
 	PERFORM @.holdfast_lock_reap(ARRAY(
 		SELECT id FROM @.holdfast_lock_session
 		WHERE clock_timestamp() - heard > ttl
-		LIMIT 100));
+		LIMIT 10
+		FOR UPDATE SKIP LOCKED));
 	WITH orphan AS (
 		SELECT session, lane, n FROM @.holdfast_lock_request AS r
 		WHERE NOT EXISTS (SELECT FROM @.holdfast_lock_session AS s WHERE s.id = r.session)
@@ -125,6 +168,11 @@ BEGIN
 		ORDER BY name -- or two sessions that end together could deadlock
 		FOR UPDATE);
 
+	-- A client that returns from a pause may be the first to meet its own expired session.
+	PERFORM @.holdfast_lock_reap(ARRAY(
+		SELECT id FROM @.holdfast_lock_session
+		WHERE id = of_session
+			AND heard + ttl < clock_timestamp()));
 	DELETE FROM @.holdfast_lock_session WHERE id = of_session;
 	-- A request that has arrived meanwhile stays, because its lock's row is not locked. The next call
 	-- for that lock removes it.

@@ -70,6 +70,7 @@ CREATE OR REPLACE FUNCTION @.holdfast_run_end(of_lock text, of_number bigint, re
 RETURNS void LANGUAGE plpgsql AS $body$
 DECLARE
 	run @.holdfast_run;
+	log_records json[];
 BEGIN
 	-- A run that has not started leaves its key free.
 	DELETE FROM @.holdfast_run
@@ -88,6 +89,24 @@ BEGIN
 		AND number = of_number
 		AND ended IS NULL -- the first outcome is final
 	RETURNING * INTO run;
+
+	-- A lost run needs no record, because its expiry or revocation has one.
+	IF run.outcome = 'failed' THEN
+		log_records := ARRAY[json_build_object(
+			'event', 'run failed',
+			'time', run.ended,
+			'lock', of_lock,
+			'token', of_number::text,
+			'label', run.label,
+			'host', run.host,
+			'since', run.started,
+			'held_seconds', round(extract(epoch FROM run.ended - run.started)::numeric, 3),
+			'key', run.key,
+			'attempt', run.attempt,
+			'exit_code', run.exit_code,
+			'signal', nullif(run.signal, ''))];
+		{{schema/log}}
+	END IF;
 
 	-- The attempts are forgotten together, or an earlier one could outlast this one and stand for the key.
 	IF run.attempt > 1 THEN

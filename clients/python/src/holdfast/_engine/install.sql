@@ -1,5 +1,5 @@
 DO $install$
--- Installs revision 2 of Holdfast's PostgreSQL engine. This is one statement, and it can be repeated.
+-- Installs revision 3 of Holdfast's PostgreSQL engine. This is one statement, and it can be repeated.
 DECLARE
 	-- The caller's choices.
 	parts text[] := '{{parts}}'; -- of locks, runs and jobs
@@ -188,47 +188,47 @@ AND (application_name = 'pg_restore' OR application_name = 'psql' AND (pid IN (S
 			coalesce(substring(definition FROM '-- Holdfast engine revision ([0-9]+)')::int, 0) AS revision,
 			replace(replace(split_part(definition, '$function$', 2), '"holdfast"', ''), chr(13), '') AS body
 		FROM (VALUES
-			('locks', 'holdfast_lock_home', 'd7df2945e35725ea'),
-			('locks', 'holdfast_lock_durably', '60397ece5c6269df'),
-			('locks', 'holdfast_lock_advance', '711eed655742fc20'),
-			('locks', 'holdfast_lock_answer', '5390f6b24a866028'),
-			('locks', 'holdfast_lock_acquire', '44fe6f054a694b16'),
-			('locks', 'holdfast_lock_drop', 'ce68ca7b6994f636'),
-			('locks', 'holdfast_lock_reap', '8990ff8d73f3fe1d'),
-			('locks', 'holdfast_lock_open', '6d38803ebdf2b7f4'),
-			('locks', 'holdfast_lock_keepalive', '874587c65e6620f0'),
-			('locks', 'holdfast_lock_end', '700e9a3e1e9c9b6e'),
-			('runs', 'holdfast_run_held', 'afc74d6d06b1a836'),
-			('runs', 'holdfast_run_describe', 'dba64ff7255eeee2'),
-			('runs', 'holdfast_run_end', '4f1a776c94ef2f5d'),
-			('runs', 'holdfast_run_acquire', '2a3211cd2be16561'),
-			('runs', 'holdfast_run_confirm', '577744e12680b2c1'),
-			('runs', 'holdfast_run_release', 'febe7941f38bae36'),
-			('runs', 'holdfast_run_clear', '2ba631fab72574bd'),
-			('jobs', 'holdfast_job_enter', 'c831416adbc018bc'),
-			('jobs', 'holdfast_job_declare', '504bb545a0eb274f'),
-			('jobs', 'holdfast_job_follow', '97f2572bd89cffa0'),
-			('jobs', 'holdfast_job_dismiss', '5563e62c41372bcd'),
-			('jobs', 'holdfast_job_retire', '768af5cd028f80fe'),
-			('jobs', 'holdfast_job_start_failed', '52bee15a22cccab8'),
-			('jobs', 'holdfast_job_last_ended', 'a734b07f051bc74e'),
-			('jobs', 'holdfast_job_lost_at', 'dd15f9b449cf97c2'),
-			('jobs', 'holdfast_job_describe', '7e3b9f2daab2f183'),
-			('jobs', 'holdfast_job_start_failures', '2488a7788edfcc93'),
-			('jobs', 'holdfast_job_failures', '124fbce834d8f729'),
-			('jobs', 'holdfast_job_status', 'b040cde58fafced1'),
-			('jobs', 'holdfast_job_mark', '4ba1ea8d8ca7eb95'),
-			('jobs', 'holdfast_job_limit_hold', '9e1ad09078ff9cfe'),
-			('jobs', 'holdfast_job_revoke', '4ac2c35609f6af8a'),
-			('jobs', 'holdfast_job_revoked', 'a2fd30c73fe5e797'),
-			('jobs', 'holdfast_job_observe', 'ba2b9def4100f2aa')
+			('locks', 'holdfast_lock_home', 'e49af3cad43ffbe3'),
+			('locks', 'holdfast_lock_durably', 'b8cea8e0667906b1'),
+			('locks', 'holdfast_lock_advance', '1e9a70dd825e4814'),
+			('locks', 'holdfast_lock_answer', '92308300f7b93bd3'),
+			('locks', 'holdfast_lock_acquire', 'f49cb4971d643d58'),
+			('locks', 'holdfast_lock_drop', '4d3417bdf0ec1f88'),
+			('locks', 'holdfast_lock_reap', '53a635a01079ec9c'),
+			('locks', 'holdfast_lock_open', '863451ae85a9625a'),
+			('locks', 'holdfast_lock_keepalive', '91fff2ea98f2a128'),
+			('locks', 'holdfast_lock_end', 'aad8a51a2048f9a2'),
+			('runs', 'holdfast_run_held', '64218fffb280e6c4'),
+			('runs', 'holdfast_run_describe', '52af1702708132e4'),
+			('runs', 'holdfast_run_end', '84b69045229d71af'),
+			('runs', 'holdfast_run_acquire', 'cf2142ddd36a1cbf'),
+			('runs', 'holdfast_run_confirm', 'fea7fd9064e070ab'),
+			('runs', 'holdfast_run_release', '70d5bd08353efc9e'),
+			('runs', 'holdfast_run_clear', '06904ff5b04168b6'),
+			('jobs', 'holdfast_job_enter', 'a99124ed0c69f818'),
+			('jobs', 'holdfast_job_declare', '4228ad639df3925e'),
+			('jobs', 'holdfast_job_follow', 'e14f111c9ed38c73'),
+			('jobs', 'holdfast_job_dismiss', 'cc21615ae720edd9'),
+			('jobs', 'holdfast_job_retire', '7a8e52cf71e77fd9'),
+			('jobs', 'holdfast_job_start_failed', '9ee5f33cf3b1fc12'),
+			('jobs', 'holdfast_job_last_ended', '66c76b5d0b5d9636'),
+			('jobs', 'holdfast_job_lost_at', '8bddda8f7a1a9ab6'),
+			('jobs', 'holdfast_job_describe', 'bee26de069fec6cc'),
+			('jobs', 'holdfast_job_start_failures', '0e5251898880ba10'),
+			('jobs', 'holdfast_job_failures', 'c9838f6c60e7d258'),
+			('jobs', 'holdfast_job_status', '21df3c218155d8ad'),
+			('jobs', 'holdfast_job_mark', 'c36d844c8ca6f859'),
+			('jobs', 'holdfast_job_limit_hold', 'd32329c5669c1dc1'),
+			('jobs', 'holdfast_job_revoke', '909e7c1f27b4463f'),
+			('jobs', 'holdfast_job_revoked', 'aee4208a6091104b'),
+			('jobs', 'holdfast_job_observe', '70849d482f3ac55a')
 		) AS known (part, function_name, checksum),
 			pg_get_functiondef(to_regproc('"holdfast".' || function_name)) AS definition
 	)
-	SELECT max(revision) FILTER (WHERE revision > 2),
+	SELECT max(revision) FILTER (WHERE revision > 3),
 		array_agg(function_name) FILTER (WHERE CASE
 			WHEN definition IS NULL THEN part = ANY (parts)
-			WHEN revision > 2 THEN false -- no installer lowers a revision
+			WHEN revision > 3 THEN false -- no installer lowers a revision
 			WHEN upgrades THEN NOT starts_with(encode(sha256(convert_to(body, 'UTF8')), 'hex'), checksum)
 			-- A first use replaces only a keepalive that would ignore the revocations that it adds.
 			WHEN function_name <> 'holdfast_lock_keepalive' THEN false
@@ -362,7 +362,7 @@ END IF;
 IF 'holdfast_lock_home' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_home()
 RETURNS text LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 BEGIN
 	RETURN concat_ws('.',
 		(SELECT system_identifier FROM pg_control_system()),
@@ -376,7 +376,7 @@ END IF;
 IF 'holdfast_lock_durably' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_durably()
 RETURNS void LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 BEGIN
 	IF current_setting('synchronous_commit') IN ('off', 'local') THEN
 		PERFORM set_config('synchronous_commit', 'on', true);
@@ -390,7 +390,7 @@ END IF;
 IF 'holdfast_lock_advance' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_advance(of_lock text, asking text)
 RETURNS void LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	domain_row "holdfast".holdfast_lock_domain;
 	first_waiter record;
@@ -483,7 +483,7 @@ END IF;
 IF 'holdfast_lock_answer' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_answer(of_session text, of_lane bigint, of_n bigint, of_lock text)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 BEGIN
 	RETURN (
 		SELECT json_build_object(
@@ -520,7 +520,7 @@ END IF;
 IF 'holdfast_lock_acquire' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_acquire(of_session text, of_lane bigint, of_n bigint, of_lock text, only_try boolean)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	known_state text; -- null for a new request
 	is_unchanged boolean;
@@ -614,7 +614,7 @@ END IF;
 IF 'holdfast_lock_drop' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_drop(of_session text, of_lane bigint, of_n bigint)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	lock_name text;
 BEGIN
@@ -655,13 +655,19 @@ $body$;
 END IF;
 -- Opens, renews and ends sessions. locks_tables.sql has the rules.
 
--- Deletes the given sessions if they have expired. It skips a locked row, whose session is being
--- renewed or ended, because waiting for it could deadlock.
+-- Deletes the given sessions if they have expired, and logs that. It skips a locked row, whose
+-- session is being renewed or ended, because waiting for it could deadlock.
 IF 'holdfast_lock_reap' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_reap(ids text[])
 RETURNS void LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
+DECLARE
+	log_records json[];
 BEGIN
+	IF cardinality(ids) = 0 THEN
+		RETURN;
+	END IF;
+
 	-- The clock was set back. Without this, a dead session would last until the clock catches up.
 	WITH in_future AS (
 		SELECT id FROM "holdfast".holdfast_lock_session
@@ -679,10 +685,72 @@ BEGIN
 		WHERE id = ANY (ids)
 			AND clock_timestamp() - heard > ttl
 		FOR UPDATE SKIP LOCKED
+	), deleted AS (
+		DELETE FROM "holdfast".holdfast_lock_session AS s
+		USING expired
+		WHERE s.id = expired.id
+		RETURNING s.*
+	), ranked AS (
+		-- Holders come first, because a call may have to omit records.
+		SELECT *, row_number() OVER (ORDER BY id IN (
+			SELECT session FROM "holdfast".holdfast_lock_request
+			WHERE session = ANY (ids)
+				AND state = 'held') DESC, heard) AS place
+		FROM deleted
 	)
-	DELETE FROM "holdfast".holdfast_lock_session AS s
-	USING expired
-	WHERE s.id = expired.id;
+	SELECT array_agg(CASE WHEN place <= 10 THEN json_build_object(
+		'event', 'session expired',
+		'time', heard + ttl,
+		'label', label,
+		'host', host,
+		'last_renewal', heard,
+		'lock_count', (
+			SELECT count(*) FROM "holdfast".holdfast_lock_request
+			WHERE session = ranked.id
+				AND state = 'held'),
+		'locks', (
+			SELECT json_agg(json_build_object(
+				'lock', lock,
+				'token', number::text,
+				'since', since,
+				'held_seconds', round(greatest(extract(epoch FROM heard + ttl - since), 0)::numeric, 3)) ORDER BY since)
+			FROM (
+				SELECT lock, number, since FROM "holdfast".holdfast_lock_request
+				WHERE session = ranked.id
+					AND state = 'held'
+				ORDER BY since
+				LIMIT 16
+			) AS oldest)
+	) END ORDER BY place)
+	INTO log_records
+	FROM ranked;
+	-- Writes log_records to the database's log. Only the first ten are read, so the others may be null.
+	DECLARE
+		-- One call may come here many times, so its transaction keeps the count.
+		written int := coalesce(nullif(current_setting('holdfast.log_records', true), '')::int, 0);
+		total int := coalesce(cardinality(log_records), 0);
+		shown int := least(total, 10 - written);
+		client_level text := current_setting('client_min_messages');
+		-- JSON escapes only the control characters below the space. Backslashes trouble migration tools.
+		unprintable text := replace('[~u007f-~u009f~u2028-~u202e~u2066-~u2069]', '~', chr(92));
+		line text;
+	BEGIN
+		IF shown > 0 THEN
+			PERFORM set_config('holdfast.log_records', (written + shown)::text, true);
+			-- Clients take a notice for the sign of an unconfirmed commit.
+			PERFORM set_config('client_min_messages', 'warning', true);
+			FOR i IN 1 .. shown LOOP
+				line := left(json_strip_nulls(log_records[i])::text, -1) || ',"database":' || to_json(current_database()::text);
+				IF i = shown
+					AND total > shown
+				THEN
+					line := line || ',"omitted":' || (total - shown);
+				END IF;
+				RAISE LOG 'holdfast: %', regexp_replace(line || '}', unprintable, '_', 'g');
+			END LOOP;
+			PERFORM set_config('client_min_messages', client_level, true);
+		END IF;
+	END;
 END
 $body$;
 END IF;
@@ -691,16 +759,17 @@ END IF;
 IF 'holdfast_lock_open' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_open(new_id text, new_ttl_ms bigint, new_channel text, new_label text, new_host text)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 BEGIN
 	PERFORM "holdfast".holdfast_lock_durably();
 
 	-- No other call removes the rows of a dead client whose locks nobody wants. The limits keep this
-	-- call short.
+	-- call short, and let it log each session that it deletes.
 	PERFORM "holdfast".holdfast_lock_reap(ARRAY(
 		SELECT id FROM "holdfast".holdfast_lock_session
 		WHERE clock_timestamp() - heard > ttl
-		LIMIT 100));
+		LIMIT 10
+		FOR UPDATE SKIP LOCKED));
 	WITH orphan AS (
 		SELECT session, lane, n FROM "holdfast".holdfast_lock_request AS r
 		WHERE NOT EXISTS (SELECT FROM "holdfast".holdfast_lock_session AS s WHERE s.id = r.session)
@@ -726,7 +795,7 @@ END IF;
 IF 'holdfast_lock_keepalive' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_keepalive(of_session text)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	revoked jsonb := '{}';
 BEGIN
@@ -775,7 +844,7 @@ END IF;
 IF 'holdfast_lock_end' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_end(of_session text)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	lock_names text[];
 	lock_name text;
@@ -791,6 +860,11 @@ BEGIN
 		ORDER BY name -- or two sessions that end together could deadlock
 		FOR UPDATE);
 
+	-- A client that returns from a pause may be the first to meet its own expired session.
+	PERFORM "holdfast".holdfast_lock_reap(ARRAY(
+		SELECT id FROM "holdfast".holdfast_lock_session
+		WHERE id = of_session
+			AND heard + ttl < clock_timestamp()));
 	DELETE FROM "holdfast".holdfast_lock_session WHERE id = of_session;
 	-- A request that has arrived meanwhile stays, because its lock's row is not locked. The next call
 	-- for that lock removes it.
@@ -898,7 +972,7 @@ END IF;
 IF 'holdfast_run_held' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_held(of_lock text, of_number bigint, leased boolean)
 RETURNS boolean LANGUAGE plpgsql STABLE AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 BEGIN
 	RETURN EXISTS (
 		SELECT FROM "holdfast".holdfast_lock_request AS r
@@ -916,7 +990,7 @@ END IF;
 IF 'holdfast_run_describe' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_describe(of_lock text, of_key text, of_attempt int)
 RETURNS json LANGUAGE plpgsql STABLE AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	run "holdfast".holdfast_run;
 BEGIN
@@ -968,9 +1042,10 @@ END IF;
 IF 'holdfast_run_end' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_end(of_lock text, of_number bigint, result text, new_code int, new_signal text)
 RETURNS void LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	run "holdfast".holdfast_run;
+	log_records json[];
 BEGIN
 	-- A run that has not started leaves its key free.
 	DELETE FROM "holdfast".holdfast_run
@@ -990,6 +1065,50 @@ BEGIN
 		AND ended IS NULL -- the first outcome is final
 	RETURNING * INTO run;
 
+	-- A lost run needs no record, because its expiry or revocation has one.
+	IF run.outcome = 'failed' THEN
+		log_records := ARRAY[json_build_object(
+			'event', 'run failed',
+			'time', run.ended,
+			'lock', of_lock,
+			'token', of_number::text,
+			'label', run.label,
+			'host', run.host,
+			'since', run.started,
+			'held_seconds', round(extract(epoch FROM run.ended - run.started)::numeric, 3),
+			'key', run.key,
+			'attempt', run.attempt,
+			'exit_code', run.exit_code,
+			'signal', nullif(run.signal, ''))];
+		-- Writes log_records to the database's log. Only the first ten are read, so the others may be null.
+		DECLARE
+			-- One call may come here many times, so its transaction keeps the count.
+			written int := coalesce(nullif(current_setting('holdfast.log_records', true), '')::int, 0);
+			total int := coalesce(cardinality(log_records), 0);
+			shown int := least(total, 10 - written);
+			client_level text := current_setting('client_min_messages');
+			-- JSON escapes only the control characters below the space. Backslashes trouble migration tools.
+			unprintable text := replace('[~u007f-~u009f~u2028-~u202e~u2066-~u2069]', '~', chr(92));
+			line text;
+		BEGIN
+			IF shown > 0 THEN
+				PERFORM set_config('holdfast.log_records', (written + shown)::text, true);
+				-- Clients take a notice for the sign of an unconfirmed commit.
+				PERFORM set_config('client_min_messages', 'warning', true);
+				FOR i IN 1 .. shown LOOP
+					line := left(json_strip_nulls(log_records[i])::text, -1) || ',"database":' || to_json(current_database()::text);
+					IF i = shown
+						AND total > shown
+					THEN
+						line := line || ',"omitted":' || (total - shown);
+					END IF;
+					RAISE LOG 'holdfast: %', regexp_replace(line || '}', unprintable, '_', 'g');
+				END LOOP;
+				PERFORM set_config('client_min_messages', client_level, true);
+			END IF;
+		END;
+	END IF;
+
 	-- The attempts are forgotten together, or an earlier one could outlast this one and stand for the key.
 	IF run.attempt > 1 THEN
 		UPDATE "holdfast".holdfast_run
@@ -1008,7 +1127,7 @@ CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_acquire(
 	of_session text, of_lane bigint, of_n bigint, of_lock text, only_try boolean,
 	of_key text, retry_failed boolean, await_outcome boolean, will_confirm boolean, remember_ms bigint, new_schedule text)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	answer jsonb := "holdfast".holdfast_lock_acquire(of_session, of_lane, of_n, of_lock, only_try);
 	granted_number bigint := CASE WHEN answer->>'state' = 'held' THEN answer->>'number' END;
@@ -1117,7 +1236,7 @@ END IF;
 IF 'holdfast_run_confirm' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_confirm(of_lock text, of_number bigint, used boolean)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 BEGIN
 	PERFORM "holdfast".holdfast_lock_durably();
 	PERFORM FROM "holdfast".holdfast_lock WHERE name = of_lock FOR UPDATE;
@@ -1163,7 +1282,7 @@ IF 'holdfast_run_release' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_release(
 	of_session text, of_lane bigint, of_n bigint, of_lock text, of_number bigint, failed boolean, new_code text, new_signal text)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 BEGIN
 	PERFORM FROM "holdfast".holdfast_lock WHERE name = of_lock FOR UPDATE;
 
@@ -1192,7 +1311,7 @@ END IF;
 IF 'holdfast_run_clear' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_clear(of_lock text, of_key text)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	run json;
 BEGIN
@@ -1334,7 +1453,7 @@ END IF;
 IF 'holdfast_job_enter' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_enter(of_lock text)
 RETURNS void LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	newest_run "holdfast".holdfast_run;
 BEGIN
@@ -1365,7 +1484,7 @@ CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_declare(
 	of_lock text, new_cron text, new_zone text, new_every_ms bigint, new_grace_ms bigint, new_failures text,
 	if_new boolean, restart timestamptz)
 RETURNS void LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	job "holdfast".holdfast_job;
 	last_success timestamptz;
@@ -1419,7 +1538,7 @@ END IF;
 IF 'holdfast_job_follow' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_follow(of_lock text)
 RETURNS void LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	job "holdfast".holdfast_job;
 	newest_run "holdfast".holdfast_run;
@@ -1502,7 +1621,7 @@ END IF;
 IF 'holdfast_job_dismiss' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_dismiss(of_lock text, of_key text)
 RETURNS bigint LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	key_count bigint;
 BEGIN
@@ -1543,7 +1662,7 @@ END IF;
 IF 'holdfast_job_retire' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_retire(of_lock text)
 RETURNS boolean LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 BEGIN
 	-- This also locks the lock's row, and creates the job's.
 	IF "holdfast".holdfast_job_dismiss(of_lock, '') IS NULL THEN
@@ -1571,7 +1690,9 @@ IF 'holdfast_job_start_failed' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_start_failed(
 	of_lock text, of_key text, new_label text, new_host text, new_reason text, keep_for interval)
 RETURNS void LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
+DECLARE
+	log_records json[];
 BEGIN
 	-- Another host has done the work.
 	IF EXISTS (
@@ -1583,6 +1704,43 @@ BEGIN
 	) THEN
 		RETURN;
 	END IF;
+
+	-- The job's next success deletes the row below, and then only the log has the reason.
+	log_records := ARRAY[json_build_object(
+		'event', 'run did not start',
+		'time', clock_timestamp(),
+		'lock', of_lock,
+		'label', new_label,
+		'host', new_host,
+		'key', of_key,
+		'reason', coalesce(nullif(new_reason, ''), 'its holder gave the lock back or lost it before the start'))];
+	-- Writes log_records to the database's log. Only the first ten are read, so the others may be null.
+	DECLARE
+		-- One call may come here many times, so its transaction keeps the count.
+		written int := coalesce(nullif(current_setting('holdfast.log_records', true), '')::int, 0);
+		total int := coalesce(cardinality(log_records), 0);
+		shown int := least(total, 10 - written);
+		client_level text := current_setting('client_min_messages');
+		-- JSON escapes only the control characters below the space. Backslashes trouble migration tools.
+		unprintable text := replace('[~u007f-~u009f~u2028-~u202e~u2066-~u2069]', '~', chr(92));
+		line text;
+	BEGIN
+		IF shown > 0 THEN
+			PERFORM set_config('holdfast.log_records', (written + shown)::text, true);
+			-- Clients take a notice for the sign of an unconfirmed commit.
+			PERFORM set_config('client_min_messages', 'warning', true);
+			FOR i IN 1 .. shown LOOP
+				line := left(json_strip_nulls(log_records[i])::text, -1) || ',"database":' || to_json(current_database()::text);
+				IF i = shown
+					AND total > shown
+				THEN
+					line := line || ',"omitted":' || (total - shown);
+				END IF;
+				RAISE LOG 'holdfast: %', regexp_replace(line || '}', unprintable, '_', 'g');
+			END LOOP;
+			PERFORM set_config('client_min_messages', client_level, true);
+		END IF;
+	END;
 
 	-- The job is in use again.
 	UPDATE "holdfast".holdfast_job
@@ -1620,7 +1778,7 @@ END IF;
 IF 'holdfast_job_last_ended' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_last_ended(of_lock text)
 RETURNS bigint LANGUAGE plpgsql STABLE AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 BEGIN
 	RETURN coalesce((
 		SELECT number FROM "holdfast".holdfast_run
@@ -1636,7 +1794,7 @@ END IF;
 IF 'holdfast_job_lost_at' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_lost_at(of_lock text, of_number bigint)
 RETURNS timestamptz LANGUAGE plpgsql STABLE AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 BEGIN
 	RETURN least(
 		now(),
@@ -1659,7 +1817,7 @@ END IF;
 IF 'holdfast_job_describe' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_describe(of_lock text, of_key text, of_attempt int)
 RETURNS json LANGUAGE plpgsql STABLE AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	run jsonb := "holdfast".holdfast_run_describe(of_lock, of_key, of_attempt);
 	grant_number bigint := run->>'Grant';
@@ -1703,7 +1861,7 @@ END IF;
 IF 'holdfast_job_start_failures' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_start_failures(of_lock text)
 RETURNS TABLE (key text, ended timestamptz, run json) LANGUAGE plpgsql STABLE ROWS 1 AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 BEGIN
 	RETURN QUERY
 	WITH newest_run AS (SELECT * FROM "holdfast".holdfast_run WHERE lock = of_lock ORDER BY number DESC LIMIT 1)
@@ -1753,7 +1911,7 @@ END IF;
 IF 'holdfast_job_failures' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_failures(of_lock text)
 RETURNS TABLE (key text, attempt int, ended timestamptz) LANGUAGE plpgsql STABLE AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	job "holdfast".holdfast_job;
 	last_dismissed bigint;
@@ -1806,7 +1964,7 @@ END IF;
 IF 'holdfast_job_status' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_status(of_lock text, failures_shown int)
 RETURNS json LANGUAGE plpgsql STABLE SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	job "holdfast".holdfast_job;
 	recent_runs json;
@@ -1911,7 +2069,7 @@ END IF;
 IF 'holdfast_job_mark' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_mark(of_lock text, of_number bigint, new_due timestamptz, new_cause text, new_by text)
 RETURNS void LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	pages bigint := pg_relation_size('"holdfast".holdfast_job_revocation') / 8192;
 BEGIN
@@ -1955,7 +2113,7 @@ END IF;
 IF 'holdfast_job_limit_hold' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_limit_hold(of_lock text, of_number bigint, max_hold_ms bigint)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 BEGIN
 	PERFORM "holdfast".holdfast_lock_durably();
 	PERFORM "holdfast".holdfast_job_mark(lock, number, since + max_hold_ms * interval '1 ms', 'max-hold', '')
@@ -1972,9 +2130,10 @@ END IF;
 IF 'holdfast_job_revoke' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_revoke(of_lock text, of_number bigint, new_by text, at_once boolean)
 RETURNS json LANGUAGE plpgsql AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	revocation "holdfast".holdfast_job_revocation;
+	log_records json[];
 BEGIN
 	-- A mistyped name leaves no row.
 	PERFORM "holdfast".holdfast_job_enter(name) FROM "holdfast".holdfast_lock WHERE name = of_lock;
@@ -2002,6 +2161,49 @@ BEGIN
 		SET fence = revocation.fence
 		WHERE lock = of_lock
 			AND number = of_number;
+
+		log_records := ARRAY(
+			SELECT json_build_object(
+				'event', 'revoked',
+				'time', clock_timestamp(),
+				'lock', of_lock,
+				'token', of_number::text,
+				'label', s.label,
+				'host', s.host,
+				'since', r.since,
+				'held_seconds', round(extract(epoch FROM clock_timestamp() - r.since)::numeric, 3),
+				'by', new_by,
+				'at_once', at_once)
+			FROM "holdfast".holdfast_lock_request AS r
+			JOIN "holdfast".holdfast_lock_session AS s ON s.id = r.session
+			WHERE (r.session, r.lane, r.n) = (revocation.session, revocation.lane, revocation.n));
+		-- Writes log_records to the database's log. Only the first ten are read, so the others may be null.
+		DECLARE
+			-- One call may come here many times, so its transaction keeps the count.
+			written int := coalesce(nullif(current_setting('holdfast.log_records', true), '')::int, 0);
+			total int := coalesce(cardinality(log_records), 0);
+			shown int := least(total, 10 - written);
+			client_level text := current_setting('client_min_messages');
+			-- JSON escapes only the control characters below the space. Backslashes trouble migration tools.
+			unprintable text := replace('[~u007f-~u009f~u2028-~u202e~u2066-~u2069]', '~', chr(92));
+			line text;
+		BEGIN
+			IF shown > 0 THEN
+				PERFORM set_config('holdfast.log_records', (written + shown)::text, true);
+				-- Clients take a notice for the sign of an unconfirmed commit.
+				PERFORM set_config('client_min_messages', 'warning', true);
+				FOR i IN 1 .. shown LOOP
+					line := left(json_strip_nulls(log_records[i])::text, -1) || ',"database":' || to_json(current_database()::text);
+					IF i = shown
+						AND total > shown
+					THEN
+						line := line || ',"omitted":' || (total - shown);
+					END IF;
+					RAISE LOG 'holdfast: %', regexp_replace(line || '}', unprintable, '_', 'g');
+				END LOOP;
+				PERFORM set_config('client_min_messages', client_level, true);
+			END IF;
+		END;
 	END IF;
 
 	IF at_once THEN
@@ -2020,11 +2222,12 @@ END IF;
 IF 'holdfast_job_revoked' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_revoked(of_session text)
 RETURNS jsonb LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 DECLARE
 	revocation record;
 	revoked jsonb;
 	began timestamptz;
+	log_records json[] := '{}';
 BEGIN
 	IF NOT EXISTS (SELECT FROM "holdfast".holdfast_job_revocation WHERE session = of_session) THEN
 		RETURN '{}';
@@ -2057,7 +2260,7 @@ BEGIN
 		AND due <= began;
 
 	FOR revocation IN
-		SELECT r.*, s.ttl
+		SELECT r.*, s.ttl, s.label, s.host
 		FROM "holdfast".holdfast_job_revocation AS r
 		JOIN "holdfast".holdfast_lock_session AS s ON s.id = r.session
 		WHERE r.session = of_session
@@ -2074,6 +2277,23 @@ BEGIN
 			SET told = clock_timestamp()
 			WHERE lock = revocation.lock
 				AND number = revocation.number;
+
+			-- A maximum hold takes effect now. An operator's revocation was logged when it was made.
+			IF revocation.cause = 'max-hold' THEN
+				log_records := array_append(log_records, CASE WHEN cardinality(log_records) < 10 THEN (
+					SELECT json_build_object(
+						'event', 'maximum hold reached',
+						'time', revocation.due,
+						'lock', revocation.lock,
+						'token', revocation.number::text,
+						'label', revocation.label,
+						'host', revocation.host,
+						'since', max(since),
+						'held_seconds', round(extract(epoch FROM revocation.due - max(since))::numeric, 3))
+					FROM "holdfast".holdfast_lock_request
+					WHERE (session, lane, n) = (revocation.session, revocation.lane, revocation.n)
+				) END);
+			END IF;
 		ELSE
 			-- The holder has had a whole TTL to stop, as if its lease had run out.
 			PERFORM "holdfast".holdfast_run_end(revocation.lock, revocation.number, 'lost', NULL, NULL);
@@ -2086,6 +2306,35 @@ BEGIN
 		-- A late answer would cost the session its other locks. The next keepalive continues.
 		EXIT WHEN clock_timestamp() - began > least(revocation.ttl / 30, interval '1 s');
 	END LOOP;
+	IF cardinality(log_records) > 0 THEN
+		-- Writes log_records to the database's log. Only the first ten are read, so the others may be null.
+		DECLARE
+			-- One call may come here many times, so its transaction keeps the count.
+			written int := coalesce(nullif(current_setting('holdfast.log_records', true), '')::int, 0);
+			total int := coalesce(cardinality(log_records), 0);
+			shown int := least(total, 10 - written);
+			client_level text := current_setting('client_min_messages');
+			-- JSON escapes only the control characters below the space. Backslashes trouble migration tools.
+			unprintable text := replace('[~u007f-~u009f~u2028-~u202e~u2066-~u2069]', '~', chr(92));
+			line text;
+		BEGIN
+			IF shown > 0 THEN
+				PERFORM set_config('holdfast.log_records', (written + shown)::text, true);
+				-- Clients take a notice for the sign of an unconfirmed commit.
+				PERFORM set_config('client_min_messages', 'warning', true);
+				FOR i IN 1 .. shown LOOP
+					line := left(json_strip_nulls(log_records[i])::text, -1) || ',"database":' || to_json(current_database()::text);
+					IF i = shown
+						AND total > shown
+					THEN
+						line := line || ',"omitted":' || (total - shown);
+					END IF;
+					RAISE LOG 'holdfast: %', regexp_replace(line || '}', unprintable, '_', 'g');
+				END LOOP;
+				PERFORM set_config('client_min_messages', client_level, true);
+			END IF;
+		END;
+	END IF;
 	RETURN revoked;
 END
 $body$;
@@ -2096,7 +2345,7 @@ END IF;
 IF 'holdfast_job_observe' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_observe()
 RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $body$
--- Holdfast engine revision 2
+-- Holdfast engine revision 3
 BEGIN
 	-- Anyone could attach this function to a table of their own, and so write with its owner's rights.
 	IF TG_RELID NOT IN ('"holdfast".holdfast_run'::regclass, '"holdfast".holdfast_lock_session'::regclass) THEN
