@@ -69,6 +69,7 @@ func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 		switch v.action {
 		case runCommand:
 			a.declareGranted(ctx)
+			a.checkZoneRules(ctx)
 			return lock, nil
 		case queueAgain:
 			a.note("%v", v.why)

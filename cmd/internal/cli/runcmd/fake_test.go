@@ -46,6 +46,8 @@ type world struct {
 	maxTTL     time.Duration
 	job        *cluster.Job // nil: the start declares it
 	look       func() (backend.Look, error)
+	newest     []cluster.Run
+	newestErr  error
 
 	refundOutage time.Duration // refunds fail for the first part of the test
 
@@ -199,7 +201,7 @@ func (w *world) MaxTTL(context.Context) time.Duration { return w.maxTTL }
 
 func (w *world) Look(context.Context, string, string) (backend.Look, error) { return w.look() }
 
-func (*world) Newest(context.Context, string) ([]cluster.Run, error) { return nil, nil }
+func (w *world) Newest(context.Context, string) ([]cluster.Run, error) { return w.newest, w.newestErr }
 
 func (w *world) Declare(_ context.Context, _ string, s cluster.Schedule) (*cluster.Job, error) {
 	if w.job != nil {

@@ -16,14 +16,15 @@ import (
 
 // A schedule is the calendar of --schedule, with the occurrence that this start belongs to.
 type schedule struct {
-	calendar    *calendar.Calendar
-	occurrence  calendar.Occurrence
-	late        bool          // the start is not in the minute of the occurrence
-	delay       time.Duration // see [runRequest.spreadStart]
-	checked     bool          // see [acquisition.checkSchedule]
-	awaitsGrant bool          // see [acquisition.declareGranted]
-	retired     bool
-	waitGiven   bool // --wait also limits the wait
+	calendar     *calendar.Calendar
+	occurrence   calendar.Occurrence
+	late         bool          // the start is not in the minute of the occurrence
+	delay        time.Duration // see [runRequest.spreadStart]
+	checked      bool          // see [acquisition.checkSchedule]
+	awaitsGrant  bool          // see [acquisition.declareGranted]
+	rulesChecked bool          // see [acquisition.checkZoneRules]
+	retired      bool
+	waitGiven    bool // --wait also limits the wait
 }
 
 // parseSchedule validates --schedule and --time-zone. It returns nil without them.
