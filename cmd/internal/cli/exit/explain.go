@@ -67,8 +67,11 @@ func lossReason(l *holdfast.Lost) string {
 	return text
 }
 
-// LossCause reduces the error of a lost lock to its reason.
+// LossCause reduces the error of a lost lock to its reason, unless it has been reworded.
 func LossCause(err error) error {
+	if _, ok := errors.AsType[*rewordedError](err); ok {
+		return err
+	}
 	if l, ok := errors.AsType[*holdfast.Lost](err); ok {
 		return &rewordedError{err, lossReason(l)}
 	}

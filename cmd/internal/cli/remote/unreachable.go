@@ -44,6 +44,9 @@ func Unreachable(servers string, err error) error {
 	return exit.WithCode(exit.Unreachable, exit.Reword(err, text))
 }
 
+// IsLeaderless reports whether a call has failed because the servers that answered knew no leader.
+func IsLeaderless(err error) bool { return noLeader().MatchString(err.Error()) }
+
 var (
 	noLeader     = lazyregexp.New(`the cluster has no leader \(.*?\): (.*)`)
 	otherService = lazyregexp.New(`belongs to another lock service`)

@@ -276,11 +276,7 @@ func (r *campaign) runTerm(ctx context.Context, lock heldLock) error {
 	if r.route(signals, false) {
 		return errStopping
 	}
-	token := "without a token"
-	if grant, fenced := lock.(*holdfast.Grant); fenced {
-		token = "token " + output.Number(grant.Token().Number)
-	}
-	r.stderr.Printf("became primary in election %q, %s: starting %s", r.name, token, output.Printable(r.argv[0]))
+	r.stderr.Printf("became primary in election %q, %s: starting %s", r.name, tokenText(lock), output.Printable(r.argv[0]))
 	end := r.execute(lock, supervise.Command{Lease: term{lock, ctx}, Signals: signals, Service: true, Reloads: r.flags.forwardSIGHUP})
 	r.ran = r.ran || end.Err == nil
 	execErr, _ := errors.AsType[*supervise.ExecError](end.Err)
@@ -295,6 +291,7 @@ func (r *campaign) runTerm(ctx context.Context, lock heldLock) error {
 		r.stderr.Printf("%s", exit.Message(end.Err))
 		return exit.WithCode(exit.Code(startError(end.Err)), exit.ErrSilent)
 	case end.Lost != nil:
+		r.stderr.Printf("the term in election %q has ended: %v", r.name, end.Lost)
 		r.stderr.Printf("no longer primary; campaigning again")
 		// The lease may have been renewed after all, but the command is gone.
 		return fmt.Errorf("%w: %w", holdfast.ErrLost, end.Lost)

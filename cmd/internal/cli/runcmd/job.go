@@ -50,8 +50,9 @@ type job struct {
 	serviceOutage, gateOutage outage
 	gateWaits                 []*gateWait // of fenced and gates; nil after a success
 
-	stderr  *diag.AsyncWriter
-	renewed chan struct{} // receives after each renewal
+	stderr   *diag.AsyncWriter
+	renewed  chan struct{} // receives after each renewal
+	renewals *renewals
 }
 
 // jobFlags holds the flags that run and elect share.
@@ -136,6 +137,7 @@ func (f *jobFlags) configure(cmd *cobra.Command, j *job, stderr *diag.AsyncWrite
 		return exit.WithCode(exit.Usage, fmt.Errorf("--ttl and --grace: %w", err))
 	}
 	j.stderr, j.renewed = stderr, make(chan struct{}, 1)
+	j.renewals = new(renewals)
 	if j.target, err = backend.Select(cmd, stderr.Printf); err != nil {
 		return err
 	}
@@ -169,6 +171,7 @@ func (j *job) connect(ctx context.Context, s backend.Settings) (retry bool, err 
 type heldLock = backend.Lock
 
 func (j *job) onKeepalive(p holdfast.PulseInfo) {
+	j.renewals.note(p, j.host.now())
 	if p.Err == nil {
 		select {
 		case j.renewed <- struct{}{}:
@@ -213,7 +216,9 @@ func (j *job) execute(lock heldLock, c supervise.Command) supervise.Result {
 		c.Env = append(c.Env, flags.EnvSession+"="+proof)
 	}
 	defer j.watchGates(lock)()
+	explainLoss := j.followLease(lock)
 	end := j.runFenced(lock, c)
+	explainLoss(&end)
 	if len(end.Survivors) > 0 {
 		j.stderr.Printf("processes started by the command are still running without the lock: %s", proctable.Format(end.Survivors))
 	}

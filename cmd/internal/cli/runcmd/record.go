@@ -71,7 +71,7 @@ func (r *runRequest) confirmAndExecute(lock heldLock, c supervise.Command) super
 	} else if kind == driver.SessionLost || kind == driver.NotHeld {
 		lost = err
 	}
-	return supervise.Result{Err: fmt.Errorf("the run of lock %q could not begin: %w; %s", r.name, err, notStarted), Lost: lost}
+	return supervise.Result{Err: fmt.Errorf("the run of lock %q could not begin: %w; %s; %s", r.name, err, tokenText(lock), notStarted), Lost: lost}
 }
 
 // recordExit makes the release report how the command ended.

@@ -275,7 +275,7 @@ func (r *runRequest) release(lock heldLock, signals <-chan os.Signal, opts ...ho
 		case err := <-done:
 			// The lock may have been lost between the command's end and the release.
 			if g, ok := lock.(*holdfast.Grant); ok && g.Cause() != nil && (r.acquire.OnceFor != "" || r.acquire.RetryFailed) {
-				return errors.New(exit.Message(g.Cause()) + "; " + notRecorded)
+				return errors.New(exit.Message(g.Cause()) + "; " + tokenText(g) + "; " + notRecorded)
 			}
 			return err
 		case s := <-signals:

@@ -18,6 +18,7 @@ package supervise
 
 import (
 	"context"
+	"errors"
 	"os"
 	"syscall"
 	"time"
@@ -77,6 +78,9 @@ type Result struct {
 	CutShort    bool                // processes that outlived the command had to be terminated
 	Survivors   []proctable.Process // daemons left running, or processes that could not be killed
 }
+
+// ErrEndedEarly is the cause of a loss if SIGTERM was due, but the lease had not yet expired.
+var ErrEndedEarly = errors.New("the lease was not renewed before the grace period began, so the command was sent SIGTERM")
 
 // An ExecError reports why a command cannot be executed.
 type ExecError struct {

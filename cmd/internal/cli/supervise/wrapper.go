@@ -55,9 +55,6 @@ func Supported() error { return nil }
 // before the wrapper sends it.
 const backupDelay = 100 * time.Millisecond
 
-// errEndedEarly is the cause if a renewal arrived only after SIGTERM was sent.
-var errEndedEarly = errors.New("the lease was not renewed before the grace period began, so the command was sent SIGTERM")
-
 // Run starts the command and returns when it and all its descendants have exited.
 // The exception is a command, other than a service, that exits by itself: the daemons
 // that it started in sessions of their own keep running.
@@ -248,7 +245,7 @@ func (w *wrapper) setDeadline(killAt instant) {
 
 // lose terminates the command because the lease is lost.
 func (w *wrapper) lose(cause error) {
-	if w.done || w.result.Lost != nil && !errors.Is(w.result.Lost, errEndedEarly) {
+	if w.done || w.result.Lost != nil && !errors.Is(w.result.Lost, ErrEndedEarly) {
 		return
 	}
 	w.result.Lost = cause
@@ -296,7 +293,7 @@ var errGuardStopped = errors.New("is not responding")
 func (w *wrapper) markTermed() {
 	w.termed = true
 	if w.result.Lost == nil {
-		w.result.Lost = errEndedEarly
+		w.result.Lost = ErrEndedEarly
 		if left := (w.deadline - bootNow()).Round(time.Millisecond); left > 0 {
 			w.cmd.Logf("the lease was not renewed and expires in %v: ending the command: SIGTERM now, SIGKILL at expiry", left)
 		} else {
