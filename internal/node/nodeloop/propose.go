@@ -105,11 +105,17 @@ func (l *Loop) propose(now time.Duration) {
 		return
 	}
 	q.linger.noteAcquires(items, now)
-	items = l.withTimeOfDay(items, now)
 	if l.members.transferAt != 0 {
 		// The transfer has timed out. Raft counts ticks, so after a pause it would still drop proposals.
 		l.replica.AbortTransfer()
 	}
+	l.proposeEntry(items, now)
+}
+
+// proposeEntry appends one entry to the log.
+func (l *Loop) proposeEntry(items []proposal, now time.Duration) {
+	q := &l.proposals
+	items = l.withTimeOfDay(items, now)
 	e := entry{handle: l.nextHandle(), items: items, proposed: now}
 	cmds := make([]core.Command, len(items))
 	var fromLease, revokes []core.Command

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"holdfast/server/core"
 	"holdfast/server/replica"
 )
 
@@ -96,7 +97,8 @@ func (l *Loop) yieldTo(to uint64, reason string, force bool) {
 	}
 	l.log.Info("transferring leadership", "to", replica.Called(l.Member(to)), "reason", reason)
 	force = force || l.retryingTransfer() && l.replacement(nil) != 0
-	if l.startTransfer(to); force {
+	l.startTransfer(to, force)
+	if force {
 		l.replica.ForceElection(to, effects{l})
 	}
 }
@@ -127,17 +129,34 @@ func (l *Loop) Transfer(to uint64, done func(error)) {
 		done(fmt.Errorf("%w: %s is unhealthy or disconnected (see its /readyz): choose another member", ErrNoTransfer, replica.Called(m)))
 	default:
 		l.members.transfer = &transfer{to, l.now() + 2*l.electionTimeout(), []func(error){done}}
-		l.startTransfer(to)
+		l.startTransfer(to, false)
 	}
 }
 
-func (l *Loop) startTransfer(to uint64) {
+func (l *Loop) startTransfer(to uint64, force bool) {
 	l.members.transferAt, l.changed = l.now(), true
-	if planned := l.leaving || l.members.transfer != nil; planned && len(l.proposals.inFlight) > 0 && !l.disk.silent {
+	planned := l.leaving || l.members.transfer != nil
+	if planned && len(l.proposals.inFlight) > 0 && !l.disk.silent {
 		l.proposals.successor = to
 		return
 	}
+	if planned && !force { // a forced campaign would start without the new entry, and could lose for that
+		l.logClock()
+	}
 	l.replica.TransferTo(to)
+}
+
+// logClock proposes an entry that only carries the clock. A successor continues from the last
+// logged time, so on a quiet cluster every hold would seem to have just begun.
+//
+// Nothing waits for this node's disk: Raft hands over once the successor has the entry.
+func (l *Loop) logClock() {
+	now := l.now()
+	unlogged := time.Duration(l.lease.Clock(now) - l.State().Clock())
+	if !l.leading || l.disk.slow > 0 || l.disk.silent || l.State().LockCount() == 0 || unlogged < l.cfg.Tick {
+		return
+	}
+	l.proposeEntry([]proposal{{cmd: core.Tick{}, reply: func(Answer) {}}}, now)
 }
 
 // continueTransfer starts a planned transfer once the entries in flight are applied.
