@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/clusterhook"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -79,6 +80,20 @@ func (c *Client) Queues(ctx context.Context) (*QueueReport, error) {
 		r.Deadlocks = append(r.Deadlocks, d)
 	}
 	return r, nil
+}
+
+func init() {
+	clusterhook.InspectLock = func(ctx context.Context, client any, lock string) (*holdfastv1.InspectLockResponse, error) {
+		return client.(*Client).inspectLock(ctx, lock)
+	}
+}
+
+func (c *Client) inspectLock(ctx context.Context, lock string) (*holdfastv1.InspectLockResponse, error) {
+	res, err := newerCall(ctx, c.mux, always, clients.InspectLock, &holdfastv1.InspectLockRequest{Lock: lock}, "has no history of locks")
+	if e, failed := errors.AsType[*driver.Error](err); failed {
+		return nil, asRead(e)
+	}
+	return res, nil
 }
 
 func waiterOf(w *holdfastv1.Waiter) Waiter {

@@ -211,7 +211,7 @@ func TestCasebookC37_StateHoldsNoWallClock(t *testing.T) {
 		case reflect.Struct:
 			for f := range x.Fields() {
 				at := path + "." + f.Name
-				if at == "core.Acquire.UnixMilli" || x == reflect.TypeFor[core.Event]() && f.Name == "UnixMilli" {
+				if at == "core.Acquire.UnixMilli" || at == "core.Applied.Endings.UnixMilli" || (x == reflect.TypeFor[core.Event]() && f.Name == "UnixMilli") {
 					continue // it only tells people when a job ran, or an event happened
 				}
 				for _, word := range []string{"unix", "wall", "timestamp", "date", "utc"} {

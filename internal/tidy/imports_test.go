@@ -37,7 +37,7 @@ var allowedImports = map[string][]string{
 	"shard":                    {"", "fence", "engine/cluster", "internal/client/workctx", "internal/faillog"},
 	"idempotency":              nil,
 	"engine":                   {"", "fence", "driver", "internal/client", "engine/internal", "internal/input/pgaddr", "internal/pgruns"},
-	"engine/cluster":           {"", "fence", "driver", "internal/client", "wire", "internal/sessionconn", "internal/input", "server/tlsfiles"},
+	"engine/cluster":           {"", "fence", "driver", "internal/client", "wire", "internal/clusterhook", "internal/sessionconn", "internal/input", "server/tlsfiles"},
 	"engine/memlock":           {"", "fence", "driver", "internal/client/observe", "internal/client/runs", "internal/client/terms", "server/core", "server/lease"},
 	"engine/internal/oncetest": nil,
 	"adaptor":                  {"", "fence", "driver", "engine", "elect", "gate/sqlgate"},
@@ -51,6 +51,7 @@ var allowedImports = map[string][]string{
 	"internal/pgoperator":          {"fence", "driver", "engine/cluster", "internal/jobhealth", "internal/pgruns", "server/core"},
 	"internal/calendar":            {"internal/input"},
 	"internal/jobhealth":           {"internal/calendar", "server/core"},
+	"internal/clusterhook":         {"wire"},
 	"internal/sessionconn":         {"wire", "internal/protoscan"},
 
 	// The gates.
@@ -63,7 +64,7 @@ var allowedImports = map[string][]string{
 	// The server.
 	"server":          with(leaves, "wire", "fence", "driver", "internal/node", "internal/protoscan", "internal/sessionconn", "internal/client/endpoint", "internal/calendar", "internal/jobhealth"),
 	"server/backup":   {"server/core", "server/store", "internal/node/keyspace", "internal/platform"},
-	"server/core":     {"internal/node/keyspace", "internal/node/policy", "internal/node/tree"},
+	"server/core":     {"internal/node/ending", "internal/node/keyspace", "internal/node/policy", "internal/node/tree"},
 	"server/lease":    {"server/core", "internal/node/tree"},
 	"server/peer":     {"server/internal/spool"},
 	"server/replica":  {"server/core"},
@@ -76,7 +77,7 @@ var allowedImports = map[string][]string{
 
 	// Programs.
 	"cmd/holdfast":              {"cmd/internal/cli"},
-	"cmd/internal/cli":          with(product, "lab", "internal/harness", "internal/client/clientconfig", "internal/client/runs", "internal/node/policy", "internal/calendar", "internal/pgoperator", "internal/pgruns", "internal/client/terms"),
+	"cmd/internal/cli":          with(product, "lab", "internal/harness", "internal/client/clientconfig", "internal/client/runs", "internal/clusterhook", "internal/node/ending", "internal/node/policy", "internal/calendar", "internal/pgoperator", "internal/pgruns", "internal/client/terms"),
 	"cmd/internal/commandtest":  nil,
 	"cmd/internal/operatortest": nil,
 	"cmd/internal/manuals":      {"cmd/internal/cli"},

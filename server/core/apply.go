@@ -30,7 +30,7 @@ func (s *State) ApplyInto(a *Applied, e Entry) (err error) {
 	}()
 	*a = Applied{
 		Results: emptied(a.Results), Notices: emptied(a.Notices), Events: emptied(a.Events),
-		Sessions: emptied(a.Sessions), Grants: emptied(a.Grants), Locks: emptied(a.Locks),
+		Sessions: emptied(a.Sessions), Grants: emptied(a.Grants), Locks: emptied(a.Locks), Endings: emptied(a.Endings),
 	}
 	if e.Index <= s.index {
 		return &HaltError{Index: e.Index, Kind: ErrOutOfOrder, Msg: fmt.Sprintf("entry %d has already been applied", s.index)}

@@ -98,6 +98,7 @@ func (t *step) startFailed(c StartFailed) Result {
 	if r := t.endedRun(l.job, c.Key); r == nil || r.Outcome != RunSucceeded { // another host may have done the work
 		t.changeJob(c.Lock, func(j *job) { j.retired = false })
 		t.addUnstarted(c.Lock, Run{Key: c.Key, Label: c.Label, Host: c.Host, Reason: c.Reason, Remember: c.Remember, owner: c.Owner})
+		t.reportStartFailure(c)
 	}
 	return Result{Status: Done}
 }

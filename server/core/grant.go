@@ -70,6 +70,7 @@ func (e end) isConfirmed() bool {
 // grant's terms require that. If the lock remains, the caller must settle it.
 func (t *step) endGrant(g *grant, e end) (lockRemains bool) {
 	l := *t.mustLock(g.Lock)
+	t.reportEnd(g, l.job.running(), e)
 	t.removeGrant(&l, g)
 	x := t.mustSession(g.Session)
 	x.held--

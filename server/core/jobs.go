@@ -249,6 +249,7 @@ func (t *step) clearRun(c ClearRun) Result {
 	cause := CauseOperator
 	if c.Grant != 0 {
 		cause = CauseCancelled
+		t.reportRefund(r)
 	}
 	retired := l.job.retired
 	t.forget(l, cause, c.By, []*Run{r})

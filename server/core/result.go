@@ -1,6 +1,10 @@
 package core
 
-import "time"
+import (
+	"time"
+
+	"holdfast/internal/node/ending"
+)
 
 // Status is the state of one request, or the answer to any command.
 type Status uint8
@@ -215,6 +219,8 @@ type Applied struct {
 	Sessions []SessionID
 	Grants   []uint64
 	Locks    []string
+	// Endings are the losses, failed runs and long holds, for the server's own use.
+	Endings []ending.Record
 }
 
 // SessionView is what the state says of a session.

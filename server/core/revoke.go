@@ -70,6 +70,7 @@ func (t *step) mark(g *grant, c Revoke) Result {
 	e := grantEvent(EventRevoked, &next)
 	e.Cause, e.By, e.Burnt = endCause(c.Cause), c.By, next.burnt
 	t.emitOf(g.Session, e)
+	t.reportRevocation(&next)
 	t.touchGrant(&next)
 	return Result{Status: Done, Number: next.burnt, Revision: t.rev()}
 }

@@ -656,7 +656,8 @@ type InspectLockResponse struct {
 	HistoryMs       uint64                 `protobuf:"varint,4,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`                   // age of the oldest event that the service still keeps
 	Refusals        []*RefusedToken        `protobuf:"bytes,5,rep,name=refusals,proto3" json:"refusals,omitempty"`                                       // at most 50, newest first
 	Read            *ReadInfo              `protobuf:"bytes,6,opt,name=read,proto3" json:"read,omitempty"`
-	Job             *Job                   `protobuf:"bytes,7,opt,name=job,proto3" json:"job,omitempty"` // absent if the lock is no job
+	Job             *Job                   `protobuf:"bytes,7,opt,name=job,proto3" json:"job,omitempty"`   // absent if the lock is no job
+	Past            *LockPast              `protobuf:"bytes,8,opt,name=past,proto3" json:"past,omitempty"` // absent from a server of release 0.11.0 or earlier
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -740,19 +741,115 @@ func (x *InspectLockResponse) GetJob() *Job {
 	return nil
 }
 
+func (x *InspectLockResponse) GetPast() *LockPast {
+	if x != nil {
+		return x.Past
+	}
+	return nil
+}
+
+// LockPast has the losses, the failed or unstarted runs, and the holds of 10 s or more that the
+// answering member remembers of a lock. Short healthy holds do not displace them.
+type LockPast struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Ended []*EndedGrant          `protobuf:"bytes,1,rep,name=ended,proto3" json:"ended,omitempty"` // at most 50 of each of the three kinds, newest first
+	// The times of day after which the list has every record of a kind.
+	LossesFromUnixMs     int64 `protobuf:"varint,2,opt,name=losses_from_unix_ms,json=lossesFromUnixMs,proto3" json:"losses_from_unix_ms,omitempty"`
+	FailedRunsFromUnixMs int64 `protobuf:"varint,3,opt,name=failed_runs_from_unix_ms,json=failedRunsFromUnixMs,proto3" json:"failed_runs_from_unix_ms,omitempty"`
+	LongHoldsFromUnixMs  int64 `protobuf:"varint,4,opt,name=long_holds_from_unix_ms,json=longHoldsFromUnixMs,proto3" json:"long_holds_from_unix_ms,omitempty"`
+	Omissions            bool  `protobuf:"varint,5,opt,name=omissions,proto3" json:"omissions,omitempty"` // a session has ended with over 1000 locks, and only that many were recorded
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
+}
+
+func (x *LockPast) Reset() {
+	*x = LockPast{}
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockPast) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockPast) ProtoMessage() {}
+
+func (x *LockPast) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockPast.ProtoReflect.Descriptor instead.
+func (*LockPast) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *LockPast) GetEnded() []*EndedGrant {
+	if x != nil {
+		return x.Ended
+	}
+	return nil
+}
+
+func (x *LockPast) GetLossesFromUnixMs() int64 {
+	if x != nil {
+		return x.LossesFromUnixMs
+	}
+	return 0
+}
+
+func (x *LockPast) GetFailedRunsFromUnixMs() int64 {
+	if x != nil {
+		return x.FailedRunsFromUnixMs
+	}
+	return 0
+}
+
+func (x *LockPast) GetLongHoldsFromUnixMs() int64 {
+	if x != nil {
+		return x.LongHoldsFromUnixMs
+	}
+	return 0
+}
+
+func (x *LockPast) GetOmissions() bool {
+	if x != nil {
+		return x.Omissions
+	}
+	return false
+}
+
 type EndedGrant struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Event         *Event                 `protobuf:"bytes,1,opt,name=event,proto3" json:"event,omitempty"` // of kind released
-	AgoMs         uint64                 `protobuf:"varint,2,opt,name=ago_ms,json=agoMs,proto3" json:"ago_ms,omitempty"`
-	HeldMs        *uint64                `protobuf:"varint,3,opt,name=held_ms,json=heldMs,proto3,oneof" json:"held_ms,omitempty"` // absent if the start is no longer kept
-	Revoked       bool                   `protobuf:"varint,4,opt,name=revoked,proto3" json:"revoked,omitempty"`                   // it was revoked before it ended
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Event   *Event                 `protobuf:"bytes,1,opt,name=event,proto3" json:"event,omitempty"` // of kind released
+	AgoMs   uint64                 `protobuf:"varint,2,opt,name=ago_ms,json=agoMs,proto3" json:"ago_ms,omitempty"`
+	HeldMs  *uint64                `protobuf:"varint,3,opt,name=held_ms,json=heldMs,proto3,oneof" json:"held_ms,omitempty"` // absent if the start is no longer kept
+	Revoked bool                   `protobuf:"varint,4,opt,name=revoked,proto3" json:"revoked,omitempty"`                   // it was revoked before it ended
+	// The remaining fields are set only in a LockPast.
+	RevokeCause string `protobuf:"bytes,5,opt,name=revoke_cause,json=revokeCause,proto3" json:"revoke_cause,omitempty"` // if revoked: operator or max-hold
+	StoppingMs  uint64 `protobuf:"varint,6,opt,name=stopping_ms,json=stoppingMs,proto3" json:"stopping_ms,omitempty"`   // if revoked: the time from then until it ended
+	SilentMs    uint64 `protobuf:"varint,7,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"`         // if expired: the time without a renewal
+	// The run did not start. The event may then have no cause, and it has no grant or session if
+	// the run failed before it had the lock.
+	NotStarted    bool   `protobuf:"varint,8,opt,name=not_started,json=notStarted,proto3" json:"not_started,omitempty"`
+	Reason        string `protobuf:"bytes,9,opt,name=reason,proto3" json:"reason,omitempty"`                             // why it did not start, if the client said so
+	ExitCode      *int32 `protobuf:"varint,10,opt,name=exit_code,json=exitCode,proto3,oneof" json:"exit_code,omitempty"` // as in ReleaseRequest
+	Signal        string `protobuf:"bytes,11,opt,name=signal,proto3" json:"signal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EndedGrant) Reset() {
 	*x = EndedGrant{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[10]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -764,7 +861,7 @@ func (x *EndedGrant) String() string {
 func (*EndedGrant) ProtoMessage() {}
 
 func (x *EndedGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[10]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -777,7 +874,7 @@ func (x *EndedGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedGrant.ProtoReflect.Descriptor instead.
 func (*EndedGrant) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *EndedGrant) GetEvent() *Event {
@@ -806,6 +903,55 @@ func (x *EndedGrant) GetRevoked() bool {
 		return x.Revoked
 	}
 	return false
+}
+
+func (x *EndedGrant) GetRevokeCause() string {
+	if x != nil {
+		return x.RevokeCause
+	}
+	return ""
+}
+
+func (x *EndedGrant) GetStoppingMs() uint64 {
+	if x != nil {
+		return x.StoppingMs
+	}
+	return 0
+}
+
+func (x *EndedGrant) GetSilentMs() uint64 {
+	if x != nil {
+		return x.SilentMs
+	}
+	return 0
+}
+
+func (x *EndedGrant) GetNotStarted() bool {
+	if x != nil {
+		return x.NotStarted
+	}
+	return false
+}
+
+func (x *EndedGrant) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *EndedGrant) GetExitCode() int32 {
+	if x != nil && x.ExitCode != nil {
+		return *x.ExitCode
+	}
+	return 0
+}
+
+func (x *EndedGrant) GetSignal() string {
+	if x != nil {
+		return x.Signal
+	}
+	return ""
 }
 
 var File_holdfast_v1_diagnostics_proto protoreflect.FileDescriptor
@@ -866,7 +1012,7 @@ const file_holdfast_v1_diagnostics_proto_rawDesc = "" +
 	"\x12InspectLockRequest\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x12\x1f\n" +
 	"\vallow_stale\x18\x02 \x01(\bR\n" +
-	"allowStale\"\xbb\x02\n" +
+	"allowStale\"\xe6\x02\n" +
 	"\x13InspectLockResponse\x12%\n" +
 	"\x04lock\x18\x01 \x01(\v2\x11.holdfast.v1.LockR\x04lock\x12)\n" +
 	"\x10closing_revision\x18\x02 \x01(\x04R\x0fclosingRevision\x12-\n" +
@@ -875,15 +1021,34 @@ const file_holdfast_v1_diagnostics_proto_rawDesc = "" +
 	"history_ms\x18\x04 \x01(\x04R\thistoryMs\x125\n" +
 	"\brefusals\x18\x05 \x03(\v2\x19.holdfast.v1.RefusedTokenR\brefusals\x12)\n" +
 	"\x04read\x18\x06 \x01(\v2\x15.holdfast.v1.ReadInfoR\x04read\x12\"\n" +
-	"\x03job\x18\a \x01(\v2\x10.holdfast.v1.JobR\x03job\"\x91\x01\n" +
+	"\x03job\x18\a \x01(\v2\x10.holdfast.v1.JobR\x03job\x12)\n" +
+	"\x04past\x18\b \x01(\v2\x15.holdfast.v1.LockPastR\x04past\"\xf4\x01\n" +
+	"\bLockPast\x12-\n" +
+	"\x05ended\x18\x01 \x03(\v2\x17.holdfast.v1.EndedGrantR\x05ended\x12-\n" +
+	"\x13losses_from_unix_ms\x18\x02 \x01(\x03R\x10lossesFromUnixMs\x126\n" +
+	"\x18failed_runs_from_unix_ms\x18\x03 \x01(\x03R\x14failedRunsFromUnixMs\x124\n" +
+	"\x17long_holds_from_unix_ms\x18\x04 \x01(\x03R\x13longHoldsFromUnixMs\x12\x1c\n" +
+	"\tomissions\x18\x05 \x01(\bR\tomissions\"\xf3\x02\n" +
 	"\n" +
 	"EndedGrant\x12(\n" +
 	"\x05event\x18\x01 \x01(\v2\x12.holdfast.v1.EventR\x05event\x12\x15\n" +
 	"\x06ago_ms\x18\x02 \x01(\x04R\x05agoMs\x12\x1c\n" +
 	"\aheld_ms\x18\x03 \x01(\x04H\x00R\x06heldMs\x88\x01\x01\x12\x18\n" +
-	"\arevoked\x18\x04 \x01(\bR\arevokedB\n" +
+	"\arevoked\x18\x04 \x01(\bR\arevoked\x12!\n" +
+	"\frevoke_cause\x18\x05 \x01(\tR\vrevokeCause\x12\x1f\n" +
+	"\vstopping_ms\x18\x06 \x01(\x04R\n" +
+	"stoppingMs\x12\x1b\n" +
+	"\tsilent_ms\x18\a \x01(\x04R\bsilentMs\x12\x1f\n" +
+	"\vnot_started\x18\b \x01(\bR\n" +
+	"notStarted\x12\x16\n" +
+	"\x06reason\x18\t \x01(\tR\x06reason\x12 \n" +
+	"\texit_code\x18\n" +
+	" \x01(\x05H\x01R\bexitCode\x88\x01\x01\x12\x16\n" +
+	"\x06signal\x18\v \x01(\tR\x06signalB\n" +
 	"\n" +
-	"\b_held_ms2\xaf\x01\n" +
+	"\b_held_msB\f\n" +
+	"\n" +
+	"_exit_code2\xaf\x01\n" +
 	"\x12DiagnosticsService\x12G\n" +
 	"\bDiagnose\x12\x1c.holdfast.v1.DiagnoseRequest\x1a\x1d.holdfast.v1.DiagnoseResponse\x12P\n" +
 	"\vInspectLock\x12\x1f.holdfast.v1.InspectLockRequest\x1a .holdfast.v1.InspectLockResponseB%Z#holdfast/wire/holdfastv1;holdfastv1b\x06proto3"
@@ -900,7 +1065,7 @@ func file_holdfast_v1_diagnostics_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_diagnostics_proto_rawDescData
 }
 
-var file_holdfast_v1_diagnostics_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_holdfast_v1_diagnostics_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_holdfast_v1_diagnostics_proto_goTypes = []any{
 	(*DiagnoseRequest)(nil),       // 0: holdfast.v1.DiagnoseRequest
 	(*DiagnoseResponse)(nil),      // 1: holdfast.v1.DiagnoseResponse
@@ -912,45 +1077,48 @@ var file_holdfast_v1_diagnostics_proto_goTypes = []any{
 	(*DeadlockStep)(nil),          // 7: holdfast.v1.DeadlockStep
 	(*InspectLockRequest)(nil),    // 8: holdfast.v1.InspectLockRequest
 	(*InspectLockResponse)(nil),   // 9: holdfast.v1.InspectLockResponse
-	(*EndedGrant)(nil),            // 10: holdfast.v1.EndedGrant
-	(*ClusterStatusResponse)(nil), // 11: holdfast.v1.ClusterStatusResponse
-	(*ReadInfo)(nil),              // 12: holdfast.v1.ReadInfo
-	(*Job)(nil),                   // 13: holdfast.v1.Job
-	(*Run)(nil),                   // 14: holdfast.v1.Run
-	(*Waiter)(nil),                // 15: holdfast.v1.Waiter
-	(*Lock)(nil),                  // 16: holdfast.v1.Lock
-	(*RefusedToken)(nil),          // 17: holdfast.v1.RefusedToken
-	(*Event)(nil),                 // 18: holdfast.v1.Event
+	(*LockPast)(nil),              // 10: holdfast.v1.LockPast
+	(*EndedGrant)(nil),            // 11: holdfast.v1.EndedGrant
+	(*ClusterStatusResponse)(nil), // 12: holdfast.v1.ClusterStatusResponse
+	(*ReadInfo)(nil),              // 13: holdfast.v1.ReadInfo
+	(*Job)(nil),                   // 14: holdfast.v1.Job
+	(*Run)(nil),                   // 15: holdfast.v1.Run
+	(*Waiter)(nil),                // 16: holdfast.v1.Waiter
+	(*Lock)(nil),                  // 17: holdfast.v1.Lock
+	(*RefusedToken)(nil),          // 18: holdfast.v1.RefusedToken
+	(*Event)(nil),                 // 19: holdfast.v1.Event
 }
 var file_holdfast_v1_diagnostics_proto_depIdxs = []int32{
 	5,  // 0: holdfast.v1.DiagnoseResponse.queues:type_name -> holdfast.v1.Queue
 	6,  // 1: holdfast.v1.DiagnoseResponse.deadlocks:type_name -> holdfast.v1.Deadlock
-	11, // 2: holdfast.v1.DiagnoseResponse.cluster:type_name -> holdfast.v1.ClusterStatusResponse
-	12, // 3: holdfast.v1.DiagnoseResponse.read:type_name -> holdfast.v1.ReadInfo
+	12, // 2: holdfast.v1.DiagnoseResponse.cluster:type_name -> holdfast.v1.ClusterStatusResponse
+	13, // 3: holdfast.v1.DiagnoseResponse.read:type_name -> holdfast.v1.ReadInfo
 	4,  // 4: holdfast.v1.DiagnoseResponse.totals:type_name -> holdfast.v1.Totals
 	3,  // 5: holdfast.v1.DiagnoseResponse.unhealthy_jobs:type_name -> holdfast.v1.UnhealthyJob
-	13, // 6: holdfast.v1.DiagnoseResponse.jobs:type_name -> holdfast.v1.Job
+	14, // 6: holdfast.v1.DiagnoseResponse.jobs:type_name -> holdfast.v1.Job
 	2,  // 7: holdfast.v1.DiagnoseResponse.capacities:type_name -> holdfast.v1.Capacity
-	14, // 8: holdfast.v1.UnhealthyJob.last_run:type_name -> holdfast.v1.Run
-	14, // 9: holdfast.v1.UnhealthyJob.last_success:type_name -> holdfast.v1.Run
-	15, // 10: holdfast.v1.Queue.oldest:type_name -> holdfast.v1.Waiter
+	15, // 8: holdfast.v1.UnhealthyJob.last_run:type_name -> holdfast.v1.Run
+	15, // 9: holdfast.v1.UnhealthyJob.last_success:type_name -> holdfast.v1.Run
+	16, // 10: holdfast.v1.Queue.oldest:type_name -> holdfast.v1.Waiter
 	7,  // 11: holdfast.v1.Deadlock.steps:type_name -> holdfast.v1.DeadlockStep
-	15, // 12: holdfast.v1.DeadlockStep.waiter:type_name -> holdfast.v1.Waiter
-	16, // 13: holdfast.v1.InspectLockResponse.lock:type_name -> holdfast.v1.Lock
-	10, // 14: holdfast.v1.InspectLockResponse.ended:type_name -> holdfast.v1.EndedGrant
-	17, // 15: holdfast.v1.InspectLockResponse.refusals:type_name -> holdfast.v1.RefusedToken
-	12, // 16: holdfast.v1.InspectLockResponse.read:type_name -> holdfast.v1.ReadInfo
-	13, // 17: holdfast.v1.InspectLockResponse.job:type_name -> holdfast.v1.Job
-	18, // 18: holdfast.v1.EndedGrant.event:type_name -> holdfast.v1.Event
-	0,  // 19: holdfast.v1.DiagnosticsService.Diagnose:input_type -> holdfast.v1.DiagnoseRequest
-	8,  // 20: holdfast.v1.DiagnosticsService.InspectLock:input_type -> holdfast.v1.InspectLockRequest
-	1,  // 21: holdfast.v1.DiagnosticsService.Diagnose:output_type -> holdfast.v1.DiagnoseResponse
-	9,  // 22: holdfast.v1.DiagnosticsService.InspectLock:output_type -> holdfast.v1.InspectLockResponse
-	21, // [21:23] is the sub-list for method output_type
-	19, // [19:21] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	16, // 12: holdfast.v1.DeadlockStep.waiter:type_name -> holdfast.v1.Waiter
+	17, // 13: holdfast.v1.InspectLockResponse.lock:type_name -> holdfast.v1.Lock
+	11, // 14: holdfast.v1.InspectLockResponse.ended:type_name -> holdfast.v1.EndedGrant
+	18, // 15: holdfast.v1.InspectLockResponse.refusals:type_name -> holdfast.v1.RefusedToken
+	13, // 16: holdfast.v1.InspectLockResponse.read:type_name -> holdfast.v1.ReadInfo
+	14, // 17: holdfast.v1.InspectLockResponse.job:type_name -> holdfast.v1.Job
+	10, // 18: holdfast.v1.InspectLockResponse.past:type_name -> holdfast.v1.LockPast
+	11, // 19: holdfast.v1.LockPast.ended:type_name -> holdfast.v1.EndedGrant
+	19, // 20: holdfast.v1.EndedGrant.event:type_name -> holdfast.v1.Event
+	0,  // 21: holdfast.v1.DiagnosticsService.Diagnose:input_type -> holdfast.v1.DiagnoseRequest
+	8,  // 22: holdfast.v1.DiagnosticsService.InspectLock:input_type -> holdfast.v1.InspectLockRequest
+	1,  // 23: holdfast.v1.DiagnosticsService.Diagnose:output_type -> holdfast.v1.DiagnoseResponse
+	9,  // 24: holdfast.v1.DiagnosticsService.InspectLock:output_type -> holdfast.v1.InspectLockResponse
+	23, // [23:25] is the sub-list for method output_type
+	21, // [21:23] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_diagnostics_proto_init() }
@@ -960,14 +1128,14 @@ func file_holdfast_v1_diagnostics_proto_init() {
 	}
 	file_holdfast_v1_holdfast_proto_init()
 	file_holdfast_v1_schedules_proto_init()
-	file_holdfast_v1_diagnostics_proto_msgTypes[10].OneofWrappers = []any{}
+	file_holdfast_v1_diagnostics_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_diagnostics_proto_rawDesc), len(file_holdfast_v1_diagnostics_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -8,6 +8,7 @@ import (
 	"holdfast/internal/asynclog"
 	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
+	"holdfast/server/internal/history"
 	"holdfast/server/lease"
 	"holdfast/server/peer"
 	"holdfast/server/replica"
@@ -66,6 +67,7 @@ func (n *Node) observer(peers *transport) nodeloop.Observer {
 		Applied: func(a replica.Applied) {
 			n.publishPolicy(n.loop.State())
 			n.hub.publish(a.Did.Events)
+			n.history.Applied(n.loop.State(), history.Position{Index: a.Entry.Index, Term: a.Entry.Term}, a.Did.Endings)
 			keys := n.loop.State().Keys()
 			n.claims.applied(a.Entry.Commands, keys.Revision())
 			n.keys.publish(keys, nil)
@@ -79,6 +81,7 @@ func (n *Node) observer(peers *transport) nodeloop.Observer {
 		Installed: func(st *core.State) {
 			n.publishPolicy(st)
 			n.hub.start(st.Revision())
+			n.history.Installed(st)
 			n.claims.skippedTo(st.Keys().Revision())
 			n.keys.publish(st.Keys(), nil)
 			n.offerState(st)
@@ -102,6 +105,7 @@ func (n *Node) shutDown() {
 	}
 	n.cfg.dialer.stop()
 	n.met.unregister()
+	n.history.Close()
 	asynclog.Flush(n.log)
 	close(n.done)
 }

@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/asynclog"
 	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
+	"holdfast/server/internal/history"
 	"holdfast/server/internal/integrity"
 	"holdfast/server/peer"
 	"holdfast/server/replica"
@@ -34,6 +35,7 @@ type Node struct {
 	policy atomic.Pointer[AppliedPolicy]
 	met    *nodeMetrics
 
+	history     *history.History
 	capacityLog capacityLog
 
 	port *peer.Port // nil: no port for members
@@ -172,6 +174,7 @@ func (n *Node) openWith(ctx context.Context, s *store.Store) error {
 		return err
 	}
 	grew := logNamesOtherMember(s.Recovered().Entries, s.Meta().NodeID)
+	stored := lastStored(s.Recovered().Entries)
 	m, err := n.newReplica(s)
 	if err != nil {
 		return err
@@ -189,6 +192,7 @@ func (n *Node) openWith(ctx context.Context, s *store.Store) error {
 	if err := checkMember(n.cfg, s.Meta().NodeID, members); err != nil {
 		return err
 	}
+	n.history = history.New(n.log, m.State(), stored)
 	n.newLoop(s, m, peers)
 	return nil
 }

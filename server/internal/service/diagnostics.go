@@ -9,10 +9,11 @@ import (
 	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 	"holdfast/server/internal/contention"
+	"holdfast/server/internal/history"
 )
 
 const (
-	// InspectLock lists this many waiters, and this many ended grants and refusals.
+	// InspectLock lists this many waiters, and this many ended grants, refusals and records of each class.
 	inspectWaiters, inspectRecords = 1000, 50
 	// waitBytes bounds the size of a queue or a step of a deadlock in a response.
 	waitBytes = itemBytes + identityBytes + 2*core.MaxLockName + 2*core.MaxLabel + core.MaxRunKey
@@ -72,6 +73,7 @@ type Inspection struct {
 	Lock     core.LockView
 	Ended    []core.EndedGrant
 	Since    core.Clock // of the oldest retained event
+	Past     history.Past
 	Refusals []core.RefusedToken
 	Job      *JobHealth // nil if the lock is no job
 }
@@ -82,6 +84,7 @@ func (c *Call) InspectLock(ctx context.Context, name string, stale bool) (in Ins
 		in.Lock, _ = s.Lock(name, inspectWaiters)
 		in.Lock.Name = name
 		in.Ended, in.Since = s.EndedGrants(name, inspectRecords)
+		in.Past = c.s.node.Past(name, s.Revision(), inspectRecords)
 		who := c.identity()
 		for _, r := range slices.Backward(s.Refused(core.RefusedKept)) {
 			if r.Lock == name && len(in.Refusals) < inspectRecords && visibleRefusal(who, &r.RefusedToken) {
@@ -93,7 +96,8 @@ func (c *Call) InspectLock(ctx context.Context, name string, stale bool) (in Ins
 			in.Job = new(judgeJob(status, time.Now()))
 			jobBytes = in.Job.addFailures(s, jobhealth.FailuresShown)
 		}
-		return lockBytes(&in.Lock) + jobBytes + (len(in.Ended)+len(in.Refusals))*recordBytes
+		pastBytes := len(in.Past.Records) * (recordBytes + tokenBytes(name))
+		return lockBytes(&in.Lock) + jobBytes + pastBytes + (len(in.Ended)+len(in.Refusals))*recordBytes
 	})
 	return in, info, err
 }

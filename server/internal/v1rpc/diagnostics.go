@@ -58,6 +58,7 @@ func inspectLock(ctx context.Context, c *call, m *pb.InspectLockRequest) (*pb.In
 	out := &pb.InspectLockResponse{
 		Lock: lockMessage(info, &in.Lock), ClosingRevision: uint64(in.Lock.Closing),
 		Ended: messages(info.Moment, in.Ended, endedMessage), HistoryMs: wire.Millis(info.Since(in.Since)), Read: readInfo(info),
+		Past: pastMessage(info.Moment, in.Past),
 	}
 	if in.Job != nil {
 		out.Job = jobMessage(info.Moment, in.Job)

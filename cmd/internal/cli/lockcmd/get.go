@@ -2,8 +2,10 @@ package lockcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,6 +16,7 @@ import (
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/render"
+	"holdfast/cmd/internal/cli/tty"
 	"holdfast/driver"
 	"holdfast/engine/cluster"
 )
@@ -31,6 +34,10 @@ it shows who closed it and the command that reopens it. For a job it shows the
 schedule, the failed keys and the runs, newest first. A lock that is free, open,
 and has no value, runs or schedule does not exist: exit code 66.
 
+A server also remembers the lock's losses, failed runs and holds of 10s or more,
+even if it is free now. They go to standard error, with the time to which that
+record reaches back. A crash of the leader can shorten the time shown for a hold.
+
 ` + exit.Help,
 		Args: flags.ExactArgs("NAME"),
 	}
@@ -41,20 +48,48 @@ and has no value, runs or schedule does not exist: exit code 66.
 			return err
 		}
 		return backend.CallOperator(cmd, func(ctx context.Context, client backend.Operator) error {
-			l, job, err := getWithJob(ctx, client, args[0])
-			if remote.IsNotFound(err) && job != nil && job.LastRun != nil {
-				return exit.WithCode(exit.Missing, fmt.Errorf("lock %q has no runs: %s; see 'holdfast job list'", args[0], render.RunText(*job.LastRun)))
-			}
-			if remote.IsNotFound(err) {
-				return exit.WithCode(exit.Missing, fmt.Errorf("no lock %q: it has no holder, waiter, value or run", args[0]))
-			}
-			if err != nil {
-				return err
-			}
-			return showLock(cmd.OutOrStdout(), *format, l, job, client.Address)
+			return getLock(ctx, cmd, client, args[0], *format)
 		})
 	}
 	return cmd
+}
+
+// getLock prints a lock and its past. The past goes to standard error, because scripts search
+// the output for a host's name to learn whether it holds the lock.
+func getLock(ctx context.Context, cmd *cobra.Command, client backend.Operator, name, format string) error {
+	l, job, err := getWithJob(ctx, client, name)
+	if remote.IsNotFound(err) {
+		return missingLock(name, job, readPast(ctx, client.Server, name))
+	}
+	if err != nil {
+		return err
+	}
+	if err := showLock(cmd.OutOrStdout(), format, l, job, client.Address); err != nil {
+		return err
+	}
+	// A script may parse both streams as JSON, and cron mails whatever a command prints.
+	stderr := cmd.ErrOrStderr()
+	file, isFile := stderr.(*os.File)
+	forPerson := isFile && tty.IsTerminal(int(file.Fd()))
+	if format == flags.FormatJSON && !forPerson {
+		return nil
+	}
+	if p := readPast(ctx, client.Server, name); p.hasRecords || (forPerson && p.text != "") {
+		fmt.Fprintln(stderr, p.text)
+	}
+	return nil
+}
+
+// missingLock returns the error for a lock that does not exist. job may be nil.
+func missingLock(name string, job *cluster.Job, p past) error {
+	text := fmt.Sprintf("no lock %q: it has no holder, waiter, value or run", name)
+	if job != nil && job.LastRun != nil {
+		text = fmt.Sprintf("lock %q has no runs: %s; see 'holdfast job list'", name, render.RunText(*job.LastRun))
+	}
+	if p.text != "" {
+		text += "\n" + p.text
+	}
+	return exit.WithCode(exit.Missing, errors.New(text))
 }
 
 // showLock prints a lock in a format. job may be nil.

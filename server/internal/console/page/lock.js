@@ -4,6 +4,7 @@ import { call, root } from "./api.js";
 import { h } from "./dom.js";
 import { count, duration, ownerName, time, value } from "./format.js";
 import { jobBadges, jobCards } from "./jobs.js";
+import { pastCard } from "./past.js";
 import { refusalCard } from "./refusals.js";
 import { keyCell, lastRunBadge, runsCard } from "./runs.js";
 import { timeline } from "./timeline.js";
@@ -38,6 +39,7 @@ export async function loadLock({ params, allowStale, signal }) {
         queue.map((w) => [`${w.sessionId}`, count(w.place), owner(w), identityLink(w.identity), sessionLink(w.sessionId),
           w.shared ? "Shared" : "Exclusive", duration(w.waitedMs), keyCell(w.onceFor)]),
         "No client is waiting.")),
+      pastCard(inspection),
       refusalCard(refusals),
     ],
   };

@@ -15,7 +15,7 @@ const endings = {
 };
 
 /** Says how a grant ended. @param {EndedGrant["event"]} event @param {boolean} [revoked] @returns {[tone: string, text: string]} */
-function ending({ cause, failed, onceFor }, revoked) {
+export function ending({ cause, failed, onceFor }, revoked) {
   const usual = endings[cause] ?? ["plain", cause];
   if (usual[0] !== "good") return usual;
   if (revoked) return ["warn", "Revoked"];

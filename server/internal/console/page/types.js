@@ -14,10 +14,13 @@
  * @typedef {{name: string, holders?: Holder[], holderCount?: number, waiters?: number, queue?: Waiter[], limit?: number,
  *   value?: string, closedCause?: string, opensInMs?: string, closedBy?: Owner, runs?: Run[], runCount?: number, lastSuccess?: Run, forgottenEarly?: number}} Lock
  * @typedef {{read: {revision?: string}}} Read
- * @typedef {{event: Owner & {grant: string, tokenNumber: string, cause: string, by?: string, onceFor?: string, failed?: boolean}, agoMs?: string, heldMs?: string, revoked?: boolean}} EndedGrant
+ * @typedef {{event: Owner & {grant: string, tokenNumber: string, cause: string, by?: string, onceFor?: string, failed?: boolean, unixMs?: string},
+ *   agoMs?: string, heldMs?: string, revoked?: boolean, revokeCause?: string, stoppingMs?: string, silentMs?: string,
+ *   notStarted?: boolean, reason?: string, exitCode?: number, signal?: string}} EndedGrant
+ * @typedef {{ended?: EndedGrant[], lossesFromUnixMs: string, failedRunsFromUnixMs: string, longHoldsFromUnixMs: string, omissions?: boolean}} Past
  * @typedef {{lock?: string, gate?: string, place?: string, from?: string, kind: string, use?: string, offered?: string, seen?: string,
  *   count?: number, last: string, ahead?: boolean}} Refusal
- * @typedef {Read & {lock: Lock, job?: Job, closingRevision?: string, ended?: EndedGrant[], historyMs?: string, refusals?: Refusal[]}} Inspection
+ * @typedef {Read & {lock: Lock, job?: Job, closingRevision?: string, ended?: EndedGrant[], historyMs?: string, past?: Past, refusals?: Refusal[]}} Inspection
  * @typedef {{id: string, name?: string, clientAddress?: string, learner?: boolean, known?: boolean, reached?: boolean, matchIndex?: string,
  *   receivesSnapshot?: boolean, supports?: number}} Member
  * @typedef {{nodeId: string, leaderId?: string, term?: string, commitIndex?: string, ready?: boolean, notReadyReason?: string,
