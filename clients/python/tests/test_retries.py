@@ -1,8 +1,10 @@
 """The rules for a further attempt, without a clock."""
 
+import json
 import math
 
 import pytest
+from support import REPOSITORY
 
 from holdfast._arming.attempt import Attempt, Obstacle, Setback, by_kind, pool_full
 from holdfast._arming.retries import Retries
@@ -11,6 +13,8 @@ from holdfast._rpc.transport import Call
 from holdfast._runtime.time import now
 from holdfast.errors import Refused
 
+TABLE = REPOSITORY / "clients/conformance/testdata/retry-pauses.json"
+PAUSES = json.loads(TABLE.read_text())
 ERROR = OSError()
 NONE = math.inf
 SETBACKS = {
@@ -79,16 +83,37 @@ def test_pauses_double_up_to_two_seconds():
         assert most / 2 <= retry.pause <= most + 0.001
 
 
-@pytest.mark.parametrize("wait", [90, 120, 600, 3600])
-def test_a_host_whose_packets_are_dropped_leaves_the_lock_to_others(wait):
-    _, retries = play(Retries(wait), SETBACKS["http down"], took=60, is_contended=True)
-    # A client that fails after one attempt leaves them the rest of the wait.
-    assert sum(retry.pause for retry in retries) >= 0.9 * (wait - 60)
+@pytest.mark.parametrize("case", PAUSES["cases"], ids=lambda case: case["name"])
+def test_the_pauses_that_all_clients_share(case):
+    names = {
+        "unreachable": "http down",
+        "undrained": "http draining",
+        "database-down": "database down",
+        "pool-full": "pool",
+    }
+    setback = SETBACKS[names[case["obstacle"]]]
+    for _ in range(20):  # the back-off is random
+        wait = NONE if case["wait"] is None else case["wait"]
+        retries = Retries(wait, case["election"])
+        for _ in range(case["earlier"]):
+            retries.after(setback, 0, 0, 0, case["contended"])
+        retry = retries.after(setback, 0, 0, case["took"], case["contended"])
+        if case["action"] == "fail":
+            assert retry is None
+        else:
+            assert retry.gives_back is (case["action"] == "give-back")
+            assert case["least"] <= retry.pause <= case["most"]
 
 
-def test_a_stuck_pool_is_tried_again_soon():
-    retry = Retries(600).after(SETBACKS["pool"], 0, 0, 5, True)
-    assert 5 < retry.pause <= 5.2
+@pytest.mark.parametrize("wait, share", [(120, 0.5), (600, 0.75), (3600, 0.88)])
+def test_a_host_whose_packets_are_dropped_leaves_the_lock_to_others(wait, share):
+    _, retries = play(Retries(wait), SETBACKS["http down"], took=15, is_contended=True)
+    assert sum(retry.pause for retry in retries) >= share * wait
+
+
+def test_a_pause_leaves_half_of_the_gates_timeout():
+    retry = Retries(600).after(SETBACKS["http down, timeout 20"], 0, 0, 4, True)
+    assert retry.pause == retry.seconds == 8
 
 
 @pytest.mark.parametrize(

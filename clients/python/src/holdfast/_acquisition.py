@@ -7,7 +7,7 @@ import math
 from collections.abc import Callable, Iterator
 from typing import Generic, TypeVar
 
-from ._arming.attempt import POOL_SECONDS, Attempt
+from ._arming.attempt import POOL_SECONDS, SILENCE_SECONDS, Attempt
 from ._arming.retries import MAX_PAUSE_SECONDS, Retry
 from ._grant import Grant, LockSet, Member
 from ._recovery import Recovery
@@ -202,11 +202,13 @@ class Acquisition(Generic[H]):
         recovery, hold, began = self._recovery, member._holds[0], now()
         seconds = recovery.seconds_for(self._armed) if recovery else math.inf
         hold_until = held_since + min(self._state.settings.ttl, POOL_SECONDS)
+        silence = max(self._state.settings.ttl, SILENCE_SECONDS)
         self._attempt_began = began
         member._attempt = self._attempt = Attempt(
             gate,
             may_retry=self._wait > 0,
             seconds=seconds,
+            longest_silence=silence if self._wait > 0 else math.inf,
             pool_until=min(hold_until, self._wait_until, began + seconds),
             is_stopped=lambda: self._is_stopped() or hold.loss() is not None,
             is_contended=self._is_contended,

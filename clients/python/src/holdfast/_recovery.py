@@ -28,7 +28,7 @@ class Recovery:
         self._want = want
         self._wait_until = wait_until
         self._is_stopped = is_stopped
-        self._retries = Retries(wait_until)
+        self._retries = Retries(wait_until, want.is_candidate)
         self._last: tuple[Setback, Hashable] | None = None  # with its step
         self._seconds = math.inf  # for the next attempt at that step
         self._has_warned = False
@@ -40,7 +40,8 @@ class Recovery:
     def after_grant(self, queued: float) -> None:
         """Start the default limits again after a long time behind other holders."""
         if queued > _LONG_QUEUE_SECONDS and self._wait_until == math.inf:
-            self._retries, self._seconds = Retries(self._wait_until), math.inf
+            self._retries = Retries(self._wait_until, self._want.is_candidate)
+            self._seconds = math.inf
 
     def after_setback(
         self, setback: Setback, step: Hashable, began: float, is_contended: bool

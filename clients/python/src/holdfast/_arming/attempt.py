@@ -11,6 +11,8 @@ from ..errors import Refused
 
 # How long a full pool is waited for by default, and can keep a lock from other hosts.
 POOL_SECONDS = 30.0
+# How long a waiting call gives a silent HTTP gate, unless its lease is longer.
+SILENCE_SECONDS = 15.0
 
 
 class Obstacle(enum.Enum):
@@ -44,6 +46,7 @@ class Attempt:
     gate: object = None  # the one that the acquire calls
     may_retry: bool = False  # whether the caller waits at all
     seconds: float = math.inf  # the time that is left, if this is a retry
+    longest_silence: float = math.inf  # for which an HTTP gate may keep the lock
     pool_until: float = 0.0  # when the lock must go back, even if the pool is serving
     is_stopped: Callable[[], bool] = bool
     is_contended: Callable[[], bool] = bool
@@ -57,7 +60,11 @@ class Attempt:
         """
         if gate is self.gate:
             return self
-        return Attempt(may_retry=self.may_retry, setbacks=self.setbacks)
+        return Attempt(
+            may_retry=self.may_retry,
+            longest_silence=self.longest_silence,
+            setbacks=self.setbacks,
+        )
 
     def pool_seconds(self, is_serving: bool | None) -> float:
         """Return for how much longer the gate may stay in the queue of a full pool.

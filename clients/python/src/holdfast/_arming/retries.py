@@ -1,4 +1,7 @@
-"""Decides whether, when and how an acquire tries again. Times are passed in."""
+"""Decides whether, when and how an acquire tries again. Times are passed in.
+
+The cases are in clients/conformance/testdata/retry-pauses.json.
+"""
 
 import math
 from collections.abc import Hashable
@@ -10,8 +13,8 @@ from .attempt import Obstacle, Setback
 FIRST_PAUSE_SECONDS = 0.2
 MAX_PAUSE_SECONDS = 2.0
 _LAST_ATTEMPT_SECONDS = 1.0  # for an attempt at the very end of the wait
-# While others want the lock, a host whose attempts hang leaves them 90% of the time.
-_CONTENDED_PAUSE_FACTOR = 9
+# How many times longer than a slow attempt a contended lock is left to the others.
+_YIELD_FACTOR = 10
 
 
 class Retry(NamedTuple):
@@ -28,10 +31,12 @@ class Retries:
     Args:
         wait_until: When the caller's wait ends. It is infinite without an explicit
             wait, and has passed for a call that does not wait.
+        is_candidate: Whether the call is for an election.
     """
 
-    def __init__(self, wait_until: float) -> None:
+    def __init__(self, wait_until: float, is_candidate: bool = False) -> None:
         self._wait_until = wait_until
+        self._is_candidate = is_candidate
         self._pauses = Backoff(MAX_PAUSE_SECONDS, first=FIRST_PAUSE_SECONDS)
         self._first_began: dict[Hashable, float] = {}
         # Each obstacle has its own patience, because a restarted proxy is first
@@ -57,7 +62,8 @@ class Retries:
         allowed = self._first_began.setdefault(step, began) + setback.limit - ended
         if left <= 0 or allowed <= FIRST_PAUSE_SECONDS:
             return None
-        pause = self._pause(setback.obstacle, ended - began, is_contended)
+        room = min(left, allowed)
+        pause = self._pause(setback.obstacle, ended - began, is_contended, room)
         pause = min(pause, left, allowed - FIRST_PAUSE_SECONDS)
         seconds = min(max(left - pause, _LAST_ATTEMPT_SECONDS), allowed - pause)
         # The next holder would have to wait for the same older write.
@@ -71,14 +77,21 @@ class Retries:
             return max(by_default, self._wait_until)
         return self._wait_until
 
-    def _pause(self, obstacle: Obstacle, took: float, is_contended: bool) -> float:
+    def _pause(
+        self, obstacle: Obstacle, took: float, is_contended: bool, room: float
+    ) -> float:
         if obstacle is Obstacle.DRAINING:
             return FIRST_PAUSE_SECONDS
-        pause = self._pauses.next_pause()
-        if obstacle is Obstacle.SERVICE_AWAY:
-            return pause
+        # A long pause leaves half of the time for the queue and further attempts.
+        away = min(self._yield(obstacle, took, is_contended), room / 2)
+        return max(self._pauses.next_pause(), away)
+
+    def _yield(self, obstacle: Obstacle, took: float, is_contended: bool) -> float:
+        """Return how long to stay away from a lock that an attempt has held."""
+        if self._is_candidate:  # whoever gets the lock keeps it
+            return 0.0
         # The other waiters of a full pool's lock are often in this process. Long
         # pauses would leave them all idle after the pool has recovered.
-        if is_contended and obstacle is Obstacle.UNREACHABLE:
-            return pause + _CONTENDED_PAUSE_FACTOR * took
-        return pause + took
+        if obstacle is Obstacle.POOL_FULL:
+            return min(took, MAX_PAUSE_SECONDS)
+        return _YIELD_FACTOR * took if is_contended else took

@@ -38,7 +38,8 @@ class HttpGate:
         ssl: TLS settings. Default: the system's trust store.
         audience: The name of a gate that requires signed tokens.
         timeout: The longest time for arming. Default: a minute, or the acquire's
-            explicit wait if that is longer.
+            explicit wait if that is longer. A waiting call then allows one request
+            a lease or 15 seconds, whichever is longer.
         headers: Sent with each arming request, such as `Authorization`.
     """
 
@@ -78,13 +79,14 @@ class HttpGate:
         """
         attempt = attempt_of(grant, self)
         longest = self._timeout or _DEFAULT_SECONDS
+        per_request = self._timeout or min(longest, attempt.longest_silence)
         # Like a wrapper, a subclass may have a fallback for a gate that is unreachable.
         if attempt.gate is self and type(self).arm is HttpGate.arm:
-            timeout = min(longest, attempt.seconds)
+            timeout = min(per_request, attempt.seconds)
             error = self._arm_once(grant, max(timeout, _PAUSE_SECONDS))
             patience = longest
         else:
-            error = self._arm_until_drained(grant, longest)
+            error = self._arm_until_drained(grant, longest, per_request)
             patience = 0.0
         if error:
             is_draining = isinstance(error, Refused)
@@ -102,12 +104,13 @@ class HttpGate:
             raise Refused(kind, "the request was not served")
 
     def _arm_until_drained(
-        self, grant: Holder, timeout: float
+        self, grant: Holder, timeout: float, per_request: float
     ) -> Refused | Unavailable | None:
         """Like `_arm_once`, for a direct call, which no acquire repeats."""
         deadline = now() + timeout
         while True:
-            error = self._arm_once(grant, max(deadline - now(), _PAUSE_SECONDS))
+            left = min(deadline - now(), per_request)
+            error = self._arm_once(grant, max(left, _PAUSE_SECONDS))
             if not isinstance(error, Refused) or deadline - now() <= _PAUSE_SECONDS:
                 return error
             time.sleep(_PAUSE_SECONDS)

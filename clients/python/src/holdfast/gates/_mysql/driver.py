@@ -13,6 +13,7 @@ from .._sql.watchdog import Deadline
 from . import errors
 
 _IN_TRANSACTION = 1  # a status flag of the protocol
+_SILENCE_SECONDS = 10.0
 
 
 class Driver(Adapter):
@@ -36,6 +37,9 @@ class Driver(Adapter):
             raise
         self._connection.rollback()  # discards the setting
         return False
+
+    def limit_silence(self) -> contextlib.AbstractContextManager[None]:
+        return time_limit(self._connection, _SILENCE_SECONDS)
 
     async def autocommits(self) -> bool:
         return bool(self._connection.get_autocommit())

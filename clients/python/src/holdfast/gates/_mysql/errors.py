@@ -13,8 +13,16 @@ UNREAD_ROWS = 2014
 CONFLICTS = (1020, 1205, 1213, 3101)
 # A database, a table or a procedure does not exist, or is hidden from this user.
 MISSING = (1044, 1049, 1059, 1102, 1142, 1146, 1305, 1370)
-# The server is full or stopping, cannot be reached, or has closed the connection.
-_OUTAGE = (1040, 1053, 1927, 2002, 2003, 2005, 2006, 2013, 2055, 4031)
+# The errors that pass, as in clients/conformance/testdata/gate-errors.json.
+_OUTAGE = (
+    *(1021, 1037, 1040, 1041, 1114, 1135, 1203, 1226, 1637),  # a resource is used up
+    *(1047, 1053, 1836, 1874, 3032, 3168),  # not ready, stopping or read-only
+    *(1158, 1159, 1160, 1161, 1927, 2002, 2003, 2005, 2006, 2013, 2055, 3169),  # lost
+    *(1317, 1412, 1969, 3024, *CONFLICTS),  # another session was in the way
+)
+_OUTAGE_BY_MESSAGE = re.compile(
+    r"1290 .*read.only|1644 ZHF30: the server is read-only|4031 .*inactivity"
+)
 _TLS_FAILURE = re.compile(r"\[SSL: (?!UNEXPECTED_EOF)|TLS/SSL error")
 
 _ADVICE = {
@@ -52,8 +60,12 @@ def message(error: BaseException) -> str:
 
 
 def is_outage(error: BaseException) -> bool:
-    """Report whether the database is stopped, starting, full or silent."""
-    return number(error) in _OUTAGE and not _TLS_FAILURE.search(message(error))
+    """Report whether the database is away, full or read-only, which may pass."""
+    code, text = _fields(error)
+    if code in _OUTAGE:
+        # The procedures report an older write with the number of a lock timeout.
+        return not _TLS_FAILURE.search(text) and not text.startswith("55P03")
+    return bool(_OUTAGE_BY_MESSAGE.match(f"{code} {text}"))
 
 
 def is_outdated(error: BaseException, procedure: str) -> bool:

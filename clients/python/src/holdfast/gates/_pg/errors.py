@@ -25,12 +25,23 @@ UNCERTAIN = ("08", "40003", "53", "57", "58", "XX")
 
 _LIBRARIES = ("psycopg.", "psycopg2.", "asyncpg.", "sqlalchemy.", "django.db.")
 _MAX_WRAPPERS = 4
-_OUTAGE = ("08", "53300", "57P")
+_POOLER = "08P01"  # PgBouncer has one code, even for a wrong password
+# An SQLSTATE and its message, as in clients/conformance/testdata/gate-errors.json.
+# Arming reports CONFLICTS and CANCELLED as undrained instead.
+_OUTAGE = re.compile(
+    r"080|25006|25P0[34]|4000[03]|53[0-3]|55006|57000|57P|580[03]0|XX000"
+    r"|(0A000|55000) .*(recovery|accepting connections)"
+    r"|08P01 .*(connections|too many|server (down|login|conn)|cannot connect"
+    r"|is disabled|timeout|shutting down|database system)"
+)
 # The failures of a connection, to which libpq gives no SQLSTATE.
 _NO_CONNECTION = re.compile(
     r"connect(ion)? to server|(resolve|translate) host|timeout expired|server closed"
     r"|consuming input failed|could not (receive|send) data|SSL SYSCALL"
-    r"|SSL connection has been closed|connection is lost"
+    r"|SSL connection has been closed|connection is lost|target attribute"
+    # Up to 3.1.18, psycopg drops libpq's words before the first colon.
+    r"|connection failed: |connection is bad: .*(No such file|refused|unreachable"
+    r"|No route|not known|name resolution|No address)"
 )
 _NO_ROUTE = (errno.EHOSTUNREACH, errno.ENETUNREACH, errno.ETIMEDOUT)
 
@@ -62,16 +73,18 @@ def with_hint(error: BaseException) -> str:
 
 
 def is_outage(error: BaseException) -> bool:
-    """Report whether the database is stopped, starting or full."""
+    """Report whether the database is away, full or read-only, which may pass."""
     if isinstance(error, ConnectionError | socket.gaierror):  # asyncpg passes them on
-        return True
+        return "rejected SSL upgrade" not in str(error)
     if isinstance(error, OSError):
         # For a name with several addresses, asyncio joins their errors into one text.
         return error.errno in _NO_ROUTE or "Connect call failed" in str(error)
     code, text = state(error), str(error)
     if not from_database(error):
         return False
-    if not (code.startswith(_OUTAGE) if code else _NO_CONNECTION.search(text)):
+    if code and code != _POOLER:
+        return bool(_OUTAGE.match(f"{code} {message(error)}"))
+    if not (_OUTAGE.match(f"{code} {text}") if code else _NO_CONNECTION.search(text)):
         return False
     return not isinstance(of_login("", Failure(text)), Misconfigured)
 

@@ -13,8 +13,8 @@ from ..._runtime.time import now
 from ...errors import Invalid, OutcomeUnknown, Refused
 from .._fence import Token
 from .._sql.adapter import Adapter, Row, Statement
-from .._sql.watchdog import Deadline
 from . import errors
+from .cancel import asyncpg_limit, psycopg_limit
 from .drivers import server_warnings
 
 _ARM_SECONDS = 10.0
@@ -234,19 +234,6 @@ def _array(tokens: list[Token]) -> str:
 async def _limited(adapter: Adapter, arm: Callable[[], Awaitable[None]]) -> None:
     """Bound the arming without a session setting, which a pooler would pass on."""
     driver = await adapter.driver()
-    if not adapter.asynchronous:
-        with Deadline(_ARM_SECONDS, driver.cancel):
-            return await arm()
-    try:
-        async with asyncio.timeout(_ARM_SECONDS) as limit:
-            await arm()
-    except TimeoutError:
-        if not limit.expired():
-            raise
-        with contextlib.suppress(Exception):
-            driver.terminate()  # asyncpg would wait for the call's next commit
-        raise Refused(
-            "undrained",
-            f"the gate was not armed within {_ARM_SECONDS:g} s: "
-            "an older commit or the standbys have not finished",
-        ) from None
+    limit = asyncpg_limit if hasattr(driver, "is_in_transaction") else psycopg_limit
+    async with limit(driver, _ARM_SECONDS):
+        await arm()

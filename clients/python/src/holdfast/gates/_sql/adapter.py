@@ -5,7 +5,7 @@ import enum
 import functools
 import re
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from typing import Any
 
 Row = tuple[Any, ...]
@@ -51,6 +51,10 @@ class Adapter(abc.ABC):
     @abc.abstractmethod
     def in_transaction(self) -> bool:
         """Report whether a transaction is open, even if BEGIN is not sent yet."""
+
+    def limit_silence(self) -> AbstractContextManager[None]:
+        """Limit a call of `in_transaction`, if that asks the server."""
+        return nullcontext()
 
     @abc.abstractmethod
     async def autocommits(self) -> bool:

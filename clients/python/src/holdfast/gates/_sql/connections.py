@@ -218,7 +218,8 @@ class Source:
             with self._watching():
                 opened = cleanup.enter_context(opened)
         adapter = self.dialect.adapt(opened, asynchronous=False)
-        await _require_idle(adapter, started)
+        with adapter.limit_silence() if wait else contextlib.nullcontext():
+            await _require_idle(adapter, started)
         if must_close:
             cleanup.callback(opened.close)
         return adapter
