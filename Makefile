@@ -147,25 +147,40 @@ deps: required-deps ## check for the programs that test-all needs; as root on De
 	clients/recipetest/install
 	internal/tools/web/install internal/frameworktest/testdata
 
+# The installers mostly wait for downloads, so they run side by side.
+INSTALLERS := deps-debian deps-conda deps-python deps-node deps-java
+.PHONY: $(INSTALLERS)
+
 required-deps:
-	@internal/tools/require 'make test-all' flock=util-linux gcc=gcc git=git curl=curl jq=jq openssl=openssl 'chromium-headless-shell|chromium=chromium-headless-shell' node=nodejs npm=npm initdb=postgresql mariadbd=mariadb-server redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java strace=strace nginx=nginx haproxy=haproxy pgbouncer=pgbouncer
-	@internal/tools/require 'make test-all' prometheus=prometheus promtool=prometheus systemd-analyze=systemd etcdctl=etcd-client
+	@internal/tools/require 'make test-all' flock=util-linux
+	@$(MAKE) --no-print-directory -j $(INSTALLERS)
+
+deps-debian:
+	@internal/tools/require 'make test-all' gcc=gcc git=git curl=curl jq=jq openssl=openssl 'chromium-headless-shell|chromium=chromium-headless-shell' initdb=postgresql mariadbd=mariadb-server redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java strace=strace nginx=nginx haproxy=haproxy pgbouncer=pgbouncer \
+		prometheus=prometheus promtool=prometheus systemd-analyze=systemd etcdctl=etcd-client
+
+deps-conda:
 	@internal/tools/require-conda jnativescan=openjdk=25 helm=kubernetes-helm
 	@$(REQUIRE_MYSQL)
-	@internal/tools/require-venv
-	@internal/tools/require-oldest
+
+deps-python: venv
 	@# Hundreds of test programs import the client, and many may not write its bytecode.
 	@'$(VENV)/python' -m compileall -q clients/python/src
+
+deps-node:
+	@internal/tools/require 'make test-all' node=nodejs npm=npm
 	$(NODE_CLIENT_DEPS)
 	internal/tools/web/install
 	internal/tools/web/install $(ETCD_CLIENTS)
 	internal/tools/web/install clients/node/test/runtimes
 	clients/ormtest/node/install
+
+deps-java:
 	@internal/tools/require 'the Java client' $(JAVA_NEEDS)
 	clients/java/build
 
 REQUIRED_TIER := $(filter required,$(HOLDFAST_TEST_TIER))
-TIMEOUT := $(if $(REQUIRED_TIER),20m,60m)
+TIMEOUT := 60m
 INTEGRATION = $(GO) test -tags integration -vet=off -timeout $(TIMEOUT)
 
 # By default the race detector delays every exit by a second, and tests start hundreds
@@ -175,7 +190,7 @@ export GORACE = atexit_sleep_ms=10
 test-all: ## run make test and make test-integration
 	@$(MAKE) --no-print-directory -j1 test test-integration
 
-# internal/tools/testrun has the phases. It calls deps, the parts of check, and the targets below.
+# internal/tools/testrun has the queues. It calls deps, the parts of check, and the targets below.
 test-integration: test-runner ## run make check and all other tests, with real servers, a browser and the race detector
 	@$(TESTRUN) $(TESTRUN_FLAGS) integration $(STAGES)
 	@echo "make test-integration: all passed"
@@ -187,7 +202,9 @@ test-required: test-runner ## run what every change must pass after make test: a
 releases: ## build the earlier releases' servers into bin/releases, for the clients' tests
 	$(INTEGRATION) -count 1 -run '^TestReleasesBuild$$' ./internal/compat
 
-compile-test-programs: build releases
+# go run leaves an executable in the build cache, where package testbin finds it.
+compile-test-programs: build
+	$(GO) run -exec true ./cmd/holdfast
 	$(GO) -C internal/tools run -exec true go.etcd.io/etcd/server/v3
 
 test-page:
@@ -266,7 +283,7 @@ check-sources:
 	$(INTEGRATION) -count 1 -run '^TestGeneratedTables$$' ./cmd/internal/cli
 	cd internal/tools && $(INTEGRATION) -count 1 ./sourcecheck
 	@internal/tools/require 'make check (scripts)' shellcheck=shellcheck
-	shellcheck .ci/run internal/tools/api-docs deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/release/packagetest/{run,guest,arm64} internal/release/testdata/hosts/* internal/testkit/mariatest/mysqld internal/tools/require-* $(CLIENT_SCRIPTS)
+	shellcheck .ci/run internal/tools/api-docs deploy/helm/restart internal/compat/{record,release} internal/release/dist internal/release/debian/* internal/release/packagetest/{run,guest,arm64} internal/release/testdata/hosts/* internal/testkit/mariatest/mysqld internal/tools/require-* $(CLIENT_SCRIPTS)
 	shellcheck internal/release/kubetest/{check,cluster,disk,guest} internal/tools/addons/build
 	internal/tools/generate --check
 

@@ -14,11 +14,15 @@ var raceFlags = []string{
 	"-gcflags=crypto/internal/fips140/...=-dwarf=false -race=false",
 }
 
-// These end a package in which a test hangs, and print its goroutines.
+// These end a package in which a test hangs, and print its goroutines. A test in the
+// background gets little processor time, so it always has the longer one.
 const (
 	requiredTimeout = "-timeout=20m"
 	fullTimeout     = "-timeout=60m"
 )
+
+// smallPackage is the most tests that a package may have to share a go test with others.
+const smallPackage = 12
 
 // A build is one way to compile the tests of a module.
 type build struct {
@@ -32,8 +36,10 @@ func (b build) compile(packages []testPackage) command {
 	for _, p := range packages {
 		args = append(args, p.path)
 	}
-	return command{id: "compile", name: b.label("compile the tests of " + path.Join(module, b.dir)), stage: compileStage, args: args}
+	return command{id: "compile", name: "compile " + b.String(), stage: compileStage, args: args, provides: b.String()}
 }
+
+func (b build) String() string { return b.label("the tests of " + path.Join(module, b.dir)) }
 
 // test runs the named tests of a package. The flags come last, and so override others.
 func (b build) test(p testPackage, tests []string, flags ...string) command {
@@ -46,26 +52,36 @@ func (b build) test(p testPackage, tests []string, flags ...string) command {
 		args = append(args, "-count=1")
 	}
 	args = append(args, flags...)
-	return command{id: folderOf(p.path), name: b.label(p.path), stage: stageOf(p.path), args: append(args, p.path), isGoTest: true, tests: tests}
+	return command{
+		id: folderOf(p.path), name: b.label(p.path), stage: stageOf(p.path), args: append(args, p.path), pkg: p.path, tests: tests,
+		serial: !p.parallel, small: len(p.tests) <= smallPackage && !programs.has(p.path),
+	}
 }
 
-// splitTests is like test, but with the race detector it runs the tests in virtual time
-// apart from the others, on one processor. In Go 1.26, the timers of a synctest bubble share
-// one context of the detector, which crashes if two threads fire them at once.
-func (b build) splitTests(p testPackage, tests []string, flags ...string) (commands []command) {
-	if !b.hasRace() {
-		return []command{b.test(p, tests, flags...)}
-	}
+// splitTests is like test, but runs the tests in virtual time apart from the others, in the
+// background. With the race detector they get one processor: in Go 1.26, the timers of a synctest
+// bubble share one context of the detector, which crashes if two threads fire them at once.
+func (b build) splitTests(p testPackage, tests []string, timeout string) (commands []command) {
 	realTime := without(tests, p.virtual)
 	if virtual := without(tests, realTime); len(virtual) > 0 {
-		c := b.test(p, virtual, append(slices.Clone(flags), "-cpu=1")...)
+		flags := []string{fullTimeout}
+		if b.hasRace() {
+			flags = append(flags, "-cpu=1")
+		}
+		c := b.test(p, virtual, flags...)
 		c.name += " in virtual time"
+		c.background = true
 		commands = append(commands, c)
 	}
-	if len(realTime) > 0 {
-		commands = append(commands, b.test(p, realTime, flags...))
+	if len(realTime) == 0 {
+		return commands
 	}
-	return commands
+	if backgroundPackages.has(p.path) {
+		c := b.test(p, realTime, fullTimeout)
+		c.background = true
+		return append(commands, c)
+	}
+	return append(commands, b.test(p, realTime, timeout))
 }
 
 func (b build) hasRace() bool { return slices.Contains(b.flags, "-race") }
@@ -81,6 +97,3 @@ func makeTarget(stage, name string) command {
 	args := []string{"make", "--no-print-directory", name}
 	return command{id: name, name: "make " + name, stage: stage, args: args, prepares: stage == installStage || stage == compileStage}
 }
-
-// linkHoldfast puts the executable into the build cache, where package testbin finds it.
-var linkHoldfast = command{id: "compile", name: "link holdfast", stage: compileStage, args: []string{"go", "run", "-exec", "true", "./cmd/holdfast"}}

@@ -22,7 +22,9 @@ func (x tierIndex) add(name string, required bool) {
 
 func (x tierIndex) addGo(t *testing.T, all tiers, dir string) {
 	sources, _ := filepath.Glob(filepath.Join(root, dir, "*_test.go")) // the pattern is valid
-	tests, _, err := findTests("", sources)
+	var pkg testPackage
+	err := pkg.findTests("", sources)
+	tests := pkg.tests
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,6 @@
-// Command testrun runs the repository's tests in phases, and reports where the time went.
-// Compilers, checks and the simulator come first, because a stall cannot fail them. Tests
-// that use the real clock follow, and only work of the lowest priority runs beside them.
+// Command testrun runs the repository's tests, and reports where the time went. It has two
+// queues: a limited number of tests that use the real clock, and beside them, at the lowest
+// priority, the work that a stall cannot fail. A job starts when what it needs exists.
 // No test is ever retried. The variable GOMAXPROCS limits how many cores the run uses.
 //
 // Run it from the repository's root, through make test, test-affected, test-virtual, test-required,

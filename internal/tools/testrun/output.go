@@ -11,8 +11,8 @@ import (
 
 // event is one line of the output of go test -json.
 type event struct {
-	Action, Test, Output string
-	Elapsed              float64 // in seconds
+	Action, Package, Test, Output string
+	Elapsed                       float64 // in seconds
 }
 
 // result summarizes the output of a command.

@@ -26,6 +26,8 @@ type testPackage struct {
 	// runsPrograms means that its tests can start other programs, whose changes Go's test
 	// cache would not notice.
 	runsPrograms bool
+	// parallel means that some of its tests may run at the same time.
+	parallel bool
 }
 
 // listed is a package as go list describes it.
@@ -85,8 +87,11 @@ func withTests(all map[string]listed) (packages []testPackage, err error) {
 		t := testPackage{path: path, runsPrograms: slices.ContainsFunc(binary.Deps, func(dep string) bool {
 			return strings.HasPrefix(dep, module) && slices.Contains(all[dep].Imports, "os/exec")
 		})}
-		if t.tests, t.virtual, err = findTests(p.Dir, slices.Concat(p.TestGoFiles, p.XTestGoFiles)); err != nil {
+		if err := t.findTests(p.Dir, slices.Concat(p.TestGoFiles, p.XTestGoFiles)); err != nil {
 			return nil, err
+		}
+		if slices.Contains(binary.Deps, module+"/driver/drivertest") { // it runs an engine's cases in parallel
+			t.parallel = true
 		}
 		packages = append(packages, t)
 	}

@@ -24,10 +24,10 @@ var (
 		"internal/client/watchdog", "internal/node/keyspace", "internal/node/nodeloop",
 		"server/backup", "server/core", "server/lease", "server/replica", "sim",
 	}
-	// stallProof packages need much processor time, and a stall cannot fail their tests.
-	stallProof = slices.Concat(stateMachines, group{"internal/release", "server/internal/progresstest", "server/store"})
-	// computeOnly packages have no deadline and barely use the disk, so they can run in the background.
-	computeOnly = group{"server/core", "server/lease", "server/replica", "sim"}
+	// backgroundPackages need much processor time, and a stall cannot fail their tests.
+	backgroundPackages = slices.Concat(stateMachines, group{"internal/release", "server/internal/progresstest", "server/store"})
+	// usesReleases has the packages whose required tests run the programs of earlier releases.
+	usesReleases = group{"cmd/internal/commandtest", "cmd/internal/operatortest", "internal/compat"}
 	// The race detector makes a test about five times slower. It is left out for the state
 	// machines, and by default for the tests that drive whole programs and for the adaptors.
 	programs = group{
@@ -37,45 +37,41 @@ var (
 	}
 	// make check runs these.
 	checks = group{"internal/tidy", "internal/tools/sourcecheck"}
-	// startFirst has the slowest packages, so that a phase does not end with one of them alone.
-	startFirst = group{"cmd/holdfast", "cmd/internal/commandtest", "internal/release", "clients", "internal/compat", "sim", "lab", "gate/sqlgate", "engine", "server"}
+	// startFirst has the slowest packages, so that a run does not end with one of them alone.
+	startFirst = group{
+		"clients/java", "clients/python", "cmd/holdfast", "cmd/internal/commandtest", "internal/release", "clients",
+		"internal/compat", "internal/browsertest", "sim", "lab", "gate/sqlgate", "engine", "server",
+	}
 )
 
-// plan sorts work into phases.
+// What jobs need of each other, besides the compiled tests of their own build.
+const (
+	installed = "the installed programs"
+	compiled  = "the compiled programs"
+	released  = "the earlier releases"
+)
+
+// plan collects the jobs of a run. Each queue starts the first of its jobs that has what it needs.
 type plan struct {
 	tiers    tiers
 	selected selection
 	required bool // leave out what only the full tier has
 	raceAll  bool
 
-	compile, background  job
-	stallProof, realTime []job
-	// lastInBackground can use every processor, should the tests end first.
-	lastInBackground job
+	builds, tests []job
 }
 
-func (p *plan) add(importPath string, commands ...command) {
-	if stallProof.has(importPath) {
-		p.stallProof = append(p.stallProof, commands)
-	} else {
-		p.realTime = append(p.realTime, commands)
-	}
+// inBackground returns a job of the low-priority queue.
+func inBackground(c command, needs ...string) job {
+	c.background = true
+	c.needs = needs
+	return job{c}
 }
 
-// phases returns the phases. Compilers run one after another, because two would compile
-// the same packages; the given jobs run beside them.
-func (p *plan) phases(besideCompilers ...job) []phase {
-	return []phase{
-		{name: "phase 1: compilation", jobs: append(besideCompilers, p.compile), required: true},
-		{name: "phase 1: work that a stall cannot fail", jobs: p.stallProof},
-		{name: "phase 2: tests in real time", jobs: p.realTime, background: slices.Concat(p.background, p.lastInBackground)},
-	}
-}
-
-func slowestFirst(packages []testPackage) []testPackage {
-	rank := func(p testPackage) uint { return uint(startFirst.index(p.path)) } // -1 comes last
-	slices.SortStableFunc(packages, func(a, b testPackage) int { return cmp.Compare(rank(a), rank(b)) })
-	return packages
+func slowestFirst(jobs []job) []job {
+	rank := func(j job) uint { return uint(startFirst.index(j[0].pkg)) } // -1 comes last
+	slices.SortStableFunc(jobs, func(a, b job) int { return cmp.Compare(rank(a), rank(b)) })
+	return jobs
 }
 
 // fastPackages returns the packages and tests of make test.
@@ -90,11 +86,25 @@ func fastPlan(t tiers) ([]phase, error) {
 		return nil, err
 	}
 	b := build{dir: "."}
-	p := plan{compile: job{b.compile(packages)}}
-	for _, pkg := range slowestFirst(packages) {
-		p.add(pkg.path, b.test(pkg, pkg.tests, requiredTimeout))
+	// These phases have normal priority, because make test must also finish on a busy machine.
+	var first, realTime []job
+	for _, pkg := range packages {
+		j := job{b.test(pkg, pkg.tests, requiredTimeout)}
+		if backgroundPackages.has(pkg.path) {
+			first = append(first, j)
+		} else {
+			realTime = append(realTime, j)
+		}
 	}
-	return p.phases(), nil
+	return []phase{
+		compilation(b.compile(packages)),
+		{name: "tests that a stall cannot fail", jobs: slowestFirst(first)},
+		{name: "tests in real time", jobs: slowestFirst(realTime)},
+	}, nil
+}
+
+func compilation(commands ...command) phase {
+	return phase{name: "compilation", jobs: []job{commands}, required: true}
 }
 
 // virtualPlan runs the tests that use virtual time, including those with the integration tag.
@@ -105,11 +115,11 @@ func virtualPlan() ([]phase, error) {
 	}
 	packages = slices.DeleteFunc(packages, func(p testPackage) bool { return len(p.virtual) == 0 })
 	b := build{".", []string{"-tags=integration"}}
-	p := plan{compile: job{b.compile(packages)}}
-	for _, pkg := range slowestFirst(packages) {
-		p.stallProof = append(p.stallProof, job{b.test(pkg, pkg.virtual, fullTimeout)})
+	var tests []job
+	for _, pkg := range packages {
+		tests = append(tests, job{b.test(pkg, pkg.virtual, fullTimeout)})
 	}
-	return p.phases()[:2], nil
+	return []phase{compilation(b.compile(packages)), {name: "tests in virtual time", jobs: slowestFirst(tests)}}, nil
 }
 
 // integration runs the checks and tests of the selected stages. The required tier, and a run of
@@ -118,43 +128,54 @@ func (p *plan) integration() ([]phase, error) {
 	if err := p.selected.validate(); err != nil {
 		return nil, err
 	}
-	p.addMakeTargets()
-	// The other modules come first, so that the phase does not end with the browser tests alone.
-	if err := p.addOtherModules(); err != nil {
-		return nil, err
+	deps := makeTarget(installStage, "required-deps")
+	if !p.required {
+		deps = makeTarget(installStage, "deps")
 	}
+	deps.provides = installed
+	// Two compilers would compile the same packages, so each waits for the main module's tests.
+	programs, releases := makeTarget(compileStage, "compile-test-programs"), makeTarget(compileStage, "releases")
+	programs.provides = compiled
+	releases.provides = released
+	p.builds = []job{inBackground(deps), inBackground(programs, mainBuild.String()), inBackground(releases, mainBuild.String())}
 	if err := p.addMainModule(); err != nil {
 		return nil, err
 	}
-	p.compile = append(p.compile, linkHoldfast, makeTarget(compileStage, "compile-test-programs"))
+	if err := p.addOtherModules(); err != nil {
+		return nil, err
+	}
 	if p.selected.has("cli") && !p.required {
-		portable := build{".", []string{"-tags=integration,portable"}}
-		p.compile = append(p.compile, portable.compile([]testPackage{{path: module + "/cmd/holdfast"}}))
+		portable := build{".", []string{"-tags=integration,portable"}}.compile([]testPackage{{path: module + "/cmd/holdfast"}})
+		portable.provides = "" // no job waits for it
+		p.builds = append(p.builds, inBackground(portable, compiled))
 	}
-	deps := "deps"
-	if p.required {
-		deps = "required-deps"
-	}
-	return p.phases(job{makeTarget(installStage, deps)}), nil
+	p.addMakeTargets()
+	return []phase{{name: "both queues", jobs: slices.Concat(p.builds, p.tests)}}, nil
 }
 
+// addMakeTargets puts most targets first, because they are long and use one core.
 func (p *plan) addMakeTargets() {
-	if p.selected.has("check") {
-		p.stallProof = append(p.stallProof, job{makeTarget("check", "check-sources")}, job{makeTarget("check", "compat")})
-		p.background = job{makeTarget("check", "lint-java"), makeTarget("check", "lint-python")}
-		p.lastInBackground = job{makeTarget("check", "lint-go")}
+	var first []job
+	add := func(stage, name string, background bool, needs ...string) {
+		if p.selected.has(stage) {
+			c := makeTarget(stage, name)
+			c.background = background
+			c.needs = append(needs, installed, compiled)
+			first = append(first, job{c})
+		}
 	}
-	if p.selected.has("core") {
-		p.stallProof = append(p.stallProof, job{makeTarget("core", "test-simulator")})
+	add("node", "test-node", false, released)
+	if !p.selected.has("spring") { // that stage tests all Java modules
+		add("java", "test-java-client", false, released)
 	}
-	if p.selected.has("other") {
-		p.stallProof = append(p.stallProof, job{makeTarget("other", "test-page")})
+	for _, name := range []string{"check-sources", "compat", "lint-java", "lint-python"} {
+		add("check", name, true)
 	}
-	if p.selected.has("node") {
-		p.realTime = append(p.realTime, job{makeTarget("node", "test-node")})
-	}
-	if p.selected.has("java") && !p.selected.has("spring") { // that stage tests all Java modules
-		p.realTime = append(p.realTime, job{makeTarget("java", "test-java-client")})
+	add("core", "test-simulator", true)
+	add("other", "test-page", true)
+	p.tests = append(first, slowestFirst(p.tests)...)
+	if p.selected.has("check") { // it can use every core, should the tests end first
+		p.tests = append(p.tests, inBackground(makeTarget("check", "lint-go"), installed, compiled))
 	}
 }
 
@@ -191,6 +212,8 @@ func (p *plan) usesRace(importPath string) bool {
 	return !p.required || p.tiers.race.has(importPath) && !p.tiers.noRace.has(importPath)
 }
 
+var mainBuild = build{".", []string{"-tags=integration"}}
+
 func (p *plan) addMainModule() error {
 	fast, err := fastPackages(p.tiers)
 	if err != nil {
@@ -200,15 +223,14 @@ func (p *plan) addMainModule() error {
 	if err != nil {
 		return err
 	}
-	plain := build{".", []string{"-tags=integration"}}
-	race := build{".", slices.Concat(plain.flags, raceFlags)}
+	race := build{".", slices.Concat(mainBuild.flags, raceFlags)}
 	var plainPackages, racePackages []testPackage
-	for _, pkg := range slowestFirst(all) {
+	for _, pkg := range all {
 		tests, err := p.testsToRun(pkg)
 		if err != nil {
 			return err
 		}
-		b, list := plain, &plainPackages
+		b, list := mainBuild, &plainPackages
 		if p.usesRace(pkg.path) {
 			b, list = race, &racePackages
 		} else if len(p.selected) == 0 || p.required { // a stage of the full tier stands alone
@@ -220,36 +242,34 @@ func (p *plan) addMainModule() error {
 		*list = append(*list, pkg)
 		p.addTests(b, pkg, tests)
 	}
-	p.addCompilation(plain, plainPackages)
+	p.addCompilation(mainBuild, plainPackages)
 	p.addCompilation(race, racePackages)
 	return nil
 }
 
 func (p *plan) addTests(b build, pkg testPackage, tests []string) {
-	commands := b.splitTests(pkg, tests, p.timeout())
-	if computeOnly.has(pkg.path) {
-		p.background = append(p.background, commands...)
-		return
+	for _, c := range b.splitTests(pkg, tests, p.timeout()) {
+		c.needs = []string{installed, compiled, b.String()}
+		if !p.required || usesReleases.has(pkg.path) {
+			c.needs = append(c.needs, released)
+		}
+		j := job{c}
+		if c.id == "cmd/holdfast" && !c.background && !p.required {
+			j = append(j, makeTarget("cli", "test-portable"))
+		}
+		p.tests = append(p.tests, j)
 	}
-	last := len(commands) - 1
-	for _, c := range commands[:last] {
-		p.add(pkg.path, c)
-	}
-	p.add(pkg.path, append(job{commands[last]}, p.followers(pkg.path)...)...)
 }
 
 func (p *plan) addCompilation(b build, packages []testPackage) {
-	if len(packages) > 0 {
-		p.compile = append(p.compile, b.compile(packages))
+	if len(packages) == 0 {
+		return
 	}
-}
-
-// followers returns what runs after a package's tests, in the same job.
-func (p *plan) followers(importPath string) job {
-	if importPath == module+"/cmd/holdfast" && !p.required {
-		return job{makeTarget("cli", "test-portable")}
+	j := inBackground(b.compile(packages), compiled)
+	if b.String() == mainBuild.String() {
+		j[0].needs = nil
 	}
-	return nil
+	p.builds = append(p.builds, j)
 }
 
 func testsOf(packages []testPackage, importPath string) []string {

@@ -32,12 +32,12 @@ func TestEachPlanRunsItsTests(t *testing.T) {
 		"full":                         {plan{tiers: all}, everything},
 		"one stage":                    {plan{tiers: all, selected: selection{"other"}}, everything},
 	} {
-		if err := c.plan.addMainModule(); err != nil || len(c.plan.realTime) != len(c.want) {
-			t.Fatalf("%s: got the jobs %v and the error %v", name, c.plan.realTime, err)
+		if err := c.plan.addMainModule(); err != nil || len(c.plan.tests) != len(c.want) {
+			t.Fatalf("%s: got the jobs %v and the error %v", name, c.plan.tests, err)
 		}
 		var got []string
-		for _, j := range c.plan.realTime {
-			if slices.Contains(j[0].args, "-timeout=20m") != c.plan.required {
+		for _, j := range c.plan.tests {
+			if slices.Contains(j[0].args, "-timeout=20m") != (c.plan.required && !j[0].background) {
 				t.Errorf("%s: the wrong timeout in %q", name, j[0].args)
 			}
 			got = append(got, slices.DeleteFunc(j[0].args, func(arg string) bool { return !strings.HasPrefix(arg, "-run=") })...)
@@ -55,12 +55,15 @@ func TestRaceDetectorRunsVirtualTimeOnOneProcessor(t *testing.T) {
 		"both kinds":           {raceFlags, pkg.tests, []string{"-run=^TestVirtual$ -cpu=1", "-run=^TestReal$"}},
 		"only virtual time":    {raceFlags, pkg.virtual, []string{"-run=^TestVirtual$ -cpu=1"}},
 		"only real time":       {raceFlags, []string{"TestReal"}, []string{"-run=^TestReal$"}},
-		"without the detector": {nil, pkg.tests, []string{""}},
+		"without the detector": {nil, pkg.tests, []string{"-run=^TestVirtual$", "-run=^TestReal$"}},
 	} {
 		var p plan
 		p.addTests(build{".", c.flags}, pkg, c.tests)
 		var got []string
-		for _, j := range p.realTime {
+		for _, j := range p.tests {
+			if j[0].background != slices.Equal(j[0].tests, pkg.virtual) {
+				t.Errorf("%s: %q is in the wrong queue", name, j[0].tests)
+			}
 			got = append(got, strings.Join(slices.DeleteFunc(j[0].args, func(arg string) bool {
 				return !strings.HasPrefix(arg, "-run=") && !strings.HasPrefix(arg, "-cpu=")
 			}), " "))
@@ -77,12 +80,14 @@ func TestBackgroundRunsBothHalvesOfARaceRun(t *testing.T) {
 	var p plan
 	p.addTests(build{".", raceFlags}, pkg, pkg.tests)
 	var got []string
-	for _, c := range p.background {
-		got = append(got, c.tests...)
+	for _, j := range p.tests {
+		if j[0].background {
+			got = append(got, j[0].tests...)
+		}
 	}
 	slices.Sort(got)
-	if !slices.Equal(got, pkg.tests) || len(p.realTime) != 0 {
-		t.Errorf("the background runs %q beside %d other jobs, want %q and none", got, len(p.realTime), pkg.tests)
+	if !slices.Equal(got, pkg.tests) || len(p.tests) != 2 {
+		t.Errorf("of %d jobs, the background runs %q, want %q", len(p.tests), got, pkg.tests)
 	}
 }
 
@@ -93,10 +98,7 @@ func TestRequiredTierRunsEveryPartOfMakeCheck(t *testing.T) {
 	}
 	p := plan{required: true}
 	p.addMakeTargets()
-	var commands job
-	for _, phase := range p.phases() {
-		commands = slices.Concat(commands, slices.Concat(phase.jobs...), phase.background)
-	}
+	commands := slices.Concat(p.tests...)
 	parts := regexp.MustCompile(`(?m)^check: (.+) ##`).FindSubmatch(makefile)[1]
 	for part := range strings.FieldsSeq(string(parts)) {
 		if !slices.ContainsFunc(commands, func(c command) bool { return c.name == "make "+part }) {

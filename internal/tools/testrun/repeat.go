@@ -69,7 +69,7 @@ func (s subset) of(phases []phase) ([]phase, error) {
 				jobs = append(jobs, kept)
 			}
 		}
-		phases[i].jobs, phases[i].background = jobs, limit(p.background)
+		phases[i].jobs = jobs
 	}
 	return phases, s.checkFound(found)
 }

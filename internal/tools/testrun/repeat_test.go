@@ -16,7 +16,7 @@ func TestOnlyTheFailuresAreRepeated(t *testing.T) {
 	unneeded := script("good-setup", "true")
 	unneeded.prepares = true
 	plan := func() []phase {
-		return []phase{{jobs: []job{{install}, {unneeded, script("good", "true")}, {b.test(pkg, pkg.tests)}}, background: job{script("lint", "false")}}}
+		return []phase{{jobs: []job{{install}, {unneeded, script("good", "true")}, {b.test(pkg, pkg.tests)}, inBackground(script("lint", "false"))}}}
 	}
 	const want = ".:TestFails lint"
 	if failed := run(io.Discard, plan(), 2, false); failed.String() != want {

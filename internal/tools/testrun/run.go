@@ -7,27 +7,13 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 )
-
-// testsPerCore is how many tests run at once for each core. They often wait, but with more of
-// them the servers that they start miss short leases.
-const testsPerCore = 2
-
-// concurrency returns how many of a phase's jobs run at once, and how many parallel tests each
-// may run. A job runs on each core, and fewer jobs get more parallel tests.
-func concurrency(cores, jobs int) (workers, parallel int) {
-	workers = max(min(cores, jobs), testsPerCore)
-	return workers, min(cores, testsPerCore*cores/workers)
-}
 
 // A phase starts when the one before it has ended.
 type phase struct {
 	name string
 	jobs []job
-	// background runs beside the jobs at the lowest priority, in the time that they spend waiting.
-	background job
 	// required means that a failure makes the later phases pointless.
 	required bool
 	// loaded means that other work competes for every processor.
@@ -41,11 +27,22 @@ type command struct {
 	id          string // a package's folder or a make target
 	name, stage string
 	args, env   []string
-	isGoTest    bool
+	pkg         string // the import path, if the command is go test
 	// tests are the Go tests to run. A matrix may be replaced by some of its rows.
 	tests []string
 	// prepares means that other commands need what this one installs or builds.
 	prepares bool
+
+	// background means that a stall cannot fail the command, so it runs at the lowest priority.
+	background bool
+	// needs names what must exist before the job starts, and provides what exists after it.
+	needs    []string
+	provides string
+	// serial means that its tests run one at a time.
+	serial bool
+	// small means that the package may share a go test with others, which shared then lists.
+	small  bool
+	shared []command
 }
 
 // run runs the phases in order, and returns what failed.
@@ -71,57 +68,110 @@ func (r *report) runPhase(p phase, cores int) {
 		stop := startLoad()
 		defer stop()
 	}
-	workers, parallel := concurrency(cores, len(p.jobs))
-	queue := make(chan job)
-	var running sync.WaitGroup
-	work := func() {
-		for j := range queue {
-			for _, c := range j {
-				if c.isGoTest {
-					c.args = append(slices.Clone(c.args), fmt.Sprint("-parallel=", parallel))
-				}
-				r.runCommand(c)
-			}
+	q := newQueues(shareCommands(p.jobs), cores)
+	ends := make(chan func()) // only this goroutine uses q
+	for running := 0; ; running-- {
+		for j := q.next(); j != nil; j = q.next() {
+			running++
+			go func() {
+				succeeded := r.runJob(j, q.parallel)
+				ends <- func() { q.finish(j, succeeded) }
+			}()
 		}
-	}
-	running.Go(func() {
-		for _, c := range p.background {
-			c.name += " (background)"
-			c.args = append([]string{"nice", "-n", "19"}, c.args...)
-			r.runCommand(c)
+		if running == 0 {
+			break
 		}
-	})
-	for range workers {
-		running.Go(work)
+		finish := <-ends
+		finish()
 	}
-	for _, j := range p.jobs {
-		queue <- j
+	if len(q.waiting) > 0 {
+		if len(r.failed) == 0 {
+			panic("the jobs of " + p.name + " need each other")
+		}
+		fmt.Fprintf(r.out, "%d jobs did not start, because a job that they need has failed\n", len(q.waiting))
 	}
-	close(queue)
-	running.Wait()
 	r.phases = append(r.phases, timing{p.name, time.Since(began)})
+}
+
+func (r *report) runJob(j job, parallel int) (succeeded bool) {
+	succeeded = true
+	for _, c := range j {
+		passed := r.runCommand(c, c.commandLine(parallel))
+		succeeded = succeeded && passed
+	}
+	return succeeded
+}
+
+func (c command) commandLine(parallel int) []string {
+	args := slices.Clone(c.args)
+	if len(c.shared) > 0 {
+		at := slices.Index(args, c.pkg)
+		for _, other := range c.shared {
+			args = slices.Insert(args, at, other.pkg)
+		}
+		args = append(args, "-p=1")
+	}
+	if c.serial {
+		parallel = 1
+	}
+	if c.pkg != "" {
+		args = append(args, fmt.Sprint("-parallel=", parallel))
+	}
+	if c.background {
+		args = append([]string{"nice", "-n", "19"}, args...)
+	}
+	return args
 }
 
 // runCommand prints one line for a command that succeeds, and the output of one that fails.
 // A failed test is printed at once.
-func (r *report) runCommand(c command) {
+func (r *report) runCommand(c command, args []string) (succeeded bool) {
 	output := newWatcher(c, r.print)
-	cmd := exec.Command(c.args[0], c.args[1:]...)
+	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Stdout, cmd.Stderr, cmd.Env = output, output, append(os.Environ(), c.env...)
 	began := time.Now()
 	err := cmd.Run()
-	took, res := time.Since(began), summarize(output.finish())
-	if err == nil {
-		err = res.checkRan(c.tests)
-	}
+	took := time.Since(began)
 	var cpu time.Duration
 	if state := cmd.ProcessState; state != nil {
 		cpu = state.UserTime() + state.SystemTime()
 	}
 
+	watchers := output.finish()
+	// A package that has passed is not to blame for the exit code, unless all of them have.
+	allPassed := !slices.ContainsFunc(watchers, func(w *watcher) bool { return !w.packagePassed })
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	status := "ok"
+	status := "cached"
+	var names []string
+	for _, w := range watchers {
+		own := err
+		if w.packagePassed && !allPassed {
+			own = nil
+		}
+		next := r.record(w, own)
+		if status == "cached" || next == "FAIL" {
+			status = next
+		}
+		names = append(names, w.command.name)
+	}
+	name := strings.Join(names, ", ")
+	if c.background {
+		name += " (background)"
+	}
+	fmt.Fprintf(r.out, "%-6s %6.1f s %6.1f s CPU  %s\n", status, took.Seconds(), cpu.Seconds(), name)
+	r.commands = append(r.commands, timing{name, took})
+	r.addToStage(c.stage, took, cpu)
+	return status != "FAIL"
+}
+
+// record adds the results of one package or make target to the report, and returns its status.
+func (r *report) record(w *watcher, err error) (status string) {
+	c, res := w.command, summarize(w.events)
+	if err == nil {
+		err = res.checkRan(c.tests)
+	}
+	status = "ok"
 	if err != nil {
 		status = "FAIL"
 		fmt.Fprintf(r.out, "%s%s: %v\n", res.text, strings.Join(c.args, " "), err)
@@ -130,18 +180,16 @@ func (r *report) runCommand(c command) {
 			summary += "; the process exited during " + strings.Join(res.unfinished, " ")
 		}
 		r.failed = append(r.failed, summary)
-		r.toRepeat.add(c.id, output.failedNames(res))
+		r.toRepeat.add(c.id, w.failedNames(res))
 	} else if res.cached {
 		status, res.tests = "cached", nil
 	}
-	fmt.Fprintf(r.out, "%-6s %6.1f s %6.1f s CPU  %s\n", status, took.Seconds(), cpu.Seconds(), c.name)
 	for _, name := range res.skipped {
 		fmt.Fprintf(r.out, "SKIP             %s %s\n", c.name, name)
 	}
 	r.countPassed(res.passed)
-	r.commands = append(r.commands, timing{c.name, took})
-	r.addToStage(c.stage, took, cpu)
 	for _, t := range res.tests {
 		r.tests = append(r.tests, timing{c.name + " " + t.name, t.took})
 	}
+	return status
 }

@@ -72,7 +72,7 @@ func TestReport(t *testing.T) {
 			[]string{"holdfast/missing"}, []string{"later phase"},
 		},
 		"failure in the background": {
-			phase{background: job{{name: "lint", args: []string{"sh", "-c", "echo priority $(nice); exit 1"}}}}, false, []string{"priority 19", "Failed:\n  lint"}, nil,
+			phase{jobs: []job{inBackground(command{name: "lint", args: []string{"sh", "-c", "echo priority $(nice); exit 1"}})}}, false, []string{"priority 19", "Failed:\n  lint"}, nil,
 		},
 		"missing program": {
 			phase{jobs: []job{{{name: "lint", args: []string{"holdfast-no-such-program"}}}}}, false, []string{"not found", "Failed:\n  lint"}, nil,

@@ -9,39 +9,42 @@ import (
 	"strings"
 )
 
-// findTests returns the top-level tests in a package's files, and those of them that enter
-// virtual time, directly or through a function in these files.
-func findTests(dir string, files []string) (tests, virtual []string, err error) {
+// findTests notes the top-level tests in a package's files, those of them that enter virtual
+// time, directly or through a function in these files, and whether any is parallel.
+func (p *testPackage) findTests(dir string, files []string) error {
 	calls := map[string][]string{}
 	for _, file := range files {
 		f, err := parser.ParseFile(token.NewFileSet(), filepath.Join(dir, file), nil, parser.SkipObjectResolution)
 		if err != nil {
-			return nil, nil, err
+			return err
+		}
+		if slices.Contains(callees(f), "Parallel") {
+			p.parallel = true
 		}
 		for _, d := range f.Decls {
 			if fn, ok := d.(*ast.FuncDecl); ok {
 				calls[fn.Name.Name] = append(calls[fn.Name.Name], callees(fn)...)
 				if fn.Recv == nil && isTest(fn.Name.Name) {
-					tests = append(tests, fn.Name.Name)
+					p.tests = append(p.tests, fn.Name.Name)
 				}
 			}
 		}
 	}
-	for _, name := range tests {
+	for _, name := range p.tests {
 		if entersVirtualTime(name, calls, map[string]bool{}) {
-			virtual = append(virtual, name)
+			p.virtual = append(p.virtual, name)
 		}
 	}
-	return tests, virtual, nil
+	return nil
 }
 
 func isTest(name string) bool {
 	return name != "TestMain" && slices.ContainsFunc([]string{"Test", "Example", "Fuzz"}, func(p string) bool { return strings.HasPrefix(name, p) })
 }
 
-// callees returns the names that fn calls. A call of x.f gives both "x.f" and "f".
-func callees(fn *ast.FuncDecl) (names []string) {
-	ast.Inspect(fn, func(n ast.Node) bool {
+// callees returns the names that a file or function calls. A call of x.f gives both "x.f" and "f".
+func callees(code ast.Node) (names []string) {
+	ast.Inspect(code, func(n ast.Node) bool {
 		call, ok := n.(*ast.CallExpr)
 		if !ok {
 			return true

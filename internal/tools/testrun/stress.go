@@ -22,7 +22,8 @@ func stressPlan(since, count string, folders group) ([]phase, error) {
 	if err != nil {
 		return nil, err
 	}
-	var p plan
+	var compile job
+	var repeated []job
 	for _, moduleDir := range modules {
 		b := build{moduleDir, []string{"-tags=integration"}}
 		packages, err := listPackages(b.dir, "integration")
@@ -42,18 +43,17 @@ func stressPlan(since, count string, folders group) ([]phase, error) {
 			tests := slices.DeleteFunc(slices.Clone(pkg.tests), func(name string) bool { return !slices.Contains(affected, name) })
 			if len(tests) > 0 {
 				selected = append(selected, pkg)
-				p.realTime = append(p.realTime, job{b.test(pkg, tests, fullTimeout, "-count="+count, "-shuffle=on")})
+				repeated = append(repeated, job{b.test(pkg, tests, fullTimeout, "-count="+count, "-shuffle=on")})
 			}
 		}
-		p.addCompilation(b, selected)
+		if len(selected) > 0 {
+			compile = append(compile, b.compile(selected))
+		}
 	}
-	if len(p.realTime) == 0 {
+	if len(repeated) == 0 {
 		return []phase{{name: "no Go test is new or changed since " + since}}, nil
 	}
-	return []phase{
-		{name: "compilation", jobs: []job{p.compile}, required: true},
-		{name: "repeated tests under load", jobs: p.realTime, loaded: true},
-	}, nil
+	return []phase{compilation(compile...), {name: "repeated tests under load", jobs: repeated, loaded: true}}, nil
 }
 
 // startLoad keeps every processor busy until stop is called.

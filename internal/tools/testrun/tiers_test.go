@@ -69,7 +69,7 @@ func TestPlantedBugsHaveRequiredTests(t *testing.T) {
 			dir := filepath.Join(root, m[1])
 			sources, _ := filepath.Glob(dir + "/*_test.go")
 			pkg := testPackage{path: module + "/" + m[1]}
-			if pkg.tests, _, err = findTests("", sources); err != nil {
+			if err = pkg.findTests("", sources); err != nil {
 				t.Fatal(err)
 			}
 			if required, err := all.requiredTests(pkg); !slices.Contains(required, m[2]) {

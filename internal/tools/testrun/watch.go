@@ -12,12 +12,22 @@ type watcher struct {
 	command command
 	print   func(text string)
 
+	// shared has a watcher for each other package of the same go test.
+	shared []*watcher
+
 	unfinishedLine []byte
 	events         []event
 	failedParts    []string
+	packagePassed  bool
 }
 
-func newWatcher(c command, print func(string)) *watcher { return &watcher{command: c, print: print} }
+func newWatcher(c command, print func(string)) *watcher {
+	w := &watcher{command: c, print: print}
+	for _, other := range c.shared {
+		w.shared = append(w.shared, newWatcher(other, print))
+	}
+	return w
+}
 
 func (w *watcher) Write(data []byte) (int, error) {
 	w.unfinishedLine = append(w.unfinishedLine, data...)
@@ -30,7 +40,19 @@ func (w *watcher) Write(data []byte) (int, error) {
 }
 
 func (w *watcher) add(e event) {
+	for _, other := range w.shared {
+		// An event without a package, such as a compiler's error, may concern any of them.
+		if e.Package == "" || e.Package == other.command.pkg {
+			other.add(e)
+		}
+	}
+	if e.Package != "" && e.Package != w.command.pkg && len(w.shared) > 0 {
+		return
+	}
 	w.events = append(w.events, e)
+	if e.Action == "pass" && e.Test == "" {
+		w.packagePassed = true
+	}
 	if e.Action == "fail" && e.Test != "" {
 		text := outputOf(w.events, func(test string) bool { return test == e.Test })
 		w.print(fmt.Sprintf("FAIL   %s %s\n%s", w.command.name, e.Test, text))
@@ -45,12 +67,12 @@ func (w *watcher) add(e event) {
 	}
 }
 
-// finish returns all events of a command that has ended.
-func (w *watcher) finish() []event {
+// finish returns the watchers of all packages of a command that has ended.
+func (w *watcher) finish() []*watcher {
 	if len(w.unfinishedLine) > 0 {
 		w.add(parseEvent(w.unfinishedLine))
 	}
-	return w.events
+	return append([]*watcher{w}, w.shared...)
 }
 
 // failedNames returns the tests or parts to repeat, or nil if the whole command must be repeated.

@@ -1,0 +1,71 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestJobsStartWhenTheyHaveASlotAndWhatTheyNeed(t *testing.T) {
+	jobs := []job{
+		{{name: "needy", needs: []string{"library", "what no job provides"}}},
+		{{name: "doomed", needs: []string{"tool"}, serial: true}},
+		{{name: "serial1", serial: true}}, {{name: "parallel1"}}, {{name: "parallel2"}}, {{name: "serial2", serial: true}},
+		inBackground(command{name: "build", provides: "library"}),
+		inBackground(command{name: "install", provides: "tool"}),
+		inBackground(command{name: "lint"}),
+	}
+	q, running := newQueues(jobs, 2), map[string]job{}
+	for _, step := range []struct{ ends, starts string }{
+		{"", "serial1 parallel1 serial2 build install"},
+		{"install", "lint"}, // it fails
+		{"build", ""},
+		{"serial1", ""},
+		{"serial2", "needy"},
+		{"parallel1", "parallel2"},
+		{"needy", ""},
+	} {
+		if step.ends != "" {
+			q.finish(running[step.ends], step.ends != "install")
+		}
+		var started []string
+		for j := q.next(); j != nil; j = q.next() {
+			running[j[0].name] = j
+			started = append(started, j[0].name)
+		}
+		if got := strings.Join(started, " "); got != step.starts {
+			t.Fatalf("after %q, %q started, want %q", step.ends, got, step.starts)
+		}
+	}
+}
+
+func TestPackagesThatShareACommandKeepTheirOwnResults(t *testing.T) {
+	b, _ := sampleModule(t)
+	for name, body := range map[string]string{"good": "", "bad": `t.Error("the cause")`, "broken": "undefined()", "parallel": "t.Parallel()"} {
+		text := `package a; import "testing"; func TestSame(t *testing.T) { ` + body + ` }`
+		if err := os.Mkdir(filepath.Join(b.dir, name), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(b.dir, name, "a_test.go"), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	packages, err := listPackages(b.dir, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var jobs []job
+	for _, p := range packages[1:] {
+		jobs = append(jobs, job{b.test(p, p.tests)})
+	}
+	var out strings.Builder
+	if failed := run(&out, []phase{{jobs: jobs}}, 2, false).String(); failed != "bad:TestSame broken" {
+		t.Errorf("%q failed", failed)
+	}
+	for _, want := range []string{"CPU  holdfast/bad, holdfast/broken, holdfast/good\n", "CPU  holdfast/parallel\n", "the cause", "undefined", "\n2 Go tests"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the output lacks %q:\n%s", want, &out)
+		}
+	}
+}
