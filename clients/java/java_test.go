@@ -60,10 +60,11 @@ func TestMaven(t *testing.T) {
 	}
 	// Other suites then find the build current, and do not run Maven at the same time.
 	run(t, nil, "./build")
-	run(t, env, append([]string{"mvn", "--batch-mode", "--no-transfer-progress"}, strings.Fields(*goals)...)...)
+	run(t, env, append([]string{"mvn", "--batch-mode", "--no-transfer-progress", "-Dholdfast.built=true"}, strings.Fields(*goals)...)...)
 	t.Run("recent JDK", func(t *testing.T) {
 		java := filepath.Join(testutil.Must(jdk.Recent("../.."))(t), "bin", "java")
 		out := run(t, env, "mvn", "--batch-mode", "--no-transfer-progress", "--projects", "holdfast-client", "--also-make", "test",
+			"-Dholdfast.built=true", "-Dmaven.compiler.useIncrementalCompilation=false", // only files that have changed
 			"-Djvm="+java, "-Dtest=InterruptTest,ProcessTest", "-Dsurefire.failIfNoSpecifiedTests=false")
 		if !strings.Contains(out, "Skipped: 0\n") {
 			t.Error("not all tests ran")

@@ -30,6 +30,10 @@
 
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
+    <!-- True if the script build has compiled the current sources. Maven would compile them
+         again, because each run writes a new shaded jar of the client. -->
+    <holdfast.built>false</holdfast.built>
+    <maven.main.skip>${holdfast.built}</maven.main.skip>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <project.build.outputTimestamp>2026-01-01T00:00:00Z</project.build.outputTimestamp>
   </properties>

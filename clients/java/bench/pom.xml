@@ -15,6 +15,8 @@
 
   <properties>
     <maven.deploy.skip>true</maven.deploy.skip>
+    <!-- The script build does not compile this module. -->
+    <maven.main.skip>false</maven.main.skip>
   </properties>
 
   <dependencies>

@@ -21,6 +21,8 @@
 
   <properties>
     <maven.deploy.skip>true</maven.deploy.skip>
+    <!-- The script build does not compile this module. -->
+    <maven.main.skip>false</maven.main.skip>
     <maven.install.skip>true</maven.install.skip>
     <maven.compiler.parameters>true</maven.compiler.parameters>
   </properties>
