@@ -329,7 +329,7 @@ bench-scale: build $(BASELINE:%=bin/baseline-%) ## measure memory, snapshots and
 	$(GO) run ./bench/scale -holdfast $(BIN) $(BASELINE:%=-baseline bin/baseline-%) -out bin/bench-results $(SCALEFLAGS)
 
 bin/baseline-%:
-	src=$$(mktemp -d) && trap 'rm -rf "$$src"' EXIT && git archive $* | tar -x -C "$$src" && $(GO) build -C "$$src" -o '$(CURDIR)/$@' ./cmd/holdfast
+	src=$$(mktemp -d) && trap 'rm -rf "$$src"' EXIT && internal/compat/release unpack $* "$$src" && $(GO) build -C "$$src" -o '$(CURDIR)/$@' ./cmd/holdfast
 
 # These groups save no results, because they are not rows of the table that make bench writes.
 BENCH_GROUP = bin/bench -holdfast $(BIN) -out '' -workloads

@@ -14,6 +14,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -82,10 +83,7 @@ func wantSame(t *testing.T, got, want any) {
 }
 
 func releasedChart(t *testing.T) string {
-	dir := t.TempDir()
-	run(t, "git", "-C", "..", "archive", "-o", dir+"/chart.tar", releasedCommit, "deploy/"+chart)
-	run(t, "tar", "-xf", dir+"/chart.tar", "-C", dir)
-	return dir + "/deploy/" + chart
+	return testbin.ReleasedTree(t, releasedCommit) + "/deploy/" + chart
 }
 
 func TestHelmReleasedValues(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/testbin"
 )
 
 // oneAttemptRelease is 0.9.0, whose clients never retry an unreachable gate.
@@ -15,10 +16,8 @@ const oneAttemptRelease = "309e8e5d"
 
 // releasedLanguages builds the adapters of a release, in the order of languages.
 func releasedLanguages(t *testing.T, commit string) []language {
-	tree := t.TempDir()
+	tree := testbin.ReleasedCopy(t, commit)
 	run := func(args ...string) { check(t, (&proc.Program{Args: args}).Run()) }
-	run("git", "-C", "../..", "archive", "-o", tree+"/release.tar", commit)
-	run("tar", "-xf", tree+"/release.tar", "-C", tree)
 	clients := tree + "/clients"
 	check(t, os.Symlink(must(filepath.Abs("../node/node_modules"))(t), clients+"/node/node_modules"))
 	run("go", "-C", tree, "test", "-c", "-tags", "integration", "-trimpath", "-o", "adapter", "./clients/conformance")

@@ -24,8 +24,8 @@ import (
 	"holdfast/server/tlsfiles"
 )
 
-// lastRelease is 0.10.0, whose Java client keeps its stream when its certificate changes.
-const lastRelease = "73811f15"
+// keptStreamRelease is 0.10.0, whose Java client keeps its stream when its certificate changes.
+const keptStreamRelease = "73811f15"
 
 // A rotation is a cluster from "cluster init", whose subdirectories are copied to their hosts.
 type rotation struct {
@@ -167,7 +167,7 @@ func (r *rotation) keepUsing(name string) (answering func() int) {
 // checked in virtual time, in package server.
 func TestAuthoritiesAreReplacedUnderLoad(t *testing.T) {
 	all := slices.Clone(languages)
-	for _, l := range releasedLanguages(t, lastRelease) {
+	for _, l := range releasedLanguages(t, keptStreamRelease) {
 		l.name = "released-" + l.name
 		all = append(all, l)
 	}

@@ -1,5 +1,5 @@
-// Package compat tests the two compatibility promises against every release. Each
-// has a directory in testdata, named after its commit.
+// Package compat tests the two compatibility promises against every release. The file
+// releases.txt lists them, and each has a directory in testdata, named after its commit.
 //
 // The files surface-*.txt list what programs may rely on: the exported Go API,
 // commands and flags, protobuf definitions, metrics, and the APIs of the Python,
@@ -12,5 +12,6 @@
 // The script record writes a new release's directory, by running these tests with
 // -record in a copy of its commit. The files never change afterwards.
 //
-// Other tests build each release from the git history and run it beside this tree.
+// Other tests run each release beside this tree. The script release provides its files
+// and programs to the tests of every language.
 package compat

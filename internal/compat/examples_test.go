@@ -3,6 +3,9 @@
 package compat
 
 import (
+	"database/sql"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -31,19 +34,41 @@ func TestReleasedGoExamples(t *testing.T) {
 		}
 		writeFiles(t, module, map[string]string{"main.go": strings.ReplaceAll(program[1], "127.0.0.1:7433", servers)})
 		run(t, nil, "go", "-C", module, "run", "main.go")
-		if got := readFile(t, module, "invoice.txt"); got != "invoice 4711: 250 EUR\n" {
-			t.Errorf("the program wrote %q", got)
+		if strings.Contains(program[1], "shop.db") {
+			wantInvoiceRow(t, filepath.Join(module, "shop.db"))
+		} else {
+			wantText(t, readFile(t, module, "invoice.txt"), "invoice 4711: 250 EUR\n")
 		}
 	})
 }
 
+func wantInvoiceRow(t *testing.T, file string) {
+	db := must(sql.Open("sqlite", file))(t)
+	defer db.Close()
+	var eur int
+	check(t, db.QueryRowContext(t.Context(), "SELECT eur FROM invoice WHERE id = 4711").Scan(&eur))
+	if eur != 250 {
+		t.Errorf("the program wrote an invoice of %d EUR", eur)
+	}
+}
+
+var exampleFile = regexp.MustCompile(`^(README\.md|docs/clients/go\.md|examples/guide.*_test\.go|(.*/)?example[^/]*_test\.go)$`)
+
 // examplesModule returns a module that has only the release's examples, and depends on this tree.
 func (r release) examplesModule(t *testing.T) string {
 	dir := t.TempDir()
-	// The adaptors are separate modules, and the S3 examples need the other tests of their package.
-	archive := run(t, nil, "git", "-C", root, "archive", string(r),
-		"README.md", "docs/clients/go.md", "examples/guide*_test.go", ":(glob)**/example*_test.go", ":!adaptor", ":!gate/s3gate")
-	run(t, archive, "tar", "-x", "-C", dir)
+	tree := testbin.ReleasedTree(t, string(r))
+	check(t, fs.WalkDir(os.DirFS(tree), ".", func(path string, _ fs.DirEntry, err error) error {
+		// The adaptors are separate modules, and the S3 examples need the other tests of their package.
+		if path == "adaptor" || path == "gate/s3gate" {
+			return fs.SkipDir
+		}
+		if exampleFile.MatchString(path) {
+			check(t, os.MkdirAll(filepath.Join(dir, filepath.Dir(path)), 0o700))
+			writeFiles(t, dir, map[string]string{path: readFile(t, tree, path)})
+		}
+		return err
+	}))
 	writeFiles(t, dir, map[string]string{
 		"go.mod": readFile(t, root, "go.mod"),
 		"go.sum": readFile(t, root, "go.sum"),

@@ -3,11 +3,13 @@ package compat
 import (
 	"archive/zip"
 	"bytes"
+	_ "embed"
 	"flag"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -16,10 +18,24 @@ var record = flag.String("record", "", "write the testdata of this release; only
 // A release is a released commit.
 type release string
 
+//go:embed releases.txt
+var releasesText string
+
 // releases lists them from the oldest to the newest.
-var releases = []release{
-	"0cb21a2", withKeys, withClients, withJobs, withMySQL, withSchedules, withEngineRuns, withEngineJobs, withRevisions, withEngineRevision2,
+var releases = parseReleases(releasesText)
+
+func parseReleases(text string) (all []release) {
+	for line := range strings.Lines(text) {
+		if words := strings.Fields(line); len(words) > 0 && words[0] != "#" {
+			all = append(all, release(words[0]))
+		}
+	}
+	return all
 }
+
+func lastRelease() release { return releases[len(releases)-1] }
+
+func inRequiredTier() bool { return os.Getenv("HOLDFAST_TEST_TIER") == "required" }
 
 // withKeys is the first release with cluster versions 4 and 5, the etcd API, the access
 // policy and guards for groups of rows.
@@ -58,12 +74,23 @@ func eachRelease(t *testing.T, test func(*testing.T, release)) { releases[0].and
 // andLater runs a subtest for r and for every later release.
 func (r release) andLater(t *testing.T, test func(*testing.T, release)) {
 	if *record != "" && !slices.Contains(releases, release(*record)) {
-		t.Fatalf("add %s to the list of releases first", *record)
+		t.Fatalf("add %s to releases.txt first", *record)
 	}
 	for _, r := range releases[slices.Index(releases, r):] {
 		if *record == "" || r.recording() {
 			t.Run(string(r), func(t *testing.T) { test(t, r) })
 		}
+	}
+}
+
+// andLaterIfFull is andLater for a slow test. The required tier runs it only for r and the newest release.
+func (r release) andLaterIfFull(t *testing.T, test func(*testing.T, release)) {
+	if !inRequiredTier() {
+		r.andLater(t, test)
+		return
+	}
+	for _, r := range []release{r, lastRelease()} {
+		t.Run(string(r), func(t *testing.T) { test(t, r) })
 	}
 }
 

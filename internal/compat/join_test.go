@@ -136,7 +136,7 @@ func (j *jobDatabase) writesLate(n uint64, arm func(uint64)) bool {
 }
 
 func TestRacingTakeovers(t *testing.T) {
-	j := newJobDatabase(t, releases[len(releases)-1])
+	j := newJobDatabase(t, lastRelease())
 	successors := []func(uint64){
 		func(n uint64) { check(t, j.gate.Arm(t.Context(), token(n))) },
 		func(n uint64) { check(t, j.open().Arm(t.Context(), token(n))) },

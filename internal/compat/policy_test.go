@@ -82,8 +82,8 @@ func describeRights(t *testing.T, s *server.Server) string {
 var releasedQuotas = []string{"sessions", "locks", "stored-bytes", "watches", "requests-per-second", "max-ttl-ms", "max-closing-ms"}
 
 // A policy file keeps its meaning, both as an operator wrote it and as the release
-// printed it, with hashed secrets.
-func TestFixturePolicyFile(t *testing.T) { withKeys.andLater(t, testFixturePolicyFile) }
+// printed it, with hashed secrets. Each file costs seconds of password hashing.
+func TestFixturePolicyFile(t *testing.T) { withKeys.andLaterIfFull(t, testFixturePolicyFile) }
 
 func testFixturePolicyFile(t *testing.T, r release) {
 	apply := func(file []byte) *server.Server {

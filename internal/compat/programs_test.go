@@ -3,9 +3,6 @@
 package compat
 
 import (
-	"fmt"
-	"hash/crc32"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -15,7 +12,7 @@ import (
 
 // runnable returns the releases whose programs the tests run. In the required tier, that is only the newest.
 func runnable() []release {
-	if os.Getenv("HOLDFAST_TEST_TIER") == "required" {
+	if inRequiredTier() {
 		return releases[len(releases)-1:]
 	}
 	return releases
@@ -43,18 +40,18 @@ func (r release) programs(t *testing.T) releasePrograms {
 	if !slices.Contains(runnable(), r) {
 		t.Fatalf("the required tier does not build %s: list this test in internal/tools/testrun/tiers.txt", r)
 	}
-	writer := fmt.Sprintf("gatewriter-%08x", crc32.ChecksumIEEE([]byte(readFile(t, "testdata/gatewriter", "main.go"))))
 	return releasePrograms{
 		holdfast:   testbin.Released(t, string(r)),
-		gateWriter: testbin.ReleasedProgram(t, string(r), writer, "gatewriter", os.DirFS("testdata/gatewriter")),
+		gateWriter: testbin.ReleasedProgram(t, string(r), "testdata/gatewriter/main.go"),
 	}
 }
 
 // TestReleasesBuild lets a run compile the releases before it starts any test in real time.
 func TestReleasesBuild(t *testing.T) {
-	// Required tests in other packages run these commands too.
-	testbin.Released(t, string(withEngineJobs))
-	testbin.Released(t, string(withRevisions))
+	// Tests in other packages and languages run these commands too.
+	for _, commit := range testbin.BuiltReleases(t) {
+		testbin.Released(t, commit)
+	}
 	eachProgram(t, func(t *testing.T, r release) {
 		if out := string(run(t, nil, r.binary(t), "--help")); !strings.Contains(out, "serve") {
 			t.Errorf("the help lacks the serve command:\n%s", out)

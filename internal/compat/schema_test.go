@@ -109,7 +109,7 @@ func (s *shop) runPage(r release) {
 		page = "docs/gates/postgresql-reference.md"
 	}
 	s.exec(`SELECT holdfast.holdfast_unguarded(); UPDATE invoice SET paid = false; UPDATE account SET balance = 0`)
-	for _, block := range sqlBlock.FindAllStringSubmatch(string(run(s.t, nil, "git", "show", string(r)+":"+page)), -1) {
+	for _, block := range sqlBlock.FindAllStringSubmatch(readFile(s.t, testbin.ReleasedTree(s.t, string(r)), page), -1) {
 		for table, lock := range map[string]string{"invoice": "invoices", "account": "account/7"} {
 			if strings.Contains(block[1], "BEGIN;") && strings.Contains(block[1], "UPDATE "+table) {
 				script := strings.ReplaceAll(block[1], "TOKEN", s.nextToken(lock))

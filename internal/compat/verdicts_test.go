@@ -41,7 +41,7 @@ func TestSameVerdictsAsTheLastRelease(t *testing.T) {
 		c.writes[lock] = guardedWrites["invoices"]
 	}
 	c.numbers["large"] = math.MaxInt64 - 30
-	for i, binary := range []string{releases[len(releases)-1].binary(t), testbin.Holdfast(t)} {
+	for i, binary := range []string{lastRelease().binary(t), testbin.Holdfast(t)} {
 		dsn := newShop(t, binary, guardFlags).dsn
 		for _, side := range []*connPair{&c.holder, &c.rival} {
 			side[i] = must(pgconn.Connect(t.Context(), dsn))(t)

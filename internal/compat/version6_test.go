@@ -225,7 +225,7 @@ func testFixtureVersion6(t *testing.T, r release) {
 }
 
 func TestFixtureVersion6PolicyFile(t *testing.T) {
-	withClients.andLater(t, func(t *testing.T, r release) {
+	withClients.andLaterIfFull(t, func(t *testing.T, r release) {
 		apply := func(file []byte) *server.Server {
 			s := serve(t, t.TempDir())
 			must(connect(t, s, "").ApplyPolicy(t.Context(), string(file), "fixture"))(t)

@@ -7,9 +7,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-)
 
-const lastRelease = "73811f15"
+	"holdfast/internal/testkit/testbin"
+)
 
 var (
 	commentLine = regexp.MustCompile(`^\s*(?://|#|/?\*|-- )`)
@@ -21,7 +21,7 @@ var (
 // still prints its own, so changing a message does not allow its page or heading to move.
 func TestPrintedSectionsExist(t *testing.T) {
 	pages := markdown(t)
-	for name, revision := range map[string][]string{"current": nil, "released": {lastRelease}} {
+	for name, revision := range map[string][]string{"current": nil, "released": {testbin.LastRelease(t)}} {
 		t.Run(name, func(t *testing.T) {
 			args := append([]string{"-C", root, "grep", "-h", "-F", "docs/"}, revision...)
 			args = append(args, "--", "*.go", "*.sql", "deploy", "clients/*/src/*", ":!*.md", ":!*_test.go", ":!*/test/*", ":!*testdata/*")

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
-import { readdirSync } from "node:fs";
-import { join } from "node:path";
 import { after, describe, test } from "node:test";
-import { fileURLToPath } from "node:url";
 import { until } from "./support/processes.mjs";
 import { startProxy } from "./support/proxy.mjs";
+import { builtReleases, releasedBinary } from "./support/releases.mjs";
 import { Server } from "./support/server.mjs";
+
+const releases = await builtReleases();
 
 const server = await Server.start();
 after(() => server.stop());
@@ -45,10 +45,9 @@ describe("without frames", { concurrency: true }, () => {
     test(`a proxy that ${behaviour}`, async (t) => exercise(t, server, (await startProxy(server.address, onUpgrade)).address, behaviour));
   }
 
-  const releases = fileURLToPath(new URL("../../../bin/releases", import.meta.url)); // make releases builds them
-  for (const release of readdirSync(releases)) {
+  for (const release of releases) {
     test(`the released server ${release}`, async (t) => {
-      const released = await Server.startProgram(join(releases, release, "holdfast"));
+      const released = await Server.startProgram(await releasedBinary(release));
       try {
         await exercise(t, released, released.address, "released");
       } finally {

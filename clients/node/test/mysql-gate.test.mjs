@@ -10,13 +10,13 @@ import { startMySQL } from "./support/mysql.mjs";
 import { installOrms, ormDir } from "./support/orms.mjs";
 import { packageDir, patienceMs, until } from "./support/processes.mjs";
 import { Project, examplesOf } from "./support/project.mjs";
-import { checkOut } from "./support/releases.mjs";
+import { buildReleasedClient } from "./support/releases.mjs";
 import { startRoute } from "./support/route.mjs";
 import { Server } from "./support/server.mjs";
 import { warning } from "./support/warnings.mjs";
 
-const [server, database, releasedTree] = await Promise.all([Server.start(), startMySQL(), checkOut("1663d4ea"), installOrms()]);
-const released = createRequire(join(releasedTree, "clients/node/package.json"))("holdfast-client");
+const [server, database, releasedClient] = await Promise.all([Server.start(), startMySQL(), buildReleasedClient("1663d4ea"), installOrms()]);
+const released = createRequire(join(releasedClient, "package.json"))("holdfast-client");
 const load = createRequire(join(ormDir, "package.json"));
 const connectionOptions = { uri: database.url, connectTimeout: patienceMs };
 const admin = load("mysql2/promise").createPool(connectionOptions);

@@ -1,15 +1,15 @@
 // Runs the examples of earlier releases on the present schema, with their own client and with this one.
 import assert from "node:assert/strict";
-import { existsSync, readdirSync, symlinkSync } from "node:fs";
+import { existsSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { PostgresGate } from "holdfast-client";
 import { startHttpGate } from "./support/http-gate.mjs";
 import { installOrms, ormDir } from "./support/orms.mjs";
 import { startPostgres } from "./support/postgres.mjs";
-import { packageDir, run } from "./support/processes.mjs";
-import { Project, compiled, continuedProgram, createExampleTables, examplesOf, repositoryDir } from "./support/project.mjs";
-import { checkOut, git } from "./support/releases.mjs";
+import { inFullTier, packageDir } from "./support/processes.mjs";
+import { Project, compiled, continuedProgram, createExampleTables, examplesOf } from "./support/project.mjs";
+import { buildReleasedClient, builtReleases, releasedTree, releasesSince } from "./support/releases.mjs";
 import { Server } from "./support/server.mjs";
 
 const [server, postgres] = await Promise.all([Server.start(), startPostgres(), installOrms()]);
@@ -17,7 +17,6 @@ after(() => Promise.all([server.stop(), postgres.stop()]));
 await createExampleTables(postgres);
 await postgres.install("--table", "invoice", "--lock", "invoices");
 const env = { HOLDFAST_SERVER: server.address, DATABASE_URL: postgres.url };
-const releases = join(repositoryDir, "bin/releases"); // make releases builds them
 
 /** Returns a release's whole programs. The first one includes the examples that continue it. */
 function programsOf(tree) {
@@ -40,11 +39,13 @@ async function runDespiteStalls(project, program) {
   }
 }
 
-const clientFiles = await Promise.all(readdirSync(releases).map(async (release) => [release, await git("ls-tree", release, "clients/node")]));
-for (const [release] of clientFiles.filter(([, files]) => files)) {
+const withClient = await releasesSince("2db5e9a");
+const guides = await releasesSince("0409935");
+
+for (const release of (await builtReleases()).filter((built) => withClient.includes(built))) {
   test(`the examples of release ${release} run unchanged`, async () => {
-    const tree = await checkOut(release);
-    for (const client of [join(tree, "clients/node"), packageDir]) {
+    const tree = await releasedTree(release);
+    for (const client of [await buildReleasedClient(release), packageDir]) {
       const project = new Project();
       project.link(ormDir, ["@prisma/adapter-pg", "@prisma/client", "pg"]);
       symlinkSync(client, join(project.dir, "node_modules/holdfast-client"));
@@ -56,8 +57,7 @@ for (const [release] of clientFiles.filter(([, files]) => files)) {
   });
 }
 
-const guides = ["0409935", "0a285e96", "1663d4ea", "309e8e5d", "73811f15"];
-for (const release of process.env.HOLDFAST_TEST_TIER === "required" ? guides.slice(-1) : guides) {
+for (const release of inFullTier ? guides : guides.slice(-1)) {
   test(`the whole guide of release ${release} runs with this client`, async (t) => {
     // The guide uses up a job's key, so each run needs a new server, and a gate in that server's domain.
     const [service, database] = await Promise.all([Server.start(), startPostgres()]);
@@ -69,9 +69,8 @@ for (const release of process.env.HOLDFAST_TEST_TIER === "required" ? guides.sli
     const project = new Project();
     project.link(ormDir, ["@prisma/adapter-pg", "@prisma/client", "pg"]);
     symlinkSync(packageDir, join(project.dir, "node_modules/holdfast-client"));
-    await git("archive", "--output", join(project.dir, "docs.tar"), release, "docs");
-    await run("tar", ["-xf", "docs.tar"], { cwd: project.dir });
-    const pages = ["clients/typescript", "clients/typescript-orms", "guides/whole-job"].map((page) => join(project.dir, `docs/${page}.md`));
+    const tree = await releasedTree(release);
+    const pages = ["clients/typescript", "clients/typescript-orms", "guides/whole-job"].map((page) => join(tree, `docs/${page}.md`));
     const examples = pages.filter(existsSync).flatMap(examplesOf);
 
     const settings = { HOLDFAST_SERVER: service.address, DATABASE_URL: database.url, SHOP_URL: shop.url };

@@ -5,6 +5,7 @@ import subprocess
 import urllib.parse
 from pathlib import Path
 
+import releases
 from support import PATIENCE, REPOSITORY
 
 _PAGES = (
@@ -33,9 +34,8 @@ def commands_of(text):
 
 def released_text(release):
     """Return the text of those pages that the release had."""
-    git = ("git", "-C", REPOSITORY)
-    paths = run(*git, "ls-tree", "-r", "--name-only", f"{release}:docs").split()
-    return run(*git, "show", *(f"{release}:docs/{p}" for p in _PAGES if p in paths))
+    paths = [releases.tree(release) / "docs" / name for name in _PAGES]
+    return "".join(path.read_text() for path in paths if path.exists())
 
 
 _PATHS = [REPOSITORY / "docs" / name for name in _PAGES]

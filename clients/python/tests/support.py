@@ -16,6 +16,7 @@ import urllib.request
 from pathlib import Path
 
 import pytest
+import releases
 
 PACKAGE = Path(__file__).resolve().parents[1]
 OLDEST_LIBRARIES = PACKAGE / ".venv/oldest"  # make venv installs them
@@ -51,8 +52,7 @@ def in_full_tier(*values):
 
 
 def executable(release=None):
-    released = release and REPOSITORY / "bin/releases" / release / "holdfast"
-    return released or resource("BINARY")
+    return releases.binary(release) if release else resource("BINARY")
 
 
 def cli(*args, check=True, release=None, **options):

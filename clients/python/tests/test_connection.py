@@ -5,8 +5,9 @@ import contextlib
 import socket
 
 import pytest
+import releases
 from proxy import Proxy
-from support import PATIENCE, REPOSITORY, Server, server_in_memory, until
+from support import PATIENCE, Server, server_in_memory, until
 
 import holdfast
 
@@ -124,8 +125,7 @@ def test_a_wait_with_a_limit_outlasts_an_outage(
 
 @pytest.mark.full
 def test_a_server_without_the_upgrade(connect, tmp_path, monkeypatch, name):
-    binary = REPOSITORY / "bin/releases/0cb21a2/holdfast"  # make releases builds it
-    monkeypatch.setenv("HOLDFAST_TEST_BINARY", str(binary))
+    monkeypatch.setenv("HOLDFAST_TEST_BINARY", str(releases.binary("0cb21a2")))
     with Server(tmp_path) as released:
         address = released.ready().address
         with connect(address) as client, connect(address) as other:

@@ -8,6 +8,7 @@ import threading
 
 import psycopg
 import pytest
+import releases
 from postgres import Forwarder
 from support import PACKAGE, PATIENCE, cli, executable, imports, in_full_tier, until
 
@@ -16,10 +17,7 @@ import holdfast
 LOCK_ROWS = "SELECT FROM holdfast.holdfast_lock WHERE starts_with(name, %s) FOR UPDATE"
 
 
-@pytest.mark.parametrize(
-    "release",
-    [None, *in_full_tier("0409935", "0a285e96", "1663d4ea", "309e8e5d", "73811f15")],
-)
+@pytest.mark.parametrize("release", [None, *in_full_tier(*releases.since("0409935"))])
 @pytest.mark.parametrize("installer", ["python", "cli"])
 def test_the_cli_and_python_exclude_each_other(
     lockdb, client, pool, release, installer

@@ -2,11 +2,11 @@
 
 import re
 import signal
-import subprocess
 
 import psycopg
 import pytest
-from support import PATIENCE, REPOSITORY, finish, start_python, until
+import releases
+from support import PATIENCE, finish, start_python, until
 
 import holdfast
 
@@ -26,8 +26,8 @@ def execute(lockdb, script):
 
 
 def older_sql(parts):
-    show = ["git", "show", "309e8e5d:clients/python/src/holdfast/_engine/install.sql"]
-    installer = subprocess.check_output(show, cwd=REPOSITORY, text=True)
+    package = releases.tree("309e8e5d") / "clients/python/src/holdfast"
+    installer = (package / "_engine/install.sql").read_text()
     choices = dict(parts=parts, upgrades="false", avoids_restores="false", gate="NULL;")
     return re.sub(r"\{\{(\w+)\}\}", lambda match: choices.get(match[1], ""), installer)
 

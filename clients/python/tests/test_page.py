@@ -12,6 +12,7 @@ from pathlib import Path
 import page
 import psycopg
 import pytest
+import releases
 from page import run
 from support import PACKAGE, REPOSITORY, cli, in_full_tier, resource
 
@@ -91,11 +92,7 @@ def test_the_example_of_a_lost_lock(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    "manual",
-    [
-        "current",
-        *in_full_tier("0409935", "0a285e96", "1663d4ea", "309e8e5d", "73811f15"),
-    ],
+    "manual", ["current", *in_full_tier(*releases.since("0409935"))]
 )
 def test_the_wheel_runs_every_example(
     manual, checkout, database, http_gate, monkeypatch, tmp_path

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import page
 import pytest
-from support import PACKAGE, REPOSITORY, in_full_tier, resource
+import releases
+from support import PACKAGE, in_full_tier, resource
 from test_frameworks import manage, rows, serving_api
 
 # A stall of the machine must not end a transaction.
@@ -23,28 +24,25 @@ client = holdfast.Client(ttl=600)
 @pytest.fixture(params=["released client", "current client"])
 def pages(request, release, database, monkeypatch):
     """The text of the release's pages, after running their install commands."""
-    archive = Path("release.tar").resolve()
-    paths = ("docs/*python*.md", "clients/python")
-    page.run("git", "-C", REPOSITORY, "archive", "-o", archive, release, *paths)
-    page.run("tar", "-xf", archive)
-    package = PACKAGE if request.param == "current client" else Path("clients/python")
-    monkeypatch.setenv("PYTHONPATH", str(package.resolve() / "src"))
+    tree = releases.tree(release)
+    package = PACKAGE if request.param == "current client" else tree / "clients/python"
+    monkeypatch.setenv("PYTHONPATH", str(package / "src"))
     monkeypatch.setenv("DATABASE_URL", page.plain_url(database))
-    text = "".join(path.read_text() for path in sorted(Path("docs").rglob("*.md")))
+    paths = sorted((tree / "docs").rglob("*python*.md"))
+    text = "".join(path.read_text() for path in paths)
     os.makedirs("shop/migrations")
     for arguments in re.findall(r"```sh\nholdfast (gate sql .*?)```", text, re.S):
         page.run("sh", "-ec", f'"$0" {arguments}', resource("BINARY"))
     return text
 
 
-@pytest.mark.parametrize(
-    "release",
-    [
-        *in_full_tier("2db5e9a", "377cdad", "2d2ddea", "0409935", "0a285e96"),
-        *in_full_tier("1663d4ea", "309e8e5d"),
-        "73811f15",
-    ],
-)
+def releases_since(first):
+    """The required tier has only the newest."""
+    *older, newest = releases.since(first)
+    return [*in_full_tier(*older), newest]
+
+
+@pytest.mark.parametrize("release", releases_since("2db5e9a"))
 def test_scripts(pages, database):
     script = [b for b in page.blocks_of(pages) if "arm=[gate]" in b and b[0] != "#"]
     page.run(sys.executable, "-c", "\n".join([BEFORE, *script]))
@@ -52,16 +50,10 @@ def test_scripts(pages, database):
     assert rows(database, query) == [(70, True), (130, True)]
 
 
-@pytest.mark.parametrize(
-    "release",
-    [
-        *in_full_tier("377cdad", "2d2ddea", "0409935", "0a285e96", "1663d4ea"),
-        *in_full_tier("309e8e5d"),
-        "73811f15",
-    ],
-)
+@pytest.mark.parametrize("release", releases_since("377cdad"))
 def test_django_and_fastapi(pages, release, monkeypatch):
-    shutil.copytree("clients/python/tests/django_project", ".", dirs_exist_ok=True)
+    project = releases.tree(release) / "clients/python/tests/django_project"
+    shutil.copytree(project, ".", dirs_exist_ok=True)
     if os.environ["PYTHONPATH"] == str(PACKAGE / "src"):  # they patch a private module
         tests = Path("shop/tests.py").read_text()
         page.write("shop/tests.py", tests.replace("._callbacks", "._runtime.callbacks"))

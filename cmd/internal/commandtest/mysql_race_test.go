@@ -19,6 +19,7 @@ import (
 
 	driver "github.com/go-sql-driver/mysql"
 
+	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -214,7 +215,7 @@ func newRacer(s *mysqlShop, isGateApart, dumpsItems bool, first int) *racer {
 	r.exec("CREATE TABLE job (id int AUTO_INCREMENT PRIMARY KEY, turns int); INSERT INTO job (turns) VALUES (0)" + strings.Repeat(", (0)", 299))
 	r.install()
 	// Five is prime to the cycles of the holders' states and of the dumps, so all combinations occur.
-	r.releases, r.holders = []*mysqlShop{s, s, s.released(release080), s, s.released(lastRelease)}, first
+	r.releases, r.holders = []*mysqlShop{s, s, s.released(release080), s, s.released(testbin.LastRelease(s.t))}, first
 	r.startHolder()
 	return r
 }

@@ -6,14 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"holdfast/internal/testkit/testbin"
 )
 
 const (
-	lastRelease = "73811f15"
 	// release080 is the last one whose gate has no revision.
 	release080 = "1663d4ea"
 	// releasedScript runs a release's printed script. Call useRelease first.
@@ -30,12 +28,8 @@ const (
 WHERE routine_schema = DATABASE() AND routine_name = 'holdfast_arm' AND routine_definition LIKE '%holdfast_read_promise%'`
 )
 
-var buildsRelease sync.Mutex
-
 // useRelease returns a release's command, which scripts then find in RELEASED.
 func (s *mysqlShop) useRelease(commit string) string {
-	buildsRelease.Lock()
-	defer buildsRelease.Unlock()
 	program := testbin.Released(s.t, commit)
 	s.setenv("RELEASED=" + program)
 	return program
@@ -164,7 +158,7 @@ func (r routine) clientsWork(when string) {
 	const block = `-e "BEGIN; CALL holdfast_carry('$HOLDFAST_LOCK', '$HOLDFAST_TOKEN'); INSERT INTO item VALUES (1); CALL holdfast_seal(); COMMIT"`
 	r.owner.exec("DELETE FROM item")
 	before := r.owner.query(schemaSQL)
-	for _, job := range []*mysqlShop{r.job, r.job.released(lastRelease)} {
+	for _, job := range []*mysqlShop{r.job, r.job.released(testbin.LastRelease(r.owner.t))} {
 		job.client(mysql+`-e 'INSERT INTO item VALUES (1)'`).lacks(0, "gate")
 		job.run(mysql+block, "--arm=mysql").expect(0)
 	}
@@ -186,7 +180,7 @@ func (r routine) backUp(name, options string, during func()) {
 func TestMySQLOperatorsRoutineAcrossReleases(t *testing.T) {
 	eachFlavor(t, func(t *testing.T, f *flavor) {
 		owner := f.newShop(t)
-		owner.useRelease(lastRelease)
+		owner.useRelease(testbin.LastRelease(t))
 		r := routine{owner, owner.as("job", "SELECT, INSERT, UPDATE, DELETE, EXECUTE"), owner.as("backup", "SELECT, LOCK TABLES, SHOW VIEW, TRIGGER")}
 		readRoutines := map[string]string{"MySQL": "SHOW_ROUTINE ON *.*", "MariaDB": "SELECT ON mysql.proc"}
 		owner.exec("GRANT " + readRoutines[f.name] + " TO backup" + owner.database)

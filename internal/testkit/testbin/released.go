@@ -1,48 +1,72 @@
 package testbin
 
 import (
+	"bytes"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 )
+
+// LastRelease returns the commit of the newest release.
+func LastRelease(t testing.TB) string {
+	t.Helper()
+	return release(t, "last")
+}
+
+// BuiltReleases returns the commits of the releases whose programs the current tier builds.
+func BuiltReleases(t testing.TB) []string {
+	t.Helper()
+	return strings.Fields(release(t, "built"))
+}
 
 // Released returns the path of the holdfast command of a released commit.
 func Released(t testing.TB, commit string) string {
 	t.Helper()
-	return ReleasedProgram(t, commit, "holdfast", "cmd/holdfast", nil)
+	return release(t, "binary", commit)
 }
 
-// ReleasedProgram builds a folder of a released commit, to which it first adds any files.
-// It builds unoptimized to save time, and keeps the program in bin/releases under name.
-func ReleasedProgram(t testing.TB, commit, name, folder string, files fs.FS) string {
+// ReleasedProgram builds a Go file with the library of a released commit, and returns the program's path.
+func ReleasedProgram(t testing.TB, commit, file string) string {
 	t.Helper()
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+	file, err := filepath.Abs(file)
+	if err != nil {
+		t.Fatal(err)
 	}
+	return release(t, "binary", commit, file)
+}
+
+// ReleasedTree returns a folder with the files of a released commit. All tests share it, so none may change it.
+func ReleasedTree(t testing.TB, commit string) string {
+	t.Helper()
+	return release(t, "tree", commit)
+}
+
+// ReleasedCopy is [ReleasedTree] for a test that writes to the folder.
+func ReleasedCopy(t testing.TB, commit string) string {
+	t.Helper()
+	dir := t.TempDir()
+	release(t, "unpack", commit, dir)
+	return dir
+}
+
+// release runs the script that provides releases to every language, and returns its output.
+func release(t testing.TB, args ...string) string {
+	t.Helper()
 	root, err := Root()
-	check(err)
-	program := filepath.Join(root, "bin", "releases", commit, name)
-	if _, err := os.Stat(program); err == nil {
-		return program
+	if err != nil {
+		t.Fatal(err)
 	}
-	tree := t.TempDir()
-	archive := filepath.Join(tree, "release.tar")
-	check(run("git", "-C", root, "archive", "-o", archive, commit))
-	check(run("tar", "-xf", archive, "-C", tree))
-	if files != nil {
-		check(os.CopyFS(filepath.Join(tree, folder), files))
+	var stderr bytes.Buffer
+	cmd := exec.Command(filepath.Join(root, "internal", "compat", "release"), args...)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%v: %v\n%s", cmd, err, &stderr)
 	}
-	// Other tests may be building the same program.
-	partial := fmt.Sprint(program, ".", os.Getpid(), ".", filepath.Base(filepath.Dir(tree)))
-	check(run("go", "-C", tree, "build", "-trimpath", "-buildvcs=false", "-gcflags=holdfast/...=-N -l -dwarf=false", "-ldflags=-w", "-o", partial, "./"+folder))
-	check(os.Rename(partial, program))
-	return program
+	return strings.TrimSpace(string(out))
 }
 
 func run(name string, args ...string) error {

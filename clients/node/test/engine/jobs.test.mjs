@@ -1,11 +1,13 @@
 // What the client does with the optional tables of jobs.
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { PostgresGate, engineInstallSql } from "holdfast-client";
 import pg from "pg";
 import { Cluster, routes } from "../support/engine.mjs";
 import { runScript } from "../support/processes.mjs";
-import { git } from "../support/releases.mjs";
+import { releasedTree } from "../support/releases.mjs";
 
 const cluster = await Cluster.start();
 after(() => cluster.stop());
@@ -15,7 +17,7 @@ const grantAll = "GRANT USAGE ON SCHEMA holdfast TO app; GRANT ALL ON ALL TABLES
 
 async function installOlderSql(engine, parts) {
   const choices = { parts, upgrades: "false", avoids_restores: "false", job_roles: "", read_roles: "", gate: "NULL;" };
-  const installer = await git("show", "309e8e5d:clients/node/sql/engine-install.sql");
+  const installer = readFileSync(join(await releasedTree("309e8e5d"), "clients/node/sql/engine-install.sql"), "utf8");
   await engine.sql(installer.replace(/\{\{(\w+)\}\}/g, (_, name) => choices[name]));
 }
 

@@ -7,6 +7,7 @@ import { build } from "esbuild";
 import { Cluster } from "../support/engine.mjs";
 import { packageDir, run, start, until } from "../support/processes.mjs";
 import { Project, examplesOf } from "../support/project.mjs";
+import { releasedTree } from "../support/releases.mjs";
 
 /** Installs the tarball with nothing beside it, not even pg. */
 async function bareProject() {
@@ -85,8 +86,7 @@ function testPage() {
   test("the page's examples run, as release 0.9.0 had them", async (t) => {
     const project = await bareProject();
     project.link(packageDir, ["pg", "node-cron"]);
-    project.write("page.md", await run("git", ["show", `309e8e5d:${page}`], { cwd: packageDir }));
-    await runExamples(t, project, examplesByName(join(project.dir, "page.md")));
+    await runExamples(t, project, examplesByName(join(await releasedTree("309e8e5d"), page)));
   });
 }
 

@@ -3,21 +3,21 @@
 // HOLDFAST_TEST_TAKEOVERS sets the length of the test.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
 import { Cluster } from "../support/engine.mjs";
 import { findProgram } from "../support/postgres.mjs";
-import { inFullTier, packageDir, run, temporaryDirectory, until } from "../support/processes.mjs";
+import { inFullTier, packageDir, until } from "../support/processes.mjs";
 import { repositoryDir } from "../support/project.mjs";
+import { releasedBinary, releasedTree } from "../support/releases.mjs";
 
 const release = "1663d4ea";
 const takeovers = Number(process.env.HOLDFAST_TEST_TAKEOVERS ?? (inFullTier ? 500 : 10));
 const lockCount = takeovers > 50 ? 8 : 2;
-const releasedCommand = join(repositoryDir, "bin/releases", release, "holdfast");
-assert.ok(existsSync(releasedCommand), "run make releases");
+const releasedCommand = await releasedBinary(release);
+const releasedPython = join(await releasedTree(release), "clients/python/src");
 const python = process.env.HOLDFAST_TEST_PYTHON ?? join(repositoryDir, "clients/python/.venv/bin/python");
 
 const cluster = await Cluster.start("track_commit_timestamp=on");
@@ -25,9 +25,6 @@ after(() => cluster.stop());
 const engine = await cluster.engine("pooled");
 const pool = new pg.Pool({ connectionString: engine.direct }).on("error", () => {});
 await engine.sql("CREATE TABLE ledger (lock text, number bigint, writer text); CREATE INDEX ON ledger (lock, number)");
-const releasedTree = temporaryDirectory();
-await run("git", ["archive", "--output", join(releasedTree, "release.tar"), release, "clients/python/src"], { cwd: repositoryDir });
-await run("tar", ["-xf", "release.tar"], { cwd: releasedTree });
 
 const pythonContender = `
 import contextlib, os, sys, time
@@ -53,7 +50,7 @@ const writers = {
   python: { command: [python, "-c", pythonContender], env: { PYTHONPATH: join(repositoryDir, "clients/python/src") } },
   "pooled typescript": { command: node, env: { ENGINE: engine.url() } },
   "released command": { command: ["sh", "-c", commandLoop, releasedCommand, commandJob, findProgram("psql")] },
-  "released python": { command: [python, "-c", pythonContender], env: { PYTHONPATH: join(releasedTree, "clients/python/src") } },
+  "released python": { command: [python, "-c", pythonContender], env: { PYTHONPATH: releasedPython } },
 };
 
 /** A process group that writes under one lock. */

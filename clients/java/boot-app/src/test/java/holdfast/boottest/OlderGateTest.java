@@ -1,10 +1,9 @@
 package holdfast.boottest;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-import static org.junit.jupiter.api.Assertions.assertEquals;
-
 import holdfast.boottest.Node.Database;
+import holdfast.testsupport.Releases;
 import holdfast.testsupport.TestDatabase;
+import java.nio.file.Files;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
@@ -66,11 +65,7 @@ class OlderGateTest {
   }
 
   private static String script(String commit, String name) throws Exception {
-    String path = ":clients/java/holdfast-client/src/main/resources/holdfast/jdbc/" + name;
-    Process git =
-        new ProcessBuilder("git", "show", commit + path).redirectErrorStream(true).start();
-    String output = new String(git.getInputStream().readAllBytes(), UTF_8);
-    assertEquals(0, git.waitFor(), output);
-    return output;
+    String path = "clients/java/holdfast-client/src/main/resources/holdfast/jdbc/" + name;
+    return Files.readString(Releases.tree(commit).resolve(path));
   }
 }

@@ -10,6 +10,7 @@ import holdfast.Grant;
 import holdfast.InvalidException;
 import holdfast.LockOptions;
 import holdfast.UnavailableException;
+import holdfast.testsupport.Releases;
 import holdfast.testsupport.TestServer;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Proxy;
@@ -147,7 +148,7 @@ class ArmTest extends GateFixture {
     PostgresGate patient = gate.withIdleLimit(Duration.ofMinutes(5));
     acquire().close();
     database.execute("DROP SCHEMA holdfast CASCADE");
-    String released = "../../../bin/releases/377cdad/holdfast"; // make releases builds it
+    String released = Releases.binary("377cdad").toString();
     Process installer =
         new ProcessBuilder(
                 released,

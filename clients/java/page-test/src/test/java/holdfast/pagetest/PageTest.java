@@ -6,6 +6,7 @@ import static java.util.stream.Collectors.joining;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import holdfast.testsupport.Releases;
 import holdfast.testsupport.TestDatabase;
 import holdfast.testsupport.TestServer;
 import java.io.File;
@@ -26,7 +27,7 @@ import org.junit.jupiter.api.TestInstance;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.MethodSource;
 
 /**
  * Follows the Java and Spring guides as a new user would, in a Maven project outside the checkout.
@@ -37,6 +38,18 @@ class PageTest {
   private static final Path CLIENT = Path.of("..").toAbsolutePath().normalize();
   private static final String PAGES =
       "clients/java.md clients/spring.md guides/whole-job.md reference/older-interfaces.md";
+
+  /** Each release has some of these. */
+  private static final List<String> RELEASED_PAGES =
+      List.of(
+          "docs/java.md",
+          "docs/clients/java.md",
+          "docs/clients/spring.md",
+          "docs/guides/whole-job.md",
+          "docs/guides/older-interfaces.md",
+          "clients/older-interfaces.md",
+          "docs/reference/older-interfaces.md");
+
   private static final String QUICK_START = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC";
 
   private static final String JAVAC =
@@ -110,28 +123,21 @@ class PageTest {
     }
   }
 
+  static List<String> releases() throws Exception {
+    return Releases.since("377cdad");
+  }
+
   /** The examples are compiled once, so this also checks binary compatibility. */
   @ParameterizedTest
-  @CsvSource({
-    "377cdad, docs/java.md",
-    "2d2ddea, docs/clients/java.md docs/clients/spring.md",
-    "0409935, docs/clients/java.md docs/clients/spring.md",
-    "0a285e96, docs/clients/java.md docs/clients/spring.md docs/guides/whole-job.md"
-        + " docs/guides/older-interfaces.md",
-    "1663d4ea, docs/clients/java.md docs/clients/spring.md docs/guides/whole-job.md"
-        + " docs/guides/older-interfaces.md",
-    "309e8e5d, docs/clients/java.md docs/clients/spring.md docs/guides/whole-job.md"
-        + " clients/older-interfaces.md",
-    "73811f15, docs/clients/java.md docs/clients/spring.md docs/guides/whole-job.md"
-        + " docs/reference/older-interfaces.md"
-  })
-  void releasedExamplesRunOnTheCurrentSchemaWithBothClients(
-      String commit, String pages, @TempDir Path tree) throws Exception {
-    environment.put("TREE", tree.toString());
+  @MethodSource("releases")
+  void releasedExamplesRunOnTheCurrentSchemaWithBothClients(String commit, @TempDir Path tree)
+      throws Exception {
     environment.put("TOOLS", System.getProperty("java.class.path"));
-    shell(
-        CLIENT.resolve("../.."),
-        "git archive " + commit + " " + pages + " clients/java | tar -x -C \"$TREE\"");
+    Releases.unpack(commit, tree);
+    String pages =
+        RELEASED_PAGES.stream()
+            .filter(page -> Files.exists(tree.resolve(page)))
+            .collect(joining(" "));
     String releasedPage = shell(tree, "cat " + pages);
     writeExamples(releasedPage, tree);
     boolean hasStarter = !commit.equals("377cdad");
