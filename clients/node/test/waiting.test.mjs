@@ -166,6 +166,17 @@ function testKeptLocks() {
     assert.equal(new Set(armed.mock.calls.map((call) => call.arguments[0].token)).size, 1);
   });
 
+  test("a wait outlasts a database that is read-only", async (t) => {
+    const pool = openPool(t, { options: "-c default_transaction_read_only=on", idleTimeoutMillis: 0 });
+    const [client, gate] = [server.client(t), new PostgresGate(pool)];
+    await assert.rejects(client.withLock("read-only", { arm: [gate] }, assert.fail), /read-only transaction/);
+    const said = cannotArm("read-only");
+    const waiting = calls.lock(client, "read-only", gate, () => "done");
+    await Promise.race([said, waiting]);
+    await pool.query("SET default_transaction_read_only = off");
+    assert.equal(await waiting, "done");
+  });
+
   test("any gate that is undrained is retried with the lock held, but only under a wait", async (t) => {
     const tokens = [];
     const arm = [{ arm: async ({ token }) => tokens.push(token) < 5 && Promise.reject(new RefusedError("undrained", "an older write")) }];
@@ -279,6 +290,16 @@ function testLongDisturbances() {
     const lock = `a silent ${name}`;
     test(`${lock} lets a healthy host work`, async (t) => runBesideHealthyHost(t, "lock", lock, await prepare(t, lock), lease));
   }
+
+  test("a pooled connection that has gone silent is replaced", async (t) => {
+    const route = await startRoute(t, postgres.server.address);
+    const pool = openPool(t, { connectionString: `postgres://postgres@${route.address}/postgres` });
+    await pool.query("SELECT 1");
+    route.forget();
+    const said = cannotArm("forgotten");
+    assert.equal(await calls.lock(server.client(t, lease), "forgotten", new PostgresGate(pool), () => "done"), "done");
+    await said;
+  });
 
   test("a long time in the queue starts the gate's minute again", async (t) => {
     const lock = "long queue";

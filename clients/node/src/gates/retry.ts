@@ -1,4 +1,5 @@
-// What a waiting call does after a failed attempt to arm. docs/clients/README.md states these rules for users.
+// What a waiting call does after a failed attempt to arm. docs/clients/README.md states these rules for users,
+// and clients/conformance/testdata/retry-pauses.json has the cases.
 import type { Obstacle } from "./obstacle.js";
 
 /** How long an HTTP gate is retried without an explicit wait. */
@@ -6,12 +7,12 @@ const httpWaitMs = 60_000;
 /** How long a full pool is waited for without an explicit wait. HikariCP and SQLAlchemy wait as long. */
 export const poolWaitMs = 30_000;
 
-const firstPauseMs = 250;
+const firstPauseMs = 200;
 /** Only a slow attempt is followed by a longer pause. */
 export const maxPauseMs = 2000;
 const drainPauseMs = 200;
-/** The part of the time for which a host whose attempts are slow leaves a contended lock to the others. */
-const yieldedShare = 0.9;
+/** How many times longer than a slow attempt a contended lock is left to the others. */
+const yieldFactor = 10;
 
 /** A failed attempt to arm, and the state of its call. */
 export interface Setback {
@@ -52,8 +53,8 @@ export function nextStep(setback: Setback, jitter: number): Step | undefined {
   if (setback.obstacle === "undrained") return { keepsLock: true, pauseMs: Math.min(drainPauseMs, leftMs), leftMs };
   const backoffMs = Math.min(firstPauseMs * 2 ** (setback.failures - 1), maxPauseMs) * (0.5 + jitter / 2);
   if (!setback.canRefund) return { keepsLock: true, pauseMs: Math.min(backoffMs, leftMs), leftMs };
-  // A long pause ends early enough for the last request to pass through the lock's queue.
-  const longPauseMs = Math.min(yieldMs(setback), yieldedShare * leftMs);
+  // A long pause leaves half of the time for the lock's queue and further attempts.
+  const longPauseMs = Math.min(yieldMs(setback), leftMs / 2);
   return { keepsLock: false, pauseMs: Math.min(Math.max(backoffMs, longPauseMs), leftMs), leftMs };
 }
 
@@ -73,5 +74,5 @@ function yieldMs({ obstacle, attemptMs, isContended, isElection }: Setback): num
   // The other waiters often share the pool.
   if (obstacle === "full-pool") return Math.min(attemptMs, maxPauseMs);
   // A host that only tries the lock is never seen waiting, and still gets half of the time.
-  return isContended ? (attemptMs * yieldedShare) / (1 - yieldedShare) : attemptMs;
+  return isContended ? yieldFactor * attemptMs : attemptMs;
 }

@@ -4,7 +4,7 @@ import { exclusiveAddress } from "./processes.mjs";
 
 /**
  * Starts one host's TCP route to a server. Until `restore`, it can `refuse` connections, `close` them as a proxy
- * without a backend does, or `drop` their data. Each fault also ends the open connections.
+ * without a backend does, or `drop` their data. Each fault also ends the open connections. `forget` only silences those.
  */
 export async function startRoute(t, upstream) {
   const address = await exclusiveAddress();
@@ -34,6 +34,9 @@ export async function startRoute(t, upstream) {
     refuse: () => change(undefined),
     close: () => change((client) => client.resume().end()),
     drop: () => change((client) => client.resume()),
+    forget() {
+      for (const socket of sockets) socket.unpipe().resume();
+    },
     restore: () => change(relay),
   };
 }

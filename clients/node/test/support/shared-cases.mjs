@@ -5,8 +5,8 @@ import { buildSync } from "esbuild";
 import { packageDir } from "./processes.mjs";
 
 /** Returns the cases that all clients share, with this client's deliberate differences applied. */
-export function sharedCases(name) {
-  const { cases } = JSON.parse(readFileSync(join(packageDir, `../conformance/testdata/${name}.json`), "utf8"));
+export function sharedCases(name, list = "cases") {
+  const { [list]: cases } = JSON.parse(readFileSync(join(packageDir, `../conformance/testdata/${name}.json`), "utf8"));
   assert.ok(cases.length > 0);
   return cases.map((each) => ({ ...each, ...each.differs?.node }));
 }
