@@ -3,6 +3,7 @@
 package conformance
 
 import (
+	"cmp"
 	"fmt"
 	"os/exec"
 	"strings"
@@ -15,7 +16,7 @@ import (
 type commandHost struct {
 	s    *stage
 	ttl  time.Duration
-	gate string // the URL of an HTTP gate, or empty
+	gate string // the URL of an HTTP gate or a database, or empty
 
 	cmd            *exec.Cmd
 	process        *proc.Process
@@ -23,7 +24,7 @@ type commandHost struct {
 }
 
 func (h *commandHost) begin(kind callKind) {
-	wait := "--wait=" + hostWait.String()
+	wait := "--wait=" + cmp.Or(h.s.hostWait, hostWait).String()
 	args := map[callKind][]string{
 		lockCall:     {"run", wait},
 		jobCall:      {"run", wait, "--once-for", jobKey},
@@ -31,7 +32,8 @@ func (h *commandHost) begin(kind callKind) {
 		oncePerCall:  {"run", wait, "--once-per", "1h"},
 	}[kind]
 	if h.gate != "" {
-		args = append(args, "--arm", "http="+h.gate)
+		kind, _, _ := strings.Cut(h.gate, ":")
+		args = append(args, "--arm", kind+"="+h.gate)
 	}
 	args = append(args, "--server", h.s.cluster.Endpoints(), "--ttl", h.ttl.String(), h.s.lock, "--", "echo", "worked")
 	stderr := new(proc.Buffer)

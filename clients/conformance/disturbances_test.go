@@ -17,6 +17,7 @@ const (
 	serviceTarget target = iota
 	gateTarget
 	poolTarget
+	databaseTarget
 )
 
 // A disturbance is a brief event that must cost no work.
@@ -26,6 +27,12 @@ type disturbance struct {
 	prepare func(*scene)
 	// lasts is the least time between the call's first failure and the repair.
 	lasts time.Duration
+	// once says that only one attempt fails, so that the call may end before the repair.
+	once bool
+	// contended says that the call queues behind another holder, and that a third then wants the lock.
+	contended bool
+	wait      time.Duration // of each call; 0 means hostWait
+	states    []clientState // nil means all
 }
 
 // outage is well above the 5 s for which clients try to connect, or wait for a pool, in one attempt.
@@ -37,6 +44,14 @@ var disturbances = []disturbance{
 	{name: "BusyPool", target: poolTarget, prepare: busyPool},
 	{name: "StuckPool", target: poolTarget, prepare: stuckPool, lasts: outage},
 	{name: "NoRoute", target: gateTarget, prepare: noRoute, lasts: outage},
+}
+
+// gateFaults need servers of their own and up to two minutes, so they are in the full tier.
+var gateFaults = []disturbance{
+	{name: "SlowGateway", target: gateTarget, prepare: slowGateway, once: true, contended: true, wait: shortWait, states: []clientState{firstCall}},
+	{name: "Promotion", target: databaseTarget, prepare: promoteStandby, lasts: outage, states: []clientState{firstCall, queued}},
+	{name: "ReadOnlyMariaDB", target: databaseTarget, prepare: readOnlyMariaDB, lasts: outage, states: []clientState{firstCall, queued}},
+	{name: "SilentConnection", target: databaseTarget, prepare: silenceConnection, once: true, states: []clientState{idle, queued}},
 }
 
 func restartService(sc *scene) {

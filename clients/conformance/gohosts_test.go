@@ -10,6 +10,7 @@ import (
 	"log"
 	"log/slog"
 	"os"
+	"regexp"
 	"strings"
 	"time"
 
@@ -25,6 +26,8 @@ const hostsArgument = "hosts"
 
 // goPools are the pools of the Go host adapter, by URL.
 type goPools map[string]*sql.DB
+
+var mysqlURL = regexp.MustCompile(`^mysql://(.*)@(.*)/`)
 
 type goHost struct {
 	client *cluster.Client
@@ -60,13 +63,22 @@ func (pools goPools) openGate(url, lock string) (holdfast.Gate, error) {
 	if strings.HasPrefix(url, "http") {
 		return httpgate.NewRemote(httpgate.RemoteConfig{URL: url, Lock: lock})
 	}
+	isMySQL := strings.HasPrefix(url, "mysql")
 	if pools[url] == nil {
-		pool, err := sql.Open("pgx", url)
+		driver, dsn := "pgx", url
+		if isMySQL {
+			driver = "mysql"
+			dsn = mysqlURL.ReplaceAllString(url, "$1@tcp($2)/")
+		}
+		pool, err := sql.Open(driver, dsn)
 		if err != nil {
 			return nil, err
 		}
 		pool.SetMaxOpenConns(poolSize)
 		pools[url] = pool
+	}
+	if isMySQL {
+		return sqlgate.NewMySQL(context.Background(), pools[url], sqlgate.Config{Lock: lock})
 	}
 	return sqlgate.NewPostgres(context.Background(), pools[url], sqlgate.Config{Lock: lock})
 }

@@ -4,6 +4,7 @@ package conformance
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -24,7 +25,7 @@ import (
 //	call   make the Call, whose work returns at once          calling, worked, and returned or skipped
 //	query  run SQL on a connection of the pool of Gate        (no event)
 //
-// Gates have their default settings. Hosts with the same PostgreSQL URL share one pool. It has
+// Gates have their default settings. Hosts with the same database URL share one pool. It has
 // two connections, and a timeout that no test reaches.
 type hostCommand struct {
 	Op string `json:"op"`
@@ -33,7 +34,7 @@ type hostCommand struct {
 	Servers string   `json:"servers,omitempty"`
 	TTLMs   int      `json:"ttlMs,omitempty"`
 	Label   string   `json:"label,omitempty"`
-	Gate    string   `json:"gate,omitempty"`  // the URL of an HTTP gate or a PostgreSQL database
+	Gate    string   `json:"gate,omitempty"`  // the URL of an HTTP gate, PostgreSQL or MariaDB
 	Locks   []string `json:"locks,omitempty"` // only a set takes more than the first
 
 	Call   callKind `json:"call,omitempty"`
@@ -220,7 +221,7 @@ func (h *clientHost) send(c hostCommand) {
 }
 
 func (h *clientHost) begin(kind callKind) {
-	h.send(hostCommand{Op: "call", Call: kind, WaitMs: int(hostWait.Milliseconds())})
+	h.send(hostCommand{Op: "call", Call: kind, WaitMs: int(cmp.Or(h.s.hostWait, hostWait).Milliseconds())})
 }
 
 func (h *clientHost) progress() progress {

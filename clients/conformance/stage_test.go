@@ -43,6 +43,8 @@ type stage struct {
 	rival  *cluster.Client
 	lock   string // no other stage uses this name or those below it
 	actors []*actor
+	// hostWait replaces the constant of that name for the calls of hosts, unless it is 0.
+	hostWait time.Duration
 	// wrapper precedes the command of each adapter.
 	wrapper []string
 	// started lets another stage start. It is called when the first adapter is ready.
@@ -138,9 +140,15 @@ func (s *stage) sessions(label string) (found []*cluster.Session) {
 // a hundred scenarios wait at once.
 func (s *stage) until(what string, cond func() bool) {
 	s.Helper()
+	s.within(patience, what, cond)
+}
+
+// within is until with another limit.
+func (s *stage) within(limit time.Duration, what string, cond func() bool) {
+	s.Helper()
 	began := time.Now()
 	for pause := 10 * time.Millisecond; !cond(); pause = min(2*pause, 500*time.Millisecond) {
-		if time.Since(began) > patience {
+		if time.Since(began) > limit {
 			s.Fatal("timed out waiting for", what)
 		}
 		<-time.After(pause)

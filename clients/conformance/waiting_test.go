@@ -3,12 +3,15 @@
 package conformance
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"testing"
 	"time"
 
+	"holdfast"
 	"holdfast/internal/harness/localcluster"
 )
 
@@ -39,10 +42,13 @@ func (c waitCase) name() string { return fmt.Sprint(c.caller.name, "/", c.call, 
 func (c waitCase) isGoSet() bool { return c.caller.name == "go" && c.call == setCall }
 
 func (c waitCase) existsIn(d disturbance) bool {
+	if d.states != nil && !slices.Contains(d.states, c.state) {
+		return false
+	}
 	if c.caller.name == runCommand { // it has no sets, and shares its connections with nobody
 		return c.state != idle && c.call != setCall && d.target != poolTarget
 	}
-	return c.state != queued && !(c.isGoSet() && d.target == serviceTarget)
+	return c.state != queued && !(c.isGoSet() && (d.target == serviceTarget || d.target == databaseTarget))
 }
 
 func waitCases(d disturbance) (cases []waitCase) {
@@ -61,16 +67,19 @@ func waitCases(d disturbance) (cases []waitCase) {
 // TestWaiting requires that a brief disturbance costs no work. Calls used to give up after 3 to
 // 5 s although they had a longer wait, and a host that could not arm kept the lock from the others.
 //
-// All cases run side by side. Those of one disturbance share it, and have their own locks and clients.
+// The cases run side by side, in two groups because all at once would starve each other.
+// Those of one disturbance share it, and have their own locks and clients.
 func TestWaiting(t *testing.T) {
 	hosts := newFleet(t)
-	var running sync.WaitGroup
-	for _, d := range disturbances {
-		running.Go(func() {
-			t.Run(d.name, func(t *testing.T) { newScene(t, d, hosts).run() })
-		})
+	for _, group := range [][]disturbance{disturbances, gateFaults} {
+		var running sync.WaitGroup
+		for _, d := range group {
+			running.Go(func() {
+				t.Run(d.name, func(t *testing.T) { newScene(t, d, hosts).run() })
+			})
+		}
+		running.Wait()
 	}
-	running.Wait()
 }
 
 // A scene is one disturbance, and the cases that go through it.
@@ -85,6 +94,7 @@ type scene struct {
 	healthyGate    string
 	damage, repair func()
 	hasMet         func(*stage) bool // reports whether the call has run into the damage
+	verify         func(*stage)      // checks a call that has done its work; may be nil
 
 	preparing, enduring sync.WaitGroup // count the cases
 	damaged, repaired   chan struct{}
@@ -122,6 +132,7 @@ func (sc *scene) run() {
 			sc.Run(c.name(), func(t *testing.T) {
 				s := *sc.stage
 				s.T, s.language, s.lock = t, c.caller, sc.lockOf(c)
+				s.hostWait = sc.wait
 				r := waitRun{s: &s, scene: sc, waitCase: c}
 				r.prepare()
 				prepared()
@@ -164,13 +175,26 @@ func (r *waitRun) prepare() {
 		r.healthy = r.open(r.scene.healthyGate)
 	}
 	if r.state == queued {
-		r.holder = r.s.rivalHolds()
-		r.affected.begin(r.call)
-		r.s.until("the command to queue", func() bool { return len(r.s.waiters(r.s.lock)) > 0 })
+		r.queue()
 	}
 	r.scene.mu.Lock()
 	defer r.scene.mu.Unlock()
 	r.scene.prepared[r.caller.name] = true
+}
+
+// queue begins the call behind another holder.
+func (r *waitRun) queue() {
+	r.holder = r.s.rivalHolds()
+	r.affected.begin(r.call)
+	r.s.until("the call to queue", func() bool { return len(r.s.waiters(r.s.lock)) > 0 })
+}
+
+// contend takes the lock once, as soon as the call has given it back.
+func (r *waitRun) contend() {
+	err := r.s.rival.Locker().Run(r.s.ctx, r.s.lock, func(context.Context, *holdfast.Grant) error { return nil })
+	if !errors.Is(err, holdfast.ErrClosed) { // by the call's once-per period
+		check(r.s, err)
+	}
 }
 
 func (r *waitRun) open(gate string) host {
@@ -185,15 +209,28 @@ func (r *waitRun) open(gate string) host {
 // endure lets the call run into the damage, and stay there. A healthy host then does its work.
 func (r *waitRun) endure() {
 	r.began = time.Now()
-	if r.state == queued {
+	switch {
+	case r.state == queued:
 		r.holder.release()
-	} else {
+	case r.scene.contended:
+		r.queue()
+		r.holder.release()
+	default:
 		r.affected.begin(r.call)
 	}
 	r.s.until("the disturbance to meet the call", func() bool {
 		p := r.affected.progress()
-		return p.ended() || (p.began || r.state == queued) && r.scene.hasMet(r.s)
+		return p.ended() || (p.began || r.holder != nil) && r.scene.hasMet(r.s)
 	})
+	if r.scene.contended {
+		r.contend()
+	}
+	if r.scene.once {
+		if !r.scene.hasMet(r.s) {
+			r.s.Fatalf("the call has not met the disturbance: %+v", r.affected.progress())
+		}
+		return
+	}
 	<-time.After(r.scene.lasts)
 	if p := r.affected.progress(); (p.ended() || p.works > 0) && !r.hasUsedUpItsDefault(p) {
 		r.s.Fatalf("the call did not wait for the end of the disturbance: %+v", p)
@@ -211,6 +248,9 @@ func (r *waitRun) endure() {
 
 // finish requires that the work was done exactly once: for each call, or among all calls for a key or a period.
 func (r *waitRun) finish() {
+	if r.scene.once { // the attempt and the pause may each last a lease
+		r.s.within(2*waitingTTL+patience, "the end of the call", func() bool { return r.affected.progress().ended() })
+	}
 	p := r.s.result(r.affected)
 	r.s.Logf("the call ended after %v: %s", time.Since(r.began).Round(time.Second), p.result)
 	switch {
@@ -220,6 +260,9 @@ func (r *waitRun) finish() {
 		}
 	case !r.hasUsedUpItsDefault(p):
 		r.wantWork("the call", p)
+	}
+	if r.scene.verify != nil {
+		r.scene.verify(r.s)
 	}
 	r.s.awaitFree()
 }

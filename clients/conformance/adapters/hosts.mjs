@@ -42,13 +42,25 @@ const pools = new Map();
 
 /** @param {string} connectionString */
 function poolOf(connectionString) {
-  const pool = pools.get(connectionString) ?? new pg.Pool({ connectionString, max: 2 });
-  pools.set(connectionString, pool);
+  let pool = pools.get(connectionString);
+  if (!pool) {
+    pool = new pg.Pool({ connectionString, max: 2, idleTimeoutMillis: 0 });
+    pool.on("error", (error) => console.error(error)); // of an idle connection, when its server stops
+    pools.set(connectionString, pool);
+  }
   return pool;
+}
+
+/** @param {string} uri */
+function openMySQLGate(uri) {
+  /** @type {{ createPool(options: object): ConstructorParameters<typeof holdfast.MySQLGate>[0] }} */
+  const mysql = createRequire(new URL("../../ormtest/node/", import.meta.url))("mysql2/promise");
+  return new holdfast.MySQLGate(mysql.createPool({ uri, connectionLimit: 2 }));
 }
 
 /** @param {string} url */
 function openGate(url) {
+  if (url.startsWith("mysql")) return openMySQLGate(url);
   return url.startsWith("http") ? new holdfast.HttpGate(url) : new holdfast.PostgresGate(poolOf(url));
 }
 

@@ -5,6 +5,7 @@ Usage: hosts.py sync|async
 
 import asyncio
 import concurrent.futures
+import functools
 import json
 import sys
 import threading
@@ -12,9 +13,10 @@ from collections.abc import Callable
 from typing import Any
 
 from psycopg_pool import AsyncConnectionPool, ConnectionPool
+from sqlalchemy import Engine, create_engine
 
 import holdfast
-from holdfast.gates import HttpGate, PostgresGate
+from holdfast.gates import HttpGate, MySQLGate, PostgresGate
 
 Message = dict[str, Any]
 
@@ -33,6 +35,13 @@ def emit(event: str, id: int, error: Exception | None = None) -> None:
         print(json.dumps(message), flush=True)
 
 
+@functools.cache
+def mysql_engine(url: str) -> Engine:
+    """Return the pool of a MySQL URL, which both APIs use with a blocking driver."""
+    url = url.replace("mysql:", "mysql+pymysql:", 1)
+    return create_engine(url, pool_size=2, max_overflow=0, pool_timeout=HOUR)
+
+
 class Host:
     """One client and its gate."""
 
@@ -46,6 +55,8 @@ class Host:
         self.gates: list[Any] = []
         if pool:
             self.gates.append(PostgresGate(pool))
+        elif command.get("gate", "").startswith("mysql"):
+            self.gates.append(MySQLGate(mysql_engine(command["gate"])))
         elif "gate" in command:
             self.gates.append(HttpGate(command["gate"]))
 

@@ -6,6 +6,7 @@ import static java.util.Objects.requireNonNull;
 import com.zaxxer.hikari.HikariDataSource;
 import holdfast.Gate;
 import holdfast.internal.rpc.Json;
+import holdfast.jdbc.MySqlGate;
 import holdfast.jdbc.PostgresGate;
 import java.io.BufferedReader;
 import java.io.IOException;
@@ -50,6 +51,9 @@ final class Hosts {
   }
 
   private Gate gate(String url) {
+    if (url.startsWith("mysql")) {
+      return new MySqlGate(pool(url));
+    }
     return url.startsWith("http") ? Gates.open(url) : new PostgresGate(pool(url));
   }
 
@@ -59,7 +63,17 @@ final class Hosts {
 
   private static DataSource newPool(String url) {
     HikariDataSource pool = new HikariDataSource();
-    pool.setDataSource(Gates.database(URI.create(url)));
+    URI address = URI.create(url);
+    if (address.getScheme().equals("mysql")) {
+      String[] login = address.getUserInfo().split(":", 2);
+      pool.setDriverClassName("org.mariadb.jdbc.Driver");
+      pool.setJdbcUrl(
+          "jdbc:mariadb://" + address.getHost() + ":" + address.getPort() + address.getRawPath());
+      pool.setUsername(login[0]);
+      pool.setPassword(login[1]);
+    } else {
+      pool.setDataSource(Gates.database(address));
+    }
     pool.setMaximumPoolSize(2);
     pool.setConnectionTimeout(Duration.ofHours(1).toMillis());
     return pool;
