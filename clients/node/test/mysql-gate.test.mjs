@@ -8,7 +8,7 @@ import { after, beforeEach, test } from "node:test";
 import { MySQLGate, OrmGate, refusalOf } from "holdfast-client";
 import { startMySQL } from "./support/mysql.mjs";
 import { installOrms, ormDir } from "./support/orms.mjs";
-import { packageDir, patienceMs, until } from "./support/processes.mjs";
+import { inFullTier, packageDir, patienceMs, until } from "./support/processes.mjs";
 import { Project, examplesOf } from "./support/project.mjs";
 import { buildReleasedClient } from "./support/releases.mjs";
 import { startRoute } from "./support/route.mjs";
@@ -375,5 +375,29 @@ for (const [name, open] of Object.entries(orms)) {
     const refusal = await until("a refusal", () => write(5).catch(refusalOf));
     assert.equal(refusal.kind, "stale");
     assert.deepEqual(await ids(name), [1]);
+  });
+}
+
+test("a wait outlasts a server that is read-only", async (t) => {
+  const { gate, client } = await setUp(t);
+  await admin.query("SET GLOBAL read_only = ON");
+  t.after(() => admin.query("SET GLOBAL read_only = OFF"));
+  await assert.rejects(client.acquire("read-only", { arm: [gate] }), { code: "invalid", message: /read-only/ });
+  const said = warning(/"read-only" cannot be armed/);
+  const waiting = client.withLock("read-only", { waitMs: patienceMs, arm: [gate] }, () => "done");
+  await Promise.race([said, waiting]);
+  await admin.query("SET GLOBAL read_only = OFF");
+  assert.equal(await waiting, "done");
+});
+
+if (inFullTier) {
+  test("a pooled connection that has gone silent is replaced", async (t) => {
+    const route = await startRoute(t, new URL(database.url).host);
+    const [host, port] = route.address.split(":");
+    const { gate } = await setUp(t, { host, port: Number(port) });
+    route.forget();
+    const said = warning(/"forgotten" cannot be armed/);
+    assert.equal(await server.client(t, { ttlMs: 15_000 }).withLock("forgotten", { waitMs: patienceMs, arm: [gate] }, () => "done"), "done");
+    await said;
   });
 }

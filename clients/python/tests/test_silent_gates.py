@@ -207,14 +207,15 @@ def test_the_limit_of_a_request(ttl, wait, timeout, wrap, seconds, name, monkeyp
 def test_a_silent_http_gate_is_left_after_a_lease(connect, other, name, pool, front):
     answer = threading.Event()
     front.status, front.before_answer = 204, answer.wait
-    gate = HttpGate(front.url)
+    gate, broken = HttpGate(front.url), connect(ttl=15)
     try:
-        first = pool.submit(connect(ttl=15).acquire, name, wait=HOUR, arm=[gate])
+        first = pool.submit(broken.acquire, name, wait=HOUR, arm=[gate])
         until(lambda: front.requests)
         other.acquire(name, wait=50).release()
+        assert not first.done()
     finally:
         answer.set()
-    first.result(PATIENCE).release()
+        broken.close()  # its pause is long, because the lock is contended
 
 
 @pytest.mark.full
