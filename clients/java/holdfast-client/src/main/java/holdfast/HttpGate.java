@@ -86,7 +86,8 @@ public final class HttpGate implements Gate {
 
   /**
    * Returns a copy that takes at most this long to arm. The default is a minute, or the acquire's
-   * explicit wait if that is longer.
+   * explicit wait if that is longer. A waiting call then allows one request a lease or 15 seconds,
+   * whichever is longer.
    */
   public HttpGate withTimeout(Duration timeout) {
     Checks.between("timeout", timeout, Duration.ofMillis(1), Duration.ofDays(1));

@@ -13,6 +13,7 @@ import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
+import java.net.ServerSocket;
 import java.net.URI;
 import java.time.Duration;
 import java.util.List;
@@ -105,6 +106,23 @@ class GateWaitingTest extends ClientFixture {
     awaitAttempts(attempts + 1);
     status = ARMED;
     patient.result().close();
+  }
+
+  /** It kept the lock for a minute. */
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  @Tag("full")
+  void aSilentGateIsLeftAfterALease(boolean wrapped) throws Exception {
+    try (ServerSocket silent = new ServerSocket(0, 50, InetAddress.getLoopbackAddress())) {
+      HttpGate own = new HttpGate(URI.create("http://127.0.0.1:" + silent.getLocalPort()));
+      Gate wrapper = grant -> own.arm(grant);
+      HoldfastClient first = connect(builder().ttl(Duration.ofSeconds(15)));
+      var broken =
+          new Background<>(() -> first.acquire(name, PATIENT.arm(wrapped ? wrapper : own)));
+      until("the first attempt", () -> !state(name).holders().isEmpty());
+      other.acquire(name, LockOptions.waitAtMost(Duration.ofSeconds(50))).close();
+      assertFalse(broken.task.isDone());
+    }
   }
 
   @Test

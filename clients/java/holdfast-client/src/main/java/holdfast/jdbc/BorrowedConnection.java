@@ -23,36 +23,34 @@ final class BorrowedConnection implements AutoCloseable {
 
   /** Borrows a connection for a transaction. */
   static BorrowedConnection forTransaction(JdbcGate gate) throws SQLException {
-    return borrow(gate, gate.getConnection(), connection -> connection.setAutoCommit(false));
+    return borrow(gate, gate.getConnection(), /* forStatements= */ false);
   }
 
   /** Takes over a connection in autocommit mode, with a limit on the wait for each reply. */
   static BorrowedConnection forStatements(JdbcGate gate, Connection pooled) throws SQLException {
-    return borrow(
-        gate,
-        pooled,
-        connection -> {
-          connection.setAutoCommit(true);
-          connection.setNetworkTimeout(Runnable::run, (int) GateSql.ARM_TIMEOUT.toMillis());
-        });
+    return borrow(gate, pooled, /* forStatements= */ true);
   }
 
   private static BorrowedConnection borrow(
-      JdbcGate gate, Connection connection, SqlTask<SQLException> setUp) throws SQLException {
+      JdbcGate gate, Connection connection, boolean forStatements) throws SQLException {
     try {
       if (connection.isWrapperFor(SelfFencing.class)) {
         connection.unwrap(SelfFencing.class).stopFencing();
       }
       BorrowedConnection borrowed = new BorrowedConnection(connection);
+      if (forStatements) { // first, because the next steps may wait for a silent server
+        connection.setNetworkTimeout(Runnable::run, (int) GateSql.ARM_TIMEOUT.toMillis());
+      }
       if (!borrowed.autoCommit) {
         if (gate.hasOpenWork(connection)) {
+          connection.setNetworkTimeout(Runnable::run, borrowed.networkTimeout);
           throw new InvalidException(
               "the gate's DataSource returned a connection with an open transaction: "
                   + "take the lock outside the transaction");
         }
         connection.commit(); // A pool may leave the transaction of its setup statements open.
       }
-      setUp.run(connection);
+      connection.setAutoCommit(forStatements);
       return borrowed;
     } catch (SQLException | RuntimeException e) {
       closeQuietly(connection);

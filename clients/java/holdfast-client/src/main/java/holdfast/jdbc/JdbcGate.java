@@ -149,9 +149,9 @@ public abstract sealed class JdbcGate implements Gate permits PostgresGate, MySq
     try {
       boolean autoCommit = connection.getAutoCommit();
       int networkTimeout = connection.getNetworkTimeout();
-      connection.setAutoCommit(true);
       try {
         connection.setNetworkTimeout(Runnable::run, (int) GateSql.ARM_TIMEOUT.toMillis());
+        connection.setAutoCommit(true);
         raiseMark(connection, grant);
       } finally {
         if (!connection.isClosed()) {

@@ -1,12 +1,15 @@
 package holdfast.testsupport;
 
 import java.io.IOException;
+import java.io.InputStream;
 import java.io.UncheckedIOException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicInteger;
 
 /** A fixed address for a loopback server that a test stops, or cuts off from some clients. */
@@ -14,6 +17,7 @@ public final class TestRelay implements AutoCloseable {
   private final ServerSocket listener;
   private final List<Socket> sockets = new ArrayList<>();
   private final AtomicInteger connections = new AtomicInteger();
+  private final Set<Socket> silent = ConcurrentHashMap.newKeySet();
   private int port;
 
   private interface Task {
@@ -40,6 +44,11 @@ public final class TestRelay implements AutoCloseable {
   /** Sends new connections to this address. */
   public synchronized void forwardTo(String target) {
     port = Integer.parseInt(target.substring(target.lastIndexOf(':') + 1));
+  }
+
+  /** Drops what the open connections send, as a firewall does that has forgotten them. */
+  public synchronized void silence() {
+    silent.addAll(sockets);
   }
 
   /** Closes all connections, and each new one until {@link #forwardTo} is called. */
@@ -88,7 +97,13 @@ public final class TestRelay implements AutoCloseable {
               server.getInputStream().transferTo(client.getOutputStream());
             }
           });
-      client.getInputStream().transferTo(server.getOutputStream());
+      byte[] data = new byte[8192];
+      InputStream input = client.getInputStream();
+      for (int count = input.read(data); count >= 0; count = input.read(data)) {
+        if (!silent.contains(client)) {
+          server.getOutputStream().write(data, 0, count);
+        }
+      }
     }
   }
 

@@ -165,10 +165,13 @@ final class Acquisition {
       throws InterruptedException, NextRound {
     Gate gate = grant.gates().get(index);
     Position position = new Position(grant.name(), index);
-    GateRetry retry = retries.computeIfAbsent(position, unused -> new GateRetry(wait, Clock.now()));
+    boolean candidate = wants.get(0).candidate();
+    GateRetry retry =
+        retries.computeIfAbsent(position, unused -> new GateRetry(wait, Clock.now(), candidate));
+    long silence = retry.longestSilence(holds.get(holds.size() - 1).session.ttl);
     while (true) {
       grant.check();
-      GateAttempt attempt = new GateAttempt(gate, retry, wait, pools, holds);
+      GateAttempt attempt = new GateAttempt(gate, retry, wait, pools, holds, silence);
       try {
         grant.arm(attempt);
         retries.remove(position);

@@ -29,6 +29,7 @@ public final class GateAttempt {
   private final Wait wait;
   private final @Nullable PoolQueue pools;
   private final List<Hold> holds;
+  private final long longestSilence;
   private @Nullable WrappedFailure wrapped;
 
   /** The failure of a library gate that the application's gate has called, with its own timeout. */
@@ -42,12 +43,19 @@ public final class GateAttempt {
     void run(GateAttempt attempt) throws InterruptedException;
   }
 
-  GateAttempt(Gate gate, GateRetry retry, Wait wait, @Nullable PoolQueue pools, List<Hold> holds) {
+  GateAttempt(
+      Gate gate,
+      GateRetry retry,
+      Wait wait,
+      @Nullable PoolQueue pools,
+      List<Hold> holds,
+      long longestSilence) {
     this.gate = gate;
     this.retry = retry;
     this.wait = wait;
     this.pools = pools;
     this.holds = holds;
+    this.longestSilence = longestSilence;
   }
 
   /**
@@ -88,9 +96,11 @@ public final class GateAttempt {
   public static void armDirectly(Grant grant, Gate gate, HttpCall call)
       throws InterruptedException {
     Wait none = Wait.of(0);
-    GateRetry retry = new GateRetry(none, Clock.now());
+    GateRetry retry = new GateRetry(none, Clock.now(), /* candidate= */ false);
+    GateAttempt outer = onThisThread(grant); // of an application's gate that wraps this one
+    long silence = outer == null ? retry.longestSilence(0) : outer.longestSilence;
     while (true) {
-      GateAttempt attempt = new GateAttempt(gate, retry, none, null, List.of());
+      GateAttempt attempt = new GateAttempt(gate, retry, none, null, List.of(), silence);
       try {
         call.run(attempt);
         return;
@@ -109,7 +119,8 @@ public final class GateAttempt {
     if (obstacle == null) {
       throw error;
     }
-    GateRetry.Decision decision = retry.decide(obstacle, began, Clock.now(), canRefund);
+    boolean contended = holds.stream().anyMatch(hold -> hold.session.lease.isContended(hold));
+    GateRetry.Decision decision = retry.decide(obstacle, began, Clock.now(), canRefund, contended);
     if (decision.action() == GateRetry.Action.FAIL) {
       throw error;
     }
@@ -141,7 +152,7 @@ public final class GateAttempt {
   /** Returns the nanoseconds that a request may take, given the gate's own timeout. */
   public long httpLimit(@Nullable Duration timeout) {
     retry.setTimeout(timeout == null ? Clock.FOREVER : timeout.toNanos());
-    return retry.httpLimit(began);
+    return retry.httpLimit(began, longestSilence);
   }
 
   /** Returns whether the locks were released while the gate waited for a connection. */

@@ -8,13 +8,14 @@ import java.util.Map;
 
 /**
  * Decides what follows each failed attempt to arm one gate. It reads no clock, and its times are in
- * nanoseconds.
+ * nanoseconds. The cases are in clients/conformance/testdata/retry-pauses.json.
  */
 final class GateRetry {
   /** How long a full pool is waited for in one attempt, and in all without an explicit wait. */
   static final long POOL_WAIT = 30 * Clock.SECOND;
 
   private static final long HTTP_WAIT = 60 * Clock.SECOND;
+  private static final long HTTP_SILENCE = 15 * Clock.SECOND;
   private static final long SHORTEST_HTTP_ATTEMPT = 2 * Clock.SECOND;
   private static final long PAUSE = 200 * Clock.MILLISECOND;
   private static final long LONGEST_PAUSE = 2 * Clock.SECOND;
@@ -32,6 +33,7 @@ final class GateRetry {
 
   private final Wait wait;
   private final long start;
+  private final boolean candidate;
 
   // Each obstacle gets its own time, because a restarted proxy is first unreachable and then
   // undrained.
@@ -42,10 +44,11 @@ final class GateRetry {
   private long requeuedAt = Clock.FOREVER;
   private int failures;
 
-  /** Takes the caller's wait, and the start of the first attempt. */
-  GateRetry(Wait wait, long start) {
+  /** Takes the caller's wait, the start of the first attempt, and whether it is an election. */
+  GateRetry(Wait wait, long start, boolean candidate) {
     this.wait = wait;
     this.start = start;
+    this.candidate = candidate;
   }
 
   /** Sets the limit that the user has given an HTTP gate. No wait extends it. */
@@ -57,13 +60,18 @@ final class GateRetry {
     return timeout;
   }
 
+  /** Returns for how long a silent HTTP gate without a timeout may keep this call's lock. */
+  long longestSilence(long lease) {
+    return wait.length() == 0 ? HTTP_WAIT : Math.min(Math.max(lease, HTTP_SILENCE), HTTP_WAIT);
+  }
+
   /** Returns how long an attempt at an HTTP gate may take. */
-  long httpLimit(long now) {
+  long httpLimit(long now, long longestSilence) {
     if (timeout != Clock.FOREVER) {
       // The time behind another holder must not leave a healthy gate too little to answer.
       return Math.max(Math.min(giveUpAt - Math.min(now, requeuedAt), timeout), PAUSE);
     }
-    return Math.max(Math.min(giveUpAt - now, HTTP_WAIT), SHORTEST_HTTP_ATTEMPT);
+    return Math.max(Math.min(giveUpAt - now, longestSilence), SHORTEST_HTTP_ATTEMPT);
   }
 
   /** Notes the obstacle of an attempt, and returns when to give up. */
@@ -86,8 +94,9 @@ final class GateRetry {
    * Decides about an attempt that has just failed.
    *
    * @param canRefund whether a release would leave the call's key or period unused
+   * @param contended whether others are known to want the lock
    */
-  Decision decide(Obstacle obstacle, long began, long now, boolean canRefund) {
+  Decision decide(Obstacle obstacle, long began, long now, boolean canRefund, boolean contended) {
     giveUpAt = deadline(obstacle, began);
     requeuedAt = Clock.FOREVER;
     long left = giveUpAt - now;
@@ -98,20 +107,28 @@ final class GateRetry {
     if (obstacle == Obstacle.UNDRAINED || obstacle == Obstacle.DATABASE_UNDRAINED) {
       return new Decision(Action.KEEP_LOCK, Math.min(PAUSE, left));
     }
-    long pause = Backoff.after(++failures, PAUSE * 5 / 4, LONGEST_PAUSE);
+    long pause = Backoff.after(++failures, PAUSE, LONGEST_PAUSE);
     if (!canRefund) {
       return new Decision(Action.KEEP_LOCK, Math.min(pause, left));
     }
     // The next grant may have other writes to wait for.
     since.remove(Obstacle.UNDRAINED);
-    // A host whose packets are dropped must leave nine tenths of the time to the others. The
-    // attempt at a stuck pool has done so already, because it released the lock early.
-    if (obstacle != Obstacle.POOL_FULL) {
-      pause = Math.max(pause, PAUSES_PER_SLOW_ATTEMPT * (now - began - Clock.SECOND));
-    }
-    pause = Math.min(pause, left);
+    // A long pause leaves half of the time for the queue and further attempts.
+    long away = Math.min(timeAway(obstacle, now - began, contended), left / 2);
+    pause = Math.min(Math.max(pause, away), left);
     requeuedAt = now + pause;
     return new Decision(Action.RELEASE_LOCK, pause);
+  }
+
+  /** Returns how long to stay away from a lock that an attempt has held for a time. */
+  private long timeAway(Obstacle obstacle, long took, boolean contended) {
+    if (candidate) {
+      return 0; // whoever gets the lock keeps it
+    }
+    if (obstacle == Obstacle.POOL_FULL) {
+      return Math.min(took, LONGEST_PAUSE); // the other waiters often share that pool
+    }
+    return contended ? PAUSES_PER_SLOW_ATTEMPT * took : took;
   }
 
   /**

@@ -1,6 +1,7 @@
 package holdfast.internal.session;
 
 import holdfast.HoldfastException;
+import holdfast.InvalidException;
 import holdfast.OutcomeUnknownException;
 import holdfast.UnavailableException;
 import holdfast.internal.PoolWait;
@@ -9,7 +10,6 @@ import java.net.SocketException;
 import java.net.SocketTimeoutException;
 import java.net.UnknownHostException;
 import java.sql.SQLException;
-import java.util.Set;
 import java.util.regex.Pattern;
 import org.jspecify.annotations.Nullable;
 
@@ -21,24 +21,32 @@ public enum Obstacle {
   UNREACHABLE,
   /** An older holder's transaction has not ended, or an application's gate is undrained. */
   DATABASE_UNDRAINED,
-  /** The gate's database is down or silent. */
+  /** The gate's database is down, silent, full or read-only. */
   DATABASE_DOWN,
   /** The gate's pool has given no connection. */
   POOL_FULL;
 
   private static final int MAX_CAUSES = 20;
 
-  // The server is stopping, starting or full, or it has ended the connection.
-  private static final Set<String> OUTAGE_STATES =
-      Set.of("57P01", "57P02", "57P03", "57P05", "53300", "08003", "70100");
-  private static final Set<Integer> MYSQL_OUTAGE_CODES = Set.of(1040, 1053);
-
-  // PgBouncer gives all its errors one SQLSTATE, including those for a wrong password.
-  private static final String POOLER_STATE = "08P01";
-  private static final Pattern POOLER_OUTAGE =
+  // An SQLSTATE and its message, as in clients/conformance/testdata/gate-errors.json. PgBouncer
+  // gives all its errors the state 08P01, including those for a wrong password.
+  private static final Pattern OUTAGE_STATES =
       Pattern.compile(
-          "no more connections allowed|server down|cannot connect to server|server_login_retry"
-              + "|is disabled|query_wait_timeout|server conn crashed");
+          "08003|25006|25P0[34]|4000[03]|53[0-3]00|55006|57000|57P|580[03]0|70100|XX000"
+              + "|0800[067] (ERROR|FATAL): |08001 .*targetServerType"
+              + "|(0A000|55000) .*(recovery|accepting connections)"
+              + "|08P01 (?!.*(unsupported startup|no such|does not exist|authentication failed))"
+              + ".*(connections|too many|server (down|login|conn)|cannot connect"
+              + "|is disabled|timeout|shutting down|database system)");
+
+  // The same for the error numbers of MySQL and MariaDB, whose SQLSTATEs are too general.
+  private static final Pattern OUTAGE_NUMBERS =
+      Pattern.compile(
+          "(1021|1037|1040|1041|1114|1135|1203|1226|1637" // a resource is used up
+              + "|1047|1053|1836|1874|3032|3168" // not ready, stopping or read-only
+              + "|1158|1159|1160|1161|1927|3169" // the connection is lost
+              + "|1020|1205|1213|1317|1412|1969|3024|3101) " // another session was in the way
+              + "|1290 .*read.only|1644 .*ZHF30: the server is read-only|4031 .*inactivity");
 
   /** Classifies the failure to arm a database. Returns null if waiting is unlikely to help. */
   static @Nullable Obstacle ofDatabase(HoldfastException error) {
@@ -48,7 +56,9 @@ public enum Obstacle {
     if (error instanceof OutcomeUnknownException) {
       return DATABASE_DOWN; // arming twice is harmless
     }
-    return error instanceof UnavailableException && isDatabaseOutage(error) ? DATABASE_DOWN : null;
+    // The MySQL gate reports a server that is read-only, or at a user's limit, as invalid.
+    boolean mayPass = error instanceof UnavailableException || error instanceof InvalidException;
+    return mayPass && isDatabaseOutage(error) ? DATABASE_DOWN : null;
   }
 
   /**
@@ -77,10 +87,9 @@ public enum Obstacle {
   }
 
   private static boolean isOutage(SQLException error) {
-    String state = String.valueOf(error.getSQLState());
-    if (state.equals(POOLER_STATE)) {
-      return POOLER_OUTAGE.matcher(String.valueOf(error.getMessage())).find();
+    if (error.getErrorCode() > 0) {
+      return OUTAGE_NUMBERS.matcher(error.getErrorCode() + " " + error.getMessage()).lookingAt();
     }
-    return OUTAGE_STATES.contains(state) || MYSQL_OUTAGE_CODES.contains(error.getErrorCode());
+    return OUTAGE_STATES.matcher(error.getSQLState() + " " + error.getMessage()).lookingAt();
   }
 }

@@ -53,7 +53,7 @@ final class Session {
   volatile @Nullable RpcException openFailure;
 
   private final Rpc rpc;
-  private final long ttl;
+  final long ttl;
   private final boolean forTerm;
   private final long linger;
   private final AtomicInteger users = new AtomicInteger();

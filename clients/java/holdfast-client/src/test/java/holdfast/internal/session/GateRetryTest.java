@@ -1,14 +1,21 @@
 package holdfast.internal.session;
 
 import static holdfast.internal.Clock.FOREVER;
-import static holdfast.internal.Clock.MILLISECOND;
 import static holdfast.internal.Clock.SECOND;
 import static holdfast.internal.session.Obstacle.UNDRAINED;
 import static holdfast.internal.session.Obstacle.UNREACHABLE;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import holdfast.internal.rpc.Json;
 import holdfast.internal.session.GateRetry.Action;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
@@ -54,35 +61,71 @@ class GateRetryTest {
   })
   void decisions(Obstacle obstacle, long wait, long now, boolean canRefund, Action want) {
     GateRetry retry = retry(wait < 0 ? FOREVER : wait * SECOND);
-    assertEquals(want, retry.decide(obstacle, 0, now * SECOND, canRefund).action());
+    assertEquals(want, retry.decide(obstacle, 0, now * SECOND, canRefund, false).action());
   }
 
   @Test
-  void pausesDoubleUpToTwoSeconds() {
-    GateRetry retry = retry(600 * SECOND);
-    for (long longest : new long[] {250, 500, 1000, 2000, 2000}) {
-      long pause = retry.decide(UNREACHABLE, 0, 0, true).pause() / MILLISECOND;
-      assertTrue(pause >= longest / 2 && pause <= longest, pause + " ms");
+  void thePausesThatAllClientsShare() throws IOException {
+    Path file = Path.of("../../conformance/testdata/retry-pauses.json");
+    List<Json> cases = Json.parse(Files.readAllBytes(file)).objects("cases");
+    assertFalse(cases.isEmpty());
+    for (int i = 0; i < 20; i++) { // the back-off is random
+      cases.forEach(GateRetryTest::assertPause);
     }
   }
 
+  private static void assertPause(Json c) {
+    long wait = c.has("wait") ? nanos(c.text("wait")) : FOREVER;
+    GateRetry retry = new GateRetry(new Wait(wait, wait, null), 0, c.flag("election"));
+    Obstacle obstacle =
+        Obstacle.valueOf(c.text("obstacle").replace('-', '_').toUpperCase(Locale.ROOT));
+    for (long i = 0; i < c.number("earlier"); i++) {
+      retry.decide(obstacle, 0, 0, true, c.flag("contended"));
+    }
+    var decision = retry.decide(obstacle, 0, nanos(c.text("took")), true, c.flag("contended"));
+    var actions =
+        Map.of("fail", Action.FAIL, "keep", Action.KEEP_LOCK, "give-back", Action.RELEASE_LOCK);
+    String name = c.text("name") + ": " + decision;
+    assertEquals(actions.get(c.text("action")), decision.action(), name);
+    assertTrue(decision.pause() >= nanos(c.text("least")), name);
+    assertTrue(decision.pause() <= nanos(c.text("most")), name);
+  }
+
+  private static long nanos(String seconds) {
+    return Math.round(Double.parseDouble(seconds) * SECOND);
+  }
+
+  /** A silent gate kept the lock for a minute. A wait or a timeout of -1 is endless. */
+  @ParameterizedTest
+  @CsvSource({
+    "90,    2, -1, 15",
+    "-1,    2, -1, 15",
+    "90,   30, -1, 30",
+    "90, 3600, -1, 60",
+    "90,    2, 40, 40",
+    " 0,    2, -1, 60"
+  })
+  void theLimitOfARequest(long wait, long lease, long timeout, long want) {
+    GateRetry retry =
+        retry(wait < 0 ? FOREVER : wait * SECOND, timeout < 0 ? FOREVER : timeout * SECOND);
+    assertEquals(want * SECOND, retry.httpLimit(0, retry.longestSilence(lease * SECOND)));
+  }
+
   @Test
-  void aSlowAttemptEarnsALongPauseWithinTheWait() {
-    assertEquals(
-        590 * SECOND, retry(FOREVER - 1).decide(UNREACHABLE, 0, 60 * SECOND, true).pause());
+  void theLastRequestOfAWaitGetsTwoSeconds() {
     GateRetry retry = retry(90 * SECOND);
-    assertEquals(60 * SECOND, retry.httpLimit(0));
-    assertEquals(30 * SECOND, retry.decide(UNREACHABLE, 0, 60 * SECOND, true).pause());
-    assertEquals(2 * SECOND, retry.httpLimit(90 * SECOND));
+    retry.decide(UNREACHABLE, 0, 60 * SECOND, true, false);
+    assertEquals(2 * SECOND, retry.httpLimit(90 * SECOND, 60 * SECOND));
   }
 
   /** After a long holder, the attempt had only 200 ms. */
   @Test
   void theTimeInTheQueueShortensNoAttempt() {
     GateRetry retry = retry(600 * SECOND, 20 * SECOND);
-    long pause = retry.decide(UNREACHABLE, 0, 0, true).pause();
-    assertEquals(20 * SECOND - pause, retry.httpLimit(300 * SECOND));
-    assertEquals(Action.FAIL, retry.decide(UNREACHABLE, 300 * SECOND, 300 * SECOND, true).action());
+    long pause = retry.decide(UNREACHABLE, 0, 0, true, false).pause();
+    assertEquals(20 * SECOND - pause, retry.httpLimit(300 * SECOND, 15 * SECOND));
+    assertEquals(
+        Action.FAIL, retry.decide(UNREACHABLE, 300 * SECOND, 300 * SECOND, true, false).action());
   }
 
   @ParameterizedTest
@@ -108,7 +151,7 @@ class GateRetryTest {
   }
 
   private static GateRetry retry(long wait, long timeout) {
-    GateRetry retry = new GateRetry(new Wait(wait, wait, null), 0);
+    GateRetry retry = new GateRetry(new Wait(wait, wait, null), 0, false);
     retry.setTimeout(timeout);
     return retry;
   }
