@@ -65,6 +65,30 @@ func TestTermEndsWithTheCallersDeadline(t *testing.T) {
 	})
 }
 
+// lateTimer is a context that ends a moment after its deadline, as any does on a busy machine.
+type lateTimer struct{ context.Context }
+
+func (c lateTimer) Deadline() (time.Time, bool) {
+	deadline, ok := c.Context.Deadline()
+	return deadline.Add(-time.Millisecond), ok
+}
+
+func TestTimeoutOfASocketAtTheDeadlineIsNoFailure(t *testing.T) {
+	inBubble(t, func(w *world) {
+		caller, cancel := context.WithTimeout(w.Context(), time.Minute)
+		defer cancel()
+		candidate := w.candidate("a", elect.Options{StopOnFailure: true})
+		err := candidate.Run(lateTimer{caller}, func(ctx context.Context, _ *holdfast.Grant) error {
+			deadline, _ := ctx.Deadline()
+			pass(time.Until(deadline))
+			return errors.New("i/o timeout")
+		})
+		if !errors.Is(err, context.DeadlineExceeded) || candidate.Standing().FailedTerms != 0 {
+			w.Errorf("Run returned %v, and the standing is %+v", err, candidate.Standing())
+		}
+	})
+}
+
 // memlock used to refuse Observe as unsupported.
 func TestFollowerOnMemlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

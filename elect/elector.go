@@ -13,6 +13,7 @@ import (
 
 	"holdfast"
 	"holdfast/fence"
+	"holdfast/internal/client/ctxerr"
 	"holdfast/internal/sleep"
 )
 
@@ -179,7 +180,7 @@ func (e *Elector) isLast(ctx context.Context, end ending) (stop bool, _ error) {
 	case end.worked && end.told == nil && end.err != nil && e.o.StopOnFailure:
 		return true, end.err
 	case ctx.Err() != nil:
-		return true, e.fail(endOf(ctx))
+		return true, e.fail(ctxerr.WithCause(ctx))
 	case errors.Is(end.err, holdfast.ErrLockerClosed) && !end.worked:
 		return true, e.fail(end.err)
 	case errors.Is(end.told, holdfast.ErrLost) && e.closed(end.told):
@@ -238,7 +239,7 @@ func (e *Elector) StepDown(ctx context.Context) error {
 	case <-o.left:
 		return nil
 	case <-ctx.Done():
-		return e.fail(fmt.Errorf("the function was cancelled but has not returned: %w", endOf(ctx)))
+		return e.fail(fmt.Errorf("the function was cancelled but has not returned: %w", ctxerr.WithCause(ctx)))
 	}
 }
 
@@ -272,19 +273,10 @@ func (e *Elector) put(ctx context.Context, o *office) error {
 	case e.puts <- struct{}{}:
 		defer func() { <-e.puts }()
 	case <-ctx.Done():
-		return endOf(ctx)
+		return ctxerr.WithCause(ctx)
 	}
 	e.mu.Lock()
 	value := e.mu.value
 	e.mu.Unlock()
 	return e.o.Board.Put(ctx, e.name, tokenOf(o.lock), value)
-}
-
-// endOf returns why ctx ended, such that both ctx.Err and its cause are wrapped.
-func endOf(ctx context.Context) error {
-	err, cause := ctx.Err(), context.Cause(ctx)
-	if cause == nil || errors.Is(cause, err) {
-		return err
-	}
-	return fmt.Errorf("%w: %w", err, cause)
 }

@@ -172,6 +172,11 @@ func (e *Elector) serve(lease context.Context, o *office, end *ending, published
 	end.worked = true
 	end.err = work(ctx, o.lock)
 	end.held = time.Since(began)
+	// A driver that copies the deadline to its socket can fail before the context's timer fires.
+	// That is the end of the caller's context, and no failure of the work.
+	if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
+		sleep.For(ctx, time.Second)
+	}
 	if ctx.Err() != nil {
 		end.told = context.Cause(ctx)
 	}

@@ -33,7 +33,7 @@ var allowedImports = map[string][]string{
 	"fence/sequencer":          {"fence", "internal/input"},
 	"driver":                   {"fence"},
 	"wire":                     {"fence", "driver", "internal/protoscan"},
-	"elect":                    {"", "fence", "internal/client/workctx", "internal/faillog"},
+	"elect":                    {"", "fence", "internal/client/ctxerr", "internal/client/workctx", "internal/faillog"},
 	"shard":                    {"", "fence", "engine/cluster", "internal/client/workctx", "internal/faillog"},
 	"idempotency":              nil,
 	"engine":                   {"", "fence", "driver", "internal/client", "engine/internal", "internal/input/pgaddr", "internal/pgruns"},

@@ -5,19 +5,26 @@ package ctxerr
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 )
 
 // WithCause returns an error that wraps both ctx.Err and the cause of ctx. If the cause already
-// matches ctx.Err, it returns only ctx.Err.
+// matches ctx.Err, it returns only ctx.Err, unless that cause is an earlier result of WithCause.
 func WithCause(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
+	if outer, ok := cause.(*caused); ok && outer.err == err {
+		return outer // ctx is the context of an enclosing call's work
+	}
 	if cause == nil || errors.Is(cause, err) {
 		return err
 	}
-	return fmt.Errorf("%w: %w", err, cause)
+	return &caused{err, cause}
 }
+
+type caused struct{ err, cause error }
+
+func (e *caused) Error() string   { return e.err.Error() + ": " + e.cause.Error() }
+func (e *caused) Unwrap() []error { return []error{e.err, e.cause} }
 
 // Hide returns an error that matches everything that err matches, except
 // context.Canceled and context.DeadlineExceeded.

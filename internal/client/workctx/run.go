@@ -61,7 +61,10 @@ func (r *Run) Finish() {
 
 // followCaller ends the work's context if the caller's has ended.
 func (r *Run) followCaller() {
-	if r.parent.endChild != nil && r.parent.caller.Err() != nil {
+	if r.parent.endChild == nil || r.work.Context.Err() != nil {
+		return // a web framework may have reused the caller's context since Run returned
+	}
+	if r.parent.caller.Err() != nil {
 		r.following.Do(r.parent.endChild)
 	}
 }
