@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -302,6 +303,75 @@ func TestWorkEndsWithItsCall(t *testing.T) {
 			t.Errorf("after the call, the context is %s: %v", describe(kept), kept)
 		}
 	})
+}
+
+// A spyContext never ends. It calls onDone in Done, and counts the functions that wait for its end.
+type spyContext struct {
+	context.Context
+	done    chan struct{}
+	onDone  func()
+	waiting atomic.Int64
+}
+
+func newSpyContext(onDone func()) *spyContext {
+	return &spyContext{Context: context.Background(), done: make(chan struct{}), onDone: onDone}
+}
+
+func (c *spyContext) Done() <-chan struct{} {
+	c.onDone()
+	return c.done
+}
+
+func (c *spyContext) AfterFunc(func()) (stop func() bool) {
+	c.waiting.Add(1)
+	return sync.OnceValue(func() bool {
+		c.waiting.Add(-1)
+		return true
+	})
+}
+
+// A service passes one context to all its calls, so whatever they leave on it is never freed.
+func TestRunLeavesNothingOnTheCallersContext(t *testing.T) {
+	forEachRunner(t, 1, func(t *testing.T, _ *host, run func(context.Context, workFunc) error) {
+		caller := newSpyContext(func() {})
+		testutil.Check(t, run(caller, func(context.Context, held) error { return nil }))
+		synctest.Wait()
+		if n := caller.waiting.Load(); n != 0 {
+			t.Errorf("%d functions still wait for the caller's context", n)
+		}
+	})
+}
+
+// The lease expires at each use of the caller's context in turn. Some follow the acquire.
+func TestLossBeforeTheWorkBeginsEndsItsContext(t *testing.T) {
+	var step, lateStarts int64
+	for reached := true; reached; {
+		step++
+		synctest.Test(t, func(t *testing.T) {
+			h := newHost(t)
+			other := testutil.Must(h.Acquire(t.Context(), "other", holdfast.UntilClose()))(t)
+			var uses atomic.Int64
+			caller := newSpyContext(func() {
+				if uses.Add(1) == step {
+					h.pause()
+					_ = other.Err() // ends every grant of the session
+				}
+			})
+			_ = h.Run(caller, "job", func(ctx context.Context, g *holdfast.Grant) error {
+				if g.Err() != nil {
+					lateStarts++
+					if got := describe(ctx); got != "Canceled/Lost" {
+						t.Errorf("after a loss at step %d, the context is %s", step, got)
+					}
+				}
+				return nil
+			})
+			reached = uses.Load() >= step
+		})
+	}
+	if lateStarts == 0 {
+		t.Error("no loss fell between the acquire and the work")
+	}
 }
 
 // An inner grant ends its work with the session's mutex held, which the outer context takes too.

@@ -17,28 +17,40 @@ import (
 // A standard child of the grant's context does not consult the clock, so it stayed live until a
 // timer had run.
 func TestTaskEndsAtItsFirstCheckAfterAPause(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		service := memlock.New(nil)
-		defer service.Close()
-		var paused atomic.Int64
-		start := time.Now()
-		clock := func() time.Duration { return time.Since(start) + time.Duration(paused.Load()) }
-		locker := testutil.Must(service.Locker(&holdfast.Options{Clock: clock}))(t)
-		defer locker.Close(t.Context())
-		jobs := gocronlock.Fenced(locker)
-		task := jobs.Task("job", func(ctx context.Context, _ *holdfast.Grant) error {
-			child, cancel := context.WithCancel(ctx)
-			defer cancel()
-			paused.Store(int64(time.Hour))
-			if ctx.Err() == nil || child.Err() == nil {
-				t.Error("the context or its child is live after a pause")
+	for name, isLive := range map[string]func(context.Context) bool{
+		"Err": func(ctx context.Context) bool { return ctx.Err() == nil },
+		"Done": func(ctx context.Context) bool {
+			select {
+			case <-ctx.Done():
+				return false
+			default:
+				return true
 			}
-			return nil
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			service := memlock.New(nil)
+			defer service.Close()
+			var paused atomic.Int64
+			start := time.Now()
+			clock := func() time.Duration { return time.Since(start) + time.Duration(paused.Load()) }
+			locker := testutil.Must(service.Locker(&holdfast.Options{Clock: clock}))(t)
+			defer locker.Close(t.Context())
+			jobs := gocronlock.Fenced(locker)
+			task := jobs.Task("job", func(ctx context.Context, _ *holdfast.Grant) error {
+				child, cancel := context.WithCancel(ctx)
+				defer cancel()
+				paused.Store(int64(time.Hour))
+				if isLive(ctx) || child.Err() == nil {
+					t.Errorf("%s found the context or its child live after a pause", name)
+				}
+				return nil
+			})
+			lock := testutil.Must(jobs.Lock(t.Context(), "job"))(t)
+			defer lock.Unlock(t.Context())
+			if err := task(t.Context()); !errors.Is(err, holdfast.ErrLost) {
+				t.Errorf("the task returned %v", err)
+			}
 		})
-		lock := testutil.Must(jobs.Lock(t.Context(), "job"))(t)
-		defer lock.Unlock(t.Context())
-		if err := task(t.Context()); !errors.Is(err, holdfast.ErrLost) {
-			t.Errorf("the task returned %v", err)
-		}
-	})
+	}
 }

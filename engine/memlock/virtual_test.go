@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/driver/drivertest"
 	"holdfast/engine/memlock"
 	"holdfast/fence"
 	"holdfast/internal/testkit/testutil"
@@ -93,4 +94,28 @@ func TestSlowObserverEndsWithTheLatestHolder(t *testing.T) {
 			}
 		})
 	}
+}
+
+// No client's call causes this change, only the service's timer.
+func TestObserverSeesALeaseExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		service := memlock.New(nil)
+		defer service.Close()
+		link := drivertest.NewFencedLink(service.Driver())
+		start := time.Now()
+		clock := func() time.Duration { return time.Since(start) }
+		holder := testutil.Must(holdfast.NewFencedLocker(link, &holdfast.Options{Label: "holder", Clock: clock}))(t)
+		defer holder.Close(t.Context())
+		follower := testutil.Must(service.Locker(nil))(t)
+		defer follower.Close(t.Context())
+		testutil.Must(holder.Acquire(t.Context(), "job", holdfast.UntilClose()))(t)
+		resume := make(chan struct{})
+		close(resume)
+		take := observeLabels(t, follower, resume)
+		link.Cut()
+		<-time.After(10 * holdfast.DefaultTTL)
+		if labels := take(); !slices.Equal(labels, []string{"holder", ""}) {
+			t.Errorf("the follower saw %q", labels)
+		}
+	})
 }
