@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -67,5 +68,20 @@ func TestPackagesThatShareACommandKeepTheirOwnResults(t *testing.T) {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the output lacks %q:\n%s", want, &out)
 		}
+	}
+}
+
+// A shared command has the flags of its first package, which would select the others' tests too.
+func TestSharedCommandsKeepTheirFlagsAndTheirOneSlot(t *testing.T) {
+	test := func(path string, tests ...string) job {
+		return job{build{dir: "."}.test(testPackage{path: path, tests: []string{"TestA", "TestB"}}, tests)}
+	}
+	var got []string
+	for _, j := range shareCommands([]job{test("a", "TestA"), test("b", "TestB"), test("c", "TestA")}) {
+		_, flags, _ := strings.Cut(strings.Join(j[0].commandLine(2), " "), "-run=")
+		got = append(got, flags)
+	}
+	if want := []string{"^TestA$ c a -p=1 -parallel=1", "^TestB$ b -parallel=1"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

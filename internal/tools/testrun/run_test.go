@@ -74,6 +74,10 @@ func TestReport(t *testing.T) {
 		"failure in the background": {
 			phase{jobs: []job{inBackground(command{name: "lint", args: []string{"sh", "-c", "echo priority $(nice); exit 1"}})}}, false, []string{"priority 19", "Failed:\n  lint"}, nil,
 		},
+		"failure of what a job needs": {
+			phase{jobs: []job{{{name: "install", args: []string{"false"}, provides: "tool"}}, {{name: "user", args: []string{"true"}, needs: []string{"tool"}}}}}, false,
+			[]string{"1 jobs did not start", "Failed:\n  install"}, []string{"CPU  user"},
+		},
 		"missing program": {
 			phase{jobs: []job{{{name: "lint", args: []string{"holdfast-no-such-program"}}}}}, false, []string{"not found", "Failed:\n  lint"}, nil,
 		},
