@@ -1,6 +1,7 @@
 import type { Cancellation } from "./cancellation.js";
 import { monotonicMs } from "./clock.js";
 import { HoldfastError, LockLostError, RefusedError, messageOf, stringProperty } from "./errors.js";
+import { obstacleOf } from "./gates/obstacle.js";
 import { Grant } from "./grant.js";
 import { runCallback } from "./session/callbacks.js";
 import type { Holding } from "./session/holding.js";
@@ -27,7 +28,8 @@ export async function campaign<T>(candidacy: Candidacy<T>): Promise<T | undefine
   let lastProblem: string | undefined;
   const noteFailure = (error: unknown): undefined => {
     if (stopped.cancelled) return;
-    if (!served && error instanceof HoldfastError && permanentErrors.includes(error.code)) throw error;
+    // A gate reports a read-only database as invalid, although a failover may cure it.
+    if (!served && error instanceof HoldfastError && permanentErrors.includes(error.code) && !obstacleOf(error)) throw error;
     const problem = messageOf(error);
     if (problem !== lastProblem) warn(`the campaign for ${JSON.stringify(lock)} continues after an error: ${problem}`);
     lastProblem = problem;

@@ -390,6 +390,22 @@ test("a wait outlasts a server that is read-only", async (t) => {
   assert.equal(await waiting, "done");
 });
 
+test("an election outlasts a server that is read-only, but not a missing gate", async (t) => {
+  const { gate, client } = await setUp(t);
+  await admin.query("SET GLOBAL read_only = ON");
+  t.after(() => admin.query("SET GLOBAL read_only = OFF"));
+  const said = warning(/"primary" continues after an error/);
+  const leading = client.lead("primary", { arm: [gate] }, () => "done");
+  await Promise.race([said, leading]);
+  await admin.query("SET GLOBAL read_only = OFF");
+  assert.equal(await leading, "done");
+  await admin.query("CREATE DATABASE without_gate");
+  const pool = load("mysql2/promise").createPool({ ...connectionOptions, database: "without_gate" });
+  t.after(() => pool.end());
+  const missing = new MySQLGate(pool);
+  await assert.rejects(client.lead("primary", { arm: [missing] }, () => "done"), { code: "invalid" });
+});
+
 if (inFullTier) {
   test("a pooled connection that has gone silent is replaced", async (t) => {
     const route = await startRoute(t, new URL(database.url).host);

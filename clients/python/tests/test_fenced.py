@@ -228,7 +228,7 @@ def test_blocked_arming_gives_up_and_frees_the_pool(url, client, name, monkeypat
         gate = new_gate(source)
         with psycopg.connect(url) as blocker, monkeypatch.context() as patch:
             blocker.execute("LOCK holdfast.holdfast_gate_intent")
-            patch.setattr(schema, "_ARM_SECONDS", 0.1)
+            patch.setattr(schema, "_ARM_SECONDS", 0.6)
             with pytest.raises(holdfast.Refused, match="undrained"):
                 await gate.arm_async(grant)
         await gate.arm_async(grant)

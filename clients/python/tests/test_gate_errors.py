@@ -9,6 +9,7 @@ import secrets
 import socketserver
 import struct
 import threading
+import types
 
 import asyncpg
 import MySQLdb
@@ -30,8 +31,10 @@ from support import (
     start_python,
 )
 
+import holdfast
 from holdfast._arming.attempt import Obstacle
 from holdfast.gates import MySQLGate, PostgresGate
+from holdfast.gates._pg.errors import is_outage
 
 TABLE = REPOSITORY / "clients/conformance/testdata/gate-errors.json"
 CASES = json.loads(TABLE.read_text())
@@ -92,9 +95,7 @@ def test_logins_to_postgresql(libraries, tmp_path):
             try:
                 asyncio.run(connect(url))
             except Exception as error:
-                # asyncpg has this error for both a missing socket and a missing key.
-                expected = is_temporary and not isinstance(error, FileNotFoundError)
-                if is_outage(error) != expected:
+                if is_outage(error) != is_temporary:
                     print(connect.__module__, url, repr(error))
     """
     server = socketserver.ThreadingTCPServer(("127.0.0.1", 0), Refusal)
@@ -164,3 +165,33 @@ def test_a_read_only_database_is_waited_for(plain, client, name, caplog):
         client.acquire(name, arm=[gate])
     client.acquire(name, wait=PATIENCE, arm=[gate]).release()
     assert "read-only transaction" in caplog.text
+
+
+@pytest.mark.parametrize("wrap", [False, True])
+def test_an_election_outlasts_a_read_only_mysql_but_no_mistake(wrap, client, name):
+    """Both errors are `Invalid`, so the first ended the election too."""
+
+    def connect_next():
+        cursor.execute("DROP PROCEDURE IF EXISTS holdfast_arm")
+        cursor.execute(
+            "CREATE PROCEDURE holdfast_arm(name BLOB, token BLOB) "
+            "SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = %s, MESSAGE_TEXT = %s",
+            failures.pop(0),
+        )
+        return connect()
+
+    failures = [(1290, "running with the --read-only option"), (1142, "no right")]
+    with mysql_database(pymysql) as (connect, cursor):
+        gate = MySQLGate(connect_next)
+        arm = [types.SimpleNamespace(arm=gate.arm) if wrap else gate]
+        with pytest.raises(holdfast.Invalid, match="no right"):
+            client.lead(name, lambda grant: None, arm=arm)
+
+
+def test_a_missing_key_of_asyncpg_is_no_outage(tmp_path):
+    """It has the same type and text as the error for a stopped server's socket."""
+    missing = tmp_path / "missing"
+    with reserved_address() as stopped, pytest.raises(FileNotFoundError) as caught:
+        settings = f"sslmode=require&sslcert={missing}&sslkey={missing}"
+        asyncio.run(asyncpg.connect(f"postgresql://app@{stopped}/?{settings}"))
+    assert not is_outage(caught.value)

@@ -1,10 +1,14 @@
 """A gate that is slow or silent keeps neither a lock nor a thread from others."""
 
+import asyncio
 import contextlib
 import os
+import socket
 import threading
 import time
+import types
 
+import asyncpg
 import psycopg
 import pymysql
 import pytest
@@ -58,6 +62,9 @@ async def connect_async():
 if "NO_CTYPES" in os.environ:
     sys.modules["ctypes"] = None
 schema._ARM_SECONDS, cancel._GRACE_SECONDS = 0.5, float(os.environ["GRACE"])
+if "asyncpg" in os.environ["CONNECT"]:  # without a wait, its grace is within the limit
+    cancel._SHORT_GRACE_SECONDS = cancel._GRACE_SECONDS
+    schema._ARM_SECONDS += cancel._GRACE_SECONDS
 connect = eval(os.environ["CONNECT"])
 if inspect.iscoroutinefunction(connect):
     gate = PostgresGate(connect_async)
@@ -122,6 +129,29 @@ def test_a_blocked_statement_does_not_outlive_its_attempt(driver, plain, client,
         assert finish_arming(child) == "DRAINING"
         blocked = "SELECT pid FROM pg_locks WHERE %s = ANY(pg_blocking_pids(pid))"
         assert sql(plain, blocked, blocker.info.backend_pid) == []
+
+
+@pytest.mark.parametrize(
+    "options, seconds", [({"wait": 0}, 10), ({}, 10), ({"wait": HOUR}, 12)]
+)
+def test_the_limit_of_asyncpg(options, seconds, plain, client, name, monkeypatch):
+    """The grace after the cancellation made calls without a wait 2 s longer."""
+
+    def timeout(delay):
+        limits.append(delay)
+        return real_timeout(delay)
+
+    async def main():
+        async with asyncpg.create_pool(plain, min_size=1, max_size=1) as pool:
+            spy = types.SimpleNamespace(timeout=timeout)
+            monkeypatch.setattr("holdfast.gates._pg.cancel.asyncio", spy)
+            async with client.lock(name, arm=[PostgresGate(pool)], **options):
+                pass
+
+    limits, real_timeout = [], asyncio.timeout
+    run(main)
+    cancelled_at, broken_at = limits
+    assert 9.5 <= cancelled_at < broken_at == seconds
 
 
 @pytest.fixture
@@ -201,6 +231,42 @@ def test_the_limit_of_a_request(ttl, wait, timeout, wrap, seconds, name, monkeyp
     with holdfast.testing.Service().client(ttl=ttl) as client:
         client.acquire(name, arm=[Wrapper(gate) if wrap else gate], **options).release()
     assert limits == [pytest.approx(seconds, abs=0.5)]
+
+
+@pytest.mark.parametrize("start", [b"HTTP/1.", b"HTTP/1.1 409 Conflict\r\nServer: "])
+def test_an_answer_that_never_ends_is_left(start, client, name, pool, monkeypatch):
+    """Each byte started the limit again."""
+    monkeypatch.setattr("holdfast.gates._http._DEFAULT_SECONDS", 1)
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.settimeout(PATIENCE)
+        gate = HttpGate(f"http://127.0.0.1:{server.getsockname()[1]}")
+        call = pool.submit(client.acquire, name, arm=[gate])
+        with server.accept()[0] as connection, pytest.raises(ConnectionError):
+            connection.sendall(start)
+            for _ in range(int(PATIENCE / 0.05)):
+                connection.sendall(b"1")
+                time.sleep(0.05)
+        with pytest.raises(holdfast.Unavailable, match="timed out"):
+            call.result(PATIENCE)
+
+
+@pytest.mark.parametrize("wait, seconds", [(HOUR, 5), (0, 60)])
+def test_the_addresses_of_a_gate_share_the_limit(
+    wait, seconds, name, front, monkeypatch
+):
+    """Each address that dropped its packets had the whole limit."""
+
+    def create_connection(address, timeout, source):
+        limits.append(timeout)
+        return real_create(address, timeout, source)
+
+    limits, real_create, front.status = [], socket.create_connection, 204
+    found = socket.getaddrinfo(*front.server_address, type=socket.SOCK_STREAM)
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *args, **options: 3 * found)
+    monkeypatch.setattr(socket, "create_connection", create_connection)
+    with holdfast.testing.Service().client(ttl=15) as client:
+        client.acquire(name, wait=wait, arm=[HttpGate(front.url)]).release()
+    assert limits == [seconds]
 
 
 @pytest.mark.full

@@ -207,6 +207,7 @@ class Acquisition(Generic[H]):
         member._attempt = self._attempt = Attempt(
             gate,
             may_retry=self._wait > 0,
+            has_wait=0 < self._wait < math.inf,
             seconds=seconds,
             longest_silence=silence if self._wait > 0 else math.inf,
             pool_until=min(hold_until, self._wait_until, began + seconds),
@@ -246,6 +247,8 @@ class Acquisition(Generic[H]):
         if note not in getattr(error, "__notes__", ()):
             error.add_note(note)
         setback, began = attempt.take_setback(error), self._attempt_began
+        if isinstance(error, Invalid):
+            error._may_pass = setback.obstacle is not None
         return recovery.after_setback(setback, self._armed, began, self._is_contended())
 
     def _begin_refund(self, signal: Signal) -> Query | None:

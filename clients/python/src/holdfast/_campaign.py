@@ -172,6 +172,8 @@ class _Rounds:
     def _is_fatal(self, error: Exception) -> bool:
         if self._grant:
             return not (self._grant._lost() or _is_stale(error))
+        if isinstance(error, Invalid) and error._may_pass:
+            return False
         mistakes = (Invalid, Denied, HeldByYou, TypeError, AttributeError, NameError)
         return isinstance(error, mistakes) and not (self._has_won or self.is_over())
 

@@ -66,6 +66,7 @@ class Invalid(HoldfastError, ValueError):
     """An argument or a setting is wrong. Repeating the call will not help."""
 
     kind = "invalid"
+    _may_pass = False  # as when a gate's database is read-only
 
 
 class LockLost(HoldfastError):

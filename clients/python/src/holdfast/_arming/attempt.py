@@ -45,6 +45,7 @@ class Attempt:
 
     gate: object = None  # the one that the acquire calls
     may_retry: bool = False  # whether the caller waits at all
+    has_wait: bool = False  # whether its wait is explicit
     seconds: float = math.inf  # the time that is left, if this is a retry
     longest_silence: float = math.inf  # for which an HTTP gate may keep the lock
     pool_until: float = 0.0  # when the lock must go back, even if the pool is serving
@@ -62,6 +63,7 @@ class Attempt:
             return self
         return Attempt(
             may_retry=self.may_retry,
+            has_wait=self.has_wait,
             longest_silence=self.longest_silence,
             setbacks=self.setbacks,
         )

@@ -5,17 +5,20 @@ import http.client
 import json
 import math
 import re
+import socket
 import ssl as _ssl
 import time
 import urllib.parse
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from .._arming.attempt import Obstacle, Setback
 from .._grant import Member
+from .._runtime.native import Socket
 from .._runtime.time import Duration, now, seconds
 from ..errors import Invalid, OutcomeUnknown, Refused, Unavailable
 from ._fence import Holder, attempt_of, token_of
+from ._sql.watchdog import Deadline
 
 _ARM_PATH = "/.well-known/fencing/arm"
 _MAX_PROBLEM_BYTES = 64 << 10
@@ -128,7 +131,11 @@ class HttpGate:
         path = self._url.path.rstrip("/") + _ARM_PATH
         place = f"{self._url.scheme}://{self._url.netloc}{path}"
         try:
-            with contextlib.closing(self._connection(timeout)) as connection:
+            with contextlib.ExitStack() as cleanup:
+                connection = self._connection(timeout)
+                cleanup.callback(connection.close)
+                if self._timeout is None and attempt_of(grant, self).may_retry:
+                    cleanup.enter_context(_connected_for(connection, timeout))
                 target = f"{path}?{urllib.parse.urlencode(query)}"
                 headers = {**self._headers, "Fencing-Token": text}
                 connection.request("POST", target, headers=headers)
@@ -162,6 +169,25 @@ class HttpGate:
         if self._url.scheme == "http":
             return http.client.HTTPConnection(host, timeout=timeout)
         return http.client.HTTPSConnection(host, timeout=timeout, context=self._context)
+
+
+@contextlib.contextmanager
+def _connected_for(link: http.client.HTTPConnection, timeout: float) -> Iterator[None]:
+    """Limit a whole request. A socket's timeout is for each address and each read."""
+    deadline = now() + timeout
+    addresses = socket.getaddrinfo(link.host, link.port, type=socket.SOCK_STREAM)
+    link.timeout = timeout / len(addresses)
+    link.connect()
+    link.sock.settimeout(timeout)
+    with contextlib.closing(Socket(fileno=socket.dup(link.sock.fileno()))) as copy:
+        try:
+            with Deadline(deadline - now(), lambda: copy.shutdown(socket.SHUT_RDWR)):
+                yield
+        except (OSError, http.client.HTTPException):
+            if now() < deadline:
+                raise
+    if now() >= deadline:  # a part of an answer can look like a whole one
+        raise TimeoutError("timed out")
 
 
 def _checked(headers: Mapping[str, str]) -> dict[str, str]:

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 from .._grant import LockSet
 from .._runtime.time import Duration, seconds
 from ..errors import Invalid
-from ._fence import Holder, token_of
+from ._fence import Holder, attempt_of, token_of
 from ._pg import errors, foreign, maintenance
 from ._pg.joiner import PostgresJoiner
 from ._pg.orms import POSTGRES
@@ -134,7 +134,8 @@ class PostgresGate(SQLGate):
         return Transaction(self._source, claims_of(self._schema, grant))
 
     def _arming(self, grant: Holder) -> Work[None]:
-        return functools.partial(self._schema.arm, token=token_of(grant))
+        token, has_wait = token_of(grant), attempt_of(grant, self).has_wait
+        return functools.partial(self._schema.arm, token=token, has_wait=has_wait)
 
     def _is_outage(self, error: BaseException) -> bool:
         return errors.is_outage(error)

@@ -19,17 +19,21 @@ from ...errors import Refused, Unavailable
 from .._sql.watchdog import Deadline
 
 _GRACE_SECONDS = 2.0  # for the answer that tells a busy server from a silent one
+_SHORT_GRACE_SECONDS = 0.5  # for asyncpg without a wait, as a part of the limit
 _POLL_SECONDS = 0.01
 _SILENCE = "the database has not answered"
 _TLS_REQUEST = bytes.fromhex("0000000804d2162f")  # it is answered before any login
 
 
 @contextlib.asynccontextmanager
-async def asyncpg_limit(driver: Any, seconds: float) -> AsyncIterator[None]:
+async def asyncpg_limit(
+    driver: Any, seconds: float, waits: bool
+) -> AsyncIterator[None]:
     """Limit a block on a connection of asyncpg, which cancels along with its task."""
-    limit, silence = asyncio.timeout(seconds), None
+    cancel_in = seconds if waits else seconds - _SHORT_GRACE_SECONDS
+    limit, silence = asyncio.timeout(cancel_in), None
     try:
-        async with asyncio.timeout(seconds + _GRACE_SECONDS):
+        async with asyncio.timeout(seconds + _GRACE_SECONDS if waits else seconds):
             try:
                 async with limit:
                     yield

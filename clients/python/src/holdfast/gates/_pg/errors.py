@@ -4,6 +4,7 @@ import contextlib
 import errno
 import re
 import socket
+import traceback
 from collections.abc import Iterator
 
 from ..._engine.drivers import Failure
@@ -76,6 +77,9 @@ def is_outage(error: BaseException) -> bool:
     """Report whether the database is away, full or read-only, which may pass."""
     if isinstance(error, ConnectionError | socket.gaierror):  # asyncpg passes them on
         return "rejected SSL upgrade" not in str(error)
+    if isinstance(error, FileNotFoundError):  # a stopped server's socket, or a TLS key
+        calls = traceback.extract_tb(error.__traceback__)
+        return any(call.name.endswith("create_unix_connection") for call in calls)
     if isinstance(error, OSError):
         # For a name with several addresses, asyncio joins their errors into one text.
         return error.errno in _NO_ROUTE or "Connect call failed" in str(error)

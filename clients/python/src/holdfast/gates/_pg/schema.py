@@ -117,12 +117,12 @@ class Schema:
                 )
         return self.is_current
 
-    async def arm(self, adapter: Adapter, token: Token) -> None:
+    async def arm(self, adapter: Adapter, token: Token, has_wait: bool) -> None:
         """Raise the mark to the token, also on the synchronous standbys."""
         deadline = now() + _ARM_SECONDS
         while True:
             try:
-                return await self._arm_once(adapter, token)
+                return await self._arm_once(adapter, token, has_wait)
             except Refused as refused:
                 # The server cannot wait, since the build waits for older snapshots.
                 if _INDEX_BUILD not in str(refused) or now() > deadline:
@@ -132,13 +132,13 @@ class Schema:
             else:
                 time.sleep(_INDEX_POLL_SECONDS)
 
-    async def _arm_once(self, adapter: Adapter, token: Token) -> None:
+    async def _arm_once(self, adapter: Adapter, token: Token, has_wait: bool) -> None:
         try:
             if adapter.calls_directly:
-                await _limited(adapter, lambda: self._arm(adapter, token))
+                await _limited(adapter, has_wait, lambda: self._arm(adapter, token))
             else:
                 async with adapter.autocommit():
-                    await _limited(adapter, lambda: self._arm(adapter, token))
+                    await _limited(adapter, has_wait, lambda: self._arm(adapter, token))
         except Exception as error:
             if errors.state(error) in (*errors.CONFLICTS, errors.CANCELLED):
                 raise Refused("undrained", errors.with_hint(error)) from error
@@ -231,9 +231,14 @@ def _array(tokens: list[Token]) -> str:
     return "{" + ",".join([token.text for token in tokens]) + "}"
 
 
-async def _limited(adapter: Adapter, arm: Callable[[], Awaitable[None]]) -> None:
+async def _limited(
+    adapter: Adapter, has_wait: bool, arm: Callable[[], Awaitable[None]]
+) -> None:
     """Bound the arming without a session setting, which a pooler would pass on."""
     driver = await adapter.driver()
-    limit = asyncpg_limit if hasattr(driver, "is_in_transaction") else psycopg_limit
-    async with limit(driver, _ARM_SECONDS):
+    if hasattr(driver, "is_in_transaction"):
+        limit = asyncpg_limit(driver, _ARM_SECONDS, has_wait)
+    else:
+        limit = psycopg_limit(driver, _ARM_SECONDS)
+    async with limit:
         await arm()

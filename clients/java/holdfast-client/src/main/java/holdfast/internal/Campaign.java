@@ -11,6 +11,7 @@ import holdfast.RefusedException;
 import holdfast.UnavailableException;
 import holdfast.internal.session.Acquirer;
 import holdfast.internal.session.DefaultGrant;
+import holdfast.internal.session.Obstacle;
 import holdfast.internal.session.Sessions;
 import holdfast.internal.session.Want;
 import java.util.Objects;
@@ -88,6 +89,7 @@ final class Campaign {
     return hasLed
         || error instanceof ClosedException
         || error instanceof LockLostException
+        || (error instanceof InvalidException && Obstacle.ofDatabase(error) != null)
         || error.kind().equals("undrained")
         || error.kind().equals("stale");
   }

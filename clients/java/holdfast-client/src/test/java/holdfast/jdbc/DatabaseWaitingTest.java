@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import holdfast.HoldfastException;
+import holdfast.InvalidException;
 import holdfast.LockOptions;
 import holdfast.internal.rpc.Json;
 import holdfast.testsupport.TestRelay;
@@ -71,6 +72,25 @@ class DatabaseWaitingTest extends GateFixture {
         assertEquals(passes(c), isRetried(MySqlGate::new, error), c.text("message"));
       }
     }
+  }
+
+  /** Both errors are invalid, so the first ended the election too. */
+  @Test
+  void anElectionOutlastsAReadOnlyMySqlButNoMistake() {
+    AtomicInteger logins = new AtomicInteger();
+    DataSource source =
+        new PGSimpleDataSource() {
+          @Override
+          public Connection getConnection() throws SQLException {
+            throw logins.incrementAndGet() == 1
+                ? new SQLException("ZHF30: the server is read-only", "ZHF30", 1644)
+                : new SQLException("no such table", "42S02", 1146);
+          }
+        };
+    LockOptions options = LockOptions.defaults().arm(new MySqlGate(source).withPoolWait(PATIENCE));
+    var error =
+        assertThrows(InvalidException.class, () -> client.campaign(lock, options, grant -> {}));
+    assertTrue(String.valueOf(error.getMessage()).contains("no such table"), error.toString());
   }
 
   @Test

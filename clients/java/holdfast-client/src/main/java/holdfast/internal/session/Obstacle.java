@@ -49,7 +49,7 @@ public enum Obstacle {
               + "|1290 .*read.only|1644 .*ZHF30: the server is read-only|4031 .*inactivity");
 
   /** Classifies the failure to arm a database. Returns null if waiting is unlikely to help. */
-  static @Nullable Obstacle ofDatabase(HoldfastException error) {
+  public static @Nullable Obstacle ofDatabase(HoldfastException error) {
     if (error.kind().equals("undrained")) {
       return DATABASE_UNDRAINED;
     }
