@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/stdlib"
 
+	"holdfast/internal/pgruns"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
@@ -186,6 +187,23 @@ func TestLogRecordStaysOneLineOfText(t *testing.T) {
 	d.exec(expireAll + `; SELECT @.holdfast_lock_end('s')`)
 	records := d.newRecords()
 	if !slices.ContainsFunc(records, func(r logRecord) bool { return r.Label == text && r.Locks[0].Lock == text && r.Host == "a____b" }) {
+		t.Errorf("the log has %#v", records)
+	}
+}
+
+// The second byte of "ß" was taken for a control character.
+func TestLogKeepsNamesInASQLASCIIDatabase(t *testing.T) {
+	t.Parallel()
+	other := emptyDatabase(t)
+	other.exec(`CREATE DATABASE {name}_ascii TEMPLATE template0 ENCODING 'SQL_ASCII' LOCALE 'C'`)
+	defer other.exec(`DROP DATABASE {name}_ascii WITH (FORCE)`)
+	d := &loggedDatabase{database: &database{t: t, name: other.name + "_ascii"}}
+	d.Store = pgruns.Store{DB: testutil.OpenDB(t, "pgx", pgtest.Shared(t).DSN(d.name)), Schema: other.Store.Schema}
+	defer d.Store.DB.Close()
+	testutil.Check(t, d.Store.RequireJobs(t.Context(), true))
+	d.exec(`SELECT @.holdfast_lock_open('s', 3600000, 'c', 'größe', 'h')`)
+	d.exec(expireAll + `; SELECT @.holdfast_lock_end('s')`)
+	if records := d.newRecords(); len(records) != 1 || records[0].Label != "größe" {
 		t.Errorf("the log has %#v", records)
 	}
 }

@@ -194,13 +194,13 @@ AND (application_name = 'pg_restore' OR application_name = 'psql' AND (pid IN (S
 			('locks', 'holdfast_lock_answer', '92308300f7b93bd3'),
 			('locks', 'holdfast_lock_acquire', 'f49cb4971d643d58'),
 			('locks', 'holdfast_lock_drop', '4d3417bdf0ec1f88'),
-			('locks', 'holdfast_lock_reap', '53a635a01079ec9c'),
+			('locks', 'holdfast_lock_reap', 'c207ffb0a5c2aee6'),
 			('locks', 'holdfast_lock_open', '863451ae85a9625a'),
 			('locks', 'holdfast_lock_keepalive', '91fff2ea98f2a128'),
 			('locks', 'holdfast_lock_end', 'aad8a51a2048f9a2'),
 			('runs', 'holdfast_run_held', '64218fffb280e6c4'),
 			('runs', 'holdfast_run_describe', '52af1702708132e4'),
-			('runs', 'holdfast_run_end', '84b69045229d71af'),
+			('runs', 'holdfast_run_end', '0af348e950d046c3'),
 			('runs', 'holdfast_run_acquire', 'cf2142ddd36a1cbf'),
 			('runs', 'holdfast_run_confirm', 'fea7fd9064e070ab'),
 			('runs', 'holdfast_run_release', '70d5bd08353efc9e'),
@@ -210,7 +210,7 @@ AND (application_name = 'pg_restore' OR application_name = 'psql' AND (pid IN (S
 			('jobs', 'holdfast_job_follow', 'e14f111c9ed38c73'),
 			('jobs', 'holdfast_job_dismiss', 'cc21615ae720edd9'),
 			('jobs', 'holdfast_job_retire', '7a8e52cf71e77fd9'),
-			('jobs', 'holdfast_job_start_failed', '9ee5f33cf3b1fc12'),
+			('jobs', 'holdfast_job_start_failed', '9bd0700abcda46d2'),
 			('jobs', 'holdfast_job_last_ended', '66c76b5d0b5d9636'),
 			('jobs', 'holdfast_job_lost_at', '8bddda8f7a1a9ab6'),
 			('jobs', 'holdfast_job_describe', 'bee26de069fec6cc'),
@@ -219,8 +219,8 @@ AND (application_name = 'pg_restore' OR application_name = 'psql' AND (pid IN (S
 			('jobs', 'holdfast_job_status', '21df3c218155d8ad'),
 			('jobs', 'holdfast_job_mark', 'c36d844c8ca6f859'),
 			('jobs', 'holdfast_job_limit_hold', 'd32329c5669c1dc1'),
-			('jobs', 'holdfast_job_revoke', '909e7c1f27b4463f'),
-			('jobs', 'holdfast_job_revoked', 'aee4208a6091104b'),
+			('jobs', 'holdfast_job_revoke', 'd57775e71d078317'),
+			('jobs', 'holdfast_job_revoked', 'd16e5a14655d19fe'),
 			('jobs', 'holdfast_job_observe', '70849d482f3ac55a')
 		) AS known (part, function_name, checksum),
 			pg_get_functiondef(to_regproc('"holdfast".' || function_name)) AS definition
@@ -736,6 +736,10 @@ BEGIN
 		line text;
 	BEGIN
 		IF shown > 0 THEN
+			-- In SQL_ASCII, the other ranges would match single bytes of a character.
+			IF current_setting('server_encoding') = 'SQL_ASCII' THEN
+				unprintable := chr(127);
+			END IF;
 			PERFORM set_config('holdfast.log_records', (written + shown)::text, true);
 			-- Clients take a notice for the sign of an unconfirmed commit.
 			PERFORM set_config('client_min_messages', 'warning', true);
@@ -1092,6 +1096,10 @@ BEGIN
 			line text;
 		BEGIN
 			IF shown > 0 THEN
+				-- In SQL_ASCII, the other ranges would match single bytes of a character.
+				IF current_setting('server_encoding') = 'SQL_ASCII' THEN
+					unprintable := chr(127);
+				END IF;
 				PERFORM set_config('holdfast.log_records', (written + shown)::text, true);
 				-- Clients take a notice for the sign of an unconfirmed commit.
 				PERFORM set_config('client_min_messages', 'warning', true);
@@ -1726,6 +1734,10 @@ BEGIN
 		line text;
 	BEGIN
 		IF shown > 0 THEN
+			-- In SQL_ASCII, the other ranges would match single bytes of a character.
+			IF current_setting('server_encoding') = 'SQL_ASCII' THEN
+				unprintable := chr(127);
+			END IF;
 			PERFORM set_config('holdfast.log_records', (written + shown)::text, true);
 			-- Clients take a notice for the sign of an unconfirmed commit.
 			PERFORM set_config('client_min_messages', 'warning', true);
@@ -2189,6 +2201,10 @@ BEGIN
 			line text;
 		BEGIN
 			IF shown > 0 THEN
+				-- In SQL_ASCII, the other ranges would match single bytes of a character.
+				IF current_setting('server_encoding') = 'SQL_ASCII' THEN
+					unprintable := chr(127);
+				END IF;
 				PERFORM set_config('holdfast.log_records', (written + shown)::text, true);
 				-- Clients take a notice for the sign of an unconfirmed commit.
 				PERFORM set_config('client_min_messages', 'warning', true);
@@ -2319,6 +2335,10 @@ BEGIN
 			line text;
 		BEGIN
 			IF shown > 0 THEN
+				-- In SQL_ASCII, the other ranges would match single bytes of a character.
+				IF current_setting('server_encoding') = 'SQL_ASCII' THEN
+					unprintable := chr(127);
+				END IF;
 				PERFORM set_config('holdfast.log_records', (written + shown)::text, true);
 				-- Clients take a notice for the sign of an unconfirmed commit.
 				PERFORM set_config('client_min_messages', 'warning', true);

@@ -10,6 +10,10 @@ DECLARE
 	line text;
 BEGIN
 	IF shown > 0 THEN
+		-- In SQL_ASCII, the other ranges would match single bytes of a character.
+		IF current_setting('server_encoding') = 'SQL_ASCII' THEN
+			unprintable := chr(127);
+		END IF;
 		PERFORM set_config('holdfast.log_records', (written + shown)::text, true);
 		-- Clients take a notice for the sign of an unconfirmed commit.
 		PERFORM set_config('client_min_messages', 'warning', true);
