@@ -37,6 +37,7 @@ and has no value, runs or schedule does not exist: exit code 66.
 A server also remembers the lock's losses, failed runs and holds of 10s or more,
 even if it is free now. They go to standard error, with the time to which that
 record reaches back. A crash of the leader can shorten the time shown for a hold.
+The PostgreSQL engine writes losses to the database's log instead.
 
 ` + exit.Help,
 		Args: flags.ExactArgs("NAME"),

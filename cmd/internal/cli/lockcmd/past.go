@@ -33,7 +33,7 @@ type past struct {
 // not change the exit code. server is nil for an engine.
 func readPast(ctx context.Context, server *cluster.Client, name string) past {
 	if server == nil {
-		return past{}
+		return past{text: "the database's own log has the lock's losses and failed runs; see docs/operate/lock-history.md"}
 	}
 	ctx, cancel := context.WithTimeout(ctx, pastTimeout)
 	defer cancel()
