@@ -77,6 +77,10 @@ class Refusal(socketserver.StreamRequestHandler):
 
     def handle(self):
         (length,) = struct.unpack("!i", self.rfile.read(4))
+        if length == 8:  # a request for encryption
+            self.rfile.read(4)
+            self.wfile.write(b"N")
+            return
         words = self.rfile.read(length - 4)[4:].split(b"\0")
         case = CASES["postgresql"][int(words[words.index(b"user") + 1])]
         fields = f"SFATAL\0VFATAL\0C{case['sqlstate']}\0M{case['message']}\0\0".encode()
@@ -109,6 +113,7 @@ def test_logins_to_postgresql(libraries, tmp_path):
         cases[f"postgresql://app@{stopped}"] = True
         cases[f"postgresql://app@/shop?host={tmp_path}"] = True
         cases[f"postgresql://app@{stopped}/?sslmode=sometimes"] = False
+        cases[f"postgresql://app@{place.replace('disable', 'require')}"] = False
         threading.Thread(target=server.serve_forever, args=(0.02,)).start()
         path = os.pathsep.join([str(libraries), str(PACKAGE / "src")])
         try:

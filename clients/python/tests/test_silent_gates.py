@@ -10,6 +10,7 @@ import types
 
 import asyncpg
 import psycopg
+import psycopg2
 import pymysql
 import pytest
 import sqlalchemy
@@ -30,6 +31,7 @@ import holdfast
 import holdfast.testing
 from holdfast._acquisition import Acquisition
 from holdfast.gates import HttpGate, MySQLGate, PostgresGate
+from holdfast.gates._pg.cancel import psycopg_limit
 
 front = test_waiting.front
 
@@ -86,12 +88,15 @@ class Route(Forwarder):
         self.url = parsed.set(port=self.port).render_as_string(hide_password=False)
         self.admits = threading.Event()
         self.admits.set()
+        self.has_unanswered = False
 
     def __exit__(self, *exc_info):
         self.admits.set()
         super().__exit__(*exc_info)
 
     def finish_request(self, client, address):
+        if not self.admits.is_set():
+            self.has_unanswered = True
         self.admits.wait()
         super().finish_request(client, address)
 
@@ -160,6 +165,21 @@ def short_silence(monkeypatch):
     monkeypatch.setattr("holdfast.gates._pg.schema._ARM_SECONDS", 0.5)
     monkeypatch.setattr("holdfast.gates._pg.cancel._GRACE_SECONDS", 0.5)
     monkeypatch.setattr("holdfast.gates._mysql.driver._SILENCE_SECONDS", 0.5)
+
+
+def test_a_late_cancellation_reaches_no_other_statement(plain, short_silence):
+    """The statement ends by itself while its cancellation is still on the way."""
+
+    async def main():
+        with pytest.raises(holdfast.Unavailable):
+            async with psycopg_limit(connection, 0):
+                until(lambda: route.has_unanswered)
+
+    with Route(plain) as route:
+        connection = psycopg2.connect(route.url)
+        route.admits.clear()
+        run(main)
+        assert connection.closed
 
 
 @pytest.mark.parametrize("kind", BLOCKING + ASYNCHRONOUS)
@@ -292,7 +312,12 @@ def test_a_gate_may_be_slower_than_a_short_lease(wait, connect, name, front):
     assert len(front.requests) == 1
 
 
-def test_one_slow_504_leaves_half_of_the_wait(client, name, front, monkeypatch):
+@pytest.mark.parametrize(
+    "kind, least, most", [("lock", HOUR / 2 - PATIENCE, HOUR / 2), ("election", 0, 0.2)]
+)
+def test_the_pause_after_one_slow_504(
+    kind, least, most, client, name, front, monkeypatch
+):
     """Callers of a contended lock slept through their whole wait."""
 
     def pause(_, retry):
@@ -305,5 +330,5 @@ def test_one_slow_504_leaves_half_of_the_wait(client, name, front, monkeypatch):
     monkeypatch.setattr(Acquisition, "_is_contended", lambda _: True)
     monkeypatch.setattr(Acquisition, "_pause", pause)
     front.status = 504
-    client.acquire(name, wait=HOUR, arm=[HttpGate(front.url)]).release()
-    assert pauses == [pytest.approx(HOUR / 2, abs=PATIENCE)]
+    test_waiting.call(kind, client, name, id, HttpGate(front.url))
+    assert len(pauses) == 1 and least <= pauses[0] <= most

@@ -42,6 +42,22 @@ func TestSharedTableOfPauses(t *testing.T) {
 	}
 }
 
+// A long outage slows the attempts down, which must not use up the end of the wait.
+func TestLongOutageLeavesHalfOfTheWait(t *testing.T) {
+	inWorld(t, "", func(w *world) {
+		r := &runRequest{job: job{host: w.host}}
+		r.wait = 10 * time.Minute
+		r.startWait()
+		r.gateOutage.since = w.began
+		now := w.began.Add(r.wait - 2*time.Second)
+		attempt := arming.Attempt{Obstacle: arming.StoreDown, Began: now, Ended: now}
+		action, pause := r.nextStep(&gateWait{retry: r.armRule()}, attempt, &gateopen.Outage{Err: errors.New("away")}, 0)
+		if action != arming.GiveBack || pause != time.Second {
+			w.Errorf("got the action %v and a pause of %v, want another attempt after 1s", action, pause)
+		}
+	})
+}
+
 // A restart of the gate sent each queued run to the end of the queue.
 func TestFirstGrantIsKeptThroughABriefFailure(t *testing.T) {
 	for name, c := range map[string]struct {
