@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -20,10 +21,11 @@ import (
 	"holdfast/internal/testkit/testwait"
 )
 
-// A logRecord has the fields of the engine's records that do not depend on the time.
+// A logRecord has the fields of the engine's records that the tests check.
 type logRecord struct {
 	Event, Lock, Token, Label, Host, Key, By, Reason, Database string
 
+	Time      time.Time
 	ExitCode  int `json:"exit_code"`
 	LockCount int `json:"lock_count"`
 	Omitted   int
@@ -116,6 +118,7 @@ func TestDatabaseLogsEachLossOnce(t *testing.T) {
 		{"an expiry that the holder finds", expired, []string{acquire, expireAll, end, openOther}},
 		{"an expiry of a run", expired, []string{starting, confirm, expireAll, `SELECT @.holdfast_job_enter('job')`}},
 		{"an expiry without a lock", "session expired me here", []string{expireAll, openOther}},
+		{"an expiry of a waiter", "session expired me here", []string{openOther, takeOver, acquire, expireAll + ` WHERE id = 's'`, end}},
 		{"a revocation", "revoked me here job 1 ann", []string{starting, confirm, revoke, revoke, keepalive, fail, keepalive, end}},
 		{"a revocation at once", "revoked me here job 1 ann", []string{acquire, strings.Replace(revoke, "false", "true", 1), keepalive}},
 		{"a maximum hold", "maximum hold reached me here job 1", []string{starting, confirm, limit, reach, keepalive, keepalive, fail}},
@@ -136,6 +139,18 @@ SELECT @.holdfast_lock_open('s', 3600000, 'c', 'me', 'here')`)
 		if got := fmt.Sprint(d.newRecords()); got != "["+c.want+"]" {
 			t.Errorf("%s: the log has %s, want [%s]", c.name, got, c.want)
 		}
+	}
+}
+
+// An expiry may be found hours later.
+func TestLogDatesAnExpiryByItsLease(t *testing.T) {
+	t.Parallel()
+	d := newLoggedDatabase(t)
+	d.exec(`SELECT @.holdfast_lock_open('s', 60000, 'c', 'me', 'here')`)
+	d.exec(`UPDATE @.holdfast_lock_session SET heard = '2020-01-15 02:13Z'; SELECT @.holdfast_lock_end('s')`)
+	want := time.Date(2020, time.January, 15, 2, 14, 0, 0, time.UTC)
+	if records := d.newRecords(); len(records) != 1 || !records[0].Time.Equal(want) {
+		t.Errorf("want one record of %v, got %#v", want, records)
 	}
 }
 

@@ -68,6 +68,21 @@ func TestLimitOfOneSession(t *testing.T) {
 	})
 }
 
+// A run that fails to start has no session, so its host has the limit.
+func TestLimitOfOneHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMember(Position{})
+		defer m.Close()
+		for range 2 * sessionBurst {
+			m.apply(ending.Record{Lock: "job", Host: "noisy", NotStarted: true})
+		}
+		m.apply(ending.Record{Lock: "job", Host: "quiet", NotStarted: true})
+		if m.count("host=noisy") != sessionBurst || m.count("host=quiet") != 1 {
+			t.Errorf("the log is:\n%s", m.output)
+		}
+	})
+}
+
 func TestLimitOfOneSecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMember(Position{})
@@ -138,6 +153,23 @@ func TestSnapshotEndsTheReach(t *testing.T) {
 		m.Installed(m.state)
 		if got := m.past("a").CompleteFrom[ending.Losses]; got != time.Now().UnixMilli() {
 			t.Errorf("after skipping entries, the record claims to be complete from %v", time.UnixMilli(got))
+		}
+	})
+}
+
+func TestLimitOfAReadEndsTheReach(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMember(Position{})
+		began := time.Now()
+		for range 3 {
+			<-time.After(time.Hour)
+			m.apply(expiries(1, 1)...)
+		}
+		for limit, want := range map[int]time.Duration{1: 2 * time.Hour, 2: time.Hour, 3: 0} {
+			from := time.UnixMilli(m.Of("1/0", math.MaxInt64, limit).CompleteFrom[ending.Losses])
+			if got := from.Sub(began); got != want {
+				t.Errorf("%d of 3 records claim to be complete from %v after the start, want %v", limit, got, want)
+			}
 		}
 	})
 }

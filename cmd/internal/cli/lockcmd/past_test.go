@@ -44,6 +44,20 @@ func TestPastAddsRecentEventsOnce(t *testing.T) {
 	}
 }
 
+func TestPastSaysWhenALockWasHeld(t *testing.T) {
+	end := time.Date(2020, time.January, 15, 2, 14, 45, 0, time.Local)
+	for name, g := range map[string]*pb.EndedGrant{
+		"a time of day": {Event: &pb.Event{Grant: 1, UnixMs: end.UnixMilli()}},
+		"only an age":   {Event: &pb.Event{Grant: 1}, AgoMs: 60_000},
+	} {
+		g.HeldMs = new(uint64(45_000))
+		got := describePast(&pb.InspectLockResponse{Ended: []*pb.EndedGrant{g}}, end.Add(time.Minute)).text
+		if !strings.Contains(got, "from 2020-01-15 02:14:00 until 2020-01-15 02:14:45") {
+			t.Errorf("with %s, the past is:\n%s", name, got)
+		}
+	}
+}
+
 func TestPastKeepsTextOnOneLine(t *testing.T) {
 	const text = "a\nb\x1b[2J\u2028\u202e"
 	g := &pb.EndedGrant{Event: &pb.Event{Grant: 1, Token: text, Label: text, Host: text, By: text, OnceFor: text, Cause: text}, RevokeCause: "operator", Reason: text, Signal: text}
