@@ -256,9 +256,11 @@ func TestMistakesAreNoOutage(t *testing.T) {
 		s.expectNoWait(address, why, 1, "--fence", "WRONG")
 	}
 	s.expectNoWait(strings.Replace(url, "localhost", "127.0.0.1", 1), "certificate", 1, "--fence", "WRONG")
-	s.exec("ALTER ROLE " + s.name + " SET default_transaction_read_only = on")
-	s.expectNoWait(url, "default_transaction_read_only", 64, "--engine", url)
-	s.expectNoWait(url, "default_transaction_read_only", 1, "--fence", "WRONG")
+	for _, scope := range []string{"", " IN DATABASE " + s.name} { // the second overrides the first
+		s.exec("ALTER ROLE " + s.name + scope + " SET default_transaction_read_only = on")
+		s.expectNoWait(url, "default_transaction_read_only", 64, "--engine", url)
+		s.expectNoWait(url, "default_transaction_read_only", 1, "--fence", "WRONG")
+	}
 }
 
 func TestMySQLMistakesAreNoOutage(t *testing.T) {
