@@ -27,6 +27,10 @@ const (
 // mysqlError matches the text of an error of go-sql-driver/mysql.
 var mysqlError = lazyregexp.New(`\bError (\d{4})(?: \(\w{5}\))?: (.*)`)
 
+// poolerMistake matches a wrong setting, a refused login, or a driver's violation of the protocol.
+var poolerMistake = lazyregexp.New(`unsupported startup|SSL required|authentication failed|login rejected|no such|does not exist|` +
+	`not permitted|permission denied|pg_hba|(bind|in|invalid|frontend) message`)
+
 var (
 	temporaryStates = []string{
 		"25P03", "25P04", // a timeout has ended the session
@@ -53,9 +57,7 @@ func ofPostgres(state, message string) Verdict {
 	case state == "55000":
 		return temporaryIf(strings.Contains(message, "accepting connections"))
 	case state == "08P01": // PgBouncer has this code for all its errors
-		return temporaryIf(!strings.Contains(message, "unsupported startup parameter") && containsAny(message,
-			"no more connections", "too many", "_timeout", "cannot connect", "has been failing", "is disabled",
-			"conn crashed", "shutting down", "the database system is", "accepting connections"))
+		return temporaryIf(!poolerMistake().MatchString(message))
 	}
 	return temporaryIf(strings.HasPrefix(state, "08") || strings.HasPrefix(state, "57") || slices.Contains(temporaryStates, state))
 }

@@ -24,7 +24,7 @@ const statementKinds = [
 ] as const;
 
 /** PgBouncer's own refusals of a login, and those that it passes on from the server. */
-const poolerDenial = /authentication failed|no such (database|user)|(role|database) ".*" does not exist|not permitted to log in|no pg_hba\.conf entry/;
+const poolerDenial = /authentication failed|no such (database|user)|(role|database) ".*" does not exist|not permitted to log in|permission denied for database|no pg_hba\.conf entry/;
 const poolerSetting = /^(unsupported startup parameter|SSL required)/;
 
 /** Says how to install or upgrade the engine. */

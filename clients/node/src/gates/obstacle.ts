@@ -29,7 +29,7 @@ const outageCodes = [
 /** These codes also have permanent causes, so their messages decide. */
 const outageMessages = [
   /^(0A000|55000) .*(recovery|accepting connections)/,
-  /^08P01 .*(connections|too many|server (down|login|conn)|cannot connect|is disabled|timeout|shutting down|database system)/,
+  /^08P01 (?!.*(login rejected|(bind|in|invalid|frontend) message))/,
   /^(1290 .*read.only|1644 .*ZHF30: the server is read-only|4031 .*inactivity)/,
 ];
 /** The properties in which those libraries put them. MySQL's drivers also have the number `errno`. */

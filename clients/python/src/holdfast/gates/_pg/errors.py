@@ -32,8 +32,7 @@ _POOLER = "08P01"  # PgBouncer has one code, even for a wrong password
 _OUTAGE = re.compile(
     r"080|25006|25P0[34]|4000[03]|53[0-3]|55006|57000|57P|580[03]0|XX000"
     r"|(0A000|55000) .*(recovery|accepting connections)"
-    r"|08P01 .*(connections|too many|server (down|login|conn)|cannot connect"
-    r"|is disabled|timeout|shutting down|database system)"
+    r"|08P01 (?!.*(login rejected|(bind|in|invalid|frontend) message))"
 )
 # The failures of a connection, to which libpq gives no SQLSTATE.
 _NO_CONNECTION = re.compile(

@@ -35,9 +35,9 @@ public enum Obstacle {
           "08003|25006|25P0[34]|4000[03]|53[0-3]00|55006|57000|57P|580[03]0|70100|XX000"
               + "|0800[067] (ERROR|FATAL): |08001 .*targetServerType"
               + "|(0A000|55000) .*(recovery|accepting connections)"
-              + "|08P01 (?!.*(unsupported startup|no such|does not exist|authentication failed))"
-              + ".*(connections|too many|server (down|login|conn)|cannot connect"
-              + "|is disabled|timeout|shutting down|database system)");
+              + "|08P01 (?!.*(unsupported startup|SSL required|authentication failed"
+              + "|login rejected|no such|does not exist|not permitted|permission denied|pg_hba"
+              + "|(bind|in|invalid|frontend) message))");
 
   // The same for the error numbers of MySQL and MariaDB, whose SQLSTATEs are too general.
   private static final Pattern OUTAGE_NUMBERS =
