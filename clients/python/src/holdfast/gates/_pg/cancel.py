@@ -13,13 +13,15 @@ import time
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
-from ..._runtime.native import Socket, start_thread
+from ..._runtime.native import Socket, start_thread, wait_for_sockets
 from ..._runtime.time import now
 from ...errors import Refused, Unavailable
 from .._sql.watchdog import Deadline
 
 _GRACE_SECONDS = 2.0  # for the answer that tells a busy server from a silent one
 _SHORT_GRACE_SECONDS = 0.5  # for asyncpg without a wait, as a part of the limit
+_RESUME_SECONDS = 2.0  # for the statements that follow an answer that was read late
+_CANCEL_SECONDS = 300.0  # PgBouncer 1.18 crashes if a pending request is closed
 _POLL_SECONDS = 0.01
 _SILENCE = "the database has not answered"
 _TLS_REQUEST = bytes.fromhex("0000000804d2162f")  # it is answered before any login
@@ -78,11 +80,18 @@ class _Interruption:
         self._driver = driver
         # The driver may close its descriptor, and another file get the number.
         self._socket = Socket(fileno=socket.dup(driver.fileno()))
+        self._cancel_at = -math.inf
         self._break_at = math.inf
         self._is_cancelling = False
 
     def advance(self) -> None:
         """Take the next step. Each commit of a procedure needs its own cancellation."""
+        if not self.is_broken and wait_for_sockets([self._socket], [], 0):
+            # The database has answered, but the caller's event loop is blocked.
+            self._cancel_at = now() + _RESUME_SECONDS
+            self._break_at = self._cancel_at + _GRACE_SECONDS
+        if now() < self._cancel_at:
+            return
         self._break_at = min(self._break_at, now() + _GRACE_SECONDS)
         if now() >= self._break_at:
             self.is_broken = True
@@ -107,9 +116,10 @@ class _Interruption:
                 (pgconn.finish if pgconn else self._driver.close)()
 
     def _cancel(self) -> None:
-        with contextlib.suppress(Exception):  # the connection is broken next
+        with contextlib.suppress(Exception):
             _cancel_safely(self._driver, self._socket)
-        self._is_cancelling = False
+            # A request that has failed may still arrive, so it counts as pending.
+            self._is_cancelling = False
 
 
 def _cancel_safely(driver: Any, connected: Socket) -> None:
@@ -119,7 +129,7 @@ def _cancel_safely(driver: Any, connected: Socket) -> None:
     if hasattr(driver, "cancel_safe"):
         # With a libpq before version 17, that method only calls `cancel`.
         if sys.modules["psycopg"].capabilities.has_cancel_safe():
-            if pending := driver.cancel_safe(timeout=_GRACE_SECONDS):
+            if pending := driver.cancel_safe(timeout=_CANCEL_SECONDS):
                 asyncio.run(pending)
             return
     if module.endswith("pq_ctypes"):  # it releases the GIL
