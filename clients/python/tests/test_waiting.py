@@ -7,6 +7,7 @@ import os
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import pytest
 from support import PATIENCE, Daemon, Server, reserved_address, until
@@ -136,7 +137,11 @@ def test_a_key_that_is_only_being_armed_is_not_skipped_in_silence(
     assert not run()
     until(lambda: "may never run" in caplog.text)
     monkeypatch.setattr("holdfast._work._START_SECONDS", HOUR)
+    # The first try queues too, but its short wait may end at any moment.
+    second_try = mock.Mock(wraps=holdfast._work._second_try)
+    monkeypatch.setattr("holdfast._work._second_try", second_try)
     healthy = pool.submit(run)
+    until(lambda: second_try.called)
     server.await_waiters(name, 1)
     answer.set()
     assert healthy.result(PATIENCE)
