@@ -120,7 +120,8 @@ func (o *outputFile) explain(lock heldLock, err error) error {
 	case errors.Is(err, filegate.ErrOutcomeUnknown):
 		return exit.WithCode(exit.Failure, fmt.Errorf("--output %s: %w", path, err))
 	case lost != nil || errors.Is(err, holdfast.ErrLost) || fence.KindOf(err) == fence.KindStale:
-		return exit.WithCode(exit.Lost, fmt.Errorf("%s was not replaced, because lock %q was lost: %w; %s", path, lock.Lock(), exit.LossCause(cmp.Or(lost, err)), tokenText(lock)))
+		cause := exit.LossCause(cmp.Or(lost, err))
+		return exit.WithCode(exit.Lost, fmt.Errorf("%s was not replaced, because lock %q was lost: %w; %s", path, lock.Lock(), cause, tokenText(lock)))
 	}
 	return exit.WithCode(exit.Failure, fmt.Errorf("%s was not replaced: %w", path, err))
 }
