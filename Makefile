@@ -1,4 +1,4 @@
-# Start with make drill and make test, which need only Go. make help lists all targets.
+# Start with make drill and make test, which need only Go. make help lists the main targets.
 
 GO      ?= go
 BIN     := bin/holdfast
@@ -43,10 +43,17 @@ endif
 LINK = $(TAGS) -ldflags '-w -X main.version=$(VERSION)'
 BUILD = $(GO) build $(LINK) -o $(BIN) ./cmd/holdfast
 
-.PHONY: help build install dist module test-portable drill lab patroni test test-all deps compat test-integration test-virtual test-runner releases compile-test-programs test-page test-node test-java test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-output bench-overload bench-scale bench-shards bench-spring bench-programs chaos steady fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
+.PHONY: help help-all build install dist module test-portable drill lab patroni test test-all deps compat test-integration test-virtual test-runner releases compile-test-programs test-page test-node test-java test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-output bench-overload bench-scale bench-shards bench-spring bench-programs chaos steady fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
 
-help: ## list the targets
-	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
+MAIN_TARGETS := build drill test test-affected stress check fmt generate deps test-all
+DESCRIBE_TARGETS = sed -n 's/^\([a-z-]*\):.*\#\# \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 18
+
+help:
+	@for t in $(MAIN_TARGETS); do $(DESCRIBE_TARGETS) | grep "^$$t "; done
+	@printf '\nmake help-all lists the other targets.\n'
+
+help-all:
+	@$(DESCRIBE_TARGETS) | grep -v $(MAIN_TARGETS:%=-e '^% ')
 
 build: ## build bin/holdfast
 	$(BUILD)
