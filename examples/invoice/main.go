@@ -21,7 +21,7 @@ func main() {
 }
 
 func writeInvoice(ctx context.Context) error {
-	client, err := cluster.Dial(ctx, "127.0.0.1:7433", nil)
+	client, err := cluster.DialEnv(ctx, nil) // $HOLDFAST_SERVER, or else 127.0.0.1:7433
 	if err != nil {
 		return err
 	}

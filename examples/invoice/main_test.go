@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/server"
@@ -18,15 +19,17 @@ import (
 func TestProgramWritesTheInvoice(t *testing.T) {
 	dir := t.TempDir()
 	addr := servertest.Start(t, server.Config{}).Addr()
-	source := strings.Replace(string(testutil.Must(os.ReadFile("main.go"))(t)), "127.0.0.1:7433", addr, 1)
-	testutil.Check(t, os.WriteFile(filepath.Join(dir, "main.go"), []byte(source), 0o600))
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(dir, "invoice"), filepath.Join(dir, "main.go"))
+	build := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(dir, "invoice"), ".")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
 	}
-	for _, want := range []string{"holding token 1\n", "holding token 2\n"} {
+	// The README's reader has taken one lock before, so its output is that of the second run.
+	_, shown, _ := strings.Cut(string(testutil.Must(os.ReadFile("../../README.md"))(t)), "}\n```\n\n```text\n")
+	shown, _, _ = strings.Cut(shown, "```")
+	for _, want := range []string{"holding token 1\n", shown} {
 		run := exec.CommandContext(t.Context(), filepath.Join(dir, "invoice"))
 		run.Dir = dir
+		run.Env = append(proc.Environ(), "HOLDFAST_SERVER="+addr)
 		if out, err := run.CombinedOutput(); err != nil || string(out) != want {
 			t.Fatalf("got %q, %v; want %q", out, err, want)
 		}

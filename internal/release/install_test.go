@@ -85,8 +85,8 @@ func serve(t *testing.T, binary string, args ...string) string {
 // runExample runs the README's program in a new folder of the module app, against the installed server.
 func runExample(t *testing.T, app, modulePath string) {
 	addr := serve(t, os.Getenv("GOBIN")+"/holdfast")
-	program := strings.NewReplacer("127.0.0.1:7433", addr, "\t\"holdfast", "\t\""+modulePath).Replace(pageBlock(t, "README.md", "package main"))
-	contains(t, sh(t, app, `mkdir readme; cd readme; echo "$1" >main.go; `+tidy+"; go run .", program), "token 1")
+	program := strings.ReplaceAll(pageBlock(t, "README.md", "package main"), "\t\"holdfast", "\t\""+modulePath)
+	contains(t, sh(t, app, `mkdir readme; cd readme; echo "$1" >main.go; `+tidy+`; HOLDFAST_SERVER="$2" go run .`, program, addr), "token 1")
 	contains(t, sh(t, app, `"$GOBIN/holdfast" run next --server "$1" -- printenv HOLDFAST_TOKEN_NUMBER`, addr), "2")
 }
 
