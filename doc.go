@@ -17,4 +17,30 @@
 // Most programs need only [FencedLocker.Run] and [Grant]. A scheduled job uses
 // [FencedLocker.RunOnceFor]. Work that needs several locks at once uses
 // [FencedLocker.RunAll] and [Set].
+//
+// # Packages
+//
+// Besides this package, a program usually needs only a few of these ten. One engine
+// provides the locker:
+//
+//   - engine/cluster: DialEnv connects to the Holdfast service.
+//   - engine/pglock: Connect keeps the locks in PostgreSQL, without a service.
+//   - engine/memlock: locks within one process, as in unit tests.
+//
+// A gate protects each resource, and is passed to [Arm]:
+//
+//   - gate/sqlgate/pgxgate: PostgreSQL, through a pgx pool.
+//   - gate/sqlgate: PostgreSQL, MySQL, MariaDB and SQLite, through database/sql.
+//   - gate/filegate: a file on a local disk.
+//   - gate/httpgate: an HTTP API, for both its server and its callers.
+//   - gate/door: the state that an API's server needs for its gate.
+//
+// Two more work with those:
+//
+//   - fence: the token, and the errors with which a gate refuses it.
+//   - elect: one primary among the replicas of a program.
+//
+// The other packages are for further lock systems, resources and libraries, or are
+// parts of the server and its tests. The manual's index, docs/README.md, says how
+// thoroughly each part has been tested.
 package holdfast
