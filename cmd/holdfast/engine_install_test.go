@@ -67,10 +67,15 @@ func useDatabase(t *testing.T) string {
 	return path
 }
 
-// runPage runs those of the page's blocks that contain a text.
+// runPage runs the blocks that contain a text, of the engine's page from its set-up on, and then of its backups.
 func (c roleCluster) runPage(dir, containing string) (string, error) {
+	_, setUp, _ := strings.Cut(readFile("../../docs/guides/engines/postgresql.md"), "\n## Set-up\n")
+	_, backups, _ := strings.Cut(readFile("../../docs/operate/backup.md"), "\n## The PostgreSQL engine\n")
+	if setUp == "" || backups == "" {
+		c.t.Fatal("a page lacks its section")
+	}
 	script := ""
-	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(readFile("../../docs/guides/engines/postgresql.md"), -1) {
+	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(setUp+backups, -1) {
 		if strings.Contains(block[1], containing) {
 			script += block[1]
 		}
@@ -118,7 +123,7 @@ func TestEnginePageIsTheWholeSetUp(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 
-	// The page ends with a restore, which keeps the runs and the rights.
+	// The commands end with a restore, which keeps the runs and the rights.
 	c.run(0, "monitor", "shop", "job list --declared").prints("billing")
 	c.run(0, "monitor", "shop", "lock get billing").prints("succeeded")
 	c.run(0, "app", "shop", "run other --max-hold 1h --fence DATABASE_URL -- "+useDatabase(t)).quiet()
