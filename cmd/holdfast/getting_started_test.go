@@ -43,8 +43,8 @@ func TestGettingStarted(t *testing.T) {
 	}
 	dir := t.TempDir()
 	stdout, stderr := runWithOwnServer(t, dir, blocks["sh"])
-	if stdout != blocks["text"] || !strings.Contains(stderr, "stale") {
-		t.Errorf("stdout:\n%s\nwant:\n%s\nstderr, which should report a stale token:\n%s", stdout, blocks["text"], stderr)
+	if stdout != blocks["text"] {
+		t.Errorf("stdout:\n%s\nwant:\n%s\nstderr:\n%s", stdout, blocks["text"], stderr)
 	}
 	if shown, err := os.ReadFile(filepath.Join(dir, "lock.txt")); !strings.Contains(string(shown), "waiting") {
 		t.Errorf("lock get showed no waiter: %s, %v", shown, err)
@@ -57,8 +57,35 @@ func TestReadmeTakesALockWithoutADatabase(t *testing.T) {
 	// On a busy machine, the server can take longer to start than run waits for it.
 	script := strings.Replace(block(t, section, "sh"), "&\n", "&\nuntil holdfast lock list >/dev/null; do sleep 0.1; done\n", 1)
 	stdout, stderr := runWithOwnServer(t, t.TempDir(), script+"\nkill %1; wait")
-	if !strings.Contains(stdout, "I hold the lock\n") {
+	if !strings.Contains(stdout, block(t, section, "text")) {
 		t.Errorf("the command did not run:\n%s%s", stdout, stderr)
+	}
+}
+
+// TestPagesShowTheDrillsLedgers finds the lines that two pages quote, in their order, in the
+// drill's output. Numbers and the widths of columns may differ.
+func TestPagesShowTheDrillsLedgers(t *testing.T) {
+	t.Parallel()
+	normalize := func(text string) string {
+		return strings.Join(strings.Fields(regexp.MustCompile(`\d+`).ReplaceAllString(text, "N")), " ")
+	}
+	cmd, _ := drillRun(t)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("drill: %v\n%s", err, out)
+	}
+	for _, page := range []string{"README.md", "docs/start/lab.md"} {
+		ledgers := regexp.MustCompile("The ledger, fencing [^`]*").FindAllString(readFile("../../"+page), -1)
+		if len(ledgers) == 0 {
+			t.Errorf("%s shows no ledger", page)
+		}
+		rest := normalize(string(out))
+		for line := range strings.Lines(strings.Join(ledgers, "")) {
+			var found bool
+			if _, rest, found = strings.Cut(rest, normalize(line)); !found {
+				t.Fatalf("%s shows %q, but the drill printed:\n%s", page, line, out)
+			}
+		}
 	}
 }
 

@@ -108,14 +108,15 @@ const fenced = {
 		},
 		...[ofFirstRun(act.acquireA), ofFirstRun(act.writeA), releaseA, acquireAgain, act.pauseA].map(automatic),
 		act.waitForExpiry, ...[act.acquireB, act.writeB].map(automatic),
-		{ ...act.wakeA, watch: 'The gate’s arm, and the sign on it.', sights: ['gate', 'ledger'] },
+		{ ...act.wakeA, watch: 'The gate’s barrier, and the sign on it.', sights: ['gate', 'ledger'] },
 	],
 	done: (state) => factsOf(state).late?.kind === 'refused',
 	off: (state) => (factsOf(state).a && !state.gate.compare && !factsOf(state).late && state.ledger.corrupted.length === 0
 		? 'Fencing is off: switch it on before A wakes.' : wokeTooEarly(state)),
 	proved: (state) => {
 		const { late } = factsOf(state);
-		return `${late?.token} < ${late?.mark}, so the gate refused A’s late write. A knew no more than before; the resource made the difference.`;
+		return `${late?.token} < ${late?.mark}, so the gate refused A’s late write. A knew no more than before; the resource made the difference. `
+			+ 'B had armed the gate by showing its token before it read the ledger, as every program must.';
 	},
 };
 
