@@ -124,6 +124,9 @@ func (c *Calendar) Expressions() string {
 // Zone returns the name of the time zone.
 func (c *Calendar) Zone() string { return c.zone.String() }
 
+// Location returns the time zone.
+func (c *Calendar) Location() *time.Location { return c.zone }
+
 // String returns the whole schedule, in a form that [Parse] reads.
 func (c *Calendar) String() string { return "TZ=" + c.Zone() + " " + c.Expressions() }
 

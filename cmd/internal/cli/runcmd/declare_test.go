@@ -71,12 +71,15 @@ func TestSkippedDeclarationIsReportedAtATerminal(t *testing.T) {
 	}{
 		"at a terminal": {&cluster.Job{}, true, "was not declared"},
 		"under cron":    {&cluster.Job{}, false, ""},
-		"retired":       {&cluster.Job{Retired: true}, true, ""},
-		"declared":      {nil, true, ""},
+		"retired":       {&cluster.Job{Retired: true}, true, midnightRun},
+		"declared":      {nil, true, midnightRun},
 	} {
 		inWorld(t, name, func(w *world) {
 			w.job, w.host.atTerminal = c.job, c.terminal
-			w.run("--schedule=@daily --time-zone=UTC", 0, c.says)
+			output := w.run("--schedule=@daily --time-zone=UTC", 0, c.says)
+			if c.says == midnightRun && output != midnightRun {
+				w.Errorf("got %q, want no warning", output)
+			}
 		})
 	}
 }

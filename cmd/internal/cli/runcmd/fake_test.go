@@ -72,8 +72,8 @@ func inWorld(t *testing.T, name string, test func(*world)) {
 func (w *world) elapsed() time.Duration { return time.Since(w.began) }
 
 // run runs "holdfast run job FLAGS -- work", in which _ stands for a space. It checks the exit
-// code, and that the output contains says. If says is empty, there must be no output.
-func (w *world) run(flags string, code int, says string) {
+// code, and that the output contains says. If says is empty, there must be no output. It returns the output.
+func (w *world) run(flags string, code int, says string) string {
 	w.Helper()
 	args := []string{"job", "--server=unused.invalid:1"}
 	for flag := range strings.FieldsSeq(flags) {
@@ -104,6 +104,7 @@ func (w *world) run(flags string, code int, says string) {
 	if w.locker != nil || w.locks.Lock("job").Holder != nil {
 		w.Error("the connection or the lock was left behind")
 	}
+	return output.String()
 }
 
 func hasText(text, part string) bool {

@@ -63,6 +63,9 @@ func (r *runRequest) confirmAndExecute(lock heldLock, c supervise.Command) super
 		err = r.record.ConfirmRun(lock.Context(), lock.(*holdfast.Grant).Token())
 	}
 	if err == nil {
+		if r.schedule != nil {
+			r.note("%s", r.schedule.announcement())
+		}
 		return r.execute(lock, c)
 	}
 	lost := context.Cause(lock.Context())

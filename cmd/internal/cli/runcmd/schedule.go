@@ -88,6 +88,13 @@ func (s *schedule) limitWait(wait time.Duration, now time.Time) time.Duration {
 	return min(wait, left)
 }
 
+// announcement names the occurrence, which for a start by hand may be almost a whole interval old.
+func (s *schedule) announcement() string {
+	const layout = "2006-01-02 15:04 MST"
+	o, zone := s.occurrence, s.calendar.Location()
+	return fmt.Sprintf("running the occurrence of %s (key %s); the next is at %s", o.At.In(zone).Format(layout), o.Key(), o.Next.In(zone).Format(layout))
+}
+
 func describeCalendar(c *calendar.Calendar) string {
 	return fmt.Sprintf("%s in %s", c.Expressions(), c.Zone())
 }

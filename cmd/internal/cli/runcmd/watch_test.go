@@ -114,7 +114,11 @@ func TestOnlyCronsStartsOnADatabaseAreSpread(t *testing.T) {
 	} {
 		inWorld(t, name, func(w *world) {
 			w.traits.InDatabase, w.host.atTerminal = c.database, c.terminal
-			w.run(c.flags, exit.OK, "")
+			says := ""
+			if c.terminal {
+				says = "running the occurrence"
+			}
+			w.run(c.flags, exit.OK, says)
 			if d := w.elapsed(); d > c.limit || d == 0 && c.limit > 0 {
 				w.Errorf("got a delay of %v, want one of up to %v", d, c.limit)
 			}

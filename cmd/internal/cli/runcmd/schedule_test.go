@@ -1,0 +1,24 @@
+package runcmd
+
+import "testing"
+
+const midnightRun = "holdfast: running the occurrence of 2000-01-01 00:00 UTC (key 2000-01-01T00:00:00Z); the next is at 2000-01-02 00:00 UTC\n"
+
+// A start by hand shortly before 02:00 ran the previous day's occurrence in silence.
+func TestOccurrenceIsNamedAtATerminal(t *testing.T) {
+	const nightly = "--schedule=0_2_*_*_* --time-zone=Europe/Berlin"
+	for name, c := range map[string]struct {
+		flags    string
+		terminal bool
+		says     string
+	}{
+		"at a terminal": {nightly, true, "running the occurrence of 1999-12-31 02:00 CET (key 1999-12-31T01:00:00Z); the next is at 2000-01-01 02:00 CET"},
+		"under cron":    {nightly, false, ""},
+		"no schedule":   {"--once-for=k", true, ""},
+	} {
+		inWorld(t, name, func(w *world) {
+			w.host.atTerminal = c.terminal
+			w.run(c.flags, 0, c.says)
+		})
+	}
+}
