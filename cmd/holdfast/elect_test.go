@@ -325,6 +325,8 @@ func TestElectUsage(t *testing.T) {
 		{[]string{"a", "--rest", "0", "--", "true"}, exit.Usage, "at least 1ms"},
 		{[]string{"a", "--value", strings.Repeat("v", 4097), "--", "true"}, exit.Usage, "limit is 4096"},
 		{[]string{"a", "--follow", "--", "true"}, exit.Usage, "--follow requires --show"},
+		{[]string{"a", "--follow"}, exit.Usage, "--follow requires --show"},
+		{[]string{"a", "-o", "json"}, exit.Usage, "--output requires --show"},
 		{[]string{"a", "-o", "json", "--", "true"}, exit.Usage, "--output requires --show"},
 		{[]string{"a", "--health-listen", "here", "--", "true"}, exit.Usage, "--health-listen: \"here\" is not an address"},
 		{[]string{"a", "--show", "--", "true"}, exit.Usage, "--show runs no command; remove '-- true'"},

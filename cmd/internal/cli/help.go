@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"holdfast/internal/lazyregexp"
 )
@@ -57,7 +58,7 @@ func printHelp(cmd *cobra.Command, _ []string) {
 	usage, flags, found := strings.Cut(cmd.UsageString(), "\nFlags:\n")
 	if found {
 		own, rest, more := strings.Cut(flags, "\n\n")
-		flags = "\nFlags:\n" + groupFlags(own, flagGroups[cmd.CommandPath()])
+		flags = "\nFlags:\n" + groupFlags(own, flagGroups[cmd.CommandPath()]) + engineFlag(cmd)
 		if more {
 			flags += "\n" + wrapFlags(rest)
 		}
@@ -68,6 +69,28 @@ func printHelp(cmd *cobra.Command, _ []string) {
 		return
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "%s\n\n%s%s", description, usage, flags)
+}
+
+// engineFlag describes --engine for a group that lists --server. Cobra leaves it out, because
+// each subcommand that can use an engine has a flag of its own.
+func engineFlag(group *cobra.Command) string {
+	if group.PersistentFlags().Lookup("server") == nil {
+		return ""
+	}
+	var names []string
+	engine := pflag.NewFlagSet("", pflag.ContinueOnError)
+	for _, sub := range group.Commands() {
+		if f := sub.Flags().Lookup("engine"); f != nil {
+			if names == nil {
+				engine.AddFlag(f)
+			}
+			names = append(names, sub.Name())
+		}
+	}
+	if names == nil {
+		return ""
+	}
+	return "\nFlags of " + strings.Join(names, ", ") + ":\n" + wrapFlags(engine.FlagUsages())
 }
 
 // groupFlags arranges cobra's list of flags, which has one on each line, under headings.

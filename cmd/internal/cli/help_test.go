@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -51,5 +52,23 @@ func TestHelpGroupsTheFlagsOfJobs(t *testing.T) {
 	}
 	if help := helpOf(t, "holdfast"); !strings.Contains(help, "PostgreSQL") || !strings.Contains(help, "HOLDFAST_ENGINE") {
 		t.Errorf("the help does not say that PostgreSQL can keep the locks:\n%s", help)
+	}
+}
+
+// The help of lock and job listed --server, but not its alternative.
+func TestHelpOfAGroupNamesTheCommandsWithAnEngine(t *testing.T) {
+	for _, group := range NewRoot().Commands() {
+		help := helpOf(t, group.CommandPath())
+		if !group.HasSubCommands() || !strings.Contains(help, "--server host") {
+			continue
+		}
+		_, section, _ := strings.Cut(help, "\nFlags of ")
+		names, flags, _ := strings.Cut(section, ":\n")
+		for _, sub := range group.Commands() {
+			listed := slices.Contains(strings.Split(names, ", "), sub.Name()) && strings.Contains(flags, "--engine address")
+			if takes := sub.Flags().Lookup("engine") != nil; listed != takes {
+				t.Errorf("%s takes --engine: %t, but the help of its group says:\n%s", sub.CommandPath(), takes, section)
+			}
+		}
 	}
 }

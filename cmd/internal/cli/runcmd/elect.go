@@ -123,17 +123,18 @@ func (f *electFlags) register(cmd *cobra.Command) {
 
 // request validates the command line without contacting a server.
 func (f *electFlags) request(cmd *cobra.Command, args []string, stderr *diag.AsyncWriter) (*campaign, error) {
+	// This comes before the check for a command, which an observer does not need.
+	for _, name := range []string{"follow", "output"} {
+		if cmd.Flags().Changed(name) {
+			return nil, exit.Usagef("--%s requires --show, which prints the primary and runs no command", name)
+		}
+	}
 	g, err := f.jobFlags.request(cmd, args, thisHost(), stderr)
 	if err != nil {
 		return nil, err
 	}
 	if err := checkElection(g.name); err != nil {
 		return nil, err
-	}
-	for _, name := range []string{"follow", "output"} {
-		if cmd.Flags().Changed(name) {
-			return nil, exit.Usagef("--%s requires --show", name)
-		}
 	}
 	if f.health != "" {
 		if err := flags.CheckAddress(f.health, true); err != nil {
