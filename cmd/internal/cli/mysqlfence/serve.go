@@ -84,7 +84,7 @@ func (r *run) leave(ctx context.Context) error {
 		return rec.obstacle
 	}
 	if rec.obstacle != nil && !isLocked(rec.obstacle) {
-		r.Report("the command has removed or replaced the gate; arming it again")
+		r.Report("the command has removed or replaced the gate, or a failover has lost its records; arming it again")
 		if err := r.rearm(ctx, rec.token); err != nil {
 			return err
 		}

@@ -87,7 +87,7 @@ func (r *run) admit(ctx context.Context, conn *pgconn.PgConn) error {
 	return cmp.Or(err, lost)
 }
 
-// record joins a session. If the command has restored the gate from a dump, it arms that first.
+// record joins a session. If a restore or a failover has left an older gate, it arms that first.
 func (r *run) record(ctx context.Context, conn *pgconn.PgConn) (relay.Answer, error) {
 	err := r.join(ctx, conn, r.token)
 	if err == nil {
@@ -107,7 +107,11 @@ func (r *run) record(ctx context.Context, conn *pgconn.PgConn) (relay.Answer, er
 	if r.lost() != nil {
 		return relay.Unavailable, err // a restored gate would accept even a stale token
 	}
-	r.warnOfReplacement()
+	if objects == r.objects {
+		r.warnOfGate(gateUnarmed)
+	} else {
+		r.warnOfGate(gateReplaced)
+	}
 	// Repairing now would create objects that the restore is about to create.
 	if len(strings.Fields(objects)) < len(strings.Fields(r.objects)) {
 		return relay.Unavailable, err
@@ -137,9 +141,15 @@ func isStale(err error) bool {
 	return stale
 }
 
-func (r *run) warnOfReplacement() {
+// What can have happened to the gate. The database does not show who did it.
+const (
+	gateUnarmed  = "the gate has lost this run's token, as after a failover that lost commits or a restore of older rows"
+	gateReplaced = "the command has removed or replaced the gate, or a failover has lost it"
+)
+
+func (r *run) warnOfGate(what string) {
 	r.warned.Do(func() {
-		r.Report("the command has removed or replaced the gate, so a takeover cannot end its sessions until the gate is armed again")
+		r.Report(what + "; a takeover cannot end the command's sessions until the gate is armed again")
 	})
 }
 
@@ -154,7 +164,7 @@ func (r *run) restoreGate() {
 	if err := r.query(ctx, gateObjects, []any{r.db.Schema}, &objects); err != nil || objects == r.objects {
 		return
 	}
-	r.warnOfReplacement()
+	r.warnOfGate(gateReplaced)
 	gate, err := r.repair(ctx)
 	if err == nil {
 		err = r.rearm(ctx, gate, r.token)
