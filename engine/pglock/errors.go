@@ -7,6 +7,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/internal/pgruns"
+	"holdfast/internal/pgsetup"
 )
 
 // SQLSTATE codes.
@@ -41,11 +42,14 @@ func (e *engine) withAdvice(err error) error {
 	if !pgruns.LacksSetup(err) {
 		return err
 	}
+	if errors.Is(err, holdfast.ErrInvalid) && pgsetup.CatalogAdvice(err) == "" {
+		return err // the server lacks one of its own functions, which no install adds
+	}
 	role := ""
 	if config := e.config.Load(); config != nil {
 		role = config.User
 	}
-	return fmt.Errorf("%w; %s", err, pgruns.JobAdvice(e.schema, role))
+	return fmt.Errorf("%w; %s", err, pgruns.SetupAdvice(err, e.schema, role))
 }
 
 // A setupError is an error of [Engine] that also matches one of package holdfast.

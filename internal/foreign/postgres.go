@@ -179,7 +179,7 @@ func (p *postgres) explained(err error, schema string) error {
 	if said, ok := errors.AsType[*pgconn.PgError](err); ok && errors.Is(err, holdfast.ErrDenied) {
 		advice := ""
 		if pgruns.LacksSetup(err) {
-			advice = "; " + pgruns.JobAdvice(schema, p.config.User)
+			advice = "; " + pgruns.SetupAdvice(said, schema, p.config.User)
 		}
 		return denied(fmt.Errorf("%s (SQLSTATE %s)%s", said.Message, said.Code, advice))
 	}

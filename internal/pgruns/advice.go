@@ -1,6 +1,7 @@
 package pgruns
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -10,7 +11,7 @@ import (
 )
 
 // LacksSetup reports whether a statement has failed for want of an object or a right, which
-// "holdfast engine install" provides.
+// [SetupAdvice] says how to get.
 func LacksSetup(err error) bool {
 	state := pgsetup.SQLState(err)
 	return !isLoginError(err) && (state == stateNoPrivilege || slices.Contains(missingObject, state))
@@ -19,6 +20,11 @@ func LacksSetup(err error) bool {
 func isLoginError(err error) bool {
 	_, ok := errors.AsType[*pgconn.ConnectError](err)
 	return ok
+}
+
+// SetupAdvice is the remedy for an error of [LacksSetup].
+func SetupAdvice(err error, schema, role string) string {
+	return cmp.Or(pgsetup.CatalogAdvice(err), JobAdvice(schema, role))
 }
 
 // JobAdvice says how a role gets the tables and rights to run jobs. role is empty if it is unknown.
@@ -31,7 +37,7 @@ func BackupAdvice(schema string) string {
 	return "keep the schema in your backups; if another role makes them, run: " + pgsetup.InstallCommand(schema, pgsetup.ReadRoleFlag, "backup_role")
 }
 
-// eitherAdvice is [JobAdvice] for a role that may be a monitor.
-func eitherAdvice(schema, role string) string {
-	return JobAdvice(schema, role) + " (for a monitor, use " + pgsetup.ReadRoleFlag + " instead)"
+// eitherAdvice is [SetupAdvice] for a role that may be a monitor.
+func eitherAdvice(err error, schema, role string) string {
+	return cmp.Or(pgsetup.CatalogAdvice(err), JobAdvice(schema, role)+" (for a monitor, use "+pgsetup.ReadRoleFlag+" instead)")
 }

@@ -50,6 +50,9 @@ func (s Store) Upgrade(ctx context.Context, o UpgradeOptions) error {
 		case stateNoSuchRole:
 			return refuse(driver.Invalid, said.Message)
 		case stateNoPrivilege:
+			if advice := pgsetup.CatalogAdvice(said); advice != "" {
+				return refuse(driver.Denied, said.Message+"; "+advice)
+			}
 			return refuse(driver.Denied, said.Message)
 		case stateTablesInUse:
 			return refuse(driver.Busy, said.Message)

@@ -95,7 +95,7 @@ func (s Store) query(ctx context.Context, result any, settings []string, query s
 		err = conn.QueryRowContext(ctx, query, append([]any{pgx.QueryExecModeExec}, args...)...).Scan(&row[0])
 	}
 	if LacksSetup(err) {
-		return &driver.Error{Kind: driver.Denied, Err: err, Msg: serverMessage(err) + "; " + eitherAdvice(s.Schema, role)}
+		return &driver.Error{Kind: driver.Denied, Err: err, Msg: serverMessage(err) + "; " + eitherAdvice(err, s.Schema, role)}
 	}
 	if err != nil || len(row) == 0 || len(row[0]) == 0 {
 		return classify(err)

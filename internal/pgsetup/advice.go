@@ -2,7 +2,10 @@ package pgsetup
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
+
+	"holdfast/internal/lazyregexp"
 )
 
 // The flags with which "holdfast engine install" gives a role its rights.
@@ -30,4 +33,23 @@ func shellWord(text string) string {
 		return text
 	}
 	return "'" + strings.ReplaceAll(text, "'", `'"'"'`) + "'"
+}
+
+var deniedCatalog = lazyregexp.New(`permission denied for (function|view|table) (pg_\w+)`)
+
+// CatalogAdvice says how a role gets the right that err denies, if that is a right on one of
+// PostgreSQL's own objects. No installer grants those. For any other error it returns "".
+func CatalogAdvice(err error) string {
+	if err == nil {
+		return ""
+	}
+	denied := deniedCatalog().FindStringSubmatch(err.Error())
+	if denied == nil {
+		return ""
+	}
+	right := "SELECT ON"
+	if denied[1] == "function" {
+		right = "EXECUTE ON FUNCTION"
+	}
+	return fmt.Sprintf("in this database, a superuser must grant this role %s %s", right, denied[2])
 }

@@ -202,6 +202,22 @@ def test_a_wait_that_ends_in_an_outage_names_the_database(lockdb, client):
         lockdb.cluster.start()
 
 
+@pytest.mark.parametrize(
+    "right",
+    ["SELECT ON pg_stat_activity", "EXECUTE ON FUNCTION pg_control_system"],
+)
+def test_a_denied_system_object_names_its_grant(lockdb, connect, right):
+    """The advice was to run engine install, which grants no such right."""
+    lockdb.sql(f"GRANT CREATE ON DATABASE {lockdb.database} TO app")
+    lockdb.sql(f"REVOKE {right} FROM PUBLIC")
+    client = connect(engine=lockdb.entrance.url(lockdb.database, f"app:{PASSWORD}"))
+    with pytest.raises(holdfast.Denied, match=f"must grant this role {right}") as e:
+        client.acquire("a")
+    assert "engine install" not in str(e.value)
+    lockdb.sql(f"GRANT {right} TO app")
+    client.acquire("a").release()
+
+
 def test_missing_rights_are_named(lockdb, connect, other):
     client = connect(engine=lockdb.entrance.url(lockdb.database, f"app:{PASSWORD}"))
     assert client.inspect("a") == holdfast.LockInfo("a")

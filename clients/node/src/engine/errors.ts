@@ -51,12 +51,20 @@ export function classify(server: string, phase: Phase, error: unknown): CallErro
     if (/^(28|3D000|42501)/.test(code)) return new CallError("login-denied", message);
     return new CallError(/^(08|25|40|53|55|57|58|XX)/.test(code) ? "network" : "invalid", message);
   }
-  if (phase === "probe" && /^(0A|42|55000|XX)/.test(code)) return new CallError("invalid", `${message}; ${probeAdvice}`);
+  if (phase === "probe" && /^(0A|42|55000|XX)/.test(code)) return new CallError("invalid", `${message}; ${probeAdvice}${catalogAdvice(text) ?? ""}`);
 
   const kind = statementKinds.find(([, codes]) => codes.test(code))?.[0];
   if (kind === "missing") return new CallError(kind, `${message}; unless a restore is running, ${setUp}`);
-  if (kind === "denied") return new CallError(kind, `${message} (the first lock and the first key each create tables); ${setUp}`);
+  if (kind === "denied") return new CallError(kind, message + (catalogAdvice(text) ?? ` (the first lock and the first key each create tables); ${setUp}`));
   return kind ? new CallError(kind, message) : new CallError("invalid", `${message} (SQLSTATE ${code})`);
+}
+
+/** Says how to get a denied right on one of PostgreSQL's own objects, which no installer grants. */
+function catalogAdvice(text: string): string | undefined {
+  const [, kind, name] = /permission denied for (function|view|table) (pg_\w+)/.exec(text) ?? [];
+  if (name === undefined) return undefined;
+  const right = kind === "function" ? "EXECUTE ON FUNCTION" : "SELECT ON";
+  return `; in this database, a superuser must grant this role ${right} ${name}`;
 }
 
 /** Reports whether an error of PgBouncer is due to a login or a setting, and not to an outage. */

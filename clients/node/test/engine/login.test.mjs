@@ -209,3 +209,16 @@ describe("the installation", { concurrency: true }, () => {
     });
   }
 });
+
+// The advice was to run engine install, which grants no such right.
+for (const [code, right] of [["denied", "SELECT ON pg_stat_activity"], ["invalid", "EXECUTE ON FUNCTION pg_control_system"]]) {
+  test(`a role without ${right} is told to get it`, async (t) => {
+    const fresh = await cluster.emptyEngine();
+    const role = `restricted_${code}`;
+    await fresh.sql(`CREATE ROLE ${role} LOGIN; ALTER DATABASE ${fresh.database} OWNER TO ${role}; REVOKE ${right} FROM PUBLIC`);
+    const client = fresh.client(t, { engine: fresh.url({ login: role }) });
+    await assert.rejects(client.acquire("a"), fails(code, new RegExp(`^(?!.*engine install).*must grant this role ${right}`)));
+    await fresh.sql(`GRANT ${right} TO ${role}`);
+    assert.equal(await client.withLock("a", () => "ran"), "ran");
+  });
+}

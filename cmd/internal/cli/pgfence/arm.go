@@ -60,7 +60,11 @@ func (d *Database) Arm(ctx context.Context, token fence.Token) error {
 func (d *Database) query(ctx context.Context, text string, args []any, row ...any) error {
 	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
 	defer cancel()
-	return d.db.DB.QueryRowContext(ctx, text, args...).Scan(row...)
+	err := d.db.DB.QueryRowContext(ctx, text, args...).Scan(row...)
+	if advice := pgsetup.CatalogAdvice(err); advice != "" {
+		return fmt.Errorf("%w; %s", err, advice)
+	}
+	return err
 }
 
 func (d *Database) repair(ctx context.Context) (*sqlgate.Postgres, error) {

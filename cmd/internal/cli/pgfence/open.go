@@ -5,6 +5,7 @@
 package pgfence
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -111,7 +112,8 @@ func (d *Database) Open(ctx context.Context) error {
 		if strings.Contains(refused.Message, "holdfast engine install") { // the installer has its own advice
 			return errors.New(strings.TrimPrefix(refused.Message, "holdfast: "))
 		}
-		return fmt.Errorf("%s; %s", refused.Message, d.advice("the database's owner must run 'holdfast gate sql install', and grant this role "+neededRights))
+		install := d.advice("the database's owner must run 'holdfast gate sql install', and grant this role " + neededRights)
+		return fmt.Errorf("%s; %s", refused.Message, cmp.Or(pgsetup.CatalogAdvice(refused), install))
 	}
 	switch {
 	case errors.Is(err, fence.ErrRecord):

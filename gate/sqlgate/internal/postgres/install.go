@@ -10,6 +10,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/sqlgate/internal/core"
 	"holdfast/gate/sqlgate/internal/pgschema"
+	"holdfast/internal/pgsetup"
 )
 
 // Install implements sqlgate.Install.
@@ -80,6 +81,9 @@ func migrate(ctx context.Context, db *sql.DB, text string) error {
 func explainOwner(ctx context.Context, db *sql.DB, c core.Config, err error) error {
 	if sqlState(err) != statePrivilege {
 		return err
+	}
+	if advice := pgsetup.CatalogAdvice(err); advice != "" {
+		return fmt.Errorf("%w; %s", err, advice)
 	}
 	var owner string
 	const query = `SELECT nspowner::regrole::text FROM pg_namespace WHERE nspname = $1`

@@ -151,12 +151,18 @@ func (g *Gate) create(ctx context.Context, conn *sql.Conn) error {
 	case "":
 		return err
 	case statePrivilege:
+		if pgsetup.CatalogAdvice(err) != "" {
+			return g.lacksRights(err)
+		}
 		return core.CannotFence("this user may not create the gate's tables in schema %s: run 'holdfast gate sql install' as a user with CREATE privilege, and grant this user USAGE on the schema and SELECT, INSERT, UPDATE and DELETE on its tables%s: %w", g.schema, engineAdvice, err)
 	}
 	return core.CannotFence("cannot create the gate's tables in schema %s: %w", g.schema, err)
 }
 
 func (g *Gate) lacksRights(err error) error {
+	if advice := pgsetup.CatalogAdvice(err); advice != "" {
+		return core.CannotFence("%w; %s", err, advice)
+	}
 	return core.CannotFence("this user may not use the gate's tables: grant USAGE on schema %s and SELECT, INSERT, UPDATE and DELETE on its tables, and EXECUTE on its routines%s: %w", g.schema, engineAdvice, err)
 }
 

@@ -6,6 +6,7 @@ The cases are in clients/conformance/testdata/postgresql-errors.json.
 import re
 
 from .._rpc.replies import Misconfigured, Retry, Standby
+from .._runtime.catalog import catalog_advice
 from ..errors import Denied, HoldfastError, Invalid
 from .drivers import Failure
 
@@ -92,7 +93,9 @@ def of_probe(database: object, failure: Failure) -> HoldfastError:
     """Return the error for the query "probe". Elsewhere, 55000 is temporary."""
     if failure.sqlstate.startswith(_UNSUPPORTED) and failure.sqlstate not in _PASSING:
         kind = Denied if failure.sqlstate == _NO_PRIVILEGE else Invalid
-        return kind(f"{database}: {failure}; {_NEEDS_FUNCTIONS}")
+        text = f"{database}: {failure}; {_NEEDS_FUNCTIONS}"
+        advice = catalog_advice(str(failure))
+        return kind(f"{text}; {advice}" if advice else text)
     return of_statement(database, failure, installs=False, is_read_only=False)
 
 
@@ -108,6 +111,8 @@ def of_statement(
     if sqlstate in _MISSING_OBJECT:
         return Missing(f"{text}; unless a restore is running, {SET_UP}")
     if sqlstate == _NO_PRIVILEGE:
+        if advice := catalog_advice(str(failure)):
+            return Denied(f"{text}; {advice}")
         cause = f"{text} ({_CANNOT_INSTALL})" if installs else text
         return Denied(f"{cause}; {SET_UP}")
     if sqlstate == _READ_ONLY_TRANSACTION and is_read_only:

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+from ..._runtime.catalog import catalog_advice
 from ...errors import Invalid, Refused
 from .._fence import Token
 from .._sql import verdicts
@@ -80,6 +81,8 @@ class PostgresJoiner:
                 "migration"
             )
         if state == _NO_RIGHTS:
+            if advice := catalog_advice(message):
+                return Invalid(f"{message}; {advice}")
             return Invalid(
                 f"{message}: grant USAGE on schema {self.quoted}, SELECT, INSERT, "
                 "UPDATE and DELETE on its tables, and EXECUTE on its routines"
