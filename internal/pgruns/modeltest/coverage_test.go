@@ -13,6 +13,7 @@ var situations = []struct {
 	name    string
 	pattern *regexp.Regexp
 }{
+	{"a free lock is granted at once", regexp.MustCompile(`^acquire.*\n.*=> held`)},
 	{"a queue of three", regexp.MustCompile(`queue \[\S+ \S+ \S+`)},
 	{"a try is refused", regexp.MustCompile(`=> refused`)},
 	{"a release passes the lock on", regexp.MustCompile(`(?s)^release.*waiter \S+ => held`)},

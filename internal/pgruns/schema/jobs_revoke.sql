@@ -13,7 +13,9 @@
 
 -- Revokes a held request at a time, unless it is to be revoked earlier.
 CREATE OR REPLACE FUNCTION @.holdfast_job_mark(of_lock text, of_number bigint, new_due timestamptz, new_cause text, new_by text)
-RETURNS void LANGUAGE plpgsql AS $body$
+RETURNS void LANGUAGE plpgsql
+	{{schema/plans}}
+AS $body$
 DECLARE
 	pages bigint := pg_relation_size('@.holdfast_job_revocation') / 8192;
 BEGIN
@@ -30,8 +32,10 @@ BEGIN
 	WHERE excluded.due < existing.due; -- a revocation is never postponed
 
 	-- No index finds the rows to delete. A larger table is searched less often, so that a call reads
-	-- two pages on average.
-	IF random() * least(pages, 1000) > 2 THEN
+	-- a tenth of a page on average.
+	IF pages > 1
+		AND random() * least(pages, 1000) > 0.1
+	THEN
 		RETURN;
 	END IF;
 	EXECUTE $delete$
@@ -46,7 +50,7 @@ BEGIN
 					AND 'held' IS DISTINCT FROM (
 						SELECT state FROM @.holdfast_lock_request
 						WHERE (session, lane, n) = (r.session, r.lane, r.n)))
-			LIMIT 10000
+			LIMIT 20000 -- more than are added between two searches
 			FOR UPDATE SKIP LOCKED))
 	$delete$;
 END
@@ -54,7 +58,9 @@ $body$;
 
 -- Gives a grant a maximum hold. It counts from when the grant was made, so the call can be repeated.
 CREATE OR REPLACE FUNCTION @.holdfast_job_limit_hold(of_lock text, of_number bigint, max_hold_ms bigint)
-RETURNS json LANGUAGE plpgsql AS $body$
+RETURNS json LANGUAGE plpgsql
+	{{schema/plans}}
+AS $body$
 BEGIN
 	PERFORM @.holdfast_lock_durably();
 	PERFORM @.holdfast_job_mark(lock, number, since + max_hold_ms * interval '1 ms', 'max-hold', '')

@@ -26,8 +26,8 @@ BEGIN
 			AND number = of_number),
 		-- The session has expired, but is not deleted yet.
 		(SELECT s.heard + s.ttl
-		FROM @.holdfast_lock_request AS r
-		JOIN @.holdfast_lock_session AS s ON s.id = r.session
+		FROM @.holdfast_lock_request AS r,
+			LATERAL (SELECT heard, ttl FROM @.holdfast_lock_session WHERE id = r.session LIMIT 1) AS s
 		WHERE r.lock = of_lock
 			AND r.state = 'held'
 			AND r.number = of_number));

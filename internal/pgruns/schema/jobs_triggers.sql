@@ -82,7 +82,7 @@ BEGIN
 			CASE WHEN clock_timestamp() - OLD.heard > OLD.ttl THEN 'expired' ELSE 'ended' END)
 		FROM @.holdfast_lock_request AS holder
 		WHERE session = OLD.id
-			AND state = 'held'
+			AND state || '' = 'held'
 			-- The grant has a run that has not ended.
 			AND (SELECT r.ended IS NULL FROM @.holdfast_run AS r
 				WHERE r.lock = holder.lock

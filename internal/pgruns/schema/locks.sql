@@ -24,7 +24,9 @@ $body$;
 -- Grants a free lock to its first waiter. The caller has locked the lock's row, and asking names
 -- the caller's own request, if it has one.
 CREATE OR REPLACE FUNCTION @.holdfast_lock_advance(of_lock text, asking text)
-RETURNS void LANGUAGE plpgsql AS $body$
+RETURNS void LANGUAGE plpgsql
+	{{schema/plans}}
+AS $body$
 DECLARE
 	domain_row @.holdfast_lock_domain;
 	first_waiter record;
@@ -35,11 +37,12 @@ BEGIN
 	-- Remove the requests of dead sessions. There are rarely any, so look before writing.
 	IF EXISTS (
 		SELECT FROM @.holdfast_lock_request AS r
-		LEFT JOIN @.holdfast_lock_session AS s ON s.id = r.session
 		WHERE r.lock = of_lock
 			AND r.state IN ('waiting', 'held')
 			-- The session was renewed in the future, has expired, or is gone.
-			AND coalesce(clock_timestamp() - s.heard NOT BETWEEN interval '0' AND s.ttl, true)
+			AND (SELECT clock_timestamp() - heard BETWEEN interval '0' AND ttl
+				FROM @.holdfast_lock_session
+				WHERE id = r.session) IS NOT TRUE
 	) THEN
 		PERFORM @.holdfast_lock_reap(ARRAY(
 			SELECT session FROM @.holdfast_lock_request
@@ -49,7 +52,7 @@ BEGIN
 		DELETE FROM @.holdfast_lock_request AS r
 		WHERE r.lock = of_lock
 			AND r.state IN ('waiting', 'held')
-			AND NOT EXISTS (SELECT FROM @.holdfast_lock_session AS s WHERE s.id = r.session);
+			AND (SELECT id FROM @.holdfast_lock_session WHERE id = r.session) IS NULL;
 	END IF;
 
 	-- A lock has one holder.
@@ -63,8 +66,8 @@ BEGIN
 
 	-- Waiters are served in the order of their arrival.
 	SELECT r.session, r.lane, r.n, s.channel INTO first_waiter
-	FROM @.holdfast_lock_request AS r
-	JOIN @.holdfast_lock_session AS s ON s.id = r.session
+	FROM @.holdfast_lock_request AS r,
+		LATERAL (SELECT channel FROM @.holdfast_lock_session WHERE id = r.session LIMIT 1) AS s
 	WHERE r.lock = of_lock
 		AND r.state = 'waiting'
 	ORDER BY r.place
@@ -114,7 +117,9 @@ $body$;
 
 -- Returns the state of a request, and the holder of its lock.
 CREATE OR REPLACE FUNCTION @.holdfast_lock_answer(of_session text, of_lane bigint, of_n bigint, of_lock text)
-RETURNS json LANGUAGE plpgsql AS $body$
+RETURNS json LANGUAGE plpgsql
+	{{schema/plans}}
+AS $body$
 BEGIN
 	RETURN (
 		SELECT json_build_object(
@@ -131,8 +136,8 @@ BEGIN
 					'number', holder.number,
 					'incarnation', holder.incarnation,
 					'held_ms', greatest(0, extract(epoch FROM clock_timestamp() - holder.since) * 1000)::bigint)
-				FROM @.holdfast_lock_request AS holder
-				JOIN @.holdfast_lock_session AS s ON s.id = holder.session
+				FROM @.holdfast_lock_request AS holder,
+					LATERAL (SELECT label, host FROM @.holdfast_lock_session WHERE id = holder.session LIMIT 1) AS s
 				WHERE holder.lock = of_lock
 					AND holder.state = 'held'),
 			'waiters', (
@@ -148,10 +153,14 @@ $body$;
 
 -- Queues a request, or checks it again. The client repeats the call while the state is 'waiting'.
 CREATE OR REPLACE FUNCTION @.holdfast_lock_acquire(of_session text, of_lane bigint, of_n bigint, of_lock text, only_try boolean)
-RETURNS json LANGUAGE plpgsql AS $body$
+RETURNS json LANGUAGE plpgsql
+	{{schema/plans}}
+AS $body$
 DECLARE
 	known_state text; -- null for a new request
 	is_unchanged boolean;
+	last_number bigint;
+	immediate record; -- the grant of a free lock; its fields are null if the request must queue
 BEGIN
 	SELECT state INTO known_state
 	FROM @.holdfast_lock_request
@@ -164,10 +173,12 @@ BEGIN
 	IF known_state <> 'held' THEN
 		-- There is nothing to do while the lock has a holder, and all sessions in its queue are alive.
 		SELECT bool_or(r.state = 'held')
-			AND bool_and(coalesce(clock_timestamp() - s.heard BETWEEN interval '0' AND s.ttl, false))
+			AND bool_and((
+				SELECT clock_timestamp() - heard BETWEEN interval '0' AND ttl
+				FROM @.holdfast_lock_session
+				WHERE id = r.session) IS TRUE)
 		INTO is_unchanged
 		FROM @.holdfast_lock_request AS r
-		LEFT JOIN @.holdfast_lock_session AS s ON s.id = r.session
 		WHERE r.lock = of_lock
 			AND r.state IN ('waiting', 'held');
 		IF is_unchanged THEN
@@ -176,32 +187,43 @@ BEGIN
 	END IF;
 
 	PERFORM @.holdfast_lock_durably();
-	INSERT INTO @.holdfast_lock VALUES (of_lock, 0) ON CONFLICT DO NOTHING;
-	PERFORM FROM @.holdfast_lock WHERE name = of_lock FOR UPDATE;
+	LOOP
+		SELECT number INTO last_number FROM @.holdfast_lock WHERE name = of_lock FOR UPDATE;
+		EXIT WHEN FOUND;
+		INSERT INTO @.holdfast_lock VALUES (of_lock, 0) ON CONFLICT DO NOTHING;
+	END LOOP;
 
 	IF known_state IS NULL THEN
-		-- The client has moved on to a later request, so this is a delayed copy that nobody awaits.
-		IF EXISTS (
-			SELECT FROM @.holdfast_lock_request
-			WHERE session = of_session
-				AND lane = of_lane
-				AND n > of_n
-		) THEN
-			RETURN json_build_object('state', 'settled');
-		END IF;
-
-		-- From now on, this request's row refuses the delayed copies of earlier ones.
+		-- Delete the lane's former last row. The search is short, because the lane may have many grants,
+		-- or deleted rows that an old snapshot still sees. A few calls look further back, for a row whose
+		-- release had not committed when the next requests came.
 		DELETE FROM @.holdfast_lock_request
 		WHERE session = of_session
 			AND lane = of_lane
 			AND n < of_n
+			AND n >= of_n - CASE WHEN of_n % 256 = 0 THEN 512 ELSE 4 END
 			AND state IN ('refused', 'over');
 
-		INSERT INTO @.holdfast_lock_request (session, lane, n, lock, state)
-		VALUES (of_session, of_lane, of_n, of_lock, 'waiting')
+		-- Usually the lock has no queue, the session is alive, and the database has not moved. The
+		-- request then needs none of the work of holdfast_lock_advance.
+		SELECT greatest(last_number, d.base) + 1 AS number, d.incarnation, d.domain, s.label, s.host, clock_timestamp() AS since
+		INTO immediate
+		FROM @.holdfast_lock_domain AS d, @.holdfast_lock_session AS s
+		WHERE s.id = of_session
+			AND clock_timestamp() - s.heard BETWEEN interval '0' AND s.ttl
+			AND d.home = @.holdfast_lock_home()
+			AND NOT EXISTS (
+				SELECT FROM @.holdfast_lock_request AS queued
+				WHERE queued.lock = of_lock
+					AND queued.state IN ('waiting', 'held'));
+
+		INSERT INTO @.holdfast_lock_request (session, lane, n, lock, state, number, incarnation, since)
+		VALUES (of_session, of_lane, of_n, of_lock, CASE WHEN immediate.number IS NULL THEN 'waiting' ELSE 'held' END,
+			immediate.number, immediate.incarnation, immediate.since)
 		ON CONFLICT DO NOTHING; -- a cancellation came first
 
-		-- A later request on the lane may have committed meanwhile, and deleted that cancellation.
+		-- The client has moved on to a later request, so this is a delayed copy that nobody awaits. The
+		-- check follows the insert, because that request may have just deleted this one's cancellation.
 		IF FOUND
 			AND EXISTS (
 				SELECT FROM @.holdfast_lock_request
@@ -214,6 +236,25 @@ BEGIN
 				AND lane = of_lane
 				AND n = of_n;
 			RETURN json_build_object('state', 'settled');
+		ELSIF FOUND
+			AND immediate.number IS NOT NULL
+		THEN
+			UPDATE @.holdfast_lock SET number = immediate.number WHERE name = of_lock;
+			-- This is what holdfast_lock_answer would return.
+			RETURN json_build_object(
+				'state', 'held',
+				'lock', of_lock,
+				'number', immediate.number,
+				'incarnation', immediate.incarnation,
+				'domain', immediate.domain,
+				'holder', json_build_object(
+					'session', of_session,
+					'label', immediate.label,
+					'host', immediate.host,
+					'number', immediate.number,
+					'incarnation', immediate.incarnation,
+					'held_ms', 0),
+				'waiters', 0);
 		END IF;
 	END IF;
 
@@ -231,7 +272,7 @@ BEGIN
 		WHERE session = of_session
 			AND lane = of_lane
 			AND n = of_n
-			AND state = 'waiting';
+			AND state || '' = 'waiting';
 	END IF;
 	RETURN @.holdfast_lock_answer(of_session, of_lane, of_n, of_lock);
 END
@@ -239,7 +280,9 @@ $body$;
 
 -- Cancels a request or releases its grant.
 CREATE OR REPLACE FUNCTION @.holdfast_lock_drop(of_session text, of_lane bigint, of_n bigint)
-RETURNS json LANGUAGE plpgsql AS $body$
+RETURNS json LANGUAGE plpgsql
+	{{schema/plans}}
+AS $body$
 DECLARE
 	lock_name text;
 BEGIN
@@ -258,22 +301,38 @@ BEGIN
 		FROM @.holdfast_lock_session
 		WHERE id = of_session
 		ON CONFLICT DO NOTHING; -- it has just arrived, and the next round finds it
-		IF FOUND
-			OR NOT EXISTS (SELECT FROM @.holdfast_lock_session WHERE id = of_session)
-		THEN
-			RETURN json_build_object('state', 'over');
-		END IF;
+		EXIT WHEN FOUND
+			OR NOT EXISTS (SELECT FROM @.holdfast_lock_session WHERE id = of_session);
 	END LOOP;
 
 	PERFORM FROM @.holdfast_lock WHERE name = lock_name FOR UPDATE;
-	-- The row stays, so that a delayed copy of the request does not take the lock again.
-	UPDATE @.holdfast_lock_request
-	SET state = 'over'
-	WHERE session = of_session
-		AND lane = of_lane
-		AND n = of_n
-		AND state <> 'over';
-	PERFORM @.holdfast_lock_advance(lock_name, '');
+	-- The last row of a lane stays, so that a delayed copy of a request does not take the lock again.
+	IF EXISTS (
+		SELECT FROM @.holdfast_lock_request
+		WHERE session = of_session
+			AND lane = of_lane
+			AND n > of_n
+	) THEN
+		DELETE FROM @.holdfast_lock_request
+		WHERE session = of_session
+			AND lane = of_lane
+			AND n = of_n;
+	ELSE
+		UPDATE @.holdfast_lock_request
+		SET state = 'over'
+		WHERE session = of_session
+			AND lane = of_lane
+			AND n = of_n
+			AND state <> 'over';
+	END IF;
+
+	IF EXISTS (
+		SELECT FROM @.holdfast_lock_request
+		WHERE lock = lock_name
+			AND state IN ('waiting', 'held')
+	) THEN
+		PERFORM @.holdfast_lock_advance(lock_name, '');
+	END IF;
 	RETURN json_build_object('state', 'over');
 END
 $body$;

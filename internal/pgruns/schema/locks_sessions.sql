@@ -3,7 +3,9 @@
 -- Deletes the given sessions if they have expired, and logs that. It skips a locked row, whose
 -- session is being renewed or ended, because waiting for it could deadlock.
 CREATE OR REPLACE FUNCTION @.holdfast_lock_reap(ids text[])
-RETURNS void LANGUAGE plpgsql AS $body$
+RETURNS void LANGUAGE plpgsql
+	{{schema/plans}}
+AS $body$
 DECLARE
 	log_records json[];
 BEGIN
@@ -12,33 +14,28 @@ BEGIN
 	END IF;
 
 	-- The clock was set back. Without this, a dead session would last until the clock catches up.
-	WITH in_future AS (
+	UPDATE @.holdfast_lock_session
+	SET heard = clock_timestamp()
+	WHERE id = ANY (ARRAY(
 		SELECT id FROM @.holdfast_lock_session
 		WHERE id = ANY (ids)
 			AND heard > clock_timestamp()
-		FOR UPDATE SKIP LOCKED
-	)
-	UPDATE @.holdfast_lock_session AS s
-	SET heard = clock_timestamp()
-	FROM in_future
-	WHERE s.id = in_future.id;
+		FOR UPDATE SKIP LOCKED));
 
-	WITH expired AS (
-		SELECT id FROM @.holdfast_lock_session
-		WHERE id = ANY (ids)
-			AND clock_timestamp() - heard > ttl
-		FOR UPDATE SKIP LOCKED
-	), deleted AS (
-		DELETE FROM @.holdfast_lock_session AS s
-		USING expired
-		WHERE s.id = expired.id
-		RETURNING s.*
+	WITH deleted AS (
+		DELETE FROM @.holdfast_lock_session
+		WHERE id = ANY (ARRAY(
+			SELECT id FROM @.holdfast_lock_session
+			WHERE id = ANY (ids)
+				AND clock_timestamp() - heard > ttl
+			FOR UPDATE SKIP LOCKED))
+		RETURNING *, (
+			SELECT count(*) FROM @.holdfast_lock_request
+			WHERE session = id
+				AND state || '' = 'held') AS lock_count
 	), ranked AS (
 		-- Holders come first, because a call may have to omit records.
-		SELECT *, row_number() OVER (ORDER BY id IN (
-			SELECT session FROM @.holdfast_lock_request
-			WHERE session = ANY (ids)
-				AND state = 'held') DESC, heard) AS place
+		SELECT *, row_number() OVER (ORDER BY lock_count > 0 DESC, heard) AS place
 		FROM deleted
 	)
 	SELECT array_agg(CASE WHEN place <= 10 THEN json_build_object(
@@ -47,10 +44,7 @@ BEGIN
 		'label', label,
 		'host', host,
 		'last_renewal', heard,
-		'lock_count', (
-			SELECT count(*) FROM @.holdfast_lock_request
-			WHERE session = ranked.id
-				AND state = 'held'),
+		'lock_count', lock_count,
 		'locks', (
 			SELECT json_agg(json_build_object(
 				'lock', lock,
@@ -60,7 +54,7 @@ BEGIN
 			FROM (
 				SELECT lock, number, since FROM @.holdfast_lock_request
 				WHERE session = ranked.id
-					AND state = 'held'
+					AND state || '' = 'held'
 				ORDER BY since
 				LIMIT 16
 			) AS oldest)
@@ -106,7 +100,9 @@ $body$;
 -- Clients look for holdfast_job in this body, to tell that it leaves out revoked grants. See
 -- install/mark_keepalive.sql.
 CREATE OR REPLACE FUNCTION @.holdfast_lock_keepalive(of_session text)
-RETURNS json LANGUAGE plpgsql AS $body$
+RETURNS json LANGUAGE plpgsql
+	{{schema/plans}}
+AS $body$
 DECLARE
 	revoked jsonb := '{}';
 BEGIN
@@ -133,18 +129,14 @@ BEGIN
 		'held', (
 			SELECT json_agg(json_build_object(
 				'grant', concat_ws('.', holder.lane, holder.n),
-				-- This subquery runs once. One for each grant would take quadratic time after a burst,
-				-- with a plan that was cached while the table was small.
-				'contended', holder.lock IN (
-					SELECT lock FROM @.holdfast_lock_request
-					WHERE state = 'waiting'
-						AND lock = ANY (ARRAY(
-							SELECT lock FROM @.holdfast_lock_request
-							WHERE session = of_session
-								AND state = 'held')))))
+				'contended', (
+					SELECT true FROM @.holdfast_lock_request
+					WHERE lock = holder.lock
+						AND state = 'waiting'
+					LIMIT 1) IS TRUE))
 			FROM @.holdfast_lock_request AS holder
 			WHERE holder.session = of_session
-				AND holder.state = 'held'
+				AND holder.state || '' = 'held'
 				-- Leaving a grant out stops its work in the clients of every release.
 				AND revoked->concat_ws('.', holder.lane, holder.n) IS NULL));
 END
@@ -152,7 +144,9 @@ $body$;
 
 -- Ends a session, and passes its locks to their waiters.
 CREATE OR REPLACE FUNCTION @.holdfast_lock_end(of_session text)
-RETURNS json LANGUAGE plpgsql AS $body$
+RETURNS json LANGUAGE plpgsql
+	{{schema/plans}}
+AS $body$
 DECLARE
 	lock_names text[];
 	lock_name text;
@@ -161,10 +155,10 @@ BEGIN
 
 	lock_names := ARRAY(
 		SELECT name FROM @.holdfast_lock
-		WHERE name IN (
+		WHERE name = ANY (ARRAY(
 			SELECT lock FROM @.holdfast_lock_request
 			WHERE session = of_session
-				AND state IN ('waiting', 'held'))
+				AND state || '' IN ('waiting', 'held')))
 		ORDER BY name -- or two sessions that end together could deadlock
 		FOR UPDATE);
 

@@ -13,7 +13,13 @@
 --  4. The clock may be set back. A renewal that lies in the future is moved to the present, so
 --     that a dead session still ends within one more TTL.
 --  5. A request is named by its session, a lane and a number n that increases on that lane.
---     Repeating a call with the same name is safe.
+--     Repeating a call with the same name is safe. The last row of a lane refuses the delayed copies
+--     of all earlier requests, so the rows of those are deleted when they have ended.
+--  6. A call reads only the rows of its own lock and session. The tables are often almost empty when
+--     a connection caches a plan, and the planner then sees no cost in reading all of a table or an
+--     index. So the functions' settings allow only index scans, which also mark dead entries. A session
+--     is looked up in a subquery that cannot become a join. A search by session compares state || '',
+--     which keeps it off the partial indexes of all locks.
 CREATE TABLE @.holdfast_lock_domain (
 	version int NOT NULL,
 	domain text NOT NULL, -- random; chosen when the tables are created

@@ -3,11 +3,13 @@
 -- Reports whether a grant is held. With leased, an expired session counts as ended before it is
 -- deleted. That suits reports, but no decision, because the session can still be renewed.
 CREATE OR REPLACE FUNCTION @.holdfast_run_held(of_lock text, of_number bigint, leased boolean)
-RETURNS boolean LANGUAGE plpgsql STABLE AS $body$
+RETURNS boolean LANGUAGE plpgsql STABLE
+	{{schema/plans}}
+AS $body$
 BEGIN
 	RETURN EXISTS (
-		SELECT FROM @.holdfast_lock_request AS r
-		JOIN @.holdfast_lock_session AS s ON s.id = r.session
+		SELECT FROM @.holdfast_lock_request AS r,
+			LATERAL (SELECT heard, ttl FROM @.holdfast_lock_session WHERE id = r.session LIMIT 1) AS s
 		WHERE r.lock = of_lock
 			AND r.state = 'held'
 			AND r.number = of_number
@@ -18,7 +20,9 @@ $body$;
 
 -- Describes an attempt with the earlier ones, in the fields of the Go client. It is null if there is none.
 CREATE OR REPLACE FUNCTION @.holdfast_run_describe(of_lock text, of_key text, of_attempt int)
-RETURNS json LANGUAGE plpgsql STABLE AS $body$
+RETURNS json LANGUAGE plpgsql STABLE
+	{{schema/plans}}
+AS $body$
 DECLARE
 	run @.holdfast_run;
 BEGIN
@@ -123,7 +127,9 @@ $body$;
 CREATE OR REPLACE FUNCTION @.holdfast_run_acquire(
 	of_session text, of_lane bigint, of_n bigint, of_lock text, only_try boolean,
 	of_key text, retry_failed boolean, await_outcome boolean, will_confirm boolean, remember_ms bigint, new_schedule text)
-RETURNS json LANGUAGE plpgsql AS $body$
+RETURNS json LANGUAGE plpgsql
+	{{schema/plans}}
+AS $body$
 DECLARE
 	answer jsonb := @.holdfast_lock_acquire(of_session, of_lane, of_n, of_lock, only_try);
 	granted_number bigint := CASE WHEN answer->>'state' = 'held' THEN answer->>'number' END;
@@ -213,23 +219,23 @@ BEGIN
 		RETURN json_build_object('state', 'lost');
 	END IF;
 
-	-- Each run deletes more forgotten rows than it adds, and never so many that it becomes slow. The
-	-- statement is dynamic, because a plan that was cached while the table was small would scan all of it.
-	EXECUTE '
-		DELETE FROM @.holdfast_run
-		WHERE ctid = ANY (ARRAY(
-			SELECT ctid FROM @.holdfast_run
-			WHERE forget <= now()
-			ORDER BY forget
-			LIMIT 20
-			FOR UPDATE SKIP LOCKED))';
+	-- Each run deletes more forgotten rows than it adds, and never so many that it becomes slow.
+	DELETE FROM @.holdfast_run
+	WHERE ctid = ANY (ARRAY(
+		SELECT ctid FROM @.holdfast_run
+		WHERE forget <= now()
+		ORDER BY forget
+		LIMIT 20
+		FOR UPDATE SKIP LOCKED));
 	RETURN answer || jsonb_build_object('attempt', coalesce(last_attempt.attempt, 0) + 1);
 END
 $body$;
 
 -- Uses up the key of a held grant, or with used = false takes its run back.
 CREATE OR REPLACE FUNCTION @.holdfast_run_confirm(of_lock text, of_number bigint, used boolean)
-RETURNS json LANGUAGE plpgsql AS $body$
+RETURNS json LANGUAGE plpgsql
+	{{schema/plans}}
+AS $body$
 BEGIN
 	PERFORM @.holdfast_lock_durably();
 	PERFORM FROM @.holdfast_lock WHERE name = of_lock FOR UPDATE;
@@ -272,7 +278,9 @@ $body$;
 -- holdfast_lock_drop for a grant with a run. Its state is 'over' if the outcome came too late.
 CREATE OR REPLACE FUNCTION @.holdfast_run_release(
 	of_session text, of_lane bigint, of_n bigint, of_lock text, of_number bigint, failed boolean, new_code text, new_signal text)
-RETURNS json LANGUAGE plpgsql AS $body$
+RETURNS json LANGUAGE plpgsql
+	{{schema/plans}}
+AS $body$
 BEGIN
 	PERFORM FROM @.holdfast_lock WHERE name = of_lock FOR UPDATE;
 

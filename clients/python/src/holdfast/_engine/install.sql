@@ -190,18 +190,18 @@ AND (application_name = 'pg_restore' OR application_name = 'psql' AND (pid IN (S
 		FROM (VALUES
 			('locks', 'holdfast_lock_home', 'e49af3cad43ffbe3'),
 			('locks', 'holdfast_lock_durably', 'b8cea8e0667906b1'),
-			('locks', 'holdfast_lock_advance', '1e9a70dd825e4814'),
-			('locks', 'holdfast_lock_answer', '92308300f7b93bd3'),
-			('locks', 'holdfast_lock_acquire', 'f49cb4971d643d58'),
-			('locks', 'holdfast_lock_drop', '4d3417bdf0ec1f88'),
-			('locks', 'holdfast_lock_reap', 'c207ffb0a5c2aee6'),
+			('locks', 'holdfast_lock_advance', 'dc72afc5e99a5cc5'),
+			('locks', 'holdfast_lock_answer', 'baa667935cb5be9d'),
+			('locks', 'holdfast_lock_acquire', 'a53adbc801649d5e'),
+			('locks', 'holdfast_lock_drop', 'ef21ae987bfbe591'),
+			('locks', 'holdfast_lock_reap', '99ca0e7fd7536e2b'),
 			('locks', 'holdfast_lock_open', '863451ae85a9625a'),
-			('locks', 'holdfast_lock_keepalive', '91fff2ea98f2a128'),
-			('locks', 'holdfast_lock_end', 'aad8a51a2048f9a2'),
-			('runs', 'holdfast_run_held', '64218fffb280e6c4'),
+			('locks', 'holdfast_lock_keepalive', '31c873ba3e10fce3'),
+			('locks', 'holdfast_lock_end', '409fff3e518bb118'),
+			('runs', 'holdfast_run_held', 'e8c860b694fefee7'),
 			('runs', 'holdfast_run_describe', '52af1702708132e4'),
 			('runs', 'holdfast_run_end', '0af348e950d046c3'),
-			('runs', 'holdfast_run_acquire', 'cf2142ddd36a1cbf'),
+			('runs', 'holdfast_run_acquire', '302cbae88b9eaa6b'),
 			('runs', 'holdfast_run_confirm', 'fea7fd9064e070ab'),
 			('runs', 'holdfast_run_release', '70d5bd08353efc9e'),
 			('runs', 'holdfast_run_clear', '06904ff5b04168b6'),
@@ -212,16 +212,16 @@ AND (application_name = 'pg_restore' OR application_name = 'psql' AND (pid IN (S
 			('jobs', 'holdfast_job_retire', '7a8e52cf71e77fd9'),
 			('jobs', 'holdfast_job_start_failed', '9bd0700abcda46d2'),
 			('jobs', 'holdfast_job_last_ended', '66c76b5d0b5d9636'),
-			('jobs', 'holdfast_job_lost_at', '8bddda8f7a1a9ab6'),
+			('jobs', 'holdfast_job_lost_at', 'f46c70f134322556'),
 			('jobs', 'holdfast_job_describe', 'bee26de069fec6cc'),
 			('jobs', 'holdfast_job_start_failures', '0e5251898880ba10'),
 			('jobs', 'holdfast_job_failures', 'c9838f6c60e7d258'),
 			('jobs', 'holdfast_job_status', '21df3c218155d8ad'),
-			('jobs', 'holdfast_job_mark', 'c36d844c8ca6f859'),
+			('jobs', 'holdfast_job_mark', '0d2cc55b4c8a4464'),
 			('jobs', 'holdfast_job_limit_hold', 'd32329c5669c1dc1'),
 			('jobs', 'holdfast_job_revoke', 'd57775e71d078317'),
 			('jobs', 'holdfast_job_revoked', 'd16e5a14655d19fe'),
-			('jobs', 'holdfast_job_observe', '70849d482f3ac55a')
+			('jobs', 'holdfast_job_observe', '61a0cc56f9fa1afb')
 		) AS known (part, function_name, checksum),
 			pg_get_functiondef(to_regproc('"holdfast".' || function_name)) AS definition
 	)
@@ -280,7 +280,13 @@ BEGIN
 --  4. The clock may be set back. A renewal that lies in the future is moved to the present, so
 --     that a dead session still ends within one more TTL.
 --  5. A request is named by its session, a lane and a number n that increases on that lane.
---     Repeating a call with the same name is safe.
+--     Repeating a call with the same name is safe. The last row of a lane refuses the delayed copies
+--     of all earlier requests, so the rows of those are deleted when they have ended.
+--  6. A call reads only the rows of its own lock and session. The tables are often almost empty when
+--     a connection caches a plan, and the planner then sees no cost in reading all of a table or an
+--     index. So the functions' settings allow only index scans, which also mark dead entries. A session
+--     is looked up in a subquery that cannot become a join. A search by session compares state || '',
+--     which keeps it off the partial indexes of all locks.
 EXCEPTION WHEN lock_not_available THEN RAISE;
 WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
 BEGIN
@@ -389,7 +395,9 @@ END IF;
 -- the caller's own request, if it has one.
 IF 'holdfast_lock_advance' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_advance(of_lock text, asking text)
-RETURNS void LANGUAGE plpgsql AS $body$
+RETURNS void LANGUAGE plpgsql
+	SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan SET jit = off
+AS $body$
 -- Holdfast engine revision 3
 DECLARE
 	domain_row "holdfast".holdfast_lock_domain;
@@ -401,11 +409,12 @@ BEGIN
 	-- Remove the requests of dead sessions. There are rarely any, so look before writing.
 	IF EXISTS (
 		SELECT FROM "holdfast".holdfast_lock_request AS r
-		LEFT JOIN "holdfast".holdfast_lock_session AS s ON s.id = r.session
 		WHERE r.lock = of_lock
 			AND r.state IN ('waiting', 'held')
 			-- The session was renewed in the future, has expired, or is gone.
-			AND coalesce(clock_timestamp() - s.heard NOT BETWEEN interval '0' AND s.ttl, true)
+			AND (SELECT clock_timestamp() - heard BETWEEN interval '0' AND ttl
+				FROM "holdfast".holdfast_lock_session
+				WHERE id = r.session) IS NOT TRUE
 	) THEN
 		PERFORM "holdfast".holdfast_lock_reap(ARRAY(
 			SELECT session FROM "holdfast".holdfast_lock_request
@@ -415,7 +424,7 @@ BEGIN
 		DELETE FROM "holdfast".holdfast_lock_request AS r
 		WHERE r.lock = of_lock
 			AND r.state IN ('waiting', 'held')
-			AND NOT EXISTS (SELECT FROM "holdfast".holdfast_lock_session AS s WHERE s.id = r.session);
+			AND (SELECT id FROM "holdfast".holdfast_lock_session WHERE id = r.session) IS NULL;
 	END IF;
 
 	-- A lock has one holder.
@@ -429,8 +438,8 @@ BEGIN
 
 	-- Waiters are served in the order of their arrival.
 	SELECT r.session, r.lane, r.n, s.channel INTO first_waiter
-	FROM "holdfast".holdfast_lock_request AS r
-	JOIN "holdfast".holdfast_lock_session AS s ON s.id = r.session
+	FROM "holdfast".holdfast_lock_request AS r,
+		LATERAL (SELECT channel FROM "holdfast".holdfast_lock_session WHERE id = r.session LIMIT 1) AS s
 	WHERE r.lock = of_lock
 		AND r.state = 'waiting'
 	ORDER BY r.place
@@ -482,7 +491,9 @@ END IF;
 -- Returns the state of a request, and the holder of its lock.
 IF 'holdfast_lock_answer' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_answer(of_session text, of_lane bigint, of_n bigint, of_lock text)
-RETURNS json LANGUAGE plpgsql AS $body$
+RETURNS json LANGUAGE plpgsql
+	SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan SET jit = off
+AS $body$
 -- Holdfast engine revision 3
 BEGIN
 	RETURN (
@@ -500,8 +511,8 @@ BEGIN
 					'number', holder.number,
 					'incarnation', holder.incarnation,
 					'held_ms', greatest(0, extract(epoch FROM clock_timestamp() - holder.since) * 1000)::bigint)
-				FROM "holdfast".holdfast_lock_request AS holder
-				JOIN "holdfast".holdfast_lock_session AS s ON s.id = holder.session
+				FROM "holdfast".holdfast_lock_request AS holder,
+					LATERAL (SELECT label, host FROM "holdfast".holdfast_lock_session WHERE id = holder.session LIMIT 1) AS s
 				WHERE holder.lock = of_lock
 					AND holder.state = 'held'),
 			'waiters', (
@@ -519,11 +530,15 @@ END IF;
 -- Queues a request, or checks it again. The client repeats the call while the state is 'waiting'.
 IF 'holdfast_lock_acquire' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_acquire(of_session text, of_lane bigint, of_n bigint, of_lock text, only_try boolean)
-RETURNS json LANGUAGE plpgsql AS $body$
+RETURNS json LANGUAGE plpgsql
+	SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan SET jit = off
+AS $body$
 -- Holdfast engine revision 3
 DECLARE
 	known_state text; -- null for a new request
 	is_unchanged boolean;
+	last_number bigint;
+	immediate record; -- the grant of a free lock; its fields are null if the request must queue
 BEGIN
 	SELECT state INTO known_state
 	FROM "holdfast".holdfast_lock_request
@@ -536,10 +551,12 @@ BEGIN
 	IF known_state <> 'held' THEN
 		-- There is nothing to do while the lock has a holder, and all sessions in its queue are alive.
 		SELECT bool_or(r.state = 'held')
-			AND bool_and(coalesce(clock_timestamp() - s.heard BETWEEN interval '0' AND s.ttl, false))
+			AND bool_and((
+				SELECT clock_timestamp() - heard BETWEEN interval '0' AND ttl
+				FROM "holdfast".holdfast_lock_session
+				WHERE id = r.session) IS TRUE)
 		INTO is_unchanged
 		FROM "holdfast".holdfast_lock_request AS r
-		LEFT JOIN "holdfast".holdfast_lock_session AS s ON s.id = r.session
 		WHERE r.lock = of_lock
 			AND r.state IN ('waiting', 'held');
 		IF is_unchanged THEN
@@ -548,32 +565,43 @@ BEGIN
 	END IF;
 
 	PERFORM "holdfast".holdfast_lock_durably();
-	INSERT INTO "holdfast".holdfast_lock VALUES (of_lock, 0) ON CONFLICT DO NOTHING;
-	PERFORM FROM "holdfast".holdfast_lock WHERE name = of_lock FOR UPDATE;
+	LOOP
+		SELECT number INTO last_number FROM "holdfast".holdfast_lock WHERE name = of_lock FOR UPDATE;
+		EXIT WHEN FOUND;
+		INSERT INTO "holdfast".holdfast_lock VALUES (of_lock, 0) ON CONFLICT DO NOTHING;
+	END LOOP;
 
 	IF known_state IS NULL THEN
-		-- The client has moved on to a later request, so this is a delayed copy that nobody awaits.
-		IF EXISTS (
-			SELECT FROM "holdfast".holdfast_lock_request
-			WHERE session = of_session
-				AND lane = of_lane
-				AND n > of_n
-		) THEN
-			RETURN json_build_object('state', 'settled');
-		END IF;
-
-		-- From now on, this request's row refuses the delayed copies of earlier ones.
+		-- Delete the lane's former last row. The search is short, because the lane may have many grants,
+		-- or deleted rows that an old snapshot still sees. A few calls look further back, for a row whose
+		-- release had not committed when the next requests came.
 		DELETE FROM "holdfast".holdfast_lock_request
 		WHERE session = of_session
 			AND lane = of_lane
 			AND n < of_n
+			AND n >= of_n - CASE WHEN of_n % 256 = 0 THEN 512 ELSE 4 END
 			AND state IN ('refused', 'over');
 
-		INSERT INTO "holdfast".holdfast_lock_request (session, lane, n, lock, state)
-		VALUES (of_session, of_lane, of_n, of_lock, 'waiting')
+		-- Usually the lock has no queue, the session is alive, and the database has not moved. The
+		-- request then needs none of the work of holdfast_lock_advance.
+		SELECT greatest(last_number, d.base) + 1 AS number, d.incarnation, d.domain, s.label, s.host, clock_timestamp() AS since
+		INTO immediate
+		FROM "holdfast".holdfast_lock_domain AS d, "holdfast".holdfast_lock_session AS s
+		WHERE s.id = of_session
+			AND clock_timestamp() - s.heard BETWEEN interval '0' AND s.ttl
+			AND d.home = "holdfast".holdfast_lock_home()
+			AND NOT EXISTS (
+				SELECT FROM "holdfast".holdfast_lock_request AS queued
+				WHERE queued.lock = of_lock
+					AND queued.state IN ('waiting', 'held'));
+
+		INSERT INTO "holdfast".holdfast_lock_request (session, lane, n, lock, state, number, incarnation, since)
+		VALUES (of_session, of_lane, of_n, of_lock, CASE WHEN immediate.number IS NULL THEN 'waiting' ELSE 'held' END,
+			immediate.number, immediate.incarnation, immediate.since)
 		ON CONFLICT DO NOTHING; -- a cancellation came first
 
-		-- A later request on the lane may have committed meanwhile, and deleted that cancellation.
+		-- The client has moved on to a later request, so this is a delayed copy that nobody awaits. The
+		-- check follows the insert, because that request may have just deleted this one's cancellation.
 		IF FOUND
 			AND EXISTS (
 				SELECT FROM "holdfast".holdfast_lock_request
@@ -586,6 +614,25 @@ BEGIN
 				AND lane = of_lane
 				AND n = of_n;
 			RETURN json_build_object('state', 'settled');
+		ELSIF FOUND
+			AND immediate.number IS NOT NULL
+		THEN
+			UPDATE "holdfast".holdfast_lock SET number = immediate.number WHERE name = of_lock;
+			-- This is what holdfast_lock_answer would return.
+			RETURN json_build_object(
+				'state', 'held',
+				'lock', of_lock,
+				'number', immediate.number,
+				'incarnation', immediate.incarnation,
+				'domain', immediate.domain,
+				'holder', json_build_object(
+					'session', of_session,
+					'label', immediate.label,
+					'host', immediate.host,
+					'number', immediate.number,
+					'incarnation', immediate.incarnation,
+					'held_ms', 0),
+				'waiters', 0);
 		END IF;
 	END IF;
 
@@ -603,7 +650,7 @@ BEGIN
 		WHERE session = of_session
 			AND lane = of_lane
 			AND n = of_n
-			AND state = 'waiting';
+			AND state || '' = 'waiting';
 	END IF;
 	RETURN "holdfast".holdfast_lock_answer(of_session, of_lane, of_n, of_lock);
 END
@@ -613,7 +660,9 @@ END IF;
 -- Cancels a request or releases its grant.
 IF 'holdfast_lock_drop' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_drop(of_session text, of_lane bigint, of_n bigint)
-RETURNS json LANGUAGE plpgsql AS $body$
+RETURNS json LANGUAGE plpgsql
+	SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan SET jit = off
+AS $body$
 -- Holdfast engine revision 3
 DECLARE
 	lock_name text;
@@ -633,22 +682,38 @@ BEGIN
 		FROM "holdfast".holdfast_lock_session
 		WHERE id = of_session
 		ON CONFLICT DO NOTHING; -- it has just arrived, and the next round finds it
-		IF FOUND
-			OR NOT EXISTS (SELECT FROM "holdfast".holdfast_lock_session WHERE id = of_session)
-		THEN
-			RETURN json_build_object('state', 'over');
-		END IF;
+		EXIT WHEN FOUND
+			OR NOT EXISTS (SELECT FROM "holdfast".holdfast_lock_session WHERE id = of_session);
 	END LOOP;
 
 	PERFORM FROM "holdfast".holdfast_lock WHERE name = lock_name FOR UPDATE;
-	-- The row stays, so that a delayed copy of the request does not take the lock again.
-	UPDATE "holdfast".holdfast_lock_request
-	SET state = 'over'
-	WHERE session = of_session
-		AND lane = of_lane
-		AND n = of_n
-		AND state <> 'over';
-	PERFORM "holdfast".holdfast_lock_advance(lock_name, '');
+	-- The last row of a lane stays, so that a delayed copy of a request does not take the lock again.
+	IF EXISTS (
+		SELECT FROM "holdfast".holdfast_lock_request
+		WHERE session = of_session
+			AND lane = of_lane
+			AND n > of_n
+	) THEN
+		DELETE FROM "holdfast".holdfast_lock_request
+		WHERE session = of_session
+			AND lane = of_lane
+			AND n = of_n;
+	ELSE
+		UPDATE "holdfast".holdfast_lock_request
+		SET state = 'over'
+		WHERE session = of_session
+			AND lane = of_lane
+			AND n = of_n
+			AND state <> 'over';
+	END IF;
+
+	IF EXISTS (
+		SELECT FROM "holdfast".holdfast_lock_request
+		WHERE lock = lock_name
+			AND state IN ('waiting', 'held')
+	) THEN
+		PERFORM "holdfast".holdfast_lock_advance(lock_name, '');
+	END IF;
 	RETURN json_build_object('state', 'over');
 END
 $body$;
@@ -659,7 +724,9 @@ END IF;
 -- session is being renewed or ended, because waiting for it could deadlock.
 IF 'holdfast_lock_reap' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_reap(ids text[])
-RETURNS void LANGUAGE plpgsql AS $body$
+RETURNS void LANGUAGE plpgsql
+	SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan SET jit = off
+AS $body$
 -- Holdfast engine revision 3
 DECLARE
 	log_records json[];
@@ -669,33 +736,28 @@ BEGIN
 	END IF;
 
 	-- The clock was set back. Without this, a dead session would last until the clock catches up.
-	WITH in_future AS (
+	UPDATE "holdfast".holdfast_lock_session
+	SET heard = clock_timestamp()
+	WHERE id = ANY (ARRAY(
 		SELECT id FROM "holdfast".holdfast_lock_session
 		WHERE id = ANY (ids)
 			AND heard > clock_timestamp()
-		FOR UPDATE SKIP LOCKED
-	)
-	UPDATE "holdfast".holdfast_lock_session AS s
-	SET heard = clock_timestamp()
-	FROM in_future
-	WHERE s.id = in_future.id;
+		FOR UPDATE SKIP LOCKED));
 
-	WITH expired AS (
-		SELECT id FROM "holdfast".holdfast_lock_session
-		WHERE id = ANY (ids)
-			AND clock_timestamp() - heard > ttl
-		FOR UPDATE SKIP LOCKED
-	), deleted AS (
-		DELETE FROM "holdfast".holdfast_lock_session AS s
-		USING expired
-		WHERE s.id = expired.id
-		RETURNING s.*
+	WITH deleted AS (
+		DELETE FROM "holdfast".holdfast_lock_session
+		WHERE id = ANY (ARRAY(
+			SELECT id FROM "holdfast".holdfast_lock_session
+			WHERE id = ANY (ids)
+				AND clock_timestamp() - heard > ttl
+			FOR UPDATE SKIP LOCKED))
+		RETURNING *, (
+			SELECT count(*) FROM "holdfast".holdfast_lock_request
+			WHERE session = id
+				AND state || '' = 'held') AS lock_count
 	), ranked AS (
 		-- Holders come first, because a call may have to omit records.
-		SELECT *, row_number() OVER (ORDER BY id IN (
-			SELECT session FROM "holdfast".holdfast_lock_request
-			WHERE session = ANY (ids)
-				AND state = 'held') DESC, heard) AS place
+		SELECT *, row_number() OVER (ORDER BY lock_count > 0 DESC, heard) AS place
 		FROM deleted
 	)
 	SELECT array_agg(CASE WHEN place <= 10 THEN json_build_object(
@@ -704,10 +766,7 @@ BEGIN
 		'label', label,
 		'host', host,
 		'last_renewal', heard,
-		'lock_count', (
-			SELECT count(*) FROM "holdfast".holdfast_lock_request
-			WHERE session = ranked.id
-				AND state = 'held'),
+		'lock_count', lock_count,
 		'locks', (
 			SELECT json_agg(json_build_object(
 				'lock', lock,
@@ -717,7 +776,7 @@ BEGIN
 			FROM (
 				SELECT lock, number, since FROM "holdfast".holdfast_lock_request
 				WHERE session = ranked.id
-					AND state = 'held'
+					AND state || '' = 'held'
 				ORDER BY since
 				LIMIT 16
 			) AS oldest)
@@ -798,7 +857,9 @@ END IF;
 -- install/mark_keepalive.sql.
 IF 'holdfast_lock_keepalive' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_keepalive(of_session text)
-RETURNS json LANGUAGE plpgsql AS $body$
+RETURNS json LANGUAGE plpgsql
+	SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan SET jit = off
+AS $body$
 -- Holdfast engine revision 3
 DECLARE
 	revoked jsonb := '{}';
@@ -826,18 +887,14 @@ BEGIN
 		'held', (
 			SELECT json_agg(json_build_object(
 				'grant', concat_ws('.', holder.lane, holder.n),
-				-- This subquery runs once. One for each grant would take quadratic time after a burst,
-				-- with a plan that was cached while the table was small.
-				'contended', holder.lock IN (
-					SELECT lock FROM "holdfast".holdfast_lock_request
-					WHERE state = 'waiting'
-						AND lock = ANY (ARRAY(
-							SELECT lock FROM "holdfast".holdfast_lock_request
-							WHERE session = of_session
-								AND state = 'held')))))
+				'contended', (
+					SELECT true FROM "holdfast".holdfast_lock_request
+					WHERE lock = holder.lock
+						AND state = 'waiting'
+					LIMIT 1) IS TRUE))
 			FROM "holdfast".holdfast_lock_request AS holder
 			WHERE holder.session = of_session
-				AND holder.state = 'held'
+				AND holder.state || '' = 'held'
 				-- Leaving a grant out stops its work in the clients of every release.
 				AND revoked->concat_ws('.', holder.lane, holder.n) IS NULL));
 END
@@ -847,7 +904,9 @@ END IF;
 -- Ends a session, and passes its locks to their waiters.
 IF 'holdfast_lock_end' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_lock_end(of_session text)
-RETURNS json LANGUAGE plpgsql AS $body$
+RETURNS json LANGUAGE plpgsql
+	SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan SET jit = off
+AS $body$
 -- Holdfast engine revision 3
 DECLARE
 	lock_names text[];
@@ -857,10 +916,10 @@ BEGIN
 
 	lock_names := ARRAY(
 		SELECT name FROM "holdfast".holdfast_lock
-		WHERE name IN (
+		WHERE name = ANY (ARRAY(
 			SELECT lock FROM "holdfast".holdfast_lock_request
 			WHERE session = of_session
-				AND state IN ('waiting', 'held'))
+				AND state || '' IN ('waiting', 'held')))
 		ORDER BY name -- or two sessions that end together could deadlock
 		FOR UPDATE);
 
@@ -975,12 +1034,14 @@ END IF;
 -- deleted. That suits reports, but no decision, because the session can still be renewed.
 IF 'holdfast_run_held' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_held(of_lock text, of_number bigint, leased boolean)
-RETURNS boolean LANGUAGE plpgsql STABLE AS $body$
+RETURNS boolean LANGUAGE plpgsql STABLE
+	SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan SET jit = off
+AS $body$
 -- Holdfast engine revision 3
 BEGIN
 	RETURN EXISTS (
-		SELECT FROM "holdfast".holdfast_lock_request AS r
-		JOIN "holdfast".holdfast_lock_session AS s ON s.id = r.session
+		SELECT FROM "holdfast".holdfast_lock_request AS r,
+			LATERAL (SELECT heard, ttl FROM "holdfast".holdfast_lock_session WHERE id = r.session LIMIT 1) AS s
 		WHERE r.lock = of_lock
 			AND r.state = 'held'
 			AND r.number = of_number
@@ -993,7 +1054,9 @@ END IF;
 -- Describes an attempt with the earlier ones, in the fields of the Go client. It is null if there is none.
 IF 'holdfast_run_describe' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_describe(of_lock text, of_key text, of_attempt int)
-RETURNS json LANGUAGE plpgsql STABLE AS $body$
+RETURNS json LANGUAGE plpgsql STABLE
+	SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan SET jit = off
+AS $body$
 -- Holdfast engine revision 3
 DECLARE
 	run "holdfast".holdfast_run;
@@ -1134,7 +1197,9 @@ IF 'holdfast_run_acquire' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_acquire(
 	of_session text, of_lane bigint, of_n bigint, of_lock text, only_try boolean,
 	of_key text, retry_failed boolean, await_outcome boolean, will_confirm boolean, remember_ms bigint, new_schedule text)
-RETURNS json LANGUAGE plpgsql AS $body$
+RETURNS json LANGUAGE plpgsql
+	SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan SET jit = off
+AS $body$
 -- Holdfast engine revision 3
 DECLARE
 	answer jsonb := "holdfast".holdfast_lock_acquire(of_session, of_lane, of_n, of_lock, only_try);
@@ -1225,16 +1290,14 @@ BEGIN
 		RETURN json_build_object('state', 'lost');
 	END IF;
 
-	-- Each run deletes more forgotten rows than it adds, and never so many that it becomes slow. The
-	-- statement is dynamic, because a plan that was cached while the table was small would scan all of it.
-	EXECUTE '
-		DELETE FROM "holdfast".holdfast_run
-		WHERE ctid = ANY (ARRAY(
-			SELECT ctid FROM "holdfast".holdfast_run
-			WHERE forget <= now()
-			ORDER BY forget
-			LIMIT 20
-			FOR UPDATE SKIP LOCKED))';
+	-- Each run deletes more forgotten rows than it adds, and never so many that it becomes slow.
+	DELETE FROM "holdfast".holdfast_run
+	WHERE ctid = ANY (ARRAY(
+		SELECT ctid FROM "holdfast".holdfast_run
+		WHERE forget <= now()
+		ORDER BY forget
+		LIMIT 20
+		FOR UPDATE SKIP LOCKED));
 	RETURN answer || jsonb_build_object('attempt', coalesce(last_attempt.attempt, 0) + 1);
 END
 $body$;
@@ -1243,7 +1306,9 @@ END IF;
 -- Uses up the key of a held grant, or with used = false takes its run back.
 IF 'holdfast_run_confirm' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_confirm(of_lock text, of_number bigint, used boolean)
-RETURNS json LANGUAGE plpgsql AS $body$
+RETURNS json LANGUAGE plpgsql
+	SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan SET jit = off
+AS $body$
 -- Holdfast engine revision 3
 BEGIN
 	PERFORM "holdfast".holdfast_lock_durably();
@@ -1289,7 +1354,9 @@ END IF;
 IF 'holdfast_run_release' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_run_release(
 	of_session text, of_lane bigint, of_n bigint, of_lock text, of_number bigint, failed boolean, new_code text, new_signal text)
-RETURNS json LANGUAGE plpgsql AS $body$
+RETURNS json LANGUAGE plpgsql
+	SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan SET jit = off
+AS $body$
 -- Holdfast engine revision 3
 BEGIN
 	PERFORM FROM "holdfast".holdfast_lock WHERE name = of_lock FOR UPDATE;
@@ -1816,8 +1883,8 @@ BEGIN
 			AND number = of_number),
 		-- The session has expired, but is not deleted yet.
 		(SELECT s.heard + s.ttl
-		FROM "holdfast".holdfast_lock_request AS r
-		JOIN "holdfast".holdfast_lock_session AS s ON s.id = r.session
+		FROM "holdfast".holdfast_lock_request AS r,
+			LATERAL (SELECT heard, ttl FROM "holdfast".holdfast_lock_session WHERE id = r.session LIMIT 1) AS s
 		WHERE r.lock = of_lock
 			AND r.state = 'held'
 			AND r.number = of_number));
@@ -2080,7 +2147,9 @@ END IF;
 -- Revokes a held request at a time, unless it is to be revoked earlier.
 IF 'holdfast_job_mark' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_mark(of_lock text, of_number bigint, new_due timestamptz, new_cause text, new_by text)
-RETURNS void LANGUAGE plpgsql AS $body$
+RETURNS void LANGUAGE plpgsql
+	SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan SET jit = off
+AS $body$
 -- Holdfast engine revision 3
 DECLARE
 	pages bigint := pg_relation_size('"holdfast".holdfast_job_revocation') / 8192;
@@ -2098,8 +2167,10 @@ BEGIN
 	WHERE excluded.due < existing.due; -- a revocation is never postponed
 
 	-- No index finds the rows to delete. A larger table is searched less often, so that a call reads
-	-- two pages on average.
-	IF random() * least(pages, 1000) > 2 THEN
+	-- a tenth of a page on average.
+	IF pages > 1
+		AND random() * least(pages, 1000) > 0.1
+	THEN
 		RETURN;
 	END IF;
 	EXECUTE $delete$
@@ -2114,7 +2185,7 @@ BEGIN
 					AND 'held' IS DISTINCT FROM (
 						SELECT state FROM "holdfast".holdfast_lock_request
 						WHERE (session, lane, n) = (r.session, r.lane, r.n)))
-			LIMIT 10000
+			LIMIT 20000 -- more than are added between two searches
 			FOR UPDATE SKIP LOCKED))
 	$delete$;
 END
@@ -2124,7 +2195,9 @@ END IF;
 -- Gives a grant a maximum hold. It counts from when the grant was made, so the call can be repeated.
 IF 'holdfast_job_limit_hold' = ANY (functions_to_write) THEN
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_job_limit_hold(of_lock text, of_number bigint, max_hold_ms bigint)
-RETURNS json LANGUAGE plpgsql AS $body$
+RETURNS json LANGUAGE plpgsql
+	SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan SET jit = off
+AS $body$
 -- Holdfast engine revision 3
 BEGIN
 	PERFORM "holdfast".holdfast_lock_durably();
@@ -2445,7 +2518,7 @@ BEGIN
 			CASE WHEN clock_timestamp() - OLD.heard > OLD.ttl THEN 'expired' ELSE 'ended' END)
 		FROM "holdfast".holdfast_lock_request AS holder
 		WHERE session = OLD.id
-			AND state = 'held'
+			AND state || '' = 'held'
 			-- The grant has a run that has not ended.
 			AND (SELECT r.ended IS NULL FROM "holdfast".holdfast_run AS r
 				WHERE r.lock = holder.lock
