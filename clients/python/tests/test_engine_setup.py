@@ -288,6 +288,22 @@ def test_a_repair_waits_for_a_restore(lockdb, client, damage):
     client.acquire("b", wait=PATIENCE).release()
 
 
+def test_a_job_scope_names_the_grant_for_a_system_object(lockdb, connect):
+    """The advice was to grant rights on the gate, which the role already had."""
+    lockdb.sql(holdfast.engine_install_sql(job_roles=["app"]))
+    address = lockdb.entrance.url(lockdb.database, f"app:{PASSWORD}")
+    gate = PostgresGate(lambda: psycopg.connect(address))
+    direct = lockdb.cluster.url(lockdb.database, f"app:{PASSWORD}")
+    with connect(engine=address).lock("a", arm=[gate]) as grant:
+        lockdb.sql("REVOKE SELECT ON pg_database FROM PUBLIC")
+        with psycopg.connect(direct) as connection:
+            with pytest.raises(holdfast.Invalid, match="role SELECT ON pg_database"):
+                gate.job(connection, grant).__enter__()
+            lockdb.sql("GRANT SELECT ON pg_database TO app")
+            with gate.job(connection, grant):
+                connection.execute("SELECT 1")
+
+
 def test_the_migration_is_the_whole_set_up(lockdb, connect):
     lockdb.sql(holdfast.engine_install_sql(job_roles=["app"]))
     address = lockdb.entrance.url(lockdb.database, f"app:{PASSWORD}")
