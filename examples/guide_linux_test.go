@@ -12,6 +12,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/cluster"
+	"holdfast/fence"
 	"holdfast/gate/memgate"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
@@ -214,6 +215,51 @@ func TestGuideWatchesAValue(t *testing.T) {
 		var seen string
 		if err := watchValue(ctx, client, func(value []byte) { seen += string(value) }); seen != "blue" {
 			t.Errorf("saw %q, and then %v", seen, err)
+		}
+	})
+}
+
+func TestGuideLimitsTheWaitForAnEfficiencyLock(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		locker := guideClient(t).Locker().Efficiency()
+		var second error
+		testutil.Check(t, refresh(t.Context(), locker, time.Second, func(ctx context.Context) error {
+			second = refresh(ctx, locker, time.Minute, func(context.Context) error { return nil })
+			return ctx.Err() // the first call's deadline has passed
+		}))
+		if !errors.Is(second, holdfast.ErrBusy) {
+			t.Errorf("a second call returned %v, want busy", second)
+		}
+	})
+}
+
+func TestGuideFollowsThePrimary(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		client := guideClient(t)
+		primary := testutil.Must(holdfast.NewFencedLocker(client.Engine(), &holdfast.Options{Label: "host1:8080", Clock: virtual.Clock(t)}))(t)
+		defer primary.Close(t.Context())
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		time.AfterFunc(time.Second, func() { _, _ = primary.Acquire(ctx, "scheduler", holdfast.UntilClose()) })
+		var routes string
+		err := followPrimary(ctx, client.Locker(), func(address string) { routes += "[" + address + "]" })
+		if routes != "[host1:8080]" {
+			t.Errorf("got the routes %q, and then %v", routes, err)
+		}
+	})
+}
+
+func TestGuideChildSharesItsParent(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		locker := guideClient(t).Locker()
+		gate := testutil.Must(memgate.New(memgate.Config{Lock: "tenant/7/report"}))(t)
+		var parent fence.Token
+		testutil.Check(t, runReport(t.Context(), locker, gate, func(ctx context.Context, s *holdfast.Set) error {
+			parent = s.Token("tenant/7")
+			return gate.Do(ctx, s.Token("tenant/7/report"), func() error { return nil })
+		}))
+		if parent.Mode != fence.Shared {
+			t.Errorf("the parent's token is %v, want a shared one", parent)
 		}
 	})
 }

@@ -11,13 +11,14 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/elect"
 	"holdfast/engine/cluster"
 	"holdfast/engine/memlock"
 	"holdfast/fence"
 	"holdfast/gate/memgate"
 )
 
-// This file holds the fragments of docs/clients/go.md, which internal/tidy compares with the page.
+// This file holds fragments of docs/clients/go.md and of the guides, which internal/tidy compares with the pages.
 // The tests in guide_linux_test.go run it against a server.
 
 // work is what a program does while it holds a lock.
@@ -113,6 +114,31 @@ func serve(job work, grace time.Duration) error {
 		defer context.AfterFunc(ctx, func() { time.AfterFunc(grace, cancel) })()
 		return job(running, g)
 	})
+}
+
+// followPrimary passes the address of each new primary to route.
+func followPrimary(ctx context.Context, locker *holdfast.FencedLocker, route func(address string)) error {
+	for primary, err := range elect.Follow(ctx, locker, "scheduler") {
+		if err != nil {
+			return err
+		}
+		if !primary.None() {
+			route(primary.Label)
+		}
+	}
+	return nil
+}
+
+// runReport holds a child lock, and its parent in shared mode.
+func runReport(ctx context.Context, locker *holdfast.FencedLocker, report holdfast.Gate, writeReport func(context.Context, *holdfast.Set) error) error {
+	shared, err := cluster.AcquireOptions{Shared: true}.Option()
+	if err != nil {
+		return err
+	}
+	return locker.RunAll(ctx, []holdfast.Want{
+		holdfast.Named("tenant/7", shared),
+		holdfast.Named("tenant/7/report", holdfast.Arm(report)),
+	}, writeReport)
 }
 
 // startSpan starts a tracing span, and returns the function that ends it.

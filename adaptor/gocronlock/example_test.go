@@ -13,6 +13,7 @@ import (
 	"holdfast"
 	"holdfast/adaptor/gocronlock"
 	"holdfast/engine/memlock"
+	"holdfast/fence"
 )
 
 // A job that is scheduled in several places and runs in one of them, with a
@@ -26,6 +27,12 @@ func Example() {
 	}
 	defer locker.Close(context.Background())
 
+	billed := make(chan struct{})
+	makeInvoices := func(context.Context, fence.Token) error {
+		close(billed)
+		return nil // write through a gate: gate.Do(ctx, token, …)
+	}
+
 	jobs := gocronlock.Fenced(locker)
 	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(jobs))
 	if err != nil {
@@ -33,23 +40,20 @@ func Example() {
 	}
 	bill := jobs.Task("billing", func(ctx context.Context, g *holdfast.Grant) error {
 		fmt.Printf("%s runs, with token %d\n", g.Lock(), g.Token().Number)
-		return nil // write through a gate: gate.Do(ctx, g.Token(), …)
+		return makeInvoices(ctx, g.Token())
 	})
-	ended := make(chan struct{})
-	task := func(ctx context.Context) error {
-		defer close(ended) // this job runs only once
-		return bill(ctx)
-	}
-	if _, err := scheduler.NewJob(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()),
-		gocron.NewTask(task), gocron.WithName("billing")); err != nil {
+	_, err = scheduler.NewJob(gocron.DurationJob(time.Hour), gocron.NewTask(bill),
+		gocron.WithName("billing"), gocron.WithStartAt(gocron.WithStartImmediately()))
+	if err != nil {
 		panic(err)
 	}
 	scheduler.Start()
-	<-ended
-	fmt.Println("stopped:", scheduler.Shutdown())
+	<-billed
+	if err := scheduler.Shutdown(); err != nil {
+		panic(err)
+	}
 	// Output:
 	// billing runs, with token 1
-	// stopped: <nil>
 }
 
 // scheduleBilling runs bill once a minute among all schedulers.

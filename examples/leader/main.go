@@ -80,14 +80,14 @@ func run(ctx context.Context) (err error) {
 	server := &http.Server{Addr: *listen, Handler: http.TimeoutHandler(r, timeout, "timed out"), ReadTimeout: timeout}
 	defer func() { _ = server.Shutdown(context.WithoutCancel(ctx)) }()
 	go func() { fail(server.ListenAndServe()) }()
-	go func() { fail(r.follow(ctx)) }()
+	go func() { fail(r.follow(ctx, locker)) }()
 	fail(r.candidate.Run(ctx, r.lead))
 	return context.Cause(ctx)
 }
 
 // follow keeps track of the leader. It outlasts outages.
-func (r *replica) follow(ctx context.Context) error {
-	for leader, err := range r.candidate.Observe(ctx) {
+func (r *replica) follow(ctx context.Context, locker *holdfast.FencedLocker) error {
+	for leader, err := range elect.Follow(ctx, locker, election) {
 		if err != nil {
 			return err
 		}

@@ -34,12 +34,6 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-func TestGuideQuotesTheProgram(t *testing.T) {
-	for _, file := range []string{"main.go", "connect.go"} {
-		exampletest.CheckQuote(t, "../../docs/guides/elections.md", file)
-	}
-}
-
 // Without the header, a follower that takes itself for the leader would forward without end.
 func TestRequestIsForwardedOnce(t *testing.T) {
 	service := memlock.New(nil)

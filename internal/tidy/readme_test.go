@@ -4,8 +4,6 @@ package tidy
 
 import (
 	"go/ast"
-	"os"
-	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -16,27 +14,53 @@ import (
 
 var codeBlock = regexp.MustCompile("(?ms)^```(\\w+)\\n(.*?)^```$")
 
-// TestGoGuideExamples checks that the Go code of the README and of docs/clients/go.md is the code
-// that the folder examples tests. The guide's whole files begin
-// with their names, and internal/release runs them.
-func TestGoGuideExamples(t *testing.T) {
-	tested := ""
-	for _, name := range []string{"examples/guide_test.go", "examples/invoice/main.go"} {
-		tested += strings.Join(strings.Fields(tracked(t, name)[name]), " ")
-	}
-	wholeFile := regexp.MustCompile(`\A// \w+\.go\n`)
-	for _, page := range []string{"README.md", "docs/clients/go.md"} {
-		shown := 0
-		for _, m := range codeBlock.FindAllStringSubmatch(tracked(t, page)[page], -1) {
-			if m[1] != "go" || wholeFile.MatchString(m[2]) {
-				continue
-			}
-			shown++
-			if !strings.Contains(tested, strings.Join(strings.Fields(m[2]), " ")) {
-				t.Errorf("the code of %s is in no test or example:\n%s", page, m[2])
+var (
+	wholeFile     = regexp.MustCompile(`\A// \w+\.go\n`)
+	exampleOutput = regexp.MustCompile(`(?s)\t// Output:\n(.*?)}\n`)
+)
+
+// checkQuotes requires each block of Go on a page to be a part of the sources, and a block of text that
+// follows it to be the whole output of an example there. It returns the number of those blocks of Go.
+// A whole file that begins with its name is left to internal/release, which runs it.
+func checkQuotes(t *testing.T, page string, sources ...string) (shown int) {
+	t.Helper()
+	oneLine := func(code string) string { return strings.Join(strings.Fields(code), " ") }
+	code, outputs := "", map[string]bool{}
+	for _, source := range sources {
+		for _, text := range tracked(t, source) {
+			code += oneLine(text)
+			for _, m := range exampleOutput.FindAllStringSubmatch(text, -1) {
+				outputs[strings.ReplaceAll(m[1], "\t// ", "")] = true
 			}
 		}
-		if shown == 0 {
+	}
+	followsQuote := false
+	for _, m := range codeBlock.FindAllStringSubmatch(tracked(t, page)[page], -1) {
+		language, block := m[1], m[2]
+		// The README's program has a test of its own, which compares its output.
+		if language == "text" && followsQuote && page != "README.md" && !outputs[block] {
+			t.Errorf("no example prints this output of %s:\n%s", page, block)
+		}
+		followsQuote = language == "go" && !wholeFile.MatchString(block)
+		if !followsQuote {
+			continue
+		}
+		shown++
+		if !strings.Contains(code, oneLine(block)) {
+			t.Errorf("the code of %s is in no test or example:\n%s", page, block)
+		}
+	}
+	return shown
+}
+
+// TestGoGuideExamples checks that the Go code of the README and of the pages for Go is the code
+// that the folder examples tests.
+func TestGoGuideExamples(t *testing.T) {
+	for _, page := range []string{
+		"README.md", "docs/clients/go.md", "docs/gates/postgresql-go.md", "docs/gates/sqlite.md",
+		"docs/guides/elections.md", "docs/guides/lock-sets.md",
+	} {
+		if checkQuotes(t, page, "examples/guide*_test.go", "examples/invoice/main.go") == 0 {
 			t.Errorf("%s shows no Go code", page)
 		}
 	}
@@ -45,29 +69,7 @@ func TestGoGuideExamples(t *testing.T) {
 // TestNoGateExamples holds the Go code of docs/guides/no-gate.md to the examples that
 // run.
 func TestNoGateExamples(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(root, "docs", "guides", "no-gate.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	run := ""
-	for _, name := range []string{"example_refill_test.go", "idempotency/example_test.go"} {
-		example, err := os.ReadFile(filepath.Join(root, name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		run += strings.Join(strings.Fields(string(example)), " ")
-	}
-	shown := 0
-	for _, m := range codeBlock.FindAllStringSubmatch(string(page), -1) {
-		if m[1] != "go" {
-			continue
-		}
-		shown++
-		if !strings.Contains(run, strings.Join(strings.Fields(m[2]), " ")) {
-			t.Errorf("the page's Go code is in no example:\n%s", m[2])
-		}
-	}
-	if shown != 3 {
+	if shown := checkQuotes(t, "docs/guides/no-gate.md", "example_refill_test.go", "idempotency/example_test.go"); shown != 3 {
 		t.Errorf("the page shows %d blocks of Go: want 3", shown)
 	}
 }
@@ -75,33 +77,13 @@ func TestNoGateExamples(t *testing.T) {
 // TestAdaptorExamples holds the Go code of docs/guides/adaptors.md to the adaptors'
 // examples, which run, and checks that the page quotes the two programs whole.
 func TestAdaptorExamples(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(root, "docs", "guides", "adaptors.md"))
-	if err != nil {
-		t.Fatal(err)
+	const page, examples = "docs/guides/adaptors.md", "adaptor/*/example_test.go"
+	programs := []string{"examples/gocron/main.go", "examples/goose/main.go"}
+	for _, program := range programs {
+		exampletest.CheckQuote(t, filepath.Join(root, page), filepath.Join(root, program))
 	}
-	run := ""
-	adaptors := 0
-	for _, s := range tree(t) {
-		if within(s.dir(), "adaptor") && path.Base(s.path) == "example_test.go" {
-			adaptors++
-			run += strings.Join(strings.Fields(string(s.text)), " ")
-		}
-		if s.path == "examples/gocron/main.go" || s.path == "examples/goose/main.go" {
-			run += strings.Join(strings.Fields(string(s.text)), " ")
-			exampletest.CheckQuote(t, filepath.Join(root, "docs", "guides", "adaptors.md"), filepath.Join(root, s.path))
-		}
-	}
-	shown := 0
-	for _, m := range codeBlock.FindAllStringSubmatch(string(page), -1) {
-		if m[1] != "go" {
-			continue
-		}
-		shown++
-		if !strings.Contains(run, strings.Join(strings.Fields(m[2]), " ")) {
-			t.Errorf("the page's Go code is in no example:\n%s", m[2])
-		}
-	}
-	if shown < adaptors {
+	shown := checkQuotes(t, page, append(programs, examples)...)
+	if adaptors := len(tracked(t, examples)); shown < adaptors {
 		t.Errorf("the page shows %d blocks of Go for %d adaptors", shown, adaptors)
 	}
 }
