@@ -391,6 +391,11 @@ bench-clients: bench-programs ## compare each client's lock, and a whole fenced 
 	$(GO) build -o bin/gojob ./bench/clients/gojob
 	$(GO) run ./bench/clients $(CLIENTFLAGS)
 
+.PHONY: bench-busy
+bench-busy: ## count what a lock reads on a busy PostgreSQL engine, beside ShedLock (BUSYFLAGS=-help)
+	@internal/tools/require 'make bench-busy' initdb=postgresql
+	$(GO) run ./bench/busy $(BUSYFLAGS)
+
 bench-spring: ## compare the Spring starter's CPU time with that of ShedLock's JDBC provider
 	$(INTEGRATION) -count 1 ./clients/java -skip /recent -mvn '-pl boot-app/boot4 -am test -Dtest=StarterBenchmark -Dsurefire.failIfNoSpecifiedTests=false'
 	@grep '^CPU' clients/java/boot-app/boot4/target/surefire-reports/*StarterBenchmark-output.txt

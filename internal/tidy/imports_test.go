@@ -86,6 +86,7 @@ var allowedImports = map[string][]string{
 	"lab":                       with(product, "internal/harness"),
 	"examples":                  public,
 	"bench":                     with(product, "internal/harness", "internal/testkit/pgtest"),
+	"bench/busy":                with(product, "bench/internal", "internal/testkit/pgtest"),
 	"bench/clients":             with(product, "bench/internal", "internal/harness", "internal/testkit/mariatest", "internal/testkit/pgtest"),
 	"bench/gates":               with(product, "bench/internal", "internal/harness", "internal/testkit"),
 	"bench/soak":                with(product, "bench/internal", "internal/harness", "internal/pgruns", "internal/testkit/pgtest"),
