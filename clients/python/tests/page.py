@@ -28,6 +28,18 @@ def script_of(text):
     return [block for block in blocks if not block.startswith("def apply(")]
 
 
+def output_of(text, example):
+    """Return the block after this example if it shows output, or else ""."""
+    section = text.partition(f"```python\n{example}```")[2]
+    block = re.search(r"```(\w+)\n(.*?)```", section, re.S)
+    return block[2] if block and block[1] == "text" else ""
+
+
+def without_tokens(output):
+    """Hide the numbers of tokens, which depend on the server's earlier grants."""
+    return re.sub(r"token \d+", "token N", output)
+
+
 def commands_of(text):
     return re.findall(r"```sh\n(holdfast .*?)```", text, re.S)
 

@@ -124,6 +124,11 @@ def test_django_migrates_loads_fixtures_and_runs_tasks(project, database, monkey
     assert isinstance(lost, holdfast.LockLost) and lost.cause == "released"
     assert rows(database, query)[1] == (7, 11, "loaded")
 
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
+    command = page.FILES["shop/management/commands/remind.py"]
+    assert manage("remind") == page.output_of(page.TEXT, command)
+    assert rows(database, query) == [(1, 0, "reminded"), (7, 11, "loaded")]
+
 
 BLOCKING_API = """
 import os, time

@@ -9,9 +9,8 @@ from support import OLDEST_LIBRARIES, PACKAGE, resource
 from test_frameworks import rows
 
 BEFORE = """
-import holdfast, sqlalchemy
+import sqlalchemy
 assert sqlalchemy.__version__.startswith("1.4."), "run make venv"
-client = holdfast.Client(ttl=600)
 """
 
 
@@ -29,5 +28,6 @@ def test_blocks_and_the_job_scope(database, monkeypatch):
             page.run("sh", "-ec", f'"$0" {arguments}', resource("BINARY"))
     script = "\n".join(b for b in page.SCRIPT if "PostgresGate(" in b)
     assert "gate.job(engine" in script
+    script = script.replace("holdfast.Client()", "holdfast.Client(ttl=600)")
     page.run(sys.executable, "-c", BEFORE + script)
     assert rows(database, "SELECT paid, note FROM invoice") == [(True, "paid")]

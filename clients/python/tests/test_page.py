@@ -27,6 +27,15 @@ while not (info := client.inspect("scheduler")).holder:
 print("elected", info.value)
 client.close()
 """
+# What the examples print in the releases whose pages show no output.
+UNSHOWN_OUTPUT = (
+    "billing with",
+    "building the reports",
+    "exporting page 2",
+    "no primary None",
+    """b'{"tea": 3}'""",
+    "stopped: revoked",
+)
 
 
 def install(source):
@@ -58,7 +67,18 @@ def test_a_git_url_installs_and_runs_the_first_example(checkout):
     for command in (["init"], ["add", "."], ["commit", "--no-gpg-sign", "-m", "t"]):
         run(*git, *command)
     install(f"git+{checkout.as_uri()}#subdirectory=clients/python")
-    assert re.match(r"holding \d+@", run("env/bin/python", "-Ic", page.SCRIPT[0]))
+    output = run("env/bin/python", "-Ic", page.SCRIPT[0])
+    shown = page.output_of(page.TEXT, page.SCRIPT[0])
+    assert page.without_tokens(output) == page.without_tokens(shown)
+
+
+def test_the_first_example_without_a_server_needs_no_set_up(database, monkeypatch):
+    monkeypatch.setenv("DATABASE_URL", page.plain_url(database))
+    monkeypatch.setenv("PYTHONPATH", str(PACKAGE / "src"))
+    text = (REPOSITORY / "docs/clients/python-without-a-server.md").read_text()
+    example = page.blocks_of(text)[0]
+    output = run(sys.executable, "-c", page.patient(example))
+    assert output == page.output_of(text, example)
 
 
 def test_a_clone_installs_and_runs_a_job_without_a_server(
@@ -122,18 +142,16 @@ def test_the_wheel_runs_every_example(
     with contextlib.closing(sqlite3.connect("shop.db")) as db:
         db.execute("CREATE TABLE invoice AS SELECT 7 AS id, FALSE AS paid")
 
-    output = run("env/bin/python", "-Ic", "\n".join([*page.script_of(text), AFTER]))
+    script = page.script_of(text)
+    output = run("env/bin/python", "-Ic", "\n".join([*script, AFTER]))
     cli("lock", "clear-run", "billing", "2027-01")  # every manual uses this key
-    for line in (
-        "billing with",
-        "building the reports",
-        "exporting page 2",
-        "no primary None",
-        """b'{"tea": 3}'""",
-        "stopped: revoked",
-        "elected b'10.0.0.7:8000'",
-    ):
-        assert line in output
+    if shown := "".join(page.output_of(text, example) for example in script):
+        expected = page.without_tokens(shown)
+        assert page.without_tokens(output)[: len(expected)] == expected
+    else:
+        for line in UNSHOWN_OUTPUT:
+            assert line in output
+    assert "elected b'10.0.0.7:8000'" in output
     assert bodies == [b"paid=true"]
     assert Path("summary.json").read_text() == '{"open": 3}'
     with psycopg.connect(database) as connection:
