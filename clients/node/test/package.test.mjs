@@ -47,7 +47,7 @@ test("a git URL installs a package that runs the page's first example", async ()
   await git("commit", "--no-gpg-sign", "-m", "Test");
 
   const fromGit = await new Project().install(`git+file://${repository}`);
-  assert.match(await fromGit.run("example.mjs", pageExample, env), /^holding \d+@/);
+  assert.match(await fromGit.run("example.mjs", pageExample, env), /^holding token \d+\n$/);
   await assertShipsScript(fromGit);
   await fromGit.run("engine.mjs", pageExample.replace("new Client()", "new Client({ engine: process.env.DATABASE_URL })"), { DATABASE_URL: postgres.url });
   assert.match(readFileSync(join(fromGit.dir, "node_modules/holdfast-client/clients/node/dist/THIRD-PARTY-NOTICES.txt"), "utf8"), /==== pg /);
@@ -62,7 +62,7 @@ test("Bun installs the tarball, and runs the page's first example", async () => 
   withBun.write("example.mjs", pageExample);
   const options = { cwd: withBun.dir, env: { ...env, BUN_INSTALL_CACHE_DIR: temporaryDirectory(), DO_NOT_TRACK: "1" } };
   await run(bun, ["add", await withBun.pack()], options);
-  assert.match(await run(bun, ["--no-install", "example.mjs"], options), /^holding \d+@/);
+  assert.match(await run(bun, ["--no-install", "example.mjs"], options), /^holding token \d+\n$/);
 });
 
 test("the repository's root describes the same package", () => {

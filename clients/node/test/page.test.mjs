@@ -7,7 +7,7 @@ import { startHttpGate } from "./support/http-gate.mjs";
 import { installOrms, ormDir } from "./support/orms.mjs";
 import { startPostgres } from "./support/postgres.mjs";
 import { packageDir, run } from "./support/processes.mjs";
-import { Project, compiled, continuedProgram, createExampleTables, examplesOf, patient } from "./support/project.mjs";
+import { Project, compiled, continuedProgram, createExampleTables, examplesOf, isContinuation, outputOf, patient, withoutTokens } from "./support/project.mjs";
 import { Server } from "./support/server.mjs";
 
 const [server, postgres, project] = await Promise.all([Server.start(), startPostgres(), new Project().installTarball(), installOrms()]);
@@ -35,6 +35,7 @@ const orms = {
 const pages = ["clients/typescript", "clients/typescript-orms", "guides/whole-job"];
 const [first, ...others] = pages.flatMap((page) => examplesOf(`docs/${page}.md`));
 const prisma = others.find((code) => code.includes("new PrismaClient"));
+const shownOutput = (code) => pages.map((page) => outputOf(`docs/${page}.md`, code)).join("");
 const titled = (title) => others.find((code) => code.toLowerCase().startsWith(`// ${title}`));
 
 const pgProgram = `
@@ -84,11 +85,15 @@ test("the table of PostgreSQL cases builds each gate with the page's lines", () 
   }
 });
 
-test("the examples run", async (t) => {
+test("the first example prints what the page shows", async () => {
+  assert.equal(withoutTokens(await project.run("example.mjs", first, env)), withoutTokens(shownOutput(first)));
+});
+
+test("the examples run, and print what the pages show", async (t) => {
   const requests = [];
   const { url } = await startHttpGate(t, "prices", (request, response) => response.end(String(requests.push(request.url))));
   const output = await project.run("examples.mjs", compiled(continuedProgram(others)), { ...env, SHOP_URL: url });
-  assert.match(output, /^1 paid\n.*billed\n.*the primary is at 10\.0\.0\.7:8080\n/s);
+  assert.equal(output, [prisma, ...others.filter(isContinuation)].map(shownOutput).join(""));
   assert.deepEqual(requests, ["/prices/7"]);
   assert.deepEqual((await postgres.pool.query("SELECT balance FROM account ORDER BY id")).rows, [{ balance: 70 }, { balance: 30 }]);
   await project.run("pg.mjs", compiled(pgProgram), env);

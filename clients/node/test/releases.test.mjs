@@ -22,7 +22,8 @@ const env = { HOLDFAST_SERVER: server.address, DATABASE_URL: postgres.url };
 function programsOf(tree) {
   const docs = existsSync(join(tree, "docs/clients")) ? "docs/clients" : "docs";
   const pages = [`${docs}/typescript.md`, `${docs}/typescript-orms.md`, "clients/node/README.md"].map((page) => join(tree, page));
-  const [first, ...others] = pages.filter(existsSync).flatMap(examplesOf).filter((code) => code.includes("gate.transaction(") && !code.includes("MySQLGate"));
+  const commits = (code) => code.includes("gate.transaction(") && !code.includes("MySQLGate") && !code.includes("oldToken");
+  const [first, ...others] = pages.filter(existsSync).flatMap(examplesOf).filter(commits);
   const isWhole = (code) => code.includes("pool.end()");
   const blocks = others.filter((code) => !isWhole(code)).map((code) => `{\nconst { PostgresGate } = await import("holdfast-client");\n${code}}\n`);
   return [first.replace(/^(?=await pool\.end)/m, () => blocks.join("")), ...others.filter(isWhole)];

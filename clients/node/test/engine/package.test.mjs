@@ -6,7 +6,7 @@ import { after, describe, test } from "node:test";
 import { build } from "esbuild";
 import { Cluster } from "../support/engine.mjs";
 import { packageDir, run, start, until } from "../support/processes.mjs";
-import { Project, examplesOf } from "../support/project.mjs";
+import { Project, examplesOf, outputOf } from "../support/project.mjs";
 import { releasedTree } from "../support/releases.mjs";
 
 /** Installs the tarball with nothing beside it, not even pg. */
@@ -49,15 +49,15 @@ function testFormats() {
 
 const page = "docs/clients/typescript-without-a-server.md";
 const examplesByName = (path) => new Map(examplesOf(path).map((code) => [/^\/\/ (\w+)\.mjs/.exec(code)[1], code]));
+const paid = "1 paid\n";
 
 async function runExamples(t, project, examples) {
-  assert.deepEqual([...examples.keys()], ["locks", "migrate", "pay", "billing"]);
   const engine = await cluster.emptyEngine();
   await engine.sql("CREATE TABLE invoice (paid boolean); INSERT INTO invoice VALUES (false); GRANT UPDATE ON invoice TO app");
   const env = { PATH, OWNER_URL: engine.direct, DATABASE_URL: engine.url({ login: "app" }) };
   project.write("locks.mjs", examples.get("locks"));
   await project.run("migrate.mjs", examples.get("migrate"), env);
-  assert.equal(await project.run("pay.mjs", examples.get("pay"), env), "1 paid\n");
+  assert.equal(await project.run("pay.mjs", examples.get("pay"), env), paid);
 
   // Each replica fires every second, and reports when a call has ended.
   const billing = examples.get("billing").replace("0 3 * * *", "* * * * * *").replace(/\} catch|\}, \{ timezone/, 'console.log("ended");$&');
@@ -81,7 +81,18 @@ function testPage() {
     assert.equal(await run(process.execPath, [tsc, ...options, ...files], { cwd: application.dir, timeout: 0 }).catch((error) => error.stdout || error), "");
   });
 
-  test("the page's examples run, as a role that cannot create tables", (t) => runExamples(t, application, examples));
+  test("the page's first example needs no set-up, and prints what the page shows", async () => {
+    const [project, engine] = await Promise.all([bareProject(), cluster.emptyEngine()]);
+    project.write("locks.mjs", examples.get("locks"));
+    const report = examples.get("report");
+    assert.equal(await project.run("report.mjs", report, { PATH, DATABASE_URL: engine.direct }), outputOf(page, report));
+  });
+
+  test("the page's examples run, as a role that cannot create tables", async (t) => {
+    assert.deepEqual([...examples.keys()], ["locks", "report", "billing", "migrate", "pay"]);
+    assert.equal(outputOf(page, examples.get("pay")), paid);
+    await runExamples(t, application, examples);
+  });
 
   test("the page's examples run, as release 0.9.0 had them", async (t) => {
     const project = await bareProject();

@@ -12,16 +12,29 @@ export function examplesOf(path) {
   return Array.from(page.matchAll(/^```[jt]s\n(.*?)^```$/gms), ([, code]) => code);
 }
 
+/** Returns the block after an example of a Markdown file if it shows output, or else "". */
+export function outputOf(path, example) {
+  const [, rest = ""] = readFileSync(resolve(repositoryDir, path), "utf8").split(`\n${example}\`\`\`\n`);
+  const [, language, text] = /^```(\w+)\n(.*?)^```$/ms.exec(rest) ?? [];
+  return language === "text" ? text : "";
+}
+
+/** Hides the numbers of tokens, which depend on the server's earlier grants. */
+export const withoutTokens = (output) => output.replace(/token \d+/g, "token N");
+
 /** Lifts Prisma's timeouts, which a stall of a busy machine can exceed. */
 export function patient(code) {
   return code.replace("new PrismaClient({", "$& transactionOptions: { maxWait: 120_000, timeout: 120_000 },");
 }
 
-/** Joins Prisma's example and its continuations, each in a block of its own. An example that begins with a title stands alone. */
+/** Reports whether an example continues Prisma's. One that creates a client, or begins with a title, stands alone. */
+export const isContinuation = (code) => !code.includes("new Client(") && !code.startsWith("// ");
+
+/** Joins Prisma's example and its continuations, each in a block of its own. */
 export function continuedProgram(examples) {
   const imports = /^import .*\n/gm;
   const prisma = examples.find((code) => code.includes("new PrismaClient"));
-  const continuations = examples.filter((code) => !code.includes("new Client(") && !code.startsWith("// "));
+  const continuations = examples.filter(isContinuation);
   const [setup, ending] = patient(prisma).split(/^(?=await pool\.end)/m);
   const blocks = continuations.map((code) => `{\n${code.replace(imports, "")}}\n`);
   return [...new Set(continuations.flatMap((code) => code.match(imports) ?? [])), setup, ...blocks, ending].join("");
