@@ -1,5 +1,5 @@
-// TypeScript, Python and the last release's command take locks from each other's paused holders. For each line of input,
-// a contender takes its lock, arms the gate, and writes until a write fails. It then prints a line.
+// TypeScript, Python and the command, of this tree and of releases, take locks from each other's paused holders. For each line
+// of input, a contender takes its lock, arms the gate, and writes until a write fails. It then prints a line.
 // HOLDFAST_TEST_TAKEOVERS sets the length of the test.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -11,13 +11,12 @@ import { Cluster } from "../support/engine.mjs";
 import { findProgram } from "../support/postgres.mjs";
 import { inFullTier, packageDir, until } from "../support/processes.mjs";
 import { repositoryDir } from "../support/project.mjs";
-import { releasedBinary, releasedTree } from "../support/releases.mjs";
+import { builtReleases, releasedBinary, releasedTree } from "../support/releases.mjs";
+import { binary } from "../support/server.mjs";
 
-const release = "1663d4ea";
+const releases = inFullTier ? ["1663d4ea", "309e8e5d", (await builtReleases()).at(-1)] : ["1663d4ea"];
 const takeovers = Number(process.env.HOLDFAST_TEST_TAKEOVERS ?? (inFullTier ? 500 : 10));
 const lockCount = takeovers > 50 ? 8 : 2;
-const releasedCommand = await releasedBinary(release);
-const releasedPython = join(await releasedTree(release), "clients/python/src");
 const python = process.env.HOLDFAST_TEST_PYTHON ?? join(repositoryDir, "clients/python/.venv/bin/python");
 
 const cluster = await Cluster.start("track_commit_timestamp=on");
@@ -45,13 +44,18 @@ for _ in sys.stdin:
 const commandLoop = `while read _; do "$0" run "$LOCK" --engine "$ENGINE" --ttl 2s --fence DATABASE_URL -- sh -c "$1" "$2" >&2 </dev/null; echo; done`;
 const commandJob = `printf '%s \\\\watch 0.05\\n' "INSERT INTO ledger VALUES ('$LOCK', \${HOLDFAST_TOKEN%%@*}, '$WRITER')" | "$0" -Xq -v ON_ERROR_STOP=1 "$DATABASE_URL"`;
 const node = [process.execPath, join(packageDir, "test/engine/contender.mjs")];
+const commandWriter = (program) => ({ command: ["sh", "-c", commandLoop, program, commandJob, findProgram("psql")] });
 const writers = {
   typescript: { command: node },
   python: { command: [python, "-c", pythonContender], env: { PYTHONPATH: join(repositoryDir, "clients/python/src") } },
   "pooled typescript": { command: node, env: { ENGINE: engine.url() } },
-  "released command": { command: ["sh", "-c", commandLoop, releasedCommand, commandJob, findProgram("psql")] },
-  "released python": { command: [python, "-c", pythonContender], env: { PYTHONPATH: releasedPython } },
+  command: commandWriter(binary),
 };
+for (const release of releases) {
+  const sources = join(await releasedTree(release), "clients/python/src");
+  writers[`command of ${release}`] = commandWriter(await releasedBinary(release));
+  writers[`python of ${release}`] = { command: [python, "-c", pythonContender], env: { PYTHONPATH: sources } };
+}
 
 /** A process group that writes under one lock. */
 class Contender {
