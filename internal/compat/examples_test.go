@@ -33,7 +33,7 @@ func TestReleasedGoExamples(t *testing.T) {
 			t.Fatal("the release's pages have no whole program")
 		}
 		writeFiles(t, module, map[string]string{"main.go": strings.ReplaceAll(program[1], "127.0.0.1:7433", servers)})
-		run(t, nil, "go", "-C", module, "run", "main.go")
+		run(t, nil, "env", "HOLDFAST_SERVER="+servers, "go", "-C", module, "run", "main.go")
 		if strings.Contains(program[1], "shop.db") {
 			wantInvoiceRow(t, filepath.Join(module, "shop.db"))
 		} else {
