@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.TimeUnit.MINUTES;
 import static java.util.stream.Collectors.joining;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertLinesMatch;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import holdfast.testsupport.Releases;
@@ -50,6 +51,9 @@ class PageTest {
           "clients/older-interfaces.md",
           "docs/reference/older-interfaces.md");
 
+  private static final Pattern DATE_OR_TOKEN =
+      Pattern.compile("\\d{4}-\\d\\d-\\d\\d|(?<=token |offered |seen )\\d+");
+
   private static final String QUICK_START = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC";
 
   private static final String JAVAC =
@@ -84,6 +88,9 @@ class PageTest {
     project = directory.resolve("shop");
     writeExamples(page, project.resolve("src/main/java/example"));
     append("java/example/Examples.java", template("StarterExample.java.txt"));
+    append(
+        "java/FirstLock.java",
+        blocks(page, "java").filter(code -> code.startsWith("import")).collect(joining()));
     append("resources/application.properties", blocks(page, "properties").collect(joining()));
     append(
         "java/db/migration/V2__Install_holdfast.java",
@@ -115,12 +122,36 @@ class PageTest {
     try (TestServer server = TestServer.start();
         TestDatabase database = TestDatabase.create()) {
       use(server, database);
+      List<String> shown = shownOutput("clients/java.md");
+      String first = java(project, "target/classes:$LIBRARIES", "FirstLock");
+      assertLinesMatch(shown.subList(0, 1), first.lines().toList());
       // Flyway installs the gate.
       runSpringExamples(project, "target/classes:$WITH_STARTER", "example.StarterExample");
       java(project, "target/classes:$NO_DATABASE", "example.NoDatabaseExample");
       shell(directory, commands(page, "holdfast"));
-      runPlainExamples(project, "target/classes:$LIBRARIES", database);
+      String output = runPlainExamples(project, "target/classes:$LIBRARIES", database);
+      assertPrints(shown.subList(1, shown.size()), output);
+      assertPrints(
+          shownOutput("clients/spring.md"),
+          java(project, "target/classes:$WITH_STARTER", "example.TakeoverExample"));
+      assertEquals(List.of("0"), database.execute("SELECT count(*) FROM invoice WHERE paid"));
     }
+  }
+
+  /** Returns a pattern for each line of a page's output. Dates and tokens may differ. */
+  private static List<String> shownOutput(String name) throws IOException {
+    String text = Files.readString(CLIENT.resolve("../../docs").resolve(name));
+    return blocks(text, "text")
+        .flatMap(String::lines)
+        .map(Pattern::quote)
+        .map(line -> DATE_OR_TOKEN.matcher(line).replaceAll("\\\\E[-0-9]+\\\\Q"))
+        .toList();
+  }
+
+  /** The output must have these lines in order. The libraries log other lines between them. */
+  private static void assertPrints(List<String> patterns, String output) {
+    String any = String.join("|", patterns);
+    assertLinesMatch(patterns, output.lines().filter(line -> line.matches(any)).toList(), output);
   }
 
   static List<String> releases() throws Exception {
@@ -155,7 +186,10 @@ class PageTest {
         use(server, database);
         shell(directory, commands(releasedPage, "holdfast"));
         runSpringExamples(tree, classPath, "example.SpringExamples");
-        runPlainExamples(tree, classPath, database);
+        String output = runPlainExamples(tree, classPath, database);
+        for (String line : List.of("billing ", "exporting page 2", "primary is 10.0.0.7:8080")) {
+          assertTrue(output.contains(line), output);
+        }
       }
     }
     if (hasStarter) {
@@ -187,14 +221,12 @@ class PageTest {
     assertTrue(output.contains("holding the registry's lock"), output);
   }
 
-  private void runPlainExamples(Path root, String classPath, TestDatabase database)
+  private String runPlainExamples(Path root, String classPath, TestDatabase database)
       throws Exception {
     String output = java(root, classPath, "example.PlainExamples");
-    for (String line : List.of("billing with", "exporting page 2", "primary is 10.0.0.7:8080")) {
-      assertTrue(output.contains(line), output);
-    }
     assertEquals(List.of("reminded"), database.execute("SELECT note FROM invoice WHERE paid"));
     assertEquals(List.of("70", "130"), database.execute("SELECT balance FROM account ORDER BY id"));
+    return output;
   }
 
   private String java(Path root, String classPath, String main) throws Exception {
@@ -238,11 +270,16 @@ class PageTest {
     shell(CLIENT, "tar -c --exclude=target --exclude=.reduced-pom.xml . | tar -x -C \"$COPY\"");
   }
 
-  /** An example that starts with an annotation is a class. The others are statements. */
+  /**
+   * An example that starts with an annotation is a class, and one that starts with a package or an
+   * import is a file. The others are statements.
+   */
   private static void writeExamples(String page, Path sources) throws IOException {
     String classes = blocks(page, "java").filter(code -> code.startsWith("@")).collect(joining());
     String statements =
-        blocks(page, "java").filter(code -> !code.matches("(?s)(@|package).*")).collect(joining());
+        blocks(page, "java")
+            .filter(code -> !code.matches("(?s)(@|package|import).*"))
+            .collect(joining());
     String components =
         Pattern.compile("@Component\nclass (\\w+)")
             .matcher(classes)
