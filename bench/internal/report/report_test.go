@@ -42,6 +42,25 @@ func TestTable(t *testing.T) {
 	}
 }
 
+func TestTableComparesWithTheBetterSettingOfEtcd(t *testing.T) {
+	for _, c := range []struct {
+		unit          string
+		toAll, leader float64
+		ratio         string
+	}{
+		{"pairs/s", 2, 4, "2×"},
+		{"pairs/s", 4, 2, "2×"},
+		{"ms", 16, 32, "0.5×"},
+		{"ms", 32, 16, "0.5×"},
+	} {
+		all := []Series{series(Holdfast, "", 8), series(Etcd, "", c.toAll), series(EtcdLeader, "", c.leader)}
+		got := Results{{Unit: c.unit, Target: Target{Peer: Etcd}, Series: all}}.Markdown()
+		if !strings.HasSuffix(got, "| "+c.ratio+" |\n") {
+			t.Errorf("want the ratio %s in\n%s", c.ratio, got)
+		}
+	}
+}
+
 func TestRerunReplacesOnlyItsOwnSeries(t *testing.T) {
 	dir := t.TempDir()
 	first := Results{{Name: "b", Order: 2, Series: []Series{series(Holdfast, "first", 10), series(Etcd, "first", 5)}}}

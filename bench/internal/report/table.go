@@ -73,6 +73,20 @@ func (r Row) comparison(peer string) string {
 	return Number(ratio) + "×"
 }
 
+// bestSetting returns the series in which a peer did best. Only etcd has two.
+func (r Row) bestSetting(peer string) string {
+	toLeader, measured := r.ratio(EtcdLeader)
+	if peer != Etcd || !measured {
+		return peer
+	}
+	toAll, _ := r.ratio(Etcd)
+	isRate := strings.HasSuffix(r.Unit, "/s")
+	if (isRate && toLeader < toAll) || (!isRate && toLeader > toAll) {
+		return EtcdLeader
+	}
+	return Etcd
+}
+
 // verdict states the target and whether it is met, or returns "" if there is none.
 func (r Row) verdict() string {
 	t := r.Target
@@ -140,7 +154,7 @@ func (rs Results) Markdown() string {
 		}
 		cells := []string{
 			r.Title + " (" + r.Unit + ")", r.series(Holdfast).value(), r.series(Etcd).value(), r.series(EtcdLeader).value(),
-			strings.Join(others, "; "), r.comparison(r.Target.Peer),
+			strings.Join(others, "; "), r.comparison(r.bestSetting(r.Target.Peer)),
 		}
 		fmt.Fprintf(&b, "| %s |\n", strings.Join(cells, " | "))
 	}
