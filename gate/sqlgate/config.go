@@ -19,7 +19,8 @@ const (
 )
 
 // Errors returned by a gate, in addition to those of package fence. If Do fails,
-// nothing was written, unless the error wraps ErrOutcomeUnknown.
+// nothing was written, unless the error wraps ErrOutcomeUnknown or the caller's function
+// has committed the transaction itself.
 var (
 	// ErrCannotFence is wrapped by New when the database's configuration is unsafe for
 	// fencing. The message explains what to change.

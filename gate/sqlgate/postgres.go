@@ -89,10 +89,10 @@ func (g *Postgres) Move(ctx context.Context, m fence.Move) error {
 // The gate sets no time limit unless Config.Bound is set. With it, the server ends the
 // transaction after half of Bound of idle time, and statements wait at most Bound for row locks.
 //
-// If Do fails, nothing was written, unless the error wraps [ErrOutcomeUnknown]. If
-// the connection breaks during the commit, Do asks the server for the outcome. It
-// remains unknown if the server crashed or failed over meanwhile, or if synchronous
-// standbys do not confirm the commit.
+// If Do fails, nothing was written, unless fn has committed the transaction itself or
+// the error wraps [ErrOutcomeUnknown]. If the connection breaks during the commit, Do
+// asks the server for the outcome. It remains unknown if the server crashed or failed
+// over meanwhile, or if synchronous standbys do not confirm the commit.
 //
 // An error from fn is returned unchanged, or joined with a refusal if the server
 // ended the transaction and t is now stale, or with [ErrAborted] if it reports the
