@@ -170,9 +170,15 @@ func redisSite(t *testing.T, _ string) recipeSite {
 // gateRecipe returns a named code block of the gates' pages.
 func gateRecipe(t *testing.T, name string) string {
 	t.Helper()
+	return gatePageMatch(t, "(?s)<!-- recipe: "+name+" -->\n```\\w+\n(.*?)```")
+}
+
+// gatePageMatch returns the first group of a pattern's match in the gates' pages.
+func gatePageMatch(t *testing.T, pattern string) string {
+	t.Helper()
 	pages, err := filepath.Glob("../../docs/gates/*.md")
 	noError(t, err)
-	recipe := regexp.MustCompile("(?s)<!-- recipe: " + name + " -->\n```\\w+\n(.*?)```")
+	recipe := regexp.MustCompile(pattern)
 	for _, path := range pages {
 		page, err := os.ReadFile(path)
 		noError(t, err)
@@ -180,7 +186,7 @@ func gateRecipe(t *testing.T, name string) string {
 			return string(m[1])
 		}
 	}
-	t.Fatalf("no page has the recipe %q", name)
+	t.Fatalf("no page matches %q", pattern)
 	return ""
 }
 

@@ -157,7 +157,7 @@ func TestMySQLReplicationAndRestart(t *testing.T) {
 func (s *mysqlShop) checkAcceptedRisk() {
 	s.exec(`SET GLOBAL innodb_flush_log_at_trx_commit = 2, GLOBAL sync_binlog = 0`)
 	s.wantCannotFence(sqlgate.InstallMySQL(s.Context(), s.admin), "holdfast_accept_lost_commits")
-	s.exec(codeBlocks(s.T, "mysql", "Install", "sql")[1])
+	s.exec(codeBlocks(s.T, "mysql", "Server settings", "sql")[0])
 	s.must(sqlgate.InstallMySQL(s.Context(), s.admin))
 	s.must(s.do(s.open("risk"), 1))
 	s.exec(`SET GLOBAL innodb_flush_log_at_trx_commit = 0`)
