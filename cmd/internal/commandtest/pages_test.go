@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"holdfast/internal/testkit/exampletest"
 )
 
 // exampleURL is the address that readers replace with their own.
@@ -38,7 +40,12 @@ func TestPagesRunACrontabLineOnce(t *testing.T) {
 		check(t, os.WriteFile(filepath.Join(bin, "make-invoices"), []byte("#!/bin/sh\necho billed\n"), 0o700))
 		// The schedule moves half a day away, so that no new occurrence begins during the test.
 		schedule := fmt.Sprintf("0 %d * * *", time.Now().Add(12*time.Hour).Hour())
-		crontab := strings.NewReplacer("/usr/local/bin", bin, exampleURL, s.url("postgres"), "0 2 * * *", schedule).Replace(pageBlock(t, page, "0 2 * * * "))
+		crontab := strings.NewReplacer(
+			"/usr/local/bin", bin,
+			exampleURL, s.url("postgres"),
+			strings.Replace(exampleURL, ":secret", "", 1), s.url("postgres"), // the password is in ~/.pgpass
+			"0 2 * * *", schedule,
+		).Replace(pageBlock(t, page, "0 2 * * * "))
 		variables, line, _ := strings.Cut(crontab, "\n"+schedule)
 		args := append([]string{"env", "-i"}, strings.Split(variables, "\n")...)
 		args = append(args, "/bin/sh", "-c", line)
@@ -56,6 +63,16 @@ func TestReadmeFencesAMigration(t *testing.T) {
 	example := strings.Replace(pageBlock(t, "README.md", "--fence"), exampleURL, "'"+s.url("postgres")+"'", 1)
 	s.sh(`cd "$SCRATCH"; echo "$MIGRATION" >migration.sql` + "\n" + example).expect(0)
 	s.want("TABLE migrated", "joined")
+}
+
+func TestPageFencesACommand(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.setenv("HOLDFAST_SERVER=")
+	example := exampletest.ReadTranscript(t, "../../../docs/guides/fence-a-command.md", "--fence DATABASE_URL")
+	output := s.sh(strings.Replace(example.Script, exampleURL, "'"+s.url("postgres")+"'", 1)).expect(0)
+	example.Check(t, output)
+	s.want("SELECT count(*) FROM invoices", "0")
 }
 
 func TestPageGivesPsqlAFencedAddress(t *testing.T) {
