@@ -11,7 +11,16 @@ import (
 	"testing"
 
 	"holdfast/cmd/internal/cli/exit"
+	"holdfast/internal/testkit/exampletest"
 	"holdfast/internal/testkit/pgtest"
+)
+
+const (
+	jobsPage      = "../../docs/guides/jobs.md"
+	pipelinesPage = "../../docs/guides/pipelines.md"
+	nightly       = "0 2 * * *"
+	// tokenDomain matches the part of a token that differs between services.
+	tokenDomain = `@[0-9a-f]{32}\.[0-9a-f]{16}`
 )
 
 // A recipeShell runs the sh blocks of the pages on jobs and pipelines unchanged.
@@ -35,7 +44,7 @@ func newRecipeShell(t *testing.T) *recipeShell {
 // blocks returns the n sh blocks under a heading.
 func (r *recipeShell) blocks(heading string, n int) (blocks []string) {
 	r.t.Helper()
-	pages := readFile("../../docs/guides/jobs.md") + readFile("../../docs/guides/pipelines.md")
+	pages := readFile(jobsPage) + readFile(pipelinesPage)
 	_, section, _ := strings.Cut(pages, "# "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
@@ -69,17 +78,17 @@ func TestRecipesForJobs(t *testing.T) {
 	r.sh(r.blocks("Any command", 1)[0]).expect(0)
 	r.logged("make-report", 1)
 
-	trial := r.blocks("Running jobs under a lock", 1)[0]
-	r.sh(trial).expect(0).prints("made\nsent")
+	trial := exampletest.ReadTranscript(t, jobsPage, "run trial")
+	trial.Check(t, r.sh("exec 2>&1\n"+trial.Script).expect(0).stdout.String())
 
-	check := r.blocks("Scheduled jobs", 1)[0]
+	check := r.blocks("Find failed and missed runs", 4)[1]
 	r.sh(check).expect(exit.Failure)
 	// The hosts are a crontab, a timer and a CronJob. Their schedule moves away from the present.
 	daily, _ := farSchedule()
 	var hosts []*program
 	for _, pattern := range []string{`(?m)^0 2 \* \* \* (.*)`, `ExecStart=(.*)`, `command: \[(.*)\]`} {
-		line := regexp.MustCompile(pattern).FindStringSubmatch(readFile("../../docs/guides/jobs.md"))[1]
-		hosts = append(hosts, r.sh("TZ=UTC "+strings.NewReplacer("0 2 * * *", daily[1], ",", "").Replace(line)))
+		line := regexp.MustCompile(pattern).FindStringSubmatch(readFile(jobsPage))[1]
+		hosts = append(hosts, r.sh("TZ=UTC "+strings.NewReplacer(nightly, daily[1], ",", "").Replace(line)))
 	}
 	for _, host := range hosts {
 		host.expect(0).quiet()
@@ -91,6 +100,33 @@ func TestRecipesForJobs(t *testing.T) {
 		r.sh(r.blocks("Run once for each key", 1)[0]).expect(0)
 	}
 	r.logged("make-invoices", 3)
+}
+
+func TestRecipesForAFailedJob(t *testing.T) {
+	t.Parallel()
+	r := newRecipeShell(t)
+	daily, occurrence := farSchedule()
+	repeats := r.blocks("Repeat a failed run", 2)
+	today := strings.NewReplacer(nightly, daily[1], "2027-03-14T02:00:00Z", occurrence)
+	r.sh("touch broken; TZ=Etc/UTC " + today.Replace(repeats[0])).expect(1)
+
+	check := exampletest.ReadTranscript(t, jobsPage, "job check")
+	check.Output = today.Replace(check.Output)
+	report := r.sh("exec 2>&1; export TZ=Etc/UTC; " + check.Script).expect(exit.Failure)
+	check.Check(t, report.stdout.String(), `\S+ ago`, `\w{3} [\d-]{10} [\d:]{8}`)
+
+	r.sh("TZ=Etc/UTC " + today.Replace(repeats[0])).expect(1)
+	r.sh("rm broken; " + today.Replace(repeats[1])).expect(0)
+	r.logged("make-invoices", 3)
+	r.sh(check.Script).expect(0).quiet()
+}
+
+func TestTroubleshootingPageShowsAHolder(t *testing.T) {
+	t.Parallel()
+	r := newRecipeShell(t)
+	get := exampletest.ReadTranscript(t, "../../docs/operate/troubleshooting.md", "lock get")
+	holder := r.sh("holdfast run billing --ttl 5m --label invoices -- sh -c '" + get.Script + "'").expect(0)
+	get.Check(t, holder.stdout.String(), tokenDomain, `(?m)( on|^ +host:) +[^\s,]+`, `(?m)(since|last renewal):.*`, `\d+`)
 }
 
 func TestRecipeMigration(t *testing.T) {
@@ -117,6 +153,7 @@ func TestRecipePipeline(t *testing.T) {
 	steps := r.blocks("A pipeline with several steps", 3)
 	r.sh(steps[2]).expect(exit.Missing)
 	token := r.sh(steps[0]).expect(0).stdout.String()
+	exampletest.ReadTranscript(t, pipelinesPage, "lock acquire").Check(t, token, `^\d+`+tokenDomain)
 	// The last step of a pipeline that never got the lock used to release this hold.
 	r.sh("RUN_ID=2; " + steps[2]).expect(exit.Missing)
 	r.sh(steps[1]).expect(0)
