@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/exampletest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 )
@@ -84,6 +85,18 @@ func (s *site) awaitOnAdmin(script, pattern string) {
 	})
 }
 
+// awaitStatus waits until the cluster's status is the page's, with any member as the leader.
+func (s *site) awaitStatus(shown exampletest.Transcript) {
+	s.t.Helper()
+	var output string
+	defer func() { s.t.Logf("%s%s", shown.Script, output) }()
+	const ids, logAndRelease = `\b[0-9a-f]{12,}\b`, `\d+ +\d+ +v\S+`
+	testwait.Until(s.t, "the status that the page shows", func() bool {
+		output = s.onAdmin("set +e; exec 2>&1; " + shown.Script + "true")
+		return shown.Matches(output, `n\d leads in term \d+`, `leader|voter`, ids, logAndRelease)
+	})
+}
+
 // followProductionPage runs each block of the page as it is written, with the package in dist.
 func followProductionPage(t *testing.T, dist string) {
 	if os.Geteuid() != 0 {
@@ -106,8 +119,9 @@ func followProductionPage(t *testing.T, dist string) {
 	for n := 1; n <= 3; n++ {
 		s.onHost(n, start)
 	}
-	s.awaitOnAdmin(status, `leads in term`)
-	contains(t, s.onAdmin(lock), "I hold the lock")
+	page := filepath.Join(root, "docs/operate/production.md")
+	s.awaitStatus(exampletest.ReadTranscript(t, page, status))
+	exampletest.ReadTranscript(t, page, lock).Check(t, s.onAdmin(lock))
 	s.onAdmin(backup)
 	testwait.Until(t, "a second backup, taken as cron does", func() bool {
 		return s.onAdmin("env -i PATH=/usr/bin:/bin $PWD/backup.sh >/dev/null || true; ls backups | wc -l") != "1"
