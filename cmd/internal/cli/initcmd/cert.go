@@ -165,7 +165,8 @@ func rotateCmd() *cobra.Command {
 		Use:   "rotate-ca [--finish]",
 		Short: "Replace both authorities and every certificate",
 		Long: `Replaces the authorities in two steps. After each, copy every subdirectory to
-where it is used, in any order; nothing needs a restart.
+where it is used, in any order. Between the steps, restart the clients that
+never reload their files.
 
 1. 'rotate-ca' creates new authorities and renews every certificate with them.
    Old and new files accept each other.
