@@ -24,6 +24,9 @@ const (
 	handoverSpeedup = 5
 )
 
+// maxPaces is the most locks whose pace is remembered. All are forgotten when another is added.
+const maxPaces = 256
+
 // A waiter is a request that has no final answer yet.
 type waiter struct {
 	request, lock, key string
@@ -31,6 +34,7 @@ type waiter struct {
 	rung               chan struct{} // gets something whenever the request should be looked at
 	queued             bool          // it has waited
 	looksForAll        bool          // its next look is also that of the others in its line
+	turn               uint64        // see [pace.pause]; 0 until it is queued behind a holder
 }
 
 // A line has the waiters for one lock. They share their regular looks, so that the database's load
@@ -61,6 +65,7 @@ type bell struct {
 		hears  bool
 		stop   context.CancelFunc // ends the listener; nil if there is none
 		lines  map[string]*line   // by lock
+		paces  map[string]pace    // by lock; they outlast the waiters, whose next waits may be short
 		queued int                // waiters
 		linger *time.Timer        // ends a listener that nobody needs; may be nil
 	}
@@ -69,6 +74,7 @@ type bell struct {
 func newBell(open context.Context, current func() *route, sharing *pgruns.Sharing) *bell {
 	b := &bell{channel: "holdfast_" + newID(), route: current, open: open, sharing: sharing}
 	b.mu.lines = make(map[string]*line)
+	b.mu.paces = make(map[string]pace)
 	return b
 }
 
@@ -135,14 +141,15 @@ func (b *bell) wait(ctx context.Context, w *waiter, ttl time.Duration) error {
 	pause := b.beginWait(w, ttl)
 	w.looksForAll = false
 	for began := time.Now(); ; {
+		early := b.earlyPause(w, pause)
 		select {
 		case <-w.rung:
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(pause*3/4 + rand.N(pause/4)):
+		case <-time.After(min(early, pause*3/4+rand.N(pause/4))):
 		}
-		if b.takeTurn(w, pause, time.Since(began)) {
+		if b.takeTurn(w, pause, early, time.Since(began)) {
 			return nil
 		}
 	}
@@ -167,15 +174,26 @@ func (b *bell) beginWait(w *waiter, ttl time.Duration) time.Duration {
 	return min(unheard, ttl/10)
 }
 
+// earlyPause returns the pause that the pace of its lock allows a waiter. It is limit, unless there
+// is a pooler and the grant is near.
+func (b *bell) earlyPause(w *waiter, limit time.Duration) time.Duration {
+	if !b.pooled.Load() {
+		return limit
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return min(b.mu.paces[w.lock].pause(w.turn, len(b.mu.lines), time.Now()), limit)
+}
+
 // takeTurn reports whether a waiter should look now.
-func (b *bell) takeTurn(w *waiter, pause, waited time.Duration) bool {
+func (b *bell) takeTurn(w *waiter, pause, early, waited time.Duration) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	others := len(w.line.waiters) - 1
 	if time.Since(w.line.handover) < handoverPeriod {
 		pause /= handoverSpeedup
 	}
-	if time.Since(w.line.looked) >= pause {
+	if time.Since(w.line.looked) >= min(pause, early) {
 		w.line.looked = time.Now()
 		w.looksForAll = others > 0
 		return true
@@ -192,6 +210,9 @@ func (b *bell) noteHolder(w *waiter, a answer) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if a.Holder != nil && (w.queued || a.State == "waiting") {
+		b.notePace(w, a)
+	}
 	if grant == 0 || grant == w.line.grant {
 		return
 	}
@@ -199,6 +220,18 @@ func (b *bell) noteHolder(w *waiter, a answer) {
 		w.line.handover = time.Now()
 	}
 	w.line.grant = grant
+}
+
+// notePace requires b.mu, and an answer with a holder.
+func (b *bell) notePace(w *waiter, a answer) {
+	if w.turn == 0 { // it has just become the last waiter
+		w.turn = a.Holder.Number + uint64(a.Waiters)
+	}
+	p, known := b.mu.paces[w.lock]
+	if !known && len(b.mu.paces) >= maxPaces {
+		clear(b.mu.paces)
+	}
+	b.mu.paces[w.lock] = p.after(a.Holder.Number, time.Duration(a.Holder.Held)*time.Millisecond, a.Waiters, time.Now())
 }
 
 func (w *waiter) ring() {

@@ -10,7 +10,7 @@
 //
 // Waiters are woken by NOTIFY on one dedicated connection. Behind a pooler, where
 // that is not possible, a locker polls each lock about ten times a second, and more often
-// while it changes hands.
+// while it changes hands quickly.
 //
 // The runs of [holdfast.FencedLocker.RunOnceFor] and [OnceFor] are kept in a fifth table.
 package pglock

@@ -20,7 +20,7 @@ func TestLineLooksMoreOftenWhileItsLockChangesHands(t *testing.T) {
 			b.noteHolder(w, answer{State: "held", Number: step.grant})
 			looks := 0
 			for range 1000 {
-				if b.takeTurn(w, unheard, 0) {
+				if b.takeTurn(w, unheard, unheard, 0) {
 					looks++
 				}
 				<-tick

@@ -17,13 +17,13 @@ from ..errors import Denied, Unavailable
 from .calls import Calls
 from .errors import Missing
 from .lending import LentLink, QueryExchange
+from .pace import MIN_PAUSE, POLL_SECONDS, Pace
 from .pool import Pool
 from .schedule import Statement
 from .steps import Outcome, Step
 
-_POLL_SECONDS = 0.1  # behind a pooler, where no notification arrives
 _MAX_POLL_SECONDS = 1.5
-_MAX_POLLS_PER_SECOND = 500  # for all locks together
+_MAX_PACES = 256  # all are forgotten when another is added
 # A new waiter with a key polls quickly for this long. Otherwise the end of a short wait
 # could not tell a holder that has started the key from one that is still arming.
 _KEY_START_SECONDS = 1.0
@@ -40,6 +40,7 @@ class _Operation:
         self.timer: Timer | None = None  # for the next poll
         self.is_parked = False  # whether it is queued, and no attempt is under way
         self.is_woken = False  # whether the running attempt may miss a grant
+        self.turn = 0  # see `Pace.pause`; 0 until it is queued behind a holder
         self.timeouts = 0
         self.pauses: Backoff | None = None  # set while its attempts fail
 
@@ -64,6 +65,8 @@ class EngineChannel:
         self._operations: dict[Call, _Operation] = {}
         self._acquires: dict[str, _Operation] = {}  # those that may wait, by request
         self._queues: dict[str, dict[_Operation, None]] = {}  # by lock
+        # By lock. They outlast the waiters, whose next waits may be short.
+        self._paces: dict[str, Pace] = {}
         # Failed operations by subject, and later ones that must not overtake them.
         self._delayed: dict[str, list[_Operation]] = {}
         pool.join(self)
@@ -146,7 +149,20 @@ class EngineChannel:
             return self._failed(operation, step.subject, result)
         if operation.call.method == "Release" and not self._pool.listens:
             self._wake_first(step.subject)
+        if isinstance(result, dict) and result.get("holder") and not self._pool.listens:
+            self._note_pace(operation, result)
         self._continue(operation, step.outcome(result))
+
+    def _note_pace(self, operation: _Operation, answer: Message) -> None:
+        lock, holder, waiters = operation.call.lock, answer["holder"], answer["waiters"]
+        if not operation.turn:
+            if answer["state"] != "waiting":
+                return
+            operation.turn = holder["number"] + waiters  # it is the last waiter
+        if lock not in self._paces and len(self._paces) >= _MAX_PACES:
+            self._paces.clear()
+        pace, held = self._paces.get(lock, Pace()), holder["held_ms"] / 1000
+        self._paces[lock] = pace.after(holder["number"], held, waiters, now())
 
     def _failed(self, operation: _Operation, subject: str, error: Retry) -> None:
         if isinstance(error, Misconfigured) and not self._calls.session:
@@ -183,15 +199,19 @@ class EngineChannel:
             # Replicas ask for a key together, and the winner confirms it once armed.
             self._poll(operation, soon=has_key and (is_new or is_recent))
         elif has_key:  # it cannot be next, but its key may get used
-            self._wake_after(operation, max(1, _POLL_SECONDS * len(queue)))
+            self._wake_after(operation, max(1, POLL_SECONDS * len(queue)))
 
     def _poll(self, operation: _Operation, soon: bool = False) -> None:
         """Check a lock's first waiter later. No notification reports a dead holder."""
-        pause = _POLL_SECONDS
-        if self._pool.listens and not soon:
+        locks = len(self._queues)
+        if not self._pool.listens:
+            pace = self._paces.get(operation.call.lock, Pace())
+            pause = pace.pause(operation.turn, locks, now())
+        elif soon:
+            pause = POLL_SECONDS
+        else:
             pause = min(self._settings.ttl / 10, _MAX_POLL_SECONDS)
-        least = len(self._queues) / _MAX_POLLS_PER_SECOND
-        self._wake_after(operation, max(pause, least))
+        self._wake_after(operation, max(pause, locks * MIN_PAUSE))
 
     def _wake_after(self, operation: _Operation, pause: float) -> None:
         if operation.timer:

@@ -22,6 +22,9 @@ _SETTINGS = {
     "statement_timeout": "0",  # the pool has its own limits
     "client_min_messages": "warning",  # only a warning reports an unconfirmed commit
 }
+# A prepared query keeps its plan, which must not scan a table that was small at first.
+# Where a scan is unavoidable, its raised cost would otherwise start the JIT compiler.
+_INDEX_PLANS = "SET enable_seqscan = off; SET jit = off"
 # Calls the functions that tokens are made from. A standby refuses them with the same
 # SQLSTATE as Aurora, so it must not get that far.
 _PROBE = """SELECT json_build_object('probe', CASE WHEN NOT pg_is_in_recovery()
@@ -79,7 +82,8 @@ class Connection:
             self._prefix = f"SET {_ISOLATION}; SELECT {changes}; "
         else:
             isolation = f"SET SESSION CHARACTERISTICS AS {_ISOLATION}"
-            self.execute(f"SELECT {changes}; {isolation}; LISTEN {channel}", deadline)
+            sql = f"SELECT {changes}; {isolation}; {_INDEX_PLANS}; LISTEN {channel}"
+            self.execute(sql, deadline)
 
     def execute(self, sql: str, deadline: float) -> str:
         """Run statements, and wait for the value that the last one selects."""

@@ -1,0 +1,36 @@
+// When a waiter behind a pooler polls.
+import assert from "node:assert/strict";
+import { performance } from "node:perf_hooks";
+import { after, test } from "node:test";
+import { Cluster, requests } from "../support/engine.mjs";
+import { startForwarder } from "../support/forwarder.mjs";
+import { until } from "../support/processes.mjs";
+import { importSource, sharedCases } from "../support/shared-cases.mjs";
+
+const { paceAfter, pollPauseMs } = await importSource("engine/pace.ts");
+const cluster = await Cluster.start();
+after(() => cluster.stop());
+
+test("the pause between polls follows the shared cases", () => {
+  for (const { name, answers, turn, locks, pause } of sharedCases("poll-pauses")) {
+    let pace;
+    for (const { at, number, held, waiters } of answers) pace = paceAfter(pace, { number: BigInt(number), grantedAt: at - held, answeredAt: at, waiters });
+    assert.equal(pollPauseMs(pace, BigInt(turn), locks), pause, name);
+  }
+});
+
+// Each granted lock was idle until its waiter's next regular poll.
+test("a waiter polls early while grants are quick", async (t) => {
+  const engine = await cluster.engine("pooled");
+  const [forwarder, operator] = [await startForwarder(engine.address), await engine.connect(t)];
+  const holder = await engine.client(t).acquire("a");
+  const began = performance.now();
+  const waiter = engine.client(t, { engine: engine.url({ address: forwarder.address }) }).withLock("a", () => {});
+  await until("early polls", async () => {
+    await operator.query(`UPDATE ${requests} SET number = number + 100, since = now() WHERE state = 'held'`);
+    // Regular polls are 100 ms apart, so no stall lets them reach this count.
+    return forwarder.queries(/holdfast_lock_acquire/).length > 10 + (performance.now() - began) / 95;
+  });
+  await holder.release();
+  await waiter;
+});

@@ -1,0 +1,56 @@
+"""Decides when a waiter behind a pooler polls. Times are in seconds.
+
+There, a granted lock is idle until its waiter polls, so a waiter polls early if its
+grant is near. A wrong estimate only changes when the grant is noticed. The cases are in
+clients/conformance/testdata/poll-pauses.json.
+"""
+
+import math
+from typing import NamedTuple
+
+POLL_SECONDS = 0.1
+MIN_PAUSE = 0.002  # for each awaited lock, which allows 500 polls a second in all
+# From this pace on, no poll comes early. A longer grant counts as this long, so that
+# one long hold does not slow down the grants after it.
+_SLOW_PACE = 2 * POLL_SECONDS
+_WEIGHT = 3  # the number of grants that the earlier pace counts as
+# The longest time between two answers in which the lock is taken to have had waiters.
+# The time without any says nothing about its holds.
+_MAX_GAP = 1.0
+_MAX_GRANTS = 1 << 20  # a larger step of a token number is taken for a failover's
+
+
+class Pace(NamedTuple):
+    """What waiters have seen of a lock."""
+
+    number: int = 0  # of the holder's grant
+    since: float = 0  # when that was made
+    seen: float = -math.inf  # when the last answer came
+    waiters: int = 0  # of all clients
+    average: float = 0  # from one grant to the next; 0 until the lock has changed hands
+
+    def after(self, number: int, held: float, waiters: int, time: float) -> "Pace":
+        """Return the pace after an answer."""
+        grants, average = number - self.number, self.average
+        since = time - held if grants else self.since
+        if time - self.seen <= _MAX_GAP and 0 < grants <= _MAX_GRANTS:
+            took = min(max(since - self.since, 0.001), grants * _SLOW_PACE)
+            weight = _WEIGHT if average else 0
+            average = (weight * average + took) / (weight + grants)
+        return Pace(number, since, time, waiters, average)
+
+    def pause(self, turn: int, locks: int, time: float) -> float:
+        """Return half of the expected wait, and at most `POLL_SECONDS`.
+
+        `turn` is the number that the request's grant was to have when it was queued,
+        and `locks` is how many locks are awaited.
+        """
+        if not self.average:
+            return POLL_SECONDS
+        place = turn - self.number
+        if not 0 <= place <= self.waiters:  # the numbers jumped, or waiters left
+            place = self.waiters
+        # A long hold says nothing about the later ones. Its holder may not have noticed
+        # the grant yet.
+        wait = max(self.average, time - self.since) + max(place - 1, 0) * self.average
+        return min(max(wait / 2, locks * MIN_PAUSE), POLL_SECONDS)

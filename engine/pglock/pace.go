@@ -1,0 +1,67 @@
+package pglock
+
+import "time"
+
+const (
+	// minPause is the shortest pause between polls, for each lock that is awaited. It keeps the
+	// early polls of a locker under 500 a second.
+	minPause = 2 * time.Millisecond
+	// slowPace is the pace from which no poll comes early. A longer grant counts as this long, so
+	// that one long hold does not slow down the grants after it.
+	slowPace = 2 * unheard
+	// paceWeight is the number of grants that the earlier pace counts as.
+	paceWeight = 3
+	// maxGap is the longest time between two answers in which the lock is taken to have had waiters.
+	// The time without any says nothing about its holds.
+	maxGap = time.Second
+	// maxGrants is the largest step of a token number that is not taken for a failover's.
+	maxGrants = 1 << 20
+)
+
+// A pace is what waiters have seen of a lock. Behind a pooler, a granted lock is idle until its
+// waiter polls, so a waiter polls early if its grant is near. A wrong estimate only changes when the
+// grant is noticed. The cases are in clients/conformance/testdata/poll-pauses.json.
+type pace struct {
+	number  uint64        // of the holder's grant
+	since   time.Time     // when that was made
+	seen    time.Time     // when the last answer came
+	waiters int           // of all clients
+	average time.Duration // from one grant to the next; 0 until the lock has changed hands
+}
+
+// after returns the pace after an answer.
+func (p pace) after(number uint64, held time.Duration, waiters int, now time.Time) pace {
+	isRecent := p.number != 0 && now.Sub(p.seen) <= maxGap
+	p.seen = now
+	p.waiters = waiters
+	if number == p.number {
+		return p
+	}
+	since := now.Add(-held)
+	if grants := time.Duration(number - p.number); isRecent && grants > 0 && grants <= maxGrants {
+		took := min(max(since.Sub(p.since), time.Millisecond), grants*slowPace)
+		var weight time.Duration
+		if p.average > 0 {
+			weight = paceWeight
+		}
+		p.average = max((weight*p.average+took)/(weight+grants), 1)
+	}
+	p.number = number
+	p.since = since
+	return p
+}
+
+// pause returns half of the expected wait, and at most unheard. turn is the number that the
+// request's grant was to have when it was queued, and locks is how many locks are awaited.
+func (p pace) pause(turn uint64, locks int, now time.Time) time.Duration {
+	if p.average == 0 {
+		return unheard
+	}
+	place := int64(turn - p.number)
+	if place < 0 || place > int64(p.waiters) { // the numbers have jumped, or waiters have left
+		place = int64(p.waiters)
+	}
+	// A long hold says nothing about the later ones. Its holder may not have noticed the grant yet.
+	wait := max(p.average, now.Sub(p.since)) + time.Duration(max(place-1, 0))*p.average
+	return min(max(wait/2, time.Duration(locks)*minPause), unheard)
+}

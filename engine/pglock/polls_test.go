@@ -1,0 +1,46 @@
+//go:build integration
+
+package pglock_test
+
+import (
+	"bytes"
+	"context"
+	"path"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"holdfast/internal/harness/faultproxy"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testutil"
+	"holdfast/internal/testkit/testwait"
+)
+
+// Behind a pooler, each granted lock was idle until its waiter's next regular poll.
+func TestWaiterPollsEarlyWhileGrantsAreQuick(t *testing.T) {
+	t.Parallel()
+	var polls atomic.Int64
+	address := throughFilter(t, pgtest.Shared(t).TransactionPooler(t, "postgres"), func(*faultproxy.Conn) faultproxy.Filter {
+		return func(_ faultproxy.Direction, data []byte) []byte {
+			polls.Add(int64(bytes.Count(data, []byte("holdfast_lock_acquire($1"))))
+			return data
+		}
+	})
+	db := testutil.OpenDB(t, "pgx", pgtest.Shared(t).DSN(strings.TrimSuffix(path.Base(address), "?sslmode=disable")))
+	holder := testutil.Must(connect(t, address, patient).Acquire(t.Context(), "a"))(t)
+	waiter := connect(t, address, patient)
+	began := time.Now()
+	done := make(chan error, 1)
+	go func() {
+		_, err := waiter.Acquire(context.Background(), "a")
+		done <- err
+	}()
+	// Regular polls are at least 75 ms apart, so no stall lets them reach this count.
+	testwait.Until(t, "early polls", func() bool {
+		testutil.Must(db.Exec(`UPDATE holdfast.holdfast_lock_request SET number = number + 100, since = now() WHERE state = 'held'`))(t)
+		return polls.Load() > 10+time.Since(began).Milliseconds()/75
+	})
+	testutil.Check(t, holder.Release(t.Context()))
+	testutil.Check(t, <-done)
+}
