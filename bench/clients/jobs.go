@@ -79,7 +79,7 @@ func jobTable(ctx context.Context, out io.Writer, rows []jobRow) (err error) {
 
 func (b jobBench) buildBaseline(ctx context.Context, rows []jobRow) error {
 	script := []string{
-		`"$CHECKOUT/internal/compat/release" unpack "$COMMIT" .`,
+		`"$CHECKOUT/internal/compat/release" unpack "$COMMIT" "$PWD"`,
 		`cp -R "$CHECKOUT/bench/clients/gojob" gojob`,
 		`go build -buildvcs=false -o bin/gojob ./gojob`,
 	}

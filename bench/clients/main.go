@@ -14,6 +14,8 @@
 //	make bench-clients CLIENTFLAGS='-table jobs -only Python'
 //	make bench-clients CLIENTFLAGS='-table scope' # Python's job scope
 //	make bench-clients CLIENTFLAGS='-table release -baseline COMMIT' # one caller, beside a whole earlier release
+//	make bench-clients CLIENTFLAGS='-table engine -baseline COMMIT' # the same on the PostgreSQL engine
+//	make bench-clients CLIENTFLAGS='-table pooler -baseline COMMIT' # waiters behind PgBouncer
 //
 // It runs in the repository root, and needs Linux.
 package main
@@ -41,22 +43,24 @@ var (
 	holdfastProgram = flag.String("holdfast", "bin/holdfast", "the holdfast binary")
 	etcdProgram     = flag.String("etcd", "bin/etcd", "the etcd binary")
 	zookeeperPath   = flag.String("zookeeper", systems.DebianZooKeeper, "ZooKeeper's Java class `path`")
-	table           = flag.String("table", "all", "the table to measure: locks, jobs, all (both), scope, or release")
-	baseline        = flag.String("baseline", "377cdad", "the `commit` with which the tables jobs and release compare")
+	table           = flag.String("table", "all", "the table to measure: locks, jobs, all (both), scope, release, engine or pooler")
+	baseline        = flag.String("baseline", "377cdad", "the `commit` with which the tables jobs, release, engine and pooler compare")
+	baselineDir     = flag.String("baseline-dir", "", "a `folder` that keeps the baseline's build for later runs of the tables release, engine and pooler")
 	only            = flag.String("only", "", "run only the rows whose names contain this `text`")
 	rounds          = flag.Int("rounds", 5, "number of rounds")
 	duration        = flag.Duration("duration", time.Second, "length of a round, for each client")
 	idleTime        = flag.Duration("idle", 10*time.Second, "length of the idle measurement, which starts after three times as long; 0 omits it")
+	waitTime        = flag.Duration("wait", time.Minute, "how long 200 waiters wait in the table pooler")
 )
 
 func main() {
 	log.SetFlags(0)
 	flag.Parse()
-	if *rounds < 1 || *duration <= 0 || *idleTime < 0 {
-		log.Fatal("-rounds and -duration must be above 0, and -idle must not be negative")
+	if *rounds < 1 || *duration <= 0 || *waitTime <= 0 || *idleTime < 0 {
+		log.Fatal("-rounds, -duration and -wait must be above 0, and -idle must not be negative")
 	}
-	if !slices.Contains([]string{"locks", "jobs", "all", "scope", "release"}, *table) {
-		log.Fatal("-table must be locks, jobs, all, scope or release")
+	if !slices.Contains([]string{"locks", "jobs", "all", "scope", "release", "engine", "pooler"}, *table) {
+		log.Fatal("-table must be locks, jobs, all, scope, release, engine or pooler")
 	}
 	testbed.Main("clients", func(ctx context.Context) error { return run(ctx, os.Stdout) })
 }
@@ -71,6 +75,12 @@ func run(ctx context.Context, out io.Writer) error {
 	}
 	if *table == "release" {
 		return releaseTable(ctx, out, python)
+	}
+	if *table == "engine" {
+		return withEngineBaseline(ctx, func(tree string) error { return engineTable(ctx, out, python, tree) })
+	}
+	if *table == "pooler" {
+		return withEngineBaseline(ctx, func(tree string) error { return poolerTable(ctx, out, python, tree) })
 	}
 	locks := slices.DeleteFunc(comparisons(python), func(c comparison) bool { return *table == "jobs" || !strings.Contains(c.name, *only) })
 	jobs := slices.DeleteFunc(jobRows(python), func(r jobRow) bool { return *table == "locks" || !strings.Contains(r.name, *only) })

@@ -3,10 +3,10 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
-	"holdfast/bench/internal/load"
 	"holdfast/bench/internal/report"
 	"holdfast/bench/internal/testbed"
 	"holdfast/internal/testkit/pgtest"
@@ -18,6 +18,7 @@ type client struct {
 	tree    string           // the source tree of Holdfast's client
 	servers *testbed.Cluster // nil if the database provides the lock
 	engine  *pgtest.Cluster  // set if it does so in the table of locks
+	pooler  *pgtest.Bouncer  // in front of engine; may be nil
 	dsn     string           // of the database that jobs update
 
 	rates     []float64 // pairs per second, in each round
@@ -33,14 +34,26 @@ func (c *client) microsPerPair() float64 {
 	return float64(c.serverCPU.Microseconds()) / float64(c.pairs)
 }
 
-func (c *client) serverPIDs() ([]int, error) {
+// usedCPU returns the CPU time that the client's servers have used so far.
+func (c *client) usedCPU() (time.Duration, error) {
 	switch {
 	case c.servers != nil:
-		return c.servers.PIDs(), nil
+		usage, err := testbed.ReadUsage(c.servers.PIDs()...)
+		return usage.CPU, err
 	case c.engine != nil:
-		return databasePIDs(c.engine)
+		return databaseCPU(c.engine)
 	}
-	return nil, nil
+	return 0, nil
+}
+
+// inTurns returns the sides once for each round. Their order affects the rates, so it alternates.
+func inTurns[T any](sides []T) (turns []T) {
+	sides = slices.Clone(sides)
+	for range *rounds {
+		turns = append(turns, sides...)
+		slices.Reverse(sides)
+	}
+	return turns
 }
 
 func measurePairs(workers []*worker, warmup time.Duration) error {
@@ -49,23 +62,23 @@ func measurePairs(workers []*worker, warmup time.Duration) error {
 			return err
 		}
 	}
-	for range *rounds {
-		for _, w := range workers {
-			servers, err := w.serverPIDs()
-			if err != nil {
-				return err
-			}
-			_, cpu, err := load.CPU(servers, func() error {
-				began := time.Now()
-				pairs, err := w.countPairs(*duration)
-				w.rates, w.pairs = append(w.rates, float64(pairs)/time.Since(began).Seconds()), w.pairs+pairs
-				return err
-			})
-			if err != nil {
-				return err
-			}
-			w.serverCPU += cpu
+	for _, w := range inTurns(workers) {
+		before, err := w.usedCPU()
+		if err != nil {
+			return err
 		}
+		began := time.Now()
+		pairs, err := w.countPairs(*duration)
+		if err != nil {
+			return err
+		}
+		w.rates = append(w.rates, float64(pairs)/time.Since(began).Seconds())
+		w.pairs += pairs
+		after, err := w.usedCPU()
+		if err != nil {
+			return err
+		}
+		w.serverCPU += after - before
 	}
 	return nil
 }

@@ -44,14 +44,10 @@ func releaseTable(ctx context.Context, out io.Writer, python string) error {
 	if len(rows) == 0 {
 		return fmt.Errorf("no row's name contains %q", *only)
 	}
-	tree, err := os.MkdirTemp("", "holdfast-baseline-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(tree)
-	if err := buildRelease(ctx, tree); err != nil {
-		return fmt.Errorf("build %s: %w", *baseline, err)
-	}
+	return withBaseline(ctx, func(tree string) error { return printReleaseRows(ctx, out, rows, tree) })
+}
+
+func printReleaseRows(ctx context.Context, out io.Writer, rows []releaseRow, tree string) error {
 	fmt.Fprintf(out, "| One caller | Per second | At %s | Ratio | Redis lock | Ratio | Server CPU of each (µs) |\n|---|--:|--:|--:|--:|--:|--:|\n", *baseline)
 	var idleRows strings.Builder
 	for _, row := range rows {
@@ -70,6 +66,33 @@ func releaseTable(ctx context.Context, out io.Writer, python string) error {
 		fmt.Fprintf(out, "\n| One holder | Idle memory (MB) | At %s |\n|---|--:|--:|\n%s", *baseline, &idleRows)
 	}
 	return nil
+}
+
+// withBaseline calls measure with a tree in which the baseline has been built.
+func withBaseline(ctx context.Context, measure func(tree string) error) error {
+	tree := *baselineDir
+	if tree == "" {
+		temporary, err := os.MkdirTemp("", "holdfast-baseline-")
+		if err != nil {
+			return err
+		}
+		defer os.RemoveAll(temporary)
+		tree = temporary
+	}
+	tree, err := filepath.Abs(filepath.Join(tree, *baseline))
+	if err != nil {
+		return err
+	}
+	if _, err := os.Stat(filepath.Join(tree, "bin", "holdfast")); err == nil { // it is built last
+		return measure(tree)
+	}
+	if err := os.MkdirAll(tree, 0o755); err != nil {
+		return err
+	}
+	if err := buildRelease(ctx, tree); err != nil {
+		return fmt.Errorf("build %s: %w", *baseline, err)
+	}
+	return measure(tree)
 }
 
 // buildRelease builds the baseline's server, and its Go and Node.js clients, in tree.

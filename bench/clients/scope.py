@@ -52,7 +52,8 @@ def main() -> None:
     print("| Library | Unfenced (s) | In a scope (s) | Ratio |\n|---|--:|--:|--:|")
     for name, target, insert in libraries(dsn):
         seconds: dict[bool, list[float]] = {False: [], True: []}
-        for fenced in [False, True] * int(rounds):
+        # Neither side always runs first.
+        for fenced in ([False, True, True, False] * int(rounds))[: 2 * int(rounds)]:
             began = time.monotonic()
             with contextlib.ExitStack() as scope:
                 if fenced:

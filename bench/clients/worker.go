@@ -16,7 +16,8 @@ import (
 
 // A worker is a process of one client. It answers each line of input with one of output:
 // a number of seconds with the pairs or jobs that it made in that time, and "hold" and
-// "release" with "ok".
+// "release" with "ok". On the engine, a second number makes all its callers use the first one's
+// lock, and hold it for that many seconds.
 type worker struct {
 	*client
 	process  *proc.Process
@@ -37,6 +38,8 @@ func withWorkers(ctx context.Context, program []string, arguments func(*client) 
 				return err
 			}
 			address = leader.Client
+		} else if c.pooler != nil {
+			address = "127.0.0.1:" + c.pooler.Port()
 		} else if c.engine != nil {
 			address = fmt.Sprint("127.0.0.1:", c.engine.Port())
 		}

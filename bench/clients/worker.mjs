@@ -3,6 +3,7 @@
 import { createRequire } from "node:module";
 import { resolve } from "node:path";
 import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
 
 /** @typedef {(name: string, work: () => unknown) => Promise<unknown>} WithLock */
 
@@ -55,13 +56,15 @@ function connect(mode, address) {
  * @param {WithLock} withLock
  * @param {string[]} names one for each task
  * @param {number} seconds
+ * @param {number} holdSeconds
  */
-async function countPairs(withLock, names, seconds) {
+async function countPairs(withLock, names, seconds, holdSeconds) {
   const end = performance.now() + seconds * 1000;
   let pairs = 0;
   await Promise.all(names.map(async (name) => {
     while (performance.now() < end) {
-      await withLock(name, () => pairs++);
+      await withLock(name, () => holdSeconds > 0 && sleep(holdSeconds * 1000));
+      pairs++;
     }
   }));
   return pairs;
@@ -79,6 +82,8 @@ for await (const line of lines) {
     });
     console.log("ok");
   } else {
-    console.log(String(await countPairs(withLock, names, Number(line))));
+    const [seconds = 0, hold] = line.split(" ").map(Number);
+    const used = hold === undefined ? names : names.map(() => `${prefix}-0`);
+    console.log(String(await countPairs(withLock, used, seconds, hold ?? 0)));
   }
 }

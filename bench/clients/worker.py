@@ -33,11 +33,13 @@ def connect(mode: str, address: str) -> Callable[[str], Any]:
     return holdfast.Client(address).lock
 
 
-def count_pairs(lock: Lock, end: float) -> int:
+def count_pairs(lock: Lock, end: float, hold: float = 0) -> int:
     pairs = 0
     while time.monotonic() < end:
         with lock():
             pairs += 1
+            if hold:
+                time.sleep(hold)
     return pairs
 
 
@@ -60,8 +62,10 @@ def serve(locks: list[Lock]) -> None:
                 sys.stdin.readline()
             print("ok", flush=True)
         else:
-            count = partial(count_pairs, end=time.monotonic() + float(line))
-            print(sum(threads.map(count, locks)), flush=True)
+            seconds, *hold = map(float, line.split())
+            count = partial(count_pairs, end=time.monotonic() + seconds, hold=sum(hold))
+            used = [locks[0]] * len(locks) if hold else locks
+            print(sum(threads.map(count, used)), flush=True)
 
 
 async def serve_async(locks: list[Lock]) -> None:

@@ -1,0 +1,246 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"holdfast/bench/internal/testbed"
+	"holdfast/engine/pglock"
+	"holdfast/internal/testkit/pgtest"
+)
+
+// A poolerRow has processes that want one lock behind PgBouncer in transaction mode.
+type poolerRow struct {
+	name               string
+	processes, callers int           // callers in each process
+	hold               time.Duration // of each grant
+	direct             bool          // compare with a direct connection too
+	blocked            bool          // the benchmark holds the lock, so all callers only wait
+}
+
+var poolerRows = []poolerRow{
+	{name: "4 processes", processes: 4, callers: 1, direct: true},
+	{name: "50 processes", processes: 50, callers: 1},
+	{name: "holds of 250 ms", processes: 4, callers: 1, hold: 250 * time.Millisecond},
+	{name: "200 waiters", processes: 20, callers: 10, blocked: true},
+}
+
+// A crowd is one side of a row: the processes that share a database.
+type crowd struct {
+	client
+	functions string // the source tree whose functions the database has
+	direct    bool
+	workers   []*worker
+	calls     int // the transactions that the pooler has passed on during elapsed
+	elapsed   time.Duration
+}
+
+func (c *crowd) callRate() float64 { return float64(c.calls) / c.elapsed.Seconds() }
+
+// poolerTable compares this tree's clients, on its functions and on the baseline's, with the
+// baseline's clients on their own.
+func poolerTable(ctx context.Context, out io.Writer, python, baselineTree string) error {
+	fmt.Fprintf(out, "| Behind PgBouncer | Functions | Grants/s | Direct | Ratio | At %[1]s | Ratio | Calls/s | At %[1]s | Ratio |\n", *baseline)
+	fmt.Fprintln(out, "|---|---|--:|--:|--:|--:|--:|--:|--:|--:|")
+	for _, l := range languages(python) {
+		for _, row := range poolerRows {
+			name := l.name + ", " + row.name
+			if !strings.Contains(name, *only) {
+				continue
+			}
+			own := client{mode: engineMode, tree: "."}
+			old := &crowd{client: client{mode: engineMode, tree: baselineTree}, functions: baselineTree}
+			crowds := []*crowd{{client: own, functions: "."}, {client: own, functions: baselineTree}, old}
+			if row.direct {
+				crowds = append(crowds, &crowd{client: own, functions: ".", direct: true}, &crowd{client: own, functions: baselineTree, direct: true})
+			}
+			if err := row.measure(ctx, l, crowds); err != nil {
+				return fmt.Errorf("%s: %w", name, err)
+			}
+			for i, functions := range []string{"this tree", *baseline} {
+				c := crowds[i]
+				rate, direct, earlier := "", " | ", " | "
+				if !row.blocked {
+					rate = fmt.Sprintf("%.1f", c.rate())
+					earlier = beside(c.rate(), old.rate())
+				}
+				if row.direct {
+					direct = beside(c.rate(), crowds[3+i].rate())
+				}
+				fmt.Fprintf(out, "| %s | %s | %s | %s | %s | %.0f | %s |\n", name, functions, rate, direct, earlier, c.callRate(), beside(c.callRate(), old.callRate()))
+			}
+		}
+	}
+	return nil
+}
+
+// beside returns two cells: another figure, and the ratio to it.
+func beside(own, other float64) string { return fmt.Sprintf("%.1f | %.2f×", other, own/other) }
+
+func (r poolerRow) measure(ctx context.Context, l language, crowds []*crowd) (err error) {
+	var clients []*client
+	for _, c := range crowds {
+		if c.engine, err = pgtest.StartOnDisk(); err != nil {
+			return err
+		}
+		defer c.engine.Stop()
+		installer := &client{mode: engineMode, tree: c.functions, engine: c.engine}
+		err = withWorkers(ctx, goengine, withCallers(1), []*client{installer}, func(workers []*worker) error {
+			_, err := workers[0].countPairs(0)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if !c.direct {
+			if c.pooler, err = c.engine.StartBouncer(); err != nil {
+				return err
+			}
+			defer c.pooler.Close()
+			if err := admitCrowd(c.pooler); err != nil {
+				return err
+			}
+		}
+		clients = append(clients, slices.Repeat([]*client{&c.client}, r.processes)...)
+	}
+	return withWorkers(ctx, l.program, withCallers(r.callers), clients, func(workers []*worker) error {
+		for i, c := range crowds {
+			c.workers = workers[i*r.processes:][:r.processes]
+			if _, err := c.contend(0, 0); err != nil { // waits until they have started
+				return err
+			}
+		}
+		if r.blocked { // this measures no speed, so the crowds need not take turns
+			return together(crowds, func(c *crowd) error { return c.wait(ctx) })
+		}
+		return r.measureGrants(ctx, crowds)
+	})
+}
+
+func (r poolerRow) measureGrants(ctx context.Context, crowds []*crowd) error {
+	for _, c := range crowds {
+		if _, err := c.contend(time.Second, r.hold); err != nil {
+			return err
+		}
+	}
+	for _, c := range inTurns(crowds) {
+		err := c.countCalls(ctx, func() error {
+			rate, err := c.contend(*duration, r.hold)
+			c.rates = append(c.rates, rate)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// together calls fn for all items at once.
+func together[T any](items []T, fn func(T) error) error {
+	errs := make([]error, len(items))
+	var group sync.WaitGroup
+	for i, item := range items {
+		group.Go(func() { errs[i] = fn(item) })
+	}
+	group.Wait()
+	return errors.Join(errs...)
+}
+
+// wait counts the calls of workers that cannot get the lock. They cannot be asked again.
+func (c *crowd) wait(ctx context.Context) error {
+	holder, err := pglock.Connect(ctx, c.engine.TCP("postgres"), nil)
+	if err != nil {
+		return err
+	}
+	defer holder.Close(ctx)
+	grant, err := holder.Acquire(ctx, jobLock+"-0")
+	if err != nil {
+		return err
+	}
+	defer grant.Release(ctx)
+	return c.countCalls(ctx, func() error {
+		for _, w := range c.workers {
+			if _, err := fmt.Fprintln(w.input, waitTime.Seconds(), 0); err != nil {
+				return err
+			}
+		}
+		return testbed.Wait(ctx, *waitTime)
+	})
+}
+
+// contend makes all workers loop on the lock for d, and returns their grants per second.
+func (c *crowd) contend(d, hold time.Duration) (float64, error) {
+	var grants atomic.Int64
+	began := time.Now()
+	err := together(c.workers, func(w *worker) error {
+		reply, err := w.ask(fmt.Sprint(d.Seconds(), hold.Seconds()))
+		if err != nil {
+			return err
+		}
+		pairs, err := strconv.ParseInt(reply, 10, 64)
+		grants.Add(pairs)
+		return err
+	})
+	return float64(grants.Load()) / time.Since(began).Seconds(), err
+}
+
+// countCalls adds the transactions during work to the crowd's calls.
+func (c *crowd) countCalls(ctx context.Context, work func() error) error {
+	if c.direct {
+		return work()
+	}
+	before, err := c.transactions(ctx)
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	if err := work(); err != nil {
+		return err
+	}
+	c.elapsed += time.Since(began)
+	after, err := c.transactions(ctx)
+	c.calls += after - before
+	return err
+}
+
+// transactions reads PgBouncer's count.
+func (c *crowd) transactions(ctx context.Context) (int, error) {
+	conn, err := pgconn.Connect(ctx, "postgres://postgres@127.0.0.1:"+c.pooler.Port()+"/pgbouncer")
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close(ctx)
+	results, err := conn.Exec(ctx, "SHOW TOTALS").ReadAll()
+	if err != nil {
+		return 0, err
+	}
+	for _, row := range results[0].Rows {
+		if string(row[0]) == "total_xact_count" {
+			return strconv.Atoi(string(row[1]))
+		}
+	}
+	return 0, errors.New("SHOW TOTALS has no total_xact_count")
+}
+
+// admitCrowd restarts a pooler with room for more than its default of 100 clients.
+func admitCrowd(pooler *pgtest.Bouncer) error {
+	file := pooler.Args[1]
+	settings, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	settings = append(settings, "max_client_conn = 500\nstats_users = postgres\n"...)
+	return errors.Join(os.WriteFile(file, settings, 0o644), pooler.Stop(), pooler.Serve())
+}
