@@ -15,6 +15,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"holdfast"
 	"holdfast/bench/internal/testbed"
 	"holdfast/engine/pglock"
 	"holdfast/internal/testkit/pgtest"
@@ -122,7 +123,7 @@ func (r poolerRow) measure(ctx context.Context, l language, crowds []*crowd) (er
 			}
 		}
 		if r.blocked { // this measures no speed, so the crowds need not take turns
-			return together(crowds, func(c *crowd) error { return c.wait(ctx) })
+			return together(crowds, func(c *crowd) error { return c.wait(ctx, r.processes*r.callers) })
 		}
 		return r.measureGrants(ctx, crowds)
 	})
@@ -159,7 +160,15 @@ func together[T any](items []T, fn func(T) error) error {
 }
 
 // wait counts the calls of workers that cannot get the lock. They cannot be asked again.
-func (c *crowd) wait(ctx context.Context) error {
+func (c *crowd) wait(ctx context.Context, callers int) error {
+	// This leaves the logins out of the count, and lets the clients expect quick grants.
+	err := together(c.workers, func(w *worker) error {
+		_, err := w.countPairs(100 * time.Millisecond)
+		return err
+	})
+	if err != nil {
+		return err
+	}
 	holder, err := pglock.Connect(ctx, c.engine.TCP("postgres"), nil)
 	if err != nil {
 		return err
@@ -170,7 +179,7 @@ func (c *crowd) wait(ctx context.Context) error {
 		return err
 	}
 	defer grant.Release(ctx)
-	return c.countCalls(ctx, func() error {
+	err = c.countCalls(ctx, func() error {
 		for _, w := range c.workers {
 			if _, err := fmt.Fprintln(w.input, waitTime.Seconds(), 0); err != nil {
 				return err
@@ -178,6 +187,14 @@ func (c *crowd) wait(ctx context.Context) error {
 		}
 		return testbed.Wait(ctx, *waitTime)
 	})
+	if err != nil {
+		return err
+	}
+	_, err = holder.TryAcquire(ctx, jobLock+"-0")
+	if busy, ok := errors.AsType[*holdfast.Error](err); !ok || busy.Waiters != callers {
+		return fmt.Errorf("not all %d callers were waiting after %v: %v", callers, *waitTime, err)
+	}
+	return nil
 }
 
 // contend makes all workers loop on the lock for d, and returns their grants per second.
