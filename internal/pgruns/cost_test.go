@@ -5,7 +5,11 @@ package pgruns_test
 import (
 	"database/sql"
 	"fmt"
+	"strconv"
+	"strings"
 	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"holdfast/internal/pgruns"
 	"holdfast/internal/testkit/pgtest"
@@ -86,6 +90,9 @@ func (c *caller) costs(count int) map[string]pgtest.Reads {
 	return costs
 }
 
+// tableStates has statements that change what the planner knows about the tables.
+var tableStates = map[string]string{"new": "SELECT", "vacuumed": "VACUUM", "analysed": "VACUUM ANALYZE"}
+
 // The functions cached plans that scanned the almost empty tables, and each acquire visited the
 // whole history of its lane.
 func TestCostDoesNotDependOnOtherLocks(t *testing.T) {
@@ -109,7 +116,7 @@ func TestCostDoesNotDependOnOtherLocks(t *testing.T) {
 			}
 		},
 	}
-	for state, prepare := range map[string]string{"new": "SELECT", "vacuumed": "VACUUM", "analysed": "VACUUM ANALYZE"} {
+	for state, prepare := range tableStates {
 		for name, load := range loads {
 			t.Run(state+" tables and "+name, func(t *testing.T) {
 				c := newCaller(t)
@@ -129,28 +136,122 @@ func TestCostDoesNotDependOnOtherLocks(t *testing.T) {
 	}
 }
 
+const laneRows = `SELECT string_agg(n || ' ' || state, ', ' ORDER BY n) FROM holdfast.holdfast_lock_request`
+
 // An acquire looks back only a few requests, so the other rows that have ended must go in other ways.
 func TestLaneKeepsOnlyItsLastEndedRequest(t *testing.T) {
 	c := newCaller(t)
-	const rows = `SELECT string_agg(n || ' ' || state, ', ' ORDER BY n) FROM holdfast.holdfast_lock_request`
 	c.exec(`SELECT holdfast.holdfast_lock_acquire('own', 0, i, 'order/' || i, false) FROM generate_series(1, 20) AS i`)
 	for range 2 { // a client repeats a release whose answer was lost
 		c.exec(`SELECT holdfast.holdfast_lock_drop('own', 0, i) FROM generate_series(2, 20) AS i`)
-		c.want("1 held, 20 over", rows)
+		c.want("1 held, 20 over", laneRows)
 	}
 	c.call("settled", "lock_acquire('own', 0, 2, 'order/2', false)")
 	c.call("over", "lock_acquire('own', 0, 20, 'order/20', false)")
-	c.want("1 held, 20 over", rows)
+	c.want("1 held, 20 over", laneRows)
 
 	// This is what a release leaves if it saw no later request, and committed long afterwards.
 	c.exec(`INSERT INTO holdfast.holdfast_lock_request (session, lane, n, state) VALUES ('own', 0, 10, 'over')`)
 	c.n = 20
 	uses["a pair"](c)
-	c.want("1 held, 10 over, 21 over", rows)
+	c.want("1 held, 10 over, 21 over", laneRows)
 	for c.n < 256 {
 		uses["a pair"](c)
 	}
-	c.want("1 held, 256 over", rows)
+	c.want("1 held, 256 over", laneRows)
+}
+
+// Only an acquire deleted the earlier rows, so they piled up while requests were cancelled before they arrived.
+func TestLaneKeepsOnlyItsLastCancellation(t *testing.T) {
+	c := newCaller(t)
+	c.call("held", "lock_acquire('own', 0, 1, 'billing', false)")
+	c.exec(`SELECT holdfast.holdfast_lock_drop('own', 0, i) FROM generate_series(2, 20) AS i`)
+	c.call("settled", "lock_acquire('own', 0, 19, 'report', false)")
+	c.call("over", "lock_acquire('own', 0, 20, 'report', false)")
+	c.want("1 held, 20 over", laneRows)
+}
+
+// The index of a lock's runs looked as good as the primary key, so each run read all earlier ones.
+func TestCostDoesNotDependOnEarlierRuns(t *testing.T) {
+	const earlier = 100
+	for _, runsBefore := range []int{0, 1, 5} {
+		for state, prepare := range tableStates {
+			t.Run(fmt.Sprintf("%s tables with %d runs", state, runsBefore), func(t *testing.T) {
+				c := newCaller(t)
+				for range runsBefore {
+					c.runAndRepeat()
+				}
+				c.exec(prepare)
+				for range earlier {
+					c.runAndRepeat()
+				}
+				before := c.runsRead()
+				c.runAndRepeat()
+				if read := c.runsRead() - before; read == 0 || read >= 2*earlier {
+					t.Errorf("a key's runs read %d rows beside %d earlier runs", read, 2*earlier)
+				}
+			})
+		}
+	}
+}
+
+// runsRead counts only the table of runs. The transactions of other tests can keep a lock's ended requests in its index.
+func (c *caller) runsRead() int {
+	c.exec(`SELECT pg_stat_force_next_flush()`)
+	return testutil.Must(strconv.Atoi(c.value(`SELECT sum(pg_stat_get_tuples_returned(oid)) FROM pg_class WHERE relname LIKE 'holdfast_run%'`)))(c.t)
+}
+
+// runAndRepeat lets a new key of one job fail and then succeed, and asks for it once more.
+func (c *caller) runAndRepeat() {
+	key := c.n
+	const acquire = "run_acquire(%s, 'billing', false, '%d', true, false, true, 3600000, '')"
+	for _, failed := range []bool{true, false} {
+		request, _ := c.next()
+		number := c.value(fmt.Sprintf("SELECT holdfast.holdfast_"+acquire+"->>'number'", request, key))
+		c.call("recorded", "run_confirm('billing', %s, true)", number)
+		c.call("recorded", "run_release(%s, 'billing', %s, %t, '', '')", request, number, failed)
+	}
+	request, _ := c.next()
+	c.call("used", acquire, request, key)
+}
+
+// A cached plan compared each of the session's rows with each of its locks' names. No counter shows that.
+func TestEndOfSessionHashesItsLockNames(t *testing.T) {
+	c := newCaller(t)
+	c.call("held", "lock_acquire('own', 0, 1, 'billing', false)")
+	config := testutil.Must(pgconn.ParseConfig(c.dsn))(t)
+	var plan string
+	config.OnNotice = func(_ *pgconn.PgConn, notice *pgconn.Notice) {
+		if strings.Contains(notice.Message, "Delete on holdfast_lock_request") {
+			plan = notice.Message
+		}
+	}
+	conn := testutil.Must(pgconn.ConnectConfig(t.Context(), config))(t)
+	defer conn.Close(t.Context())
+	testutil.Must(conn.Exec(t.Context(), `
+		LOAD 'auto_explain';
+		SET auto_explain.log_min_duration = 0;
+		SET auto_explain.log_nested_statements = on;
+		SET auto_explain.log_level = notice;
+		SELECT holdfast.holdfast_lock_end('own')`).ReadAll())(t)
+	if !strings.Contains(plan, "hashed SubPlan") {
+		t.Errorf("the session's rows are deleted by this plan:\n%s", plan)
+	}
+}
+
+// The check of a waiter looked up a session for each request in the queue.
+func TestPollReadsEachWaitingSessionOnce(t *testing.T) {
+	const waiters = 200
+	c := newCaller(t)
+	c.exec(fmt.Sprintf(`SELECT holdfast.holdfast_lock_acquire('own', i, 1, 'billing', false) FROM generate_series(0, %d) AS i`, waiters))
+	reads := testutil.Must(pgtest.ReadsPerCall(t.Context(), c.DB, 5, func() error {
+		c.call("waiting", "lock_acquire('own', 1, 1, 'billing', false)")
+		return nil
+	}))(t)
+	// It reads the queue once to check it, and once to count it.
+	if reads.Rows > 2.5*waiters {
+		t.Errorf("a poll among %d waiters read %+v", waiters, reads)
+	}
 }
 
 // The grant of a free lock builds its own answer.

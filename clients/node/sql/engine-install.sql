@@ -190,18 +190,18 @@ AND (application_name = 'pg_restore' OR application_name = 'psql' AND (pid IN (S
 		FROM (VALUES
 			('locks', 'holdfast_lock_home', 'e49af3cad43ffbe3'),
 			('locks', 'holdfast_lock_durably', 'b8cea8e0667906b1'),
-			('locks', 'holdfast_lock_advance', 'dc72afc5e99a5cc5'),
-			('locks', 'holdfast_lock_answer', 'baa667935cb5be9d'),
-			('locks', 'holdfast_lock_acquire', 'a53adbc801649d5e'),
-			('locks', 'holdfast_lock_drop', 'ef21ae987bfbe591'),
+			('locks', 'holdfast_lock_advance', '7f100557817e1a57'),
+			('locks', 'holdfast_lock_answer', '4cb02b7065266ee0'),
+			('locks', 'holdfast_lock_acquire', 'be17d8c08ee8e939'),
+			('locks', 'holdfast_lock_drop', '1224e162f3527823'),
 			('locks', 'holdfast_lock_reap', '99ca0e7fd7536e2b'),
 			('locks', 'holdfast_lock_open', '863451ae85a9625a'),
 			('locks', 'holdfast_lock_keepalive', '31c873ba3e10fce3'),
-			('locks', 'holdfast_lock_end', '409fff3e518bb118'),
+			('locks', 'holdfast_lock_end', '1fa348c06cdb6537'),
 			('runs', 'holdfast_run_held', 'e8c860b694fefee7'),
-			('runs', 'holdfast_run_describe', '52af1702708132e4'),
-			('runs', 'holdfast_run_end', '0af348e950d046c3'),
-			('runs', 'holdfast_run_acquire', '302cbae88b9eaa6b'),
+			('runs', 'holdfast_run_describe', 'd5edabb40a83ab81'),
+			('runs', 'holdfast_run_end', 'fd83a07e348a4248'),
+			('runs', 'holdfast_run_acquire', 'bd1dc88ccbc8a3c1'),
 			('runs', 'holdfast_run_confirm', 'fea7fd9064e070ab'),
 			('runs', 'holdfast_run_release', '70d5bd08353efc9e'),
 			('runs', 'holdfast_run_clear', '06904ff5b04168b6'),
@@ -284,8 +284,8 @@ BEGIN
 --     of all earlier requests, so the rows of those are deleted when they have ended.
 --  6. A call reads only the rows of its own lock and session. The tables are often almost empty when
 --     a connection caches a plan, and the planner then sees no cost in reading all of a table or an
---     index. So the functions' settings allow only index scans, which also mark dead entries. A session
---     is looked up in a subquery that cannot become a join. A search by session compares state || '',
+--     index. So the functions' settings allow only index scans, which also mark dead entries. Sessions
+--     are looked up in subqueries that cannot become joins. A search by session compares state || '',
 --     which keeps it off the partial indexes of all locks.
 EXCEPTION WHEN lock_not_available THEN RAISE;
 WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
@@ -400,6 +400,7 @@ RETURNS void LANGUAGE plpgsql
 AS $body$
 -- Holdfast engine revision 3
 DECLARE
+	queued_sessions text[];
 	domain_row "holdfast".holdfast_lock_domain;
 	first_waiter record;
 	elapsed_ms bigint;
@@ -407,19 +408,17 @@ DECLARE
 	token_number bigint;
 BEGIN
 	-- Remove the requests of dead sessions. There are rarely any, so look before writing.
-	IF EXISTS (
-		SELECT FROM "holdfast".holdfast_lock_request AS r
-		WHERE r.lock = of_lock
-			AND r.state IN ('waiting', 'held')
-			-- The session was renewed in the future, has expired, or is gone.
-			AND (SELECT clock_timestamp() - heard BETWEEN interval '0' AND ttl
-				FROM "holdfast".holdfast_lock_session
-				WHERE id = r.session) IS NOT TRUE
+	queued_sessions := ARRAY(
+		SELECT DISTINCT session FROM "holdfast".holdfast_lock_request
+		WHERE lock = of_lock
+			AND state IN ('waiting', 'held'));
+	-- A session does not count if it was renewed in the future, has expired, or is gone.
+	IF cardinality(queued_sessions) > (
+		SELECT count(*) FROM "holdfast".holdfast_lock_session
+		WHERE id = ANY (queued_sessions)
+			AND clock_timestamp() - heard BETWEEN interval '0' AND ttl
 	) THEN
-		PERFORM "holdfast".holdfast_lock_reap(ARRAY(
-			SELECT session FROM "holdfast".holdfast_lock_request
-			WHERE lock = of_lock
-				AND state IN ('waiting', 'held')));
+		PERFORM "holdfast".holdfast_lock_reap(queued_sessions);
 		-- Only a deleted session loses its requests. An expired one may be renewing right now.
 		DELETE FROM "holdfast".holdfast_lock_request AS r
 		WHERE r.lock = of_lock
@@ -514,7 +513,8 @@ BEGIN
 				FROM "holdfast".holdfast_lock_request AS holder,
 					LATERAL (SELECT label, host FROM "holdfast".holdfast_lock_session WHERE id = holder.session LIMIT 1) AS s
 				WHERE holder.lock = of_lock
-					AND holder.state = 'held'),
+					AND holder.state = 'held'
+				LIMIT 1), -- or the search may read the whole queue
 			'waiters', (
 				SELECT count(*) FROM "holdfast".holdfast_lock_request AS waiter
 				WHERE waiter.lock = of_lock
@@ -550,15 +550,18 @@ BEGIN
 	-- the standbys.
 	IF known_state <> 'held' THEN
 		-- There is nothing to do while the lock has a holder, and all sessions in its queue are alive.
-		SELECT bool_or(r.state = 'held')
-			AND bool_and((
-				SELECT clock_timestamp() - heard BETWEEN interval '0' AND ttl
-				FROM "holdfast".holdfast_lock_session
-				WHERE id = r.session) IS TRUE)
+		SELECT queue.has_holder
+			AND cardinality(queue.sessions) = (
+				SELECT count(*) FROM "holdfast".holdfast_lock_session
+				WHERE id = ANY (queue.sessions)
+					AND clock_timestamp() - heard BETWEEN interval '0' AND ttl)
 		INTO is_unchanged
-		FROM "holdfast".holdfast_lock_request AS r
-		WHERE r.lock = of_lock
-			AND r.state IN ('waiting', 'held');
+		FROM (
+			SELECT bool_or(state = 'held') AS has_holder, array_agg(DISTINCT session) AS sessions
+			FROM "holdfast".holdfast_lock_request
+			WHERE lock = of_lock
+				AND state IN ('waiting', 'held')
+		) AS queue;
 		IF is_unchanged THEN
 			RETURN "holdfast".holdfast_lock_answer(of_session, of_lane, of_n, of_lock);
 		END IF;
@@ -707,7 +710,19 @@ BEGIN
 			AND state <> 'over';
 	END IF;
 
-	IF EXISTS (
+	IF lock_name IS NULL THEN
+		-- No acquire has deleted the lane's former last row. A delayed one may have locked that row, and be
+		-- waiting for this cancellation.
+		DELETE FROM "holdfast".holdfast_lock_request
+		WHERE ctid = ANY (ARRAY(
+			SELECT ctid FROM "holdfast".holdfast_lock_request
+			WHERE session = of_session
+				AND lane = of_lane
+				AND n < of_n
+				AND n >= of_n - CASE WHEN of_n % 256 = 0 THEN 512 ELSE 4 END
+				AND state IN ('refused', 'over')
+			FOR UPDATE SKIP LOCKED));
+	ELSIF EXISTS (
 		SELECT FROM "holdfast".holdfast_lock_request
 		WHERE lock = lock_name
 			AND state IN ('waiting', 'held')
@@ -933,7 +948,7 @@ BEGIN
 	-- for that lock removes it.
 	DELETE FROM "holdfast".holdfast_lock_request
 	WHERE session = of_session
-		AND (lock = ANY (lock_names)
+		AND (lock IN (SELECT unnest(lock_names)) -- this is hashed, while = ANY would search the array for each row
 			OR state IN ('refused', 'over'));
 
 	FOREACH lock_name IN ARRAY lock_names LOOP
@@ -994,6 +1009,8 @@ BEGIN
 --     next request with a key records that.
 --  4. The runs of a lock change only under the lock's own row, except that anyone may delete
 --     forgotten ones. Only the newest run of a lock can be without an end.
+--  5. A search for a key orders its rows by attempt, which only the primary key can do without a sort.
+--     On a small table, the planner would otherwise cache a plan that reads all runs of the lock.
 EXCEPTION WHEN lock_not_available THEN RAISE;
 WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
 BEGIN
@@ -1065,7 +1082,9 @@ BEGIN
 	FROM "holdfast".holdfast_run
 	WHERE lock = of_lock
 		AND key = of_key
-		AND attempt = of_attempt;
+		AND attempt BETWEEN of_attempt AND of_attempt -- with =, the planner would drop the order
+	ORDER BY attempt
+	LIMIT 1;
 
 	IF NOT FOUND
 		OR run.forget <= now() -- it is forgotten, but not deleted yet
@@ -1184,9 +1203,12 @@ BEGIN
 	IF run.attempt > 1 THEN
 		UPDATE "holdfast".holdfast_run
 		SET forget = run.forget
-		WHERE lock = of_lock
-			AND key = run.key
-			AND attempt < run.attempt;
+		WHERE ctid = ANY (ARRAY(
+			SELECT ctid FROM "holdfast".holdfast_run
+			WHERE lock = of_lock
+				AND key = run.key
+				AND attempt < run.attempt
+			ORDER BY attempt));
 	END IF;
 END
 $body$;
@@ -1275,8 +1297,11 @@ BEGIN
 
 	-- A key keeps its last four attempts, including the new one. A forgotten key keeps none.
 	DELETE FROM "holdfast".holdfast_run
-	WHERE lock = of_lock
-		AND key = of_key
+	WHERE ctid = ANY (ARRAY(
+			SELECT ctid FROM "holdfast".holdfast_run
+			WHERE lock = of_lock
+				AND key = of_key
+			ORDER BY attempt))
 		AND (last_attempt.attempt IS NULL
 			OR attempt NOT BETWEEN last_attempt.attempt - 2 AND last_attempt.attempt);
 

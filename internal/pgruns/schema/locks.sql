@@ -28,6 +28,7 @@ RETURNS void LANGUAGE plpgsql
 	{{schema/plans}}
 AS $body$
 DECLARE
+	queued_sessions text[];
 	domain_row @.holdfast_lock_domain;
 	first_waiter record;
 	elapsed_ms bigint;
@@ -35,19 +36,17 @@ DECLARE
 	token_number bigint;
 BEGIN
 	-- Remove the requests of dead sessions. There are rarely any, so look before writing.
-	IF EXISTS (
-		SELECT FROM @.holdfast_lock_request AS r
-		WHERE r.lock = of_lock
-			AND r.state IN ('waiting', 'held')
-			-- The session was renewed in the future, has expired, or is gone.
-			AND (SELECT clock_timestamp() - heard BETWEEN interval '0' AND ttl
-				FROM @.holdfast_lock_session
-				WHERE id = r.session) IS NOT TRUE
+	queued_sessions := ARRAY(
+		SELECT DISTINCT session FROM @.holdfast_lock_request
+		WHERE lock = of_lock
+			AND state IN ('waiting', 'held'));
+	-- A session does not count if it was renewed in the future, has expired, or is gone.
+	IF cardinality(queued_sessions) > (
+		SELECT count(*) FROM @.holdfast_lock_session
+		WHERE id = ANY (queued_sessions)
+			AND clock_timestamp() - heard BETWEEN interval '0' AND ttl
 	) THEN
-		PERFORM @.holdfast_lock_reap(ARRAY(
-			SELECT session FROM @.holdfast_lock_request
-			WHERE lock = of_lock
-				AND state IN ('waiting', 'held')));
+		PERFORM @.holdfast_lock_reap(queued_sessions);
 		-- Only a deleted session loses its requests. An expired one may be renewing right now.
 		DELETE FROM @.holdfast_lock_request AS r
 		WHERE r.lock = of_lock
@@ -139,7 +138,8 @@ BEGIN
 				FROM @.holdfast_lock_request AS holder,
 					LATERAL (SELECT label, host FROM @.holdfast_lock_session WHERE id = holder.session LIMIT 1) AS s
 				WHERE holder.lock = of_lock
-					AND holder.state = 'held'),
+					AND holder.state = 'held'
+				LIMIT 1), -- or the search may read the whole queue
 			'waiters', (
 				SELECT count(*) FROM @.holdfast_lock_request AS waiter
 				WHERE waiter.lock = of_lock
@@ -172,15 +172,18 @@ BEGIN
 	-- the standbys.
 	IF known_state <> 'held' THEN
 		-- There is nothing to do while the lock has a holder, and all sessions in its queue are alive.
-		SELECT bool_or(r.state = 'held')
-			AND bool_and((
-				SELECT clock_timestamp() - heard BETWEEN interval '0' AND ttl
-				FROM @.holdfast_lock_session
-				WHERE id = r.session) IS TRUE)
+		SELECT queue.has_holder
+			AND cardinality(queue.sessions) = (
+				SELECT count(*) FROM @.holdfast_lock_session
+				WHERE id = ANY (queue.sessions)
+					AND clock_timestamp() - heard BETWEEN interval '0' AND ttl)
 		INTO is_unchanged
-		FROM @.holdfast_lock_request AS r
-		WHERE r.lock = of_lock
-			AND r.state IN ('waiting', 'held');
+		FROM (
+			SELECT bool_or(state = 'held') AS has_holder, array_agg(DISTINCT session) AS sessions
+			FROM @.holdfast_lock_request
+			WHERE lock = of_lock
+				AND state IN ('waiting', 'held')
+		) AS queue;
 		IF is_unchanged THEN
 			RETURN @.holdfast_lock_answer(of_session, of_lane, of_n, of_lock);
 		END IF;
@@ -326,7 +329,19 @@ BEGIN
 			AND state <> 'over';
 	END IF;
 
-	IF EXISTS (
+	IF lock_name IS NULL THEN
+		-- No acquire has deleted the lane's former last row. A delayed one may have locked that row, and be
+		-- waiting for this cancellation.
+		DELETE FROM @.holdfast_lock_request
+		WHERE ctid = ANY (ARRAY(
+			SELECT ctid FROM @.holdfast_lock_request
+			WHERE session = of_session
+				AND lane = of_lane
+				AND n < of_n
+				AND n >= of_n - CASE WHEN of_n % 256 = 0 THEN 512 ELSE 4 END
+				AND state IN ('refused', 'over')
+			FOR UPDATE SKIP LOCKED));
+	ELSIF EXISTS (
 		SELECT FROM @.holdfast_lock_request
 		WHERE lock = lock_name
 			AND state IN ('waiting', 'held')

@@ -172,7 +172,7 @@ BEGIN
 	-- for that lock removes it.
 	DELETE FROM @.holdfast_lock_request
 	WHERE session = of_session
-		AND (lock = ANY (lock_names)
+		AND (lock IN (SELECT unnest(lock_names)) -- this is hashed, while = ANY would search the array for each row
 			OR state IN ('refused', 'over'));
 
 	FOREACH lock_name IN ARRAY lock_names LOOP

@@ -17,8 +17,8 @@
 --     of all earlier requests, so the rows of those are deleted when they have ended.
 --  6. A call reads only the rows of its own lock and session. The tables are often almost empty when
 --     a connection caches a plan, and the planner then sees no cost in reading all of a table or an
---     index. So the functions' settings allow only index scans, which also mark dead entries. A session
---     is looked up in a subquery that cannot become a join. A search by session compares state || '',
+--     index. So the functions' settings allow only index scans, which also mark dead entries. Sessions
+--     are looked up in subqueries that cannot become joins. A search by session compares state || '',
 --     which keeps it off the partial indexes of all locks.
 CREATE TABLE @.holdfast_lock_domain (
 	version int NOT NULL,

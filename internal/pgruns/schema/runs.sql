@@ -30,7 +30,9 @@ BEGIN
 	FROM @.holdfast_run
 	WHERE lock = of_lock
 		AND key = of_key
-		AND attempt = of_attempt;
+		AND attempt BETWEEN of_attempt AND of_attempt -- with =, the planner would drop the order
+	ORDER BY attempt
+	LIMIT 1;
 
 	IF NOT FOUND
 		OR run.forget <= now() -- it is forgotten, but not deleted yet
@@ -116,9 +118,12 @@ BEGIN
 	IF run.attempt > 1 THEN
 		UPDATE @.holdfast_run
 		SET forget = run.forget
-		WHERE lock = of_lock
-			AND key = run.key
-			AND attempt < run.attempt;
+		WHERE ctid = ANY (ARRAY(
+			SELECT ctid FROM @.holdfast_run
+			WHERE lock = of_lock
+				AND key = run.key
+				AND attempt < run.attempt
+			ORDER BY attempt));
 	END IF;
 END
 $body$;
@@ -204,8 +209,11 @@ BEGIN
 
 	-- A key keeps its last four attempts, including the new one. A forgotten key keeps none.
 	DELETE FROM @.holdfast_run
-	WHERE lock = of_lock
-		AND key = of_key
+	WHERE ctid = ANY (ARRAY(
+			SELECT ctid FROM @.holdfast_run
+			WHERE lock = of_lock
+				AND key = of_key
+			ORDER BY attempt))
 		AND (last_attempt.attempt IS NULL
 			OR attempt NOT BETWEEN last_attempt.attempt - 2 AND last_attempt.attempt);
 

@@ -10,6 +10,8 @@
 --     next request with a key records that.
 --  4. The runs of a lock change only under the lock's own row, except that anyone may delete
 --     forgotten ones. Only the newest run of a lock can be without an end.
+--  5. A search for a key orders its rows by attempt, which only the primary key can do without a sort.
+--     On a small table, the planner would otherwise cache a plan that reads all runs of the lock.
 CREATE TABLE @.holdfast_run (
 	lock text COLLATE "C" NOT NULL,
 	key text COLLATE "C" NOT NULL,
