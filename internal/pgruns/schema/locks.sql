@@ -5,7 +5,7 @@ CREATE OR REPLACE FUNCTION @.holdfast_lock_home()
 RETURNS text LANGUAGE plpgsql AS $body$
 BEGIN
 	RETURN concat_ws('.',
-		(SELECT system_identifier FROM pg_control_system()),
+		(pg_control_system()).system_identifier,
 		left(pg_walfile_name(pg_current_wal_lsn()), 8), -- the timeline
 		'@.holdfast_lock_domain'::regclass::oid); -- a restore creates the table again
 END
@@ -189,7 +189,9 @@ BEGIN
 		END IF;
 	END IF;
 
-	PERFORM @.holdfast_lock_durably();
+	IF current_setting('synchronous_commit') <> 'on' THEN -- this test is much cheaper than the call
+		PERFORM @.holdfast_lock_durably();
+	END IF;
 	LOOP
 		SELECT number INTO last_number FROM @.holdfast_lock WHERE name = of_lock FOR UPDATE;
 		EXIT WHEN FOUND;
@@ -289,7 +291,9 @@ AS $body$
 DECLARE
 	lock_name text;
 BEGIN
-	PERFORM @.holdfast_lock_durably();
+	IF current_setting('synchronous_commit') <> 'on' THEN -- this test is much cheaper than the call
+		PERFORM @.holdfast_lock_durably();
+	END IF;
 	LOOP
 		SELECT lock INTO lock_name
 		FROM @.holdfast_lock_request

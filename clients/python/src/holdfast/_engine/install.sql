@@ -188,12 +188,12 @@ AND (application_name = 'pg_restore' OR application_name = 'psql' AND (pid IN (S
 			coalesce(substring(definition FROM '-- Holdfast engine revision ([0-9]+)')::int, 0) AS revision,
 			replace(replace(split_part(definition, '$function$', 2), '"holdfast"', ''), chr(13), '') AS body
 		FROM (VALUES
-			('locks', 'holdfast_lock_home', 'e49af3cad43ffbe3'),
+			('locks', 'holdfast_lock_home', '6292b0351279b579'),
 			('locks', 'holdfast_lock_durably', 'b8cea8e0667906b1'),
 			('locks', 'holdfast_lock_advance', '7f100557817e1a57'),
 			('locks', 'holdfast_lock_answer', '4cb02b7065266ee0'),
-			('locks', 'holdfast_lock_acquire', 'be17d8c08ee8e939'),
-			('locks', 'holdfast_lock_drop', '1224e162f3527823'),
+			('locks', 'holdfast_lock_acquire', '8ff951a6904fa295'),
+			('locks', 'holdfast_lock_drop', '57f6d46a6ccb486f'),
 			('locks', 'holdfast_lock_reap', '99ca0e7fd7536e2b'),
 			('locks', 'holdfast_lock_open', '863451ae85a9625a'),
 			('locks', 'holdfast_lock_keepalive', '31c873ba3e10fce3'),
@@ -371,7 +371,7 @@ RETURNS text LANGUAGE plpgsql AS $body$
 -- Holdfast engine revision 3
 BEGIN
 	RETURN concat_ws('.',
-		(SELECT system_identifier FROM pg_control_system()),
+		(pg_control_system()).system_identifier,
 		left(pg_walfile_name(pg_current_wal_lsn()), 8), -- the timeline
 		'"holdfast".holdfast_lock_domain'::regclass::oid); -- a restore creates the table again
 END
@@ -567,7 +567,9 @@ BEGIN
 		END IF;
 	END IF;
 
-	PERFORM "holdfast".holdfast_lock_durably();
+	IF current_setting('synchronous_commit') <> 'on' THEN -- this test is much cheaper than the call
+		PERFORM "holdfast".holdfast_lock_durably();
+	END IF;
 	LOOP
 		SELECT number INTO last_number FROM "holdfast".holdfast_lock WHERE name = of_lock FOR UPDATE;
 		EXIT WHEN FOUND;
@@ -670,7 +672,9 @@ AS $body$
 DECLARE
 	lock_name text;
 BEGIN
-	PERFORM "holdfast".holdfast_lock_durably();
+	IF current_setting('synchronous_commit') <> 'on' THEN -- this test is much cheaper than the call
+		PERFORM "holdfast".holdfast_lock_durably();
+	END IF;
 	LOOP
 		SELECT lock INTO lock_name
 		FROM "holdfast".holdfast_lock_request
