@@ -51,7 +51,12 @@ func callAndRollBack(t *testing.T, db *sql.DB, setting, call string) (synchronou
 func TestEveryChangeCommitsDurably(t *testing.T) {
 	t.Parallel()
 	db := newBusyJob(t)
-	for _, call := range append([]string{`holdfast_lock_open('c', 1000, '', '', '')`, `holdfast_lock_keepalive('a')`}, decisions...) {
+	others := []string{
+		`holdfast_lock_open('c', 1000, '', '', '')`,
+		`holdfast_lock_keepalive('a')`,
+		`holdfast_lock_acquire('b', 0, 1, 'free', false)`, // the grant of a free lock returns early
+	}
+	for _, call := range append(others, decisions...) {
 		for setting, want := range map[string]string{"off": "on", "local": "on", "remote_apply": "remote_apply"} {
 			if got, err := callAndRollBack(t, db, `synchronous_commit = `+setting, call); err != nil || got != want {
 				t.Errorf("%s under %s commits with %q (%v), want %s", call, setting, got, err, want)
