@@ -34,3 +34,32 @@ test("a waiter polls early while grants are quick", async (t) => {
   await holder.release();
   await waiter;
 });
+
+// Otherwise the database's load would grow with the number of waiters.
+test("only a client's first waiter for a lock polls early", async (t) => {
+  const engine = await cluster.engine("pooled");
+  const [forwarder, operator] = [await startForwarder(engine.address), await engine.connect(t)];
+  const holder = await engine.client(t).acquire("a");
+  const client = engine.client(t, { engine: engine.url({ address: forwarder.address }) });
+  const queue = async (place) => {
+    const done = client.withLock("a", () => {});
+    await engine.untilWaiters("a", place);
+    const { rows: [{ lane, n }] } = await operator.query(`SELECT lane, n FROM ${requests} ORDER BY place DESC LIMIT 1`);
+    return { done, asks: () => forwarder.queries(new RegExp(`"lane":"${lane}","n":"${n}"`)).length };
+  };
+  const first = await queue(1);
+  const grantQuickly = (polls) => {
+    const earlier = first.asks();
+    return until("polls of the first waiter", async () => {
+      await operator.query(`UPDATE ${requests} SET number = number + 100, since = now() WHERE state = 'held'`);
+      return first.asks() >= earlier + polls;
+    });
+  };
+  await grantQuickly(5); // The second waiter then finds a known pace.
+  const second = await queue(2);
+  await grantQuickly(20);
+  // It asks when it arrives, and once more after a lost connection.
+  assert.ok(second.asks() <= 1 + forwarder.logins, `${second.asks()} polls`);
+  await holder.release();
+  await Promise.all([first.done, second.done]);
+});
