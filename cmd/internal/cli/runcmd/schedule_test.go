@@ -1,6 +1,12 @@
 package runcmd
 
-import "testing"
+import (
+	"strings"
+	"testing"
+
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/driver"
+)
 
 const midnightRun = "holdfast: running the occurrence of 2000-01-01 00:00 UTC (key 2000-01-01T00:00:00Z); the next is at 2000-01-02 00:00 UTC\n"
 
@@ -21,4 +27,14 @@ func TestOccurrenceIsNamedAtATerminal(t *testing.T) {
 			w.run(c.flags, 0, c.says)
 		})
 	}
+}
+
+func TestOccurrenceThatCannotBeginIsNotAnnounced(t *testing.T) {
+	inWorld(t, "outage", func(w *world) {
+		w.host.atTerminal = true
+		w.confirmErr = []error{&driver.Error{Kind: driver.Unavailable}}
+		if output := w.run(nightly, exit.Failure, notStarted); strings.Contains(output, midnightRun) {
+			w.Errorf("got %q, although nothing ran", output)
+		}
+	})
 }
