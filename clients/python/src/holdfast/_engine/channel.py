@@ -23,6 +23,9 @@ from .schedule import Statement
 from .steps import Outcome, Step
 
 _MAX_POLL_SECONDS = 1.5
+# An early poll starts this much sooner. It passes through two threads, and behind a
+# pooler its query is planned each time.
+_POLL_DELAY_SECONDS = 0.002
 _MAX_PACES = 256  # all are forgotten when another is added
 # A new waiter with a key polls quickly for this long. Otherwise the end of a short wait
 # could not tell a holder that has started the key from one that is still arming.
@@ -207,6 +210,8 @@ class EngineChannel:
         if not self._pool.listens:
             pace = self._paces.get(operation.call.lock, Pace())
             pause = pace.pause(operation.turn, locks, now())
+            if pause < POLL_SECONDS:
+                pause -= _POLL_DELAY_SECONDS
         elif soon:
             pause = POLL_SECONDS
         else:
