@@ -46,8 +46,14 @@ func serve(ctx context.Context, address, lock, callerCount string) error {
 			return err
 		}
 		var pairs atomic.Int64
-		work := func(context.Context, *holdfast.Grant) error {
-			time.Sleep(time.Duration(hold * float64(time.Second)))
+		work := func(ctx context.Context, _ *holdfast.Grant) error {
+			if hold > 0 {
+				select {
+				case <-time.After(time.Duration(hold * float64(time.Second))):
+				case <-ctx.Done():
+					return ctx.Err()
+				}
+			}
 			pairs.Add(1)
 			return nil
 		}
