@@ -102,7 +102,8 @@ def test_the_pauses_that_all_clients_share(case):
             assert retry is None
         else:
             assert retry.gives_back is (case["action"] == "give-back")
-            assert case["least"] <= retry.pause <= case["most"]
+            assert case.get("python", case["least"]) <= retry.pause
+            assert retry.pause <= case.get("python", case["most"])
 
 
 @pytest.mark.parametrize("wait, share", [(120, 0.5), (600, 0.75), (3600, 0.88)])

@@ -91,7 +91,8 @@ class Retries:
         if self._is_candidate:  # whoever gets the lock keeps it
             return 0.0
         # The other waiters of a full pool's lock are often in this process. Long
-        # pauses would leave them all idle after the pool has recovered.
+        # pauses would leave them all idle after the pool has recovered. Shorter ones
+        # would leave other hosts under half of the time.
         if obstacle is Obstacle.POOL_FULL:
-            return min(took, MAX_PAUSE_SECONDS)
+            return took
         return _YIELD_FACTOR * took if is_contended else took
