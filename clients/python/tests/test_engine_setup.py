@@ -275,7 +275,12 @@ def test_tables_of_another_version_are_refused(lockdb, client, other):
 
 @pytest.mark.full
 @pytest.mark.parametrize(
-    "damage", ["SCHEMA holdfast CASCADE", "FUNCTION holdfast.holdfast_lock_durably"]
+    "damage",
+    [
+        "SCHEMA holdfast CASCADE",
+        # A renewal calls the first, and an acquire the second.
+        "FUNCTION holdfast.holdfast_lock_durably, holdfast.holdfast_lock_home",
+    ],
 )
 def test_a_repair_waits_for_a_restore(lockdb, client, damage):
     grant = client.acquire("a")
