@@ -174,7 +174,7 @@ func TestPostgresMistakes(t *testing.T) {
 	wantRefusal(t, as("app"), holdfast.ErrDenied, "permission denied for schema")
 	execute(t, c, `GRANT USAGE ON SCHEMA holdfast TO app`, `GRANT ALL ON ALL TABLES IN SCHEMA holdfast TO app`)
 	check(t, lockOnce(t, as("app")))
-	execute(t, c, `REVOKE INSERT ON holdfast.holdfast_lock FROM app`)
+	execute(t, c, `REVOKE UPDATE ON holdfast.holdfast_lock FROM app`)
 	wantRefusal(t, as("app"), holdfast.ErrDenied, "permission denied for table holdfast_lock")
 	execute(t, c, `REVOKE EXECUTE ON FUNCTION pg_current_wal_lsn FROM PUBLIC`)
 	wantRefusal(t, as("app"), holdfast.ErrInvalid, "pg_current_wal_lsn")
