@@ -63,9 +63,15 @@ func TestBackupUnderLoadIsTheStateAtItsIndex(t *testing.T) {
 		})
 		stop := make(chan struct{})
 		var wg sync.WaitGroup
-		acted := make(chan struct{}, 1<<20)
+		acted := make(chan struct{}, 4) // with a large buffer, earlier calls would count as new load
+		report := func() {
+			select {
+			case acted <- struct{}{}:
+			case <-stop:
+			}
+		}
 		for i := range 4 {
-			wg.Go(func() { n.churn(fmt.Sprintf("w%d", i), stop, func() { acted <- struct{}{} }) })
+			wg.Go(func() { n.churn(fmt.Sprintf("w%d", i), stop, report) })
 		}
 		const backups = 12
 		files := make([]bytes.Buffer, backups)
