@@ -1,6 +1,7 @@
 """The adapter for the connections of mysqlclient and PyMySQL."""
 
 import contextlib
+import errno
 import functools
 import inspect
 import socket
@@ -155,13 +156,24 @@ def discarding(discard: Callable[[], object]) -> Iterator[None]:
 def time_limit(connection: Any, seconds: float) -> Iterator[None]:
     """Break the connection if the block takes too long. Neither driver can cancel."""
     with contextlib.ExitStack() as cleanup:
-        if connection.open:
-            # The driver may close its descriptor, and another file get the number.
-            copy = socket.dup(_descriptor(connection))
+        if (copy := _copy_descriptor(connection)) is not None:
             cleanup.callback(socket.close, copy)
             action = functools.partial(_shut_down, copy)
             cleanup.enter_context(Deadline(seconds, action))
         yield
+
+
+def _copy_descriptor(connection: Any) -> int | None:
+    """Return a copy, because the driver may close its own and another file get it.
+
+    A closed connection has none, and the driver reports that at its next use.
+    """
+    try:
+        return socket.dup(_descriptor(connection)) if connection.open else None
+    except OSError as error:
+        if error.errno != errno.EBADF:
+            raise
+        return None
 
 
 def _is_pymysql(connection: Any) -> bool:
@@ -169,7 +181,12 @@ def _is_pymysql(connection: Any) -> bool:
 
 
 def _descriptor(connection: Any) -> int:
-    return int((connection._sock if _is_pymysql(connection) else connection).fileno())
+    if _is_pymysql(connection):
+        return int(connection._sock.fileno())
+    # mysqlclient keeps the number of a closed socket, which another file may now have.
+    if connection.errno() in errors.DISCONNECTED:
+        raise OSError(errno.EBADF, "the connection is closed")
+    return int(connection.fileno())
 
 
 def _shut_down(descriptor: int) -> None:

@@ -9,6 +9,8 @@ from .._sql import verdicts
 
 IN_TRANSACTION = 1568
 UNREAD_ROWS = 2014
+# The driver has closed its socket, after a failed write or read.
+DISCONNECTED = (2006, 2013)
 # A changed record, a lock timeout, a deadlock, and a conflict in Group Replication.
 CONFLICTS = (1020, 1205, 1213, 3101)
 # A database, a table or a procedure does not exist, or is hidden from this user.
