@@ -95,7 +95,8 @@ class _Interruption:
         self._break_at = min(self._break_at, now() + _GRACE_SECONDS)
         if now() >= self._break_at:
             self.is_broken = True
-            self._socket.shutdown(socket.SHUT_RDWR)
+            with contextlib.suppress(OSError):  # both ends may be closed already
+                self._socket.shutdown(socket.SHUT_RDWR)
         elif not self._is_cancelling:
             self._is_cancelling = True
             start_thread(self._cancel)
