@@ -201,3 +201,30 @@ func TestElectionBesideABrokenHost(t *testing.T) {
 		}
 	}
 }
+
+// TestCallResumesSoonAfterAStall lets a gate ignore one request for a contended lock. Python and Java
+// end that attempt after 15 s, and ten times as long a pause would leave their host idle for 150 s.
+func TestCallResumesSoonAfterAStall(t *testing.T) {
+	for _, l := range languages {
+		if l.name == "go" || l.name == "node" {
+			continue
+		}
+		t.Run(l.name, func(t *testing.T) {
+			t.Parallel()
+			s := newStage(t, l)
+			s.use(shared, "")
+			gate, requests := s.failingGate(1, func(_ http.ResponseWriter, r *http.Request) {
+				select {
+				case <-r.Context().Done():
+				case <-s.ctx.Done():
+				}
+				panic(http.ErrAbortHandler)
+			})
+			call := s.start(holdfast.DefaultTTL).begin(command{Arm: []string{gate}, WaitMs: new(hourMs)})
+			s.until("the first attempt", func() bool { return requests.Load() == 1 })
+			s.rivalQueues().granted().release()
+			s.within(100*time.Second, "the second attempt", func() bool { return requests.Load() > 1 })
+			call.granted().leave()
+		})
+	}
+}

@@ -6,7 +6,14 @@ import math
 import pytest
 from support import REPOSITORY
 
-from holdfast._arming.attempt import Attempt, Obstacle, Setback, by_kind, pool_full
+from holdfast._arming.attempt import (
+    Attempt,
+    Obstacle,
+    Setback,
+    by_kind,
+    pool_full,
+    silence,
+)
 from holdfast._arming.retries import Retries
 from holdfast._rpc.replies import Misconfigured, Retry
 from holdfast._rpc.transport import Call
@@ -110,6 +117,12 @@ def test_the_pauses_that_all_clients_share(case):
 def test_a_host_whose_packets_are_dropped_leaves_the_lock_to_others(wait, share):
     _, retries = play(Retries(wait), SETBACKS["http down"], took=15, is_contended=True)
     assert sum(retry.pause for retry in retries) >= share * wait
+
+
+def test_only_the_first_silence_has_a_short_pause():
+    """A pooler's pause of 15 seconds left a replica idle for two minutes."""
+    _, retries = play(Retries(3600), silence(ERROR), took=12, is_contended=True)
+    assert [retry.pause for retry in retries[:3]] == [12, 120, 120]
 
 
 def test_a_pause_leaves_half_of_the_gates_timeout():

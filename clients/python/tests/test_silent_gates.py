@@ -30,6 +30,7 @@ from test_waiting_for_stores import ASYNCHRONOUS, BLOCKING, arm, open_pool, run
 import holdfast
 import holdfast.testing
 from holdfast._acquisition import Acquisition
+from holdfast._arming.retries import Retries
 from holdfast.gates import HttpGate, MySQLGate, PostgresGate
 from holdfast.gates._pg.cancel import psycopg_limit
 
@@ -167,6 +168,19 @@ def short_silence(monkeypatch):
     monkeypatch.setattr("holdfast.gates._mysql.driver._SILENCE_SECONDS", 0.5)
 
 
+@pytest.fixture
+def silences(monkeypatch):
+    """Record for each failed attempt whether it counts as a silence."""
+
+    def after(retries, setback, *args):
+        found.append(setback.is_silence)
+        return real_after(retries, setback, *args)
+
+    found, real_after = [], Retries.after
+    monkeypatch.setattr(Retries, "after", after)
+    return found
+
+
 def test_a_late_cancellation_reaches_no_other_statement(plain, short_silence):
     """The statement ends by itself while its cancellation is still on the way."""
 
@@ -184,7 +198,7 @@ def test_a_late_cancellation_reaches_no_other_statement(plain, short_silence):
 
 @pytest.mark.parametrize("kind", BLOCKING + ASYNCHRONOUS)
 def test_a_pooled_connection_that_a_firewall_has_forgotten(
-    kind, plain, client, name, caplog, short_silence
+    kind, plain, client, name, caplog, short_silence, silences
 ):
     """The host kept the lock for ever, because its cancellations had no effect."""
 
@@ -198,9 +212,12 @@ def test_a_pooled_connection_that_a_firewall_has_forgotten(
     with Route(plain) as route:
         run(main)
     assert "has not answered; trying again" in caplog.text
+    assert any(silences)
 
 
-def test_a_lent_connection_of_mysql_that_is_silent(client, name, caplog, short_silence):
+def test_a_lent_connection_of_mysql_that_is_silent(
+    client, name, caplog, short_silence, silences
+):
     """The check for an open transaction had no limit."""
     with mysql_database(pymysql) as (connect, cursor):
         for statement in MySQLGate.install_sql():
@@ -211,6 +228,7 @@ def test_a_lent_connection_of_mysql_that_is_silent(client, name, caplog, short_s
             gate = MySQLGate(lambda: idle.pop() if idle else connect())
             run(lambda: arm(client, name, gate, HOUR))
     assert "cannot be armed" in caplog.text
+    assert silences[0]
 
 
 def test_a_program_that_lends_its_only_connection_gets_an_error(
@@ -251,6 +269,28 @@ def test_the_limit_of_a_request(ttl, wait, timeout, wrap, seconds, name, monkeyp
     with holdfast.testing.Service().client(ttl=ttl) as client:
         client.acquire(name, arm=[Wrapper(gate) if wrap else gate], **options).release()
     assert limits == [pytest.approx(seconds, abs=0.5)]
+
+
+@pytest.mark.parametrize(
+    "ttl, timeout, cause, is_silence",
+    [
+        (30, None, TimeoutError(), True),
+        (30, None, ConnectionRefusedError(), False),
+        (30, 40, TimeoutError(), False),
+        (HOUR, None, TimeoutError(), False),
+    ],
+)
+def test_which_failed_requests_are_silences(
+    ttl, timeout, cause, is_silence, name, silences, monkeypatch
+):
+    """A request that has had the gate's whole time keeps its long pause."""
+    answers = [holdfast.Unavailable("not armed"), None]
+    answers[0].__cause__ = cause
+    monkeypatch.setattr(HttpGate, "_arm_once", lambda *args: answers.pop(0))
+    gate = HttpGate("http://127.0.0.1", timeout=timeout)
+    with holdfast.testing.Service().client(ttl=ttl) as client:
+        client.acquire(name, wait=HOUR, arm=[gate]).release()
+    assert silences == [is_silence]
 
 
 @pytest.mark.parametrize("start", [b"HTTP/1.", b"HTTP/1.1 409 Conflict\r\nServer: "])

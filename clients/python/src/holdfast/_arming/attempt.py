@@ -34,6 +34,8 @@ class Setback:
     patience: float = 0.0
     # The user's limit on the gate or its pool, in seconds. No wait extends it.
     limit: float = math.inf
+    # Whether the client has ended the attempt, because the gate did not answer.
+    is_silence: bool = False
 
 
 @dataclass(frozen=True)
@@ -107,6 +109,11 @@ def by_kind(error: Exception) -> Setback:
     """Classify an error of any gate, including an application's own."""
     is_draining = isinstance(error, Refused) and error.kind == "undrained"
     return Setback(error, Obstacle.DRAINING if is_draining else None)
+
+
+def silence(error: Exception) -> Setback:
+    """Classify the error of a database connection that the client has broken."""
+    return Setback(error, Obstacle.UNREACHABLE, is_silence=True)
 
 
 def pool_full(error: Exception, limit: float = math.inf) -> Setback:

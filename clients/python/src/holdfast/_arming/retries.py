@@ -37,6 +37,7 @@ class Retries:
     def __init__(self, wait_until: float, is_candidate: bool = False) -> None:
         self._wait_until = wait_until
         self._is_candidate = is_candidate
+        self._has_met_silence = False
         self._pauses = Backoff(MAX_PAUSE_SECONDS, first=FIRST_PAUSE_SECONDS)
         self._first_began: dict[Hashable, float] = {}
         # Each obstacle has its own patience, because a restarted proxy is first
@@ -62,6 +63,10 @@ class Retries:
         allowed = self._first_began.setdefault(step, began) + setback.limit - ended
         if left <= 0 or allowed <= FIRST_PAUSE_SECONDS:
             return None
+        # One silence is often a brief stall, such as a pooler's pause, and a long
+        # pause would leave this host idle for minutes after it.
+        if setback.is_silence and not self._has_met_silence:
+            self._has_met_silence, is_contended = True, False
         room = min(left, allowed)
         pause = self._pause(setback.obstacle, ended - began, is_contended, room)
         pause = min(pause, left, allowed - FIRST_PAUSE_SECONDS)

@@ -95,7 +95,9 @@ class HttpGate:
             is_draining = isinstance(error, Refused)
             obstacle = Obstacle.DRAINING if is_draining else Obstacle.UNREACHABLE
             limit = self._timeout or math.inf
-            attempt.report(Setback(error, obstacle, patience, limit))
+            timed_out = isinstance(error.__cause__, TimeoutError)
+            is_silence = timed_out and per_request < longest
+            attempt.report(Setback(error, obstacle, patience, limit, is_silence))
             raise error
 
     @staticmethod

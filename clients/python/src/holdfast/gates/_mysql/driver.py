@@ -8,6 +8,8 @@ import socket
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
 
+from ..._arming.attempt import Attempt, silence
+from ..._runtime.time import now
 from ...errors import HoldfastError
 from .._sql.adapter import Adapter, Row, Status, plain_row, pyformat
 from .._sql.watchdog import Deadline
@@ -39,8 +41,16 @@ class Driver(Adapter):
         self._connection.rollback()  # discards the setting
         return False
 
-    def limit_silence(self) -> contextlib.AbstractContextManager[None]:
-        return time_limit(self._connection, _SILENCE_SECONDS)
+    @contextlib.contextmanager
+    def limit_silence(self, attempt: Attempt) -> Iterator[None]:
+        deadline = now() + _SILENCE_SECONDS
+        try:
+            with time_limit(self._connection, _SILENCE_SECONDS):
+                yield
+        except Exception as error:
+            if now() >= deadline and errors.is_outage(error):
+                attempt.report(silence(error))
+            raise
 
     async def autocommits(self) -> bool:
         return bool(self._connection.get_autocommit())

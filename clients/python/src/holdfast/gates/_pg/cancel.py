@@ -16,7 +16,7 @@ from typing import Any
 from ..._runtime.native import Socket, start_thread, wait_for_sockets
 from ..._runtime.time import now
 from ...errors import Refused, Unavailable
-from .._sql.watchdog import Deadline
+from .._sql.watchdog import Deadline, Silence
 
 _GRACE_SECONDS = 2.0  # for the answer that tells a busy server from a silent one
 _SHORT_GRACE_SECONDS = 0.5  # for asyncpg without a wait, as a part of the limit
@@ -47,7 +47,7 @@ async def asyncpg_limit(
     except Exception:
         if not limit.expired():
             raise
-        silence = ConnectionError(_SILENCE)
+        silence = Silence(_SILENCE)
         with contextlib.suppress(Exception):  # its pool may have taken it back
             driver.terminate()
     cause = silence or "an older commit or the standbys have not finished"
@@ -69,7 +69,7 @@ async def psycopg_limit(driver: Any, seconds: float) -> AsyncIterator[None]:
         await interruption.settle()
     if interruption.is_broken:
         message = f"the gate was not armed within {seconds:g} s: {_SILENCE}"
-        raise Unavailable(message) from ConnectionError(_SILENCE)
+        raise Unavailable(message) from Silence(_SILENCE)
 
 
 class _Interruption:

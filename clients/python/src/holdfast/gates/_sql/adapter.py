@@ -8,6 +8,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from typing import Any
 
+from ..._arming.attempt import Attempt
+
 Row = tuple[Any, ...]
 # SQL with the placeholders $1 to $9, followed by their values.
 Statement = tuple[str, ...]
@@ -52,7 +54,7 @@ class Adapter(abc.ABC):
     def in_transaction(self) -> bool:
         """Report whether a transaction is open, even if BEGIN is not sent yet."""
 
-    def limit_silence(self) -> AbstractContextManager[None]:
+    def limit_silence(self, attempt: Attempt) -> AbstractContextManager[None]:
         """Limit a call of `in_transaction`, if that asks the server."""
         return nullcontext()
 

@@ -218,7 +218,7 @@ class Source:
             with self._watching():
                 opened = cleanup.enter_context(opened)
         adapter = self.dialect.adapt(opened, asynchronous=False)
-        with adapter.limit_silence() if wait else contextlib.nullcontext():
+        with adapter.limit_silence(wait.attempt) if wait else contextlib.nullcontext():
             await _require_idle(adapter, started)
         if must_close:
             cleanup.callback(opened.close)

@@ -6,7 +6,7 @@ import functools
 from collections.abc import Iterator
 from typing import Any, Generic, TypeVar
 
-from ..._arming.attempt import Obstacle, Setback, by_kind, pool_full
+from ..._arming.attempt import Obstacle, Setback, by_kind, pool_full, silence
 from ..._grant import LockSet
 from ..._runtime.time import Duration, seconds
 from ...errors import HoldfastError, Invalid, OutcomeUnknown
@@ -16,6 +16,7 @@ from .adapter import Adapter
 from .block import Block
 from .connections import Dialect, Source, Work
 from .django import Django
+from .watchdog import Silence
 
 C = TypeVar("C")
 
@@ -99,6 +100,8 @@ class SQLGate(abc.ABC):
             raise
 
     def _classify(self, error: Exception) -> Setback:
+        if isinstance(error.__cause__, Silence):
+            return silence(error)
         # Arming has an unknown outcome while a synchronous standby is away.
         if self._shows_outage(error) or isinstance(error, OutcomeUnknown):
             return Setback(error, Obstacle.UNREACHABLE)

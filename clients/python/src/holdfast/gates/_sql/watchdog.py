@@ -13,6 +13,10 @@ _INTERVAL_SECONDS = 0.2
 _sleep = original("time", "sleep")
 
 
+class Silence(ConnectionError):
+    """The cause of an error after the client has broken a silent connection."""
+
+
 class Deadline:
     """After `delay` seconds, repeats `action` on another thread until the block ends.
 

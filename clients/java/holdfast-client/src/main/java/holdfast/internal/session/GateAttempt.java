@@ -119,8 +119,12 @@ public final class GateAttempt {
     if (obstacle == null) {
       throw error;
     }
-    boolean contended = holds.stream().anyMatch(hold -> hold.session.lease.isContended(hold));
-    GateRetry.Decision decision = retry.decide(obstacle, began, Clock.now(), canRefund, contended);
+    long now = Clock.now();
+    boolean isFirstSilence =
+        obstacle == Obstacle.UNREACHABLE && retry.noteFirstSilence(now - began, longestSilence);
+    boolean contended =
+        !isFirstSilence && holds.stream().anyMatch(hold -> hold.session.lease.isContended(hold));
+    GateRetry.Decision decision = retry.decide(obstacle, began, now, canRefund, contended);
     if (decision.action() == GateRetry.Action.FAIL) {
       throw error;
     }

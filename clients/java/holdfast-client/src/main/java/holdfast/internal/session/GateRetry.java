@@ -43,6 +43,7 @@ final class GateRetry {
   private long giveUpAt = Clock.FOREVER;
   private long requeuedAt = Clock.FOREVER;
   private int failures;
+  private boolean hasMetSilence;
 
   /** Takes the caller's wait, the start of the first attempt, and whether it is an election. */
   GateRetry(Wait wait, long start, boolean candidate) {
@@ -72,6 +73,21 @@ final class GateRetry {
       return Math.max(Math.min(giveUpAt - Math.min(now, requeuedAt), timeout), PAUSE);
     }
     return Math.max(Math.min(giveUpAt - now, longestSilence), SHORTEST_HTTP_ATTEMPT);
+  }
+
+  /**
+   * Notes a failed attempt at an HTTP gate, and returns whether it is the first that {@link
+   * #longestSilence} has cut short. That is often a brief stall, and a long pause would leave this
+   * host idle for minutes after it.
+   */
+  boolean noteFirstSilence(long took, long longestSilence) {
+    boolean isShortened = timeout == Clock.FOREVER && longestSilence < HTTP_WAIT;
+    // The HTTP client's timer can be slightly early.
+    if (hasMetSilence || !isShortened || took < longestSilence - PAUSE) {
+      return false;
+    }
+    hasMetSilence = true;
+    return true;
   }
 
   /** Notes the obstacle of an attempt, and returns when to give up. */

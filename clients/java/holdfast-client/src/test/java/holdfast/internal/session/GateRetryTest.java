@@ -111,6 +111,15 @@ class GateRetryTest {
     assertEquals(want * SECOND, retry.httpLimit(0, retry.longestSilence(lease * SECOND)));
   }
 
+  /** A stall of 20 s left a host idle for 150 s. A timeout of -1 is endless. */
+  @ParameterizedTest
+  @CsvSource({"15, 15, -1, true", "3, 15, -1, false", "60, 60, -1, false", "40, 15, 40, false"})
+  void onlyTheFirstSilenceHasAShortPause(long took, long limit, long timeout, boolean want) {
+    GateRetry retry = retry(600 * SECOND, timeout < 0 ? FOREVER : timeout * SECOND);
+    assertEquals(want, retry.noteFirstSilence(took * SECOND, limit * SECOND));
+    assertFalse(retry.noteFirstSilence(took * SECOND, limit * SECOND));
+  }
+
   @Test
   void theLastRequestOfAWaitGetsTwoSeconds() {
     GateRetry retry = retry(90 * SECOND);
