@@ -76,6 +76,9 @@ type Machine struct {
 
 	lastTerm, lastIndex uint64 // of the last entry, durable or not
 
+	durableTerm uint64
+	heldVotes   []*raftpb.Message // at most one of each peer; see holdVote
+
 	acknowledgeFirst bool
 	committed        *raftpb.Message // Raft's request to apply entries; nil once done
 
@@ -173,7 +176,7 @@ func New(cfg Config) (m *Machine, err error) {
 		if err := m.log.SetHardState(cfg.HardState); err != nil {
 			return nil, err
 		}
-		m.role.Term = cfg.HardState.GetTerm()
+		m.role.Term, m.durableTerm = cfg.HardState.GetTerm(), cfg.HardState.GetTerm()
 	}
 	m.node, err = raft.NewRawNode(&raft.Config{
 		ID:                        cfg.ID,
@@ -296,7 +299,9 @@ func (m *Machine) Step(msg Message) {
 	}
 	m.heard[msg.GetFrom()] = m.ticks
 	m.noteRejection(msg.Message)
-	m.step(msg.Message)
+	if !m.holdVote(msg.Message) {
+		m.step(msg.Message)
+	}
 }
 
 // SnapshotSent ends the transfer of a snapshot to a peer (D6).
@@ -377,6 +382,7 @@ func (m *Machine) storageDone(a Append, eff Effects) {
 		if err := m.log.SetHardState(a.HardState); err != nil {
 			m.halt(&HaltError{Err: err})
 		}
+		m.durableTerm = a.HardState.GetTerm()
 	}
 	m.countBytes(a.Entries)
 	for _, r := range a.responses {
@@ -386,6 +392,7 @@ func (m *Machine) storageDone(a Append, eff Effects) {
 			eff.Send(Message{m.cfg.Group, r})
 		}
 	}
+	m.releaseVotes()
 }
 
 func (m *Machine) countBytes(entries []*raftpb.Entry) {
