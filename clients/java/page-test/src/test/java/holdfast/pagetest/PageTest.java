@@ -37,8 +37,7 @@ import org.junit.jupiter.params.provider.MethodSource;
 @TestInstance(TestInstance.Lifecycle.PER_CLASS)
 class PageTest {
   private static final Path CLIENT = Path.of("..").toAbsolutePath().normalize();
-  private static final String PAGES =
-      "clients/java.md clients/spring.md guides/whole-job.md reference/older-interfaces.md";
+  private static final String PAGES = "clients/java.md clients/spring.md guides/whole-job.md";
 
   /** Each release has some of these. */
   private static final List<String> RELEASED_PAGES =
