@@ -25,6 +25,9 @@ type result struct {
 	wrote bool
 }
 
+// unsafeSQL is the state with which lock_open answers if the engine is incomplete or too old.
+const unsafeSQL = "unsafe"
+
 // statement returns the text that calls one of the schema's functions, and its arguments.
 func (e *engine) statement(function string, args []any) (string, []any) {
 	holes := make([]string, len(args))
@@ -38,8 +41,11 @@ func (e *engine) statement(function string, args []any) (string, []any) {
 		}
 		holes[i] = fmt.Sprintf("$%d::%s", i+1, kind)
 	}
-	text := fmt.Sprintf(`SELECT @.holdfast_%s(%s)::text, pg_current_xact_id_if_assigned() IS NOT NULL, set_config('client_min_messages', 'warning', true)`,
-		function, strings.Join(holes, ", "))
+	call := fmt.Sprintf("@.holdfast_%s(%s)::text", function, strings.Join(holes, ", "))
+	if function == "lock_open" { // a restore may have brought older SQL back since the last session
+		call = fmt.Sprintf(`CASE WHEN (%s) THEN %s ELSE '{"state": "%s"}' END`, pgruns.SafeSQL("'"+e.schema+"'"), call, unsafeSQL)
+	}
+	text := `SELECT ` + call + `, pg_current_xact_id_if_assigned() IS NOT NULL, set_config('client_min_messages', 'warning', true)`
 	if function == "run_acquire" { // a trigger stores the setting with the run
 		args = append(slices.Clone(args), e.command.Origin)
 		text += ` FROM set_config('holdfast.origin', ` + pgruns.OriginSQL(fmt.Sprintf("$%d::text", len(args))) + `, true)`

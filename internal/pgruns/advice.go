@@ -3,7 +3,7 @@ package pgruns
 import (
 	"cmp"
 	"errors"
-	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -14,7 +14,7 @@ import (
 // [SetupAdvice] says how to get.
 func LacksSetup(err error) bool {
 	state := pgsetup.SQLState(err)
-	return !isLoginError(err) && (state == stateNoPrivilege || slices.Contains(missingObject, state))
+	return !isLoginError(err) && (state == stateNoPrivilege || IsMissing(err))
 }
 
 func isLoginError(err error) bool {
@@ -22,9 +22,13 @@ func isLoginError(err error) bool {
 	return ok
 }
 
-// SetupAdvice is the remedy for an error of [LacksSetup].
+// SetupAdvice returns what to append to an error of [LacksSetup]: a semicolon and the remedy. It is
+// empty for other errors, and for the installer's refusals, which have their own remedy.
 func SetupAdvice(err error, schema, role string) string {
-	return cmp.Or(pgsetup.CatalogAdvice(err), JobAdvice(schema, role))
+	if !LacksSetup(err) || strings.Contains(serverMessage(err), "nothing was changed") {
+		return ""
+	}
+	return "; " + cmp.Or(pgsetup.CatalogAdvice(err), JobAdvice(schema, role))
 }
 
 // JobAdvice says how a role gets the tables and rights to run jobs. role is empty if it is unknown.
@@ -32,12 +36,7 @@ func JobAdvice(schema, role string) string {
 	return "as the owner of the schema or the database, run: " + pgsetup.InstallCommand(schema, pgsetup.JobRoleFlag, role)
 }
 
-// BackupAdvice says what a new schema means for backups. pg_dump fails if it cannot read one table.
-func BackupAdvice(schema string) string {
-	return "keep the schema in your backups; if another role makes them, run: " + pgsetup.InstallCommand(schema, pgsetup.ReadRoleFlag, "backup_role")
-}
-
-// eitherAdvice is [SetupAdvice] for a role that may be a monitor.
+// eitherAdvice is the remedy for an error of [LacksSetup], for a role that may be a monitor.
 func eitherAdvice(err error, schema, role string) string {
 	return cmp.Or(pgsetup.CatalogAdvice(err), JobAdvice(schema, role)+" (for a monitor, use "+pgsetup.ReadRoleFlag+" instead)")
 }

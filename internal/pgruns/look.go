@@ -39,7 +39,7 @@ func (s Store) Look(ctx context.Context, lock, key string) (Look, error) {
 }
 
 // OtherSchema returns the application's schemas of a run and of this store, if they are known to
-// differ. The role must be able to read [Jobs].
+// differ. The role must be able to read the tables of jobs.
 func (s Store) OtherSchema(ctx context.Context, lock string, grant uint64) (runSchema, ownSchema string, _ error) {
 	return s.compareOrigins(ctx, lock, grant)
 }

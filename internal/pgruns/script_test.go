@@ -30,6 +30,9 @@ func TestEachFunctionHasOneGuardedDefinition(t *testing.T) {
 	script, seen := Installer(), map[string]bool{}
 	for _, match := range regexp.MustCompile(`CREATE (?:OR REPLACE )?FUNCTION @\.(\w+)`).FindAllStringSubmatch(script, -1) {
 		name := match[1]
+		if name == "holdfast_attach" { // it lasts only until the commit
+			continue
+		}
 		if seen[name] || !strings.Contains(script, "IF '"+name+"' = ANY (functions_to_write) THEN\n"+match[0]) {
 			t.Errorf("%s is defined twice, or without regard to its revision", name)
 		}

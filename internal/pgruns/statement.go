@@ -111,8 +111,11 @@ func (s Store) queryExisting(ctx context.Context, result any, query string, args
 	return ignoreMissing(s.Query(ctx, result, query, args...))
 }
 
+// IsMissing reports whether a statement has failed for want of a schema, table or function.
+func IsMissing(err error) bool { return slices.Contains(missingObject, pgsetup.SQLState(err)) }
+
 func ignoreMissing(err error) error {
-	if slices.Contains(missingObject, pgsetup.SQLState(err)) {
+	if IsMissing(err) {
 		return nil
 	}
 	return err

@@ -119,7 +119,14 @@ func (s Store) Newest(ctx context.Context, name string, limit int) ([]runs.Run, 
 
 // Clear forgets a key unless it is running, and returns its run. That is nil if there is none.
 func (s Store) Clear(ctx context.Context, name, key string) (run *runs.Run, err error) {
-	err = s.queryExisting(ctx, &run, `SELECT coalesce(@.holdfast_run_clear($1::text, $2::text)::text, 'null')`, name, key)
+	isUsed, err := s.IsUsed(ctx)
+	if err != nil || !isUsed {
+		return nil, classify(err)
+	}
+	if err := s.requireSafe(ctx); err != nil {
+		return nil, err
+	}
+	err = s.Query(ctx, &run, `SELECT coalesce(@.holdfast_run_clear($1::text, $2::text)::text, 'null')`, name, key)
 	return run, err
 }
 

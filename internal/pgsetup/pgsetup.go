@@ -42,16 +42,24 @@ func MayBecomeWritable(err error) bool {
 // ErrPublished is wrapped by Create if it would stop logical replication.
 var ErrPublished = errors.New("a logical replica that lacks them would stop")
 
-// Create runs a script that the user has not asked for. It fails if a publication includes the
-// new tables, by its definition or through an event trigger. Roll tx back after an error.
-// queryOptions are for the driver, such as pgx's mode that prepares no statement.
+// Create runs a script that the user has not asked for, and lets the roles that could dump the database
+// read its tables. It fails if a publication includes them, by its definition or through an event
+// trigger. Roll tx back after an error. queryOptions are for the driver, such as pgx's mode that
+// prepares no statement.
 func Create(ctx context.Context, tx *sql.Tx, script string, queryOptions ...any) error {
 	var before, after int
-	var publication string
+	var publication, tables string
 	if err := tx.QueryRowContext(ctx, PublishedTables, queryOptions...).Scan(&before, &publication); err != nil {
 		return err
 	}
+	if err := tx.QueryRowContext(ctx, "SELECT "+OwnTables+"::text", queryOptions...).Scan(&tables); err != nil {
+		return err
+	}
 	if _, err := tx.ExecContext(ctx, script); err != nil {
+		return err
+	}
+	keepReaders := fmt.Sprintf("DO $readers$ DECLARE earlier_tables oid[] := '%s'; BEGIN\n%sEND $readers$", tables, KeepReaders)
+	if _, err := tx.ExecContext(ctx, keepReaders); err != nil {
 		return err
 	}
 	if err := tx.QueryRowContext(ctx, PublishedTables, queryOptions...).Scan(&after, &publication); err != nil || after <= before {
@@ -74,14 +82,8 @@ func SkipExisting(script string) string {
 	return "BEGIN\n" + strings.NewReplacer("\nCREATE ", "\n"+end+"BEGIN\nCREATE ", "\nALTER ", "\n"+end+"BEGIN\nALTER ").Replace(script) + end
 }
 
-// BackupAdvice says what a new schema means for backups. pg_dump fails if it cannot read one table.
-// The engine and the gate share the schema, so the grants also cover whichever is installed later.
-func BackupAdvice(schema string) string {
-	return fmt.Sprintf("keep the schema in your backups, whose role needs: GRANT USAGE ON SCHEMA %[1]s TO backup_role; "+
-		"GRANT SELECT ON ALL TABLES IN SCHEMA %[1]s TO backup_role; GRANT SELECT ON ALL SEQUENCES IN SCHEMA %[1]s TO backup_role; "+
-		"ALTER DEFAULT PRIVILEGES IN SCHEMA %[1]s GRANT SELECT ON TABLES TO backup_role; "+
-		"ALTER DEFAULT PRIVILEGES IN SCHEMA %[1]s GRANT SELECT ON SEQUENCES TO backup_role", schema)
-}
+// BackupAdvice says what a new schema means for backups.
+const BackupAdvice = "keep the schema in your backups"
 
 // SQLState returns the code of a server's error, or "" if err is not one.
 func SQLState(err error) string {

@@ -1,10 +1,17 @@
--- Counts the relations and functions of schema $1 whose names begin with $2. It reads the catalogue
+-- Lists the engine's tables, indexes, triggers and functions in schema $1. It reads the catalogue
 -- itself, because a lookup by name may use a cache from before another client's commit.
-SELECT count(*) FROM (
-	SELECT relname, relnamespace FROM pg_class
+SELECT part, revision
+FROM (
+	SELECT relname, relnamespace, NULL::int FROM pg_class
 	UNION ALL
-	SELECT proname, pronamespace FROM pg_proc
-) AS objects
-WHERE relname >= $2::text::name
-	AND relname < ($2::text || '~')::name
-	AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = $1::text)
+	SELECT tgname, relnamespace, NULL FROM pg_trigger
+	JOIN pg_class AS c ON c.oid = tgrelid
+	WHERE relname IN ('holdfast_run', 'holdfast_lock_session')
+	UNION ALL
+	SELECT proname, pronamespace, coalesce(substring(left(prosrc, 200) FROM 'Holdfast engine revision ([0-9]+)')::int, 0) FROM pg_proc
+) AS objects (object_name, namespace, revision),
+	substring(object_name FROM '^holdfast_(lock|run|job)') AS part
+WHERE object_name >= 'holdfast_job'
+	AND object_name < 'holdfast_s'
+	AND namespace = (SELECT oid FROM pg_namespace WHERE nspname = $1::text)
+	AND part IS NOT NULL

@@ -121,7 +121,7 @@ func (d *Database) Open(ctx context.Context) error {
 	case err != nil:
 		return err
 	case firstUse:
-		d.Report("installed the gate in this database; it fences the sessions that begin from now on; " + d.backupAdvice())
+		d.Report("installed the gate in this database; it fences the sessions that begin from now on; " + pgsetup.BackupAdvice)
 		d.warnAboutBackupRoles(ctx)
 	}
 	return d.checkInstalled(ctx)
@@ -144,13 +144,6 @@ func (d *Database) closeIdle() {
 	const usual = 2 // as in database/sql
 	d.db.DB.SetMaxIdleConns(0)
 	d.db.DB.SetMaxIdleConns(usual)
-}
-
-func (d *Database) backupAdvice() string {
-	if d.isBesideEngine() {
-		return pgruns.BackupAdvice(d.db.Schema)
-	}
-	return pgsetup.BackupAdvice(d.db.Schema)
 }
 
 // Close closes the connections.
