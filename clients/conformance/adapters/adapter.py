@@ -121,9 +121,6 @@ class Request:
             return client.lock_all(self.command["locks"], **self.options())
         return client.lock(self.command["lock"], **self.options())
 
-    def join(self, client: holdfast.Client) -> holdfast.Campaign:
-        return client.campaign(self.command["lock"], **self.options())
-
     def enter(self, held: Any) -> None:
         self.held = held
         if "locks" in self.command:
@@ -205,7 +202,6 @@ class SyncAdapter:
 
     def __init__(self, client: holdfast.Client) -> None:
         self.client = client
-        self.campaigns: dict[int, holdfast.Campaign] = {}
         self.inboxes: dict[int, queue.SimpleQueue[Message]] = {}
         self.for_main: queue.SimpleQueue[Request | None] = queue.SimpleQueue()
         self.acquiring: int | None = None
@@ -227,15 +223,12 @@ class SyncAdapter:
             elif op in ("inspect", "hog", "shutdown"):
                 threading.Thread(target=getattr(self, op), args=[command]).start()
             else:
-                if op == "release" and id in self.campaigns:
-                    self.campaigns[id].stop()
                 self.inboxes[id].put(command)
         self.for_main.put(None)
 
     def begin(self, request: Request) -> None:
         self.inboxes[request.id] = queue.SimpleQueue()
         if request.command["op"] == "campaign":
-            self.campaigns[request.id] = request.join(self.client)
             threading.Thread(target=self.campaign, args=[request]).start()
         elif request.command.get("handle"):
             threading.Thread(target=self.acquire_handle, args=[request]).start()
@@ -267,12 +260,14 @@ class SyncAdapter:
             emit("lost", request.id, error)
             inbox.put({"op": "end-term"})
 
+        def work(grant: holdfast.Grant) -> None:
+            request.enter(grant)
+            grant.on_lost(end_term)
+            while request.serve(inbox.get()):
+                pass
+
         try:
-            for grant in self.campaigns[request.id]:
-                request.enter(grant)
-                grant.on_lost(end_term)
-                while request.serve(inbox.get()):
-                    pass
+            self.client.lead(request.command["lock"], work, **request.options())
         except Exception as error:
             request.exit(error)
         else:
@@ -354,7 +349,6 @@ class AsyncAdapter:
     def __init__(self, client: holdfast.Client) -> None:
         self.client = client
         self.inboxes: dict[int, asyncio.Queue[Message]] = {}
-        self.campaigns: dict[int, holdfast.Campaign] = {}
         self.tasks: dict[int, asyncio.Task[None]] = {}
 
     async def run(self) -> None:
@@ -374,8 +368,6 @@ class AsyncAdapter:
         elif op == "abandon":
             self.tasks[id].cancel()
         else:
-            if op == "release" and id in self.campaigns:
-                self.campaigns[id].stop()
             self.inboxes[id].put_nowait(command)
 
     async def acquire(self, command: Message) -> None:
@@ -408,20 +400,19 @@ class AsyncAdapter:
     async def campaign(self, command: Message) -> None:
         request = Request(command)
         inbox = self.inboxes[request.id]
-        self.campaigns[request.id] = request.join(self.client)
 
-        async def end_term(grant: holdfast.Grant) -> None:
-            if await grant.wait_lost_async():
-                emit("lost", request.id, request.loss())
-                inbox.put_nowait({"op": "end-term"})
-
-        try:
-            async for grant in self.campaigns[request.id]:
-                request.enter(grant)
-                watcher = asyncio.create_task(end_term(grant))
+        async def work(grant: holdfast.Grant) -> None:
+            request.enter(grant)
+            try:
                 while request.serve(await inbox.get()):
                     pass
-                watcher.cancel()
+            except asyncio.CancelledError:
+                if loss := request.loss():
+                    emit("lost", request.id, loss)
+                raise
+
+        try:
+            await self.client.lead_async(command["lock"], work, **request.options())
         except Exception as error:
             request.exit(error)
         else:

@@ -23,4 +23,4 @@ export * from "./gates/index.js";
 export type { Grant, HeldLock, ReleaseOptions } from "./grant.js";
 export type { CurrentHolder, LockState } from "./inspection.js";
 export type { LockSet } from "./lock-set.js";
-export type { AcquireOptions, LeadOptions, LockEntry, LockOptions, LockSetOptions, RunOnceForOptions, RunOnceOptions } from "./options.js";
+export type { AcquireOptions, LeadOptions, LockEntry, LockOptions, LockSetOptions, RunOnceForOptions } from "./options.js";

@@ -38,12 +38,6 @@ export interface LockOptions extends WaitOptions, HoldOptions {
   retryFailed?: boolean | undefined;
 }
 
-/** The options of `runOnce`. Here `waitMs` defaults to 0. */
-export interface RunOnceOptions extends Omit<LockOptions, "oncePerMs" | "onceFor" | "rememberMs"> {
-  /** The period in which the work runs once. */
-  periodMs: number;
-}
-
 /** The options of `runOnceFor`. */
 export type RunOnceForOptions = Omit<LockOptions, "oncePerMs" | "onceFor" | "shared" | "limit">;
 
@@ -110,15 +104,6 @@ export function planLead(name: string, options: LeadOptions): Plan {
   checkKeys("options", options, ["signal", "arm", "value", "lockDelayMs", "maxHoldMs"]);
   const { terms, gates } = parseWant(name, options);
   return plan([{ terms: { ...terms, candidate: true }, gates }], options);
-}
-
-/** Validates the arguments of `runOnce`. */
-export function planOnce(name: string, options: RunOnceOptions): Plan {
-  checkKeys("options", options, ["periodMs", ...setKeys, "retryFailed"]);
-  const { periodMs, waitMs = 0, ...rest } = options;
-  const oncePerMs = checkDuration("periodMs", periodMs, 1, maxPeriodMs);
-  if (oncePerMs === undefined) throw invalid("periodMs", periodMs, "a number of milliseconds");
-  return planLock(name, { ...rest, waitMs, oncePerMs });
 }
 
 /** Validates the arguments of `runOnceFor`. */

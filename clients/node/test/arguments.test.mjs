@@ -96,7 +96,6 @@ test("wrong lock arguments are refused with their cause", async () => {
     [() => client.close({ graceMs: -1 }), /graceMs is -1/],
     [() => client.withLock("a", {}), /callback/],
     [() => client.withLock("a", work, {}), /callback/],
-    [() => client.runOnce("a", {}, work), /periodMs is undefined/],
     [() => client.withLocks("ab", work), /want an array of names/],
     [() => client.withLocks([], work), /set is empty/],
     [() => client.withLocks(["a", null], work), /entry of the lock set is null/],

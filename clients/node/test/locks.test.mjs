@@ -99,14 +99,12 @@ test("maxWaits limits waiting, but not taking free locks", async (t) => {
   assert.deepEqual(await Promise.all(waits), [1, 2]);
 });
 
-serverTest("runOnce runs once per period, and again after a failure with retryFailed", async (t) => {
+serverTest("oncePerMs runs once per period, and again after a failure with retryFailed", async (t) => {
   const client = server.client(t);
-  const options = { periodMs: 3_600_000, retryFailed: true };
-  const busy = new BusyError("the callback's own error", { lock: "once" });
-  await assert.rejects(client.runOnce("once", options, () => Promise.reject(busy)), busy);
-  const nested = async () => assert.equal(await client.runOnce("once", options, assert.fail), false);
-  assert.equal(await client.runOnce("once", options, nested), true);
-  assert.equal(await client.runOnce("once", options, assert.fail), false);
+  const options = { oncePerMs: 3_600_000, retryFailed: true };
+  const failure = new Error("the callback's own error");
+  await assert.rejects(client.withLock("once", options, () => Promise.reject(failure)), failure);
+  assert.equal(await client.withLock("once", options, () => true), true);
   await assert.rejects(client.acquire("once", { oncePerMs: 3_600_000 }), (error) => error.code === "closed" && error.opensInMs > 0);
 });
 
@@ -187,7 +185,7 @@ test("runOnceFor skips a used key", async (t) => {
 
 serverTest("runOnceFor fails on a closed lock", async (t) => {
   const client = server.client(t);
-  await client.runOnce("keys", { periodMs: 3_600_000 }, () => {});
+  await client.withLock("keys", { oncePerMs: 3_600_000 }, () => {});
   await assert.rejects(client.runOnceFor("keys", "tuesday", assert.fail), { code: "closed", run: undefined });
 });
 
@@ -198,8 +196,8 @@ test("a gate that fails to arm gives back the lock, and its key or period", asyn
   await assert.rejects(client.runOnceFor("refund", "monday", { arm }, assert.fail), failure);
   assert.equal(await client.runOnceFor("refund", "monday", () => {}), true);
   if (!onServer) return;
-  await assert.rejects(client.runOnce("refund", { periodMs: 3_600_000, arm }, assert.fail), failure);
-  assert.equal(await client.runOnce("refund", { periodMs: 3_600_000 }, () => {}), true);
+  await assert.rejects(client.withLock("refund", { oncePerMs: 3_600_000, arm }, assert.fail), failure);
+  assert.equal(await client.withLock("refund", { oncePerMs: 3_600_000 }, () => true), true);
 });
 
 test("a loss is reported in every way, with the callback's error as its cause", async (t) => {

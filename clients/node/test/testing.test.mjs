@@ -42,7 +42,7 @@ test("waits, periods, keys, delays and maximum holds follow fake timers, and lea
   service.lose(await client.acquire("delayed", { lockDelayMs: hourMs }));
   const wait = assert.rejects(client.acquire("held", { waitMs: hourMs }), { code: "busy" });
   const attempt = async () => [
-    await client.runOnce("period", { periodMs: hourMs }, () => {}),
+    await client.withLock("period", { oncePerMs: hourMs, waitMs: 0 }, () => true).catch(() => false),
     await client.withLock("key", { onceFor: "monday", rememberMs: hourMs }, () => true).catch(() => false),
     (await client.tryAcquire("delayed")) !== null,
   ];

@@ -29,8 +29,13 @@ const calls = {
   set: (client, lock, gate, work) => client.withLocks([`${lock}/other`, { name: lock, arm: [gate] }], { waitMs }, work),
   election: (client, lock, gate, work) => client.lead(lock, { arm: [gate] }, work),
   job: (client, lock, gate, work) => client.runOnceFor(lock, "monday", { waitMs, arm: [gate] }, work),
-  ...(onServer && { "once-per": (client, lock, gate, work) => client.runOnce(lock, { periodMs: 3_600_000, waitMs, arm: [gate] }, work) }),
+  ...(onServer && { "once-per": (client, lock, gate, work) => client.withLock(lock, { oncePerMs: 3_600_000, waitMs, arm: [gate] }, work).catch(skipIfClosed) }),
 };
+
+function skipIfClosed(error) {
+  if (error.code !== "closed") throw error;
+  return false;
+}
 
 function openPool(t, options = {}) {
   const pool = new pg.Pool({ connectionString: postgres.url, max: 1, ...options });

@@ -21,13 +21,13 @@ describe("waits that run out", { concurrency: true }, () => {
       await client.acquire("anchor", { shared: true });
       for (const sent of [false, true]) {
         for (const limit of [() => ({ waitMs: 500 }), () => ({ signal: AbortSignal.timeout(500) })]) {
-          const [lock, periodMs] = ["job/" + Math.random(), 3_600_000];
-          const outcome = client.runOnce(lock, { periodMs, ...limit() }, () => {}).catch((error) => error);
+          const [lock, oncePerMs] = ["job/" + Math.random(), 3_600_000];
+          const outcome = client.withLock(lock, { oncePerMs, ...limit() }, () => true).catch((error) => error);
           if (sent) await new Promise(setImmediate);
           block(700);
           const result = await outcome;
           assert.ok(result === true || /TimeoutError|UnavailableError/.test(result.name), String(result));
-          while (result !== true && !(await client.runOnce(lock, { periodMs }, () => {}))) block(50);
+          while (result !== true && !(await client.tryAcquire(lock, { oncePerMs }))) block(50);
         }
       }`));
 
@@ -42,7 +42,7 @@ describe("waits that run out", { concurrency: true }, () => {
         while ((await client.inspect("held")).waiters === 0);
         halt(${doomed.child.pid}, "${signal}");
         const inTime = Date.now() - start < 7000;
-        await assert.rejects(client.runOnce("job", { periodMs: 1000, waitMs: 500 }, assert.fail), { code: "unavailable" });
+        await assert.rejects(client.withLock("job", { oncePerMs: 1000, waitMs: 500 }, assert.fail), { code: "unavailable" });
         await assert.rejects(client.acquire("held", { waitMs: 500 }), { code: "unavailable" });
         await queued.catch((error) => assert.ok(!inTime, error))`;
       await check(source, doomed);

@@ -94,8 +94,9 @@ def use_every_call(client, other, server, name):
                 client.acquire(name, wait=wait)
             assert caught.value.holder.token == client.inspect(name).holder.token
     assert asyncio.run(serve_in_order(client, server, name, 10)) == list(range(10))
-    assert client.run_once(name, 3600, lambda grant: None)
-    assert not client.run_once(name, 3600, lambda grant: None)
+    client.acquire(name, once_per=3600).release()
+    with pytest.raises(holdfast.Closed):
+        client.acquire(name, once_per=3600)
 
 
 @pytest.mark.parametrize("upgrades", ["strip", "close", "ignore", 403, 502])

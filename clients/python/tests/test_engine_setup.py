@@ -129,7 +129,7 @@ def test_other_options_name_the_server():
         "limit": lambda: client.acquire("a", limit=2),
         "value": lambda: client.lead("a", print, value="me"),
         "lock_delay": lambda: client.lock("a", lock_delay=1),
-        "run_once": lambda: client.run_once("a", 60, print),
+        "once_per": lambda: client.lock("a", once_per=60),
     }.items():
         with pytest.raises(holdfast.Invalid, match=f"{option}.* a Holdfast server"):
             call()

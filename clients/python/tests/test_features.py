@@ -62,24 +62,27 @@ def test_inspect_and_busy_name_the_holder(service, name, value):
 
 
 def test_a_candidate_campaigns_again_after_a_loss(service, name, value):
+    def work(grant):
+        terms.append(grant.token_number)
+        assert client.inspect(name).value == value
+        if len(terms) < 3:
+            service.lose(name)
+            assert grant.wait_lost(PATIENCE)
+
+    terms = []
     with service.client() as client:
-        terms = []
-        for grant in client.campaign(name, value=value):
-            terms.append(grant.token_number)
-            assert client.inspect(name).value == value
-            if len(terms) == 3:
-                break
-            if len(terms) == 1:
-                service.lose(name)
-                assert grant.wait_lost(PATIENCE)
-        assert terms == sorted(set(terms)) and not client.inspect(name).holders
+        client.lead(name, work, value=value)
+        assert len(terms) == 3 and terms == sorted(set(terms))
+        assert not client.inspect(name).holders
 
 
 def test_an_async_candidate_takes_over(service, name):
     async def lead(client, terms):
-        async for grant in client.campaign(name):
+        async def work(grant):
             await terms.put(grant)
             assert await grant.wait_lost_async()
+
+        await client.lead_async(name, work)
 
     async def main():
         clients, terms = [service.client(), service.client()], asyncio.Queue()
@@ -92,21 +95,20 @@ def test_an_async_candidate_takes_over(service, name):
     asyncio.run(main())
 
 
-def test_stop_ends_a_waiting_campaign(service, name, pool):
+def test_close_ends_a_waiting_campaign(service, name, pool):
     with service.client() as client, client.lock(name):
-        campaign = client.campaign(name)
-        terms = pool.submit(list, campaign)
-        until(lambda: client.inspect(name).waiters)
-        campaign.stop()
-        assert terms.result(PATIENCE) == []
+        with service.client() as candidate:
+            campaign = pool.submit(candidate.lead, name, pytest.fail)
+            until(lambda: client.inspect(name).waiters)
+        assert campaign.result(PATIENCE) is None
         until(lambda: not client.inspect(name).waiters)
 
 
 def test_the_cli_shows_a_python_primary(connect, name):
-    for _ in connect(label="ann").campaign(name, value="db7:5432"):
-        shown = cli("elect", name, "--show").stdout
-        assert "db7:5432" in shown
-        break
+    def show(grant):
+        return cli("elect", name, "--show").stdout
+
+    assert "db7:5432" in connect(label="ann").lead(name, show, value="db7:5432")
 
 
 def test_a_lock_decorates_functions(service, name):
@@ -138,8 +140,7 @@ def test_a_lock_decorates_functions(service, name):
         assert not client.inspect(name).holders
 
 
-@pytest.mark.parametrize("backend", ["server", "double"])
-def test_run_once_async(service, name):
+def test_run_once_for_async(service, name):
     async def work(grant):
         runs.append(grant.name)
         if len(runs) == 1:
@@ -147,10 +148,12 @@ def test_run_once_async(service, name):
 
     async def main():
         async with service.client() as client:
+            with pytest.raises(holdfast.Invalid, match="one argument"):
+                await client.run_once_for_async(name, "k", lambda: None)
             with pytest.raises(holdfast.Busy):
-                await client.run_once_async(name, 3600, work, retry_failed=True)
-            assert await client.run_once_async(name, 3600, work, retry_failed=True)
-            assert not await client.run_once_async(name, 3600, work)
+                await client.run_once_for_async(name, "k", work, retry_failed=True)
+            assert await client.run_once_for_async(name, "k", work, retry_failed=True)
+            assert not await client.run_once_for_async(name, "k", work)
 
     runs = []
     asyncio.run(main())

@@ -92,8 +92,9 @@ def test_run_once_for_refuses_what_would_not_run_once(client, name, key, work):
 def test_an_exit_is_a_failure(client, name, code, caplog):
     # A signal handler's sys.exit(0) used to count as a success.
     with pytest.raises(SystemExit):
-        client.run_once(name, 3600, lambda grant: sys.exit(code), retry_failed=True)
-    assert client.run_once(name, 3600, lambda grant: None)
+        with client.lock(name, once_per=3600, retry_failed=True):
+            sys.exit(code)
+    client.acquire(name, once_per=3600).release()
     until(lambda: "exit with status 0" in caplog.text)
 
 
@@ -168,8 +169,7 @@ def test_lead_survives_losses_but_not_other_errors(client, server, name, is_asyn
 
 def test_a_campaign_survives_a_gate_that_is_down(client, name):
     gate = RestartingGate()
-    for _ in client.campaign(name, arm=[gate]):
-        break
+    client.lead(name, id, arm=[gate])
     assert gate.calls == 3
 
 

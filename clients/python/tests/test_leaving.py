@@ -198,7 +198,7 @@ def test_a_shielded_release_returns_the_period_of_a_failed_job(client, name):
 
     with pytest.raises(JobError):
         asyncio.run(job())
-    assert client.run_once(name, 3600, lambda grant: None, retry_failed=True)
+    client.acquire(name, once_per=3600, retry_failed=True).release()
 
 
 def test_a_periodic_job_begins_at_the_call_that_another_task_awaits(client, name):
@@ -212,7 +212,7 @@ def test_a_periodic_job_begins_at_the_call_that_another_task_awaits(client, name
 
     with pytest.raises(JobError):
         asyncio.run(job())
-    assert client.run_once(name, 3600, lambda grant: None, retry_failed=True)
+    client.acquire(name, once_per=3600, retry_failed=True).release()
 
 
 def test_a_frame_at_a_reused_address_is_not_the_one_that_entered(client, name):

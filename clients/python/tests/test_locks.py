@@ -86,16 +86,11 @@ def test_max_waits_limits_only_real_waits(connect, other, server, name, pool):
 
 
 @pytest.mark.needs_server
-def test_run_once(client, name):
-    def fail(grant):
-        raise holdfast.Busy("from the work, so it must propagate")
-
-    with pytest.raises(holdfast.Invalid, match="one argument"):
-        client.run_once(name, 3600, lambda: None)
-    with pytest.raises(holdfast.Busy):
-        client.run_once(name, 3600, fail, retry_failed=True)
-    assert client.run_once(name, 3600, lambda grant: None, retry_failed=True)
-    assert not client.run_once(name, 3600, fail)
+def test_once_per(client, name):
+    with pytest.raises(ZeroDivisionError):
+        with client.lock(name, once_per=3600, retry_failed=True):
+            raise ZeroDivisionError
+    client.acquire(name, once_per=3600, retry_failed=True).release()
     with pytest.raises(holdfast.Closed) as caught:
         client.acquire(name, once_per=3600)
     assert 3000 < pickle.loads(pickle.dumps(caught.value)).opens_in <= 3240
@@ -110,7 +105,7 @@ def test_a_failed_arming_releases_and_refunds(client, server, name):
     with pytest.raises(OSError, match="no disk"):
         client.acquire(name, once_per=3600, arm=[Broken()])
     assert server.is_free(name)
-    assert client.run_once(name, 3600, lambda grant: None)
+    client.acquire(name, once_per=3600).release()
 
 
 @pytest.mark.needs_server

@@ -108,7 +108,8 @@ def test_a_period_is_unused_between_attempts(kind, client, other, name, pool, fr
     front.status = 204
     broken.result(PATIENCE)
     assert len(done) == 1 and len(set(front.tokens())) > 2
-    assert not other.run_once(name, HOUR, pytest.fail)
+    with pytest.raises(holdfast.Closed):
+        other.acquire(name, once_per=HOUR)
 
 
 @pytest.mark.backends("psycopg")

@@ -118,7 +118,6 @@ test("what needs a server is refused by name, before any connection", async (t) 
     await assert.rejects(client.tryAcquire("a", { [name]: value }), refusal(name));
   }
   await assert.rejects(client.acquireAll(["a", { name: "b", shared: true }]), refusal("shared"));
-  await assert.rejects(client.runOnce("a", { periodMs: 1000 }, assert.fail), refusal("runOnce"));
   await assert.rejects(client.runOnceFor("a", "monday", { lockDelayMs: 1000 }, assert.fail), refusal("lockDelayMs"));
   await assert.rejects(client.lead("a", { value: "x" }, assert.fail), refusal("value"));
 });

@@ -3,14 +3,12 @@
 import asyncio
 import contextlib
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from typing import TypeVar
 
-from ._acquisition import Acquisition
 from ._block import Block
 from ._grant import Grant
 from ._runtime.callbacks import warn
-from ._runtime.scope import Scope, calling_frame
 from ._runtime.signals import blocking_signal
 from ._runtime.time import Backoff, now
 from ._session.process import ProcessState
@@ -23,73 +21,29 @@ T = TypeVar("T")
 _MAX_PAUSE_SECONDS = 1.0
 
 
-class Campaign:
-    """Yields a grant for each term as primary, to `for` or `async for`.
-
-    A term ends with the loop's body. The body should return soon after a loss.
-    """
-
-    def __init__(self, state: Callable[[], ProcessState], want: Want) -> None:
-        self._state = state
-        self._want = want
-        self._stopped = False
-        self._attempts: set[Acquisition[Grant]] = set()
-
-    def stop(self) -> None:
-        """End the loop: at once if it is waiting, or else after the current term.
-
-        Any thread, task or signal handler may call this.
-        """
-        self._stopped = True
-        for attempt in self._attempts.copy():
-            attempt.interrupt()
-
-    def __iter__(self) -> Iterator[Grant]:
-        rounds = _Rounds(self)
-        while attempt := rounds.begin(Scope(calling_frame(), in_task=False)):
-            with rounds.running(attempt):
-                grant = attempt.acquire()
-                try:
-                    with rounds.term(grant):
-                        yield grant
-                finally:
-                    grant.release()
-            blocking_signal().wait(rounds.pause())
-
-    async def __aiter__(self) -> AsyncIterator[Grant]:
-        rounds = _Rounds(self)
-        while attempt := rounds.begin(Scope(calling_frame(), in_task=True)):
-            with rounds.running(attempt):
-                grant = await attempt.acquire_async()
-                try:
-                    with rounds.term(grant):
-                        yield grant
-                finally:
-                    await grant.release_async()
-            await asyncio.sleep(rounds.pause())
-
-
-def lead(campaign: Campaign, work: Callable[[Grant], T]) -> T | None:
+def lead(
+    state: Callable[[], ProcessState], want: Want, work: Callable[[Grant], T]
+) -> T | None:
     """Call `work` in each term, until it ends during one or the client is closed."""
     check_work(work, is_awaited=False)
-    rounds = _Rounds(campaign)
-    block = Block(campaign._state, Grant, [campaign._want], math.inf)
+    rounds = _Rounds(state(), want.name)
+    block = Block(state, Grant, [want], math.inf)
     while not rounds.is_over():
-        with rounds.running(None), block as grant, rounds.term(grant):
+        with rounds.running(), block as grant, rounds.term(grant):
             return call(work, grant)
         blocking_signal().wait(rounds.pause())
     return None
 
 
 async def lead_async(
-    campaign: Campaign, work: Callable[[Grant], Awaitable[T]]
+    state: Callable[[], ProcessState], want: Want, work: Callable[[Grant], Awaitable[T]]
 ) -> T | None:
     """Like `lead`, for an async function."""
     check_work(work, is_awaited=True)
-    rounds = _Rounds(campaign)
-    block = Block(campaign._state, Grant, [campaign._want], math.inf)
+    rounds = _Rounds(state(), want.name)
+    block = Block(state, Grant, [want], math.inf)
     while not rounds.is_over():
-        with rounds.running(None):
+        with rounds.running():
             async with block as grant:
                 with rounds.term(grant):
                     return await call_async(work, grant)
@@ -109,25 +63,15 @@ def _is_stale(error: BaseException | None) -> bool:
 class _Rounds:
     """The decisions of one loop, which are the same for threads and tasks."""
 
-    def __init__(self, campaign: Campaign) -> None:
-        self._campaign = campaign
-        self._state = campaign._state()
+    def __init__(self, state: ProcessState, name: str) -> None:
+        self._state = state
+        self._name = name
         self._pauses = Backoff(_MAX_PAUSE_SECONDS)
         self._has_won = False
         self._grant: Grant | None = None  # of the current round
         self._reported = ""
         if self._state.closed:
             raise Invalid("the client is closed")
-
-    def begin(self, scope: Scope) -> Acquisition[Grant] | None:
-        """Return the next attempt, or None if the campaign is over."""
-        campaign = self._campaign
-        attempt = Acquisition(self._state, Grant, [campaign._want], math.inf, scope)
-        campaign._attempts.add(attempt)
-        if self.is_over():
-            campaign._attempts.discard(attempt)
-            return None
-        return attempt
 
     @contextlib.contextmanager
     def term(self, grant: Grant) -> Iterator[None]:
@@ -142,7 +86,7 @@ class _Rounds:
                 self._reset()
 
     @contextlib.contextmanager
-    def running(self, attempt: Acquisition[Grant] | None) -> Iterator[None]:
+    def running(self) -> Iterator[None]:
         """Enclose an attempt and its term. Suppress errors that the loop survives."""
         self._grant = None
         try:
@@ -154,20 +98,17 @@ class _Rounds:
                 return
             if str(error) != self._reported:
                 self._reported = str(error)
-                warn(f"the campaign for {self._campaign._want.name!r} goes on: {error}")
+                warn(f"the campaign for {self._name!r} goes on: {error}")
         else:
             self._reset()
-        finally:
-            if attempt:
-                self._campaign._attempts.discard(attempt)
 
     def pause(self) -> float:
         """Return the seconds before the next attempt."""
         return 0.0 if self.is_over() else self._pauses.next_pause()
 
     def is_over(self) -> bool:
-        """Report whether the candidate has stopped, or its client is closed."""
-        return self._campaign._stopped or self._state.closed
+        """Report whether the client is closed."""
+        return self._state.closed
 
     def _is_fatal(self, error: Exception) -> bool:
         if self._grant:
