@@ -4,12 +4,14 @@ package conformance
 
 import (
 	"bytes"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"holdfast/engine/cluster"
 	"holdfast/gate/httpgate"
@@ -137,4 +139,31 @@ func noConfirmationOnOlderServers(s *stage) {
 			s.Errorf("the client sent %s", c.body)
 		}
 	}
+}
+
+// tooOldServer: a cluster below version 10 may ignore a key, so the client refuses it. Every
+// cluster is founded at version 1, and even a call without a wait gives it time to raise that.
+func tooOldServer(s *stage) {
+	s.awaitNewestVersion()
+	a := s.start(longTTL)
+	field := regexp.MustCompile(`"clusterVersion":\s*\d+`)
+	report := func(version string, times int64) {
+		var calls atomic.Int64
+		a.proxy.on("GetStatus", func(c *call, _ int) *response {
+			res := c.forward()
+			if res != nil && calls.Add(1) <= times {
+				res.body = field.ReplaceAll(res.body, []byte(`"clusterVersion":`+version))
+			}
+			return res
+		})
+	}
+	report("9", math.MaxInt64)
+	if e := a.begin(command{OnceFor: "monday"}).fails("Unavailable"); !strings.Contains(e.Message, "upgrade the servers first") {
+		s.Errorf("the error says %q", e.Message)
+	}
+	if calls := a.proxy.seen("OpenSession"); len(calls) > 0 {
+		s.Errorf("the client sent %s", calls[0].body)
+	}
+	report("1", 4)
+	a.hold(command{OnceFor: "monday", WaitMs: new(int)}).release()
 }

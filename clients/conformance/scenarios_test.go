@@ -3,6 +3,8 @@
 package conformance
 
 import (
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -24,9 +26,15 @@ type scenario struct {
 	// scheduling is set if the result depends on how calls are ordered, cancelled or delayed
 	// between the API and the transport. Only such scenarios run a second API on the fallback.
 	scheduling bool
+	// only lists the clients that it applies to, by the start of their names. Nil means all.
+	only []string
 }
 
 func (c scenario) appliesTo(l language) bool {
+	client, _, _ := strings.Cut(l.name, "-")
+	if c.only != nil && !slices.Contains(c.only, client) {
+		return false
+	}
 	if l.secondAPI && l.unary {
 		return c.scheduling
 	}
@@ -39,7 +47,8 @@ var scenarios = []scenario{
 	{name: "ValueAndLockDelay", run: valueAndLockDelay},
 	{name: "OncePer", run: oncePer, alone: true},
 	{name: "OnceFor", run: onceFor},
-	{name: "OnceForOnOlderServers", run: onceForOnOlderServers, jsonOnly: true},
+	{name: "OnceForOnOlderServers", run: onceForOnOlderServers, jsonOnly: true, only: []string{"java"}},
+	{name: "TooOldServer", run: tooOldServer, jsonOnly: true, only: []string{"python", "node"}},
 	{name: "ForgottenKeys", run: forgottenKeys, jsonOnly: true},
 	{name: "QueueOrder", run: queueOrder, scheduling: true},
 	{name: "Vectors", run: followsVectors},
@@ -109,7 +118,7 @@ var scenarios = []scenario{
 	{name: "S6_KilledWaiterUsesNoKey", run: killedWaiter},
 	{name: "S6_LossDuringArmingUsesNoKey", run: lossDuringArming},
 	{name: "S6_FailedConfirmation", run: failedConfirmation, jsonOnly: true},
-	{name: "S6_NoConfirmationOnOlderServers", run: noConfirmationOnOlderServers, jsonOnly: true},
+	{name: "S6_NoConfirmationOnOlderServers", run: noConfirmationOnOlderServers, jsonOnly: true, only: []string{"java"}},
 	{name: "S7_ReleaseFindsTheLoss", run: releaseFindsTheLoss, jsonOnly: true},
 	{name: "S7_LossOfAHandleIsReported", run: lossOfAHandle, jsonOnly: true},
 	{name: "S8_DroppedGrant", run: droppedGrant, jsonOnly: true},

@@ -15,7 +15,6 @@ import { type Holding, releaseHoldings } from "./session/holding.js";
 import { watchLongWait } from "./session/long-wait.js";
 import type { Sessions } from "./session/sessions.js";
 import { processHold, sleep } from "./timers.js";
-import { confirmsRuns, refundsPeriods } from "./transport.js";
 import { warn } from "./warning.js";
 
 /** What an attempt gets however little of the wait is left. */
@@ -49,6 +48,8 @@ export class Call {
   #series: Map<string, Series> | undefined;
   #failures = 0;
   #interruption: Interruption | undefined;
+  /** Whether the grant that it gave back awaited a confirmation. Those of the test double do not. */
+  #runsAreConfirmed = true;
 
   constructor(sessions: Sessions, plan: Plan, closed: Cancellation) {
     const { wants, waitMs, signal } = plan;
@@ -169,7 +170,6 @@ export class Call {
       lastedMs: time - series.since[obstacle],
       attemptMs: time - began,
       failures: this.#failures,
-      canRefund: !terms.oncePerMs || refundsPeriods(this.#sessions.transport),
       isContended: held.contended,
       isElection: terms.candidate === true,
     };
@@ -184,6 +184,7 @@ export class Call {
   /** Releases the locks for the pause. It throws if the key or period may stay used, because the next request would take that for a skip. */
   async #giveBack(holdings: readonly Holding[], interruption: Interruption): Promise<Interruption> {
     const first = holdings[0]!;
+    this.#runsAreConfirmed = first.unconfirmed;
     if (first.needsRefund && !(await processHold.during(this.#stopped.race(first.refund())))) throw interruption.error;
     await releaseHoldings(holdings, "unused");
     return interruption;
@@ -209,7 +210,7 @@ export class Call {
   /** Reports whether the holder that has used the key or period may still give it back. */
   async #mayReopen({ run }: ClosedError): Promise<boolean> {
     // Where runs are confirmed, only work that has started refuses its key.
-    if (run) return run.outcome === "running" && (this.#budget.spent || !confirmsRuns(this.#sessions.transport));
+    if (run) return run.outcome === "running" && (this.#budget.spent || !this.#runsAreConfirmed);
     const { lock, oncePerMs } = this.#plan.wants[0]!.terms;
     if (!oncePerMs) return this.#budget.spent;
     const { holders = [], opensInMs = "0" } = (await processHold.during(this.#sessions.peek(lock))) ?? {};

@@ -6,7 +6,7 @@ import { importSource, sharedCases } from "./support/shared-cases.mjs";
 
 const [{ nextStep }, { obstacleOf }] = await Promise.all([importSource("gates/retry.ts"), importSource("gates/obstacle.ts")]);
 
-const usual = { isHttp: false, waitLeftMs: Infinity, lastedMs: 0, attemptMs: 0, failures: 1, canRefund: true, isContended: false, isElection: false };
+const usual = { isHttp: false, waitLeftMs: Infinity, lastedMs: 0, attemptMs: 0, failures: 1, isContended: false, isElection: false };
 const http = { obstacle: "unreachable", isHttp: true };
 const httpDrain = { obstacle: "undrained", isHttp: true };
 const database = { obstacle: "unreachable" };
@@ -38,7 +38,6 @@ const steps = {
   "a slow attempt before waiters": [{ ...http, attemptMs: 10_000, isContended: true, waitLeftMs: 600_000 }, giveBack, 100_000, 600_000],
   "a slow attempt leaves time to queue": [{ ...http, attemptMs: 10_000, isContended: true, waitLeftMs: 20_000 }, giveBack, 10_000, 20_000],
   "a candidate's slow attempt": [{ ...http, attemptMs: 10_000, isContended: true, isElection: true }, giveBack, 200, 60_000],
-  "a service without refunds": [{ ...http, attemptMs: 10_000, canRefund: false }, keep, 200, 60_000],
 };
 
 test("the step after a failed attempt", () => {

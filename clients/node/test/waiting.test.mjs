@@ -156,21 +156,6 @@ function testKeptLocks() {
     assert.equal((await acquired).token, holder.token);
   });
 
-  serverTest("a period that the cluster is too old to refund is kept between attempts", async (t) => {
-    const answerAsOlder = async (response) => {
-      const status = { ...(await server.call("GetStatus", {})), clusterVersion: 3 };
-      response.writeHead(200, { "content-type": "application/json" }).end(JSON.stringify(status));
-    };
-    const { address } = await startProxy(server.address, undefined, (request, response) => request.url.endsWith("/GetStatus") && answerAsOlder(response));
-    const { gate, repair } = await routedDatabase(t, "refuse");
-    const [armed, said] = [t.mock.method(gate, "arm"), cannotArm("old cluster")];
-    const ran = calls["once-per"](server.client(t, { servers: address }), "old cluster", gate, () => {});
-    await Promise.race([said, ran]);
-    await repair();
-    assert.equal(await ran, true);
-    assert.equal(new Set(armed.mock.calls.map((call) => call.arguments[0].token)).size, 1);
-  });
-
   test("a wait outlasts a database that is read-only", async (t) => {
     const pool = openPool(t, { options: "-c default_transaction_read_only=on", idleTimeoutMillis: 0 });
     const [client, gate] = [server.client(t), new PostgresGate(pool)];

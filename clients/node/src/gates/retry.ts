@@ -26,8 +26,6 @@ export interface Setback {
   readonly attemptMs: number;
   /** How many attempts of the call have met another obstacle than an older write, including this one. */
   readonly failures: number;
-  /** Whether the service can take back the call's key or period, if it has one. */
-  readonly canRefund: boolean;
   /** Whether others are known to be waiting for the lock. */
   readonly isContended: boolean;
   readonly isElection: boolean;
@@ -52,7 +50,6 @@ export function nextStep(setback: Setback, jitter: number): Step | undefined {
   // The next holder would meet the same write.
   if (setback.obstacle === "undrained") return { keepsLock: true, pauseMs: Math.min(drainPauseMs, leftMs), leftMs };
   const backoffMs = Math.min(firstPauseMs * 2 ** (setback.failures - 1), maxPauseMs) * (0.5 + jitter / 2);
-  if (!setback.canRefund) return { keepsLock: true, pauseMs: Math.min(backoffMs, leftMs), leftMs };
   // A long pause leaves half of the time for the lock's queue and further attempts.
   const longPauseMs = Math.min(yieldMs(setback), leftMs / 2);
   return { keepsLock: false, pauseMs: Math.min(Math.max(backoffMs, longPauseMs), leftMs), leftMs };

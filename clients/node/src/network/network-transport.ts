@@ -25,10 +25,6 @@ export class NetworkTransport implements Transport {
     servers.onChange = () => this.#links.forEach((link) => link.renewal.update(servers.knowledge()));
   }
 
-  get clusterVersion(): number | undefined {
-    return this.#service.servers.knowledge().status?.clusterVersion;
-  }
-
   open(cancellation: Cancellation): Promise<{ ref: SessionRef; sentAt: number }> {
     // The thread is started first, so that it uses up none of the lease.
     return renewer.whileRunning(cancellation, async () => {

@@ -4,6 +4,7 @@ import type { Status } from "./messages.js";
 
 /** Keeps a short fault from costing a lock while a restored copy runs beside the service. */
 const successorDelayMs = 3000;
+const minClusterVersion = 10;
 
 /** The one service that a client belongs to. Two services do not exclude each other's holders. */
 export class Identity {
@@ -25,7 +26,7 @@ export class Identity {
     this.#others.clear();
   }
 
-  /** Throws if the server at `address` may belong to another service. The first one that passes defines the service. */
+  /** Throws if the server at `address` may belong to another service, or is too old. The first one that passes defines the service. */
   check(address: string, status: Status): void {
     const { own, pinnedDomain } = this;
     // A member that is still joining knows only the incarnation.
@@ -34,8 +35,11 @@ export class Identity {
       if (status.appliedIndex) this.own = status;
       return;
     }
-    if ((pinnedDomain && !status.appliedIndex) || (own && !status.incarnation)) {
-      throw new CallError("network", `${address} does not yet say which service it belongs to`);
+    if (!status.appliedIndex) throw new CallError("network", `${address} does not yet say which service it belongs to`);
+    if ((status.clusterVersion ?? 0) < minClusterVersion) {
+      // The caller tries again for a while, because every cluster is founded at version 1.
+      const remedy = "upgrade the servers first, or start all members of a new cluster";
+      throw new CallError("unavailable", `${address} is below cluster version ${minClusterVersion}: ${remedy}`);
     }
     const foreign = `${address} belongs to another lock service`;
     if (pinnedDomain && status.domain !== pinnedDomain) {
@@ -46,7 +50,7 @@ export class Identity {
       if (this.#isSuccessor(status)) this.#successorSince ??= monotonicMs();
       throw new CallError("foreign", `${foreign} (incarnation ${status.incarnation}, not ${own.incarnation})`);
     }
-    if (status.incarnation) this.own = status;
+    this.own = status;
   }
 
   /** Moves to a service that was restored from this one, or that has answered at every configured address. */

@@ -1,13 +1,9 @@
-import { CallError, OutageError } from "../rpc/call-error.js";
+import { type CallError, OutageError } from "../rpc/call-error.js";
 import type { LockTerms, RequestId, ResponseOf } from "../rpc/messages.js";
-import { startTimeout } from "../timers.js";
-import { type Request, confirmsRuns } from "../transport.js";
+import type { Request } from "../transport.js";
 import type { Admissible } from "./admission.js";
 import type { Holding } from "./holding.js";
 import type { Session } from "./session.js";
-
-/** How long a withdrawn once-per request waits for a grant that may be on its way. */
-const refundWaitMs = 750;
 
 /** The caller on whose behalf an attempt is made. */
 export interface Caller {
@@ -59,11 +55,8 @@ export class Attempt implements Request<"Acquire">, Admissible {
 
   send(): void {
     this.#id = this.session.lanes.take();
-    // An older server refuses a field that it does not know.
-    const { candidate, ...terms } = this.terms;
-    const isRecent = (candidate || terms.onceFor) && confirmsRuns(this.session.transport);
-    const newer = isRecent ? { candidate, confirmRun: terms.onceFor ? (true as const) : undefined } : undefined;
-    this.body = { request: this.#id, ...terms, waitForever: this.waits || undefined, ...newer };
+    const confirmRun = this.terms.onceFor ? true : undefined;
+    this.body = { request: this.#id, ...this.terms, waitForever: this.waits || undefined, confirmRun };
     this.session.link.send(this);
   }
 
@@ -81,13 +74,7 @@ export class Attempt implements Request<"Acquire">, Admissible {
     this.caller = undefined;
     if (this.#state === "settled") return Promise.resolve(true);
     const settled = new Promise<boolean>((resolve) => (this.#onSettled = resolve));
-    // On older servers, cancelling a grant uses up its period. A grant that arrives can be refunded instead.
-    if (this.terms.oncePerMs !== undefined && !this.heldBack && !this.#resent) {
-      this.reconfirm();
-      void settled.then(startTimeout(refundWaitMs, () => this.#cancel()));
-    } else {
-      this.#cancel();
-    }
+    this.#cancel();
     return settled;
   }
 
@@ -104,8 +91,6 @@ export class Attempt implements Request<"Acquire">, Admissible {
   }
 
   answered({ grant, ended }: ResponseOf<"Acquire">): void {
-    // An older leader ignores a key that a newer member forwards to it.
-    if (!ended && grant.onceFor !== this.terms.onceFor) return this.failed(noKeysError());
     // Reading the lease can end the session, or run a listener that cancels this attempt.
     if (this.session.remainingMs() === 0 || this.#state !== "open") return;
     const holding = this.session.hold(this.terms, grant);
@@ -131,7 +116,7 @@ export class Attempt implements Request<"Acquire">, Admissible {
     }
     if (["busy", "held-by-you", "closed", "cancelled"].includes(error.kind)) this.#settle(true);
     else this.#cancel(); // Even after a refusal, an earlier copy of this request may be queued or granted.
-    this.caller?.refused(/unknown field "(onceFor|rememberMs)"/.test(error.message) ? noKeysError() : error);
+    this.caller?.refused(error);
   }
 
   /** The session has ended, and with it the request. `failure` is set if it could not be opened. */
@@ -157,8 +142,4 @@ export class Attempt implements Request<"Acquire">, Admissible {
     this.session.settle(this, this.#id);
     this.#onSettled?.(confirmed);
   }
-}
-
-function noKeysError(): CallError {
-  return new CallError("invalid", "onceFor needs cluster version 7: upgrade every member of the service");
 }

@@ -19,8 +19,6 @@ from .pool import Pool, pool_of
 from .schedule import Statement
 from .steps import Step
 
-_CLUSTER_VERSION = 10  # the first in which runs are confirmed, as they are here
-
 
 class Engine:
     """The `Transport` of one client in one process."""
@@ -35,9 +33,6 @@ class Engine:
         self._worker = worker
         self._pool = pool_of(drivers.load(), address)
         self._calls = Calls(self._origin)  # of the newest session
-
-    def cluster_version(self) -> int:
-        return _CLUSTER_VERSION
 
     def caller(self) -> "_Caller":
         self._calls = Calls(self._origin)

@@ -25,6 +25,7 @@ _TURN_SECONDS = 0.2
 _TLS_TURN_SECONDS = 0.5
 # How long silent servers may delay the report that all others have failed.
 _STRAGGLER_SECONDS = 2.0
+_MIN_CLUSTER_VERSION = 10
 STATUS_PATH = "/holdfast.v1.LockService/GetStatus"
 
 
@@ -165,7 +166,9 @@ class Dial:
             raise
 
     def _attempt(self, connection: Connection) -> None:
-        self._results.put((connection, _ask_status(connection, self._credentials)))
+        incarnation = self._network.identity.incarnation
+        result = _ask_status(connection, self._credentials, incarnation)
+        self._results.put((connection, result))
         self._wake()
         if self._finished:
             self._keep_results()
@@ -205,7 +208,9 @@ class Dial:
         return error
 
 
-def _ask_status(connection: Connection, credentials: Credentials) -> Message | Retry:
+def _ask_status(
+    connection: Connection, credentials: Credentials, own_incarnation: str
+) -> Message | Retry:
     """Connect and call GetStatus, which needs neither a disk nor a quorum."""
     address = connection.endpoint.address
     connection.checked_at, deadline = now(), now() + _ATTEMPT_SECONDS
@@ -226,5 +231,13 @@ def _ask_status(connection: Connection, credentials: Credentials) -> Message | R
         return refusal
     if "version" not in status:
         return Misconfigured(f"{address} is not a Holdfast server")
+    # The client's own service has passed this check, and its version never falls.
+    is_new = "appliedIndex" in status and status.get("incarnation") != own_incarnation
+    if is_new and int(status.get("clusterVersion", 0)) < _MIN_CLUSTER_VERSION:
+        # This is no Misconfigured, because every cluster is founded at version 1.
+        return Retry(
+            f"{address} is below cluster version {_MIN_CLUSTER_VERSION}: "
+            "upgrade the servers first, or start all members of a new cluster"
+        )
     connection.knows_leader = "leaderId" in status
     return status

@@ -142,11 +142,6 @@ class Identity:
         """The service's incarnation, or "" before the first contact."""
         return str(self._own.get("incarnation", ""))
 
-    @property
-    def cluster_version(self) -> int:
-        """The cluster version at the last contact, or 0."""
-        return int(self._own.get("clusterVersion", 0))
-
     def check(self, address: Address, status: Message) -> None:
         """Raise `Retry` if the server may belong to another service."""
         pinned, domain = self._settings.domain, status.get("domain", "")

@@ -32,10 +32,6 @@ class Network:
         self.next_upgrade = 0.0  # until then, sessions use unary calls
         self.next_forward = 0.0  # until then, no follower is asked to forward frames
 
-    def cluster_version(self) -> int:
-        """Return the cluster version at the last contact, or 0."""
-        return self.identity.cluster_version
-
     def caller(self) -> NetworkCaller:
         """Return a caller that shares no connection."""
         return NetworkCaller(self)

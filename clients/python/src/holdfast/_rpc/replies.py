@@ -73,7 +73,7 @@ def decode(address: Address, response: Response) -> Message:
     if response.status == 200:
         return message
     info = _error_info(message)
-    for name in ("kind", "outcome"):  # the first release sends no such headers
+    for name in ("kind", "outcome"):
         if value := response.headers.get(f"holdfast-error-{name}".encode()):
             info[name] = value.decode("latin-1")
     kind = info.get("kind") or _KIND_OF_CODE.get(str(message.get("code")))

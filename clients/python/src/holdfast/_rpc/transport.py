@@ -153,9 +153,6 @@ class Transport(Protocol):
     # Set while a session is alive. Until then, a replaced service may be adopted.
     in_session: bool
 
-    def cluster_version(self) -> int:
-        """Return the cluster version at the last contact, or 0."""
-
     def caller(self) -> Caller:
         """Return a caller that shares no connection."""
 

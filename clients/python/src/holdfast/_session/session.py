@@ -51,7 +51,6 @@ class Session:
         self.requests: "dict[Request, None]" = {}  # in the order of their arrival
         self.holds_by_name: dict[str, list[Hold]] = {}  # those not being released
         self.is_open = False
-        self.cluster_version = 0  # when it was opened
         self.has_ended = False  # whether the end of the lease has been handled
         self.finished = False  # whether nothing is left to tell the service
         self.failure: HoldfastError | None = None  # why it could not be opened
@@ -326,7 +325,6 @@ class Session:
         if self.has_ended:
             return
         self.is_open = self._transport.in_session = True
-        self.cluster_version = self._transport.cluster_version()
         self._channel = self._transport.channel(result, self._renewal.renew_now)
         if isinstance(self._channel, Lender):
             self._lender = self._channel
