@@ -92,7 +92,7 @@ test("a held lock survives the rotation of its token", async (t) => {
 
 test("mutual TLS follows the CLI's variables, with files in any encoding", async () => {
   const pem = (path) => readFileSync(path, "utf8");
-  write("ca.pem", Buffer.concat([utf16(pem(otherAuthority.certFile)), Buffer.from(`\ufeff${pem(authority.certFile).replaceAll("\n", "")}`)]));
+  write("ca.pem", Buffer.concat([utf16(pem(otherAuthority.certFile)), utf16(pem(authority.certFile).replaceAll("\n", ""))]));
   write("cert.pem", `\ufeff${pem(clientFiles.certFile).replaceAll("\n", "\r\n  ")}`);
   const env = {
     HOME: dir,
@@ -105,6 +105,16 @@ test("mutual TLS follows the CLI's variables, with files in any encoding", async
   const script = `await new Client().withLock("tls", (grant) => console.log(grant.lock));`;
   assert.equal(await runScript(script, env), "tls\n");
   assert.equal(await runScript(script, { ...env, HOLDFAST_CA: "system", SSL_CERT_FILE: authority.certFile }), "tls\n");
+});
+
+test("a file in two encodings, or in UTF-16 without a mark, is refused", () => {
+  const pem = readFileSync(authority.certFile, "utf8");
+  const refusal = { code: "invalid", message: /save it as UTF-8/ };
+  const [plain, little, big] = [Buffer.from(pem), utf16(pem), utf16(pem).swap16()];
+  for (const parts of [[little, plain], [plain, little], [little, big], [little.subarray(2)]]) {
+    assert.throws(() => new Client({ tls: { caFile: write("mixed.pem", Buffer.concat(parts)) } }), refusal);
+  }
+  assert.throws(() => new Client({ authTokenFile: write("unmarked.token", utf16(oldToken).subarray(2)) }), refusal);
 });
 
 test("the worker renews over TLS, with certificates given as text", async (t) => {

@@ -1,5 +1,6 @@
 """Arguments, variables, addresses, TLS and tokens."""
 
+import os
 import secrets
 import shutil
 import socket
@@ -161,6 +162,24 @@ def install(tls, source, *variables):
 def test_mutual_tls_with_files_from_windows(connect, tls_files, name, encoding):
     for path in map(Path, tls_files):
         path.write_bytes(path.read_text().replace("\n", "\r\n").encode(encoding))
+    connect().acquire(name).release()
+
+
+@pytest.mark.parametrize(
+    "first, second",
+    [("utf-16-le", "utf-8"), ("utf-8", "utf-16-le"), ("utf-16-le", "utf-16-be")],
+)
+def test_a_bundle_in_two_encodings_is_refused(connect, tls_files, first, second):
+    path = Path(os.environ["HOLDFAST_CA"])
+    text = "\ufeff" + path.read_text()
+    path.write_bytes(text.encode(first) + text.encode(second))
+    with pytest.raises(holdfast.Invalid, match="mixes encodings: save it as UTF-8"):
+        connect()
+
+
+def test_a_comment_may_have_another_encoding(connect, tls_files, name):
+    path = Path(os.environ["HOLDFAST_CA"])
+    path.write_bytes("# Müller\n".encode("latin-1") + path.read_bytes())
     connect().acquire(name).release()
 
 

@@ -1,6 +1,7 @@
 import { X509Certificate } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import tls from "node:tls";
+import { decodeText } from "./text.js";
 
 const block = /-----BEGIN ([A-Z0-9 ]{1,64})-----(.*?)-----END \1-----/gs;
 
@@ -17,9 +18,9 @@ function pemBlocks(data: Buffer): { type: string; pem: string }[] {
   if (data[0] === 0x30 && (data[1] ?? 0) > 0x80) {
     throw new Error("the file is binary DER or PKCS #12: convert it to PEM with openssl");
   }
-  // PEM is ASCII, so dropping all other bytes decodes UTF-16 and removes byte order marks.
-  const ascii = Buffer.from(data.filter((byte) => byte > 0 && byte < 0x80)).toString();
-  const text = ascii.replace(/^[ \t]*#.*/gm, "");
+  // After UTF-16, a plain block would become garbage, and be overlooked.
+  if (data.includes(0) && data.includes("-----BEGIN")) throw new Error("the file mixes encodings: save it as UTF-8");
+  const text = decodeText(data).replace(/^[ \t\ufeff]*#.*/gm, "");
   if (/-----(BEG|END)/.test(text.replace(block, ""))) throw new Error("a PEM block is damaged: its BEGIN or END line is missing");
   return Array.from(text.matchAll(block), ([, type = "", body = ""]) => {
     if (type.includes("ENCRYPTED") || body.includes("ENCRYPTED")) throw new Error("the key is encrypted: decrypt it with openssl");

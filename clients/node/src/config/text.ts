@@ -2,6 +2,7 @@
 import { closeSync, existsSync, openSync, readSync } from "node:fs";
 import { homedir } from "node:os";
 import { resolve } from "node:path";
+import { legacyHookDecode } from "@exodus/bytes/encoding-lite.js";
 
 const quotes = ['""', "''", "“”", "‘’"];
 
@@ -78,11 +79,12 @@ export function readBytes(path: string, limit: number): Buffer {
   }
 }
 
-/** Decodes UTF-8 or UTF-16, which it recognizes by a byte order mark or a first ASCII character. */
+/** Decodes UTF-8, or UTF-16 with a byte order mark. */
 export function decodeText(data: Buffer): string {
-  const littleEndian = (data[0] === 0xff && data[1] === 0xfe) || data[1] === 0;
-  const bigEndian = (data[0] === 0xfe && data[1] === 0xff) || data[0] === 0;
-  if (!littleEndian && !bigEndian) return data.toString("utf8");
-  if (data.length % 2 !== 0) throw new Error("the file is truncated UTF-16, or mixes encodings; save it as UTF-8");
-  return (littleEndian ? data : Buffer.from(data).swap16()).toString("utf16le");
+  const text = legacyHookDecode(data, "utf-8");
+  // U+FFFE begins UTF-16 of the other byte order.
+  if (text.includes("\0") || text.includes("\ufffe")) {
+    throw new Error("the file is binary, mixes encodings, or is UTF-16 without a byte order mark: save it as UTF-8");
+  }
+  return text;
 }

@@ -147,8 +147,8 @@ describe("the installed package", { concurrency: true }, () => {
       assert.match(notice, /Copyright.*Permission/is, name);
       listed.add(name);
     }
-    // The bundle names each CommonJS file that it contains.
-    const embedded = read(bare.dir, "node_modules/holdfast-client/dist/library.js").matchAll(/node_modules\/([\w.-]+)\//g);
+    // The bundle names each file that it contains.
+    const embedded = read(bare.dir, "node_modules/holdfast-client/dist/library.js").matchAll(/node_modules\/((?:@[\w.-]+\/)?[\w.-]+)\//g);
     assert.deepEqual(new Set(Array.from(embedded, ([, name]) => name)), listed);
     assert.ok(listed.has("pg"));
   });

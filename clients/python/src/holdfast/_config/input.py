@@ -1,6 +1,7 @@
 """Reads settings and small files in the spellings that the CLI accepts."""
 
 import inspect
+import json
 import os
 import re
 import textwrap
@@ -11,6 +12,7 @@ from ..errors import Invalid
 StrPath = str | os.PathLike[str]
 
 _BOM = "\ufeff"
+_SWAPPED_BOM = "\ufffe"  # begins UTF-16 of the other byte order
 _QUOTES = ('""', "''", "\u201c\u201d", "\u2018\u2019")
 _MAX_FILE_BYTES = 1 << 20
 _VARIABLE = re.compile(r"\$(?:([A-Za-z_]\w*)|\{([A-Za-z_]\w*)\})")
@@ -110,13 +112,7 @@ class SettingFile:
 
     def text(self) -> str:
         """Return the content, decoded from UTF-8 or UTF-16, with plain newlines."""
-        data, encoding = self._read(), "utf-8"
-        if data[:2] == b"\xff\xfe" or data[1:2] == b"\0":
-            encoding = "utf-16-le"
-        elif data[:2] == b"\xfe\xff" or data[:1] == b"\0":
-            encoding = "utf-16-be"
-        text = data.decode(encoding, errors="replace")
-        return re.sub("\r\n?", "\n", text).replace(_BOM, "")
+        return self._decode(self._read())
 
     def pem(self) -> str:
         """Return the PEM blocks in canonical form. A damaged one is an error."""
@@ -125,10 +121,20 @@ class SettingFile:
             self._parsed = parsed = data, self._canonical_pem(data)
         return parsed[1]
 
+    def _decode(self, data: bytes) -> str:
+        # A comment in another encoding does no harm, so its bytes are replaced.
+        text = data.decode(json.detect_encoding(data), errors="replace")
+        if "\0" in text or _SWAPPED_BOM in text:
+            raise Invalid(f"{self} is binary, or mixes encodings: save it as UTF-8")
+        return re.sub("\r\n?", "\n", text).replace(_BOM, "")
+
     def _canonical_pem(self, data: bytes) -> str:
-        # PEM is ASCII, so dropping all else also decodes UTF-16.
-        text = data.decode("ascii", errors="ignore").replace("\0", "")
-        text = re.sub(r"(?m)^[ \t]*#.*", "", re.sub("\r\n?", "\n", text))
+        # After UTF-16, a plain block would become garbage, and be overlooked.
+        if b"\0" in data and b"-----BEGIN" in data:
+            raise Invalid(f"{self} mixes encodings: save it as UTF-8")
+        if data[:1] == b"\x30" and data[1:2] > b"\x80":
+            raise Invalid(f"{self} is binary DER or PKCS #12, and not in PEM format")
+        text = re.sub(r"(?m)^[ \t]*#.*", "", self._decode(data))
         if re.search("-----(BEG|END)", _PEM_BLOCK.sub("", text)):
             raise Invalid(f"{self} has a PEM block without its BEGIN or END line")
         lines = []
@@ -136,6 +142,8 @@ class SettingFile:
             if "ENCRYPTED" in kind or "ENCRYPTED" in body:
                 raise Invalid(f"{self} is encrypted: remove the passphrase")
             body = re.sub(r"\s|\\[nr]", "", body)
+            if not body.isascii():
+                raise Invalid(f"{self} has a PEM block that is not valid base64")
             lines += [f"-----BEGIN {kind}-----", *textwrap.wrap(body, 64)]
             lines.append(f"-----END {kind}-----")
         if not lines:
