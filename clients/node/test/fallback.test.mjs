@@ -2,10 +2,8 @@ import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import { until } from "./support/processes.mjs";
 import { startProxy } from "./support/proxy.mjs";
-import { builtReleases, releasedBinary } from "./support/releases.mjs";
+import { releasedBinary } from "./support/releases.mjs";
 import { Server } from "./support/server.mjs";
-
-const releases = await builtReleases();
 
 const server = await Server.start();
 after(() => server.stop());
@@ -44,15 +42,13 @@ describe("without frames", { concurrency: true }, () => {
   })) {
     test(`a proxy that ${behaviour}`, async (t) => exercise(t, server, (await startProxy(server.address, onUpgrade)).address, behaviour));
   }
+});
 
-  for (const release of releases) {
-    test(`the released server ${release}`, async (t) => {
-      const released = await Server.startProgram(await releasedBinary(release));
-      try {
-        await exercise(t, released, released.address, "released");
-      } finally {
-        t.after(() => released.stop());
-      }
-    });
+test("a server of the last release", async (t) => {
+  const released = await Server.startProgram(await releasedBinary());
+  try {
+    await exercise(t, released, released.address, "released");
+  } finally {
+    t.after(() => released.stop());
   }
 });

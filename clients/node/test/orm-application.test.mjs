@@ -168,18 +168,6 @@ describe("cases that wait", { concurrency: true }, () => {
     const work = (tx) => tx`SELECT generate_series(1, 10)`.cursor()[Symbol.asyncIterator]().next().then(() => Promise.reject(failure));
     await assert.rejects(gate.transaction(token, work), isFailure);
   });
-
-  // postgres.js 3 continues on a new connection, so terminating this transaction would let the second write commit.
-  test("postgres3: a transaction of a bare carry writes nothing after a takeover", async (t) => {
-    const { orm, token, armNext, write, isWritten } = await open(t, "postgres3");
-    const stale = orm.transaction(async (tx) => {
-      await pgGate.carry((text) => orm.sql(tx, text), token);
-      await armNext();
-      await write(tx);
-    });
-    await assert.rejects(stale, (error) => refusalOf(error)?.kind === "stale");
-    assert.ok(!(await isWritten()));
-  });
 });
 
 for (const row of ["drizzle", "knex", "sequelize", "postgres3"]) {
@@ -305,53 +293,30 @@ test("a role with any name is restored for the commit", async (t) => {
   await gate.transaction(token, (tx) => tx.raw("SET LOCAL ROLE tenant"));
 });
 
-test("after a bare carry, a COMMIT with comments is checked", async (t) => {
-  for (const commit of ["COMMIT /*route='pay'*/", "/* a /* b */ -- */ commit; -- c", "-- /*\nEND/**/WORK", { text: "COMMIT AND NO CHAIN; /**/" }]) {
-    const { orm, token, armNext, write, isWritten } = await open(t, "pg");
-    const stale = orm.transaction(async (tx) => {
-      await tx.query("SAVEPOINT s");
-      await pgGate.carry((text) => tx.query(`${text} /*route='pay'*/`), token);
-      await tx.query("ROLLBACK TO s");
-      await write(tx);
-      await armNext();
-      await tx.query(commit);
-    });
-    await assert.rejects(stale, (error) => refusalOf(error)?.kind === "stale");
-    assert.ok(!(await isWritten()));
-  }
-});
-
 // OpenTelemetry removes its wrapper only if that is the outermost one on the prototype.
-test("a bare carry lets instrumentation be removed, and leaves no wrapper behind", async (t) => {
+test("carry through a function lets instrumentation be removed, and leaves no wrapper behind", async (t) => {
   const { token } = await open(t, "pg");
-  const tx = await pool.connect();
-  t.after(() => tx.release(true));
   const instrumented = t.mock.method(pg.Client.prototype, "query");
-  await tx.query("BEGIN");
-  await pgGate.carry((text) => tx.query(text), token);
+  await pgGate.transaction(token, (tx) => pgGate.carry((text) => tx.query(text), token));
   assert.equal(pg.Client.prototype.query, instrumented);
-  instrumented.mock.restore();
-  instrumented.mock.resetCalls();
-  await tx.query("SELECT 1/0").catch(() => {});
-  await assert.rejects(tx.query("COMMIT"), { kind: "aborted" });
-  assert.equal(instrumented.mock.callCount(), 0);
-  assert.ok(!Object.hasOwn(tx, "query") && !Object.hasOwn(pg.Client.prototype, "emit"));
+  assert.ok(!Object.hasOwn(pg.Client.prototype, "emit"));
 });
 
 test("a lock that is taken after BEGIN commits, unless the snapshot is older", async (t) => {
-  const { orm, client, id, write, isWritten } = await open(t, "pg");
+  const { client, id, write, isWritten } = await open(t, "pg");
+  const outer = await client.acquire(`${id}/outer`, { arm: [pgGate] });
   const lockInside = async (isolation) => {
     let grant;
     const work = async (tx) => {
-      await tx.query(`SET TRANSACTION ISOLATION LEVEL ${isolation}; SELECT FROM plain`);
       grant = await client.acquire(id, { arm: [pgGate] });
       await pgGate.carry(tx, grant);
       await write(tx);
     };
-    await orm.transaction(work).finally(() => grant.release());
+    await pgGate.transaction(outer, work, { isolation }).finally(() => grant.release());
   };
-  await assert.rejects(lockInside("REPEATABLE READ"), { code: "invalid", message: /snapshot/ });
-  await lockInside("READ COMMITTED");
+  await assert.rejects(lockInside("repeatable read"), { code: "invalid", message: /snapshot/ });
+  await lockInside("read committed");
+  await outer.release();
   assert.ok(await isWritten());
 });
 

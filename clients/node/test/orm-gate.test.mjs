@@ -187,80 +187,16 @@ test("wrong options are refused at once", () => {
   }
 });
 
-test("PostgresGate.carry refuses an ORM that is outside a transaction", async (t) => {
-  const gate = new PostgresGate(pool, patient);
-  const token = await armedToken(t, gate);
-  const [sequelize, prisma] = [await open(t, "sequelize"), await open(t, "prisma")];
-  for (const outside of [pool, sequelize.db, (text) => prisma.db.$executeRawUnsafe(text)]) {
-    await assert.rejects(gate.carry(outside, token), { code: "invalid", message: /want an open transaction/ });
-  }
-  await prisma.transaction(async (tx) => {
-    await gate.carry((text) => tx.$executeRawUnsafe(text), token);
-    await prisma.write(tx, "guarded", "carried");
-  });
-});
-
-for (const row of ["pg", "drizzle", "kysely", "knex", "sequelize", "typeorm"]) {
-  /** Opens an ORM whose pool is not the gate's. Its one connection shows whether a failure leaves it usable. */
-  async function openOwn(t) {
+// A rollback to a savepoint would remove the check, and a caught refusal would look like a commit.
+for (const row of ["pg", "prisma", "drizzle", "kysely", "knex", "sequelize", "typeorm", "postgres3"]) {
+  test(`${row}: PostgresGate.carry refuses the ORM's own transaction`, async (t) => {
     const orm = await open(t, row, 1);
-    const gate = (await open(t, "pg")).gate(patient);
+    const gate = new PostgresGate(pool, patient);
     const token = await armedToken(t, gate);
-    return { orm, gate, carry: (tx) => gate.carry((text) => orm.sql(tx, text), token) };
-  }
-
-  // PostgreSQL answered COMMIT with a rollback, which the ORMs took for success.
-  test(`${row}: after carry, the ORM's own transaction rejects if a refusal was caught`, async (t) => {
-    const { orm, gate, carry } = await openOwn(t);
-    const caught = orm.transaction(async (tx) => {
-      await carry(tx);
-      await orm.write(tx, "plain", "lost");
-      await armedToken(t, gate);
-      await assert.rejects(async () => await orm.write(tx, "guarded", "stale"));
-    });
-    await assert.rejects(caught, (error) => refusalOf(error)?.kind === "aborted");
-    await orm.transaction(async (tx) => void (await orm.write(tx, "plain", "next")));
-    assert.deepEqual(await plainRows(), ["next"]);
-  });
-
-  // The rollback discarded the check that carry had queued, and a superseded holder committed.
-  test(`${row}: carry outlasts a savepoint of the ORM's own transaction, and ends with the transaction`, async (t) => {
-    const { orm, gate, carry } = await openOwn(t);
-    const nested = (id, meanwhile) =>
-      orm.transaction(async (tx) => {
-        await orm.sql(tx, "SAVEPOINT s");
-        await carry(tx);
-        await orm.sql(tx, "ROLLBACK TO s");
-        await orm.write(tx, "plain", id);
-        await meanwhile?.();
-      });
-    await nested("current");
-    await assert.rejects(nested("stale", () => armedToken(t, gate)), (error) => refusalOf(error)?.kind === "stale");
-    await assert.rejects(nested("failed", () => Promise.reject(new Error("failed"))), /failed/);
-    await orm.transaction(async (tx) => void (await orm.write(tx, "plain", "unfenced")));
-    assert.deepEqual(await plainRows(), ["current", "unfenced"]);
+    const own = orm.transaction((tx) => gate.carry((text) => orm.sql(tx, text), token).then(assert.fail));
+    await assert.rejects(own, { code: "invalid", message: /inside gate.transaction/ });
   });
 }
-
-test("carry warns if it cannot check the commit", async (t) => {
-  const orm = await open(t, "postgres3");
-  const gate = new PostgresGate(pool, patient);
-  const token = await armedToken(t, gate);
-  const logged = warning(/carry cannot check the commit.*OrmGate/);
-  await orm.transaction((tx) => gate.carry((text) => orm.sql(tx, text), token).then(() => orm.write(tx, "plain", "a")));
-  await logged;
-  assert.deepEqual(await plainRows(), ["a"]);
-});
-
-// The client that Drizzle hides emitted an error event, for which nothing listened.
-test("PostgresGate keeps a closed connection of an ORM on its pool from crashing the process", async (t) => {
-  const orm = await open(t, "drizzle");
-  const gate = new PostgresGate(orm.db.$client, patient);
-  const token = await armedToken(t, gate);
-  const closed = (tx) => gate.carry((text) => orm.sql(tx, text), token).then(closeTransaction);
-  await assert.rejects(orm.transaction(closed), /Failed query/);
-  await orm.transaction((tx) => orm.write(tx, "plain", "next"));
-});
 
 // The transaction gave up after one lease.
 test("a transaction outlasts a full pool while its lease is renewed", async (t) => {

@@ -5,14 +5,12 @@ import subprocess
 import urllib.parse
 from pathlib import Path
 
-import releases
 from support import PATIENCE, REPOSITORY
 
 _PAGES = (
     "clients/python.md",
     "clients/python-django.md",
     "clients/python-postgresql.md",
-    "clients/python-mysql.md",  # up to release 0.8.0
     "guides/whole-job.md",
 )
 _FILE_NAME = re.compile(r"# (\S+\.py)\n")
@@ -44,14 +42,11 @@ def commands_of(text):
     return re.findall(r"```sh\n(holdfast .*?)```", text, re.S)
 
 
-def released_text(release):
-    """Return the text of those pages that the release had."""
-    paths = [releases.tree(release) / "docs" / name for name in _PAGES]
-    return "".join(path.read_text() for path in paths if path.exists())
+def text_in(tree):
+    return "".join((tree / "docs" / name).read_text() for name in _PAGES)
 
 
-_PATHS = [REPOSITORY / "docs" / name for name in _PAGES]
-TEXT = "".join(path.read_text() for path in _PATHS if path.exists())
+TEXT = text_in(REPOSITORY)
 _BLOCKS = blocks_of(TEXT)
 FILES = {m[1]: block for block in _BLOCKS if (m := _FILE_NAME.match(block))}
 (MIGRATION_METHOD,) = (block for block in _BLOCKS if block.startswith("def apply("))

@@ -51,12 +51,12 @@ def in_full_tier(*values):
     return [pytest.param(value, marks=pytest.mark.full) for value in values]
 
 
-def executable(release=None):
-    return releases.binary(release) if release else resource("BINARY")
+def executable(released=False):
+    return releases.binary() if released else resource("BINARY")
 
 
-def cli(*args, check=True, release=None, **options):
-    command = [executable(release), *map(str, args)]
+def cli(*args, check=True, released=False, **options):
+    command = [executable(released), *map(str, args)]
     done = subprocess.run(
         command, capture_output=True, text=True, timeout=PATIENCE, **options
     )

@@ -124,9 +124,8 @@ def test_a_wait_with_a_limit_outlasts_an_outage(
                 waiting.result(PATIENCE).release()
 
 
-@pytest.mark.full
-def test_a_server_without_the_upgrade(connect, tmp_path, monkeypatch, name):
-    monkeypatch.setenv("HOLDFAST_TEST_BINARY", str(releases.binary("0cb21a2")))
+def test_a_server_of_the_last_release(connect, tmp_path, monkeypatch, name):
+    monkeypatch.setenv("HOLDFAST_TEST_BINARY", str(releases.binary()))
     with Server(tmp_path) as released:
         address = released.ready().address
         with connect(address) as client, connect(address) as other:

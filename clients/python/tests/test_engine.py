@@ -8,7 +8,6 @@ import threading
 
 import psycopg
 import pytest
-import releases
 from postgres import Forwarder
 from support import PACKAGE, PATIENCE, cli, executable, imports, in_full_tier, until
 
@@ -17,17 +16,17 @@ import holdfast
 LOCK_ROWS = "SELECT FROM holdfast.holdfast_lock WHERE starts_with(name, %s) FOR UPDATE"
 
 
-@pytest.mark.parametrize("release", [None, *in_full_tier(*releases.since("0409935"))])
+@pytest.mark.parametrize("released", [False, *in_full_tier(True)])
 @pytest.mark.parametrize("installer", ["python", "cli"])
 def test_the_cli_and_python_exclude_each_other(
-    lockdb, client, pool, release, installer
+    lockdb, client, pool, released, installer
 ):
     name = "größe/'\\\"; $1 %s @ ~!*()+=:,&?#"
     if installer == "python":
         client.run_once_for(name, "monday", print)
     command = ["run", name, "--ttl=5m", "--", "sh", "-c", 'echo "$HOLDFAST_TOKEN"; cat']
     pipes = dict(stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-    with subprocess.Popen([executable(release), *command], **pipes) as holder:
+    with subprocess.Popen([executable(released), *command], **pipes) as holder:
         token = holder.stdout.readline().strip()
         with pytest.raises(holdfast.Busy) as caught:
             client.acquire(name, wait=0)
@@ -37,9 +36,9 @@ def test_the_cli_and_python_exclude_each_other(
     grant = waiter.result(PATIENCE)
     assert grant.token_number == int(token.partition("@")[0]) + 1
     rival = ("run", name, "--no-wait", "--", "echo", "ran")
-    assert cli(*rival, release=release, check=False).stdout == ""
+    assert cli(*rival, released=released, check=False).stdout == ""
     grant.release()
-    assert cli(*rival, release=release).stdout == "ran\n"
+    assert cli(*rival, released=released).stdout == "ran\n"
 
 
 def test_the_cli_sees_and_controls_runs(lockdb, connect):

@@ -1,11 +1,9 @@
-"""What the client does with the optional tables of jobs, and a job at shutdown."""
+"""What the client does with the tables of jobs, and a job at shutdown."""
 
-import re
 import signal
 
 import psycopg
 import pytest
-import releases
 from support import PATIENCE, finish, start_python, until
 
 import holdfast
@@ -23,13 +21,6 @@ FOR EACH ROW WHEN (NEW.outcome = 'running') EXECUTE FUNCTION pause()"""
 def execute(lockdb, script):
     with psycopg.connect(lockdb.direct) as connection:
         connection.execute(script)
-
-
-def older_sql(parts):
-    package = releases.tree("309e8e5d") / "clients/python/src/holdfast"
-    installer = (package / "_engine/install.sql").read_text()
-    choices = dict(parts=parts, upgrades="false", avoids_restores="false", gate="NULL;")
-    return re.sub(r"\{\{(\w+)\}\}", lambda match: choices.get(match[1], ""), installer)
 
 
 def test_a_maximum_hold_ends_a_job(lockdb, connect):
@@ -52,16 +43,6 @@ def test_a_lone_caller_keeps_its_maximum_hold(lockdb, client):
         client.acquire("b", max_hold=60).release()
     with client.lock("a", max_hold=3600):
         assert lockdb.sql(LIMIT) == [3600]
-
-
-@pytest.mark.parametrize("parts", ["{locks}", "{locks,runs,jobs}"])
-def test_older_sql_refuses_a_maximum_hold(lockdb, client, parts):
-    execute(lockdb, older_sql(parts))
-    with pytest.raises(holdfast.Invalid, match="max_hold.*older.*engine_install_sql"):
-        client.run_once_for("a", "monday", pytest.fail, max_hold=3600)
-    assert client.run_once_for("a", "sunday", id)
-    execute(lockdb, holdfast.engine_install_sql())
-    assert client.run_once_for("a", "monday", id, max_hold=3600)
 
 
 def test_a_skip_warns_of_a_run_in_another_schema(lockdb, connect, caplog):

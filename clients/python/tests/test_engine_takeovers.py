@@ -112,11 +112,11 @@ class Lock:
 
 @pytest.mark.parametrize("backend", ["psycopg"])
 @pytest.mark.parametrize(
-    "takeovers, release",
-    [(24, None), pytest.param(500, "0a285e96", marks=pytest.mark.full)],
+    "takeovers, released",
+    [(24, False), pytest.param(500, True, marks=pytest.mark.full)],
 )
 def test_tokens_rise_and_no_write_is_late(
-    lockdb, pooler, monkeypatch, tmp_path, takeovers, release
+    lockdb, pooler, monkeypatch, tmp_path, takeovers, released
 ):
     takeovers = int(os.getenv("HOLDFAST_TEST_TAKEOVERS", takeovers))
     build = ["go", "build", "-o", tmp_path / "goholder", "./tests/goholder"]
@@ -130,7 +130,7 @@ def test_tokens_rise_and_no_write_is_late(
         "psycopg": [*python, "psycopg", lockdb.direct],
         "psycopg2": [*python, "psycopg2", pooler.url(lockdb.database)],
         "go": [tmp_path / "goholder"],
-        "cli": ["sh", "-c", RUN, executable(release), WRITE, program("psql")],
+        "cli": ["sh", "-c", RUN, executable(released), WRITE, program("psql")],
     }
     with ThreadPoolExecutor(LOCKS) as pool, contextlib.ExitStack() as cleanup:
         locks = [Lock(f"l{i}", lockdb.direct, commands, cleanup) for i in range(LOCKS)]

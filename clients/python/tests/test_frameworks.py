@@ -73,14 +73,14 @@ def background(*args, **options):
 
 @pytest.mark.full
 def test_django_runs_its_tests(project):
-    assert "Ran 25 tests" in manage("test", "--noinput")
+    assert "Ran 23 tests" in manage("test", "--noinput")
 
 
 @pytest.mark.full
 def test_the_oldest_django(project, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(OLDEST_LIBRARIES), prepend=os.pathsep)
     assert manage("--version").strip() == "4.2"
-    assert "Ran 25 tests" in manage("test", "--noinput")
+    assert "Ran 23 tests" in manage("test", "--noinput")
     assert "Ran 8 tests" in manage("test", "--noinput", "shop.job_checks")
 
 

@@ -14,7 +14,7 @@ import psycopg
 import pytest
 import releases
 from page import run
-from support import PACKAGE, REPOSITORY, cli, in_full_tier, resource
+from support import PACKAGE, REPOSITORY, cli, resource
 
 # The tests use no package index, so pip, h11 and the drivers are this interpreter's.
 OFFLINE = ("--no-index", "--no-build-isolation", "--no-cache-dir", "--quiet")
@@ -27,15 +27,6 @@ while not (info := client.inspect("scheduler")).holder:
 print("elected", info.value)
 client.close()
 """
-# What the examples print in the releases whose pages show no output.
-UNSHOWN_OUTPUT = (
-    "billing with",
-    "building the reports",
-    "exporting page 2",
-    "no primary None",
-    """b'{"tea": 3}'""",
-    "stopped: revoked",
-)
 
 
 def install(source):
@@ -111,13 +102,11 @@ def test_the_example_of_a_lost_lock(monkeypatch):
     assert "Ran 1 test" in run(sys.executable, example)
 
 
-@pytest.mark.parametrize(
-    "manual", ["current", *in_full_tier(*releases.since("0409935"))]
-)
+@pytest.mark.parametrize("manual", ["current", "released"])
 def test_the_wheel_runs_every_example(
     manual, checkout, database, http_gate, monkeypatch, tmp_path
 ):
-    text = page.TEXT if manual == "current" else page.released_text(manual)
+    text = page.TEXT if manual == "current" else page.text_in(releases.tree())
     source = checkout / "clients/python"
     run(sys.executable, "-m", "pip", "wheel", "--no-deps", *OFFLINE, source)
     install(*Path().glob("holdfast_client-*.whl"))
@@ -145,12 +134,9 @@ def test_the_wheel_runs_every_example(
     script = page.script_of(text)
     output = run("env/bin/python", "-Ic", "\n".join([*script, AFTER]))
     cli("lock", "clear-run", "billing", "2027-01")  # every manual uses this key
-    if shown := "".join(page.output_of(text, example) for example in script):
-        expected = page.without_tokens(shown)
-        assert page.without_tokens(output)[: len(expected)] == expected
-    else:
-        for line in UNSHOWN_OUTPUT:
-            assert line in output
+    shown = "".join(page.output_of(text, example) for example in script)
+    expected = page.without_tokens(shown)
+    assert expected and page.without_tokens(output)[: len(expected)] == expected
     assert "elected b'10.0.0.7:8000'" in output
     assert bodies == [b"paid=true"]
     assert Path("summary.json").read_text() == '{"open": 3}'

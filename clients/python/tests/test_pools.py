@@ -12,7 +12,7 @@ import pytest
 import sqlalchemy
 from celery.exceptions import SoftTimeLimitExceeded
 from sqlalchemy.ext.asyncio import create_async_engine
-from support import PATIENCE, cli, finish, start_python, until
+from support import PATIENCE, finish, start_python, until
 from test_fenced import NOTE, SLEEPERS, read
 
 import holdfast
@@ -161,18 +161,3 @@ def test_the_connections_options_and_role_apply(plain, single, client, name):
             cursor.execute("SELECT user, current_setting('transaction_read_only')")
             assert cursor.fetchone() == (role, "on")
     assert read(plain) == "x"
-
-
-@pytest.mark.full
-def test_an_older_schema_keeps_its_limits(database, client, name, caplog):
-    def limits():
-        gate = PostgresGate(lambda: psycopg.connect(database), schema="old", idle=600)
-        with client.lock(name, arm=[gate]) as grant, gate.transaction(grant) as cursor:
-            return cursor.execute("SHOW lock_timeout").fetchone()[0]
-
-    install = ("gate", "sql", "install", "--dsn", database, "--schema", "old")
-    cli(*install, "--table", "invoice", "--lock", name, release="377cdad")
-    assert [limits(), limits()] == ["3s", "3s"]
-    cli(*install)
-    assert limits() == "0"
-    assert until(lambda: caplog.text.count("earlier release")) == 1

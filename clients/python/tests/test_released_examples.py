@@ -1,4 +1,4 @@
-"""Runs the PostgreSQL examples of each earlier release on the current schema."""
+"""Runs the PostgreSQL examples of the last release on the current schema."""
 
 import os
 import re
@@ -10,7 +10,7 @@ from pathlib import Path
 import page
 import pytest
 import releases
-from support import PACKAGE, in_full_tier, resource
+from support import PACKAGE, resource
 from test_frameworks import manage, rows, serving_api
 
 # A stall of the machine must not end a transaction.
@@ -22,9 +22,9 @@ client = holdfast.Client(ttl=600)
 
 
 @pytest.fixture(params=["released client", "current client"])
-def pages(request, release, database, monkeypatch):
+def pages(request, database, monkeypatch):
     """The text of the release's pages, after running their install commands."""
-    tree = releases.tree(release)
+    tree = releases.tree()
     package = PACKAGE if request.param == "current client" else tree / "clients/python"
     monkeypatch.setenv("PYTHONPATH", str(package / "src"))
     monkeypatch.setenv("DATABASE_URL", page.plain_url(database))
@@ -36,13 +36,6 @@ def pages(request, release, database, monkeypatch):
     return text
 
 
-def releases_since(first):
-    """The required tier has only the newest."""
-    *older, newest = releases.since(first)
-    return [*in_full_tier(*older), newest]
-
-
-@pytest.mark.parametrize("release", releases_since("2db5e9a"))
 def test_scripts(pages, database):
     script = [b for b in page.blocks_of(pages) if "arm=[gate]" in b and b[0] != "#"]
     page.run(sys.executable, "-c", "\n".join([BEFORE, *script]))
@@ -50,13 +43,9 @@ def test_scripts(pages, database):
     assert rows(database, query) == [(70, True), (130, True)]
 
 
-@pytest.mark.parametrize("release", releases_since("377cdad"))
-def test_django_and_fastapi(pages, release, monkeypatch):
-    project = releases.tree(release) / "clients/python/tests/django_project"
+def test_django_and_fastapi(pages, monkeypatch):
+    project = releases.tree() / "clients/python/tests/django_project"
     shutil.copytree(project, ".", dirs_exist_ok=True)
-    if os.environ["PYTHONPATH"] == str(PACKAGE / "src"):  # they patch a private module
-        tests = Path("shop/tests.py").read_text()
-        page.write("shop/tests.py", tests.replace("._callbacks", "._runtime.callbacks"))
     for block in page.blocks_of(pages):
         if match := re.match(r"# (\S+\.py)\n", block):
             page.write(match[1], page.patient(block))
@@ -65,7 +54,6 @@ def test_django_and_fastapi(pages, release, monkeypatch):
             with path.open("a") as migration:
                 migration.write(textwrap.indent(block, "    "))
     monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
-    ran = "Ran 8 tests" if release == "377cdad" else "Ran 9 tests"
-    assert ran in manage("test", "--noinput", "shop.tests.InTransaction")
+    assert "Ran 9 tests" in manage("test", "--noinput", "shop.tests.InTransaction")
     with serving_api() as post:
         assert post("/accounts/7/deposit", 3) == [101, 102, 103]

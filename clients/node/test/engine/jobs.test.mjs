@@ -1,25 +1,16 @@
-// What the client does with the optional tables of jobs.
+// What the client does with the tables of jobs.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
-import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { PostgresGate, engineInstallSql } from "holdfast-client";
 import pg from "pg";
 import { Cluster, routes } from "../support/engine.mjs";
 import { runScript } from "../support/processes.mjs";
-import { releasedTree } from "../support/releases.mjs";
 
 const cluster = await Cluster.start();
 after(() => cluster.stop());
 await cluster.sql("CREATE ROLE app LOGIN");
 const maxHoldMs = 3_600_000;
 const grantAll = "GRANT USAGE ON SCHEMA holdfast TO app; GRANT ALL ON ALL TABLES IN SCHEMA holdfast TO app";
-
-async function installOlderSql(engine, parts) {
-  const choices = { parts, upgrades: "false", avoids_restores: "false", job_roles: "", read_roles: "", gate: "NULL;" };
-  const installer = readFileSync(join(await releasedTree("309e8e5d"), "clients/node/sql/engine-install.sql"), "utf8");
-  await engine.sql(installer.replace(/\{\{(\w+)\}\}/g, (_, name) => choices[name]));
-}
 
 /** Starts a job in a process of its own, and returns its result and its warnings. */
 function runJob(url) {
@@ -44,19 +35,6 @@ describe("a maximum hold", { concurrency: true }, () => {
       await assert.rejects(client.runOnceFor("a", "monday", { maxHoldMs }, hang), { code: "lock-lost", reason: "max-hold" });
       assert.deepEqual(await engine.runs("a"), [{ outcome: "succeeded" }, { outcome: "lost" }]);
       bystander.check();
-    });
-  }
-
-  for (const parts of ["{locks}", "{locks,runs,jobs}"]) {
-    test(`is refused on older SQL, until it is upgraded: ${parts}`, async (t) => {
-      const engine = await cluster.emptyEngine();
-      await installOlderSql(engine, parts);
-      const client = engine.client(t);
-      const refusal = { code: "invalid", message: /maxHoldMs.*older release.*engineInstallSql/ };
-      await assert.rejects(client.runOnceFor("a", "monday", { maxHoldMs }, assert.fail), refusal);
-      assert.equal(await client.runOnceFor("a", "sunday", () => {}), true);
-      await engine.sql(engineInstallSql());
-      assert.equal(await client.runOnceFor("a", "monday", { maxHoldMs }, () => {}), true);
     });
   }
 

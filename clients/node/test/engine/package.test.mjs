@@ -94,10 +94,10 @@ function testPage() {
     await runExamples(t, application, examples);
   });
 
-  test("the page's examples run, as release 0.9.0 had them", async (t) => {
+  test("the page's examples run, as the last release had them", async (t) => {
     const project = await bareProject();
     project.link(packageDir, ["pg", "node-cron"]);
-    await runExamples(t, project, examplesByName(join(await releasedTree("309e8e5d"), page)));
+    await runExamples(t, project, examplesByName(join(await releasedTree(), page)));
   });
 }
 

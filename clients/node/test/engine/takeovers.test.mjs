@@ -11,10 +11,9 @@ import { Cluster } from "../support/engine.mjs";
 import { findProgram } from "../support/postgres.mjs";
 import { inFullTier, packageDir, until } from "../support/processes.mjs";
 import { repositoryDir } from "../support/project.mjs";
-import { builtReleases, releasedBinary, releasedTree } from "../support/releases.mjs";
+import { releasedBinary, releasedTree } from "../support/releases.mjs";
 import { binary } from "../support/server.mjs";
 
-const releases = inFullTier ? ["1663d4ea", "309e8e5d", (await builtReleases()).at(-1)] : ["1663d4ea"];
 const takeovers = Number(process.env.HOLDFAST_TEST_TAKEOVERS ?? (inFullTier ? 500 : 10));
 const lockCount = takeovers > 50 ? 8 : 2;
 const python = process.env.HOLDFAST_TEST_PYTHON ?? join(repositoryDir, "clients/python/.venv/bin/python");
@@ -50,12 +49,9 @@ const writers = {
   python: { command: [python, "-c", pythonContender], env: { PYTHONPATH: join(repositoryDir, "clients/python/src") } },
   "pooled typescript": { command: node, env: { ENGINE: engine.url() } },
   command: commandWriter(binary),
+  "released command": commandWriter(await releasedBinary()),
+  "released python": { command: [python, "-c", pythonContender], env: { PYTHONPATH: join(await releasedTree(), "clients/python/src") } },
 };
-for (const release of releases) {
-  const sources = join(await releasedTree(release), "clients/python/src");
-  writers[`command of ${release}`] = commandWriter(await releasedBinary(release));
-  writers[`python of ${release}`] = { command: [python, "-c", pythonContender], env: { PYTHONPATH: sources } };
-}
 
 /** A process group that writes under one lock. */
 class Contender {

@@ -1,26 +1,30 @@
-// Earlier releases, from the script that provides them to every language.
-import { cpSync, symlinkSync } from "node:fs";
-import { join } from "node:path";
+// The last release's programs, and what every release has stored.
+import { cpSync, existsSync, readdirSync, symlinkSync } from "node:fs";
+import { basename, dirname, join } from "node:path";
 import { packageDir, run, temporaryDirectory } from "./processes.mjs";
 
-const ask = async (...args) => (await run(join(packageDir, "../../internal/compat/release"), args, { timeout: 0 })).trim();
+const compatDir = join(packageDir, "../../internal/compat");
+const ask = async (...args) => (await run(join(compatDir, "release"), args, { timeout: 0 })).trim();
 
-/** Returns the commits of a release and all later ones. */
-export const releasesSince = async (first) => (await ask("list", first)).split("\n");
+/** Returns the paths of the fixtures whose names match, from the oldest release on. */
+export async function recorded(pattern) {
+  const folders = (await ask("list")).split("\n").map((commit) => join(compatDir, "testdata", commit));
+  const files = folders.filter(existsSync).flatMap((folder) => readdirSync(folder).map((name) => join(folder, name)));
+  return files.filter((path) => pattern.test(basename(path)));
+}
 
-/** Returns the commits of the releases whose programs this tier builds. */
-export const builtReleases = async () => (await ask("built")).split("\n");
+export const nameOf = (fixture) => `${basename(dirname(fixture))}/${basename(fixture)}`;
 
-/** Returns a directory with a release's files. All tests share it, so none may change it. */
-export const releasedTree = (release) => ask("tree", release);
+/** Returns a directory with the last release's files. All tests share it, so none may change it. */
+export const releasedTree = async () => ask("tree", await ask("last"));
 
-export const releasedBinary = (release) => ask("binary", release);
+export const releasedBinary = async () => ask("binary", await ask("last"));
 
-/** Returns a directory with a release's built client. */
-export async function buildReleasedClient(release) {
+/** Returns a directory with the last release's built client. */
+export async function buildReleasedClient() {
   const parent = temporaryDirectory();
   const client = join(parent, "client");
-  cpSync(join(await releasedTree(release), "clients/node"), client, { recursive: true });
+  cpSync(join(await releasedTree(), "clients/node"), client, { recursive: true });
   symlinkSync(join(packageDir, "node_modules"), join(parent, "node_modules"));
   await run(process.execPath, ["scripts/build.mjs", "--no-types"], { cwd: client });
   return client;

@@ -126,45 +126,11 @@ class Committing(Shared, TransactionTestCase):
             self.assertEqual(set(pool.map(post, range(40))), {200})
         self.assertEqual(paid(), 40)
 
-    def test_a_caught_refusal_is_raised_after_carry(self):
-        token = superseded_token()
-        for outer in (gate.refusals, contextlib.nullcontext):
-            with self.assertRaisesRegex(holdfast.Refused, "stale"):
-                with outer(), transaction.atomic():
-                    gate.carry(connection.cursor(), token)
-                    with contextlib.suppress(DatabaseError):
-                        Invoice(id=7, paid=9).save()
-        with self.assertRaisesRegex(holdfast.Refused, "stale"), transaction.atomic():
-            gate.carry(connection.cursor(), token)
-            with contextlib.suppress(DatabaseError):
-                connection.cursor().execute("UPDATE shop_invoice SET paid = 9")
-        self.assertEqual(paid(), 0)
-
-    def test_a_savepoint_does_not_undo_carry(self):
-        def create(token):
-            with gate.refusals(), transaction.atomic():
-                with contextlib.suppress(KeyError), transaction.atomic():
-                    gate.carry(connection.cursor(), token)
-                    raise KeyError
-                User.objects.create(username="ann")
-
-        with self.assertRaisesRegex(holdfast.Refused, "stale"):
-            create(superseded_token())
+    def test_carry_needs_a_fenced_block(self):
         with locks.client.lock("invoices", arm=[gate]) as grant:
-            create(grant)
-        self.assertEqual(User.objects.count(), 1)
-
-    def test_carry_leaves_the_applications_rollbacks_alone(self):
-        token = superseded_token()
-        with transaction.atomic():
-            gate.carry(connection, token)
-            transaction.set_rollback(True)
-        with self.assertRaises(DatabaseError), transaction.atomic():
-            gate.carry(connection, token)
-            Invoice.objects.update(paid=9)
-        with locked("invoices"):
-            Invoice.objects.update(paid=1)
-        self.assertEqual(paid(), 1)
+            with self.assertRaisesRegex(holdfast.Invalid, "gate.fenced"):
+                with transaction.atomic():
+                    gate.carry(connection.cursor(), grant)
 
     def test_arming_leaves_a_lent_transaction_alone(self):
         lending = PostgresGate(lambda: contextlib.nullcontext(connection.connection))

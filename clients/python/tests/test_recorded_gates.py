@@ -1,0 +1,67 @@
+"""The PostgreSQL gate on the SQL that each release has installed."""
+
+import psycopg
+import pytest
+import releases
+from postgres import sql
+from test_maintenance import new_engine
+
+import holdfast
+from holdfast.gates import PostgresGate
+
+INSTALLERS = releases.recorded("installer.sql")
+REFUSED, ACCEPTED = INSTALLERS[:4], INSTALLERS[4:]  # the fifth release is 0.5.0
+LOCK = "placeholder-lock"  # guards the table guarded
+WRITE = "INSERT INTO guarded VALUES (1)"
+FUNCTIONS = """SELECT xmin::text FROM pg_proc
+    WHERE pronamespace = 'holdfast'::regnamespace ORDER BY oid"""
+
+
+def install(database, installer):
+    sql(database, "CREATE TABLE guarded (id int)")
+    sql(database, installer.read_text())
+    return sql(database, FUNCTIONS)
+
+
+def write_in_each_way(gate, database, client):
+    with client.lock(LOCK, arm=[gate]) as grant, gate.transaction(grant) as cursor:
+        cursor.execute(WRITE)
+    with psycopg.connect(database) as connection, gate.unguarded(connection):
+        connection.execute(WRITE)
+    assert sql(database, "SELECT count(*) FROM guarded") == [2]
+
+
+@pytest.mark.parametrize("installer", ACCEPTED, ids=releases.name_of)
+def test_a_gate_works_as_it_is(database, client, installer):
+    functions = install(database, installer)
+    write_in_each_way(PostgresGate(new_engine(database)), database, client)
+    assert sql(database, FUNCTIONS) == functions
+
+
+@pytest.mark.parametrize("installer", REFUSED, ids=releases.name_of)
+def test_a_gate_is_refused_until_it_is_installed_again(database, client, installer):
+    def refused():
+        return pytest.raises(holdfast.Invalid, match="holdfast gate sql install")
+
+    functions = install(database, installer)
+    engine = new_engine(database)
+    gate = PostgresGate(engine)
+    with refused():
+        client.acquire(LOCK, arm=[gate])
+    with client.lock(LOCK) as grant:
+        with engine.connect() as connection, connection.begin():
+            with gate.in_test(connection), refused():
+                gate.arm(grant)
+        for block in (
+            lambda connection: gate.transaction(grant),
+            lambda connection: gate.fenced(connection, grant),
+            lambda connection: gate.job(connection, grant),
+            lambda connection: gate.unguarded(connection),
+        ):
+            with psycopg.connect(database) as connection, refused(), block(connection):
+                pytest.fail("the block has started")
+    assert sql(database, FUNCTIONS) == functions
+    assert sql(database, "TABLE holdfast.holdfast_gate_mark") == []
+
+    sql(database, PostgresGate.install_sql())
+    write_in_each_way(gate, database, client)
