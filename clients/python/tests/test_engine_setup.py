@@ -231,8 +231,6 @@ def test_missing_rights_are_named(lockdb, connect, other):
         """GRANT USAGE ON SCHEMA holdfast TO app;
         GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO app"""
     )
-    with pytest.raises(holdfast.Denied, match="first key.*engine install"):
-        client.run_once_for("a", "monday", pytest.fail)
     client.acquire("a").release()
     assert other.run_once_for("a", "monday", print)
     assert client.run_once_for("a", "tuesday", print)

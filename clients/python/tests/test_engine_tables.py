@@ -50,7 +50,7 @@ def test_errors(case):
         case "login":
             error = errors.of_login("db", Failure(LIBPQ + case["message"]))
         case "statement":
-            error = errors.of_statement("db", failure, False, is_read_only=True)
+            error = errors.of_statement("db", failure, is_read_only=True)
         case "probe":
             error = errors.of_probe("db", failure)
     assert verdict_of(error) == case["verdict"]

@@ -57,3 +57,19 @@ def test_django_and_fastapi(pages, monkeypatch):
     assert "Ran 9 tests" in manage("test", "--noinput", "shop.tests.InTransaction")
     with serving_api() as post:
         assert post("/accounts/7/deposit", 3) == [101, 102, 103]
+
+
+@pytest.mark.parametrize("backend", ["psycopg"])
+def test_the_page_without_a_server(lockdb, monkeypatch):
+    text = (releases.tree() / "docs/clients/python-without-a-server.md").read_text()
+    files = dict(re.findall(r"```python\n# (\S+)\n(.*?)```", text, re.S))
+    for name, code in files.items():
+        page.write(name, page.patient(code))
+    monkeypatch.setenv("PYTHONPATH", str(PACKAGE / "src"))
+    monkeypatch.setenv("DATABASE_URL", lockdb.address)
+    lockdb.sql("CREATE TABLE invoice (billed text); INSERT INTO invoice VALUES (NULL)")
+    shown = page.output_of(text, "# example.py\n" + files["example.py"])
+    assert page.run(sys.executable, "example.py") == shown
+    job = "import install, rotating, scheduler, tasks; print(tasks.bill('monday'))"
+    assert [page.run(sys.executable, "-c", job) for _ in "12"] == ["True\n", "False\n"]
+    assert lockdb.sql("SELECT billed FROM invoice") == ["monday"]

@@ -11,7 +11,7 @@ import type { Host } from "./url.js";
 
 const goodbyeMs = 1000;
 /** After other failures, the state of the connection is unknown, or it may lead to a standby. */
-const harmlessKinds = ["missing", "denied", "unavailable", "invalid"];
+const harmlessKinds = ["missing", "denied", "unavailable", "installing", "invalid"];
 
 /** Quotes text, whatever the value of standard_conforming_strings. */
 export function literal(text: string): string {

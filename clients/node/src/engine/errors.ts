@@ -6,7 +6,7 @@ import { CallError, OutageError } from "../rpc/call-error.js";
 export type Phase = "login" | "probe" | "statement";
 
 /** A later attempt may succeed. `missing` is an absent object, as during a restore. */
-const temporaryKinds = ["network", "timeout", "unavailable", "standby", "missing"];
+const temporaryKinds = ["network", "timeout", "unavailable", "standby", "missing", "installing"];
 /** A setting is wrong. A client with a session still retries, because a failover or a change of password may be under way. */
 const settingKinds = ["login-denied", "misconfigured"];
 /** How long a caller goes on waiting for the promotion of a standby. With the first 5 s of attempts, that is a minute. */
@@ -17,6 +17,8 @@ const statementKinds = [
   ["missing", /^(3F000|42P01|42883|42704)/],
   ["denied", /^42501/],
   ["read-only", /^25006/],
+  // Another installer has the installers' lock.
+  ["installing", /^55ZHE/],
   // These cost the connection, which may lead to a standby by now.
   ["network", /^(08|25|57P|58|XX)/],
   // With the last two, the gate's installer has just created the schema too.
@@ -27,9 +29,9 @@ const statementKinds = [
 const poolerDenial = /authentication failed|no such (database|user)|(role|database) ".*" does not exist|not permitted to log in|permission denied for database|no pg_hba\.conf entry/;
 const poolerSetting = /^(unsupported startup parameter|SSL required)/;
 
+const migration = "engineInstallSql({ jobRoles: [ROLE] }) in a new migration";
 /** Says how to install or upgrade the engine. */
-export const setUp =
-  "as the owner of the schema or the database, run holdfast engine install --job-role ROLE, or engineInstallSql({ jobRoles: [ROLE] }) in a migration";
+export const setUp = `as the owner of the schema or the database, run holdfast engine install --job-role ROLE, or ${migration}`;
 const probeAdvice =
   "the server must allow pg_control_system, pg_current_wal_lsn and pg_walfile_name, or tokens could repeat after a failover; " +
   "Aurora needs wal_level=logical, which rds.logical_replication=1 sets";
@@ -55,8 +57,13 @@ export function classify(server: string, phase: Phase, error: unknown): CallErro
 
   const kind = statementKinds.find(([, codes]) => codes.test(code))?.[0];
   if (kind === "missing") return new CallError(kind, `${message}; unless a restore is running, ${setUp}`);
-  if (kind === "denied") return new CallError(kind, message + (catalogAdvice(text) ?? ` (the first lock and the first key each create tables); ${setUp}`));
+  if (kind === "denied") return new CallError(kind, message + (catalogAdvice(text) ?? installAdvice(text)));
   return kind ? new CallError(kind, message) : new CallError("invalid", `${message} (SQLSTATE ${code})`);
+}
+
+/** The installer's own refusal already names the role and the command. */
+function installAdvice(text: string): string {
+  return text.includes("nothing was changed") ? `; ${migration} can replace holdfast engine install` : `; ${setUp}`;
 }
 
 /** Says how to get a denied right on one of PostgreSQL's own objects, which no installer grants. */
@@ -88,5 +95,6 @@ export function finalError(error: CallError): CallError {
   if (!temporaryKinds.includes(error.kind)) return error;
   const outage = new OutageError("unavailable", error.message);
   if (error.kind === "standby") outage.maxWaitMs = promotionWaitMs;
+  outage.provesAddress = error.kind === "installing";
   return outage;
 }

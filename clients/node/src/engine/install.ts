@@ -22,7 +22,6 @@ export interface EngineInstallOptions {
 export function engineInstallSql(options: EngineInstallOptions = {}): string {
   checkKeys("options", options, ["jobRoles", "readRoles"]);
   return script({
-    parts: "{locks,runs,jobs}",
     upgrades: "true",
     job_roles: literals("jobRoles", options.jobRoles),
     read_roles: literals("readRoles", options.readRoles),
@@ -30,13 +29,9 @@ export function engineInstallSql(options: EngineInstallOptions = {}): string {
   });
 }
 
-/** A set of objects that are installed together. */
-export type Part = "locks" | "runs" | "jobs";
-
-/** Returns the statement that creates the missing objects of one part. Jobs need the runs. */
-export function firstUseSql(part: Part): string {
-  const parts = part === "jobs" ? "{runs,jobs}" : `{${part}}`;
-  return script({ parts, upgrades: "false", job_roles: "", read_roles: "", gate: "NULL;" });
+/** Returns the statement that makes the engine safe to use, unless it is. */
+export function firstUseSql(): string {
+  return script({ upgrades: "false", job_roles: "", read_roles: "", gate: "NULL;" });
 }
 
 function script(choices: Record<string, string>): string {

@@ -1,4 +1,4 @@
-// What a session does with the optional tables of jobs.
+// What a session does with the tables of jobs.
 import type { Cancellation } from "../cancellation.js";
 import { CallError } from "../rpc/call-error.js";
 import { warn } from "../warning.js";
@@ -13,13 +13,13 @@ export class JobTables {
 
   constructor(private readonly queries: Queries) {}
 
-  /** Throws unless the database can enforce a maximum hold. It adds the tables if the role owns the others. */
+  /** Throws unless the database can enforce a maximum hold. It installs the engine if a restore has changed that during the session. */
   async requireHoldLimits(cancellation: Cancellation): Promise<void> {
     while (!this.#limitsHolds) {
       const { obstacle, is_installed: isInstalled } = await this.queries.run("hold limits", {}, cancellation);
       if (obstacle) throw new CallError("invalid", `maxHoldMs is not available, because ${obstacle}: ${setUp}`);
       if (isInstalled) this.#limitsHolds = true;
-      else await this.queries.install("jobs", cancellation);
+      else await this.queries.install(cancellation);
     }
   }
 

@@ -7,7 +7,7 @@ import { CallError, failedAs } from "../rpc/call-error.js";
 import { backoffMs, sleep } from "../timers.js";
 import { warn } from "../warning.js";
 import { finalError, isRetried } from "./errors.js";
-import { type Part, firstUseSql } from "./install.js";
+import { firstUseSql } from "./install.js";
 import { passwordIdOf } from "./password.js";
 import type { Answer, Answers, Statement, Target } from "./protocol.js";
 
@@ -24,16 +24,16 @@ interface RetryOptions {
   readonly warns?: boolean;
 }
 
-/** Has the worker run a client's queries, repeats them, and installs the tables that they need. */
+/** Has the worker run a client's queries, repeats them, and installs the engine. */
 export class Queries {
   /** Where the database announces grants. */
   readonly channel = (sharedChannel ??= `holdfast_${randomBytes(16).toString("hex")}`);
   readonly #closed = new Cancellation();
   readonly #target: Target | undefined;
   /** The calls of a burst share an installation, because its script is large. */
-  readonly #installations = new Map<Part, Promise<unknown>>();
-  /** Which tables are known to exist. */
-  #parts: Answers["parts"] = { locks: false, runs: false };
+  #installation: Promise<unknown> | undefined;
+  /** Which tables are known to exist, for reads. */
+  #tables = { locks: false, runs: false };
   #warnedAt = -Infinity;
 
   constructor(
@@ -57,32 +57,27 @@ export class Queries {
 
   /** Makes one attempt. A statement that is cancelled may still take effect. */
   async run<Q extends keyof Answers>(query: Q, args: Statement["args"], cancellation: Cancellation): Promise<Answer<Q>> {
-    if (query === "runs" && !(await this.has("runs", cancellation))) await this.install("runs", cancellation);
     cancellation.throwIfCancelled();
     this.#closed.throwIfCancelled();
     try {
       return (await engineRenewer.query(this.target, { query, args }, cancellation)) as Answer<Q>;
     } catch (error) {
-      if (failedAs(error, "missing")) this.#parts = { locks: false, runs: false };
+      if (failedAs(error, "missing")) this.#tables = { locks: false, runs: false };
       throw error;
     }
   }
 
-  /** Reports whether the tables of a part exist. */
-  async has(part: keyof Answers["parts"], cancellation: Cancellation): Promise<boolean> {
-    if (!this.#parts[part]) this.#parts = await this.run("parts", {}, cancellation);
-    return this.#parts[part];
+  /** Reports whether some tables exist. A read installs nothing, so it must know that. */
+  async has(tables: "locks" | "runs", cancellation: Cancellation): Promise<boolean> {
+    if (!this.#tables[tables]) this.#tables = await this.run("parts", {}, cancellation);
+    return this.#tables[tables];
   }
 
-  async install(part: Part, cancellation: Cancellation): Promise<void> {
+  /** Makes one attempt to install or upgrade the whole engine. It fails at once if another installer has its turn. */
+  async install(cancellation: Cancellation): Promise<void> {
     cancellation.throwIfCancelled();
-    let installation = this.#installations.get(part);
-    if (!installation) {
-      installation = this.run("install", { script: firstUseSql(part) }, this.#closed).finally(() => this.#installations.delete(part));
-      this.#installations.set(part, installation);
-    }
-    await cancellation.race(installation);
-    this.#parts = { ...this.#parts, [part]: true };
+    this.#installation ??= this.run("install", { script: firstUseSql() }, this.#closed).finally(() => (this.#installation = undefined));
+    await cancellation.race(this.#installation);
   }
 
   /** Repeats `attempt` while it fails in a way that a retry may fix. */
@@ -105,7 +100,7 @@ export class Queries {
   /** Keeps late retries from starting the worker again. */
   async close(): Promise<void> {
     this.#closed.cancel(new CallError("invalid", "the client is closed"));
-    await Promise.allSettled(this.#installations.values());
+    await this.#installation?.catch(() => {});
   }
 
   #warn({ message }: CallError): void {

@@ -75,6 +75,8 @@ export class CallError extends Error {
 export class OutageError extends CallError {
   /** How long a caller may wait for the end of this kind of outage. */
   maxWaitMs = Infinity;
+  /** Whether it shows that the address is right, so that a wait without a limit outlasts it too. */
+  provesAddress = false;
 }
 
 /** Reports whether `error` is a failed call of one of these kinds. */

@@ -107,7 +107,7 @@ class Acquisition implements Caller {
 
   refused(error: CallError): void {
     const { lock } = this.terms;
-    if (error instanceof OutageError && this.#attempt.session.id === undefined && this.budget.outlastsOutage()) {
+    if (error instanceof OutageError && this.#attempt.session.id === undefined && this.#outlasts(error)) {
       if (error.maxWaitMs !== this.#outage?.maxWaitMs) this.#outageEndsAt = monotonicMs() + error.maxWaitMs;
       this.#outage = error;
       return monotonicMs() < this.#outageEndsAt ? this.#restart() : this.#fail(error.toPublic(lock));
@@ -125,6 +125,10 @@ class Acquisition implements Caller {
     this.#retriedAt = time;
     if (this.#quickRetries < maxQuickRetries) return this.#restart();
     this.#fail(new CallError("unavailable", "the service keeps ending the sessions or grants of this client").toPublic(this.terms.lock));
+  }
+
+  #outlasts(outage: OutageError): boolean {
+    return this.budget.totalMs === Infinity ? outage.provesAddress : this.budget.outlastsOutage();
   }
 
   #mayWait(): boolean {

@@ -43,8 +43,7 @@ describe("a maximum hold", { concurrency: true }, () => {
     await engine.client(t).withLock("a", () => {});
     await engine.sql(grantAll);
     const client = engine.client(t, { engine: engine.url({ login: "app" }) });
-    await assert.rejects(client.acquire("a", { maxHoldMs }), { code: "invalid", message: /cannot add the tables/ });
-    await engine.sql(`${engineInstallSql()} REVOKE INSERT ON holdfast.holdfast_job_revocation FROM app`);
+    await engine.sql("REVOKE INSERT ON holdfast.holdfast_job_revocation FROM app");
     await assert.rejects(client.acquire("a", { maxHoldMs }), { code: "invalid", message: /lacks rights/ });
     await engine.sql(engineInstallSql({ jobRoles: ["app"] }));
     await client.withLock("a", { maxHoldMs }, () => {});

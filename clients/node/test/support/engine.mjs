@@ -40,7 +40,7 @@ export async function startPooler(upstream, poolSize = 5) {
     "server_round_robin = 1",
     "server_login_retry = 0",
   ];
-  writeFileSync(join(options.cwd, "users"), '"postgres" ""\n');
+  writeFileSync(join(options.cwd, "users"), '"postgres" ""\n"app" ""\n');
   writeFileSync(join(options.cwd, "ini"), `${lines.join("\n")}\n`);
   const { stop } = await start(findProgram("pgbouncer"), ["ini"], /process up/, options);
   return { address, stop };

@@ -18,4 +18,4 @@ export function postgresInstallSql(options: { schema?: string | undefined } = {}
 
 /** Names the client's own functions first, because users of the engine may have no holdfast program. */
 export const installAdvice =
-  'in a migration, run postgresInstallSql(), or engineInstallSql({ jobRoles: [ROLE] }) for the engine; or run "holdfast gate sql install", or set schema';
+  'in a new migration, run postgresInstallSql(), or engineInstallSql({ jobRoles: [ROLE] }) for the engine; or run "holdfast gate sql install", or set schema';

@@ -16,7 +16,7 @@ from .._runtime.callbacks import warn
 from .._runtime.time import now
 from ..errors import HoldfastError
 from . import errors
-from .connection import Connection, installs
+from .connection import Connection
 from .dial import Dialer
 from .drivers import Failure, Link, Progress
 from .schedule import MAX_CONNECTIONS, SLOW_SECONDS, Schedule, Statement, Transaction
@@ -306,12 +306,7 @@ class Pool:
         if transaction.query == "probe":
             error = errors.of_probe(self.address, failure)
         else:
-            error = errors.of_statement(
-                self.address,
-                failure,
-                installs(transaction.query),
-                connection.is_read_only,
-            )
+            error = errors.of_statement(self.address, failure, connection.is_read_only)
         self._report(transaction.statements, error)
 
     def _time_out(self, connection: Connection, transaction: Transaction) -> None:

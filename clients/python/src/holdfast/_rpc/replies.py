@@ -52,6 +52,10 @@ class Standby(Misconfigured):
     """The database is a standby. The address is wrong, or a promotion is under way."""
 
 
+class Installing(Retry):
+    """Another transaction is installing the engine, so the address is right."""
+
+
 class Superseded(Retry):
     """The client's service is gone, and one that was restored from it answers."""
 

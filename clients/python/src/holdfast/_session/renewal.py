@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 from .._config.settings import Settings, default_label
 from .._rpc.replies import (
+    Installing,
     Message,
     Misconfigured,
     NoAnswer,
@@ -35,6 +36,7 @@ class Renewal:
     ) -> None:
         self.failure: HoldfastError | None = None  # of the last attempt to open
         self.met_standby = False  # in that attempt
+        self.met_installer = False  # in that attempt
         self._settings = settings
         self._caller = caller
         self._lease = lease
@@ -88,6 +90,7 @@ class Renewal:
             except Retry as error:
                 self.failure = Unavailable(f"no server is available: {error}")
                 self.met_standby = isinstance(error, Standby)
+                self.met_installer = isinstance(error, Installing)
                 if isinstance(error, NoAnswer):
                     # A server that is reached, but slow, gets a whole TTL.
                     weight = min(_OPEN_SECONDS / settings.ttl, 1)

@@ -161,7 +161,8 @@ class Request:
         self._ask, self._is_withdrawing = None, False
         self._open_failure = session.failure
         # A wait without a limit is the default, and must not hide a wrong address.
-        awaits_server = self._may_wait and self._wait < math.inf
+        may_outlast = self._wait < math.inf or session.met_installer()
+        awaits_server = self._may_wait and may_outlast
         if self.holds:
             self._check_members()
         elif session.failure and awaits_server and session.met_standby():

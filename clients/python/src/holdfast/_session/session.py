@@ -100,6 +100,10 @@ class Session:
         """Report whether the opening failed because the database is a standby."""
         return self._renewal.met_standby
 
+    def met_installer(self) -> bool:
+        """Report whether the opening failed because the engine is being installed."""
+        return self._renewal.met_installer
+
     def send(self, call: Call) -> None:
         """Start a call. It gets no result if the session ends first."""
         if self._channel and not self.has_ended:
