@@ -415,7 +415,7 @@ func TestRights(t *testing.T) {
 		return open(t, strings.Replace(dsn, "postgres@", name+role+"@", 1))
 	}
 	run(`CREATE ROLE @_owner LOGIN`, `CREATE ROLE @_user LOGIN`)
-	if _, err := pglock.New(t.Context(), as("_owner"), nil); err == nil || !strings.Contains(err.Error(), "cannot create the tables") {
+	if _, err := pglock.New(t.Context(), as("_owner"), nil); err == nil || !strings.Contains(err.Error(), "run: holdfast engine install --job-role "+name+"_owner") {
 		t.Errorf("without the right to create: %v", err)
 	}
 	run(`GRANT CREATE ON DATABASE @ TO @_owner`)

@@ -132,19 +132,20 @@ func TestForgottenRunsAreDeleted(t *testing.T) {
 	}
 }
 
-// The table is created long after an administrator has granted the rights on the others.
-func TestRolesKeepTheirRightsOnRuns(t *testing.T) {
+// An upgrade adds tables long after an administrator has granted the rights on the others.
+func TestRolesKeepTheirRightsAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
 	w, ctx := direct(t), t.Context()
-	owner, role := newJobLocker(t, w.clients, "owner"), "jobs_"+database(t, w.db)
-	testutil.Must(w.db.Exec(`CREATE ROLE ` + role + ` LOGIN; ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC; GRANT USAGE ON SCHEMA holdfast TO ` + role +
-		`; GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO ` + role))(t)
-	user := newJobLocker(t, open(t, fmt.Sprintf("postgres://%s@127.0.0.1:%d/%s", role, pgtest.Shared(t).Port(), database(t, w.db))), "user")
-	if err := user.Run(ctx, "job", succeed, pglock.OnceFor("a", nil)); !errors.Is(err, holdfast.ErrDenied) || !strings.Contains(err.Error(), "CREATE on the schema") {
+	role := "jobs_" + database(t, w.db)
+	newJobLocker(t, w.clients, "owner")
+	testutil.Must(w.db.Exec(pgtest.RemoveJobs + `; CREATE ROLE ` + role + ` LOGIN; ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC;
+GRANT USAGE ON SCHEMA holdfast TO ` + role + `; GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO ` + role))(t)
+	db := open(t, fmt.Sprintf("postgres://%s@127.0.0.1:%d/%s", role, pgtest.Shared(t).Port(), database(t, w.db)))
+	if _, err := pglock.New(ctx, db, nil); !errors.Is(err, holdfast.ErrDenied) || strings.Count(err.Error(), "holdfast engine install") != 1 {
 		t.Fatalf("got %v", err)
 	}
-	testutil.Check(t, owner.Run(ctx, "job", succeed, pglock.OnceFor("a", nil)))
-	testutil.Check(t, user.Run(ctx, "job", succeed, pglock.OnceFor("b", nil)))
+	newJobLocker(t, w.clients, "owner")
+	testutil.Check(t, newJobLocker(t, db, "user").Run(ctx, "job", succeed, pglock.OnceFor("a", nil), holdfast.MaxHold(time.Hour)))
 }
 
 // BenchmarkRun measures one run of a lock that remembers so many keys.

@@ -139,27 +139,17 @@ func quietRun(ctx context.Context, binary, dsn, args, want string) error {
 	return nil
 }
 
-func TestNewClientsNeedNoUpgrade(t *testing.T) {
-	current := testbin.Holdfast(t)
-	withEngineRuns.andLater(t, func(t *testing.T, r release) {
-		dsn := r.engineDatabase(t)
-		r.runPrintedScript(t, dsn)
-		db := openDB(t, "pgx", dsn)
-		// Adding jobs replaces a keepalive that knows no revocations.
-		must(db.Exec(`CREATE TABLE released AS SELECT oid, prosrc FROM pg_proc WHERE pronamespace = 'holdfast'::regnamespace
-AND (proname <> 'holdfast_lock_keepalive' OR strpos(prosrc, 'holdfast_job') > 0)`))(t)
-		dir := t.TempDir()
-		writeFiles(t, dir, map[string]string{"job": `psql "$DATABASE_URL" -Atc "SELECT 'ran'"`})
-		for _, flags := range []string{"", "--once-for k --max-hold 1h", "--schedule @yearly --no-wait", "--fence DATABASE_URL"} {
-			check(t, quietRun(t.Context(), current, dsn, "run new "+flags+" -- sh "+dir+"/job", "ran\n"))
-		}
-		check(t, quietRun(t.Context(), current, dsn, "job check new", ""))
-		var replaced int
-		check(t, db.QueryRow(`SELECT count(*) FROM (TABLE released EXCEPT SELECT oid, prosrc FROM pg_proc) AS gone`).Scan(&replaced))
-		if replaced > 0 {
-			t.Errorf("the clients have replaced %d functions", replaced)
-		}
-	})
+func TestClientsChangeNothingThatIsSafe(t *testing.T) {
+	current, dsn := testbin.Holdfast(t), lastRelease().engineDatabase(t)
+	installEverything(t, lastRelease().binary(t), dsn)
+	released := definitions(t, dsn)
+	dir := t.TempDir()
+	writeFiles(t, dir, map[string]string{"job": `psql "$DATABASE_URL" -Atc "SELECT 'ran'"`})
+	for _, flags := range []string{"", "--once-for k --max-hold 1h", "--schedule @yearly --no-wait", "--fence DATABASE_URL"} {
+		check(t, quietRun(t.Context(), current, dsn, "run new "+flags+" -- sh "+dir+"/job", "ran\n"))
+	}
+	check(t, quietRun(t.Context(), current, dsn, "job check new", ""))
+	wantDefinitions(t, dsn, released)
 }
 
 func TestReleasedDumpRestoresOverAnUpgrade(t *testing.T) {
