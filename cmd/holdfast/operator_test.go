@@ -195,7 +195,7 @@ func startDatabase(t *testing.T) (*pgtest.Cluster, runKeeper) {
 	postgres := testutil.Must(pgtest.Start())(t)
 	t.Cleanup(func() { noError(t, postgres.Stop()) })
 	k := runKeeper{t: t, env: []string{"HOLDFAST_ENGINE=" + postgres.TCP("postgres")}, lock: "first"}
-	k.start("--once-for", "k", "--", "true").expect(0).says("created the tables", "engine install --read-role")
+	k.start("--once-for", "k", "--", "true").expect(0).says("created the tables", "keep the schema in your backups")
 	return postgres, k
 }
 
@@ -213,17 +213,16 @@ func TestOperatorOnAServerAndOnPostgreSQL(t *testing.T) {
 }
 
 // The first run made pg_dump fail, and the advised dump left out the runs.
-func TestAdvisedBackupKeepsTheRuns(t *testing.T) {
+func TestBackupRoleDumpsTheRuns(t *testing.T) {
 	t.Parallel()
 	postgres, _ := startDatabase(t)
 	source, dump := postgres.Database(t), filepath.Join(t.TempDir(), "dump")
 	k := runKeeper{t: t, env: []string{"HOLDFAST_ENGINE=" + source}, lock: "job"}
-	_, advice, _ := strings.Cut(k.start("--", "true").expect(0).stderr.String(), "run: holdfast ")
-	testutil.Must(testutil.OpenDB(t, "pgx", source).Exec("CREATE ROLE backup_role"))(t)
-	start(t, k.env, strings.Fields(advice)...).expect(0)
-	k.start("--once-for", "k", "--", "false").expect(1).quiet() // its tables need no further grant
+	testutil.Must(testutil.OpenDB(t, "pgx", source).Exec("CREATE ROLE backup_role; CREATE TABLE invoice (); GRANT SELECT ON invoice TO backup_role"))(t)
+	k.start("--", "true").expect(0)
+	k.start("--once-for", "k", "--", "false").expect(1).quiet()
 	k.env = append(k.env, "DATABASE_URL="+source)
-	k.start("--fence", "DATABASE_URL", "--", "true").expect(0) // nor do the gate's
+	k.start("--fence", "DATABASE_URL", "--", "true").expect(0)
 	for _, target := range []string{source, postgres.Database(t)} {
 		const script = `pg_dump --role backup_role -Fc -f "$0" "$1"; pg_restore --clean --if-exists -e -d "$2" "$0"`
 		if out, err := exec.CommandContext(t.Context(), "sh", "-ec", script, dump, source, target).CombinedOutput(); err != nil {

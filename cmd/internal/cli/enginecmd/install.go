@@ -26,8 +26,8 @@ import (
 const maxRoleBytes = 63
 
 const installHelp = `Installs or upgrades the tables and functions with which PostgreSQL keeps locks and
-jobs, in one transaction. Jobs may run meanwhile. Run it after each upgrade of
-Holdfast, as the role that owns those tables. If another role owns them, the
+jobs, in one transaction. Jobs may run meanwhile. Run it before you upgrade the
+clients, as the role that owns those tables. If another role owns them, the
 command changes nothing and prints what that role must run.
 
 It also upgrades the schema's gate. With --job-role it adds the gate that
