@@ -18,7 +18,9 @@ REQUESTS = "holdfast.holdfast_lock_request"
 PAUSE_BEFORE_ANSWER = """
 ALTER FUNCTION holdfast.holdfast_lock_answer RENAME TO answer;
 CREATE FUNCTION holdfast.holdfast_lock_answer(text, bigint, bigint, text) RETURNS json
-LANGUAGE plpgsql AS $$ BEGIN
+LANGUAGE plpgsql AS $$
+-- Holdfast engine revision 4: without this mark, a client would replace the function.
+BEGIN
     PERFORM pg_advisory_xact_lock_shared(1);
     RETURN holdfast.answer($1, $2, $3, $4);
 END $$"""

@@ -41,7 +41,8 @@ rules.set("a grant counts only after a write", async (t, engine) => {
   await engine.sql(`
     ALTER FUNCTION holdfast.holdfast_lock_answer RENAME TO answer;
     CREATE FUNCTION holdfast.holdfast_lock_answer(text, bigint, bigint, text) RETURNS json LANGUAGE plpgsql SET lock_timeout = 0
-    AS $$ BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN holdfast.answer($1, $2, $3, $4); END $$`);
+    AS $$ -- Holdfast engine revision 4: without this mark, a client would replace the function.
+    BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN holdfast.answer($1, $2, $3, $4); END $$`);
   const waiter = engine.client(t).acquire("a");
   await engine.untilWaiters("a", 1);
   const { holders } = await engine.lock("a");
@@ -240,9 +241,8 @@ test("a burst sends its settings and the installer to the worker once", async ()
     const post = mock.method(MessagePort.prototype, "postMessage");
     const count = (text) => post.mock.calls.filter((call) => JSON.stringify(call.arguments).includes(text)).length;
     const client = new Client({ engine: "${engine.url({ query: "application_name=marker" })}", ttlMs: 120_000 });
-    await client.acquire("anchor");
     await Promise.all(Array.from({ length: 100 }, (_, i) => client.runOnceFor("order/" + i, "paid", () => {})));
-    console.log(count("engine marker"), count("'{runs}'"));`);
+    console.log(count("engine marker"), count("DO $install$"));`);
   // A stall can make the worker forget an idle target, or an attempt run out.
   assert.match(output, /^[1-3] [1-3]\n$/);
 });
