@@ -206,7 +206,7 @@ func TestHelmBackupAndRestore(t *testing.T) {
 }
 
 func TestHelmReleasedImage(t *testing.T) {
-	t.Setenv("PATH", filepath.Dir(testbin.Released(t, releasedCommit))+":"+os.Getenv("PATH"))
+	t.Setenv("PATH", filepath.Dir(testbin.Released(t, testbin.LastRelease(t)))+":"+os.Getenv("PATH"))
 	for _, replicas := range []int{1, 3} {
 		r, pod := newRelease(t), render(t, fmt.Sprint("replicas=", replicas))
 		for i := range replicas {

@@ -19,9 +19,7 @@ import (
 )
 
 const (
-	// releasedCommit is release 0.9.0, whose chart has none of the optional objects.
-	releasedCommit = "309e8e5d"
-	allFeatures    = "tls.certManager.enabled=true,tls.certManager.clients={billing},admin.enabled=true,backup.enabled=true," +
+	allFeatures = "tls.certManager.enabled=true,tls.certManager.clients={billing},admin.enabled=true,backup.enabled=true," +
 		"podMonitor.enabled=true,prometheusRule.enabled=true,dashboard.enabled=true,networkPolicy.enabled=true"
 	restoreSwitch = "--api-versions=holdfast/restore"
 )
@@ -83,7 +81,7 @@ func wantSame(t *testing.T, got, want any) {
 }
 
 func releasedChart(t *testing.T) string {
-	return testbin.ReleasedTree(t, releasedCommit) + "/deploy/" + chart
+	return testbin.ReleasedTree(t, testbin.LastRelease(t)) + "/deploy/" + chart
 }
 
 func TestHelmReleasedValues(t *testing.T) {
@@ -98,20 +96,13 @@ func TestHelmReleasedValues(t *testing.T) {
 		"replicas=4,initialReplicas=3,replaced={holdfast-1},tls.operatorCertName=ops,podAnnotations=null,resources=null",
 		"nodeSelector.a=b,tolerations[0].key=c,imagePullSecrets[0].name=d,extraVolumes[0].name=e,affinity.nodeAffinity.f=g",
 	} {
-		args := []string{"--set", "image.tag=v0.9.0," + values}
+		args := []string{"--set", "image.tag=v1," + values}
 		for _, dir := range []string{chart, reused} {
-			got := renderAll(t, dir, args...)
-			// The released image ignores these variables. Reused values get no handover time.
-			server := field(got.pods()["StatefulSet/holdfast"], "spec.containers.0").(map[string]any)
-			server["env"] = slices.DeleteFunc(server["env"].([]any), func(v any) bool {
-				name := field(v, "name")
-				return name == "HOLDFAST_HANDOVER_TIME" && dir == chart || name == "HOLDFAST_SIBLINGS" && values == "replicas=1"
-			})
-			wantSame(t, got, renderAll(t, released, args...))
+			wantSame(t, renderAll(t, dir, args...), renderAll(t, released, args...))
 		}
 	}
 	// This also shows that the templates generate nothing at random.
-	wantSame(t, renderAll(t, reused, "--set", allFeatures+",handoverTime=20s"), renderAll(t, chart, "--set", allFeatures))
+	wantSame(t, renderAll(t, reused, "--set", allFeatures), renderAll(t, chart, "--set", allFeatures))
 }
 
 func TestHelmValuesReachEveryPod(t *testing.T) {

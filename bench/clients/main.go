@@ -28,6 +28,7 @@ import (
 	"io"
 	"log"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"time"
@@ -44,7 +45,7 @@ var (
 	etcdProgram     = flag.String("etcd", "bin/etcd", "the etcd binary")
 	zookeeperPath   = flag.String("zookeeper", systems.DebianZooKeeper, "ZooKeeper's Java class `path`")
 	table           = flag.String("table", "all", "the table to measure: locks, jobs, all (both), scope, release, engine or pooler")
-	baseline        = flag.String("baseline", "377cdad", "the `commit` with which the tables jobs, release, engine and pooler compare")
+	baseline        = flag.String("baseline", "", "the `commit` with which the tables jobs, release, engine and pooler compare; the default is the last release")
 	baselineDir     = flag.String("baseline-dir", "", "a `folder` that keeps the baseline's build for later runs of the tables release, engine and pooler")
 	only            = flag.String("only", "", "run only the rows whose names contain this `text`")
 	rounds          = flag.Int("rounds", 5, "number of rounds")
@@ -69,6 +70,13 @@ func run(ctx context.Context, out io.Writer) error {
 	python, err := venv.Python()
 	if err != nil {
 		return err
+	}
+	if *baseline == "" {
+		last, err := exec.CommandContext(ctx, "internal/compat/release", "last").Output()
+		if err != nil {
+			return fmt.Errorf("find the last release: %w", err)
+		}
+		*baseline = strings.TrimSpace(string(last))
 	}
 	if *table == "scope" {
 		return scopeTable(ctx, out, python)

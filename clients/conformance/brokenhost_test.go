@@ -57,10 +57,10 @@ func (s *stage) newBrokenRoute(drops bool) *brokenRoute {
 	return route
 }
 
-// TestJobsBesideABrokenHost compares a healthy host's jobs with those on a release whose clients
-// gave up after one attempt to arm. Retrying used to keep the lock from the healthy host.
+// TestJobsBesideABrokenHost compares a healthy host's jobs with those on the last release.
+// A host that retries its gate must not keep the lock from the healthy one.
 func TestJobsBesideABrokenHost(t *testing.T) {
-	released := append(releasedLanguages(t, oneAttemptRelease), language{name: runCommand, command: []string{testbin.Released(t, oneAttemptRelease)}})
+	released := append(releasedLanguages(t), language{name: runCommand, command: []string{testbin.Released(t, testbin.LastRelease(t))}})
 	current := append(slices.Clone(languages), language{name: runCommand, command: []string{*holdfastProgram}})
 	for i, l := range current {
 		if l.prepare != nil {
@@ -70,7 +70,7 @@ func TestJobsBesideABrokenHost(t *testing.T) {
 			t.Run(l.name+"/"+fault, func(t *testing.T) {
 				t.Parallel()
 				before, now := compareJobs(t, released[i], l, drops)
-				t.Logf("%d jobs, and %d on %s", now, before, oneAttemptRelease)
+				t.Logf("%d jobs, and %d on the last release", now, before)
 				if before == 0 || 10*now < 9*before {
 					t.Error("want at least 0.9 times as many")
 				}

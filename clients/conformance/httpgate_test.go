@@ -221,11 +221,10 @@ func stopsRetryingAGate(s *stage) {
 	s.wantNoGrant(r)
 }
 
-// The clients of release 0.9.0 arm the current proxy. Its command stands for its Go client, which
-// does not retry an undrained gate.
+// The clients of the last release arm the current proxy. Its command stands for its Go client.
 func TestReleasedClientsArmTheProxy(t *testing.T) {
-	program := testbin.Released(t, oneAttemptRelease)
-	clients := slices.DeleteFunc(releasedLanguages(t, oneAttemptRelease), func(l language) bool { return l.name == "go" })
+	program := testbin.Released(t, testbin.LastRelease(t))
+	clients := slices.DeleteFunc(releasedLanguages(t), func(l language) bool { return l.name == "go" })
 	eachLanguage(t, clients, func(s *stage) {
 		a := s.start(longTTL)
 		_, url := s.startGateProxy(http.StatusAccepted, 4*time.Second)

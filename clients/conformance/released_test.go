@@ -11,12 +11,9 @@ import (
 	"holdfast/internal/testkit/testbin"
 )
 
-// oneAttemptRelease is 0.9.0, whose clients never retry an unreachable gate.
-const oneAttemptRelease = "309e8e5d"
-
-// releasedLanguages builds the adapters of a release, in the order of languages.
-func releasedLanguages(t *testing.T, commit string) []language {
-	tree := testbin.ReleasedCopy(t, commit)
+// releasedLanguages builds the adapters of the last release, in the order of languages.
+func releasedLanguages(t *testing.T) []language {
+	tree := testbin.ReleasedCopy(t, testbin.LastRelease(t))
 	run := func(args ...string) { check(t, (&proc.Program{Args: args}).Run()) }
 	clients := tree + "/clients"
 	check(t, os.Symlink(must(filepath.Abs("../node/node_modules"))(t), clients+"/node/node_modules"))

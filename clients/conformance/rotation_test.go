@@ -24,9 +24,6 @@ import (
 	"holdfast/server/tlsfiles"
 )
 
-// keptStreamRelease is 0.10.0, whose Java client keeps its stream when its certificate changes.
-const keptStreamRelease = "73811f15"
-
 // A rotation is a cluster from "cluster init", whose subdirectories are copied to their hosts.
 type rotation struct {
 	*stage
@@ -167,7 +164,7 @@ func (r *rotation) keepUsing(name string) (answering func() int) {
 // checked in virtual time, in package server.
 func TestAuthoritiesAreReplacedUnderLoad(t *testing.T) {
 	all := slices.Clone(languages)
-	for _, l := range releasedLanguages(t, keptStreamRelease) {
+	for _, l := range releasedLanguages(t) {
 		l.name = "released-" + l.name
 		all = append(all, l)
 	}
@@ -190,7 +187,7 @@ func TestAuthoritiesAreReplacedUnderLoad(t *testing.T) {
 
 	r.operate("cluster", "cert", "rotate-ca", "--dir", r.source)
 	r.copyToHosts()
-	r.await("the check passed", 15*time.Second, func() bool { return slices.Equal(r.outdated(), []string{"released-java connected=true"}) })
+	r.await("the check passed", 15*time.Second, func() bool { return len(r.outdated()) == 0 })
 	if n := answering(); n != len(r.nodes) {
 		t.Errorf("before the last step, %d members accept the old certificate", n)
 	}

@@ -14,14 +14,14 @@ import (
 )
 
 // BenchmarkHandover compares a run that arms the proxy and writes through it with the same run
-// of release 0.9.0. The two alternate, so that the machine's load affects both alike.
+// of the last release. The two alternate, so that the machine's load affects both alike.
 func BenchmarkHandover(b *testing.B) {
 	api := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer api.Close()
 	var commands [][]string
 	head := &proc.Program{Args: []string{"git", "rev-parse", "HEAD"}}
 	check(b, head.Run())
-	for _, commit := range []string{"309e8e5d", head.Output()[:8]} {
+	for _, commit := range []string{testbin.LastRelease(b), head.Output()[:8]} {
 		program := testbin.Released(b, commit) // both get the same compiler flags
 		server := port.For(b)
 		startServer(b, server, nil, program, "dev", "--listen", server)

@@ -30,9 +30,6 @@ import (
 	"holdfast/internal/testkit/testwait"
 )
 
-// release is the last one without clusters and prefixes.
-const release = "309e8e5d"
-
 // grants is how often each side of a contest takes the lock.
 const grants = 250
 
@@ -91,7 +88,7 @@ func contend(t *testing.T, l *holdfast.EfficiencyLocker, rival func(command stri
 }
 
 func TestExcludesTheReleasedCommand(t *testing.T) {
-	addr, program := redistest.Start(t).Addr, testbin.Released(t, release)
+	addr, program := redistest.Start(t).Addr, testbin.Released(t, testbin.LastRelease(t))
 	contend(t, newLocker(t, addr), func(command string) error {
 		return repeat(grants, func() error {
 			return run(program, "run", "job", "--ttl", "10m", "--engine", "redis://"+addr, "--", "sh", "-c", command)
@@ -134,7 +131,7 @@ func TestLockTakesNoMoreCommandsThanInTheRelease(t *testing.T) {
 		}
 		return least
 	}
-	before, now := fewest(testbin.Released(t, release)), fewest(testbin.Holdfast(t))
+	before, now := fewest(testbin.Released(t, testbin.LastRelease(t))), fewest(testbin.Holdfast(t))
 	t.Logf("%d commands, and %d in the release", now, before)
 	if now > before {
 		t.Fail()
