@@ -2,14 +2,18 @@ package server
 
 import (
 	"bytes"
+	"path/filepath"
+	"strconv"
 	"sync"
 	"testing"
+	"time"
 
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
 	"holdfast/internal/testkit/virtual"
 	"holdfast/server/backup"
+	"holdfast/server/core"
 	"holdfast/server/internal/auth"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
@@ -81,6 +85,38 @@ func TestBackupCall(t *testing.T) {
 		running.Wait()
 		if _, e := w.backup(&holdfastv1.BackupRequest{}); e != nil {
 			t.Error(e)
+		}
+	})
+}
+
+// A request without max_version got a backup for the oldest reader, which lacked the archived keys.
+func TestNoKeyRunsAgainAfterABackupWithAnEmptyRequest(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		const keys = core.MaxRuns + 16
+		w := start(t)
+		job := w.open("job", time.Hour)
+		for key := range keys {
+			job.release(job.start(onceFor(strconv.Itoa(key))))
+		}
+		file, e := w.backup(&holdfastv1.BackupRequest{})
+		if e != nil {
+			t.Fatal(e)
+		}
+		dir := filepath.Join(virtual.Dir(t), "restored")
+		if _, _, err := backup.Restore(bytes.NewReader(file), backup.Options{Dir: dir, Today: time.Now(), Logger: quietLog}); err != nil {
+			t.Fatal(err)
+		}
+		job = start(t, func(c *Config) { c.Dir = dir }).open("job", time.Hour)
+		for key := range keys {
+			if g, e := job.ask(onceFor(strconv.Itoa(key))); e == nil || e.Kind != driver.Closed {
+				t.Fatalf("key %d: got %v, %v; want it to stay used", key, g, e)
+			}
+		}
+		job.start(onceFor("new"))
+
+		if _, e := w.backup(&holdfastv1.BackupRequest{MaxVersion: core.NewestVersion() - 1}); e == nil || e.Kind != driver.Unsupported {
+			t.Errorf("a client that cannot read the state got %v", e)
 		}
 	})
 }
