@@ -113,31 +113,6 @@ func TestDeniedCallsDoNotFillTheLog(t *testing.T) {
 	})
 }
 
-// TestAuditBeforeItsVersion: in a cluster with a member that does not know
-// records operators work as ever, and only the node's own log tells.
-func TestAuditBeforeItsVersion(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		w := start(t, func(c *Config) { c.nodeHooks.Supports = 1 })
-		w.open("victim", time.Minute).acquire("a")
-		if _, err := w.rpc.RevokeGrant(t.Context(), connect.NewRequest(&holdfastv1.RevokeGrantRequest{Lock: "a", Grant: 1, Now: true})); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := w.rpc.ExpelSession(t.Context(), connect.NewRequest(&holdfastv1.ExpelSessionRequest{SessionId: 9})); wire.FromError(err).Kind != driver.NotFound {
-			t.Fatal(err)
-		}
-		if got := w.audits(); got != "" {
-			t.Errorf("records:\n%s", got)
-		}
-		if n := len(w.log.lines(`"msg":"audit"`)); n != 2 {
-			t.Errorf("%d lines in the node's own log", n)
-		}
-		if st := w.node.Status(); st.Version != 1 {
-			t.Errorf("version %d", st.Version)
-		}
-	})
-}
-
 func TestListAuditLimits(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {

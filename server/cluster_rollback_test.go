@@ -197,9 +197,8 @@ func TestMemberWithAnotherStateStops(t *testing.T) {
 func TestVersionWaitsForAStoppedMember(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		old := core.NewestVersion() - 1
-		r := newCluster(t, 3, func(c *NodeConfig) { node.HooksOf(c).Supports = old })
-		// A new cluster starts at version 1, and stays there while any member is stopped.
+		old := core.NewestVersion()
+		r := newCluster(t, 3)
 		eventually(t, "the old version", func() bool { return r.leader().node.Status().Version == old })
 		restart := func(m *rigNode, supports uint32) {
 			m.stop()
@@ -208,12 +207,12 @@ func TestVersionWaitsForAStoppedMember(t *testing.T) {
 			r.equal()
 		}
 		first, undone, last := r.nodes[0], r.nodes[1], r.nodes[2]
-		restart(first, 0)
-		restart(undone, 0)
+		restart(first, old+1)
+		restart(undone, old+1)
 		id := undone.node.Status().NodeID
 		eventually(t, "the upgrade is known", func() bool { v, _ := first.node.Port().Supports(id); return v > old })
 		undone.stop()
-		restart(last, 0)
+		restart(last, old+1)
 		eventually(t, "the first member leads", func() bool {
 			_, _ = r.leader().node.TransferLeadership(t.Context(), first.node.Status().NodeID)
 			return r.leader() == first
@@ -226,7 +225,7 @@ func TestVersionWaitsForAStoppedMember(t *testing.T) {
 		if got := undone.node.Status().Version; got != old {
 			t.Fatalf("the cluster version is %d, want %d", got, old)
 		}
-		restart(undone, 0)
+		restart(undone, old+1)
 		eventually(t, "the new version", func() bool { return undone.node.Status().Version > old })
 	})
 }

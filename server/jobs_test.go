@@ -156,26 +156,6 @@ func TestRunsAreRefundedClearedAndForgotten(t *testing.T) {
 	})
 }
 
-func TestJobsNeedEveryMemberUpgraded(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		w := start(t, func(c *Config) { c.nodeHooks.Supports = 6 })
-		a := w.open("a", time.Minute)
-		_, acquired := a.ask(onceFor("mon"))
-		_, extended := a.extend(time.Hour)
-		_, cleared := w.jobs().ClearRun(t.Context(), connect.NewRequest(&holdfastv1.ClearRunRequest{Lock: "job", Key: "mon"}))
-		for _, e := range []*driver.Error{acquired, extended, wire.FromError(cleared)} {
-			if e == nil || e.Kind != driver.Unsupported || !strings.Contains(e.Error(), "needs version 7") {
-				t.Errorf("at version 6: %v", e)
-			}
-		}
-		res, err := w.rpc.GetStatus(t.Context(), connect.NewRequest(&holdfastv1.GetStatusRequest{}))
-		if version := must(w, res, err).Msg.ClusterVersion; version != 6 || w.lock("job") != nil {
-			t.Errorf("version %d, lock %v", version, w.lock("job"))
-		}
-	})
-}
-
 // The calls go through a follower. The leader then stops, while a run and an extended
 // session go on without keepalives.
 func TestRunsAndExtensionsSurviveTheLeader(t *testing.T) {

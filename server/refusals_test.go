@@ -91,24 +91,6 @@ func TestRefusalsReachEveryMember(t *testing.T) {
 	})
 }
 
-// TestRefusalsOfOlderCluster: while a member does not know them yet, the log of the
-// node that is asked has them, and its metrics.
-func TestRefusalsOfOlderCluster(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		w := start(t, func(c *Config) { c.nodeHooks.Supports = 2 })
-		if e := w.report(reported(9, 3)); e != nil {
-			t.Fatal(e)
-		}
-		if _, page := w.get("/metrics"); !strings.Contains(page, "\nholdfast_gate_refusals_total{kind=\"stale\"} 3\n") {
-			t.Error("they are not counted")
-		}
-		if len(w.log.lines("a gate refused a token", "10.0.0.7")) != 1 || w.refusals(false) != "" {
-			t.Errorf("not in the log, or in the list: %s", w.refusals(false))
-		}
-	})
-}
-
 // TestRefusalsAreBounded: who reports without end is told to wait, cannot make new
 // metrics, and pushes out nothing of others.
 func TestRefusalsAreBounded(t *testing.T) {

@@ -49,8 +49,9 @@ const (
 	TokenUntrusted = "untrusted"
 )
 
-// JobsVersion is the cluster version that once_for and JobService need.
-const JobsVersion = 7
+// LowestVersion is the cluster version that a client needs. Below it, a server ignores
+// parts of a request, such as once_for.
+const LowestVersion = 10
 
 // MaxRunKey is the maximum length of a once_for key, in bytes.
 const MaxRunKey = 128

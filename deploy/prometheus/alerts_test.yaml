@@ -39,16 +39,6 @@ tests:
           - {labels: '{alertname="HoldfastMemberNotReady"}', value: 1}
   - interval: 1m
     input_series:
-      - series: 'holdfast_is_leader{job="holdfast",instance="a"}'
-        values: 1x45 0 1 0 1 0 1 0 1 0 1x5
-    promql_expr_test:
-      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 60m
-        exp_samples:
-          - {labels: '{alertname="HoldfastFrequentElections"}', value: 1}
-  - interval: 1m
-    input_series:
       - series: 'holdfast_sessions_overdue{job="holdfast",instance="a"}'
         values: 0x30 1x30
     promql_expr_test:

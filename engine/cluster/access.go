@@ -4,9 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"holdfast/driver"
 	"holdfast/engine/cluster/internal/dial"
-	"holdfast/engine/cluster/internal/mux"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -35,7 +33,7 @@ type Quota struct {
 
 // WhoAmI returns the client's identity. It succeeds even with an invalid credential.
 func (c *Client) WhoAmI(ctx context.Context) (*Identity, error) {
-	res, err := accessCall(ctx, c.mux, always, clients.WhoAmI, &holdfastv1.WhoAmIRequest{})
+	res, err := plainCall(ctx, c.mux, always, clients.WhoAmI, &holdfastv1.WhoAmIRequest{})
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +58,7 @@ func (c *Client) Can(ctx context.Context, right, name string, o CanOptions) (boo
 	if o.EtcdKey {
 		req.Lock, req.Key = "", []byte(name)
 	}
-	res, err := accessCall(ctx, c.mux, always, clients.Can, req)
+	res, err := plainCall(ctx, c.mux, always, clients.Can, req)
 	return res.GetAllowed(), err
 }
 
@@ -73,7 +71,7 @@ func (c *Client) Policy(ctx context.Context) (string, error) {
 
 // PolicyWithRevision is [Client.Policy], and also returns the number of policy changes so far.
 func (c *Client) PolicyWithRevision(ctx context.Context) (file string, revision uint64, err error) {
-	res, err := accessCall(ctx, c.mux, always, clients.GetPolicy, &holdfastv1.GetPolicyRequest{})
+	res, err := plainCall(ctx, c.mux, always, clients.GetPolicy, &holdfastv1.GetPolicyRequest{})
 	return res.GetPolicy(), res.GetRevision(), err
 }
 
@@ -84,7 +82,7 @@ func (c *Client) ApplyPolicy(ctx context.Context, file, by string) (revision uin
 }
 
 // ApplyPolicyIf is [Client.ApplyPolicy], but fails with [holdfast.ErrConflict] unless the
-// policy is still at ifRevision. A leader of release 0.3 or older ignores the condition.
+// policy is still at ifRevision.
 func (c *Client) ApplyPolicyIf(ctx context.Context, file, by string, ifRevision uint64) (revision uint64, err error) {
 	return c.applyPolicy(ctx, &holdfastv1.ApplyPolicyRequest{Policy: file, By: by, IfRevision: &ifRevision})
 }
@@ -93,7 +91,7 @@ func (c *Client) applyPolicy(ctx context.Context, req *holdfastv1.ApplyPolicyReq
 	if err := c.checkPolicyTransport(); err != nil {
 		return 0, err
 	}
-	res, err := accessCall(ctx, c.mux, ifNot, clients.ApplyPolicy, req)
+	res, err := plainCall(ctx, c.mux, ifNot, clients.ApplyPolicy, req)
 	return res.GetRevision(), err
 }
 
@@ -114,7 +112,7 @@ type PolicyPreview struct {
 }
 
 // PreviewPolicy compares a YAML file with the live sessions, and changes nothing. It is an
-// operator call. With a leader of release 0.10 or older, the error has kind [driver.Unsupported].
+// operator call.
 func (c *Client) PreviewPolicy(ctx context.Context, file string) (*PolicyPreview, error) {
 	if file == "" {
 		return nil, invalid("", "the policy is empty")
@@ -122,22 +120,15 @@ func (c *Client) PreviewPolicy(ctx context.Context, file string) (*PolicyPreview
 	if err := c.checkPolicyTransport(); err != nil {
 		return nil, err
 	}
-	res, err := accessCall(ctx, c.mux, always, clients.GetPolicy, &holdfastv1.GetPolicyRequest{Proposed: file})
+	res, err := plainCall(ctx, c.mux, always, clients.GetPolicy, &holdfastv1.GetPolicyRequest{Proposed: file})
 	if err != nil {
 		return nil, err
 	}
-	if res.Preview == nil { // an older server ignores the field
-		return nil, withSentinel(&driver.Error{Kind: driver.Unsupported, Outcome: driver.No, Msg: "the leader runs a release that cannot preview a policy"})
-	}
-	return &PolicyPreview{res.Preview.Warnings, res.Preview.TokensInUse}, nil
+	return &PolicyPreview{res.GetPreview().GetWarnings(), res.GetPreview().GetTokensInUse()}, nil
 }
 
 // RemovePolicy turns access control off. It is an audited operator call.
 func (c *Client) RemovePolicy(ctx context.Context, by string) error {
-	_, err := accessCall(ctx, c.mux, ifNot, clients.ApplyPolicy, &holdfastv1.ApplyPolicyRequest{Remove: true, By: by})
+	_, err := plainCall(ctx, c.mux, ifNot, clients.ApplyPolicy, &holdfastv1.ApplyPolicyRequest{Remove: true, By: by})
 	return err
-}
-
-func accessCall[Req, Res any](ctx context.Context, m *mux.Mux, again repeat, call rpc[Req, Res], req *Req) (*Res, error) {
-	return newerCall(ctx, m, again, call, req, "has no access control")
 }

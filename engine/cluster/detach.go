@@ -21,8 +21,7 @@ import (
 // dies is still granted the lock, and keeps it for that long.
 //
 // After an error the client still owns the session. The error has kind [driver.NotHeld] or
-// [driver.SessionLost] if the grant was lost, and [driver.Unsupported] until every member
-// is upgraded.
+// [driver.SessionLost] if the grant was lost.
 func (c *Client) Detach(ctx context.Context, g *holdfast.Grant, ttl time.Duration) error {
 	if ttl < holdfast.MinTTL || ttl > holdfast.MaxTTL {
 		return invalid(g.Lock(), "detach: the TTL is %v: want %v to %v", ttl, holdfast.MinTTL, holdfast.MaxTTL)
@@ -32,7 +31,7 @@ func (c *Client) Detach(ctx context.Context, g *holdfast.Grant, ttl time.Duratio
 		return notHeld(g.Lock(), fmt.Sprintf("this client holds no grant with token %s", g.Token()))
 	}
 	req := &holdfastv1.ExtendSessionRequest{Session: s.Ref(), TtlMs: wire.MillisUp(ttl)}
-	res, err := newerCall(ctx, c.mux, always, clients.ExtendSession, req, "cannot extend a session")
+	res, err := plainCall(ctx, c.mux, always, clients.ExtendSession, req)
 	if err != nil {
 		return err
 	}

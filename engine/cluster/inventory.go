@@ -38,7 +38,7 @@ type QuotaUsage struct {
 func (c *Client) Usage(ctx context.Context) (*UsageReport, error) {
 	report, req := &UsageReport{}, &holdfastv1.ListIdentitiesRequest{PageSize: 1000}
 	for {
-		res, err := newerCall(ctx, c.mux, always, clients.ListIdentities, req, "cannot list identities")
+		res, err := plainCall(ctx, c.mux, always, clients.ListIdentities, req)
 		if e, failed := errors.AsType[*driver.Error](err); failed {
 			return nil, asRead(e)
 		}
@@ -81,7 +81,7 @@ func (c *Client) EtcdLocks(ctx context.Context, prefix []byte, o ListOptions) it
 	return func(yield func(*EtcdLock, error) bool) {
 		req := &holdfastv1.ListKeyLocksRequest{Prefix: prefix, PageSize: o.PageSize, AllowStale: o.AllowStale}
 		for {
-			res, err := newerCall(ctx, c.mux, always, clients.ListKeyLocks, req, "cannot list etcd locks")
+			res, err := plainCall(ctx, c.mux, always, clients.ListKeyLocks, req)
 			if e, failed := errors.AsType[*driver.Error](err); failed {
 				yield(nil, asRead(e))
 				return

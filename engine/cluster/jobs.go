@@ -53,20 +53,15 @@ type JobFilter struct {
 	Unhealthy    bool // overdue, or with a missed occurrence or failed keys
 }
 
-const noSchedules = "cannot manage jobs"
-
 // SetJob declares when a job must succeed, and returns the next three occurrences of
 // [Schedule.Cron]. It is an audited operator call; by names the operator.
 func (c *Client) SetJob(ctx context.Context, name string, s Schedule, by string) (*Job, []time.Time, error) {
 	if s.Every < 0 || s.Grace < 0 {
 		return nil, nil, invalid(name, "set job: the interval or the grace is negative")
 	}
-	res, err := newerCall(ctx, c.mux, always, clients.SetJob, &holdfastv1.SetJobRequest{Lock: name, Schedule: s.message(), By: by}, noSchedules)
+	res, err := plainCall(ctx, c.mux, always, clients.SetJob, &holdfastv1.SetJobRequest{Lock: name, Schedule: s.message(), By: by})
 	if err != nil {
 		return nil, nil, err
-	}
-	if res.GetJob().GetSchedule().GetFailures() != s.Failures {
-		return nil, nil, &driver.Error{Kind: driver.Unsupported, Outcome: driver.Yes, Lock: name, Msg: "the job is declared, but the server ignored its rule for failures: upgrade every member"}
 	}
 	var occurrences []time.Time
 	for _, text := range res.GetOccurrences() {
@@ -81,7 +76,7 @@ func (c *Client) SetJob(ctx context.Context, name string, s Schedule, by string)
 // With [Schedule.AutomaticGrace] and without [Schedule.Failures], the lock right is enough. Near
 // a quota or limit, the server skips such a declaration, and the job then has no Schedule.
 func (c *Client) EnsureJob(ctx context.Context, name string, s Schedule, by string) (*Job, error) {
-	res, err := newerCall(ctx, c.mux, always, clients.EnsureJob, &holdfastv1.EnsureJobRequest{Lock: name, Schedule: s.message(), By: by}, "cannot declare a job for its run")
+	res, err := plainCall(ctx, c.mux, always, clients.EnsureJob, &holdfastv1.EnsureJobRequest{Lock: name, Schedule: s.message(), By: by})
 	if err != nil {
 		return nil, err
 	}
@@ -92,14 +87,14 @@ func (c *Client) EnsureJob(ctx context.Context, name string, s Schedule, by stri
 // without a schedule. Its keys stay used. It is audited. It needs an operator, or the lock right
 // for a job with an automatic declaration.
 func (c *Client) RetireJob(ctx context.Context, name, by string) error {
-	_, err := newerCall(ctx, c.mux, ifNot, clients.RetireJob, &holdfastv1.RetireJobRequest{Lock: name, By: by}, noSchedules)
+	_, err := plainCall(ctx, c.mux, ifNot, clients.RetireJob, &holdfastv1.RetireJobRequest{Lock: name, By: by})
 	return err
 }
 
 // DismissFailures stops reporting a failed key, or all if key is nil, and returns their
 // number. It frees no key. It is an audited operator call.
 func (c *Client) DismissFailures(ctx context.Context, name string, key *string, by string) (int, error) {
-	res, err := newerCall(ctx, c.mux, ifNot, clients.DismissFailures, &holdfastv1.DismissFailuresRequest{Lock: name, Key: key, By: by}, noSchedules)
+	res, err := plainCall(ctx, c.mux, ifNot, clients.DismissFailures, &holdfastv1.DismissFailuresRequest{Lock: name, Key: key, By: by})
 	return int(res.GetDismissed()), err
 }
 
@@ -111,7 +106,7 @@ func (c *Client) ClearRuns(ctx context.Context, prefix string, olderThan time.Du
 	}
 	req := &holdfastv1.ClearRunsRequest{Prefix: prefix, OlderThanMs: wire.MillisUp(olderThan), By: by}
 	for {
-		res, err := newerCall(ctx, c.mux, ifNot, clients.ClearRuns, req, noSchedules)
+		res, err := plainCall(ctx, c.mux, ifNot, clients.ClearRuns, req)
 		cleared += int(res.GetCleared())
 		if res.GetNext() == "" {
 			return cleared, err
@@ -125,7 +120,7 @@ func (c *Client) Jobs(ctx context.Context, f JobFilter) iter.Seq2[*Job, error] {
 	return func(yield func(*Job, error) bool) {
 		req := &holdfastv1.ListJobsRequest{Lock: f.Name, Prefix: f.Prefix, Declared: f.Declared, Unhealthy: f.Unhealthy}
 		for more := true; more; {
-			res, err := newerCall(ctx, c.mux, always, clients.ListJobs, req, noSchedules)
+			res, err := plainCall(ctx, c.mux, always, clients.ListJobs, req)
 			if e, failed := errors.AsType[*driver.Error](err); failed {
 				yield(nil, asRead(e))
 				return
@@ -152,7 +147,7 @@ type StartFailure struct {
 // free. A holder uses [Client.RefundPeriod] instead.
 func (c *Client) ReportStartFailure(ctx context.Context, name string, f StartFailure) error {
 	req := &holdfastv1.ReportStartFailureRequest{Lock: name, Key: f.Key, Label: f.Label, Host: f.Host, Reason: f.Reason, RememberMs: wire.MillisUp(f.Remember)}
-	_, err := newerCall(ctx, c.mux, always, clients.ReportStartFailure, req, noSchedules)
+	_, err := plainCall(ctx, c.mux, always, clients.ReportStartFailure, req)
 	return err
 }
 

@@ -3,9 +3,7 @@ package cluster
 import (
 	"context"
 
-	"holdfast/driver"
 	"holdfast/fence"
-	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -51,9 +49,6 @@ func (c *Client) keyToken(ctx context.Context, req *holdfastv1.KeyTokenRequest) 
 	res, _, e := timedCall(ctx, c.mux, always, clients.KeyToken, req)
 	if e == nil {
 		return res, nil
-	}
-	if e.Kind == driver.Unsupported && wire.RemoteOf(e) == nil {
-		e.Msg = "the server runs a release without the etcd API: upgrade every member"
 	}
 	return nil, asRead(e)
 }

@@ -70,18 +70,6 @@ func RunOf(err error) *Run {
 	return runs.Of(err)
 }
 
-// CheckJobs fails with kind [driver.Unsupported] until every member supports
-// [AcquireOptions.OnceFor] and [Client.Detach]. Before that, locks simply have no runs.
-// feature names the caller's need in the error.
-func (c *Client) CheckJobs(ctx context.Context, feature string) error {
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
-	if e := c.mux.CheckJobs(ctx, feature); e != nil {
-		return asRead(e)
-	}
-	return nil
-}
-
 // ClearRun forgets one run of a lock, so that its key can run again, and returns that run.
 // It is an audited operator call; by names the operator.
 //
@@ -92,7 +80,7 @@ func (c *Client) ClearRun(ctx context.Context, name, key, by string) (*Run, erro
 	if err := runs.CheckKey(key); err != nil {
 		return nil, invalid(name, "clear run: %v", err)
 	}
-	res, err := newerCall(ctx, c.mux, ifNot, clients.ClearRun, &holdfastv1.ClearRunRequest{Lock: name, Key: key, By: by}, "remembers no runs")
+	res, err := plainCall(ctx, c.mux, ifNot, clients.ClearRun, &holdfastv1.ClearRunRequest{Lock: name, Key: key, By: by})
 	if err != nil {
 		return nil, err
 	}

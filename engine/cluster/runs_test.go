@@ -9,11 +9,9 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
-	"holdfast/engine/cluster/internal/fakeserver"
 	"holdfast/fence"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/virtual"
-	"holdfast/wire/holdfastv1"
 )
 
 // cancellingGate ends the acquire that arms it.
@@ -101,37 +99,6 @@ func TestOnceForRefusesBadOptions(t *testing.T) {
 	}
 }
 
-// The fake server, like older releases, reports no cluster version and ignores the key.
-func TestOnceForIsNotGrantedByAnOlderServer(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		f, o := fakeserver.Start(t), AcquireOptions{OnceFor: "monday"}
-		acquires, releases := make(chan struct{}, 2), make(chan *holdfastv1.ReleaseRequest, 1)
-		f.SetScript(func(_ int, frame *holdfastv1.ClientFrame) []*holdfastv1.ServerFrame {
-			if frame.GetAcquire() != nil {
-				acquires <- struct{}{}
-			} else if r := frame.GetRelease(); r != nil {
-				releases <- r
-			}
-			return nil
-		})
-		_, err := newClient(t, f.Addr, nil).Acquire(t.Context(), "job", o)
-		if !errors.Is(err, holdfast.ErrUnsupported) || !strings.Contains(err.Error(), "upgrade every member") || len(acquires) > 0 {
-			t.Fatalf("got %v after %d requests, want a refusal before any", err, len(acquires))
-		}
-
-		// A request that gets past that check is caught by its grant.
-		req := request("job", 0, 1)
-		req.Extension, _ = o.terms()
-		if _, err := openOne(t, startMux(t, f.Addr)).Acquire(t.Context(), req); driver.KindOf(err) != driver.Unsupported {
-			t.Fatalf("got %v, want unsupported", err)
-		}
-		if r := <-releases; !r.GetFailed() {
-			t.Errorf("the grant was released as a success: %v", r)
-		}
-	})
-}
-
 func TestDetachedSessionOutlivesItsClient(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
@@ -179,21 +146,4 @@ func TestRenewDetachedReportsARevocation(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestOnceForAsksForTheClusterVersionOnce(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		s := startService(t)
-		c := newClient(t, s.addr, nil)
-		requestsFor := func(o AcquireOptions) float64 {
-			before := s.counter("api_calls_total")
-			testutil.Check(t, must[*holdfast.Grant](t)(c.Acquire(t.Context(), "job", o)).Release(t.Context()))
-			return s.counter("api_calls_total") - before
-		}
-		requestsFor(AcquireOptions{})
-		if first, second := requestsFor(AcquireOptions{OnceFor: "monday"}), requestsFor(AcquireOptions{OnceFor: "tuesday"}); second != first-1 {
-			t.Errorf("the first key took %v requests, and the second %v", first, second)
-		}
-	})
 }

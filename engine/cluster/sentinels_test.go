@@ -65,7 +65,7 @@ func TestEveryMethodMatchesTheSentinels(t *testing.T) {
 			"Sequencer": holdfast.ErrNotHeld, "RefundPeriod": holdfast.ErrNotHeld, "SequencerFor": holdfast.ErrInvalid,
 			"Detach": holdfast.ErrInvalid, "RenewDetached": holdfast.ErrInvalid, "EndDetached": holdfast.ErrInvalid,
 		}
-		public := []string{"Status", "CheckJobs", "WhoAmI", "Can"}
+		public := []string{"Status", "WhoAmI", "Can"}
 		for want, c := range map[error]*Client{holdfast.ErrDenied: stranger, holdfast.ErrLockerClosed: closed} {
 			errs := callEveryMethod(t, c, g)
 			if len(errs) < 30 {

@@ -34,6 +34,12 @@ func TestBesideTheReleases(t *testing.T) {
 	t.Run("upgrade with keys and a policy", func(t *testing.T) {
 		withKeys.programsFrom(t, func(t *testing.T, r release) { upgradeWithKeys(t, r.binary(t), current) })
 	})
+	t.Run("founders of both releases", func(t *testing.T) {
+		released := lastRelease().binary(t)
+		foundTogether(t, current, released, current, current)
+		foundTogether(t, current, released, released, current)
+		foundTogether(t, current, released, released, released)
+	})
 	for name, start := range engines {
 		t.Run(name, func(t *testing.T) {
 			url := start(t)
@@ -91,6 +97,29 @@ func startMembers(t *testing.T, binary string, etcdAPI bool) *localcluster.Clust
 	}))(t)
 	t.Cleanup(c.Close)
 	return c
+}
+
+// foundTogether founds a cluster of members with these programs. A run of the command must
+// succeed from the moment that the first member is ready.
+func foundTogether(t *testing.T, command string, members ...string) {
+	c := must(localcluster.New(localcluster.Config{
+		Size: len(members), Dir: t.TempDir(), Timeout: testwait.Timeout,
+		Prepare: func(i int, n *localcluster.Node) error {
+			n.Command = []string{members[i], "serve"}
+			return nil
+		},
+	}))(t)
+	defer c.Close()
+	for _, n := range c.Nodes {
+		check(t, n.Start())
+	}
+	must(c.Nodes[0].AwaitReady(t.Context(), 0))(t)
+	run(t, nil, command, "run", "job", "--once-for", "monday", "--server", c.Endpoints(), "--", "true")
+	run(t, nil, command, "run", "job", "--once-for", "monday", "--server", c.Endpoints(), "--", "false")
+	for _, n := range c.Nodes {
+		must(n.AwaitReady(t.Context(), 0))(t)
+	}
+	run(t, nil, command, "cluster", "status", "--hash", "--server", c.Endpoints())
 }
 
 // contend has four clients take one lock in a loop. progress waits for n more grants.

@@ -57,6 +57,9 @@ const (
 	// SupportedVersion is the cluster version of the first release, which every
 	// release can apply. See [NewestVersion] for the newest one.
 	SupportedVersion = 3
+	// LowestVersion is the lowest cluster version at which a member serves. A state
+	// below it still opens and replays its log, and its first leader raises it.
+	LowestVersion = ConfirmVersion
 
 	epochShift    = 48
 	maxMembers    = 1000

@@ -68,7 +68,7 @@ func (s *State) loadPolicy(document string) (err error) {
 	var p *policy.Policy
 	if document != "" {
 		if p, err = policy.Compile(document); err == nil {
-			err = s.CheckPolicyVersion(p)
+			err = s.checkPolicyVersion(p)
 		}
 	}
 	if err == nil {
@@ -77,8 +77,8 @@ func (s *State) loadPolicy(document string) (err error) {
 	return err
 }
 
-// CheckPolicyVersion returns an error if p needs a newer cluster version.
-func (s *State) CheckPolicyVersion(p *policy.Policy) error {
+// checkPolicyVersion returns an error if p needs a newer cluster version.
+func (s *State) checkPolicyVersion(p *policy.Policy) error {
 	if feature := p.Document.Extension(); feature != "" && s.version < RotationVersion {
 		return fmt.Errorf("%s needs cluster version %d, and the cluster has version %d: upgrade every member", feature, RotationVersion, s.version)
 	}

@@ -217,9 +217,6 @@ func (l *link) probe(self Self) error {
 		return err
 	}
 	defer l.p.let(raw(c))
-	if !l.reportsProgress.Load() {
-		return nil // an older release, which does not echo
-	}
 	defer context.AfterFunc(ctx, func() { _ = raw(c).Close() })()
 	if _, err = c.Write(paddingFrame()); err == nil {
 		_, _, err = readFrame(r, maxControl)

@@ -26,9 +26,9 @@ var (
 	// ErrRemoved: the dialling member was removed from the cluster. Its ID
 	// never comes back.
 	ErrRemoved = errors.New("member was removed from the cluster")
-	// ErrVersion: the dialling member's release does not know the cluster's
-	// version, or the dialled one's does not.
-	ErrVersion = errors.New("release is older than the cluster's version")
+	// ErrVersion: one end's release does not know the cluster's version, or the
+	// lowest one that the other end serves.
+	ErrVersion = errors.New("release is too old")
 	// ErrNoMember: the dialled node belongs to no cluster yet.
 	ErrNoMember = errors.New("node is not a member yet")
 	// ErrCertificate: the certificate is not that of the member.
@@ -133,6 +133,8 @@ type Self struct {
 	Addr        string // of its port for members; may be empty
 	// Supports is the newest cluster version that this release can apply.
 	Supports uint32
+	// Lowest is the cluster version that a peer must support, whatever the cluster's is.
+	Lowest uint32
 	// Version is the cluster's version as of now; it may be called by any
 	// goroutine. nil means that it is 1.
 	Version func() uint32
@@ -171,6 +173,8 @@ func (s Self) check(h Hello, removed []uint64) *Refusal {
 		return refuse(ErrReceiver, "both nodes have the ID %016x: one data directory was copied", h.From)
 	case h.Group != s.Group:
 		return refuse(ErrGroup, "the caller is in group %d, but the receiver is in %d", h.Group, s.Group)
+	case h.Supports < s.Lowest:
+		return refuse(ErrVersion, "%s", TooOld("the caller", h.Supports, s.Lowest))
 	case h.Supports < s.version():
 		return refuse(ErrVersion, "the caller supports version %d, but the cluster has %d: upgrade the caller", h.Supports, s.version())
 	case h.Version > s.Supports:
@@ -179,6 +183,13 @@ func (s Self) check(h Hello, removed []uint64) *Refusal {
 		return refuse(ErrProtocol, "unknown connection purpose %.20q", string(h.Purpose))
 	}
 	return nil
+}
+
+// TooOld says why a node that supports less than the lowest cluster version is refused,
+// and what to do.
+func TooOld(who string, supports, lowest uint32) string {
+	return fmt.Sprintf("%s supports cluster versions up to %d, but this release needs %d: "+
+		"upgrade all members to 0.13.0 first, or stop all members and start them all on this release", who, supports, lowest)
 }
 
 // encode gives the JSON of a control message, which is one of ours and can be

@@ -363,6 +363,10 @@ func (l *link) hello(ctx context.Context, c net.Conn, r *bufio.Reader, addr stri
 			return err
 		}
 		l.p.learn(l.member.ID, w.Supports)
+		// An old member welcomes a newer one, and would then lead it or vote for it.
+		if lowest := l.p.lowestVersion(); w.Supports < lowest {
+			return refuse(ErrVersion, "%s", TooOld("the member at "+addr, w.Supports, lowest))
+		}
 		l.reportsProgress.Store(w.Progress)
 		return nil
 	case kindRefusal:

@@ -241,6 +241,12 @@ func (p *Port) Reached(id uint64) bool {
 	return l != nil && l.prompt.isUp()
 }
 
+func (p *Port) lowestVersion() uint32 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.self.Lowest
+}
+
 // Supports is the newest cluster version that a member said it can apply, on
 // its latest line to or from here; false if there was none.
 func (p *Port) Supports(id uint64) (uint32, bool) {

@@ -26,7 +26,7 @@ const (
 // Schedule has either cron or every_ms.
 type Schedule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Five fields, or a name such as @daily. From cluster version 10, several of them may be
+	// Five fields, or a name such as @daily. Several of them may be
 	// separated by semicolons.
 	Cron     string `protobuf:"bytes,1,opt,name=cron,proto3" json:"cron,omitempty"`
 	TimeZone string `protobuf:"bytes,2,opt,name=time_zone,json=timeZone,proto3" json:"time_zone,omitempty"` // of cron, such as Europe/Berlin; default UTC

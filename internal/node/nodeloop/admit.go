@@ -19,7 +19,7 @@ func (l *Loop) accept(r Request) {
 		r.Fail(ErrStopped)
 	case r.Call != nil && r.Call.AnyRole:
 		r.Call.Run(l)
-	case l.isolated() && !stale:
+	case (l.isolated() || l.belowLowestVersion()) && !stale:
 		r.Fail(l.notLeader())
 	case r.OnPulse != nil && len(l.leases.keepalives) >= 4*l.cfg.Pending:
 		l.refuse(r, queueFull(len(l.leases.keepalives)))
@@ -89,6 +89,8 @@ func (l *Loop) notLeader() error {
 		e.Leader, e.Addr = role.Leader, l.Member(role.Leader).ClientAddr
 	case l.disk.silent:
 		e.Reason = l.unhealthy()
+	case l.leading && l.belowLowestVersion():
+		e.Reason = l.lowVersionReason() + ": try again"
 	case role.Elected:
 		e.Reason = "it was elected and is catching up with its log: try again"
 	default:

@@ -37,6 +37,9 @@ type Config struct {
 	Log      Logger
 	Observer Observer
 
+	// LowestVersion is the cluster version below which the loop serves no client. A leader
+	// proposes it at once, so Peers must not connect to a member that supports less.
+	LowestVersion uint32
 	// VersionOf replaces [core.VersionOf] in tests of upgrades.
 	VersionOf func(core.Command) uint32
 }

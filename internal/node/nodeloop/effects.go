@@ -58,6 +58,7 @@ func (l effects) Role(r replica.Role) {
 		l.leading, l.progress.caughtUp, l.progress.returned = true, true, false
 		l.lease.Lead(l.now(), r.Term, l.State())
 		l.log.Info("leading", "term", r.Term, "index", l.State().Index())
+		l.raiseToLowestVersion()
 	case !r.Leads && l.leading:
 		l.leading = false
 		l.lease.StepDown()

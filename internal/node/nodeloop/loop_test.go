@@ -42,12 +42,18 @@ func newTestLoop(t *testing.T) *testLoop { return newTestMember(t, 1, 1) }
 
 func newTestMember(t *testing.T, id uint64, size int) *testLoop {
 	t.Helper()
+	return newTestMemberAt(t, id, size, core.NewestVersion())
+}
+
+// newTestMemberAt returns a member whose first state has a cluster version.
+func newTestMemberAt(t *testing.T, id uint64, size int, version uint32) *testLoop {
+	t.Helper()
 	var members []core.Member
 	var voters []uint64
 	for i := range uint64(size) {
 		members, voters = append(members, core.Member{ID: i + 1}), append(voters, i+1)
 	}
-	first, err := replica.Bootstrap(core.New(core.Config{Version: core.NewestVersion(), Members: members}), voters)
+	first, err := replica.Bootstrap(core.New(core.Config{Version: version, Members: members}), voters)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +63,7 @@ func newTestMember(t *testing.T, id uint64, size int) *testLoop {
 	}
 	n := &testLoop{t: t, clock: time.Second, Inbox: Inbox{Limit: 1 << 16}, free: 1 << 40}
 	n.Loop = New(Config{
-		ID: id, Replica: m, Lease: lease.New(lease.Config{}), Tick: 100 * time.Millisecond,
+		ID: id, Replica: m, Lease: lease.New(lease.Config{}), Tick: 100 * time.Millisecond, LowestVersion: core.LowestVersion,
 		Limits: Limits{
 			Sessions: 100, Pending: n.Limit, EntryCommands: MaxEntryCommands, EntryEnds: core.MaxPerSession,
 			SnapshotEntries: 1 << 40, SnapshotBytes: 1 << 40, SpaceInterval: time.Second,

@@ -118,6 +118,7 @@ func (l *Loop) tickMembers() {
 		return
 	}
 	l.checkOwnAddresses()
+	l.relieveStuckLeader()
 	if !l.leading {
 		return
 	}
@@ -130,6 +131,7 @@ func (l *Loop) tickMembers() {
 			})
 		}
 	}
+	l.raiseToLowestVersion()
 	l.raiseVersion()
 }
 

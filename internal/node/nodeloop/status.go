@@ -123,6 +123,8 @@ func (l *Loop) Status() Status {
 		s.Reason = l.progress.problem
 	case !l.caughtUp():
 		s.Reason = "catching up with the leader"
+	case l.belowLowestVersion():
+		s.Reason = l.lowVersionReason()
 	}
 	s.Ready = s.Reason == ""
 	return s

@@ -110,7 +110,6 @@ func (n *Node) warnOfLoneSettings(self uint64, members []core.Member) {
 		}
 	}
 	n.log.Warn("this member's settings name no other member, so it could start a second service if it loses its disk",
-		"advice", "set join to the other members' peer addresses, in place of any initial-cluster (in the Helm chart, list the pod under replaced); "+
-			"undo that before a rollback to release 0.9.0 or earlier",
+		"advice", "set join to the other members' peer addresses, in place of any initial-cluster (in the Helm chart, list the pod under replaced)",
 		"others", others)
 }

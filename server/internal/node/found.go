@@ -165,6 +165,11 @@ func askFounders(ctx context.Context, cfg Config, q peer.Question) []heard {
 func (f *founding) round(ctx context.Context) (plan *peer.Plan, waits string, err error) {
 	all := askFounders(ctx, f.cfg, peer.Question{})
 	for _, h := range all {
+		if h.err == nil && h.answer.Supports < f.cfg.lowestVersion() {
+			return nil, peer.TooOld(h.founder.Name, h.answer.Supports, f.cfg.lowestVersion()), nil
+		}
+	}
+	for _, h := range all {
 		if h.err == nil && h.answer.State == peer.IsMember {
 			return f.follow(h)
 		}
@@ -279,7 +284,7 @@ func drawPlan(members []peer.Facts) *peer.Plan {
 
 // firstState is the snapshot that each founder writes: the same for all. Who
 // founds alone knows what all members can apply, and begins with the newest
-// cluster version; else it is raised by agreement.
+// cluster version. Otherwise it is 1, whatever the founders' releases, and the first leader raises it.
 func firstState(p *peer.Plan, newest uint32) (*raftpb.Snapshot, error) {
 	domain, err := hex.DecodeString(p.Domain)
 	if err != nil || len(domain) != 16 || p.Incarnation == 0 || len(p.Members) == 0 {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -41,6 +42,13 @@ type Hooks struct {
 	// Started receives the node before its loop runs.
 	Started func(*Node)
 }
+
+// newestVersion returns the newest cluster version that the node can apply.
+func (c *Config) newestVersion() uint32 { return cmp.Or(c.hooks.Supports, core.NewestVersion()) }
+
+// lowestVersion returns the cluster version that the node needs of its state and its peers.
+// It is below [core.LowestVersion] only where a test pretends to be an old release.
+func (c *Config) lowestVersion() uint32 { return min(core.LowestVersion, c.newestVersion()) }
 
 type hooksKey struct{}
 

@@ -17,7 +17,6 @@ func TestKeysArePublishedAndSurviveARestart(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		registry := prometheus.NewRegistry()
 		n := startTestNode(t, func(c *Config) { c.Registerer, c.SnapshotEntries = registry, 2 })
-		n.do(core.SetVersion{Version: core.KeyspaceVersion})
 		empty, changed, _ := n.Keys()
 		n.do(core.OpenLease{ID: 1, Lease: 7, TTL: time.Hour})
 		n.do(core.KVTxn{Txn: &keyspace.Txn{Then: []keyspace.Op{&keyspace.Put{Key: []byte("key"), Lease: 7}}}})

@@ -36,7 +36,7 @@ func (n *Node) newLoop(s *store.Store, m *replica.Machine, peers *transport) {
 		},
 		UnixMilli: timeOfDay,
 		Now:       n.now, Disk: n.disk, Peers: peers, Clients: &n.in, Log: n.log,
-		Observer: n.observer(peers), VersionOf: c.hooks.VersionOf,
+		Observer: n.observer(peers), VersionOf: c.hooks.VersionOf, LowestVersion: c.lowestVersion(),
 	}
 	if n.port != nil {
 		cfg.Self = core.Member{ID: id, Name: c.Peers.Name, ClientAddr: c.Peers.ClientAddr, PeerAddr: c.Peers.PeerAddr}
@@ -125,7 +125,7 @@ func (n *Node) publish() {
 		n.met.stored.Set(float64(n.loop.State().Usage().Stored))
 		n.logCapacities()
 	}
-	if h.CaughtUp && s.LeaderID != 0 {
+	if h.CaughtUp && s.LeaderID != 0 && s.Version >= n.cfg.lowestVersion() {
 		signal(n.led)
 	}
 	n.met.lagging.Set(gaugeOf(h.Lagging))

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -154,7 +153,7 @@ func (n *Node) openWith(ctx context.Context, s *store.Store) error {
 	me := &n.identity
 	me.facts = peer.Facts{ID: s.Meta().NodeID, Name: p.Name, ClientAddr: p.ClientAddr, PeerAddr: p.PeerAddr}
 	me.list, me.state, me.process = p.Founders, peer.IsNew, rand.Uint64()|1
-	me.supports = cmp.Or(n.cfg.hooks.Supports, core.NewestVersion())
+	me.supports = n.cfg.newestVersion()
 	if s.Meta().Member {
 		me.belongs(s.Meta(), readPlan(n.cfg.Dir))
 	}
@@ -224,7 +223,7 @@ func (n *Node) setUp(ctx context.Context, s *store.Store) error {
 			return err
 		}
 	}
-	first, err := firstState(plan, min(core.NewestVersion(), cmp.Or(n.cfg.hooks.Supports, core.NewestVersion())))
+	first, err := firstState(plan, min(core.NewestVersion(), n.cfg.newestVersion()))
 	if err != nil {
 		return err
 	}

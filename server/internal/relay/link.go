@@ -36,7 +36,7 @@ type frame struct {
 	appendTo func([]byte) []byte
 }
 
-// ping looks like the renewal of a lease that cannot exist, which older releases answer.
+// ping is known by its ID, and its payload is not read.
 var ping = frame{pingID, func(b []byte) []byte {
 	payload, _ := Request{Kind: Renew}.encode()
 	return append(b, payload...)

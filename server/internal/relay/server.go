@@ -49,18 +49,14 @@ func (l *link) serve(conn net.Conn, handle Handler) {
 	defer l.close()
 	l.start(conn)
 	unanswered := make(chan struct{}, cap(l.out))
-	var pinged bool
+	l.ping()
+	go l.answerPings()
 	for {
 		id, payload, err := l.read(maxRequestBytes)
 		if err != nil {
 			return
 		}
 		if id == pingID {
-			if !pinged { // older releases send none, and may be idle for any time
-				pinged = true
-				l.ping()
-				go l.answerPings()
-			}
 			continue
 		}
 		request, err := decodeRequest(payload)

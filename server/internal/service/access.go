@@ -137,7 +137,7 @@ func (c *Call) authorize(ctx context.Context, n need) error {
 // leader in reach it gives up, and the member goes on with what it has.
 func (s *Service) syncPolicy(ctx context.Context) {
 	st := s.node.Status()
-	if st.LeaderID == 0 || st.LeaderID == st.NodeID || st.Version < core.PolicyVersion || !s.cfg.Forward || s.keys.calls == nil {
+	if st.LeaderID == 0 || st.LeaderID == st.NodeID || !s.cfg.Forward || s.keys.calls == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)

@@ -51,7 +51,7 @@ func TestUnauthenticatedPeersCannotVouchForCallers(t *testing.T) {
 		r := relay.Request{Kind: relay.ListLeases, Actor: core.Actor{ID: policy.ServerOperator.ID, Policy: 1}}
 		s.ServePeerKeyRequest(t.Context(), r, func(res relay.Response) { done(res, nil) })
 	})
-	_, err := s.parsePolicy(t.Context(), "", core.New(core.Config{Version: core.PolicyVersion}))
+	_, err := s.parsePolicy(t.Context(), "", core.New(core.Config{Version: core.NewestVersion()}))
 	if !errors.Is(res.Err, core.ErrDenied) || driver.KindOf(err) != driver.Unsupported {
 		t.Errorf("a relayed request: %v; applying a policy: %v", res.Err, err)
 	}

@@ -14,8 +14,8 @@ import (
 )
 
 // This file has what the lock right allows: to make, replace and retire an automatic declaration.
-// The leader decides before it proposes an ordinary command, so members of every release with
-// [core.ConfirmVersion] apply it alike.
+// The leader decides before it proposes an ordinary command, so members of every release
+// apply it alike.
 
 // needsOperator says why the lock right is not enough to change a job.
 type needsOperator string

@@ -24,7 +24,7 @@ type Declaration struct {
 
 // isNew reports whether [Call.EnsureJob] would declare the job.
 func (d *Declaration) isNew() bool {
-	return !d.Job.Declared() && !d.Job.Retired && d.state.Version() >= core.ConfirmVersion
+	return !d.Job.Declared() && !d.Job.Retired
 }
 
 // SetJob declares a job's schedule, for an operator. With the lock right, the holder of a run can
@@ -90,7 +90,7 @@ func (c *Call) declare(ctx context.Context, r JobRequest, ifNew bool) (d Declara
 		}
 		cmd.Owner, cmd.IfNew, cmd.Restart = c.identity().ID, ifNew, ifNew || before.Job.Restarts(cmd.Schedule)
 		op.on += describeSchedule(cmd.Schedule)
-		if _, err := c.s.doAudited(untilAnswered(ctx), op, c.s.oldestForm(cmd)); err != nil {
+		if _, err := c.s.doAudited(untilAnswered(ctx), op, cmd); err != nil {
 			return err
 		}
 		if d, err = c.s.declaration(ctx, r.Lock); err != nil {
@@ -100,14 +100,6 @@ func (c *Call) declare(ctx context.Context, r JobRequest, ifNew bool) (d Declara
 		return nil
 	})
 	return d, err
-}
-
-// oldestForm keeps a plain declaration working while the cluster is being upgraded.
-func (s *Service) oldestForm(cmd core.DeclareJob) core.Command {
-	if s.node.Status().Version < core.ConfirmVersion && !cmd.Schedule.NeedsConfirmVersion() && cmd.Failures == core.FailuresByRun {
-		return cmd.SetJob
-	}
-	return cmd
 }
 
 func describeSchedule(s core.Schedule) string {

@@ -25,12 +25,9 @@ type rotation struct {
 	writing  sync.Map   // see [Service.writeInBackground]
 }
 
-// rotates reports whether the cluster records credentials.
-func (s *Service) rotates() bool { return s.node.Status().Version >= core.RotationVersion }
-
 // credential returns what a session or lease records of its caller.
 func (c *Call) credential(a *access) policy.Credential {
-	if !c.caller.HasToken() && len(c.caller.CertNames) == 0 || !c.s.rotates() {
+	if !c.caller.HasToken() && len(c.caller.CertNames) == 0 {
 		return ""
 	}
 	return a.Record(c.caller)
@@ -133,8 +130,6 @@ func (s *Service) leaseHolder(lease int64) policy.Holder {
 func (c *Call) renewsAs(a *access, h policy.Holder) policy.ID {
 	switch own, now := a.formerID != 0 && a.formerID == h.Owner, time.Now(); {
 	case a.applied.Policy == nil || a.applied.Lapsed(h, now):
-	case own && !c.s.rotates():
-		return h.Owner
 	case own && !a.expired.IsZero():
 		// Before cluster version 6, use did not extend a login, and leases had no credential.
 		if h.Credential == "" || now.Sub(a.expired) < a.applied.RenewalGrace() {

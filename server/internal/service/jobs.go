@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"holdfast/driver"
-	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 )
 
@@ -57,38 +56,6 @@ func (e *RunError) Error() string {
 		return fmt.Sprintf("key %q already ran%s, and lost the lock at %s", r.Key, where, r.EndedAt.Format(time.RFC3339))
 	}
 	return fmt.Sprintf("key %q already ran%s, and %s at %s", r.Key, where, RunNames[r.Outcome], r.EndedAt.Format(time.RFC3339))
-}
-
-// checkJobsVersion keeps a follower from forwarding a call of cluster version 7 to a
-// leader of an older release, which would ignore a key that it does not know.
-func (s *Service) checkJobsVersion() error {
-	switch st := s.node.Status(); {
-	case st.Version >= core.JobsVersion:
-		return nil
-	case !st.Ready: // it may not have applied the newest version yet
-		return Refuse(driver.Unavailable, "this member is not ready: %s", st.Reason)
-	default:
-		return Refuse(driver.Unsupported, "%v: it needs version %d, and the cluster stays at %d until every member is upgraded (see holdfast cluster status)",
-			nodeloop.ErrTooNew, core.JobsVersion, st.Version)
-	}
-}
-
-// withoutNewerFields drops the exit of a release until the cluster can record it. The outcome
-// matters more than its details, so the release must not be refused during an upgrade.
-func (s *Service) withoutNewerFields(cmd core.Command) core.Command {
-	if r, ok := cmd.(core.Release); ok && r.Exit != nil && s.node.Status().Version < core.ArchiveVersion {
-		r.Exit = nil
-		return r
-	}
-	return cmd
-}
-
-// dropNewerTerms lets a run go ahead during an upgrade, as it would on an older member. Its
-// grant tells the client that there is nothing to confirm.
-func (s *Service) dropNewerTerms(cmd *core.Acquire) {
-	if (cmd.OnceFor != "" || cmd.InElection) && s.node.Status().Version < core.ConfirmVersion {
-		cmd.Run, cmd.InElection = core.RunTerms{}, false
-	}
 }
 
 // ConfirmRun uses up the key of a grant that the caller's session holds.
@@ -152,7 +119,7 @@ func (c *Call) ClearRun(ctx context.Context, lock, key, by string) (revision cor
 func (c *Call) ExtendSession(ctx context.Context, id core.SessionID, secret Secret, ttl time.Duration) (Lease, error) {
 	err := require(ttl >= core.MinTTL && ttl <= core.MaxTTL, "ttl_ms is %d: want %d … %d", ttl.Milliseconds(), core.MinTTL.Milliseconds(), core.MaxTTL.Milliseconds())
 	if err == nil {
-		err = cmp.Or(c.authorize(ctx, toOpenSession), c.s.checkJobsVersion())
+		err = c.authorize(ctx, toOpenSession)
 	}
 	if err == nil {
 		err = c.checkRenewal(ctx, id, secret)

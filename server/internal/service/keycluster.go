@@ -24,9 +24,6 @@ type KeyMember struct {
 
 // KeyMembers returns the members as this one knows them.
 func (c *Call) KeyMembers(ctx context.Context) (members []KeyMember, err error) {
-	if err := c.admitKeys(ctx); err != nil {
-		return nil, err
-	}
 	self := c.s.node.Status().NodeID
 	err = c.s.node.View(ctx, true, func(r nodeloop.Reading) {
 		current, _ := r.State.Members()
@@ -58,15 +55,12 @@ func (c *Call) KeyspaceSize(ctx context.Context) (encoded, current int64, err er
 	if err != nil {
 		return 0, 0, err
 	}
-	return store.EncodedSize(), store.Bytes(), c.admitKeys(ctx)
+	return store.EncodedSize(), store.Bytes(), nil
 }
 
 // Defragment does nothing for a caller that may compact, because the keyspace has no
 // file of its own. Maintenance jobs that were written for etcd then keep succeeding.
 func (c *Call) Defragment(ctx context.Context) error {
-	if err := c.admitKeys(ctx); err != nil {
-		return err
-	}
 	return c.authorize(ctx, onKeys(policy.Operate, keyspace.Prefix(nil)))
 }
 
@@ -80,7 +74,7 @@ func (c *Call) KeyAuthStatus(ctx context.Context) (enabled bool, revision uint64
 // CheckKeyspace returns nil if this member can serve a read, which must be
 // linearizable unless stale is set.
 func (c *Call) CheckKeyspace(ctx context.Context, stale bool) error {
-	if err := c.admitKeys(ctx); err != nil || stale {
+	if err := c.s.awaitLowestVersion(ctx); err != nil || stale {
 		return err
 	}
 	if c.s.node.Status().LeaderID == 0 {
@@ -133,7 +127,7 @@ func (s *Service) tryPublishEtcdURL() bool {
 	if s.keys.calls == nil {
 		return true
 	}
-	if !st.Ready || st.Version < core.KeyspaceVersion {
+	if !st.Ready {
 		return false
 	}
 	err := s.node.View(s.stopping, true, func(r nodeloop.Reading) { recorded = r.State.EtcdURL(st.NodeID) })

@@ -24,7 +24,7 @@ type KeyLease struct {
 // GrantLease creates a lease. For ID 0 it picks a random one.
 func (c *Call) GrantLease(ctx context.Context, id, seconds int64) (KeyLease, error) {
 	ttl, err := keyspace.LeaseTTL(seconds)
-	if err := cmp.Or(c.admitKeys(ctx), err); err != nil {
+	if err != nil {
 		return KeyLease{}, err
 	}
 	for id == 0 {
@@ -38,7 +38,7 @@ func (c *Call) GrantLease(ctx context.Context, id, seconds int64) (KeyLease, err
 
 // RevokeLease ends a lease and deletes its keys. It returns the current revision.
 func (c *Call) RevokeLease(ctx context.Context, id int64) (int64, error) {
-	if err := cmp.Or(c.admitKeys(ctx), c.pace(ctx)); err != nil {
+	if err := c.pace(ctx); err != nil {
 		return 0, err
 	}
 	res, err := c.writeAs(ctx, anyIdentity, func(a core.Actor) core.Command { return core.RevokeLease{Lease: id, Actor: a} })
@@ -48,9 +48,6 @@ func (c *Call) RevokeLease(ctx context.Context, id int64) (int64, error) {
 // RenewLease restarts a lease's TTL. It waits in no pool, and one call may run many
 // renewals at once. submitted is called when the keepalive is on its way.
 func (c *Call) RenewLease(ctx context.Context, id int64, submitted func()) (KeyLease, error) {
-	if err := c.admitKeys(ctx); err != nil {
-		return KeyLease{}, err
-	}
 	revision := c.s.KeyRevision() // taken first: a renewed lease was not revoked by then
 	c.renewing.Store(true)
 	res := c.renew(ctx, id, submitted)
@@ -87,9 +84,6 @@ func (c *Call) readLeases(ctx context.Context, r relay.Request) (res relay.Respo
 	p := c.s.keys.lists
 	if r.Kind == relay.ReadLease {
 		p = c.s.keys.lookups
-	}
-	if err := c.admitKeys(ctx); err != nil {
-		return res, err
 	}
 	if err := c.usePool(p).admit(ctx, p.forwards, nil); err != nil {
 		return res, err

@@ -8,29 +8,21 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/driver"
 	"holdfast/internal/node/keyspace"
 	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/node/policy"
-	"holdfast/internal/sleep"
 	"holdfast/server/core"
 	"holdfast/server/internal/keywatch"
 	"holdfast/server/internal/relay"
 )
 
-// versionWait is the time for a member that has just started to learn the cluster version.
-const versionWait = time.Second
-
 // ErrStopped ends the streams and waiting calls of a server that stops.
 var ErrStopped = nodeloop.ErrStopped
 
-var errNotUpgraded = Refuse(driver.Unavailable, "the etcd API is not available until every member is upgraded to cluster version %d", core.KeyspaceVersion)
-
 // The errors for a valid transaction that is too much work.
 var (
-	errReadLimit   = tooLarge("a read may visit at most 1,000,000 keys and return 96 MiB")
-	errWriteLimit  = tooLarge("besides the keys that it deletes, a write may visit at most 10,000 keys and return 16 MiB")
-	errSmallLimits = tooLarge("until every member is upgraded, a request may have at most 512 KiB, and a write may visit 10,000 keys and return 16 MiB")
+	errReadLimit  = tooLarge("a read may visit at most 1,000,000 keys and return 96 MiB")
+	errWriteLimit = tooLarge("besides the keys that it deletes, a write may visit at most 10,000 keys and return 16 MiB")
 )
 
 func tooLarge(limit string) error {
@@ -82,16 +74,6 @@ func (p *position) get() (revision, compacted int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.revision, p.compacted
-}
-
-// admitKeys is the first step of every call on keys, leases and their watches.
-func (c *Call) admitKeys(ctx context.Context) error {
-	for waited := time.Duration(0); c.s.node.Status().Version < core.KeyspaceVersion; waited += holdRetry {
-		if waited >= versionWait || !sleep.For(ctx, holdRetry) {
-			return errNotUpgraded
-		}
-	}
-	return nil
 }
 
 // localKeys returns this member's store once it has everything that this member has
@@ -151,7 +133,7 @@ func (c *Call) readKeys(ctx context.Context, n need, txn *keyspace.Txn, stale bo
 // Txn runs a transaction; every read and write of keys is one. With stale, a
 // read-only transaction is answered without asking the leader.
 func (c *Call) Txn(ctx context.Context, txn *keyspace.Txn, stale bool) (res keyspace.Result, err error) {
-	if err := cmp.Or(c.admitKeys(ctx), txn.Validate()); err != nil {
+	if err := txn.Validate(); err != nil {
 		return res, err
 	}
 	count := c.meter
@@ -162,10 +144,6 @@ func (c *Call) Txn(ctx context.Context, txn *keyspace.Txn, stale bool) (res keys
 		return res, err
 	}
 	size, items := txn.Size()
-	upgraded := c.s.node.Status().Version >= core.LargeRequestVersion
-	if size > keyspace.SmallRequestBytes && !upgraded {
-		return res, errSmallLimits
-	}
 	if size += items * itemBytes; !c.s.keys.held.take(size) {
 		return res, relay.ErrOverloaded
 	}
@@ -178,10 +156,8 @@ func (c *Call) Txn(ctx context.Context, txn *keyspace.Txn, stale bool) (res keys
 		c.claimLeases(ctx, txn)
 		c.usePool(c.s.keys.results)
 		res, err = c.writeAs(ctx, n, func(a core.Actor) core.Command { return core.KVTxn{Txn: txn, Actor: a} })
-		if errors.Is(err, keyspace.ErrTooLarge) && upgraded {
+		if errors.Is(err, keyspace.ErrTooLarge) {
 			err = errWriteLimit
-		} else if errors.Is(err, keyspace.ErrTooLarge) {
-			err = errSmallLimits
 		}
 		// A forwarded result is a copy. If it cannot be kept, the response is lost.
 		if size = resultBytes(&res); !c.s.keys.held.take(size) {
@@ -197,9 +173,6 @@ func (c *Call) Txn(ctx context.Context, txn *keyspace.Txn, stale bool) (res keys
 
 // Compact discards the history before a revision, and returns the current revision.
 func (c *Call) Compact(ctx context.Context, revision int64) (int64, error) {
-	if err := c.admitKeys(ctx); err != nil {
-		return 0, err
-	}
 	res, err := c.writeAs(ctx, onKeys(policy.Operate, keyspace.Prefix(nil)), func(a core.Actor) core.Command { return core.KVCompact{Revision: revision, Actor: a} })
 	if err == nil {
 		c.s.keys.seen.raise(0, revision)

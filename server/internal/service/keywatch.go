@@ -16,9 +16,6 @@ const idleProgress = 10 * time.Minute
 // WatchKeys runs a stream of watches on this member until ctx ends, send fails, or the
 // member has been out of date for longer than the grace.
 func (c *Call) WatchKeys(ctx context.Context, requests <-chan keywatch.Request, send func(*keywatch.Update) error) error {
-	if err := c.admitKeys(ctx); err != nil {
-		return err
-	}
 	if err := c.s.awaitCurrent(ctx); err != nil {
 		return err
 	}

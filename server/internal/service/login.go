@@ -64,7 +64,7 @@ func (c *Call) checkLogin(a *access) {
 // repeats it.
 func (c *Call) extendLogin(a *access) {
 	now, ttl := time.Now(), a.applied.LoginTTL()
-	if c.loginExpiry(a).Sub(now) > ttl-ttl/extensionsPerTTL || !c.s.rotates() {
+	if c.loginExpiry(a).Sub(now) > ttl-ttl/extensionsPerTTL {
 		return
 	}
 	cmd := core.ExtendLogin{Token: c.loginID(), Now: now.UnixMilli(), Until: now.Add(ttl).UnixMilli(), Actor: a.actor()}

@@ -5,14 +5,9 @@ import (
 
 	"holdfast/driver"
 	"holdfast/internal/node/policy"
-	"holdfast/server/core"
 	"holdfast/server/internal/auth"
 	"holdfast/server/internal/node"
 )
-
-// noCertificateVersion is the first cluster version whose leaders learn that a
-// forwarded caller has no certificate.
-const noCertificateVersion = core.LargeRequestVersion
 
 const needsPolicy = "a client certificate is required while the cluster has no access policy"
 
@@ -22,13 +17,11 @@ func (s *Service) AdmitWithoutCertificate(ctx context.Context) error {
 	if s.node.Policy().Policy == nil {
 		s.syncPolicy(ctx)
 	}
-	switch st, enforced := s.node.Status(), s.node.Policy().Policy != nil; {
-	case enforced && st.Version >= noCertificateVersion:
+	switch {
+	case s.node.Policy().Policy != nil:
 		return nil
-	case !st.Ready: // a policy may be in the part of the log that this member lacks
+	case !s.node.Status().Ready: // a policy may be in the part of the log that this member lacks
 		return Refuse(driver.Unavailable, "this member is not ready")
-	case enforced:
-		return Refuse(driver.Denied, "a client certificate is required until every member supports cluster version %d", noCertificateVersion)
 	}
 	return Refuse(driver.Denied, needsPolicy)
 }

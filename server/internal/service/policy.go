@@ -20,7 +20,6 @@ func (c *Call) ApplyPolicy(ctx context.Context, file string, remove bool, ifRevi
 		op.call = "remove-policy"
 	}
 	err = c.operate(ctx, op, func() error {
-		_ = c.admitKeys(ctx) // a new cluster needs a moment to reach its version
 		state, _, err := c.s.snapshot(ctx, false)
 		if err := cmp.Or(require(!remove || file == "", "policy and remove are mutually exclusive"), err); err != nil {
 			return err
@@ -50,7 +49,7 @@ func (c *Call) replacePolicy(ctx context.Context, op *operation, p *policy.Polic
 	if ifRevision != nil && *ifRevision != current {
 		return 0, Refuse(driver.Conflict, "the access policy is at revision %d, not %d: nothing was changed", current, *ifRevision)
 	}
-	if p != nil && state.Version() >= core.RotationVersion {
+	if p != nil {
 		var added int64
 		if state.Keys().LeaseCount() > 0 {
 			added = max(int64(now.Clock), 1)
@@ -76,10 +75,7 @@ func (c *Call) replacePolicy(ctx context.Context, op *operation, p *policy.Polic
 }
 
 func (s *Service) parsePolicy(ctx context.Context, file string, state *core.State) (*policy.Policy, error) {
-	switch {
-	case state.Version() < core.PolicyVersion:
-		return nil, Refuse(driver.Unsupported, "access control needs cluster version %d: upgrade every member", core.PolicyVersion)
-	case s.cfg.OpenPeers:
+	if s.cfg.OpenPeers {
 		return nil, Refuse(driver.Unsupported, "access control needs TLS between members, because anyone who reaches the peer port can act as one: set --peer-cert, --peer-key and --peer-ca")
 	}
 	draft, err := policyfile.Read(file)
@@ -88,9 +84,6 @@ func (s *Service) parsePolicy(ctx context.Context, file string, state *core.Stat
 	}
 	if err != nil {
 		return nil, Invalid("%v", err)
-	}
-	if err := state.CheckPolicyVersion(draft.Outline); err != nil {
-		return nil, Refuse(driver.Unsupported, "%v", err)
 	}
 	previous, _ := state.Policy()
 	p, err := draft.Finish(ctx, previous, policyfile.HashOptions{})

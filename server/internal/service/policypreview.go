@@ -30,7 +30,6 @@ func (c *Call) PreviewPolicy(ctx context.Context, file string) (PolicyPreview, e
 	if _, err := c.operator(ctx, ""); err != nil {
 		return PolicyPreview{}, err
 	}
-	_ = c.admitKeys(ctx) // a new cluster needs a moment to reach its version
 	state, _, err := c.s.snapshot(ctx, false)
 	if err != nil {
 		return PolicyPreview{}, err

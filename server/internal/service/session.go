@@ -216,7 +216,7 @@ func (c *Call) Free(ctx context.Context, cmd core.Command, secret Secret) (revok
 	if err != nil {
 		return false, err
 	}
-	result, err := c.s.do(ctx, c.s.withoutNewerFields(cmd))
+	result, err := c.s.do(ctx, cmd)
 	return result.Ended, c.freed(cmd, err)
 }
 

@@ -251,7 +251,6 @@ func (st *Stream) Probe() error {
 // Acquire asks for a lock. The wait has no time limit here: the client cancels it.
 func (st *Stream) Acquire(id uint64, r AcquireRequest) error {
 	cmd, err := r.Command()
-	st.call.s.dropNewerTerms(&cmd)
 	if err := st.enterFor(cmd.Session, cmp.Or(err, checkSessionID(cmd.Session))); err != nil {
 		return err
 	}
@@ -264,7 +263,7 @@ func (st *Stream) Acquire(id uint64, r AcquireRequest) error {
 func (st *Stream) Free(id uint64, cmd core.Command) error {
 	session, err := checkFree(cmd)
 	if err = st.enterFor(session, cmp.Or(err, checkSessionID(session))); err == nil {
-		st.submitExempt(st.call.s.withoutNewerFields(cmd), st.newPending(id, cmd).onAnswer)
+		st.submitExempt(cmd, st.newPending(id, cmd).onAnswer)
 	} else if _, end := cmd.(core.End); end && Classify(err).Kind == driver.SessionLost {
 		st.responder.Freed(id, cmd, false, nil)
 		return nil

@@ -18,7 +18,7 @@ func (c *Call) runValueChange(ctx context.Context, lock string, cmd core.Command
 	if err != nil {
 		return core.Result{}, err
 	}
-	if !isPut || c.s.node.Status().Version < core.PolicyVersion {
+	if !isPut {
 		return c.s.do(ctx, cmd)
 	}
 	put.Guarded, put.Owner = true, c.identity().ID

@@ -16,6 +16,9 @@ import (
 func (w *World) Bootstrap(clocks *rand.Rand) {
 	var voters []uint64
 	c := core.Config{Domain: Domain, Incarnation: w.Incarnation, Version: w.Release}
+	if w.Unraised {
+		c.Version = 1
+	}
 	for i := range w.Setup.Servers {
 		s := w.makeServer(clocks)
 		w.Servers, voters, c.Members = append(w.Servers, s), append(voters, s.ID), append(c.Members, w.Member(i, s.ID))

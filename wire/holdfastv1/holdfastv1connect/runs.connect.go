@@ -47,7 +47,7 @@ type RunServiceClient interface {
 	// if the grant has ended or is revoked. The work may start only after it has succeeded.
 	ConfirmRun(context.Context, *connect.Request[holdfastv1.ConfirmRunRequest]) (*connect.Response[holdfastv1.ConfirmRunResponse], error)
 	// EnsureJob declares a job that is neither declared nor retired (operator). For another job,
-	// or before cluster version 10, it changes nothing. A refusal is not audited.
+	// it changes nothing. A refusal is not audited.
 	// With automatic_grace and without failures, the lock right is enough, and near a quota or
 	// limit the job stays undeclared.
 	EnsureJob(context.Context, *connect.Request[holdfastv1.EnsureJobRequest]) (*connect.Response[holdfastv1.EnsureJobResponse], error)
@@ -101,7 +101,7 @@ type RunServiceHandler interface {
 	// if the grant has ended or is revoked. The work may start only after it has succeeded.
 	ConfirmRun(context.Context, *connect.Request[holdfastv1.ConfirmRunRequest]) (*connect.Response[holdfastv1.ConfirmRunResponse], error)
 	// EnsureJob declares a job that is neither declared nor retired (operator). For another job,
-	// or before cluster version 10, it changes nothing. A refusal is not audited.
+	// it changes nothing. A refusal is not audited.
 	// With automatic_grace and without failures, the lock right is enough, and near a quota or
 	// limit the job stays undeclared.
 	EnsureJob(context.Context, *connect.Request[holdfastv1.EnsureJobRequest]) (*connect.Response[holdfastv1.EnsureJobResponse], error)

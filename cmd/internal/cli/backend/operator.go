@@ -42,7 +42,6 @@ type LockAdmin interface {
 
 // JobAdmin has the methods of [cluster.Client] for jobs.
 type JobAdmin interface {
-	CheckJobs(ctx context.Context, feature string) error
 	Jobs(ctx context.Context, f cluster.JobFilter) iter.Seq2[*cluster.Job, error]
 	SetJob(ctx context.Context, name string, s cluster.Schedule, by string) (*cluster.Job, []time.Time, error)
 	RetireJob(ctx context.Context, name, by string) error

@@ -148,11 +148,6 @@ func (c serverConn) Declare(ctx context.Context, name string, s cluster.Schedule
 }
 
 func (c serverConn) Redeclare(ctx context.Context, name string, s cluster.Schedule) error {
-	// This only tests the right, which an older server gives only to operators. Unlike SetJob, it
-	// leaves no refusal in the audit log.
-	if _, err := c.client.EnsureJob(ctx, name, s, remote.OperatorName()); err != nil {
-		return err
-	}
 	_, _, err := c.client.SetJob(ctx, name, s, remote.OperatorName())
 	return err
 }

@@ -17,7 +17,6 @@ import (
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/render"
 	"holdfast/cmd/internal/cli/tty"
-	"holdfast/driver"
 	"holdfast/engine/cluster"
 )
 
@@ -117,9 +116,7 @@ func getWithJob(ctx context.Context, client backend.Operator, name string) (*clu
 		if err == nil && job.Schedule == nil {
 			return l, job, lockErr
 		}
-		if driver.KindOf(err) != driver.Unsupported { // an older server has only the runs
-			return l, job, err
-		}
+		return l, job, err
 	}
 	return l, nil, lockErr
 }

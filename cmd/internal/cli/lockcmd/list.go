@@ -12,7 +12,6 @@ import (
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/render"
-	"holdfast/driver"
 	"holdfast/engine/cluster"
 )
 
@@ -85,11 +84,10 @@ func listLocks(cmd *cobra.Command, client backend.Operator, prefix, format strin
 func unhealthyJobs(ctx context.Context, client backend.Operator, prefix string) (map[string]string, error) {
 	notes := map[string]string{}
 	for j, err := range client.Jobs(ctx, cluster.JobFilter{Prefix: prefix, Unhealthy: true}) {
-		if err == nil {
-			notes[j.Name] = " (job: " + render.JobState(j) + ")"
-		} else if driver.KindOf(err) != driver.Unsupported {
+		if err != nil {
 			return nil, err
 		}
+		notes[j.Name] = " (job: " + render.JobState(j) + ")"
 	}
 	return notes, nil
 }

@@ -62,7 +62,7 @@ func describePast(res *pb.InspectLockResponse, now time.Time) past {
 }
 
 // pastRecords returns what the member remembers, newest first. It adds what only the cluster's
-// recent events show, as after a restart of that member, or with an older release.
+// recent events show, as after a restart of that member.
 func pastRecords(res *pb.InspectLockResponse) []*pb.EndedGrant {
 	records := slices.Clone(res.GetPast().GetEnded())
 	for _, g := range res.GetEnded() {
@@ -94,10 +94,6 @@ func reachText(res *pb.InspectLockResponse, now time.Time) string {
 		return fmt.Sprintf("%s (%s ago)", t.Local().Format(pastLayout), output.Duration(max(now.Sub(t), 0)))
 	}
 	p := res.GetPast()
-	if p == nil {
-		oldest := now.Add(-wire.FromMillis(res.GetHistoryMs()))
-		return "reaches back to " + since(oldest) + "; this server's release keeps only recent events"
-	}
 	losses := since(time.UnixMilli(p.GetLossesFromUnixMs()))
 	runs := since(time.UnixMilli(p.GetFailedRunsFromUnixMs()))
 	holds := since(time.UnixMilli(p.GetLongHoldsFromUnixMs()))

@@ -97,9 +97,7 @@ func lockCheckCmd() *cobra.Command {
 // getJob reads a lock with its runs. A lock that does not exist has none.
 func getJob(cmd *cobra.Command, name string) (l *cluster.Lock, err error) {
 	err = backend.CallOperator(cmd, func(ctx context.Context, client backend.Operator) (err error) {
-		if err = client.CheckJobs(ctx, cmd.CommandPath()); err == nil {
-			l, err = client.Get(ctx, name, cluster.GetOptions{QueueLimit: 1})
-		}
+		l, err = client.Get(ctx, name, cluster.GetOptions{QueueLimit: 1})
 		return err
 	})
 	if remote.IsNotFound(err) {

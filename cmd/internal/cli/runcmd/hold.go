@@ -139,9 +139,6 @@ func (f *acquireFlags) hold(ctx context.Context, r *runRequest, old *handle, std
 	}
 	defer a.close()
 	client := a.conn.Server
-	if err := client.CheckJobs(ctx, "holdfast lock acquire"); err != nil {
-		return decide(a.terms(), facts{err: err}).why
-	}
 	if err := f.checkEnded(ctx, client, old); err != nil {
 		return err
 	}

@@ -8,7 +8,6 @@ import (
 
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/render"
-	"holdfast/driver"
 	"holdfast/engine/cluster"
 )
 
@@ -78,18 +77,10 @@ type response struct {
 // A leaderAsker asks the leader, at its address, about the cluster.
 type leaderAsker func(ctx context.Context, address string) (*cluster.ClusterStatus, error)
 
-// members prefers the leader's view, which alone has each member's progress. A server
-// without that call counts as a single member.
-func members(ctx context.Context, client *cluster.Client, status *cluster.Status, leaderOf leaderAsker) (*cluster.ClusterStatus, error) {
+// members prefers the leader's view, which alone has each member's progress.
+func members(ctx context.Context, client *cluster.Client, leaderOf leaderAsker) (*cluster.ClusterStatus, error) {
 	seen, err := client.ClusterStatus(ctx, cluster.ClusterStatusOptions{})
-	switch {
-	case driver.KindOf(err) == driver.Unsupported:
-		return &cluster.ClusterStatus{
-			Server: status.Server, NodeID: status.NodeID, LeaderID: status.LeaderID, Term: status.Term, Applied: status.AppliedIndex,
-			Version: status.Version, Ready: status.Ready, NotReady: status.NotReady,
-			Members: []cluster.Member{{ID: status.NodeID, ClientAddr: status.Server}},
-		}, nil
-	case err != nil:
+	if err != nil {
 		return nil, err
 	}
 	if leader, ok := render.FindMember(seen, seen.LeaderID); ok && leader.ID != seen.NodeID && leader.ClientAddr != "" {
@@ -125,7 +116,7 @@ func (a *response) read(ctx context.Context, client *cluster.Client, leaderOf le
 	case viewSessions:
 		err = a.readSessions(ctx, client, o)
 	case viewMembers:
-		if a.cluster, err = members(ctx, client, a.status, leaderOf); err == nil {
+		if a.cluster, err = members(ctx, client, leaderOf); err == nil {
 			slices.SortFunc(a.cluster.Members, render.CompareMembers)
 		}
 	}

@@ -170,7 +170,7 @@ func printOnce(cmd *cobra.Command, client *cluster.Client, f *options) error {
 		return err
 	}
 	o := cluster.ListOptions{PageSize: topPageSize, AllowStale: !status.Ready}
-	seen, err := members(cmd.Context(), client, status, func(ctx context.Context, address string) (*cluster.ClusterStatus, error) {
+	seen, err := members(cmd.Context(), client, func(ctx context.Context, address string) (*cluster.ClusterStatus, error) {
 		return remote.ServerStatus(cmd, ctx, address, cluster.ClusterStatusOptions{})
 	})
 	if err != nil {

@@ -6,7 +6,7 @@ groups:
     rules:
       - record: holdfast:members:scraped
         expr: count by (job, namespace) (holdfast_is_leader)
-      # Older releases lack holdfast_members, and so does a cluster that has vanished.
+      # A cluster that has vanished lacks holdfast_members.
       - record: holdfast:members:expected
         expr: max by (job, namespace) (holdfast_members) or max_over_time(holdfast:members:scraped[1d])
       # A target is a member if it was one within a day, or is in the job "holdfast".
@@ -66,11 +66,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Pings pass between {{ $labels.instance }} and a peer, but data does not. Check the MTU and any firewall or proxy."
-      # Older releases lack the counter. Their gauge misses a leader that returns between two scrapes.
       - alert: HoldfastFrequentElections
-        expr: >
-          max by (job, namespace) (increase(holdfast_leader_changes_total[15m])) >= 5
-          or sum by (job, namespace) (changes(holdfast_is_leader[15m])) > 8
+        expr: max by (job, namespace) (increase(holdfast_leader_changes_total[15m])) >= 5
         labels: {severity: warning}
         annotations:
           summary: "Leadership keeps moving. Check disk latency, CPU and the network."

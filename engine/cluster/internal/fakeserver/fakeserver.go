@@ -104,7 +104,7 @@ func (f *Server) GetStatus(ctx context.Context, req *connect.Request[holdfastv1.
 		status, err := f.OnStatus(ctx, req.Header())
 		return connect.NewResponse(status), err
 	}
-	return connect.NewResponse(&holdfastv1.GetStatusResponse{Ready: true}), nil
+	return connect.NewResponse(&holdfastv1.GetStatusResponse{Ready: true, ClusterVersion: wire.LowestVersion}), nil
 }
 
 // ClusterStatus returns an empty status and ClusterStatusErr.

@@ -101,9 +101,6 @@ func (c *call) acquired(res response) result {
 	if err != nil {
 		return result{err: &driver.Error{Kind: driver.Internal, Lock: lock, Msg: "invalid grant from the service: " + err.Error(), Err: err}}
 	}
-	if m.GetGrant().GetOnceFor() != c.frame.GetAcquire().GetOnceFor() {
-		return result{err: c.sess.rejectIgnoredKey(lock, g)}
-	}
 	g.Token.Lock = lock // so that the token's text is not retained
 	c.sess.held[m.GetGrant().GetNumber()] = g.Token
 	c.sess.noteRun(c.frame.GetAcquire(), m.GetGrant())

@@ -61,6 +61,9 @@ func (e engine) Open(ctx context.Context, req driver.OpenRequest) (driver.Sessio
 // Open opens a session. The request carries a secret of 256 random bits, by which the
 // service recognizes a resent copy.
 func (m *Mux) Open(ctx context.Context, req driver.OpenRequest) (*Session, *driver.Error) {
+	if e := m.CheckVersion(ctx); e != nil {
+		return nil, e
+	}
 	var secret wire.Secret
 	_, _ = rand.Read(secret[:]) // never fails
 	c := &call{mux: m, kind: callOpen}

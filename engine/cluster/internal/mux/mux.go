@@ -55,8 +55,8 @@ type Config struct {
 type Mux struct {
 	dialer         *dial.Dialer
 	log            *slog.Logger
-	supportsJobs   atomic.Bool // the service has reported a cluster version that does
-	instance       [16]byte    // lets the service tell this client from another with the same secrets
+	version        versionCheck
+	instance       [16]byte // lets the service tell this client from another with the same secrets
 	directInterval time.Duration
 	rotation       rotation
 	awaiting       atomic.Int64  // callers of [Mux.Stream]
@@ -96,7 +96,7 @@ func New(c Config) *Mux {
 	m.rotation.enabled = c.Rotates
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	c.Adopted = func(domain, incarnation string) {
-		m.supportsJobs.Store(false)
+		m.version.forget()
 		m.loseSessions()
 		go m.log.Warn("the lock service was restored or replaced; continuing with the new one", "domain", domain, "incarnation", incarnation)
 	}

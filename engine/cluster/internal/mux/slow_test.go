@@ -16,6 +16,7 @@ import (
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/virtual"
 	"holdfast/server/tlsfiles/tlstest"
+	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -120,7 +121,7 @@ func TestNewStreamGetsExtraTimeAfterASlowHandshake(t *testing.T) {
 				if time.Now().Before(readyAt) {
 					sleep.For(ctx, handshake)
 				}
-				return &holdfastv1.GetStatusResponse{Ready: true}, nil
+				return &holdfastv1.GetStatusResponse{Ready: true, ClusterVersion: wire.LowestVersion}, nil
 			}
 			secure := func() *tls.Config { return &tls.Config{RootCAs: ca.Pool()} }
 			m := New(Config{Config: dial.Config{Endpoints: []string{f.Addr}, Dial: virtual.NetDialer(t), TLS: secure}})

@@ -105,16 +105,11 @@ function jobTable(title, jobs, empty) {
   ]), empty));
 }
 
-/** A leader of an older release reports only the unhealthy jobs. @param {Diagnosis} report */
-function worstJobs({ jobs, unhealthyJobs }) {
-  return jobs ?? unhealthyJobs ?? [];
-}
-
 /** Shows the first few jobs that need attention. @param {Diagnosis} report */
 export function jobsSummary(report) {
-  const { jobCount = 0, unhealthyJobCount = 0 } = report;
+  const { jobCount = 0, unhealthyJobCount = 0, jobs = [] } = report;
   const title = "Failed and overdue jobs";
-  const shown = worstJobs(report).filter(unhealthy).slice(0, jobsInSummary);
+  const shown = jobs.filter(unhealthy).slice(0, jobsInSummary);
   const note = `${count(unhealthyJobCount)} of ${count(jobCount)}${shown.length < unhealthyJobCount ? `, with the worst ${shown.length} here` : ""}`;
   return jobCount > 0 && card(title, h("a", { href: href({ view: "jobs" }) }, `${note} · All jobs`), jobTable(title, shown, "No job needs attention."));
 }
@@ -122,8 +117,7 @@ export function jobsSummary(report) {
 /** Loads the jobs, the worst first. @param {Query} query @returns {Promise<View>} */
 export async function loadJobs({ allowStale, signal }) {
   const report = await call("DiagnosticsService/Diagnose", { allowStale }, signal);
-  const { jobCount = 0, unhealthyJobCount = 0 } = report;
-  const worst = worstJobs(report);
+  const { jobCount = 0, unhealthyJobCount = 0, jobs: worst = [] } = report;
   // The report leaves out healthy jobs without a schedule. Listing those needs a quorum and a recent leader.
   const listsRest = !allowStale && worst.length < Math.min(jobCount, jobsInTab);
   const page = listsRest ? await call("ScheduleService/ListJobs", {}, signal).catch(() => undefined) : undefined;

@@ -47,12 +47,12 @@ export async function loadOverview({ allowStale, signal, who }) {
   };
 }
 
-/** A leader of an older release reports no totals. @param {Diagnosis} report @param {Identity} who */
+/** @param {Diagnosis} report @param {Identity} who */
 function counts({ totals, waiters, longestQueue, queues: [oldest] = [] }, who) {
   return [
-    totals && stat("Sessions", count(totals.sessions), who.readsKeys ? `etcd leases: ${count(totals.leases)}` : ""),
+    stat("Sessions", count(totals.sessions), who.readsKeys ? `etcd leases: ${count(totals.leases)}` : ""),
     ...(who.readsLocks ? [
-      totals && stat("Known locks", count(totals.locks), who.readsKeys ? "Held or free, without etcd locks" : "Held or free"),
+      stat("Known locks", count(totals.locks), who.readsKeys ? "Held or free, without etcd locks" : "Held or free"),
       stat("Waiters", count(waiters), `Longest queue: ${count(longestQueue)}`),
       stat("Oldest waiter", oldest ? duration(oldest.oldest.waitedMs) : "None", oldest?.lock),
     ] : []),

@@ -9,7 +9,6 @@ const title = "Losses and long holds";
 
 /** Lists the losses, failed runs and long holds that the answering member remembers. @param {Inspection} inspection */
 export function pastCard({ past }) {
-  if (!past) return undefined; // the leader runs an older release
   const { ended = [] } = past;
   const keyColumn = ended.some(({ event }) => event.onceFor) ? ["Key"] : [];
   return card(title, reach(past),

@@ -7,10 +7,8 @@ import { badge, card, href, identityLink, leaseLink, lockLink, pages, portion, s
 /** Loads a page of sessions, or one session. @param {Query} query @returns {Promise<View>} */
 export async function loadSessions({ params, allowStale, signal, who }) {
   const [identity, sessionId, pageToken] = ["identity", "session", "page"].map((name) => params.get(name) ?? "");
-  const { sessions: listed = [], nextPageToken, read } = await call("LockService/ListSessions",
+  const { sessions = [], nextPageToken, read } = await call("LockService/ListSessions",
     { identity, sessionId: sessionId || "0", pageToken, pageSize: 50, allowStale }, signal);
-  // A leader of an older release ignores the filter.
-  const sessions = listed.filter(({ id }) => !sessionId || id === sessionId);
   const title = sessionId ? `Session ${sessionId}` : "Sessions";
   const heading = sessionId ? "Client" : identity ? `Of identity ${identity}` : "Sessions that you may see";
   const empty = sessionId ? "This session has ended, or you may not see it." : "No session is open.";

@@ -20,7 +20,7 @@
  * @typedef {{ended?: EndedGrant[], lossesFromUnixMs: string, failedRunsFromUnixMs: string, longHoldsFromUnixMs: string, omissions?: boolean}} Past
  * @typedef {{lock?: string, gate?: string, place?: string, from?: string, kind: string, use?: string, offered?: string, seen?: string,
  *   count?: number, last: string, ahead?: boolean}} Refusal
- * @typedef {Read & {lock: Lock, job?: Job, closingRevision?: string, ended?: EndedGrant[], historyMs?: string, past?: Past, refusals?: Refusal[]}} Inspection
+ * @typedef {Read & {lock: Lock, job?: Job, closingRevision?: string, ended?: EndedGrant[], historyMs?: string, past: Past, refusals?: Refusal[]}} Inspection
  * @typedef {{id: string, name?: string, clientAddress?: string, learner?: boolean, known?: boolean, reached?: boolean, matchIndex?: string,
  *   receivesSnapshot?: boolean, supports?: number}} Member
  * @typedef {{nodeId: string, leaderId?: string, term?: string, commitIndex?: string, ready?: boolean, notReadyReason?: string,
@@ -28,8 +28,8 @@
  * @typedef {{steps: {waiter: Waiter, holds: string, waitsFor: string}[], length: number}} Deadlock
  * @typedef {Read & {waiters?: number, queueCount?: number, longestQueue?: number, queues?: {lock: string, waiters: number, oldest: Waiter}[],
  *   deadlockCount?: number, deadlocks?: Deadlock[], incomplete?: boolean, cluster: Cluster,
- *   jobCount?: number, unhealthyJobCount?: number, unhealthyJobs?: Job[], jobs?: Job[], capacities?: Capacity[],
- *   totals?: {locks?: string, sessions?: string, leases?: string, wholeCluster?: boolean}}} Diagnosis
+ *   jobCount?: number, unhealthyJobCount?: number, jobs?: Job[], capacities?: Capacity[],
+ *   totals: {locks?: string, sessions?: string, leases?: string, wholeCluster?: boolean}}} Diagnosis
  * @typedef {{enforced?: boolean, identity?: string, credential?: string, operator?: boolean, readsLocks?: boolean, readsKeys?: boolean,
  *   quotas?: {name: string, limit: string, used?: string}[]}} Identity
  * @typedef {{name: string, limit?: string, used?: string, refused?: string}} QuotaUsage

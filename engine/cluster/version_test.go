@@ -1,0 +1,77 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast"
+	"holdfast/engine/cluster/internal/fakeserver"
+	"holdfast/internal/testkit/testutil"
+	"holdfast/internal/testkit/virtual"
+	"holdfast/wire"
+	"holdfast/wire/holdfastv1"
+)
+
+// serverAt returns a server whose status is a function of its age.
+func serverAt(t *testing.T, status func(age time.Duration) (version uint32, ready bool)) *fakeserver.Server {
+	f := fakeserver.Start(t)
+	began := time.Now()
+	f.OnStatus = func(context.Context, http.Header) (*holdfastv1.GetStatusResponse, error) {
+		version, ready := status(time.Since(began))
+		return &holdfastv1.GetStatusResponse{ClusterVersion: version, Ready: ready}, nil
+	}
+	return f
+}
+
+func TestTooOldServerIsRefused(t *testing.T) {
+	t.Parallel()
+	for name, version := range map[string]uint32{"no version": 0, "just below": wire.LowestVersion - 1} {
+		virtual.Run(t, name, func(t *testing.T) {
+			f := serverAt(t, func(time.Duration) (uint32, bool) { return version, true })
+			c := newClient(t, f.Addr, nil)
+			_, plain := c.Acquire(t.Context(), "job", AcquireOptions{})
+			_, withKey := c.Acquire(t.Context(), "job", AcquireOptions{OnceFor: "monday"})
+			_, read := c.Get(t.Context(), "job", GetOptions{})
+			for _, err := range []error{plain, withKey, read} {
+				if !errors.Is(err, holdfast.ErrUnsupported) || !strings.Contains(err.Error(), "upgrade the servers first") {
+					t.Errorf("got %v, want a refusal with its remedy", err)
+				}
+			}
+			isRequest := func(_ int, frame *holdfastv1.ClientFrame) bool {
+				return frame.GetOpen() != nil || frame.GetAcquire() != nil
+			}
+			if n := fakeserver.Count(f.Messages(), isRequest); n > 0 {
+				t.Errorf("the server got %d requests", n)
+			}
+			if _, err := c.Status(t.Context()); err != nil {
+				t.Errorf("an operator cannot examine it: %v", err)
+			}
+		})
+	}
+}
+
+// A new cluster of release 0.13.0 is ready before it has raised its version.
+func TestClusterThatIsAboutToRaiseItsVersionIsAwaited(t *testing.T) {
+	t.Parallel()
+	for name, readyAt := range map[string]time.Duration{"ready": 0, "still electing": 6 * time.Second} {
+		virtual.Run(t, name, func(t *testing.T) {
+			raisedAt := readyAt + 2*time.Second
+			f := serverAt(t, func(age time.Duration) (uint32, bool) {
+				if age < raisedAt {
+					return 1, age >= readyAt
+				}
+				return wire.LowestVersion, true
+			})
+			began := time.Now()
+			g := must[*holdfast.Grant](t)(newClient(t, f.Addr, &Options{OpenTimeout: time.Minute}).Acquire(t.Context(), "job", AcquireOptions{}))
+			if took := time.Since(began); took < raisedAt {
+				t.Errorf("granted after %v, below the lowest version", took)
+			}
+			testutil.Check(t, g.Release(t.Context()))
+		})
+	}
+}
