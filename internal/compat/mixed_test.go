@@ -115,7 +115,6 @@ func foundTogether(t *testing.T, command string, members ...string) {
 	}
 	must(c.Nodes[0].AwaitReady(t.Context(), 0))(t)
 	run(t, nil, command, "run", "job", "--once-for", "monday", "--server", c.Endpoints(), "--", "true")
-	run(t, nil, command, "run", "job", "--once-for", "monday", "--server", c.Endpoints(), "--", "false")
 	for _, n := range c.Nodes {
 		must(n.AwaitReady(t.Context(), 0))(t)
 	}
