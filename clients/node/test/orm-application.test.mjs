@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";
 import { after, describe, test } from "node:test";
-import { OrmGate, PostgresGate, postgresInstallSql, refusalOf } from "holdfast-client";
+import { OrmGate, PostgresGate, postgresInstallSql } from "holdfast-client";
 import pg from "pg";
 import copyStreams from "pg-copy-streams";
 import Cursor from "pg-cursor";
