@@ -94,7 +94,7 @@ func TestJobListExplainsItsStates(t *testing.T) {
 
 func TestMistakenSchedulesAndKeys(t *testing.T) {
 	t.Parallel()
-	const noWarning = "no warning"
+	const noWarning = "nothing was acquired"
 	s := dev(t)
 	for want, lines := range map[string][]string{
 		"want five fields":     {"--schedule=24h", "--schedule=", "--schedule=@every_1h"},
@@ -108,7 +108,7 @@ func TestMistakenSchedulesAndKeys(t *testing.T) {
 		"cannot be combined":   {"--schedule=@daily --once-for=k", "--schedule=@daily --shared", "--schedule=@daily --once-per=1h"},
 		"server or PostgreSQL": {"--schedule=@daily --engine=etcd://" + s.addr},
 		"a key, not a period":  {"--once-for=24h", "--once-for=P1D", "--once-for=1_day", "--once-for=Nightly", "--once-for=@daily", "--once-for=0_2_*_*_*", "--once-for=today"},
-		noWarning:              {"--once-for=0", "--once-for=20270314", "--once-for=2027-03-14T02", "--once-for=2027-W11", "--once-for=monday"},
+		noWarning:              {"--once-for=0", "--once-for=20270314", "--once-for=2027-03-14T02", "--once-for=2027-W11", "--once-for=monday", "--once-for=12d345d", "--once-for=@alice", "--schedule=@daily --remember=25h"},
 	} {
 		for _, line := range lines {
 			args := []string{"run", "job"}
@@ -118,17 +118,45 @@ func TestMistakenSchedulesAndKeys(t *testing.T) {
 			if !strings.Contains(line, "--engine") {
 				args = append(args, "--server", s.addr)
 			}
-			_, _, stderr := execute(append(args, "--", "/no/such/cmd")...)
-			if harmless := want == noWarning; harmless && strings.Contains(stderr, "warning") || !harmless && !strings.Contains(stderr, want) {
-				t.Errorf("%s: got %q, want %q", line, stderr, want)
+			code, _, stderr := execute(append(args, "--", "/no/such/cmd")...)
+			if !strings.Contains(stderr, want) || strings.Contains(stderr, "warning") || (code == exit.Usage) == (want == noWarning) {
+				t.Errorf("%s: got %d and %q, want %q", line, code, stderr, want)
 			}
 		}
 	}
 	// Advice without the flags would run the job on every host.
 	run(t, exit.Usage, s.on(), "run", "job", "--schedule", "@daily", "echo", "a").says("run job [the same flags] -- echo a")
 	run(t, exit.Usage, s.on(), "run", "job", "--schedule", "--", "echo", "a").says("--schedule has no value")
-	run(t, 0, append(s.on(), "HOLDFAST_ONCE_FOR=monday", "HOLDFAST_SCHEDULE=@daily"), "run", "job", "--", "true").says("use the flag --once-for", "use the flag --schedule")
+}
+
+// With a variable in place of its flag, or a padded name, the job ran on every host.
+func TestCommandsThatTakeALockRefuseLookalikes(t *testing.T) {
+	t.Parallel()
+	s := dev(t)
+	commands := func(name string) map[string][]string {
+		return map[string][]string{
+			"schedule time-zone once-for once-per fence arm": {"run", name, "--", "true"},
+			"fence arm": {"elect", name, "--stop-on-success", "--", "true"},
+			"arm":       acquireHold(name, "1h", filepath.Join(t.TempDir(), "handle")),
+		}
+	}
+	for names, args := range commands("job") {
+		for name := range strings.FieldsSeq(names) {
+			variable := "HOLDFAST_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
+			run(t, exit.Usage, append(s.on(), variable+"=x"), args...).says(variable, "use the flag --"+name)
+		}
+	}
+	for _, args := range commands("job\u00a0") {
+		if p := run(t, exit.Usage, s.on(), args...).says("white space"); strings.Contains(p.stderr.String(), "warning") {
+			t.Error(p.stderr)
+		}
+	}
+	run(t, exit.Usage, s.on(), "run", "job", "--once-for", "k ", "--", "true").says("white space")
+
+	run(t, 0, append(s.on(), "HOLDFAST_ONCE_FOR=k"), "run", "job", "--once-for", "k", "--", "true").quiet()
+	run(t, 0, append(s.on(), "HOLDFAST_TTL=1m"), "run", "job", "--", "true").says("use the flag --ttl")
 	run(t, 0, s.on(), "run", "outer", "--once-for", "k", "--", binary(t), "run", "inner", "--", "true").quiet()
+	run(t, exit.Missing, s.on(), "lock", "get", "job ").says("warning", "white space")
 }
 
 // As with run, a lease that ended during arming made the step fail.

@@ -110,10 +110,20 @@ func normalizeArgs(cmd *cobra.Command, args []string) {
 	}
 }
 
-// warnOfPadding only warns: other clients may hold the lock under its exact name.
+// CheckPadding refuses a name or key that only looks like the one on the other hosts.
+func CheckPadding(what, text string) error {
+	if trimmed := input.Trim(text); trimmed != text {
+		return exit.Usagef("%s %s starts or ends with white space, so it is different from %s", what, input.Quote(text), input.Quote(trimmed))
+	}
+	return nil
+}
+
+// warnOfPadding is for the commands that take no lock, because an operator must reach one that a
+// program holds under such a name. The others, which can all arm a gate, refuse the name.
 func warnOfPadding(cmd *cobra.Command, name string) {
-	if trimmed := input.Trim(name); trimmed != name && CheckLockName(name) == nil {
-		diag.Printer(cmd)("warning: the name %s starts or ends with white space, so it is different from %s", input.Quote(name), input.Quote(trimmed))
+	takesLock := cmd.Flags().Lookup("arm") != nil && !Changed(cmd, "show")
+	if err := CheckPadding("the name", name); err != nil && !takesLock && CheckLockName(name) == nil {
+		diag.Printer(cmd)("warning: %s", exit.Message(err))
 	}
 }
 

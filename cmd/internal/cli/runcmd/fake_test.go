@@ -53,6 +53,7 @@ type world struct {
 
 	steps   []string         // the calls that change something, in order
 	session holdfast.Options // of the last connection
+	request backend.Request  // the last one
 }
 
 func inWorld(t *testing.T, name string, test func(*world)) {
@@ -178,6 +179,7 @@ func (w *world) Close() {
 
 func (w *world) Acquire(ctx context.Context, r backend.Request) (backend.Lock, error) {
 	w.step("acquire")
+	w.request = r
 	if err := next(&w.refusals); errors.Is(err, errStaysQueued) {
 		r.Queued <- struct{}{}
 		if !w.sleep(ctx, 2*time.Hour) {

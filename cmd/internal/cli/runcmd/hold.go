@@ -78,7 +78,7 @@ func newAcquire() *cobra.Command {
 
 // request validates the command line without contacting a server.
 func (f *acquireFlags) request(cmd *cobra.Command, name string, stderr *diag.AsyncWriter) (*runRequest, error) {
-	if err := cmp.Or(flags.CheckLockName(name), f.waitFlags.check(cmd)); err != nil {
+	if err := cmp.Or(checkName(name), refuseVariables(cmd), f.waitFlags.check(cmd)); err != nil {
 		return nil, err
 	}
 	switch {

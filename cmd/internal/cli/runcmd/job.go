@@ -1,6 +1,7 @@
 package runcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -102,13 +103,21 @@ func splitCommand(cmd *cobra.Command, args []string) (name string, argv []string
 	case dash > 1:
 		return "", nil, exit.Usagef("%d arguments before '--', expected only the lock name: %s NAME [flags] -- CMD [ARG…]", dash, this)
 	}
-	return args[0], args[dash:], flags.CheckLockName(args[0])
+	return args[0], args[dash:], checkName(args[0])
+}
+
+// checkName validates the name of a lock that is to be acquired.
+func checkName(name string) error {
+	return cmp.Or(flags.CheckLockName(name), flags.CheckPadding("the name", name))
 }
 
 // request validates the shared flags and arguments.
 func (f *jobFlags) request(cmd *cobra.Command, args []string, h host, stderr *diag.AsyncWriter) (j job, err error) {
 	j.host = h
 	if j.name, j.argv, err = splitCommand(cmd, args); err != nil {
+		return j, err
+	}
+	if err := refuseVariables(cmd); err != nil {
 		return j, err
 	}
 	if err := f.configure(cmd, &j, stderr); err != nil {

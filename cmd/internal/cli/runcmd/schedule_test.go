@@ -3,6 +3,7 @@ package runcmd
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/driver"
@@ -35,6 +36,16 @@ func TestOccurrenceThatCannotBeginIsNotAnnounced(t *testing.T) {
 		w.confirmErr = []error{&driver.Error{Kind: driver.Unavailable}}
 		if output := w.run(nightly, exit.Failure, notStarted); strings.Contains(output, midnightRun) {
 			w.Errorf("got %q, although nothing ran", output)
+		}
+	})
+}
+
+// It is a Saturday, and the next occurrence is on Monday.
+func TestRememberOutlastsALongInterval(t *testing.T) {
+	inWorld(t, "a weekend", func(w *world) {
+		w.run("--time-zone=UTC --schedule=0_0_*_*_1-6 --remember=25h", exit.OK, "")
+		if w.request.Remember != 48*time.Hour {
+			w.Errorf("the run is remembered for %v", w.request.Remember)
 		}
 	})
 }
