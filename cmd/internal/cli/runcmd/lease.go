@@ -11,11 +11,14 @@ import (
 // maxScheduledTTL bounds the time for which a dead host keeps the lock of a scheduled job.
 const maxScheduledTTL = 5 * time.Minute
 
-// defaultTTL lets a job outlast an outage of its service, while the lease of a dead host still ends
+// scheduledTTL lets a job outlast an outage of its service, while the lease of a dead host still ends
 // early in the next occurrence.
-func (s *schedule) defaultTTL() time.Duration {
-	third := s.calendar.ShortestInterval(s.occurrence.At) / 3
-	return min(max(third, holdfast.DefaultTTL), maxScheduledTTL)
+func (f *runFlags) scheduledTTL(s *schedule) time.Duration {
+	ttl := s.calendar.ShortestInterval(s.occurrence.At) / 3
+	if f.retryFailed && f.wait > 0 {
+		ttl = min(ttl, f.wait/4) // another host must be able to take over within its wait
+	}
+	return min(max(ttl, holdfast.DefaultTTL), maxScheduledTTL)
 }
 
 // keepUsualPace renews a long lease as often as a default one, because a holder learns of a revoke

@@ -108,9 +108,12 @@ func TestLeaseOfAScheduledJob(t *testing.T) {
 		{"@daily --grace=1m", 0, 300 * s, usual},
 		{"@daily", 40 * s, 40 * s, usual},
 		{"@daily", 6 * s, 6 * s, s},
-		{"@daily --wait=1h", 0, 15 * s, usual},
-		{"@daily --wait=0", 0, 15 * s, usual},
-		{"@daily --no-wait", 0, 15 * s, usual},
+		{"@daily --wait=1m", 0, 300 * s, usual},
+		{"@daily --no-wait", 0, 300 * s, usual},
+		{"@daily --retry-failed", 0, 300 * s, usual},
+		{"@daily --retry-failed --wait=1h", 0, 300 * s, usual},
+		{"@daily --retry-failed --wait=4m", 0, 60 * s, usual},
+		{"@daily --retry-failed --wait=1s", 0, 15 * s, usual},
 		{"@daily --ttl=1m", 40 * s, 60 * s, 10 * s},
 	} {
 		inWorld(t, c.flags, func(w *world) {
