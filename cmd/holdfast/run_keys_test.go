@@ -106,13 +106,25 @@ var keyCases = map[string]func(t *testing.T, k runKeeper){
 	},
 	"a reaped holder's run is lost": func(t *testing.T, k runKeeper) {
 		holder := k.start("--once-for", "k", "--", "sleep", "1000").runs("sleep")
-		k.start("--once-for", "k", "--", "true").expect(exit.Conflict).says(`"k" is running since`)
+		k.start("--once-for", "k", "--no-wait", "--", "true").expect(exit.Conflict).says(`"k" is running since`)
 		k.lockCommand(exit.Failure, "clear-run", "k")
 		holder.signal(syscall.SIGKILL)
 		k.expel(k)
 		k.lockCommand(0, "get").prints(`"k" lost its lock`)
-		k.start("--once-for", "k", "--conflict-exit-code", "0", "--", "false").expect(0).says("lost its lock")
+		k.start("--once-for", "k", "--conflict-exit-code", "0", "--", "false").expect(exit.Conflict).says("lost its lock")
 		k.start("--once-for", "k", "--retry-failed", "--", "echo", "again").expect(0).prints("again")
+	},
+	// It was refused at once, and with code 0 a script went on although the run then failed.
+	"a second call awaits the outcome": func(t *testing.T, k runKeeper) {
+		for key, c := range map[string]struct{ first, second int }{"succeeds": {0, 9}, "fails": {3, exit.Conflict}} {
+			end := k.hold(c.first, "--once-for", key)
+			flags := []string{"--once-for", key, "--conflict-exit-code", "9"}
+			k.start(with(flags, "--no-wait", "--", "true")...).expect(9)
+			k.start(with(flags, "--wait", "300ms", "--", "true")...).expect(exit.Conflict)
+			waiter := k.start(with(flags, "--", "true")...).says("waiting for lock")
+			end().expect(c.first)
+			waiter.expect(c.second)
+		}
 	},
 	"a late outcome is reported": func(t *testing.T, k runKeeper) {
 		end := k.hold(0, "--once-for", "k", "--ttl", "1h")
@@ -167,7 +179,7 @@ var keyCases = map[string]func(t *testing.T, k runKeeper){
 			k.start(with(daily, limit, "--", "false")...).expect(exit.Conflict)
 		}
 		k.start("--once-for", "other", "--no-wait", "--retry-failed", "--conflict-exit-code", "0", "--", "false").expect(0).quiet()
-		k.start("--once-for", "k", "--no-wait", "--conflict-exit-code", "0", "--", "false").expect(0).says(`key "k" was not run`)
+		k.start("--once-for", "k", "--no-wait", "--conflict-exit-code", "0", "--", "false").expect(exit.Conflict).says(`key "k" was not run`)
 		waiter := k.start("--once-for", "k", "--", "echo", "ran")
 		k.queued(1)
 		end().expect(0)

@@ -67,7 +67,7 @@ func TestOnceForWaiterTakesOverFromALostRun(t *testing.T) {
 	t.Parallel()
 	s := dev(t)
 	first := start(t, s.on(), onceFor("monday", "--retry-failed", "--", "sleep", "1000")...).runs("sleep")
-	run(t, exit.Conflict, s.on(), onceFor("monday", "--", "true")...).says(`"monday" is running since`)
+	run(t, exit.Conflict, s.on(), onceFor("monday", "--no-wait", "--", "true")...).says(`"monday" is running since`)
 	run(t, exit.Failure, s.on(), "lock", "clear-run", "job", "monday")
 	second := start(t, s.on(), onceFor("monday", "--retry-failed", "--", "echo", "second")...)
 	s.queued(t, "job", 1)

@@ -84,7 +84,7 @@ func TestEndOfAStartThatCouldNotArm(t *testing.T) {
 	}{
 		"the lock stays busy":        {busy, true, fail},
 		"its key is still running":   {facts{err: used(running), expired: true}, true, fail},
-		"another host has begun":     {facts{err: used(running)}, true, skip},
+		"another host has begun":     {facts{err: used(running)}, true, awaitOutcome},
 		"another host has succeeded": {facts{err: used(succeeded), expired: true}, true, skip},
 		"another host has failed":    {facts{err: used(failed)}, true, skip},
 		"its own grant used the key": {facts{err: used(failed)}, false, fail},
@@ -96,11 +96,11 @@ func TestEndOfAStartThatCouldNotArm(t *testing.T) {
 	}
 }
 
-// With exit code 0, nothing said that the key might never run.
+// With exit code 0, a key that might never run looked like a success.
 func TestKeyThatIsHeldUnarmedIsReported(t *testing.T) {
 	f := timedOut(holdfast.ErrBusy, "held by Ada", nil)
 	f.own = backend.Look{Run: running}
-	if v := decide(keyed.zero(), f); exit.Code(v.why) != exit.OK || !strings.Contains(v.why.Error(), "may never run") {
+	if v := decide(keyed.zero(), f); exit.Code(v.why) != exit.Conflict || !strings.Contains(v.why.Error(), "has not ended") {
 		t.Errorf("got %q and %v", v.action, v.why)
 	}
 }
