@@ -11,6 +11,7 @@ import (
 
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/internal/harness/venv"
+	"holdfast/internal/platform/proctable"
 )
 
 // oldFile returns a file with the content "old\n", in a new directory.
@@ -62,6 +63,28 @@ func TestRecipeOutput(t *testing.T) {
 	r := newRecipeShell(t)
 	r.sh(r.blocks("Write a file", 1)[0]).expect(0).quiet()
 	wantOutput(t, filepath.Join(r.dir, "invoices.csv"), "")
+}
+
+// A service manager signals all processes at once. A stalled run saw the command's exit before its own
+// signal, and published half a file.
+func TestRunOutputKeepsTheFileIfAStopOvertakesRun(t *testing.T) {
+	t.Parallel()
+	s := dev(t)
+	for range 8 {
+		path, pidFile := oldFile(t), filepath.Join(t.TempDir(), "pid")
+		const script = `trap 'exit 0' TERM; echo half; echo $$ >"$0"; while :; do sleep 0.05; done`
+		p := start(t, s.on(), "run", "l", "--ttl", "10m", "--output", path, "--", "sh", "-c", script, pidFile)
+		pid := pidFrom(t, pidFile)
+		command, _ := proctable.Get(pid)
+		p.signal(syscall.SIGSTOP)
+		p.signal(syscall.SIGTERM)
+		noError(t, syscall.Kill(command.Parent, syscall.SIGTERM))
+		noError(t, syscall.Kill(pid, syscall.SIGTERM))
+		gone(t, pid)
+		p.signal(syscall.SIGCONT)
+		p.expect(exit.Failure).says("was not replaced", "SIGTERM")
+		wantOutput(t, path, "old\n")
+	}
 }
 
 func TestRunOutputKeepsTheFileAfterAStopSignal(t *testing.T) {

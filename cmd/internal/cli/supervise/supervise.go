@@ -73,7 +73,7 @@ type Result struct {
 	Err         error               // why the command never started
 	Lost        error               // why the lease ended the command
 	Code        int                 // exit code, as a shell reports it
-	Signal      syscall.Signal      // that killed it, or else the first stop signal that was forwarded; or 0
+	Signal      syscall.Signal      // that killed it, or else the first stop signal that a supervisor received; or 0
 	Interrupted bool                // ended by Ctrl-C or Ctrl-\ on the terminal
 	CutShort    bool                // processes that outlived the command had to be terminated
 	Survivors   []proctable.Process // daemons left running, or processes that could not be killed
