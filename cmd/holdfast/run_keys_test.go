@@ -126,6 +126,22 @@ var keyCases = map[string]func(t *testing.T, k runKeeper){
 			waiter.expect(c.second)
 		}
 	},
+	// The work was killed, and run exited with 0 and recorded a success.
+	"a command that leaves its work behind fails": func(t *testing.T, k runKeeper) {
+		leaves := func(key string, flags ...string) *program {
+			return k.start(with(flags, "--once-for", key, "--grace", "50ms", "--", "sh", "-c", "sleep 1000 &")...)
+		}
+		leaves("work").expect(exit.Failure).says("were terminated", "--allow-leftovers")
+		k.jobCommand(exit.Failure, "check").prints("1: work")
+		leaves("tunnel", "--allow-leftovers").expect(0)
+		k.start("--once-for", "brief", "--ttl", "10m", "--grace", "1m", "--", "sh", "-c", "sleep 0.1 &").expect(0)
+		env := k.env
+		k.env = with(env, "HOLDFAST_ALLOW_LEFTOVERS=yes")
+		leaves("variable").expect(0)
+		leaves("overridden", "--allow-leftovers=false").expect(exit.Failure)
+		k.env = with(env, "HOLDFAST_ALLOW_LEFTOVERS=perhaps")
+		leaves("mistyped").expect(exit.Usage)
+	},
 	"a late outcome is reported": func(t *testing.T, k runKeeper) {
 		end := k.hold(0, "--once-for", "k", "--ttl", "1h")
 		k.expel(k)

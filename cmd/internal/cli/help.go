@@ -31,7 +31,8 @@ var flagGroups = map[string][]flagGroup{
 		{"Waiting and sharing", "wait no-wait conflict-exit-code shared limit"},
 		{"Running once", "schedule time-zone once-for retry-failed remember once-per"},
 		{fencingFlags.title, "output " + fencingFlags.names},
-		leaseFlags, serviceFlags,
+		{leaseFlags.title, leaseFlags.names + " allow-leftovers"},
+		serviceFlags,
 	},
 	"holdfast elect": {
 		{"Campaigning", "prefer rest stop-on-success stop-on-failure forward-sighup health-listen"},

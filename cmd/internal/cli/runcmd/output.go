@@ -59,8 +59,18 @@ var errCommandFailed = errors.New("the command failed")
 // executeAndPublish is execute, with the command's standard output in the file of --output,
 // if any. The error is a failure of the run that the command's result does not show.
 func (r *runRequest) executeAndPublish(lock heldLock, c supervise.Command) (supervise.Result, error) {
+	execute := func() supervise.Result {
+		end := r.confirmAndExecute(lock, c)
+		end.CutShort = end.CutShort && !r.allowsLeftovers
+		return end
+	}
 	if r.output == nil {
-		return r.confirmAndExecute(lock, c), nil
+		end := execute()
+		if !end.CutShort || end.Code != 0 || end.Lost != nil || end.Err != nil {
+			return end, nil
+		}
+		end.Code = exit.Failure
+		return end, exit.WithCode(exit.Failure, errLeftovers)
 	}
 	var end supervise.Result
 	executed := false
@@ -72,7 +82,7 @@ func (r *runRequest) executeAndPublish(lock heldLock, c supervise.Command) (supe
 			return err
 		}
 		c.Stdout = stdout.writeEnd
-		end, executed = r.confirmAndExecute(lock, c), true
+		end, executed = execute(), true
 		if err := checkComplete(end, stdout.finish(r.grace)); err != nil {
 			return err
 		}
@@ -108,7 +118,7 @@ func checkComplete(end supervise.Result, captureErr error) error {
 	case end.Signal != 0:
 		return fmt.Errorf("the command was sent %s, so its output may be incomplete", output.SignalName(end.Signal))
 	case end.CutShort:
-		return errors.New("processes that outlived the command were terminated, so its output may be incomplete; make the command wait for them or end them")
+		return errLeftovers
 	}
 	return captureErr
 }
