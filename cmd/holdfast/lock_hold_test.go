@@ -90,7 +90,9 @@ func TestHoldIsArmedRevokedAndReplaced(t *testing.T) {
 
 	run(t, 0, s.on(), "lock", "revoke", "l", "--token", s.holds(t, "l").Grant)
 	run(t, exit.Lost, nil, "lock", "renew", "--handle", handle).says("was revoked by")
-	run(t, 0, nil, "lock", "release", "--handle", handle).says("was revoked by", "may have run without the lock")
+	for range 2 {
+		run(t, exit.Lost, nil, "lock", "release", "--handle", handle).says("was revoked", "may have run without the lock")
+	}
 	run(t, 0, s.on(), acquireHold("l", "1h", handle, "--no-wait")...)
 	for _, step := range []string{"renew", "release"} {
 		run(t, exit.Usage, []string{"HOLDFAST_TOKEN=" + token}, "lock", step, "--handle", handle).says("belongs to another hold")
@@ -101,8 +103,23 @@ func TestHoldIsArmedRevokedAndReplaced(t *testing.T) {
 	run(t, 0, inside, "lock", "renew", "--handle", handle).prints(holder.Token)
 	run(t, exit.Usage, inside, "run", "l", "--", "true").says("held by this pipeline")
 	run(t, 0, s.on(), "session", "end", holder.Session)
-	run(t, 0, inside, "lock", "release", "--handle", handle).says("no longer held", "may have run without the lock")
+	run(t, exit.Lost, inside, "lock", "release", "--handle", handle).says("was revoked", "may have run without the lock")
 	run(t, 0, inside, "run", "l", "--", "true").quiet()
+}
+
+// The release of an expired hold succeeded, so its pipeline was green.
+func TestReleaseTellsAnExpiryFromARepetition(t *testing.T) {
+	t.Parallel()
+	s, dir := dev(t), t.TempDir()
+	handle, copied := filepath.Join(dir, "lock.json"), filepath.Join(dir, "copy.json")
+	run(t, 0, s.on(), acquireHold("l", "1h", handle)...)
+	noError(t, os.WriteFile(copied, []byte(readFile(handle)), 0o600))
+	run(t, 0, nil, "lock", "release", "--handle", handle).quiet()
+
+	run(t, 0, s.on(), acquireHold("l", "5s", handle)...)
+	s.free(t, "l")
+	run(t, exit.Lost, nil, "lock", "release", "--handle", handle).says("has expired")
+	run(t, 0, nil, "lock", "release", "--handle", copied).quiet()
 }
 
 func TestBadHandleChangesNothing(t *testing.T) {

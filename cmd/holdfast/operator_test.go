@@ -31,7 +31,7 @@ var operatorCases = map[string]func(t *testing.T, k runKeeper){
 		k.jobCommand(exit.Missing, "dismiss", "--all").says("no job")
 		k.jobCommand(exit.Usage, "set", "--schedule", "0 0 31 4 *").says("never occurs")
 		k.lockCommand(exit.Missing, "revoke", "--token", "999999").says("is free")
-		k.jobCommand(0, "check").says("no job was found")
+		k.jobCommand(exit.Failure, "check").says("no job was found")
 	},
 	"failed keys stay until they succeed or are dismissed": func(t *testing.T, k runKeeper) {
 		for _, key := range []string{"a", "it's @", "c"} {
@@ -128,7 +128,7 @@ var operatorCases = map[string]func(t *testing.T, k runKeeper){
 	"a check of declared jobs leaves out the others": func(t *testing.T, k runKeeper) {
 		k.start("--once-for", "k", "--", "false").expect(1)
 		k.jobCommand(1, "check")
-		k.jobCommand(0, "check", "--declared").says("no declared job was found")
+		k.jobCommand(exit.Failure, "check", "--declared").says("no declared job was found")
 		k.jobCommand(0, "set", "--every", "1h")
 		k.jobCommand(1, "check", "--declared")
 	},
