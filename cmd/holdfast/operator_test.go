@@ -132,14 +132,13 @@ var operatorCases = map[string]func(t *testing.T, k runKeeper){
 		k.jobCommand(0, "set", "--every", "1h")
 		k.jobCommand(1, "check", "--declared")
 	},
-	"a change of the zone is pointed out": func(t *testing.T, k runKeeper) {
-		for _, step := range []struct{ flag, advice string }{
-			{"--time-zone=Etc/UTC", ""}, {"--grace=4h", ""}, {"--schedule=TZ=Europe/Berlin @weekly", ""},
-			{"--grace=4h", "--time-zone Europe/Berlin\n"}, {"--time-zone=Asia/Tokyo", ""}, {"--time-zone=UTC", ""},
+	// A change of the grace moved the job to UTC.
+	"a declaration keeps its zone": func(t *testing.T, k runKeeper) {
+		for _, step := range []struct{ flag, zone string }{
+			{"--grace=4h", "UTC"}, {"--schedule=TZ=Europe/Berlin @weekly", "Europe/Berlin"}, {"--grace=4h", "Europe/Berlin"},
+			{"--time-zone=Asia/Tokyo", "Asia/Tokyo"}, {"--time-zone=UTC", "UTC"},
 		} {
-			if got := k.jobCommand(0, "set", "--schedule=@daily", step.flag).stderr.String(); !strings.HasSuffix(got, step.advice) || (got == "") != (step.advice == "") {
-				t.Errorf("%s: got %q, want %q", step.flag, got, step.advice)
-			}
+			k.jobCommand(0, "set", "--schedule=@daily", step.flag).prints(" in " + step.zone)
 		}
 	},
 	"a long value is not repeated": func(t *testing.T, k runKeeper) {

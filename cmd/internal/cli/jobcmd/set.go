@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"holdfast/cmd/internal/cli/backend"
-	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
@@ -37,8 +36,8 @@ until-success for runs with --schedule, and per-key for runs with --once-for.
 Where cron and Kubernetes differ, only the runs that both start are expected. So a
 time that summer time skips is left out, and '0 0 */2 * 1' means odd-dated Mondays.
 
-Setting a job again replaces all its settings, and an overdue job stays overdue.
-Only operators may do this, and 'holdfast audit' shows it.
+Setting a job again replaces all its settings but its time zone. An overdue job
+stays overdue. Only operators may do this, and 'holdfast audit' shows it.
 
 `
 
@@ -73,7 +72,7 @@ func setCmd() *cobra.Command {
 	var s cluster.Schedule
 	fs := cmd.Flags()
 	expressions := fs.StringArray("schedule", nil, "five `CRON` fields in quotes, or a name such as @daily; may be repeated")
-	fs.StringVar(&s.TimeZone, "time-zone", "", "the scheduler's time `zone`, such as Europe/Berlin (default UTC)")
+	fs.StringVar(&s.TimeZone, "time-zone", "", "the scheduler's time `zone`, such as Europe/Berlin (default: the job's present one, or UTC)")
 	fs.Var(flags.Duration(&s.Every, time.Second, jobtime.MaxPeriod), "every", "the longest time between two successes, for a job without a calendar")
 	fs.Var(graceFlag{flags.Duration(&s.Grace, 0, jobtime.MaxPeriod), &s.AutomaticGrace}, "grace", "how long after it is due a run may succeed, or auto (default 1h; with --every, 0)")
 	fs.Var(flags.Choice(&s.Failures, "per-key", "until-success"), "failures", "for how long a failed key is reported")
@@ -93,16 +92,16 @@ func setCmd() *cobra.Command {
 		if s.Every == 0 && !fs.Changed("grace") {
 			s.Grace = time.Hour
 		}
-		formerZone := ""
 		if s.Cron != "" && s.TimeZone == "" && !strings.Contains(s.Cron, "TZ=") {
-			formerZone = declaredZone(cmd.Context(), c, args[0])
+			zone, err := declaredZone(cmd.Context(), c, args[0])
+			if err != nil {
+				return "", nil, err
+			}
+			s.TimeZone = zone
 		}
 		job, occurrences, err := c.SetJob(cmd.Context(), args[0], s, remote.OperatorName())
 		if err != nil {
 			return "", nil, err
-		}
-		if formerZone != "" && job.Schedule != nil && changesTimes(job.Schedule, formerZone) {
-			diag.Printer(cmd)("warning: the time zone of job %q was %s, and is now UTC; to keep it, repeat this command with --time-zone %[2]s", job.Name, output.Printable(formerZone))
 		}
 		var text strings.Builder
 		p := &output.Page{W: &text}
@@ -115,24 +114,17 @@ func setCmd() *cobra.Command {
 	})
 }
 
-// declaredZone returns the time zone of a job's schedule, or "" if none is known.
-func declaredZone(ctx context.Context, c backend.Operator, name string) string {
+// declaredZone returns the time zone of a job's schedule, or "" if it has none.
+func declaredZone(ctx context.Context, c backend.Operator, name string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	for job, err := range c.Jobs(ctx, cluster.JobFilter{Name: name}) {
-		if err == nil && job.Schedule != nil {
-			return job.Schedule.TimeZone
+		if err != nil {
+			return "", err
+		}
+		if job.Schedule != nil {
+			return job.Schedule.TimeZone, nil
 		}
 	}
-	return ""
-}
-
-// changesTimes reports whether s differs in another time zone. Etc/UTC, for example, is UTC.
-func changesTimes(s *cluster.Schedule, zone string) bool {
-	declared, err := calendar.Parse(s.Cron, s.TimeZone)
-	if err != nil {
-		return false
-	}
-	other, err := calendar.Parse(s.Cron, zone)
-	return err != nil || !declared.Includes(other, time.Now())
+	return "", nil
 }
