@@ -42,6 +42,8 @@ func TestBadAddresses(t *testing.T) {
 		"etcd://[a]":                            "invalid host",
 		"etcd://a b":                            "invalid host",
 		"etcd://a,a:2379":                       "listed twice",
+		"zk://a/app,b/app":                      "zk://HOST,HOST/PATH",
+		"etcd://a/app,b/app":                    "etcd://HOST,HOST/PATH",
 		"etcd://me@h":                           "give both",
 		"etcd://me:hun/ter@h":                   "escaped",
 		"etcd://me:hun?ter@h":                   "escaped",
