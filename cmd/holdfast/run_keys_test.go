@@ -224,12 +224,16 @@ var keyCases = map[string]func(t *testing.T, k runKeeper){
 		k.start(with(daily, "--conflict-exit-code", "0", "--", "true")...).expect(0).says("failed at")
 		k.start(with(daily, "--retry-failed", "--", "sh", "-c", "echo $HOLDFAST_OCCURRENCE $HOLDFAST_ATTEMPT")...).expect(0).prints(occurrence + " 2")
 	},
-	"another host's schedule differs": func(t *testing.T, k runKeeper) {
-		k.start("--schedule", "@yearly", "--time-zone", "Etc/UTC", "--", "true").expect(0).quiet()
+	// The same crontab line ran twice a night.
+	"another host has another time zone": func(t *testing.T, k runKeeper) {
+		yearly := fmt.Sprintf("0 0 1 %d *", time.Now().AddDate(0, 6, 0).Month())
+		k.start("--schedule", yearly, "--time-zone", "Etc/UTC", "--", "true").expect(0).quiet()
 		k.env = append(k.env[:1:1], "TZ=UTC")
-		k.start("--schedule", "0 0 1 1 *", "--", "true").expect(0).quiet()
+		k.start("--schedule", yearly, "--", "false").expect(0).quiet()
 		k.env[1] = "TZ=Asia/Tokyo"
-		k.start("--schedule", "@yearly", "--", "echo", "ran").expect(0).prints("ran").says("schedule differs", "@yearly in Etc/UTC", "@yearly in Asia/Tokyo")
+		k.start("--schedule", yearly, "--", "false").expect(0).says("already started", yearly+" in Etc/UTC", yearly+" in Asia/Tokyo")
+		k.jobCommand(0, "check").quiet()
+		k.start("--schedule", yearly, "--time-zone", "Asia/Tokyo", "--", "echo", "ran").expect(0).prints("ran").says("schedule differs")
 	},
 }
 

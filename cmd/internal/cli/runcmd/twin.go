@@ -1,0 +1,59 @@
+package runcmd
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"holdfast/cmd/internal/cli/backend"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/engine/cluster"
+	"holdfast/internal/calendar"
+)
+
+// followTwin looks for a run of this occurrence by a host with another time zone, or other rules for
+// it. That run has another key, so the service would let the job run twice. This start therefore asks
+// for the same key. The look precedes the acquire, because a key that is given back counts as a
+// failure to start.
+func (a *acquisition) followTwin(ctx context.Context) {
+	s := a.schedule
+	if s == nil || s.hasLooked {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, backend.LookupTimeout)
+	defer cancel()
+	runs, err := a.conn.Newest(ctx, a.name)
+	s.hasLooked = err == nil // otherwise the acquire reports what is wrong
+	run, theirs := s.findTwin(runs)
+	if run == nil {
+		return
+	}
+	s.twin = theirs
+	s.awaitsGrant = false // the declaration stays that of the other host
+	a.acquire.OnceFor = run.Key
+	advice := "give all hosts the same --time-zone, or each region its own if the job must run in each"
+	if theirs.Zone() == s.calendar.Zone() {
+		advice = "their rules for that zone differ, so give all hosts the same tzdata"
+	}
+	a.stderr.Printf("job %q is due here as %s, but %s has already started that occurrence as %s, with the key %s\n%s",
+		a.name, describeCalendar(s.calendar), output.Printable(run.Host), describeCalendar(theirs), run.Key, advice)
+}
+
+// findTwin returns the newest of the runs that is this occurrence under another key, and its schedule.
+func (s *schedule) findTwin(runs []cluster.Run) (*cluster.Run, *calendar.Calendar) {
+	if slices.ContainsFunc(runs, func(r cluster.Run) bool { return r.Key == s.occurrence.Key() }) {
+		return nil, nil
+	}
+	for _, r := range runs {
+		theirs, notScheduled := calendar.Parse(r.Schedule, "")
+		due, notTime := time.Parse(time.RFC3339, r.Key)
+		if notScheduled != nil || notTime != nil || theirs.Check(due) != nil {
+			continue
+		}
+		isOtherRegion := s.zoneGiven && !s.calendar.Is(r.Schedule, "", due)
+		if !isOtherRegion && s.calendar.IsTwin(s.occurrence.At, theirs, due) {
+			return &r, theirs
+		}
+	}
+	return nil, nil
+}
