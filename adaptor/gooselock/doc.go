@@ -9,9 +9,7 @@
 //
 // On other databases, give goose a [Locker] and its [Locker.Store]. The store refuses to
 // record a version once the process knows that the lock is lost, which rolls the migration
-// back. A process that is paused between that check and its commit is not stopped. Without
-// the store, goose never learns of a loss, and an outage of the lock service can make it
-// apply a migration twice.
+// back. A process that is paused between that check and its commit is not stopped.
 //
 // Only migrations that run in a transaction are protected. Other changes, such as
 // "NO TRANSACTION" migrations and MySQL's DDL, are left unrecorded but are not rolled

@@ -31,7 +31,6 @@ type Locker struct {
 	opts   []holdfast.AcquireOption
 
 	hasStore atomic.Bool // Store was called
-	warning  sync.Once   // about a missing store
 
 	mu    sync.Mutex
 	grant *holdfast.Grant // nil while not locked
@@ -40,8 +39,7 @@ type Locker struct {
 // New returns a Locker for the named lock. All migrators of a database must use the
 // same name. opts apply to each acquire, for example to arm a gate.
 //
-// Give goose [Locker.Store] too, or a migration goes on after the lock is lost and may be
-// applied twice. On PostgreSQL, use [NewPostgresProvider] instead.
+// Give goose [Locker.Store] too. On PostgreSQL, use [NewPostgresProvider] instead.
 func New(l *holdfast.FencedLocker, name string, opts ...holdfast.AcquireOption) (*Locker, error) {
 	if l == nil {
 		return nil, errors.New("gooselock: no locker")
@@ -61,14 +59,13 @@ func (l *Locker) held() *holdfast.Grant {
 	return l.grant
 }
 
-const storeMissing = "gooselock: a migration can be applied twice if the lock is lost: " +
-	"use NewPostgresProvider, or pass Locker.Store to goose.WithStore"
+var errNoStore = errors.New("gooselock: without its store, a migration can be applied twice if the lock is lost: " +
+	"pass Locker.Store to goose.WithStore, or use NewPostgresProvider")
 
-// Lock waits until the lock is granted or ctx is done. If [Locker.Store] has not been
-// called, it logs one warning, to the locker's Logger or else to slog's default logger.
+// Lock waits until the lock is granted or ctx is done. It fails if [Locker.Store] has not been called.
 func (l *Locker) Lock(ctx context.Context, _ *sql.DB) error {
 	if !l.hasStore.Load() {
-		l.warning.Do(func() { l.logger().Warn(storeMissing, "lock", l.name) })
+		return errNoStore
 	}
 	g, err := l.locker.Acquire(ctx, l.name, l.opts...)
 	if err != nil {

@@ -94,6 +94,10 @@ func provider(t *testing.T, d goose.Dialect, db *sql.DB, files fs.FS, opts ...go
 	return p
 }
 
+func sqliteStore(t *testing.T, l *gooselock.Locker) goose.ProviderOption {
+	return goose.WithStore(l.Store(testutil.Must(database.NewStore(database.DialectSQLite3, goose.DefaultTablename))(t), ""))
+}
+
 func price(t *testing.T, db *sql.DB) (cents int) {
 	t.Helper()
 	if err := db.QueryRow("SELECT cents FROM price").Scan(&cents); err != nil {
@@ -110,7 +114,7 @@ func TestOneHostMigrates(t *testing.T) {
 	made, failed := make(chan int, hosts), make(chan error, hosts)
 	for range hosts {
 		locker := newLocker(t, newHost(t, s, "host"))
-		p := provider(t, goose.DialectSQLite3, open(t, "sqlite", file), prices, goose.WithLocker(locker), goose.WithGoMigrations(toCents(func() {})))
+		p := provider(t, goose.DialectCustom, open(t, "sqlite", file), prices, goose.WithLocker(locker), sqliteStore(t, locker), goose.WithGoMigrations(toCents(func() {})))
 		go func() {
 			results, err := p.Up(t.Context())
 			made <- len(results)
@@ -267,6 +271,7 @@ func TestLossIsToldInAnOutage(t *testing.T) {
 		locker := testutil.Must(holdfast.NewFencedLocker(link, &holdfast.Options{Clock: func() time.Duration { return time.Since(began) }}))(t)
 		defer locker.Close(t.Context())
 		l := testutil.Must(gooselock.New(locker, lockName))(t)
+		sqliteStore(t, l)
 		testutil.Check(t, l.Lock(t.Context(), nil))
 		link.Cut()
 		for locker.Stats().Losses == 0 {
@@ -282,16 +287,18 @@ func TestNothingStaysHeld(t *testing.T) {
 	s := newService(t)
 	db := open(t, "sqlite", "file:"+filepath.Join(t.TempDir(), "shop.db"))
 	broken := fstest.MapFS{"1_broken.sql": {Data: []byte("-- +goose Up\nCREATE NONSENSE;")}}
-	if _, err := provider(t, goose.DialectSQLite3, db, broken, goose.WithLocker(newLocker(t, newHost(t, s, "host")))).Up(t.Context()); err == nil {
+	l := newLocker(t, newHost(t, s, "host"))
+	if _, err := provider(t, goose.DialectCustom, db, broken, goose.WithLocker(l), sqliteStore(t, l)).Up(t.Context()); err == nil {
 		t.Error("a broken migration, and no error")
 	}
 	one, other := newLocker(t, newHost(t, s, "one")), newLocker(t, newHost(t, s, "other"))
+	sqliteStore(t, one)
 	if err := one.Lock(t.Context(), db); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
-	if _, err := provider(t, goose.DialectSQLite3, db, prices, goose.WithLocker(other)).Up(ctx); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := provider(t, goose.DialectCustom, db, prices, goose.WithLocker(other), sqliteStore(t, other)).Up(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("who waits too long: %v", err)
 	}
 	if err := one.Unlock(t.Context(), db); err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"log/slog"
 	"strings"
 	"sync"
 	"testing"
@@ -17,7 +16,6 @@ import (
 	"holdfast/adaptor/gooselock"
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
@@ -106,7 +104,9 @@ func TestGuardWaitsForAMigratorWithoutAGate(t *testing.T) {
 		}()
 		testwait.Until(t, "the newer host to queue", func() bool { return s.Lock(lockName).Waiters > 0 })
 	})
-	older := provider(t, goose.DialectPostgres, db, prices, goose.WithLocker(newLocker(t, newHost(t, s, "older"))), goose.WithGoMigrations(deploy))
+	l := newLocker(t, newHost(t, s, "older"))
+	store := l.Store(testutil.Must(database.NewStore(database.DialectPostgres, goose.DefaultTablename))(t), "")
+	older := provider(t, goose.DialectCustom, db, prices, goose.WithLocker(l), goose.WithStore(store), goose.WithGoMigrations(deploy))
 	testutil.Must(older.Up(t.Context()))(t)
 	testutil.Check(t, <-started)
 	wantPrice(t, db, 500)
@@ -202,21 +202,14 @@ func TestProviderRefusesMistakes(t *testing.T) {
 	fenced(t, h, db, gooselock.PostgresConfig{Lock: lockName, Acquire: impatient}) // a guarded table needs no lock
 }
 
-func TestMissingStoreWarnsOnce(t *testing.T) {
-	for withStore, want := range map[bool]int{false: 1, true: 0} {
-		var log proc.Buffer
-		locker := testutil.Must(newService(t).Locker(&holdfast.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))}))(t)
-		l := testutil.Must(gooselock.New(locker, lockName))(t)
-		if withStore {
-			l.Store(testutil.Must(database.NewStore(database.DialectSQLite3, "versions"))(t), "")
-		}
-		for range 2 {
-			testutil.Check(t, l.Lock(t.Context(), nil))
-			testutil.Check(t, l.Unlock(t.Context(), nil))
-		}
-		testutil.Check(t, locker.Close(t.Context()))
-		if got := strings.Count(log.String(), "applied twice"); got != want {
-			t.Errorf("with a store: %v; got %d warnings, want %d", withStore, got, want)
-		}
+// Without the store, an outage of one TTL applied a migration twice, and Lock only warned.
+func TestLockNeedsTheStore(t *testing.T) {
+	s := newService(t)
+	l := testutil.Must(gooselock.New(newHost(t, s, "host").FencedLocker, lockName))(t)
+	if err := l.Lock(t.Context(), nil); err == nil || !strings.Contains(err.Error(), "goose.WithStore") || s.Lock(lockName).Holder != nil {
+		t.Fatalf("got %v", err)
 	}
+	sqliteStore(t, l)
+	testutil.Check(t, l.Lock(t.Context(), nil))
+	testutil.Check(t, l.Unlock(t.Context(), nil))
 }

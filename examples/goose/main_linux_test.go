@@ -61,6 +61,7 @@ func migrateWithoutStore() error {
 	if err != nil {
 		return err
 	}
+	locker.Store(nil, "") // Lock would otherwise refuse
 	provider, err := goose.NewProvider(goose.DialectPostgres, db, os.DirFS(*dir), goose.WithLocker(locker))
 	if err == nil {
 		_, err = provider.Up(ctx)
