@@ -7,7 +7,7 @@ import (
 )
 
 // Broadcast sends a message to each connected member, or drops it. It travels with the
-// entries, so that it delays no heartbeat. Older releases ignore it.
+// entries, so that it delays no heartbeat.
 func (p *Port) Broadcast(message []byte) {
 	if len(message) >= MaxFrame {
 		return

@@ -22,7 +22,7 @@ type Health struct {
 	Paused bool `json:"paused,omitempty"`
 }
 
-// report precedes each pong on a heartbeat connection. Older releases send none.
+// report precedes each pong on a heartbeat connection.
 type report struct {
 	Health
 	Reaches []uint64                 `json:"reaches"`
@@ -58,16 +58,15 @@ type Status struct {
 // connections to a member by the pings that the member answers on the heartbeat
 // connection, so a pause of either process, or a partition, counts against none.
 type linkHealth struct {
-	responsive      atomic.Int64 // one ping interval for each answered ping
-	failedAt        atomic.Int64 // responsive when the heartbeat connection last failed
-	lastTrip        atomic.Int64 // of the latest ping
-	silent          atomic.Bool  // the heartbeat connection has failed, or is overdue
-	reportsProgress atomic.Bool  // see Welcome.Progress
-	report          atomic.Pointer[report]
-	doubtedAt       atomic.Int64  // responsive when forwarding first failed, plus one; or 0
-	incomingAt      atomic.Int64  // responsive when the member last sent something on a connection of its own
-	probeDue        chan struct{} // capacity 1
-	logged          [3]atomic.Bool
+	responsive atomic.Int64 // one ping interval for each answered ping
+	failedAt   atomic.Int64 // responsive when the heartbeat connection last failed
+	lastTrip   atomic.Int64 // of the latest ping
+	silent     atomic.Bool  // the heartbeat connection has failed, or is overdue
+	report     atomic.Pointer[report]
+	doubtedAt  atomic.Int64  // responsive when forwarding first failed, plus one; or 0
+	incomingAt atomic.Int64  // responsive when the member last sent something on a connection of its own
+	probeDue   chan struct{} // capacity 1
+	logged     [3]atomic.Bool
 }
 
 // SetHealth sets what the other members are told about this one.

@@ -120,7 +120,7 @@ type Hello struct {
 type Welcome struct {
 	Version  uint32 `json:"version"`
 	Supports uint32 `json:"supports"`
-	// Progress is set by releases that understand [Hello]'s Progress and Probe.
+	// Progress is always set. Without it, a member of 0.13.0 would not expect progress frames.
 	Progress bool `json:"progress,omitempty"`
 }
 

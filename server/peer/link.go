@@ -18,7 +18,6 @@ import (
 const (
 	maxPromptBytes = 1 << 20
 	maxBulkBytes   = 32 << 20
-	writeChunk     = 64 << 10
 	maxReusedBytes = 256 << 10 // of a lane's encoding buffer
 )
 
@@ -85,7 +84,6 @@ type lane struct {
 	nudged     chan struct{} // dial now
 	roundTrip  atomic.Int64  // see Port.RoundTrip
 	heardAt    atomic.Int64  // link.responsive when the peer last answered on this lane
-	written    atomic.Int64  // bytes since the last ping
 
 	mu struct {
 		sync.Mutex
@@ -113,7 +111,6 @@ func (n *lane) put(m Message) bool {
 	if cap(frame) <= maxReusedBytes {
 		n.mu.buf = frame
 	}
-	n.written.Add(int64(len(frame)))
 	_, err = n.mu.conn.Write(frame)
 	return err == nil
 }
@@ -367,7 +364,6 @@ func (l *link) hello(ctx context.Context, c net.Conn, r *bufio.Reader, addr stri
 		if lowest := l.p.lowestVersion(); w.Supports < lowest {
 			return refuse(ErrVersion, "%s", TooOld("the member at "+addr, w.Supports, lowest))
 		}
-		l.reportsProgress.Store(w.Progress)
 		return nil
 	case kindRefusal:
 		why := &Refusal{}

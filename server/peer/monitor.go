@@ -17,10 +17,6 @@ import (
 // paddingBytes exceeds every usual MTU, including that of jumbo frames.
 const paddingBytes = 10 << 10
 
-// slowestLink is the lowest rate, in bytes per second, that is assumed for a
-// member whose release does not report progress.
-const slowestLink = 64 << 10
-
 func paddingFrame() []byte { return appendFrame(nil, kindPadding, make([]byte, paddingBytes)) }
 
 // pinger watches one outgoing connection of a lane.
@@ -32,7 +28,6 @@ type pinger struct {
 	mu     sync.Mutex
 	number uint64
 	asked  time.Time // when the unanswered ping left; zero if there is none
-	ahead  int64     // bytes written between the previous ping and that one
 }
 
 // run pings the peer until the connection is silent or ctx ends.
@@ -64,15 +59,10 @@ func (w *pinger) run(ctx context.Context) error {
 // timeout is how long the connection may be silent.
 func (w *pinger) timeout() time.Duration {
 	l := w.n.l
-	switch {
-	case w.n.purpose == prompt:
+	if w.n.purpose == prompt {
 		return max(l.p.silence(), l.patience())
-	case l.reportsProgress.Load():
-		return l.patience()
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return min(l.patience()+time.Duration(w.ahead/slowestLink)*time.Second, l.p.idle())
+	return l.patience()
 }
 
 // ping sends a ping unless one is unanswered.
@@ -82,7 +72,8 @@ func (w *pinger) ping() error {
 	if !w.asked.IsZero() {
 		return nil
 	}
-	w.number, w.asked, w.ahead = w.number+1, time.Now(), w.n.written.Swap(0)
+	w.number++
+	w.asked = time.Now()
 	_, err := w.c.Write(appendFrame(nil, kindPing, binary.BigEndian.AppendUint64([]byte{w.n.l.p.flags()}, w.number))) // does not block
 	return err
 }

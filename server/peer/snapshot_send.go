@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -117,33 +116,18 @@ func (l *link) transfer(ctx context.Context, self Self, m Message) (size int, er
 	return len(data), l.awaitVerdict(r)
 }
 
-// writeSnapshot sets deadlines only for a member that does not report progress.
+// writeSnapshot sets no deadline for its writes, because [link.awaitVerdict] watches their progress.
 func (l *link) writeSnapshot(c net.Conn, head, data []byte) {
-	timed := !l.reportsProgress.Load()
-	write := func(frame []byte) (err error) {
-		for piece := range slices.Chunk(frame, writeChunk) {
-			if timed {
-				_ = c.SetWriteDeadline(time.Now().Add(l.p.idle()))
-			}
-			if _, err = c.Write(piece); err != nil {
-				break
-			}
-		}
-		return err
-	}
 	var buf []byte
-	err := write(appendFrame(buf, kindHead, head))
+	_, err := c.Write(appendFrame(buf, kindHead, head))
 	for at := 0; at < len(data) && err == nil; at += maxChunk {
 		offset := binary.BigEndian.AppendUint64(nil, uint64(at))
 		buf = appendFrame(buf[:0], kindChunk, offset, data[at:min(at+maxChunk, len(data))])
-		err = write(buf)
+		_, err = c.Write(buf)
 	}
 	if err != nil {
 		// The other end may have said why before it hung up.
 		_ = c.SetReadDeadline(time.Now().Add(time.Second))
-	} else if timed {
-		// It verifies and syncs now, which takes as long as its disk does.
-		_ = c.SetReadDeadline(time.Now().Add(10 * l.p.idle()))
 	}
 }
 
@@ -162,7 +146,7 @@ func (l *link) awaitVerdict(r *bufio.Reader) error {
 			return err
 		case <-tick.C:
 		}
-		if quiet += l.p.beat(); progress.Swap(false) || !l.reportsProgress.Load() {
+		if quiet += l.p.beat(); progress.Swap(false) {
 			heardAt, quiet = l.responsive.Load(), 0
 		}
 	}

@@ -62,7 +62,7 @@ func (st *Stream) direct() bool { return !st.call.local && st.ForwardTo == nil }
 func (st *Stream) relayed() bool { return st.call.s.handingOver() && st.direct() }
 
 // successorAcceptsRelay reports whether this member leads, and the next leader will answer relayed
-// keepalives. One of release 0.10.0 or earlier refuses them.
+// keepalives.
 func (s *Service) successorAcceptsRelay(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, relayOfferTimeout)
 	defer cancel()
