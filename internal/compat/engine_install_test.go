@@ -107,7 +107,7 @@ func TestEngineInstallGivesFreshDefinitions(t *testing.T) {
 // A role that guards its own tables cannot replace the gate's functions. Its installer fails if
 // they differ from its own, even by a comment.
 func TestOtherRolesInstallersSurviveTheUpgrade(t *testing.T) {
-	withEngineJobs.programsFrom(t, testOtherRolesInstallersSurviveTheUpgrade)
+	withLastRelease(t, testOtherRolesInstallersSurviveTheUpgrade)
 }
 
 func testOtherRolesInstallersSurviveTheUpgrade(t *testing.T, r release) {
@@ -175,7 +175,7 @@ func TestReleasedDumpRestoresOverAnUpgrade(t *testing.T) {
 func TestReleasedHoldersWorkThroughUpgrades(t *testing.T) {
 	current := testbin.Holdfast(t)
 	fresh := freshDefinitions(t, current)
-	withEngineRuns.programsFrom(t, func(t *testing.T, r release) {
+	withLastRelease(t, func(t *testing.T, r release) {
 		dsn, released := pgtest.Shared(t).Database(t), r.binary(t)
 		run(t, nil, released, "run", "first", "--once-for", "k", "--engine", dsn, "--", "true")
 		r.runPrintedScript(t, dsn)

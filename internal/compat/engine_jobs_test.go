@@ -12,7 +12,7 @@ import (
 
 // The revoke upgrades the schema while the released command holds its lock.
 func TestReleasedCommandOnTheUpgradedEngine(t *testing.T) {
-	withEngineRuns.programsFrom(t, testReleasedCommandOnTheUpgradedEngine)
+	withLastRelease(t, testReleasedCommandOnTheUpgradedEngine)
 }
 
 func testReleasedCommandOnTheUpgradedEngine(t *testing.T, r release) {

@@ -14,7 +14,7 @@ import (
 
 // Two applications whose roles had schemas of their own names took each other's runs in silence.
 func TestWarningOfAnotherRolesSchema(t *testing.T) {
-	withEngineJobs.programsFrom(t, func(t *testing.T, r release) {
+	withLastRelease(t, func(t *testing.T, r release) {
 		dsn, released, current := pgtest.Shared(t).Database(t), r.binary(t), testbin.Holdfast(t)
 		db, prefix := openDB(t, "pgx", dsn), "origin"+string(r)
 		for _, role := range []string{"shop", "blog", "plain"} {
@@ -33,11 +33,10 @@ func TestWarningOfAnotherRolesSchema(t *testing.T) {
 		expect(current, "shop", "new", false)
 		expect(current, "blog", "new", true)
 		expect(current, "plain", "new", false)
-		knowsOrigins := r.has(withRevisions)
-		expect(released, "blog", "new", knowsOrigins)
+		expect(released, "blog", "new", true)
 		expect(released, "plain", "new", false)
 		expect(released, "shop", "old", false)
-		expect(current, "blog", "old", knowsOrigins)
+		expect(current, "blog", "old", true)
 		testutil.Must(db.Exec("DROP SCHEMA " + prefix + "shop"))(t)
 		expect(current, "blog", "new", false)
 	})

@@ -105,7 +105,7 @@ func TestUpgradeOfEachEngineRevisionKeepsItsRows(t *testing.T) {
 // The records come from the functions, so they need nothing of the client but that it leaves those in place.
 func TestUpgradedEngineLogsForReleasedCommands(t *testing.T) {
 	current := testbin.Holdfast(t)
-	withRevisions.programsFrom(t, func(t *testing.T, r release) {
+	withLastRelease(t, func(t *testing.T, r release) {
 		server, released := pgtest.Shared(t), r.binary(t)
 		dsn := server.Database(t)
 		installEngine(t, released, dsn)

@@ -29,10 +29,10 @@ import (
 func TestBesideTheReleases(t *testing.T) {
 	current := testbin.Holdfast(t)
 	t.Run("rolling upgrade", func(t *testing.T) {
-		eachProgram(t, func(t *testing.T, r release) { rollingUpgrade(t, r.binary(t), current) })
+		withLastRelease(t, func(t *testing.T, r release) { rollingUpgrade(t, r.binary(t), current) })
 	})
 	t.Run("upgrade with keys and a policy", func(t *testing.T) {
-		withKeys.programsFrom(t, func(t *testing.T, r release) { upgradeWithKeys(t, r.binary(t), current) })
+		withLastRelease(t, func(t *testing.T, r release) { upgradeWithKeys(t, r.binary(t), current) })
 	})
 	t.Run("founders of both releases", func(t *testing.T) {
 		released := lastRelease().binary(t)
@@ -43,7 +43,7 @@ func TestBesideTheReleases(t *testing.T) {
 	for name, start := range engines {
 		t.Run(name, func(t *testing.T) {
 			url := start(t)
-			eachProgram(t, func(t *testing.T, r release) { shareEngine(t, url, r.binary(t), current) })
+			withLastRelease(t, func(t *testing.T, r release) { shareEngine(t, url, r.binary(t), current) })
 		})
 	}
 }

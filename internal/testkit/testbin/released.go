@@ -16,12 +16,6 @@ func LastRelease(t testing.TB) string {
 	return release(t, "last")
 }
 
-// BuiltReleases returns the commits of the releases whose programs the current tier builds.
-func BuiltReleases(t testing.TB) []string {
-	t.Helper()
-	return strings.Fields(release(t, "built"))
-}
-
 // Released returns the path of the holdfast command of a released commit.
 func Released(t testing.TB, commit string) string {
 	t.Helper()
