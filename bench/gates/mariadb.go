@@ -54,6 +54,9 @@ func onServer(start starter, openGate func(context.Context, *sql.DB) (func(conte
 }
 
 func mysqlWrite(ctx context.Context, db *sql.DB) (func(context.Context) error, error) {
+	if err := sqlgate.InstallMySQL(ctx, db); err != nil {
+		return nil, err
+	}
 	g, err := sqlgate.NewMySQL(ctx, db, sqlgate.Config{Lock: lock, Logger: quiet, Bound: time.Minute})
 	return func(ctx context.Context) error {
 		return g.Do(ctx, held, nil, func(ctx context.Context, tx *sql.Tx) error {

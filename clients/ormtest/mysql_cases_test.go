@@ -206,8 +206,8 @@ var refusalCases = []mysqlCase{
 		steps: []step{plain("a")}, afterwards: asAdmin("DROP TABLE cache"), want: committed("a"),
 	},
 	{
-		name: "outdated gate", prepare: inOrder((*mysqlTrial).acquireAndArm, asAdmin("DROP PROCEDURE holdfast_enter")),
-		steps: []step{plain("a")}, afterwards: (*mysqlTrial).reinstall, want: committed("a"),
+		name: "gate that cannot be joined", prepare: inOrder((*mysqlTrial).acquireAndArm, asAdmin("DROP PROCEDURE holdfast_enter")),
+		steps: []step{plain("a")}, afterwards: (*mysqlTrial).reinstall, want: refused("install"),
 	},
 }
 

@@ -94,12 +94,10 @@ func TestGateMySQLInstall(t *testing.T) {
 		wantGate(t, exit.Usage, "needs --print", place, "sql", "install", "--no-delimiter")
 
 		arm := append([]string{"gate", "arm", "--token", gateToken("invoices", 1).String()}, place...)
-		testutil.Must(db.Exec(`DROP PROCEDURE holdfast_require_current`))(t)
-		run(t, exit.OK, nil, arm...).says("the gate is outdated")
+		testutil.Must(db.Exec(`ALTER PROCEDURE holdfast_guard CONTAINS SQL`))(t) // as before its correction
+		run(t, exit.Failure, nil, arm...).says("holdfast gate sql install")
 		wantGate(t, exit.OK, "cannot roll back its writes to cache (MEMORY)", place, "init", "--lock", "invoices")
-		if said := run(t, exit.OK, nil, arm...).stderr.String(); strings.Contains(said, "outdated") {
-			t.Errorf("after the install: %s", said)
-		}
+		run(t, exit.OK, nil, arm...)
 	}
 }
 

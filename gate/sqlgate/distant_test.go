@@ -43,7 +43,9 @@ func TestGateOpensOnADistantServer(t *testing.T) {
 		},
 		"MySQL": func(t *testing.T) {
 			server := mariatest.SharedMySQL(t)
-			db := openMaria(t, withLatency(t, server.TCP(path.Base(server.Database(t))), server.Port(), 250*time.Millisecond))
+			name := path.Base(server.Database(t))
+			testutil.Must(openMaria(t, server.DSN(name)).Exec("CREATE DATABASE " + name + "_holdfast"))(t)
+			db := openMaria(t, withLatency(t, server.TCP(name), server.Port(), 250*time.Millisecond))
 			testutil.Must(sqlgate.NewMySQL(t.Context(), db, c))(t)
 		},
 	} {

@@ -16,11 +16,12 @@ import (
 // between calls and does not need to be closed.
 type MySQL struct{ gate *mysql.Gate }
 
-// NewMySQL opens the gate for c.Lock of the database that the DSN names, and runs
-// [InstallMySQL] if a procedure is missing. It logs a warning if the gate is outdated.
+// NewMySQL opens the gate for c.Lock of the database that the DSN names. If that has no gate, it
+// installs one in the database with the same name and "_holdfast", which must exist. It adds
+// the procedures that a gate has lost, but upgrades none: call [InstallMySQL] for that.
 //
-// The error wraps [ErrCannotFence] for a missing right, a replica, a cluster with several
-// primaries, statement-based replication or non-durable commits.
+// The error wraps [ErrCannotFence] for a gate that is missing or outdated, two gates, a missing right,
+// a replica, a cluster with several primaries, statement-based replication or non-durable commits.
 // It wraps [fence.ErrMalformed] if c is invalid, and [fence.ErrRecord] if the gate's tables
 // have been altered. A database whose active domain differs from c.Domain is rejected.
 //

@@ -10,8 +10,8 @@ import (
 // InstallMySQL creates or upgrades the tables and procedures of the [MySQL] gate in the database that
 // the DSN names. If that has no gate, and a database with its name and "_holdfast" exists, the gate
 // is kept there instead. Afterwards any client can fence its transactions with any lock. It keeps
-// existing marks and a newer release's procedures, and may be repeated while holders write. It leaves
-// out the corrections of release 0.13.0 to procedures that exist: run "holdfast gate sql install" for those.
+// existing marks and a newer release's procedures, and may be repeated while holders write. An upgrade
+// waits for the open transactions that have called a procedure, and on MySQL can fail other calls for a moment.
 // The error wraps [ErrCannotFence] if the server cannot fence or a right is missing; see docs/gates/mysql.md.
 func InstallMySQL(ctx context.Context, db *sql.DB) error { return mysql.Install(ctx, db) }
 

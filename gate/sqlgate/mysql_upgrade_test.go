@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"holdfast/fence"
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/testkit/testwait"
 )
@@ -45,17 +46,7 @@ func TestMySQLUpgradeUnderTraffic(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				s := emptyShop(t, f.shared(t))
 				s.installReleased()
-				var warned atomic.Bool
-				config := mariaConfig()
-				config.Logger = onLog(func(line string) { warned.CompareAndSwap(false, strings.Contains(line, "outdated")) }).logger()
-				var err error
-				s.gate, err = sqlgate.NewMySQL(t.Context(), s.app, config)
-				s.must(err)
-				s.must(s.do(s.gate, 1, ledgerInsert(1, "new")))
-				s.wantCannotFence(s.gate.Join(t.Context(), s.session().Conn, token(1)), "holdfast gate sql install")
-				if !warned.Load() {
-					t.Error("the gate did not say that it is outdated")
-				}
+				s.wantCannotFence(s.tryGate(s.admin, 1), "holdfast gate sql install")
 				n := s.underTraffic(func() { s.must(upgrade(s)) })
 
 				joined := s.joined(s.open("invoices"), n+1)
@@ -78,7 +69,13 @@ func (s *mysqlShop) underTraffic(change func()) uint64 {
 		func(n uint64) error {
 			return errors.Join(execAll(s.Context(), s.app, callArm(token(n))), s.releasedBlock(n))
 		},
-		func(n uint64) error { return s.do(s.gate, n, ledgerInsert(n, "new")) },
+		func(n uint64) error {
+			g, err := sqlgate.NewMySQL(s.Context(), s.app, mariaConfig()) // refuses until the upgrade
+			if err != nil {
+				return err
+			}
+			return s.do(g, n, ledgerInsert(n, "new"))
+		},
 	} {
 		running.Go(func() {
 			for ctx.Err() == nil {
@@ -118,9 +115,8 @@ func TestMySQLInstallRepairs(t *testing.T) {
 
 		// Only on MariaDB does the released script replace procedures.
 		s.installReleased()
-		s.must(s.do(s.gate, 2, ledgerInsert(2, "downgraded")))
 		if f.name == "MariaDB" {
-			s.wantCannotFence(s.gate.Join(t.Context(), s.session().Conn, token(2)), "outdated")
+			s.wantCannotFence(s.tryBlock(s.gate, 2), "outdated")
 			install()
 		}
 		s.joined(s.gate, 2)
@@ -131,6 +127,36 @@ func TestMySQLInstallRepairs(t *testing.T) {
 		if s.value(`SELECT COUNT(*) FROM information_schema.ROUTINES WHERE routine_schema = DATABASE() AND routine_comment LIKE '% 10'`) != "1" {
 			t.Error("a newer procedure was replaced")
 		}
+	})
+}
+
+// A gate was installed among the application's tables, also by a user who could not see the one that others used.
+func TestMySQLHasOneGate(t *testing.T) {
+	eachFlavour(t, func(t *testing.T, f flavour) {
+		s := emptyShop(t, f.shared(t))
+		apart := s.name + "_holdfast"
+		s.exec("GRANT ALL ON " + s.name + ".* TO " + s.name)
+		s.wantCannotFence(s.tryGate(s.admin, 1), "create "+apart)
+		s.exec("CREATE DATABASE " + apart)
+		gate := s.openOn(s.admin, "invoices")
+		s.must(s.do(gate, 1))
+		s.wantCannotFence(s.tryGate(s.app, 2), "grant this user")
+		if f.name == "MariaDB" {
+			_, err := sqlgate.NewMariaDB(t.Context(), s.admin, mariaConfig())
+			s.wantCannotFence(err, "a second one")
+		}
+		if tables := s.value(`SELECT GROUP_CONCAT(table_name) FROM information_schema.TABLES WHERE table_schema = DATABASE()`); tables != "ledger" {
+			t.Errorf("the application's database has the tables %s", tables)
+		}
+
+		s.must(sqlgate.InstallMySQL(t.Context(), s.app))
+		s.wantCannotFence(s.tryBlock(gate, 2), "both have a gate")
+		s.wantCannotFence(s.tryGate(s.admin, 2), "both have a gate")
+		s.wantCannotFence(sqlgate.InstallMySQL(t.Context(), s.admin), "both have a gate")
+		s.exec("DROP DATABASE " + apart)
+		s.exec("CREATE DATABASE " + apart)
+		s.must(s.do(s.openOn(s.admin, "invoices"), 2))
+		s.wantError("the application's user", s.do(s.open("invoices"), 1), fence.ErrRefused)
 	})
 }
 

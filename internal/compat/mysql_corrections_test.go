@@ -3,14 +3,12 @@
 package compat
 
 import (
-	"context"
 	"database/sql"
 	"fmt"
 	"os/exec"
 	"path"
 	"strings"
 	"testing"
-	"time"
 
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/testkit/mariatest"
@@ -44,16 +42,16 @@ func (g uncorrectedGate) newOwner(t *testing.T) string {
 	return name
 }
 
-// installCommand runs the operator's install, and returns its standard error.
-func (g uncorrectedGate) installCommand(t *testing.T, user string) string {
+// installCommand runs the operator's install. Its error has the command's standard error.
+func (g uncorrectedGate) installCommand(t *testing.T, user string) error {
 	dsn := strings.Replace(g.server.URL(path.Base(g.dsn)), "root", user, 1)
 	var stderr strings.Builder
 	cmd := exec.CommandContext(t.Context(), testbin.Holdfast(t), "gate", "sql", "install", "--dsn", dsn)
 	cmd.Stderr = &stderr
 	if err := cmd.Run(); err != nil {
-		t.Fatalf("%v: %s", err, &stderr)
+		return fmt.Errorf("%w: %s", err, &stderr)
 	}
-	return stderr.String()
+	return nil
 }
 
 func (g uncorrectedGate) countCorrected(t *testing.T) (corrected int) {
@@ -83,37 +81,30 @@ func TestInstallCorrectsMySQLProcedures(t *testing.T) {
 		})
 		t.Run(name+"/definer", func(t *testing.T) {
 			g := newUncorrectedGate(t, name, shared(t))
-			g.installCommand(t, "root")
+			check(t, g.installCommand(t, "root"))
 			g.wantCorrected(t)
 		})
 		t.Run(name+"/owner", func(t *testing.T) {
 			g := newUncorrectedGate(t, name, shared(t))
 			owner := g.newOwner(t)
-			output := g.installCommand(t, owner)
-			if name == "mysql" { // It needs this right to replace root's procedures, but its install must pass without it.
-				if !strings.Contains(output, "may not replace holdfast_guard") {
-					t.Errorf("the install has left the guard without a warning: %s", output)
+			if name == "mysql" { // It needs this right to replace root's procedures.
+				if err := g.installCommand(t, owner); !strings.Contains(fmt.Sprint(err), "as an administrator") {
+					t.Errorf("an install that may not correct the gate: %v", err)
 				}
 				must(g.root.Exec("GRANT SYSTEM_USER ON *.* TO " + owner))(t)
-				output = g.installCommand(t, owner)
 			}
-			if strings.Contains(output, "may not replace") {
-				t.Errorf("the install warns although it has the rights: %s", output)
-			}
+			check(t, g.installCommand(t, owner))
 			g.wantCorrected(t)
 		})
-		// A successor that installs at each start failed behind the paused holder, which only its arming ends.
 		t.Run(name+"/application", func(t *testing.T) {
 			g := newUncorrectedGate(t, name, shared(t))
-			lock := mysqlLocks[0]
-			gate := must(sqlgate.NewMySQL(t.Context(), g.root, sqlgate.Config{Lock: lock, Bound: time.Hour, Logger: quiet}))(t)
-			check(t, gate.Do(t.Context(), tokenOf(lock, mark), nil, func(ctx context.Context, tx *sql.Tx) error {
-				must(tx.ExecContext(ctx, guardedWrites[lock]))(t)
-				return sqlgate.InstallMySQL(ctx, g.root)
-			}))
-			if corrected := g.countCorrected(t); corrected != 0 {
-				t.Errorf("an application's install has replaced %d procedures", corrected)
-			}
+			check(t, sqlgate.InstallMySQL(t.Context(), g.root))
+			g.wantCorrected(t)
+		})
+		t.Run(name+"/last-release", func(t *testing.T) {
+			g := newUncorrectedGate(t, name, shared(t))
+			run(t, nil, lastRelease().binary(t), "gate", "sql", "install", "--dsn", g.server.URL(path.Base(g.dsn)))
+			g.wantCorrected(t)
 		})
 	}
 }
@@ -122,8 +113,8 @@ func TestInstallCorrectsMySQLOnlyWithTheRightToAlter(t *testing.T) {
 	g := newUncorrectedGate(t, "mysql", mariatest.SharedMySQL(t))
 	owner := g.newOwner(t)
 	must(g.root.Exec(fmt.Sprintf("REVOKE ALTER ROUTINE ON %[1]s.* FROM %[1]s", owner)))(t)
-	if output := g.installCommand(t, owner); !strings.Contains(output, "may not replace holdfast_guard") {
-		t.Errorf("the install has left the guard without a warning: %s", output)
+	if err := g.installCommand(t, owner); !strings.Contains(fmt.Sprint(err), "ALTER ROUTINE") {
+		t.Errorf("an install that may not correct the gate: %v", err)
 	}
 	if corrected := g.countCorrected(t); corrected != 0 {
 		t.Errorf("a user who may alter no procedure has replaced %d", corrected)

@@ -3,11 +3,14 @@
 package compat
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"path"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -44,8 +47,8 @@ func mysqlClient(t *testing.T, s *mariatest.Server, dsn string, stdin []byte, pr
 	return run(t, stdin, append(args, flags...)...)
 }
 
-// The procedures and guards that a release installed keep their marks and work with this
-// tree's gate. After this tree's install, the release's statements still work.
+// The procedures and guards that a release installed keep their marks. This tree's gate
+// refuses them if they are older than 0.13.0, and works with them after an install.
 func TestFixtureMySQLGuards(t *testing.T) {
 	for name, shared := range map[string]func(testing.TB) *mariatest.Server{"mysql": mariatest.SharedMySQL, "mariadb": mariatest.Shared} {
 		t.Run(name, func(t *testing.T) {
@@ -83,6 +86,13 @@ func testFixtureMySQLGuards(t *testing.T, r release, name string, s *mariatest.S
 			const plainSQL = `CALL holdfast_arm('%s', '%s'); BEGIN; CALL holdfast_carry('%[1]s', '%[2]s'); %s; CALL holdfast_seal(); COMMIT`
 			mysqlClient(t, s, dsn, fmt.Appendf(nil, plainSQL, lock, tokenOf(lock, number+1), write), "mariadb")
 		}
+	}
+	if !bytes.Contains(dump, []byte("\nREADS SQL DATA\n")) { // the mark of a correction
+		_, err := sqlgate.NewMySQL(t.Context(), db, sqlgate.Config{Lock: mysqlLocks[0], Logger: quiet})
+		if !errors.Is(err, sqlgate.ErrCannotFence) || !strings.Contains(err.Error(), "holdfast gate sql install") {
+			t.Errorf("opening the outdated gate: %v", err)
+		}
+		check(t, sqlgate.InstallMySQL(t.Context(), db))
 	}
 	enforces(mark)
 	installMySQLGuards(t, db)

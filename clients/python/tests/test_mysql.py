@@ -17,7 +17,7 @@ from alembic.operations import Operations
 from sqlalchemy import event, text
 from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
-from support import PACKAGE, resource
+from support import PACKAGE, REPOSITORY, resource
 from test_adoption import adopt, shop  # noqa: F401
 from test_frameworks import manage
 
@@ -346,3 +346,69 @@ def test_what_cannot_be_fenced_is_refused(engine, gate, new_token):
         MySQLGate(create_async_engine("postgresql+asyncpg://"))
     with pytest.raises(Invalid, match="want psycopg"):
         PostgresGate(engine).arm(token)
+
+
+def run_script(engine, statements):
+    with engine.begin() as connection:
+        for statement in statements:
+            connection.exec_driver_sql(statement)
+
+
+def assert_every_use_is_refused(engine, token, remedy):
+    gate = MySQLGate(engine)
+    with pytest.raises(Invalid, match=remedy):
+        gate.arm(token)
+    with pytest.raises(Invalid, match=remedy), gate.transaction(token):
+        pytest.fail("the block ran")
+    with pytest.raises(Invalid, match=remedy), gate.job(engine, token):
+        pytest.fail("the job ran")
+
+
+@pytest.fixture
+def other_database(mysql_url, engine):
+    """An empty database, and a user with only the rights that the manual lists."""
+    name = f"test_{secrets.token_hex(4)}"
+    execute(engine, f"CREATE USER {name}")
+    for database in (name, f"{name}_holdfast"):
+        execute(engine, f"CREATE DATABASE {database}")
+        rights = "SELECT, INSERT, UPDATE, DELETE, EXECUTE"
+        execute(engine, f"GRANT {rights} ON {database}.* TO {name}")
+    return engine.url.set(database=name, username=name)
+
+
+@pytest.mark.parametrize("suffix", ["", "_holdfast"])
+def test_an_outdated_gate_is_refused(other_database, gate, new_token, suffix):
+    url, token = other_database, new_token(gate)
+    owner = unpooled(url.set(username="root", database=url.database + suffix))
+    recorded = REPOSITORY / "internal/compat/testdata/974a51a5/guards-mysql.sql"
+    script = recorded.read_text().split("DELIMITER //\n")[1]
+    script = re.split(r"(?m)^CREATE TRIGGER|^DELIMITER", script)[0]
+    run_script(owner, filter(str.strip, script.split("//\n")))
+    assert_every_use_is_refused(unpooled(url), token, "holdfast gate sql install")
+
+    run_script(owner, MySQLGate.install_sql())
+    MySQLGate(unpooled(url)).arm(token)
+    with MySQLGate(unpooled(url)).transaction(token) as cursor:
+        cursor.execute("DO 0")
+
+
+def test_two_gates_are_refused(other_database, gate, new_token):
+    url, token = other_database, new_token(gate)
+    owner = url.set(username="root")
+    apart = unpooled(owner.set(database=f"{url.database}_holdfast"))
+    run_script(apart, MySQLGate.install_sql())
+    running = MySQLGate(unpooled(url))
+    running.arm(token)
+    execute(unpooled(owner), "CREATE TABLE holdfast_gate (id int)")  # as from a dump
+    assert_every_use_is_refused(unpooled(url), token, "both have a gate")
+    for each in (running, MySQLGate(unpooled(url), schema=apart.url.database)):
+        with pytest.raises(Invalid, match="both have a gate"):
+            each.arm(token)
+
+
+def test_checking_the_gate_fixes_no_snapshot(engine, gate, new_token):
+    token = new_token(gate)
+    with MySQLGate(engine).transaction(token) as cursor:
+        execute(engine, DEPOSIT)
+        cursor.execute("SELECT balance FROM account")
+        assert cursor.fetchone() == (1,)

@@ -262,16 +262,11 @@ func TestMySQLResumedRelayForwardsNothing(t *testing.T) {
 // The gate's procedures make a backup user's dump fail, unless they have their own database.
 func TestMySQLFirstRunAndABackupUser(t *testing.T) {
 	eachFlavor(t, func(t *testing.T, f *flavor) {
-		const notice = "mysqldump --routines"
 		for _, flag := range []string{"--fence=MYSQL_HOST", "--arm=mysql"} {
-			among, apart := f.newShop(t), f.newShop(t)
-			among.run("true", flag).expect(0, notice, among.database+"_holdfast")
-			among.run("true", flag).lacks(0, notice)
-
+			apart := f.newShop(t)
 			apart.keepGateApart()
-			apart.run("true", flag).lacks(0, notice)
-			apart.exec("GRANT SELECT, LOCK TABLES, EXECUTE ON " + apart.database + ".* TO " + among.name)
-			apart.sh(`MYSQL_USER=`+among.name+`;`+mysqldump+`--routines`).lacks(0, "holdfast_")
+			apart.run("true", flag).expect(0)
+			apart.as("backup", "SELECT, LOCK TABLES, EXECUTE").sh(mysqldump+`--routines`).lacks(0, "holdfast_")
 		}
 	})
 }

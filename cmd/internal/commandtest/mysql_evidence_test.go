@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -56,7 +57,7 @@ func TestMySQLKilledRunDelaysNoSuccessor(t *testing.T) {
 				s.install()
 				s.awaitOldTables()
 				if c.setup != "" {
-					s.useRelease(release080)
+					s.useRelease(testbin.LastRelease(s.t))
 					s.sh(c.setup).expect(0)
 				}
 				old, revoke := s.stubborn(`(echo "SELECT 'started';"; sleep 3600) | `+mysql, c.holder...)
@@ -166,24 +167,22 @@ func TestMySQLSuccessorWaitsForPendingEvidence(t *testing.T) {
 // In these cases nothing shows that the statement lacks a record, so the successor must assume it.
 func TestMySQLKilledWithoutAPromise(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"released-relay", "connection-limit", "same-run-restore"} {
+	for _, name := range []string{"connection-limit", "same-run-restore"} {
 		t.Run(name, func(t *testing.T) {
 			onBoth(t, func(s *mysqlShop) {
 				s.install()
 				s.awaitOldTables()
 				insert, release := s.brake()
-				holder, before := s, ""
+				before := ""
 				script := `exec ` + mysql + `-e "` + patient + insert + `"`
 				switch name {
-				case "released-relay":
-					holder = s.released(release080)
 				case "connection-limit": // for the backup, the relay and the command
 					s.exec("ALTER USER " + s.name + " WITH MAX_USER_CONNECTIONS 3")
 				case "same-run-restore":
 					before = mysqldump + `--ignore-table="$MYSQL_DATABASE.brake" >` + dumpFile + `;`
 					script = `(cat ` + dumpFile + `; echo "` + patient + insert + `;") | ` + mysql
 				}
-				old, revoke := holder.stubborn(before+`echo started;`+awaitFile("go")+script, "--fence=MYSQL_HOST")
+				old, revoke := s.stubborn(before+`echo started;`+awaitFile("go")+script, "--fence=MYSQL_HOST")
 				old.awaitText("started")
 				finishBackup := func() {}
 				if before == "" {
@@ -223,12 +222,13 @@ func TestMySQLPromiseOfAnotherTokenIsVoid(t *testing.T) {
 	})
 }
 
-// The last release's relay makes no promise, but that is no evidence either.
+// A relay near its user's limit of connections makes no promise, but that is no evidence either.
 func TestMySQLOtherDatabasesNeedEvidence(t *testing.T) {
 	onBoth(t, func(s *mysqlShop) {
 		s.install()
 		s.awaitOldTables()
-		old, revoke := s.released(release080).stubborn(`echo started; exec sleep 3600`, "--fence=MYSQL_HOST")
+		s.exec("ALTER USER " + s.name + " WITH MAX_USER_CONNECTIONS 6")
+		old, revoke := s.stubborn(`echo started; exec sleep 3600`, "--fence=MYSQL_HOST")
 		old.awaitText("started")
 		s.kill(old, revoke)
 		s.awaitNoSession("TRUE")

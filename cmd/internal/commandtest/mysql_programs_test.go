@@ -90,7 +90,10 @@ func TestMySQLProgramsBehaveAsDirectly(t *testing.T) {
 func TestMySQLFlywayNeedsTheGateApart(t *testing.T) {
 	onBoth(t, func(s *mysqlShop) {
 		s.useFlyway()
-		s.run(flywayMigrate, "--fence", "FLYWAY_URL").expect(1, "non-empty schema", s.database+"_holdfast")
+		s.removeGate()
+		s.run(flywayMigrate, "--fence", "FLYWAY_URL").expect(1, "create "+s.database+"_holdfast")
+		s.createGateDatabase()
+		s.run(flywayMigrate, "--fence", "FLYWAY_URL").expect(0)
 	})
 }
 
@@ -203,7 +206,7 @@ func TestMySQLScriptRefusesASecondGate(t *testing.T) {
 		apart.sh(`MYSQL_DATABASE=${MYSQL_DATABASE}_holdfast;` + script).expect(0)
 
 		among.sh(script).expect(0)
-		among.keepGateApart()
+		among.createGateDatabase()
 		among.sh(`MYSQL_DATABASE=${MYSQL_DATABASE}_holdfast;`+script).expect(1, "second gate")
 	})
 }

@@ -215,7 +215,7 @@ func newRacer(s *mysqlShop, isGateApart, dumpsItems bool, first int) *racer {
 	r.exec("CREATE TABLE job (id int AUTO_INCREMENT PRIMARY KEY, turns int); INSERT INTO job (turns) VALUES (0)" + strings.Repeat(", (0)", 299))
 	r.install()
 	// Five is prime to the cycles of the holders' states and of the dumps, so all combinations occur.
-	r.releases, r.holders = []*mysqlShop{s, s, s.released(release080), s, s.released(testbin.LastRelease(s.t))}, first
+	r.releases, r.holders = []*mysqlShop{s, s, s, s, s.released(testbin.LastRelease(s.t))}, first
 	r.startHolder()
 	return r
 }

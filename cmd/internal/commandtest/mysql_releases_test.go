@@ -12,21 +12,32 @@ import (
 )
 
 const (
-	// release080 is the last one whose gate has no revision.
-	release080 = "1663d4ea"
 	// releasedScript runs a release's printed script. Call useRelease first.
 	releasedScript = `"$RELEASED" gate sql install --kind mysql --print >"$SCRATCH/script";` + mysql + `<"$SCRATCH/script"`
-	// scriptOf070 runs the scripts of release 0.7.0 that follow its dump in a fixture.
-	scriptOf070 = `sed -n '/^DELIMITER \/\//,$p' ../../../../internal/compat/testdata/0a285e96/guards-mysql.sql | sed '/^CALL holdfast_check_column\|^CREATE TRIGGER/,$d' | ` + mysql
 
 	armInSQL = mysql + `-e "CALL holdfast_arm('$HOLDFAST_LOCK', '$HOLDFAST_TOKEN')"`
 	// schemaSQL changes with any procedure or table of the database.
 	schemaSQL = `SELECT CONCAT_WS(' ',
   (SELECT SUM(CRC32(CONCAT_WS(' ', routine_name, definer, created, routine_definition))) FROM information_schema.ROUTINES WHERE routine_schema = DATABASE()),
   (SELECT SUM(CRC32(CONCAT(table_name, create_time))) FROM information_schema.TABLES WHERE table_schema = DATABASE()))`
-	readsPromisesSQL = `SELECT COUNT(*) FROM information_schema.ROUTINES
-WHERE routine_schema = DATABASE() AND routine_name = 'holdfast_arm' AND routine_definition LIKE '%holdfast_read_promise%'`
+	// correctedSQL counts the three procedures that release 0.13.0 has corrected.
+	correctedSQL = `SELECT COUNT(*) FROM information_schema.ROUTINES WHERE routine_schema = DATABASE() AND (
+  routine_name = 'holdfast_arm' AND routine_definition LIKE '%LOCK IN SHARE MODE%'
+  OR routine_name = 'holdfast_guard' AND routine_definition LIKE '%IF seen IS NULL%'
+  OR routine_name = 'holdfast_outcome' AND routine_definition LIKE '%UNTIL expired IS NULL%')`
 )
+
+// recordedScripts run the install script that follows a release's dump in its fixture. The last is also that of 0.12.0.
+var recordedScripts = map[string]string{
+	"0.7.0":  recordedScript("0a285e96"),
+	"0.8.0":  recordedScript("1663d4ea"),
+	"0.11.0": recordedScript("974a51a5"),
+}
+
+func recordedScript(commit string) string {
+	fixture := "../../../../internal/compat/testdata/" + commit + "/guards-mysql.sql"
+	return `sed -n '/^DELIMITER \/\//,$p' ` + fixture + ` | sed '/^CALL holdfast_check_column\|^CREATE TRIGGER/,$d' | ` + mysql
+}
 
 // useRelease returns a release's command, which scripts then find in RELEASED.
 func (s *mysqlShop) useRelease(commit string) string {
@@ -57,43 +68,40 @@ func (s *mysqlShop) as(role, rights string) *mysqlShop {
 	return other
 }
 
-// The run upgraded the gate. On MySQL other clients then missed holdfast_arm, and on MariaDB the
-// procedures got another definer, which failed the owner's backup. --arm is the control.
-func TestMySQLRunChangesNoWorkingGate(t *testing.T) {
+// Runs used gates whose guards could accept every write. Upgrading one instead makes other clients miss
+// holdfast_arm on MySQL, and gives the procedures another definer, which can fail the owner's backup.
+func TestMySQLRefusesAnOutdatedGate(t *testing.T) {
 	t.Parallel()
-	for release, script := range map[string]string{"0.7.0": scriptOf070, "0.8.0": releasedScript} {
+	for release, script := range recordedScripts {
 		t.Run(release, func(t *testing.T) {
 			onBoth(t, func(owner *mysqlShop) {
-				owner.useRelease(release080)
+				owner.removeGate()
 				owner.sh(script).expect(0)
 				before := owner.query(schemaSQL)
-				job := owner.as("job", "ALL")
-				owner.run("true", "--arm=mysql").expect(0)
+				job := owner.as("job", "SELECT, INSERT, UPDATE, DELETE, EXECUTE")
+				owner.wantRefusals("holdfast gate sql install")
+				job.wantRefusals("holdfast gate sql install")
 				owner.want(schemaSQL, before)
-				for _, user := range []*mysqlShop{owner, job} {
-					output := user.client(mysql + `-e 'INSERT INTO item VALUES (1)'`).expect(0)
-					owner.want(schemaSQL, before)
-					if strings.Contains(output, "its owner should run") != (release == "0.7.0") {
-						owner.t.Errorf("want a warning only for a gate before 0.8.0:\n%s", output)
-					}
-				}
-				job.sh(`holdfast gate show --kind mysql --lock ` + owner.name).expect(0)
-				owner.want(schemaSQL, before)
+
+				owner.install()
+				owner.want(correctedSQL, "3")
+				job.client(insertItem).lacks(0, "gate")
 				owner.sh(mysqldump+`--routines`).expect(0, "holdfast_arm")
 			})
 		})
 	}
 }
 
+// A migration may contain the script of any release.
 func TestMySQLRunUndoesItsCommandsDowngrade(t *testing.T) {
 	t.Parallel()
-	for release, script := range map[string]string{"0.7.0": scriptOf070, "0.8.0": releasedScript} {
+	for release, script := range recordedScripts {
 		t.Run(release, func(t *testing.T) {
 			onBoth(t, func(s *mysqlShop) {
-				s.useRelease(release080)
-				s.install()
 				s.client(script).expect(0, "installed it again")
-				s.want(readsPromisesSQL, "1")
+				s.want(correctedSQL, "3")
+				s.client(dropAndMake+script).expect(0, "installed it again")
+				s.want(correctedSQL, "3")
 				s.client("true").lacks(0, "gate")
 			})
 		})
@@ -103,19 +111,17 @@ func TestMySQLRunUndoesItsCommandsDowngrade(t *testing.T) {
 // An operator's script during a run is no work of its command.
 func TestMySQLRunLeavesAnotherUsersDowngrade(t *testing.T) {
 	onBoth(t, func(owner *mysqlShop) {
-		owner.useRelease(release080)
-		owner.install()
 		job := owner.as("job", "ALL").client(mysql + `-e 'SELECT "started"';` + awaitFile("exit"))
 		job.awaitText("started")
-		owner.sh(releasedScript).expect(0)
+		owner.sh(recordedScripts["0.8.0"]).expect(0)
 		before := owner.query(schemaSQL)
 		owner.signal("exit")
-		job.expect(0, "its owner should run")
+		job.expect(0, "until its owner has run")
 		owner.want(schemaSQL, before)
 
 		// This user cannot read the procedure, whose revision is the current one.
 		owner.as("admin", "ALL").install()
-		owner.want(readsPromisesSQL, "1")
+		owner.want(correctedSQL, "3")
 	})
 }
 
@@ -128,10 +134,10 @@ func (s *mysqlShop) administrator() *mysqlShop {
 
 func TestMySQLAdministratorsUpgradeKeepsTheOwnersBackup(t *testing.T) {
 	onBoth(t, func(owner *mysqlShop) {
-		owner.useRelease(release080)
-		owner.sh(releasedScript).expect(0)
+		owner.removeGate()
+		owner.sh(recordedScripts["0.8.0"]).expect(0)
 		owner.administrator().install()
-		owner.want(readsPromisesSQL, "1")
+		owner.want(correctedSQL, "3")
 		owner.sh(mysqldump+`--routines`).expect(0, "holdfast_arm_copy")
 	})
 }
@@ -139,7 +145,8 @@ func TestMySQLAdministratorsUpgradeKeepsTheOwnersBackup(t *testing.T) {
 // An application may install at each start.
 func TestMySQLOwnerInstallsOverAnAdministratorsGate(t *testing.T) {
 	onBoth(t, func(owner *mysqlShop) {
-		owner.useRelease(release080)
+		owner.removeGate()
+		owner.useRelease(testbin.LastRelease(t))
 		owner.administrator().sh(releasedScript).expect(0)
 		for range 2 {
 			owner.install()
@@ -180,6 +187,7 @@ func (r routine) backUp(name, options string, during func()) {
 func TestMySQLOperatorsRoutineAcrossReleases(t *testing.T) {
 	eachFlavor(t, func(t *testing.T, f *flavor) {
 		owner := f.newShop(t)
+		owner.removeGate()
 		owner.useRelease(testbin.LastRelease(t))
 		r := routine{owner, owner.as("job", "SELECT, INSERT, UPDATE, DELETE, EXECUTE"), owner.as("backup", "SELECT, LOCK TABLES, SHOW VIEW, TRIGGER")}
 		readRoutines := map[string]string{"MySQL": "SHOW_ROUTINE ON *.*", "MariaDB": "SELECT ON mysql.proc"}

@@ -11,6 +11,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"sync"
 	"testing"
 
@@ -88,7 +89,7 @@ func onBoth(t *testing.T, test func(*mysqlShop)) {
 	eachFlavor(t, func(t *testing.T, f *flavor) { test(f.newShop(t)) })
 }
 
-// A mysqlShop has an ordinary user who needs TLS, and has all rights on the database.
+// A mysqlShop has an ordinary user who needs TLS, and has all rights on the database. That user has installed its gate.
 type mysqlShop struct {
 	*shop
 	server   *mariatest.Server
@@ -119,6 +120,7 @@ func newMySQLShop(t testing.TB, server *mariatest.Server) *mysqlShop {
 		"PYTHON=" + python, "PYTHONPATH=../../../../clients/python/src", "PYTHONDONTWRITEBYTECODE=1", "SCRATCH=" + t.TempDir(), "CA=" + mysqlCertificates + "/ca.pem",
 		"MYSQL_HOST=127.0.0.1", fmt.Sprint("MYSQL_TCP_PORT=", server.Port()), "MYSQL_USER=" + s.name, "MYSQL_PWD=" + password, "MYSQL_DATABASE=" + s.database,
 	}
+	s.install()
 	return s
 }
 
@@ -138,9 +140,25 @@ func (s *mysqlShop) install(flags ...string) {
 	s.start(append([]string{binary, "gate", "sql", "install"}, flags...)...).expect(0)
 }
 
-// keepGateApart follows the manual's steps for a tool that needs an empty database.
+// keepGateApart follows the manual's steps for a tool that needs an empty database. No gate is left.
 func (s *mysqlShop) keepGateApart() {
+	s.removeGate()
+	s.createGateDatabase()
+}
+
+func (s *mysqlShop) createGateDatabase() {
 	s.exec(fmt.Sprintf("CREATE DATABASE %[1]s_holdfast; GRANT ALL ON %[1]s_holdfast.* TO %[2]s", s.database, s.name))
+}
+
+// removeGate removes the gate from the application's database, as the manual does if there are two.
+func (s *mysqlShop) removeGate() { s.sh(s.recipe("Two gates")).expect(0) }
+
+// recipe returns the script under a heading of the gate's page.
+func (s *mysqlShop) recipe(heading string) string {
+	page, err := os.ReadFile("../../../docs/gates/mysql.md")
+	check(s.t, err)
+	script := regexp.MustCompile(`(?s)# ` + heading + `\n.*?(mysql -N shop.*?\| mysql shop)`).FindSubmatch(page)[1]
+	return strings.NewReplacer("mysql ", "mysql"+mysqlLogin, "shop", s.database).Replace(string(script))
 }
 
 // Scripts for the command-line clients, which read MYSQL_HOST and the other variables.

@@ -4,7 +4,6 @@ package commandtest
 
 import (
 	"os"
-	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -98,14 +97,6 @@ func TestMySQLLeavingNamesANewerToken(t *testing.T) {
 	})
 }
 
-// recipeForMoving returns the manual's script that moves the gate into a separate database.
-func (s *mysqlShop) recipeForMoving() string {
-	page, err := os.ReadFile("../../../docs/gates/mysql.md")
-	check(s.t, err)
-	script := regexp.MustCompile(`(?s)mysql -N shop.*?\| mysql shop`).FindString(string(page))
-	return strings.NewReplacer("mysql ", "mysql"+mysqlLogin, "shop", s.database).Replace(script)
-}
-
 // The recipe moved one table after another, and stopped at the marks, which have a trigger after
 // a prune. The next install then created an empty table for them.
 func TestMySQLPageLeavesAPrunedGateWhole(t *testing.T) {
@@ -117,9 +108,9 @@ func TestMySQLPageLeavesAPrunedGateWhole(t *testing.T) {
 			check(s.t, err)
 			s.exec(string(statement))
 		}
-		s.keepGateApart()
-		s.sh(s.recipeForMoving()).expect(1, "1435")
-		s.want(readsPromisesSQL, "1")
+		s.createGateDatabase()
+		s.sh(s.recipe("Moving an installed gate")).expect(1, "1435")
+		s.want(correctedSQL, "3")
 		s.install()
 		s.want("SELECT token FROM holdfast_gate_mark", mark)
 		s.want("SELECT COUNT(*) FROM information_schema.TABLES WHERE table_schema = CONCAT(DATABASE(), '_holdfast')", "0")
@@ -128,10 +119,10 @@ func TestMySQLPageLeavesAPrunedGateWhole(t *testing.T) {
 
 func TestMySQLPageMovesTheGate(t *testing.T) {
 	onBoth(t, func(s *mysqlShop) {
-		s.client("true").expect(0, "A separate database", s.database+"_holdfast")
+		s.client("true").expect(0)
 		mark := s.query("SELECT token FROM holdfast_gate_mark")
-		s.keepGateApart()
-		s.sh(s.recipeForMoving()).expect(0)
+		s.createGateDatabase()
+		s.sh(s.recipe("Moving an installed gate")).expect(0)
 		s.install()
 		s.want("SELECT token FROM "+s.database+"_holdfast.holdfast_gate_mark", mark)
 		s.client("true").lacks(0, "installed")

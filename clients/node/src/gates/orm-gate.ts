@@ -6,6 +6,7 @@ import { JoinedBlock } from "./mysql/joined-block.js";
 import { Locations } from "./mysql/location.js";
 import { MySQLOrmBlock } from "./mysql/orm-block.js";
 import { armThroughOrm } from "./mysql/procedures.js";
+import { Safety } from "./mysql/safety.js";
 import { Database, type PostgresGateOptions } from "./postgres/database.js";
 import { type ObservedPool, OrmCheckout } from "./postgres/pool.js";
 import { FencedTransaction } from "./postgres/transaction.js";
@@ -34,6 +35,7 @@ export class OrmGate<Tx, Options = never> implements Gate {
   readonly #database: Database | undefined;
   readonly #hasPool: boolean;
   readonly #locations = new Locations();
+  readonly #safety = new Safety();
 
   // As a separate argument, the function lets TypeScript infer Tx before it checks `query`.
   constructor(transaction: OrmTransaction<Tx, Options>, options: OrmGateOptions<Tx>) {
@@ -58,7 +60,7 @@ export class OrmGate<Tx, Options = never> implements Gate {
   /** Makes the database refuse older tokens, and ends the fenced transactions that still use them. */
   arm(fenced: Fenced): Promise<void> {
     if (this.#database) return this.#database.arm(fenced).catch(adviseDialect);
-    return armThroughOrm(fenced, this.#locations, (sql) => this.#query(sql, undefined));
+    return armThroughOrm(fenced, this.#locations, this.#safety, (sql) => this.#query(sql, undefined));
   }
 
   /**
@@ -81,7 +83,7 @@ export class OrmGate<Tx, Options = never> implements Gate {
       transaction: (body: (tx: Tx) => Promise<unknown>) => (options === undefined ? transaction(body) : transaction(body, options)),
       checkout: this.#hasPool ? new OrmCheckout() : undefined,
     };
-    return (this.#database ? new FencedTransaction<Tx>(this.#database, driver, fenced) : new MySQLOrmBlock(driver, this.#locations, fenced)).run(work);
+    return (this.#database ? new FencedTransaction<Tx>(this.#database, driver, fenced) : new MySQLOrmBlock(driver, this.#locations, this.#safety, fenced)).run(work);
   }
 
   /**

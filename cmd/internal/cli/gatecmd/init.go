@@ -1,6 +1,7 @@
 package gatecmd
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -66,12 +67,8 @@ Exit codes:
 }
 
 func initGate(cmd *cobra.Command, target *gateopen.Flags) error {
-	if target.IsMySQL() && !cmd.Flags().Changed("lock") {
-		if err := checkMySQLFlags(cmd); err != nil {
-			return err
-		}
-		_, err := applyMySQL(cmd, sqlgate.InstallMySQL)
-		return err
+	if target.IsMySQL() {
+		return initMySQL(cmd, target)
 	}
 	if target.IsPostgres() && !cmd.Flags().Changed("lock") {
 		d, err := target.OpenDatabase(cmd)
@@ -86,12 +83,6 @@ func initGate(cmd *cobra.Command, target *gateopen.Flags) error {
 		return err
 	}
 	defer closeGate()
-	if target.IsMySQL() {
-		// The gate has opened, so a user who may not install can still use it.
-		if _, err := applyMySQL(cmd, sqlgate.InstallMySQL); err != nil {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the gate's procedures were not updated: %s\n", output.Printable(err.Error()))
-		}
-	}
 	pg, ok := g.(gateopen.PostgresGate)
 	if !ok {
 		return nil
@@ -103,4 +94,29 @@ func initGate(cmd *cobra.Command, target *gateopen.Flags) error {
 		return nil
 	}
 	return err
+}
+
+// initMySQL installs the gate, and with --lock also opens it for that lock.
+func initMySQL(cmd *cobra.Command, target *gateopen.Flags) error {
+	if err := checkMySQLFlags(cmd); err != nil {
+		return err
+	}
+	if !cmd.Flags().Changed("lock") {
+		_, err := applyMySQL(cmd, sqlgate.InstallMySQL)
+		return err
+	}
+	if err := flags.CheckLockName(target.Config.Lock); err != nil {
+		return fmt.Errorf("--lock: %w", err)
+	}
+	_, installErr := applyMySQL(cmd, sqlgate.InstallMySQL)
+	_, closeGate, err := target.Open(cmd)
+	if err != nil {
+		return cmp.Or(installErr, err)
+	}
+	closeGate()
+	if installErr != nil {
+		// The gate has opened, so a user who may not install can still use it.
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the gate's procedures were not updated: %s\n", output.Printable(installErr.Error()))
+	}
+	return nil
 }

@@ -14,7 +14,6 @@ import (
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/input/dsn"
-	"holdfast/internal/mysqlsetup"
 )
 
 const mysqlTakeoverNote = "Fenced transactions have no time limit: the next holder ends them, which needs the same database user or CONNECTION_ADMIN (on MariaDB, CONNECTION ADMIN)."
@@ -84,13 +83,7 @@ func applyMySQL(cmd *cobra.Command, apply func(context.Context, *sql.DB) error) 
 		return "", err
 	}
 	defer db.Close()
-	ctx := cmd.Context()
-	if cmd.Name() == "install" {
-		ctx = mysqlsetup.WithCorrections(ctx, func(procedure string) {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: this user may not replace %s, which has a known fault: repeat the install as an administrator\n", procedure)
-		})
-	}
-	if err := apply(ctx, db); err != nil || cmd.Name() == "uninstall" {
+	if err := apply(cmd.Context(), db); err != nil || cmd.Name() == "uninstall" {
 		return name, err
 	}
 	return name, warnOfEngines(cmd, db)

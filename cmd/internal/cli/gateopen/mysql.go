@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/go-sql-driver/mysql"
@@ -41,21 +40,36 @@ func OpenMySQLDatabase(cmd *cobra.Command, ofGate bool) (db *sql.DB, name string
 }
 
 func connectMySQL(ctx context.Context, place string, ofGate bool) (db *sql.DB, name string, err error) {
-	config, err := dsn.ParseMariaDB(place)
+	config, err := parseMySQL(place)
 	if err != nil {
-		return nil, "", exit.Usagef("--dsn: %w", err)
-	}
-	if config.DBName == "" {
-		return nil, "", exit.Usagef("--dsn names no database: want %s", wantMySQL)
+		return nil, "", err
 	}
 	return ConnectMySQL(ctx, config, ofGate)
 }
 
+func parseMySQL(place string) (*mysql.Config, error) {
+	config, err := dsn.ParseMariaDB(place)
+	if err != nil {
+		return nil, exit.Usagef("--dsn: %w", err)
+	}
+	if config.DBName == "" {
+		return nil, exit.Usagef("--dsn names no database: want %s", wantMySQL)
+	}
+	return config, nil
+}
+
 // ConnectMySQL connects to the database of config, or with ofGate to the one that has its gate.
+// It then refuses two gates, and an outdated one.
 func ConnectMySQL(ctx context.Context, config *mysql.Config, ofGate bool) (db *sql.DB, name string, err error) {
 	db, name = MySQLPool(config, ""), config.DBName
 	if ofGate {
 		name, err = mysqlsetup.Locate(ctx, db.QueryRowContext, name)
+	}
+	if ofGate && err == nil {
+		err = mysqlsetup.Check(ctx, db.QueryRowContext, name)
+	}
+	if _, isRefusal := errors.AsType[*mysqlsetup.Refusal](err); isRefusal {
+		return nil, "", errors.Join(err, db.Close())
 	}
 	if err == nil {
 		db.Close()
@@ -83,7 +97,11 @@ func openMySQL(ctx context.Context, p Config) (Gate, func(), error) {
 	}
 	lookup, cancel := context.WithTimeout(ctx, remote.CallTimeout)
 	defer cancel()
-	db, name, err := connectMySQL(lookup, p.Place, true)
+	server, err := parseMySQL(p.Place)
+	if err != nil {
+		return nil, nil, err
+	}
+	db, name, err := ConnectMySQL(lookup, server, true)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -92,15 +110,18 @@ func openMySQL(ctx context.Context, p Config) (Gate, func(), error) {
 			return nil, nil, errors.Join(err, db.Close())
 		}
 	}
-	notices := mysqlNotices{slog.DiscardHandler, []string{mysqlsetup.BackupNotice(name), "arming waits"}}
-	if !p.Create {
-		notices.prefixes = append(notices.prefixes, "the gate is outdated")
-	}
-	config := sqlgate.Config{Lock: p.Lock, Name: "mysql", Logger: slog.New(notices)}
+	config := sqlgate.Config{Lock: p.Lock, Name: "mysql", Logger: slog.New(mysqlNotices{slog.DiscardHandler})}
 	if p.Unique || p.Slots == MaxSlots { // gate arm and lock revoke hold no lease that would end the wait
 		config.Bound = sqlgate.DefaultBound
 	}
 	g, err := sqlgate.NewMySQL(ctx, db, config)
+	// NewMySQL cannot know that the pool's database is only for the gate.
+	if errors.Is(err, mysqlsetup.ErrNoGate) && name != server.DBName {
+		err = sqlgate.InstallMySQL(ctx, db)
+		if err == nil {
+			g, err = sqlgate.NewMySQL(ctx, db, config)
+		}
+	}
 	if err != nil {
 		return nil, nil, errors.Join(err, db.Close())
 	}
@@ -108,15 +129,12 @@ func openMySQL(ctx context.Context, p Config) (Gate, func(), error) {
 }
 
 // mysqlNotices prints the warnings of the MySQL gate that no error repeats.
-type mysqlNotices struct {
-	slog.Handler
-	prefixes []string
-}
+type mysqlNotices struct{ slog.Handler }
 
 func (mysqlNotices) Enabled(context.Context, slog.Level) bool { return true }
 
-func (n mysqlNotices) Handle(_ context.Context, r slog.Record) error {
-	if slices.ContainsFunc(n.prefixes, func(prefix string) bool { return strings.HasPrefix(r.Message, prefix) }) {
+func (mysqlNotices) Handle(_ context.Context, r slog.Record) error {
+	if strings.HasPrefix(r.Message, "arming waits") {
 		fmt.Fprintf(os.Stderr, "warning: mysql: %s\n", r.Message)
 	}
 	return nil

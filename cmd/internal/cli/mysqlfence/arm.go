@@ -29,7 +29,7 @@ func mustWait(token fence.Token, obstacle string) error {
 // Arm arms the gate, after it has installed it if necessary. Repeat it after [fence.ErrUndrained].
 func (d *Database) Arm(ctx context.Context, token fence.Token) error {
 	d.Close()
-	g, err := d.openGate(ctx, token)
+	g, err := d.openGate(ctx, token, false)
 	if err != nil {
 		return err
 	}
@@ -79,7 +79,8 @@ func (g *gate) explainTimeout(ctx context.Context, token fence.Token, err error)
 
 // rearm arms a gate that the command has replaced, perhaps with a dump of another domain.
 func (d *Database) rearm(ctx context.Context, token fence.Token) error {
-	g, err := d.openGate(ctx, token)
+	d.undoDowngrade()
+	g, err := d.openGate(ctx, token, true)
 	if err != nil {
 		return err
 	}
@@ -94,13 +95,15 @@ func (d *Database) rearm(ctx context.Context, token fence.Token) error {
 	return g.Move(ctx, fence.Move{From: state.Active, Expected: state.Tokens(state.Active), To: token.Domain, Token: token})
 }
 
-func (d *Database) openGate(ctx context.Context, token fence.Token) (*gate, error) {
+// openGate installs a gate in the application's database only if wasArmed says that this run has found one before.
+func (d *Database) openGate(ctx context.Context, token fence.Token, wasArmed bool) (*gate, error) {
 	db, name, err := gateopen.ConnectMySQL(ctx, d.config, true)
 	if err != nil {
 		return nil, err
 	}
 	g := &gate{db: db, database: name}
-	err = d.install(ctx, db, name)
+	mayCreate := name != d.config.DBName || (wasArmed && name == d.recorder.database)
+	err = d.install(ctx, db, name, mayCreate)
 	if err == nil {
 		config := sqlgate.Config{Lock: token.Lock, Name: "mysql", Bound: sqlgate.DefaultBound, Logger: gateopen.DiscardLogger()}
 		g.MySQL, err = sqlgate.NewMySQL(ctx, db, config)

@@ -33,8 +33,6 @@ type Database struct {
 	wasUsed    bool     // the last command has connected through the relay
 
 	restoredBefore fence.Token // the token whose arming has found the gate restored
-	level          gateLevel   // of the gate, at the last arming
-	suspects       string      // the connections for which the arming of such a gate waits
 }
 
 // Open checks the login. It installs nothing, because the present holder may be restoring the database.

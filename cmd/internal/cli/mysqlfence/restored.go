@@ -19,8 +19,6 @@ var (
 	restoredSQL string
 	//go:embed sql/table_age.sql
 	tableAgeSQL string
-	//go:embed sql/unrecorded.sql
-	unrecordedSQL string
 )
 
 // checkRestored looks for a holder that has restored the gate, and so erased its own records. It
@@ -50,25 +48,13 @@ func (d *Database) checkRestored(ctx context.Context, g *gate, token fence.Token
 	case err != nil:
 		return err
 	case hasRelay:
-		d.suspects = ""
 		return mustWait(token, "a holdfast run whose command has replaced the gate (resume or end that process; KILL does not stop it)")
-	case d.level == hasRelays:
-		return d.checkUnrecorded(ctx, conn, token)
 	}
 	if _, err := conn.ExecContext(ctx, fmt.Sprintf(addEvidenceSQL, mysqlsetup.Quote(g.database), token.Lock)); err != nil {
 		return err
 	}
 	d.restoredBefore = token
 	return nil
-}
-
-// checkUnrecorded does the waiting for an outdated gate, which has no table for the evidence.
-func (d *Database) checkUnrecorded(ctx context.Context, conn *sql.Conn, token fence.Token) error {
-	err := conn.QueryRowContext(ctx, fmt.Sprintf(unrecordedSQL, d.config.DBName, d.suspects)).Scan(&d.suspects)
-	if err != nil || d.suspects == "" {
-		return err
-	}
-	return mustWait(token, "connection "+d.suspects+", whose statement may be left from a run that restored the gate")
 }
 
 // outliveCreation waits for the end of the second in which the gate's tables were created.

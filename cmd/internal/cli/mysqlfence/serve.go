@@ -68,11 +68,10 @@ func (r *run) finish(end *supervise.Result) {
 	if !r.isHeld() {
 		return // the next holder ends the connections, and repairs the gate
 	}
-	level := r.level
 	if err := r.recorder.do(r.leave); err != nil {
 		r.Report("cannot leave the gate: " + err.Error())
 	} else if r.used {
-		r.undoDowngrade(level)
+		r.undoDowngrade()
 	}
 }
 

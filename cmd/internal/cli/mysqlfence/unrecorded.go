@@ -36,7 +36,7 @@ func (r *recorder) admitUnrecorded(ctx context.Context, id uint32) error {
 		return err
 	}
 	if isLocked(r.obstacle) {
-		// Other errors do not count: an older gate lacks the procedure, and a restore can block it.
+		// Other errors do not count: a restore can drop or block the procedure.
 		if err := r.call(ctx, "holdfast_admit_unrecorded", id); err == nil || isStale(err) {
 			return err
 		}

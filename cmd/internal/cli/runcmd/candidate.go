@@ -24,6 +24,7 @@ import (
 	"holdfast/driver"
 	"holdfast/elect"
 	"holdfast/internal/arming"
+	"holdfast/internal/mysqlsetup"
 )
 
 // A campaign is this process's participation in an election.
@@ -253,6 +254,10 @@ func (r *campaign) armTerm(ctx context.Context, lock heldLock) error {
 	})
 	if err == nil {
 		return nil
+	}
+	if _, needsOperator := errors.AsType[*mysqlsetup.Refusal](err); needsOperator {
+		r.abort(exit.WithCode(exit.Failure, err))
+		return exit.WithCode(exit.Failure, exit.ErrSilent)
 	}
 	r.unarmedAt = r.host.now()
 	_, givesBack := errors.AsType[*giveBackError](err)

@@ -32,6 +32,9 @@ func (g *Gate) prepare(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := refuseSecondGate(ctx, writer); err != nil {
+		return err
+	}
 	g.sql = newMariaSQL(database, g.Guard.Lock)
 	if err := g.ensure(ctx, writer); err != nil {
 		return err
@@ -45,6 +48,17 @@ func (g *Gate) prepare(ctx context.Context) (err error) {
 	}
 	defer func() { core.Release(other, err) }()
 	return g.probe(ctx, writer, other)
+}
+
+// refuseSecondGate fails if the MySQL gate has a database of its own. This gate would keep other marks.
+func refuseSecondGate(ctx context.Context, conn *sql.Conn) error {
+	var other sql.NullString
+	err := conn.QueryRowContext(ctx, `SELECT MAX(table_schema) FROM information_schema.TABLES
+WHERE table_schema = CONCAT(DATABASE(), '`+mysqlsetup.Suffix+`') AND table_name = 'holdfast_gate'`).Scan(&other)
+	if err != nil || !other.Valid {
+		return err
+	}
+	return core.CannotFence("database %s has a gate, and a second one would not fence its holders: use NewMySQL or the gate kind mysql, or move that gate into the DSN's database", other.String)
 }
 
 var mariaVersion = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(\d+)\.(\d+)\.\d+-MariaDB`) })

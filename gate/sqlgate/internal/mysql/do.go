@@ -35,7 +35,7 @@ type claim struct {
 
 // A block is one fenced transaction.
 type block struct {
-	id   string // empty if the gate is too old for joining
+	id   string
 	at   stage
 	err  error
 	lost bool // the rollback failed
@@ -62,7 +62,7 @@ func (g *Gate) Do(ctx context.Context, t fence.Token, opts *sql.TxOptions, fn fu
 			return err
 		}
 	}
-	b := &block{claims: []claim{{g, t}}}
+	b := &block{id: rand.Text(), claims: []claim{{g, t}}}
 	err := g.WithConn(ctx, t, func(conn *sql.Conn) error {
 		b.err = g.transact(ctx, conn, b, opts, fn)
 		if b.err != nil {
@@ -96,7 +96,7 @@ func (g *Gate) transact(ctx context.Context, conn *sql.Conn, b *block, opts *sql
 		err := tx.Rollback()
 		b.lost = err != nil && !errors.Is(err, sql.ErrTxDone)
 	}()
-	if err := b.enter(ctx, tx); err != nil {
+	if _, err := tx.ExecContext(ctx, b.claims[0].call("holdfast_enter", b.id)); err != nil {
 		return err
 	}
 	b.at = working
@@ -110,11 +110,7 @@ func (g *Gate) transact(ctx context.Context, conn *sql.Conn, b *block, opts *sql
 		return b.carryErr
 	}
 	b.at = sealing
-	finish := `holdfast_finish()`
-	if b.id == "" {
-		finish = `holdfast_seal()`
-	}
-	if _, err := tx.ExecContext(ctx, "CALL "+g.at+finish); err != nil {
+	if _, err := tx.ExecContext(ctx, "CALL "+g.at+"holdfast_finish()"); err != nil {
 		return err
 	}
 	g.Reached(ctx, core.PointUncommitted)
@@ -124,19 +120,6 @@ func (g *Gate) transact(ctx context.Context, conn *sql.Conn, b *block, opts *sql
 	}
 	b.at = committed
 	return core.Exec(ctx, conn, `SET autocommit = 1`)
-}
-
-// enter joins and carries the block's first token.
-func (b *block) enter(ctx context.Context, tx *sql.Tx) error {
-	c, id := b.claims[0], rand.Text()
-	_, err := tx.ExecContext(ctx, c.call("holdfast_enter", id))
-	if !isOutdated(err, "holdfast_enter") {
-		b.id = id
-		return err
-	}
-	c.gate.warnOutdated(ctx)
-	_, err = tx.ExecContext(ctx, c.gate.call("holdfast_carry", c.token))
-	return err
 }
 
 // call returns the call of a procedure that also takes a block's ID.
@@ -149,7 +132,7 @@ func (b *block) endedEarly(ctx context.Context, g *Gate) bool {
 	if SQLState(b.err) == stateEnded {
 		return true
 	}
-	if b.id == "" || b.at == carrying {
+	if b.at == carrying {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.Bound)
@@ -248,23 +231,19 @@ func (g *Gate) Carry(ctx context.Context, tx *sql.Tx, t fence.Token) error {
 	}
 	c := claim{g, t}
 	b.claims = append(b.claims, c)
-	if err := c.carry(ctx, tx, b.id != ""); err != nil {
+	if err := c.carry(ctx, tx); err != nil {
 		b.carryErr = cmp.Or(c.refusal(ctx, tx), g.wrap(advise(err)))
 	}
 	return b.carryErr
 }
 
 // carry adds the token to a transaction that already has one.
-func (c claim) carry(ctx context.Context, tx *sql.Tx, joins bool) error {
+func (c claim) carry(ctx context.Context, tx *sql.Tx) error {
 	var before, after sql.NullString
 	if err := tx.QueryRowContext(ctx, `SELECT @holdfast_writer`).Scan(&before); err != nil {
 		return err
 	}
-	call := c.gate.call("holdfast_carry", c.token)
-	if joins {
-		call = c.call("holdfast_enter", "")
-	}
-	_, err := tx.ExecContext(ctx, call)
+	_, err := tx.ExecContext(ctx, c.call("holdfast_enter", ""))
 	if SQLState(err) == stateUnarmed {
 		return fmt.Errorf("%w: arm the gate before the transaction: %w", core.ErrTransaction, err)
 	}

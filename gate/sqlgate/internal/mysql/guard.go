@@ -179,9 +179,9 @@ func (g Guard) Apply(ctx context.Context, db *sql.DB) error {
 
 // prepareGate installs the gate, and makes the guard call it.
 func (g *Guard) prepareGate(ctx context.Context, conn *sql.Conn) error {
-	return inGateDatabase(ctx, conn, func(at string, isApart bool) error {
+	return inGateDatabase(ctx, conn, func(database string, isApart bool) error {
 		if isApart { // otherwise a copy of the database must use its own gate
-			g.at = at
+			g.at = mysqlsetup.Quote(database) + "."
 		}
 		return install(ctx, conn)
 	})

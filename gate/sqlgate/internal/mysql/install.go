@@ -23,22 +23,25 @@ func Install(ctx context.Context, db *sql.DB) error {
 	})
 }
 
-// inGateDatabase calls change while the gate's database is the current one. at is its quoted name and a dot.
-func inGateDatabase(ctx context.Context, conn *sql.Conn, change func(at string, isApart bool) error) error {
+// inGateDatabase calls change while the gate's database is the current one. It refuses two gates.
+func inGateDatabase(ctx context.Context, conn *sql.Conn, change func(database string, isApart bool) error) error {
 	var current string
 	err := conn.QueryRowContext(ctx, `SELECT IFNULL(DATABASE(), '')`).Scan(&current)
 	gate, locateErr := mysqlsetup.Locate(ctx, conn.QueryRowContext, current)
 	if err := cmp.Or(err, locateErr); err != nil {
 		return fmt.Errorf("not a MySQL database, or the query failed: %w", err)
 	}
-	at := mysqlsetup.Quote(gate) + "."
+	// An install is the cure for an outdated gate.
+	if err := mysqlsetup.Check(ctx, conn.QueryRowContext, gate); err != nil && !errors.Is(err, mysqlsetup.ErrOutdated) {
+		return advise(err)
+	}
 	if gate == current {
-		return change(at, false)
+		return change(gate, false)
 	}
 	if err := (Script{"USE " + mysqlsetup.Quote(gate)}).run(ctx, conn); err != nil {
 		return err
 	}
-	if err := change(at, true); err != nil {
+	if err := change(gate, true); err != nil {
 		return &core.BrokenConnError{Err: err}
 	}
 	return Script{"USE " + mysqlsetup.Quote(current)}.run(ctx, conn)
@@ -103,30 +106,16 @@ FROM information_schema.ROUTINES WHERE routine_schema = DATABASE() AND routine_n
 		case errors.Is(err, sql.ErrNoRows):
 			err = owner.create(ctx, conn, create)
 		case err != nil:
-		case lacksCorrection && !isOtherRevision:
-			// The arming procedure of 0.8.0 has the same revision too, and every install upgrades it. See copyOf.
-			_, corrects := mysqlsetup.Corrections(ctx)
-			if corrects || (name == armProcedure && !mysqlsetup.ReadsPromises(ctx, conn, name)) {
-				err = replaceIfAllowed(ctx, conn, owner, name, create)
-			}
-		case isOtherRevision || !strings.HasSuffix(codeOf(create), codeOf(body.String)):
+		case isOtherRevision || lacksCorrection || !strings.HasSuffix(codeOf(create), codeOf(body.String)):
 			err = replace(ctx, conn, owner, name, create)
+		}
+		if errorNumber(err) == needsPrivilege {
+			return core.CannotFence("this user may not replace %s: run holdfast gate sql install as the user who installed the gate, or as an administrator: %w", name, err)
 		}
 		if errorNumber(err) != lockTimeout || time.Now().After(deadline) {
 			return err
 		}
 	}
-}
-
-// replaceIfAllowed leaves a procedure that works if it is an administrator's, or the user may alter none.
-func replaceIfAllowed(ctx context.Context, conn *sql.Conn, owner definer, name, create string) error {
-	err := replace(ctx, conn, owner, name, create)
-	if number := errorNumber(err); number != needsPrivilege && number != procedureDenied {
-		return err
-	}
-	denied, _ := mysqlsetup.Corrections(ctx)
-	denied(name)
-	return core.Exec(ctx, conn, "SET lock_wait_timeout = 10")
 }
 
 // replace waits only briefly for open transactions, because new calls queue behind it.
@@ -170,8 +159,9 @@ func (s Script) run(ctx context.Context, conn *sql.Conn) error {
 	return nil
 }
 
-// prepare checks the server, and installs the gate if a procedure is missing.
-func prepare(ctx context.Context, conn *sql.Conn, onInstall func()) error {
+// prepare checks the server and the gate, whose database is the current one. It adds missing procedures
+// to a gate that is there, but installs a new gate only in a database of its own, and upgrades none.
+func prepare(ctx context.Context, conn *sql.Conn, database string, isApart bool) error {
 	var autocommit bool
 	if err := conn.QueryRowContext(ctx, `SELECT @@autocommit`).Scan(&autocommit); err != nil {
 		return err
@@ -183,15 +173,22 @@ func prepare(ctx context.Context, conn *sql.Conn, onInstall func()) error {
 	if err := core.Exec(ctx, conn, `CALL holdfast_check(TRUE)`); err != nil && errorNumber(err) != noProcedure {
 		return advise(err)
 	}
-	var complete bool
-	err := conn.QueryRowContext(ctx, `SELECT COUNT(*) = 7 FROM information_schema.ROUTINES WHERE routine_schema = DATABASE()
-AND routine_name IN ('holdfast_check', 'holdfast_judge', 'holdfast_carry', 'holdfast_seal', 'holdfast_evict', 'holdfast_arm', 'holdfast_move')`).Scan(&complete)
-	if err != nil || complete {
+	if err := mysqlsetup.Check(ctx, conn.QueryRowContext, database); err != nil {
+		return advise(err)
+	}
+	var exists, complete bool
+	if err := conn.QueryRowContext(ctx, readFile("presence")).Scan(&exists, &complete); err != nil {
 		return err
+	}
+	// Another program's install creates holdfast_enter last. This call lacks its arguments, and so never runs it.
+	if complete && errorNumber(core.Exec(ctx, conn, `CALL holdfast_enter()`)) != noProcedure {
+		return nil
+	}
+	if !exists && !isApart {
+		return advise(mysqlsetup.NoGate(database))
 	}
 	if err := install(ctx, conn); err != nil {
 		return fmt.Errorf("install the missing procedures: %w", err)
 	}
-	onInstall()
 	return nil
 }

@@ -20,6 +20,13 @@ var Copies = []string{
 	"clients/java/holdfast-client/src/main/resources/holdfast/jdbc/mysql.sql",
 }
 
+// RefusalCopies lists the clients' copies of mysqlsetup.RefusalSQL.
+var RefusalCopies = []string{
+	"clients/python/src/holdfast/gates/mysql-refusal.sql",
+	"clients/node/sql/mysql-refusal.sql",
+	"clients/java/holdfast-client/src/main/resources/holdfast/jdbc/mysql-refusal.sql",
+}
+
 // A Script is a list of statements for one connection.
 type Script []string
 
@@ -63,7 +70,7 @@ const (
 // That release's script must pass on this gate, so the revision stays 5, and its installers may put their own
 // procedures back. Those work, but wait after every killed run, and only in the application's database.
 // Its Node.js client replaces holdfast_find_suspect on MariaDB, so holdfast_arm calls the copy. Its script and
-// its Go client also replace holdfast_arm, and [Gate] then calls the copy of that.
+// its Go client also replace holdfast_arm, and the Go client of 0.13.0 then calls the copy of that.
 func copyOf(file, procedure string) Script {
 	statements := read(file)
 	_, definition, _ := strings.Cut(statements[len(statements)-1], createProcedure+procedure)

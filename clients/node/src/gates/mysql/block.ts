@@ -31,7 +31,8 @@ export class MySQLBlock<Connection extends MySQLConnection> extends JoinedBlock<
 
   protected async open(): Promise<void> {
     await this.#checkout.begin(this.lock, this.#isolation);
-    await this.calls.enterOrCarry(this.#connections.locations, this.#checkout.send);
+    await this.#connections.safety.checkInBlock(this.#checkout.send, this.calls.firstToken);
+    await this.calls.enter(this.#connections.locations, this.#checkout.send);
   }
 
   protected handleOf(tx: Connection): Handle<Connection> {

@@ -8,6 +8,7 @@ import type { PoolState } from "../sql/pool-wait.js";
 import { fullPool, rollbackMs, watchStuck } from "../sql/waits.js";
 import { explainCall, openTransactionError } from "./driver-errors.js";
 import { Locations } from "./location.js";
+import { Safety } from "./safety.js";
 
 /** The part of the `PoolConnection` of `mysql2/promise` that the gate uses. */
 export interface MySQLConnection {
@@ -32,12 +33,14 @@ interface CorePool {
 /** The callback connection inside a promise connection. */
 type CoreConnection = EventEmitter & { stream?: Socket };
 
-/** A flag in the status of the server's replies. */
+/** Flags in the status of the server's replies. */
 const inTransaction = 1;
+const inAutocommit = 2;
 
 /** The gate's use of the application's pool. */
 export class Connections<Connection extends MySQLConnection> {
   readonly locations = new Locations();
+  readonly safety = new Safety();
   readonly #pool: PromisePool<Connection>;
   readonly #core: CorePool;
 
@@ -117,6 +120,14 @@ export class Checkout<Connection extends MySQLConnection> {
     if (isolation === undefined) return;
     await this.#query(`SET TRANSACTION ISOLATION LEVEL ${isolation}`);
     await this.#query("START TRANSACTION");
+  }
+
+  /** Calls `read`, and leaves no transaction open, even if the session has autocommit off. */
+  async outsideTransaction(lock: string | undefined, read: () => Promise<void>): Promise<void> {
+    const [{ serverStatus }] = (await this.#query("DO 0")) as [{ serverStatus: number }];
+    if (serverStatus & inTransaction) throw openTransactionError(lock);
+    await read();
+    if (!(serverStatus & inAutocommit)) await this.#query("ROLLBACK AND NO CHAIN NO RELEASE");
   }
 
   /** Sends the block's last check. It waits behind the callback's statements, but not for an unread stream. */

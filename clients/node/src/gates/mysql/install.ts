@@ -1,6 +1,8 @@
+import { InvalidError, messageOf } from "../../errors.js";
 import type { MySQLConnection } from "./connections.js";
 import { needsPrivilege, signalOf } from "./driver-errors.js";
 import { type Send, currentDatabase, finds, hasGate, quote, suffix } from "./location.js";
+import { refuseTwoGates } from "./safety.js";
 
 /** The text of sql/mysql.sql, which the build inserts. */
 declare const MYSQL_SCRIPT: string;
@@ -8,6 +10,7 @@ declare const MYSQL_SCRIPT: string;
 /** Installs the gate where the holdfast command would. After an error, the caller must close the connection. */
 export async function install(connection: MySQLConnection): Promise<void> {
   const send: Send = (sql) => connection.query(sql);
+  await refuseTwoGates(send);
   const current = await currentDatabase(send);
   const isApart = current !== "" && !(await hasGate(send, current)) && (await finds(send, `USE ${quote(current + suffix)}`));
   await runScript(connection);
@@ -21,9 +24,11 @@ async function runScript(connection: MySQLConnection): Promise<void> {
     for (const [i, statement] of statements.entries()) {
       const definition = statement.includes("DROP PROCEDURE") ? statements[i + 1]! : statement;
       if (!(await isCurrent(connection, definition))) await connection.query(statement);
-      else if (/PROCEDURE .*holdfast_arm\(/.test(definition) && !(await readsPromises(connection))) await replaceIfAllowed(connection, statement);
     }
   } catch (error) {
+    if (needsPrivilege(error)) {
+      throw new InvalidError(`${messageOf(error)}: run "holdfast gate sql install" as the user who installed the gate, or as an administrator`, { cause: error });
+    }
     if (signalOf(error)?.state !== "ZHF33") throw error;
     await connection.query(statements.at(-1)!); // restores the session's settings
   }
@@ -38,24 +43,10 @@ async function isCurrent(connection: MySQLConnection, statement: string): Promis
   if (procedure === undefined) return false;
   const revision = /^COMMENT ('holdfast revision \d+')/m.exec(statement)?.[1];
   const condition = revision === undefined ? "LOCATE('MariaDB', VERSION()) = 0" : `routine_comment = ${revision}`;
+  // A procedure that was corrected within its revision declares its data access.
+  const access = /^(READS|MODIFIES) SQL DATA$/m.exec(statement)?.[0];
+  const isCorrected = access === undefined ? "TRUE" : `sql_data_access = '${access}'`;
   const [rows] = (await connection.query(`SELECT 1 FROM information_schema.ROUTINES
-    WHERE routine_schema = DATABASE() AND routine_name = '${procedure}' AND ${condition}`)) as [unknown[]];
-  return rows.length > 0;
-}
-
-/** The holdfast_arm of 0.8.0 is correct, so it may stay if it is an administrator's. */
-async function replaceIfAllowed(connection: MySQLConnection, statement: string): Promise<void> {
-  try {
-    await connection.query(statement);
-  } catch (error) {
-    if (!needsPrivilege(error)) throw error;
-  }
-}
-
-/** Tells this release's holdfast_arm from that of 0.8.0, which has the same revision. */
-async function readsPromises(connection: MySQLConnection): Promise<boolean> {
-  await connection.query("SET @holdfast_reads_promises = FALSE");
-  await connection.query("CALL holdfast_arm(NULL, 'probe')");
-  const [rows] = (await connection.query("SELECT 1 FROM DUAL WHERE @holdfast_reads_promises")) as [unknown[]];
+    WHERE routine_schema = DATABASE() AND routine_name = '${procedure}' AND ${condition} AND ${isCorrected}`)) as [unknown[]];
   return rows.length > 0;
 }

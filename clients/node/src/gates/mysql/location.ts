@@ -49,8 +49,13 @@ export class Locations {
 }
 
 /** Returns the connection's database, or "". */
-export async function currentDatabase(send: Send): Promise<string> {
-  let result = await send("SELECT DATABASE() AS name");
+export function currentDatabase(send: Send): Promise<string> {
+  return queryText(send, "SELECT DATABASE() AS name");
+}
+
+/** Returns the one value of a query, or "". */
+export async function queryText(send: Send, sql: string): Promise<string> {
+  let result = await send(sql);
   // Each library wraps the one value in its own way, but puts the rows first or calls them `rows`.
   for (let depth = 0; depth < 5 && typeof result === "object" && result !== null; depth++) {
     if (result instanceof Uint8Array) return Buffer.from(result).toString();

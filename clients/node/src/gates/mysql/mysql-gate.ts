@@ -1,7 +1,7 @@
 import { Cancellation } from "../../cancellation.js";
 import { InvalidError } from "../../errors.js";
 import { checkFunction } from "../../validate.js";
-import type { Fenced, Gate } from "../gate.js";
+import { type Fenced, type Gate, tokenOf } from "../gate.js";
 import { type TransactionOptions, isolationOf } from "../sql/options.js";
 import { type PoolWatch, armThroughPool } from "../sql/pool-wait.js";
 import { MySQLBlock } from "./block.js";
@@ -22,7 +22,7 @@ export class MySQLGate<Connection extends MySQLConnection = MySQLConnection> imp
     }
   }
 
-  /** Does what `holdfast gate sql install` does, for a migration. It can be repeated, and keeps the armed tokens. */
+  /** Does what `holdfast gate sql install` does, for a migration. It upgrades an outdated gate, can be repeated, and keeps the armed tokens. */
   install(): Promise<void> {
     return this.#connections.use(new Cancellation(), ({ connection }) => install(connection));
   }
@@ -38,9 +38,10 @@ export class MySQLGate<Connection extends MySQLConnection = MySQLConnection> imp
     let isConnected = false;
     const watch: PoolWatch = { poll: () => (isConnected ? "free" : poll()), explain: () => connections.explainSilence().message };
     return armThroughPool(fenced, signal, watch, (abandoned) =>
-      connections.use(abandoned, (checkout) => {
+      connections.use(abandoned, async (checkout) => {
         isConnected = true;
-        return armOnce(connections.locations, checkout.send, token);
+        await checkout.outsideTransaction(tokenOf(token).lock, () => connections.safety.check(checkout.send, token));
+        await armOnce(connections.locations, checkout.send, token);
       }),
     );
   }

@@ -1,5 +1,5 @@
 import { randomUUID } from "node:crypto";
-import { HoldfastError, InvalidError, RefusedError, UnavailableError, messageOf } from "../../errors.js";
+import { HoldfastError, RefusedError, UnavailableError, messageOf } from "../../errors.js";
 import { warn } from "../../warning.js";
 import { type Fenced, armWithinLease, tokenOf } from "../gate.js";
 import type { Silence } from "../obstacle.js";
@@ -7,8 +7,9 @@ import { seriesOf } from "../series.js";
 import { retryDisconnects } from "../sql/driver-errors.js";
 import { armThroughPool, pollByProbe } from "../sql/pool-wait.js";
 import { fullPool } from "../sql/waits.js";
-import { explainCall, isConflict, isDisconnect, isOutdated, signalOf } from "./driver-errors.js";
+import { explainCall, isConflict, isDisconnect, signalOf } from "./driver-errors.js";
 import type { Locations, Send } from "./location.js";
+import type { Safety } from "./safety.js";
 
 /** Calls a procedure with a token. Both are in hexadecimal, which no character set, SQL mode or placeholder syntax changes. */
 async function call(send: Send, procedure: string, text: string, ...more: string[]): Promise<void> {
@@ -62,48 +63,39 @@ export function explainOrmSilence(otherwise = "MySQL did not answer"): Silence {
 }
 
 /** Like {@link arm}, through the pool of an ORM. */
-export function armThroughOrm(fenced: Fenced, locations: Locations, send: Send): Promise<void> {
+export function armThroughOrm(fenced: Fenced, locations: Locations, safety: Safety, send: Send): Promise<void> {
+  const checkAndArm = async (token: string): Promise<void> => {
+    await safety.check(send, token);
+    await armOnce(locations, send, token);
+  };
   const callArm = (token: string, signal: AbortSignal): Promise<void> => {
     // A caller that will not try again is better off waiting for the pool.
-    if (!seriesOf(fenced)) return armOnce(locations, send, token);
+    if (!seriesOf(fenced)) return checkAndArm(token);
     const watch = { poll: pollByProbe(fenced, send), explain: () => explainOrmSilence().message };
-    return armThroughPool(fenced, signal, watch, () => armOnce(locations, send, token));
+    return armThroughPool(fenced, signal, watch, () => checkAndArm(token));
   };
   return arm(fenced, callArm, explainOrmSilence);
 }
 
-let hasWarnedOutdated = false;
-
 /** The calls of one fenced block. */
 export class BlockCalls {
-  /** The block's ID as a literal, unless the gate is too old for joining. */
-  #id: string | undefined = `'${randomUUID()}'`;
+  /** The block's ID as a literal. */
+  readonly #id = `'${randomUUID()}'`;
   /** Names the gate's database, unless that is the current one. */
   #prefix = "";
 
   constructor(private readonly tokens: readonly string[]) {}
 
+  get firstToken(): string {
+    return this.tokens[0]!;
+  }
+
   /** Carries and joins the tokens, first in the transaction. */
   enter(locations: Locations, send: Send): Promise<void> {
     return locations.withGate(send, async (prefix) => {
       this.#prefix = prefix;
-      for (const [i, token] of this.tokens.entries()) await call(send, `${prefix}holdfast_enter`, token, i === 0 ? this.#id! : "NULL");
+      for (const [i, token] of this.tokens.entries()) await call(send, `${prefix}holdfast_enter`, token, i === 0 ? this.#id : "NULL");
     });
-  }
-
-  /** Like {@link enter}, but only carries the tokens if the gate is outdated. That needs autocommit off. */
-  async enterOrCarry(locations: Locations, send: Send): Promise<void> {
-    try {
-      await this.enter(locations, send);
-    } catch (error) {
-      if (!(error instanceof InvalidError && isOutdated(error.cause))) throw error;
-      await this.carry(send);
-      this.#id = undefined;
-      if (!hasWarnedOutdated) {
-        warn('the MySQL gate is outdated, and cannot fence a block whose transaction ends early: run "holdfast gate sql install", or install() of a MySQLGate');
-      }
-      hasWarnedOutdated = true;
-    }
   }
 
   async carry(send: Send): Promise<void> {
@@ -112,7 +104,7 @@ export class BlockCalls {
 
   /** The last statement before the commit. It fails unless the transaction that carried the tokens is still open. */
   get finish(): string {
-    return this.#id === undefined ? this.seal : `CALL ${this.#prefix}holdfast_finish()`;
+    return `CALL ${this.#prefix}holdfast_finish()`;
   }
 
   /** The statement that fails with ZHF04 if the transaction that carried the tokens has ended. */
@@ -122,12 +114,11 @@ export class BlockCalls {
 
   /** The statement that leaves the tokens of a failed block. It does nothing on another connection. */
   get release(): string {
-    return `CALL ${this.#prefix}holdfast_release(${this.#id ?? "NULL"})`;
+    return `CALL ${this.#prefix}holdfast_release(${this.#id})`;
   }
 
   /** Fails with ZHF04 if the failed block may have committed in part. No transaction may be open. */
   async requireUnwritten(send: Send): Promise<void> {
-    if (this.#id === undefined) return;
     for (const token of this.tokens) await call(send, `${this.#prefix}holdfast_outcome`, token, this.#id);
   }
 }

@@ -8,11 +8,13 @@ import (
 
 	"holdfast/gate/sqlgate/internal/mysql"
 	"holdfast/gate/sqlgate/internal/pgschema"
+	"holdfast/internal/mysqlsetup"
 )
 
 func main() {
 	write(pgschema.Copies, pgschema.Install(pgschema.Default))
 	write(mysql.Copies, mysql.InstallScript().String())
+	write(mysql.RefusalCopies, mysqlsetup.RefusalSQL)
 }
 
 func write(paths []string, script string) {

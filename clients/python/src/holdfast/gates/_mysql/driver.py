@@ -134,7 +134,7 @@ def release_block(connection: Any, statement: str) -> None:
             connection.query(statement)
         except BaseException as error:
             # Without a gate, or the right to use it, nothing has joined.
-            if not errors.is_outdated(error, "holdfast_release"):
+            if not errors.lacks_procedure(error, "holdfast_release"):
                 _shut_down(_descriptor(connection))
             raise
 

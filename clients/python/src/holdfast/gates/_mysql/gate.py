@@ -24,6 +24,7 @@ class MySQLGate(SQLGate):
     """Fences transactions of MySQL and MariaDB, through mysqlclient or PyMySQL.
 
     It needs `install_sql` or `holdfast gate sql install`, and serves every lock.
+    It raises `Invalid` if the gate is outdated, or if the database has two.
 
     Args:
         connect: Where the gate gets a connection to arm itself: Django's

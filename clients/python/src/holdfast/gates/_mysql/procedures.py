@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import TypeVar
 
 from ..._grant import Member
-from ..._runtime.callbacks import warn, warn_once
+from ..._runtime.callbacks import warn
 from ..._runtime.time import now
 from ...errors import HoldfastError, Invalid, Refused
 from .._fence import Holder, Token, token_of
@@ -15,6 +15,7 @@ from .._sql.adapter import Adapter
 from . import errors
 from .driver import time_limit
 from .location import Locations, quote
+from .safety import Safety
 
 T = TypeVar("T")
 Tokens = Iterable[Token]
@@ -41,10 +42,6 @@ _PIN = "SELECT GET_LOCK(CONCAT('holdfast pin ', CONNECTION_ID()), 0)"
 
 # It ends the message about an obstacle to arming that will go away by itself.
 _TEMPORARY = ": try again"
-_OUTDATED = (
-    "the MySQL gate is outdated, and cannot fence a block whose transaction ends "
-    "early: run holdfast gate sql install, or MySQLGate.install_sql() in a migration"
-)
 
 
 def install_sql() -> list[str]:
@@ -60,6 +57,12 @@ class Procedures:
 
     schema: str | None = None
     _locations: Locations = field(default_factory=Locations, compare=False)
+    _safety: Safety = field(default_factory=Safety, compare=False)
+
+    async def require_safe(self, adapter: Adapter, token: Token) -> None:
+        """Raise `Invalid` for an unsafe gate, first in a block's transaction."""
+        if not self._safety.knows(token):
+            await self._safety.check_inside(adapter, self.schema, token)
 
     async def with_gate(
         self, adapter: Adapter, begin: Callable[["Procedures"], Awaitable[T]]
@@ -102,11 +105,13 @@ class Procedures:
 
     async def _arm(self, adapter: Adapter, token: Token) -> None:
         if adapter.in_test:
+            await self._safety.check_inside(adapter, self.schema, token)
             return await self._call_first(adapter, _RAISE, token)
         started = now()
         try:
             async with adapter.autocommit():
                 with time_limit(await adapter.driver(), _CALL_SECONDS):
+                    await self._safety.check_outside(adapter, self.schema, token)
                     await self._call_first(adapter, _ARM, token)
         except Exception as error:
             if not errors.from_database(error) or now() - started < _CALL_SECONDS:
@@ -119,6 +124,8 @@ class Procedures:
 
         The result names its database, because the job may select another.
         """
+        if not self._safety.knows(token):
+            await self._safety.check_outside(adapter, self.schema, token)
         _, current = await adapter.query(f"{_PIN}, DATABASE()") or ()
 
         async def begin(gate: Procedures) -> Procedures:
@@ -141,20 +148,11 @@ class Procedures:
         """Raise `Refused` unless the token may write. The transaction stays open."""
         await self._call_first(adapter, _JUDGE, token)
 
-    async def enter(self, adapter: Adapter, tokens: Tokens, block_id: str) -> bool:
-        """Carry and join the tokens. Return False if the gate is too old to join."""
+    async def enter(self, adapter: Adapter, tokens: Tokens, block_id: str) -> None:
+        """Carry and join the tokens."""
         first, *others = tokens
-        try:
-            await self._call(adapter, _ENTER, first, block_id)
-        except Invalid as error:
-            if not errors.is_outdated(error.__cause__ or error, "holdfast_enter"):
-                raise
-        else:
-            await self.add(adapter, others)
-            return True
-        await self.carry(adapter, tokens)
-        warn_once(_OUTDATED)
-        return False
+        await self._call(adapter, _ENTER, first, block_id)
+        await self.add(adapter, others)
 
     async def add(self, adapter: Adapter, tokens: Tokens) -> None:
         """Carry and join further tokens after `enter`."""

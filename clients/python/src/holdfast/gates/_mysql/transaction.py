@@ -64,6 +64,8 @@ class Transaction(Block):
 
     async def _enter(self) -> None:
         stop_reconnecting(self._driver)
+        first_token = next(iter(self._tokens))
+        await self._procedures.require_safe(self._adapter, first_token)
         await self._procedures.with_gate(self._adapter, self._enter_gate)
 
     async def _enter_gate(self, procedures: Procedures) -> None:
@@ -73,8 +75,8 @@ class Transaction(Block):
         if isinstance(self._adapter, SQLAlchemy):
             _watch_pools()
         block_id, self._must_leave = secrets.token_hex(16), True
-        if await self._procedures.enter(self._adapter, self._tokens, block_id):
-            self._id = block_id
+        await self._procedures.enter(self._adapter, self._tokens, block_id)
+        self._id = block_id
 
     async def _seal(self) -> None:
         await self._adapter.flush()

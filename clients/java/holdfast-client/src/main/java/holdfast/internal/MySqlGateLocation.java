@@ -63,6 +63,7 @@ public final class MySqlGateLocation {
 
   /** Runs the install script in the database that has the gate, or was created for it. */
   public static void install(Connection connection, List<String> script) throws SQLException {
+    MySqlGateSafety.refuseTwoGates(connection);
     String current = MySqlSession.database(connection);
     boolean isApart =
         !current.isEmpty()

@@ -1,9 +1,8 @@
 package holdfast.jdbc;
 
-import static java.lang.System.Logger.Level.WARNING;
-
 import holdfast.InvalidException;
 import holdfast.RefusedException;
+import holdfast.internal.UnsafeGate;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
@@ -14,7 +13,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.atomic.AtomicBoolean;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -45,9 +43,10 @@ final class GateSql {
   // Unlike a call, this cannot fail the transaction. It returns null if there is no gate.
   private static final String HAS_FENCE =
       """
-      SELECT bool_or(p.proname = 'holdfast_fence')::text
-      FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS n ON n.oid = p.pronamespace
-      WHERE n.nspname = ?::name AND p.proname IN ('holdfast_fence', 'holdfast_carry')""";
+      SELECT EXISTS (SELECT FROM pg_catalog.pg_proc AS p
+        WHERE p.pronamespace = n.oid AND p.proname = 'holdfast_fence')::text
+      FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
+      WHERE n.nspname = ?::name AND c.relname = 'holdfast_gate'""";
 
   // Tokens contain no spaces.
   private static final String FENCE_CALL =
@@ -118,44 +117,27 @@ final class GateSql {
   private final String schema;
   private final String quotedSchema;
   private final Map<String, String> statements = new ConcurrentHashMap<>(); // by template
-  private final AtomicBoolean warned = new AtomicBoolean();
-  private volatile Functions functions = Functions.UNKNOWN;
-
-  /** What the schema offers. Installers up to release 0.4 provide only holdfast_carry. */
-  private enum Functions {
-    UNKNOWN,
-    CARRY,
-    FENCE
-  }
+  private volatile boolean isKnownCurrent;
 
   GateSql(String schema) {
     this.schema = schema;
     this.quotedSchema = '"' + schema.replace("\"", "\"\"") + '"';
   }
 
-  /** Returns whether the schema has holdfast_fence. It asks only if that is not known yet. */
-  boolean hasFence(Connection connection) throws SQLException {
-    Functions known = functions;
-    return known == Functions.UNKNOWN ? lookForFence(connection) : known == Functions.FENCE;
-  }
-
-  private boolean lookForFence(Connection connection) throws SQLException {
-    String found = queryText(connection, HAS_FENCE, schema);
-    if (found == null) {
-      return false; // the next statement fails, and its error names the install command
+  /**
+   * Refuses a gate from before release 0.5.0. It asks only until it has found a current one. If
+   * there is no gate, the next statement fails, and its error names the install command.
+   */
+  void requireCurrent(Connection connection) throws SQLException {
+    if (isKnownCurrent) {
+      return;
     }
-    boolean hasFence = Boolean.parseBoolean(found);
-    functions = hasFence ? Functions.FENCE : Functions.CARRY;
-    if (!hasFence && !warned.getAndSet(true)) {
-      System.getLogger(PostgresGate.class.getName())
-          .log(
-              WARNING,
-              "schema "
-                  + quotedSchema
-                  + " is from an older release, so fenced transactions keep its time limits and"
-                  + " each lock needs a guard: run holdfast gate sql install");
+    String hasFence = queryText(connection, HAS_FENCE, schema);
+    if ("false".equals(hasFence)) {
+      throw UnsafeGate.refusal(
+          "the gate in schema " + quotedSchema + " is outdated: run holdfast gate sql install");
     }
-    return hasFence;
+    isKnownCurrent = hasFence != null;
   }
 
   /**
@@ -164,21 +146,18 @@ final class GateSql {
    * @return whether the synchronous standbys, if any, have the mark
    */
   boolean arm(Connection connection, String token) throws SQLException {
-    // An older schema may be upgraded while the application runs.
-    if (functions == Functions.FENCE || lookForFence(connection)) {
-      try {
-        return callWithoutWarning(connection, "CALL {schema}.holdfast_arm(?::text, '1 s')", token)
-            || awaitStandbys(connection, token);
-      } catch (SQLException e) {
+    requireCurrent(connection);
+    try {
+      return callWithoutWarning(connection, "CALL {schema}.holdfast_arm(?::text, '1 s')", token)
+          || awaitStandbys(connection, token);
+    } catch (SQLException e) {
+      if (SqlErrors.isNotInstalled(e)) {
         // The data source may now lead to a database with an older schema.
-        if (!SqlErrors.isNotInstalled(e) || lookForFence(connection)) {
-          throw e;
-        }
+        isKnownCurrent = false;
+        requireCurrent(connection);
       }
+      throw e;
     }
-    // The session's settings can hide this procedure's warning.
-    callWithoutWarning(connection, "CALL {schema}.holdfast_arm(?::text)", token);
-    return awaitStandbys(connection, token);
   }
 
   private boolean callWithoutWarning(Connection connection, String template, String token)
@@ -319,7 +298,7 @@ final class GateSql {
   /** Throws the library's own error if one of these statements was refused or is not installed. */
   void throwIfRefused(SQLException error) {
     if (SqlErrors.isNotInstalled(error)) {
-      functions = Functions.UNKNOWN;
+      isKnownCurrent = false;
       throw new InvalidException(
           "the database has no gate in schema " + quotedSchema + ": run holdfast gate sql install",
           error);

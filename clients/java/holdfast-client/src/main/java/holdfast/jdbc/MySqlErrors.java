@@ -21,14 +21,6 @@ final class MySqlErrors {
     return MISSING.contains(error.getErrorCode());
   }
 
-  /** Returns whether a block could not begin because connections cannot join this gate. */
-  static boolean isOutdated(SQLException error) {
-    boolean unusable =
-        MISSING.contains(error.getErrorCode()) || DENIED.contains(error.getErrorCode());
-    return SqlErrors.has(error, "ZHF32")
-        || (unusable && String.valueOf(error.getMessage()).contains("holdfast_enter"));
-  }
-
   /** Returns the error for a statement of the gate that cannot succeed with this configuration. */
   static Optional<HoldfastException> setupError(SQLException error) {
     String summary = SqlErrors.summary(error);

@@ -1,7 +1,6 @@
 package holdfast.jdbc;
 
 import static java.lang.System.Logger.Level.DEBUG;
-import static java.lang.System.Logger.Level.WARNING;
 
 import holdfast.Grant;
 import holdfast.HoldfastException;
@@ -18,7 +17,6 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.atomic.AtomicBoolean;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -29,17 +27,18 @@ import org.jspecify.annotations.Nullable;
 final class MySqlFence extends OpenFence {
   // By the driver's own connection, since frameworks wrap it in several ways.
   private static final Map<Connection, MySqlFence> OPEN = new ConcurrentHashMap<>();
-  private static final AtomicBoolean HAS_WARNED = new AtomicBoolean();
 
   private final Connection key;
   private final String prefix; // the work may select another database
   private final Map<String, Grant> grants = new LinkedHashMap<>(); // by token
-  private @Nullable UUID blockId;
+  private final @Nullable UUID blockId;
   private boolean joined;
   private boolean committing;
 
-  private MySqlFence(MySqlGate gate, Connection connection) throws SQLException {
+  private MySqlFence(MySqlGate gate, Connection connection, @Nullable UUID blockId)
+      throws SQLException {
     super(gate, connection);
+    this.blockId = blockId;
     key = keyOf(connection);
     prefix = MySqlGateLocation.prefix(connection);
   }
@@ -47,8 +46,7 @@ final class MySqlFence extends OpenFence {
   static MySqlFence begin(
       MySqlGate gate, Connection connection, List<Grant> grants, @Nullable UUID blockId)
       throws SQLException {
-    MySqlFence fence = new MySqlFence(gate, connection);
-    fence.blockId = blockId;
+    MySqlFence fence = new MySqlFence(gate, connection, blockId);
     try {
       fence.carry(grants);
       grants.forEach(Grant::check);
@@ -193,8 +191,11 @@ final class MySqlFence extends OpenFence {
 
   private void carry(Grant grant) throws SQLException {
     try {
-      if (!enter(grant)) {
+      if (blockId == null) {
         MySqlSession.call(connection, prefix + "holdfast_carry", grant);
+      } else {
+        MySqlSession.call(connection, prefix + "holdfast_enter", grant, joined ? null : blockId);
+        joined = true;
       }
     } catch (SQLException e) {
       if (!MySqlSession.isReadOnlyError(e)) {
@@ -202,26 +203,6 @@ final class MySqlFence extends OpenFence {
       }
       MySqlSession.markFenced(connection); // a read-only transaction needs no token
     }
-  }
-
-  /** Carries and joins a token. Returns false if this block does not join. */
-  private boolean enter(Grant grant) throws SQLException {
-    if (blockId == null) {
-      return false;
-    }
-    try {
-      MySqlSession.call(connection, prefix + "holdfast_enter", grant, joined ? null : blockId);
-      joined = true;
-    } catch (SQLException e) {
-      if (joined || !MySqlErrors.isOutdated(e)) {
-        throw e;
-      }
-      blockId = null;
-      if (!HAS_WARNED.getAndSet(true)) {
-        LOGGER.log(WARNING, "the MySQL gate is outdated or missing: run holdfast gate sql install");
-      }
-    }
-    return joined;
   }
 
   private HoldfastException ownFailure(SQLException error) {

@@ -7,6 +7,7 @@ import holdfast.InvalidException;
 import holdfast.RefusedException;
 import holdfast.UnavailableException;
 import holdfast.internal.MySqlGateLocation;
+import holdfast.internal.MySqlGateSafety;
 import holdfast.internal.MySqlSession;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -26,7 +27,8 @@ import javax.sql.DataSource;
  * }</pre>
  *
  * <p>The connections' database needs {@code holdfast gate sql install} or {@link #installSql()}.
- * One gate serves every lock, and may be shared between threads.
+ * One gate serves every lock, and may be shared between threads. Arming throws {@link
+ * InvalidException} if the gate is outdated, or if the database has two.
  *
  * <p>A deadlock, DDL and {@code TRUNCATE} end a transaction. The block then fails even if the work
  * continues, but whatever it has committed before any takeover stays.
@@ -102,6 +104,7 @@ public final class MySqlGate extends JdbcGate {
   /** One call waits only a few seconds, and the rollback of a large transaction takes longer. */
   @Override
   void raiseMark(Connection connection, Grant grant) throws SQLException {
+    MySqlGateSafety.require(connection);
     long start = System.nanoTime();
     long limitNanos = Math.min(grant.remaining().toNanos(), MAX_ARMING_TIME.toNanos());
     while (true) {

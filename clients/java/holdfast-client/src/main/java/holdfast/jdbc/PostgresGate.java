@@ -83,7 +83,7 @@ public final class PostgresGate extends JdbcGate implements Gate {
 
   /**
    * Returns the limit of {@link #withIdleLimit}, or else 1.5 seconds. That default applies only to
-   * transactions that a successor cannot end, as in a schema of release 0.4 or older.
+   * transactions that a successor cannot end: see {@link #carry}.
    */
   public Duration idleLimit() {
     return idleLimit == null ? CARRY_IDLE_LIMIT : idleLimit;
@@ -177,7 +177,8 @@ public final class PostgresGate extends JdbcGate implements Gate {
   TransactionInfo addTokens(Connection connection, List<Grant> grants, boolean fenced)
       throws SQLException {
     try {
-      if (fenced && sql.hasFence(connection)) {
+      sql.requireCurrent(connection);
+      if (fenced) {
         return sql.fence(connection, grants.stream().map(Grant::token).toList(), idleLimit);
       }
       TransactionInfo transaction = null;

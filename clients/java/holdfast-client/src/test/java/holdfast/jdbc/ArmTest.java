@@ -20,7 +20,6 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
 import javax.sql.DataSource;
-import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 
 class ArmTest extends GateFixture {
@@ -142,31 +141,24 @@ class ArmTest extends GateFixture {
   }
 
   @Test
-  @Tag("full")
-  void gateFollowsItsSchemaBetweenReleases() throws Exception {
-    String noteLimit = "UPDATE invoice SET note = current_setting('lock_timeout')";
-    PostgresGate patient = gate.withIdleLimit(Duration.ofMinutes(5));
-    acquire().close();
-    database.execute("DROP SCHEMA holdfast CASCADE");
-    String released = Releases.binary("377cdad").toString();
-    Process installer =
-        new ProcessBuilder(
-                released,
-                "gate",
-                "sql",
-                "install",
-                "--dsn=" + database.dsn(),
-                "--table=invoice",
-                "--lock=" + lock)
-            .start();
-    assertEquals(0, installer.waitFor());
-    for (String expected : List.of("3s", "0")) {
-      try (Grant grant = acquire()) {
-        patient.transaction(grant, c -> execute(c, noteLimit));
+  void gateFromBeforeTheFenceIsRefusedUntilAnInstall() throws Exception {
+    try (Grant armed = acquire()) {
+      database.execute("DROP SCHEMA holdfast CASCADE; CREATE TABLE guarded (id int)");
+      database.execute(Releases.fixture("377cdad", "installer.sql"));
+      for (PostgresGate each : List.of(gate, new PostgresGate(pool))) {
+        var ofArming = assertThrows(InvalidException.class, () -> each.arm(armed));
+        assertMentions("outdated: run holdfast gate sql install", ofArming);
+        var ofBlock =
+            assertThrows(
+                InvalidException.class, () -> each.transaction(armed, c -> audit(c, "old")));
+        assertMentions("outdated: run holdfast gate sql install", ofBlock);
       }
-      assertEquals(expected, database.note());
-      database.execute(PostgresGate.installSql());
     }
+    database.execute(PostgresGate.installSql());
+    try (Grant grant = acquire()) {
+      gate.transaction(grant, c -> audit(c, "new"));
+    }
+    assertEquals(List.of("new"), database.execute("TABLE audit"));
   }
 
   @Test

@@ -39,16 +39,9 @@ class PageTest {
   private static final Path CLIENT = Path.of("..").toAbsolutePath().normalize();
   private static final String PAGES = "clients/java.md clients/spring.md guides/whole-job.md";
 
-  /** Each release has some of these. */
-  private static final List<String> RELEASED_PAGES =
-      List.of(
-          "docs/java.md",
-          "docs/clients/java.md",
-          "docs/clients/spring.md",
-          "docs/guides/whole-job.md",
-          "docs/guides/older-interfaces.md",
-          "clients/older-interfaces.md",
-          "docs/reference/older-interfaces.md");
+  private static final String RELEASED_PAGES =
+      "docs/clients/java.md docs/clients/spring.md docs/guides/whole-job.md"
+          + " docs/reference/older-interfaces.md";
 
   private static final Pattern DATE_OR_TOKEN =
       Pattern.compile("\\d{4}-\\d\\d-\\d\\d|(?<=token |offered |seen )\\d+");
@@ -58,12 +51,6 @@ class PageTest {
   private static final String JAVAC =
       "\"$JAVA_HOME/bin/javac\" -J-XX:TieredStopAtLevel=1 -proc:none -encoding UTF-8";
 
-  private static final String COMPILE_WITH_JAVAC =
-      JAVAC
-          + " -d released -cp \"$LIBRARIES:$TOOLS\""
-          + " $(find clients/java/holdfast-*/src/main -name '*.java')";
-
-  // This is slower, but later releases have optional dependencies that the examples lack.
   private static final String COMPILE_WITH_MAVEN =
       "mvn -B -q -f clients/java -pl holdfast-spring-boot-starter -am compile;"
           + " mkdir released; cp -R clients/java/holdfast-*/target/classes/* released";
@@ -153,31 +140,18 @@ class PageTest {
     assertLinesMatch(patterns, output.lines().filter(line -> line.matches(any)).toList(), output);
   }
 
-  static List<String> releases() throws Exception {
-    return Releases.since("377cdad");
-  }
-
   /** The examples are compiled once, so this also checks binary compatibility. */
-  @ParameterizedTest
-  @MethodSource("releases")
-  void releasedExamplesRunOnTheCurrentSchemaWithBothClients(String commit, @TempDir Path tree)
-      throws Exception {
+  @Test
+  void releasedExamplesRunOnTheCurrentSchemaWithBothClients(@TempDir Path tree) throws Exception {
     environment.put("TOOLS", System.getProperty("java.class.path"));
-    Releases.unpack(commit, tree);
-    String pages =
-        RELEASED_PAGES.stream()
-            .filter(page -> Files.exists(tree.resolve(page)))
-            .collect(joining(" "));
-    String releasedPage = shell(tree, "cat " + pages);
+    Releases.unpackLast(tree);
+    String releasedPage = shell(tree, "cat " + RELEASED_PAGES);
     writeExamples(releasedPage, tree);
-    boolean hasStarter = !commit.equals("377cdad");
-    if (hasStarter) {
-      Files.writeString(
-          tree.resolve("Examples.java"),
-          template("ReleasedNode.java.txt"),
-          StandardOpenOption.APPEND);
-    }
-    shell(tree, hasStarter ? COMPILE_WITH_MAVEN : COMPILE_WITH_JAVAC);
+    Files.writeString(
+        tree.resolve("Examples.java"),
+        template("ReleasedNode.java.txt"),
+        StandardOpenOption.APPEND);
+    shell(tree, COMPILE_WITH_MAVEN);
     shell(tree, JAVAC + " -d examples -cp \"released:$LIBRARIES:$TOOLS\" Examples.java");
     for (String classPath : List.of("examples:released:$LIBRARIES:$TOOLS", "examples:$LIBRARIES")) {
       try (TestServer server = TestServer.start();
@@ -191,11 +165,9 @@ class PageTest {
         }
       }
     }
-    if (hasStarter) {
-      runBesideANewNode(tree, /* guarded= */ false, /* pooler= */ false);
-      runBesideANewNode(tree, /* guarded= */ true, /* pooler= */ false);
-      runBesideANewNode(tree, /* guarded= */ true, /* pooler= */ true);
-    }
+    runBesideANewNode(tree, /* guarded= */ false, /* pooler= */ false);
+    runBesideANewNode(tree, /* guarded= */ true, /* pooler= */ false);
+    runBesideANewNode(tree, /* guarded= */ true, /* pooler= */ true);
   }
 
   /** Both nodes run the released application, on the gate that the released starter installs. */

@@ -8,31 +8,20 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 
-/** Earlier releases, from the script that provides them to every language. */
+/** The last release, and what the earlier ones have stored. */
 public final class Releases {
   private static final String SCRIPT = "internal/compat/release";
 
   private Releases() {}
 
-  /** Returns the commits of a release and all later ones. */
-  public static List<String> since(String first) throws IOException, InterruptedException {
-    return ask("list", first).lines().toList();
+  /** Writes the last release's files to a directory, for a test that builds in them. */
+  public static void unpackLast(Path directory) throws IOException, InterruptedException {
+    ask("unpack", ask("last"), directory.toString());
   }
 
-  /** Returns a release's files. All tests share them, so none may change them. */
-  public static Path tree(String commit) throws IOException, InterruptedException {
-    return Path.of(ask("tree", commit));
-  }
-
-  /** Writes a release's files to a directory, for a test that builds in them. */
-  public static void unpack(String commit, Path directory)
-      throws IOException, InterruptedException {
-    ask("unpack", commit, directory.toString());
-  }
-
-  /** Returns a release's holdfast command. */
-  public static Path binary(String commit) throws IOException, InterruptedException {
-    return Path.of(ask("binary", commit));
+  /** Returns a file that was recorded from a release. */
+  public static String fixture(String commit, String name) throws IOException {
+    return Files.readString(script().resolveSibling("testdata").resolve(commit).resolve(name));
   }
 
   private static String ask(String... arguments) throws IOException, InterruptedException {

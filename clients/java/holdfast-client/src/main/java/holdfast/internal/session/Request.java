@@ -28,9 +28,9 @@ final class Request {
   private static final long MIN_JOB_WAIT = 5 * Clock.SECOND;
   private static final long POLL = 500 * Clock.MILLISECOND;
   private static final long LONG_WAIT = 10 * Clock.SECOND;
-  private static final int ONCE_FOR_VERSION = 7;
+  private static final int ONCE_FOR_VERSION = 10;
   private static final String NO_KEYS =
-      "onceFor needs cluster version 7: upgrade every member of the service";
+      "onceFor needs cluster version 10: upgrade every member of the service";
 
   private final Sessions sessions;
   private final Settings settings;

@@ -26,7 +26,10 @@ public interface Dialect {
   /** Returns whether this dialect is for the database with this JDBC product name. */
   boolean supports(String product);
 
-  /** Arms the database outside a transaction, or returns why it cannot fence the grant. */
+  /**
+   * Arms the database outside a transaction, or returns why it cannot fence the grant. It throws if
+   * the gate is unsafe.
+   */
   Optional<String> arm(Connection connection, Grant grant) throws SQLException;
 
   /** Returns a text that tells the connection's database from all others. */

@@ -8,6 +8,7 @@ import holdfast.InvalidException;
 import holdfast.internal.MySqlGateLocation;
 import holdfast.internal.MySqlSession;
 import holdfast.internal.PooledConnections;
+import holdfast.internal.UnsafeGate;
 import holdfast.jdbc.JdbcGate;
 import holdfast.jdbc.MySqlGate;
 import java.sql.Connection;
@@ -58,6 +59,9 @@ public record MySqlDialect(MySqlGate gate, boolean mayJoin, boolean keepsAutoCom
       gate.armOn(connection, grant);
       return Optional.empty();
     } catch (InvalidException | DeniedException e) {
+      if (UnsafeGate.isCauseOf(e)) {
+        throw e;
+      }
       return Optional.of(String.valueOf(e.getMessage()));
     } finally {
       if (readOnly && !connection.isClosed()) {

@@ -7,6 +7,7 @@ import holdfast.Grant;
 import holdfast.InvalidException;
 import holdfast.UnavailableException;
 import holdfast.internal.PostgresDriver;
+import holdfast.internal.UnsafeGate;
 import holdfast.jdbc.JdbcGate;
 import holdfast.jdbc.PostgresGate;
 import java.io.IOException;
@@ -66,6 +67,9 @@ public class PostgresDialect implements Dialect {
       gate.armOn(connection, grant);
       return Optional.empty();
     } catch (InvalidException | DeniedException e) {
+      if (UnsafeGate.isCauseOf(e)) {
+        throw e;
+      }
       return Optional.of(String.valueOf(e.getMessage()));
     } catch (UnavailableException e) {
       if (e.getCause() instanceof SQLException cause && READ_ONLY.equals(cause.getSQLState())) {
