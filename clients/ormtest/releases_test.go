@@ -13,7 +13,7 @@ import (
 
 // The databases with a released schema that the cases name.
 const (
-	firstRelease     = "release-0cb21a2" // its holdfast_carry queues no check
+	firstRelease     = "release-0cb21a2"
 	lastWithoutFence = "release-2db5e9a" // e099a7b has the same schema
 )
 
@@ -38,3 +38,6 @@ func releasedSchemas(t *testing.T) map[string]string {
 func forLock(script, lock string) string {
 	return strings.ReplaceAll(script, placeholderLock, lock)
 }
+
+// needsUpgrade reports whether the clients refuse the gate of a released script.
+func needsUpgrade(script string) bool { return !strings.Contains(script, ".holdfast_fence(") }

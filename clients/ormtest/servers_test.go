@@ -104,6 +104,9 @@ func (s *servers) createDatabases(t *testing.T, lock, secondLock string) map[str
 		noStandby:        createDatabase(t, s.noStandby, install),
 	}
 	for name, script := range s.released {
+		if needsUpgrade(script) {
+			script += must(sqlgate.InstallSQL(sqlgate.Config{}))(t)
+		}
 		databases[name] = createDatabase(t, s.single, forLock(script, lock))
 	}
 	return databases

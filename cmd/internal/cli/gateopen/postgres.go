@@ -35,6 +35,18 @@ func (d Database) OpenGate(ctx context.Context, p Config) (*sqlgate.Postgres, er
 	return sqlgate.NewPostgres(ctx, d.DB, sqlgate.Config{Lock: p.Lock, Schema: d.Schema, Name: "postgres", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
 }
 
+// requireFence refuses a gate that its arming would refuse, before anything is acquired.
+func (d Database) requireFence(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	var hasFence bool
+	err := d.DB.QueryRowContext(ctx, `SELECT to_regproc($1) IS NOT NULL`, d.Name("holdfast_fence")).Scan(&hasFence)
+	if err != nil || hasFence {
+		return err
+	}
+	return fmt.Errorf("the gate in schema %s is outdated: run 'holdfast gate sql install'", d.Schema)
+}
+
 // A PostgresGate is the Gate of the kind postgres.
 type PostgresGate struct {
 	*sqlgate.Postgres

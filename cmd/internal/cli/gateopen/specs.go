@@ -60,11 +60,17 @@ func OpenSpecs(ctx context.Context, cmd *cobra.Command, specs []string, p Config
 			p.Place = at
 			g.Gate, closeGate, err = k.openAt(ctx, p)
 		}
+		if err == nil {
+			closers = append(closers, closeGate)
+			if pg, ok := g.Gate.(PostgresGate); ok {
+				err = pg.Database.requireFence(ctx)
+			}
+		}
 		if err != nil {
 			closeGates()
 			return nil, nil, fmt.Errorf("--arm %s: %w", name, g.MarkOutage(err))
 		}
-		gates, closers = append(gates, g), append(closers, closeGate)
+		gates = append(gates, g)
 	}
 	return gates, closeGates, nil
 }

@@ -22,8 +22,12 @@ import (
 const gateObjects = `SELECT coalesce(string_agg(c.oid::text, ' ' ORDER BY c.oid), '') FROM pg_constraint AS c JOIN pg_namespace AS n ON n.oid = c.connamespace
 WHERE n.nspname = $1::text AND c.conname ~ '^holdfast_(evict|gate|join)'`
 
-//go:embed sql/outdated_guards.sql
-var outdatedGuardsSQL string
+var (
+	//go:embed sql/outdated_gate.sql
+	outdatedGateSQL string
+	//go:embed sql/outdated_guards.sql
+	outdatedGuardsSQL string
+)
 
 // damageStates are the SQLSTATEs for a missing schema, table, function, key or constraint.
 var damageStates = []string{"3F000", "42P01", "42883", "42P10", "ZHF32"}
@@ -32,6 +36,14 @@ var damageStates = []string{"3F000", "42P01", "42883", "42P10", "ZHF32"}
 func (d *Database) Arm(ctx context.Context, token fence.Token) error {
 	if err := d.claimLock(ctx, token); err != nil {
 		return err
+	}
+	// An old dump may have been restored during the wait for the lock. A repair would upgrade its gate.
+	var isOutdated bool
+	if err := d.query(ctx, outdatedGateSQL, []any{d.db.Schema}, &isOutdated); err != nil {
+		return err
+	}
+	if isOutdated {
+		return d.outdated()
 	}
 	if d.gate == nil && d.query(ctx, gateObjects, []any{d.db.Schema}, &d.objects) == nil && d.objects != "" {
 		d.gate, _ = d.db.OpenGate(ctx, d.Gate) // the previous holder may have finished its restore
@@ -89,7 +101,7 @@ func (d *Database) armAndJoin(ctx context.Context, token fence.Token) error {
 	if err := d.gate.Arm(ctx, token); err != nil {
 		return err
 	}
-	d.upgradeGuards(ctx) // only now, because an install waits for the previous holder's transactions
+	d.warnOfOldGuards(ctx)
 	if err := d.query(ctx, `SELECT (`+gateObjects+`), array_agg(pid)::text FROM pg_stat_activity`, []any{d.db.Schema}, &d.objects, &d.sessions); err != nil {
 		return err
 	}
@@ -110,17 +122,12 @@ func (d *Database) armAndJoin(ctx context.Context, token fence.Token) error {
 	})
 }
 
-// upgradeGuards only warns if it fails, because the command may write to no guarded table.
-func (d *Database) upgradeGuards(ctx context.Context) {
+// warnOfOldGuards refuses nothing, because the command may write to no guarded table. If it does, the guard refuses.
+func (d *Database) warnOfOldGuards(ctx context.Context) {
 	var isOutdated bool
-	if err := d.query(ctx, outdatedGuardsSQL, []any{d.db.Schema}, &isOutdated); err != nil || !isOutdated {
-		return
+	if err := d.query(ctx, outdatedGuardsSQL, []any{d.db.Schema}, &isOutdated); err == nil && isOutdated {
+		d.Report("warning: the gate is outdated, so guarded tables will refuse the command's writes; " + upgradeAdvice)
 	}
-	if _, err := d.repair(ctx); err != nil {
-		d.Report("warning: the gate is outdated, so guarded tables will refuse the command's writes: " + err.Error() + "; " + d.advice(upgradeAdvice))
-		return
-	}
-	d.Report("upgraded the outdated gate, whose guards would have refused the command's writes")
 }
 
 // join leaves the connection open after an error.

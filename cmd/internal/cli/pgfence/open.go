@@ -122,7 +122,6 @@ func (d *Database) Open(ctx context.Context) error {
 		return err
 	case firstUse:
 		d.Report("installed the gate in this database; it fences the sessions that begin from now on; " + pgsetup.BackupAdvice)
-		d.warnAboutBackupRoles(ctx)
 	}
 	return d.checkInstalled(ctx)
 }
@@ -186,20 +185,14 @@ coalesce(has_function_privilege(to_regproc($1), 'EXECUTE') AND has_table_privile
 	case err != nil:
 		return err
 	case !installed:
-		return fmt.Errorf("the gate in schema %s is outdated; %s", schema, d.advice(upgradeAdvice))
+		return d.outdated()
 	case !allowed:
 		return fmt.Errorf("permission denied for the gate in schema %s; %s", schema, d.advice("grant this role "+neededRights))
 	}
 	return nil
 }
 
-// warnAboutBackupRoles names the roles that can read every table except those of a new gate.
-func (d *Database) warnAboutBackupRoles(ctx context.Context) {
-	var roles string
-	err := d.query(ctx, `SELECT coalesce(string_agg(quote_ident(rolname), ', '), '') FROM pg_roles r
-WHERE rolcanlogin AND NOT has_schema_privilege(r.oid, $1::text, 'USAGE')
-AND (SELECT bool_and(has_table_privilege(r.oid, relid, 'SELECT')) FROM pg_stat_user_tables WHERE schemaname <> $1::text)`, []any{d.db.Schema}, &roles)
-	if err == nil && roles != "" {
-		d.Report("warning: pg_dump now fails for " + roles + ", unless they get USAGE on the schema and SELECT on its tables")
-	}
+// outdated returns the refusal of a gate that connections cannot join.
+func (d *Database) outdated() error {
+	return fmt.Errorf("the gate in schema %s is outdated; %s", pgx.Identifier{d.db.Schema}.Sanitize(), upgradeAdvice)
 }

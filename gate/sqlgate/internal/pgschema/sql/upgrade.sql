@@ -5,7 +5,11 @@ DECLARE
 	writer text;
 	unpruned text := CASE WHEN to_regproc('"holdfast".holdfast_prune_refusal') IS NOT NULL THEN 'WHERE "holdfast".holdfast_prune_refusal(lock, domain, slot, number) IS NULL' END;
 BEGIN
-	FOR t IN SELECT * FROM "holdfast".holdfast_guard_token_columns() WHERE strpos(source, 'holdfast_guard_defer') = 0 LOOP
+	FOR t IN SELECT attrelid::regclass AS target, quote_ident(attname) AS mark
+		FROM unnest(old_tables, old_columns) AS old (id, number) JOIN pg_attribute ON attrelid = old.id AND attnum = old.number
+		WHERE NOT attisdropped
+		ORDER BY attrelid
+	LOOP
 		EXECUTE format('LOCK TABLE %s IN SHARE MODE', t.target);
 		EXECUTE format($copy$
 			WITH marks AS (

@@ -1,0 +1,85 @@
+//go:build integration
+
+package compat
+
+import (
+	"fmt"
+	"os"
+	"testing"
+
+	"holdfast/fence"
+	"holdfast/gate/sqlgate"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testbin"
+)
+
+// installerLock guards the table "guarded" in each release's installer.sql.
+const installerLock = "placeholder-lock"
+
+// recordedGates returns scripts that leave each kind of gate that an installer can meet.
+func recordedGates(t *testing.T) map[string]string {
+	current := must(sqlgate.GuardTableSQL(sqlgate.Config{Lock: installerLock}, "guarded"))(t)
+	gates := map[string]string{
+		"current":  current,
+		"restored": current + "ALTER TABLE guarded ENABLE TRIGGER ALL; ALTER TABLE holdfast.holdfast_gate_mark ENABLE TRIGGER ALL",
+	}
+	for _, r := range releases {
+		if script, err := os.ReadFile(r.path("installer.sql")); err == nil {
+			gates[string(r)] = string(script)
+		}
+	}
+	return gates
+}
+
+// The installer altered the gate's tables at once, so holders and successors waited for the whole migration.
+func TestOpenMigrationBlocksNoUserOfTheGate(t *testing.T) {
+	for installer, args := range map[string][]string{
+		"gate":   {"gate", "sql", "install", "--print"},
+		"engine": {"engine", "install", "--print"},
+	} {
+		script := string(run(t, nil, append([]string{testbin.Holdfast(t)}, args...)...))
+		for name, gate := range recordedGates(t) {
+			t.Run(installer+"/"+name, func(t *testing.T) { testOpenMigration(t, gate, script) })
+		}
+	}
+}
+
+func testOpenMigration(t *testing.T, gate, script string) {
+	dsn := pgtest.Shared(t).Database(t)
+	db := openDB(t, "pgx", dsn+"&lock_timeout=10s")
+	must(db.Exec("CREATE TABLE guarded (id int)"))(t)
+	must(db.Exec(gate))(t)
+	write := func(number uint64) error {
+		_, err := db.Exec(fmt.Sprintf(`SELECT holdfast.holdfast_carry('%s', '1 minute'); INSERT INTO guarded VALUES (1)`, tokenOf(installerLock, number)))
+		return err
+	}
+	arm := func(number uint64) {
+		must(db.Exec(fmt.Sprintf(`CALL holdfast.holdfast_arm('%s')`, tokenOf(installerLock, number))))(t)
+	}
+	arm(mark)
+
+	// Two migrations may have the script. Django's end by checking their constraints.
+	migration := must(db.Begin())(t)
+	defer migration.Rollback()
+	must(migration.Exec(script + script + "SET CONSTRAINTS ALL IMMEDIATE; SET LOCAL ROLE pg_monitor"))(t)
+	// The migration stays open, so any wait for it ends with an error.
+	check(t, write(mark))
+	arm(mark + 1)
+	check(t, write(mark+1))
+	check(t, migration.Commit())
+
+	if err := write(mark); sqlgate.RefusalKind(err) != fence.KindStale {
+		t.Errorf("a stale write after the migration: %v", err)
+	}
+	armGuard(t, db, installerLock, mark+2)
+	conn := must(db.Conn(t.Context()))(t)
+	defer conn.Close()
+	must(conn.ExecContext(t.Context(), fmt.Sprintf(`CALL holdfast.holdfast_join('%s', pg_backend_pid())`, tokenOf(installerLock, mark+2))))(t)
+	must(conn.ExecContext(t.Context(), `INSERT INTO guarded VALUES (2)`))(t)
+	var leftovers int
+	check(t, db.QueryRow(`SELECT (SELECT count(*) FROM pg_proc WHERE starts_with(proname, 'holdfast_install_'))
++ (SELECT count(*) FROM pg_trigger WHERE tgname ~ '^holdfast_(guard|gate)' AND tgenabled <> 'A')`).Scan(&leftovers))
+	if leftovers != 0 {
+		t.Errorf("the commit has left %d steps undone", leftovers)
+	}
+}
