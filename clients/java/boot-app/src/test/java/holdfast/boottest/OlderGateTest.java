@@ -32,7 +32,8 @@ class OlderGateTest {
     JdbcTemplate admin = LedgerFixture.direct(database);
     // The fixture has a dump, the install script, and then the triggers of its guards.
     String scripts = Releases.fixture("974a51a5", "guards-mysql.sql").split("DELIMITER //\n")[1];
-    for (String statement : scripts.split("(?m)^CREATE TRIGGER")[0].strip().split("//(\n|$)")) {
+    String script = scripts.split("(?m)^(CREATE TRIGGER|DELIMITER)")[0].strip();
+    for (String statement : script.split("//(\n|$)")) {
       admin.execute(statement);
     }
     assertRefusedUntil(LedgerFixture.url(database), INSTALL, () -> install(admin));
