@@ -33,9 +33,7 @@ class OlderGateTest {
     // The fixture has a dump, the install script, and then the triggers of its guards.
     String scripts = Releases.fixture("974a51a5", "guards-mysql.sql").split("DELIMITER //\n")[1];
     String script = scripts.split("(?m)^(CREATE TRIGGER|DELIMITER)")[0].strip();
-    for (String statement : script.split("//(\n|$)")) {
-      admin.execute(statement);
-    }
+    admin.batchUpdate(script.split("//(\n|$)"));
     assertRefusedUntil(LedgerFixture.url(database), INSTALL, () -> install(admin));
   }
 
