@@ -30,6 +30,7 @@ func payInvoice(ctx context.Context, db *sql.DB, token fence.Token, id int) erro
 func TestMySQLPageExample(t *testing.T) {
 	t.Parallel()
 	s := emptyShop(t, mariatest.SharedMySQL(t))
+	s.exec("CREATE DATABASE " + s.name + "_holdfast")
 	source, err := os.ReadFile("mysql_block_test.go")
 	s.must(err)
 	if !strings.Contains(strings.ReplaceAll(string(source), "\n\t", "\n"), codeBlocks(t, "mysql", "Rules of a fenced block", "go")[0]) {
