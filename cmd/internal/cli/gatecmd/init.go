@@ -1,7 +1,7 @@
 package gatecmd
 
 import (
-	"cmp"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -10,6 +10,7 @@ import (
 	"holdfast/cmd/internal/cli/gateopen"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/mysqlsetup"
 	"holdfast/internal/pgsetup"
 )
 
@@ -98,25 +99,31 @@ func initGate(cmd *cobra.Command, target *gateopen.Flags) error {
 
 // initMySQL installs the gate, and with --lock also opens it for that lock.
 func initMySQL(cmd *cobra.Command, target *gateopen.Flags) error {
-	if err := checkMySQLFlags(cmd); err != nil {
-		return err
-	}
 	if !cmd.Flags().Changed("lock") {
+		if err := checkMySQLFlags(cmd); err != nil {
+			return err
+		}
 		_, err := applyMySQL(cmd, sqlgate.InstallMySQL)
 		return err
 	}
-	if err := flags.CheckLockName(target.Config.Lock); err != nil {
-		return fmt.Errorf("--lock: %w", err)
-	}
-	_, installErr := applyMySQL(cmd, sqlgate.InstallMySQL)
 	_, closeGate, err := target.Open(cmd)
-	if err != nil {
-		return cmp.Or(installErr, err)
+	if errors.Is(err, mysqlsetup.ErrNoGate) || errors.Is(err, mysqlsetup.ErrOutdated) {
+		if _, err := applyMySQL(cmd, sqlgate.InstallMySQL); err != nil {
+			return err
+		}
+		_, closeGate, err = target.Open(cmd)
+		if err == nil {
+			closeGate()
+		}
+		return err
 	}
-	closeGate()
-	if installErr != nil {
-		// The gate has opened, so a user who may not install can still use it.
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the gate's procedures were not updated: %s\n", output.Printable(installErr.Error()))
+	if err != nil {
+		return err
+	}
+	defer closeGate()
+	// The gate has opened, so a user who may not install can still use it.
+	if _, err := applyMySQL(cmd, sqlgate.InstallMySQL); err != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the gate's procedures were not updated: %s\n", output.Printable(err.Error()))
 	}
 	return nil
 }
