@@ -41,10 +41,10 @@ func TestCredentialsSavedOnWindows(t *testing.T) {
 		cert, key, ca := tlstest.NewCA(t, "ca").Write(t.TempDir(), "both", tlstest.Certificate{})
 		tokens := filepath.Join(t.TempDir(), "tokens")
 		tlstest.Replace(t, tokens, []byte("ann:0123456789abcdef\n"))
+		tlstest.Replace(t, ca, append(tlstest.NewCA(t, "other").PEM(), readFile(ca)...))
 		for _, file := range []string{cert, key, ca, tokens} {
 			tlstest.Replace(t, file, []byte(save(strings.ReplaceAll(readFile(file), "\n", "\r\n"))))
 		}
-		tlstest.Replace(t, ca, append(tlstest.NewCA(t, "other").PEM(), readFile(ca)...))
 		files := []string{"--cert", cert, "--key", key, "--ca", ca, "--operator-token-file", tokens}
 		s := startService(t, append([]string{"serve", "--listen", "https://127.0.0.1:0", "--data", t.TempDir()}, files...)...)
 		run(t, exit.Missing, nil, append([]string{"session", "end", "7", "--server", "https://" + s.addr}, files...)...).says("no session 7")
