@@ -139,9 +139,6 @@ func (c Client) ClearRun(ctx context.Context, name, key, _ string) (*cluster.Run
 	return run, nil
 }
 
-// CheckJobs succeeds, because every version of the engine's tables can keep runs.
-func (Client) CheckJobs(context.Context, string) error { return nil }
-
 // prepare upgrades the schema if necessary. It creates nothing where there is nothing to read or
 // change, because the operator may have named the wrong database.
 func (c Client) prepare(ctx context.Context, write bool) (used bool, _ error) {
