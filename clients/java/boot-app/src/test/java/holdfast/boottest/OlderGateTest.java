@@ -31,8 +31,8 @@ class OlderGateTest {
     String database = LedgerFixture.createDatabase();
     JdbcTemplate admin = LedgerFixture.direct(database);
     // The fixture has a dump, the install script, and then the triggers of its guards.
-    String scripts = Releases.fixture("974a51a5", "guards-mysql.sql").split("DELIMITER //\n")[1];
-    String script = scripts.split("(?m)^(CREATE TRIGGER|DELIMITER)")[0].strip();
+    String fixture = Releases.fixture("974a51a5", "guards-mysql.sql");
+    String script = fixture.split("(?m)^(CREATE TRIGGER|DELIMITER.*)", -1)[1].strip();
     admin.batchUpdate(script.split("//(\n|$)"));
     assertRefusedUntil(LedgerFixture.url(database), INSTALL, () -> install(admin));
   }
