@@ -43,7 +43,10 @@ func (e *engine) statement(function string, args []any) (string, []any) {
 	}
 	call := fmt.Sprintf("@.holdfast_%s(%s)::text", function, strings.Join(holes, ", "))
 	if function == "lock_open" { // a restore may have brought older SQL back since the last session
-		call = fmt.Sprintf(`CASE WHEN (%s) THEN %s ELSE '{"state": "%s"}' END`, pgruns.SafeSQL("'"+e.schema+"'"), call, unsafeSQL)
+		// Naming the table makes the statement wait for a running restore before it takes its snapshot.
+		const afterRestore = `NOT EXISTS (SELECT FROM @.holdfast_lock_session WHERE false)`
+		safe := pgruns.SafeSQL("'" + e.schema + "'")
+		call = fmt.Sprintf(`CASE WHEN %s AND (%s) THEN %s ELSE '{"state": "%s"}' END`, afterRestore, safe, call, unsafeSQL)
 	}
 	text := `SELECT ` + call + `, pg_current_xact_id_if_assigned() IS NOT NULL, set_config('client_min_messages', 'warning', true)`
 	if function == "run_acquire" { // a trigger stores the setting with the run

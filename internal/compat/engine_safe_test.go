@@ -160,6 +160,28 @@ func TestALockerChecksTheSQLForEachSession(t *testing.T) {
 	}
 }
 
+// A session that opens during a restore must judge the restored SQL, and not what it replaces.
+func TestASessionThatWaitsForARestoreChecksItsSQL(t *testing.T) {
+	s := newEngineSite(t, string(lastRelease().path("pglock-jobs.pgdump")))
+	locker := must(s.connect(s.address("postgres")))(t)
+	restore := must(s.db.Begin())(t)
+	defer restore.Rollback()
+	must(restore.Exec(`LOCK TABLE holdfast.holdfast_lock_session; DROP TABLE holdfast.holdfast_job CASCADE`))(t)
+	done := make(chan error, 1)
+	go func() {
+		done <- locker.Run(t.Context(), "new", func(context.Context, *holdfast.Grant) error { return nil }, holdfast.WaitAtMost(testwait.Timeout))
+	}()
+	testwait.Until(t, "a blocked session", func() (blocked bool) {
+		const waits = `SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'relation'`
+		return s.db.QueryRow(waits).Scan(&blocked) == nil && blocked
+	})
+	check(t, restore.Commit())
+	check(t, <-done)
+	if !s.isSafe() {
+		t.Error("the session has opened on a partial schema")
+	}
+}
+
 func TestClientsOfBothReleasesStartAtOnce(t *testing.T) {
 	for name, dump := range map[string]string{"empty": "", "partial": "testdata/974a51a5/pglock.pgdump", "older": "testdata/005628b4/pglock-jobs.pgdump"} {
 		t.Run(name, func(t *testing.T) {
