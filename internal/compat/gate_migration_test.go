@@ -3,14 +3,18 @@
 package compat
 
 import (
+	"database/sql"
 	"fmt"
 	"os"
+	"strings"
 	"testing"
+	"time"
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testbin"
+	"holdfast/internal/testkit/testwait"
 )
 
 // installerLock guards the table "guarded" in each release's installer.sql.
@@ -82,4 +86,39 @@ func testOpenMigration(t *testing.T, gate, script string) {
 	if leftovers != 0 {
 		t.Errorf("the commit has left %d steps undone", leftovers)
 	}
+}
+
+// The gate's steps may wait for seconds, so the engine's must not have stopped renewals by then.
+func TestCommitThatWaitsForTheGateLeavesTheEngineFree(t *testing.T) {
+	for range 4 { // PostgreSQL evaluates the cursors in the order of their hashes
+		s := newEngineSite(t, "testdata/974a51a5/pglock.pgdump")
+		must(s.db.Exec("CREATE TABLE guarded (id int);" + recordedGates(t)["restored"]))(t)
+		writer, migration := must(s.db.Begin())(t), must(s.db.Begin())(t)
+		must(writer.Exec("LOCK TABLE guarded IN ROW EXCLUSIVE MODE"))(t)
+		must(migration.Exec(string(run(t, nil, s.current, "engine", "install", "--print"))))(t)
+		committed := make(chan error, 1)
+		go func() { committed <- migration.Commit() }()
+		const stopsRenewals = `SELECT bool_or(granted AND mode ~ 'Share.*Exclusive|AccessExclusive' AND relation = 'holdfast.holdfast_lock_session'::regclass)
+			FROM pg_locks WHERE pid = (SELECT pid FROM pg_locks WHERE NOT granted AND relation = 'guarded'::regclass)`
+		var stops sql.NullBool
+		testwait.Until(t, "the commit's wait", func() bool { return s.db.QueryRow(stopsRenewals).Scan(&stops) == nil && stops.Valid || len(committed) > 0 })
+		check(t, writer.Rollback())
+		if err := <-committed; stops.Bool || err != nil && !strings.Contains(err.Error(), "lock timeout") {
+			t.Fatalf("renewals were stopped: %t; the commit: %v", stops.Bool, err)
+		}
+	}
+}
+
+// First uses that waited in the database for a migration took a pooler's connections.
+func TestFirstUseOfAGateOnlyTriesTheInstallersLock(t *testing.T) {
+	db := openDB(t, "pgx", pgtest.Shared(t).Database(t))
+	migration := must(db.Begin())(t)
+	defer migration.Rollback()
+	must(migration.Exec(must(sqlgate.InstallSQL(sqlgate.Config{}))(t)))(t)
+	config := sqlgate.Config{Lock: installerLock, Bound: time.Minute, Logger: quiet}
+	if _, err := sqlgate.NewPostgres(t.Context(), db, config); err == nil || !strings.Contains(err.Error(), "has not committed") {
+		t.Errorf("beside the migration: %v", err)
+	}
+	check(t, migration.Commit())
+	armGuard(t, db, installerLock, mark)
 }

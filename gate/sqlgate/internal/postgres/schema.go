@@ -1,12 +1,14 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	_ "embed"
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate/internal/core"
@@ -66,18 +68,34 @@ func functionBodies(text string) map[string]string {
 // ensure creates the gate's tables if there are none, and checks those that
 // are there.
 func (g *Gate) ensure(ctx context.Context, conn *sql.Conn) error {
-	have, err := readSchema(ctx, conn, g.schema)
-	if err == nil && len(have) == 0 {
-		err = g.create(ctx, conn)
-		if err == nil {
-			have, err = readSchema(ctx, conn, g.schema)
+	for giveUp := time.Now().Add(installerWait); ; time.Sleep(installerPause) {
+		have, err := readSchema(ctx, conn, g.schema)
+		if err == nil && len(have) == 0 {
+			err = g.create(ctx, conn)
+			if err == nil {
+				have, err = readSchema(ctx, conn, g.schema)
+			}
+		}
+		switch {
+		case err == nil:
+			return checkSchema(have, g.schema)
+		case !errors.Is(err, errOtherInstaller):
+			return err
+		case time.Now().After(giveUp):
+			return fmt.Errorf("%w: %w; try again", fence.ErrUndrained, err)
 		}
 	}
-	if err != nil {
-		return err
-	}
-	return checkSchema(have, g.schema)
 }
+
+// A first use only tries the installers' lock, which a long migration may hold. Clients that waited
+// for it in the database would take a pooler's connections from the holders.
+const (
+	tryInstallersLock = `SELECT pg_try_advisory_xact_lock(7525352680829580148)`
+	installerWait     = 10 * time.Second
+	installerPause    = 100 * time.Millisecond
+)
+
+var errOtherInstaller = errors.New("another transaction, perhaps a migration, is installing a gate and has not committed")
 
 // checkSchema compares the result of readSchema with the expected objects.
 func checkSchema(have map[string]string, schema string) error {
@@ -130,6 +148,10 @@ func (g *Gate) create(ctx context.Context, conn *sql.Conn) error {
 	err := g.inTx(ctx, conn, func(tx *sql.Tx) error {
 		if err := g.limitToBound(ctx, tx); err != nil {
 			return err
+		}
+		var hasTurn bool
+		if err := tx.QueryRowContext(ctx, tryInstallersLock).Scan(&hasTurn); err != nil || !hasTurn {
+			return cmp.Or(err, errOtherInstaller)
 		}
 		if err := pgsetup.Create(ctx, tx, pgschema.Install(g.schema)); err != nil {
 			return err
