@@ -224,6 +224,22 @@ var keyCases = map[string]func(t *testing.T, k runKeeper){
 		k.start(with(daily, "--conflict-exit-code", "0", "--", "true")...).expect(0).says("failed at")
 		k.start(with(daily, "--retry-failed", "--", "sh", "-c", "echo $HOLDFAST_OCCURRENCE $HOLDFAST_ATTEMPT")...).expect(0).prints(occurrence + " 2")
 	},
+	"hosts in two time zones queue behind other work": func(t *testing.T, k runKeeper) {
+		yearly := fmt.Sprintf("0 0 1 %d *", time.Now().AddDate(0, 6, 0).Month())
+		end := k.hold(0, "--once-for", "overrun")
+		var hosts []*program
+		for i, zone := range []string{"UTC", "Asia/Tokyo"} {
+			k.env = append(k.env[:1:1], "TZ="+zone)
+			hosts = append(hosts, k.start("--schedule", yearly, "--", "echo", "ran"))
+			k.queued(i + 1)
+		}
+		time.Sleep(10 * time.Second) // a shorter wait trusts the look before it
+		end().expect(0)
+		hosts[0].expect(0).prints("ran")
+		if out := hosts[1].expect(0).says("already started").stdout.String(); out != "" {
+			t.Errorf("the second host printed %q", out)
+		}
+	},
 	// The same crontab line ran twice a night.
 	"another host has another time zone": func(t *testing.T, k runKeeper) {
 		yearly := fmt.Sprintf("0 0 1 %d *", time.Now().AddDate(0, 6, 0).Month())

@@ -16,18 +16,45 @@ import (
 // for the same key. The look precedes the acquire, because a key that is given back counts as a
 // failure to start.
 func (a *acquisition) followTwin(ctx context.Context) {
-	s := a.schedule
-	if s == nil || s.hasLooked {
-		return
+	if s := a.schedule; s != nil && s.lookedAt.IsZero() {
+		if run, theirs := s.findTwin(a.newestRuns(ctx)); run != nil {
+			a.adoptKey(run, theirs)
+		}
 	}
+}
+
+// staleLook is the age from which the look before a grant may have missed a twin.
+const staleLook = 10 * time.Second
+
+// yieldsToTwin gives a grant back if a twin has run while this start was queued, or could not look.
+func (a *acquisition) yieldsToTwin(ctx context.Context, lock heldLock) bool {
+	s := a.schedule
+	if s == nil || s.twin != nil || a.host.now().Sub(s.lookedAt) < staleLook {
+		return false
+	}
+	isThisGrant := func(r cluster.Run) bool { return r.Outcome == cluster.RunRunning && r.Attempts <= 1 }
+	run, theirs := s.findTwin(slices.DeleteFunc(a.newestRuns(ctx), isThisGrant))
+	if run == nil {
+		return false
+	}
+	a.releaseUnused(lock, nil)
+	a.adoptKey(run, theirs)
+	return true
+}
+
+// newestRuns returns nothing if the look fails. The acquire reports what is wrong.
+func (a *acquisition) newestRuns(ctx context.Context) []cluster.Run {
 	ctx, cancel := context.WithTimeout(ctx, backend.LookupTimeout)
 	defer cancel()
 	runs, err := a.conn.Newest(ctx, a.name)
-	s.hasLooked = err == nil // otherwise the acquire reports what is wrong
-	run, theirs := s.findTwin(runs)
-	if run == nil {
-		return
+	if err == nil {
+		a.schedule.lookedAt = a.host.now()
 	}
+	return runs
+}
+
+func (a *acquisition) adoptKey(run *cluster.Run, theirs *calendar.Calendar) {
+	s := a.schedule
 	s.twin = theirs
 	s.awaitsGrant = false // the declaration stays that of the other host
 	a.acquire.OnceFor = run.Key
