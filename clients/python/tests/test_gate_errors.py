@@ -140,7 +140,7 @@ def test_errors_of_mysql(driver, client, name):
     def signal(number, state, message):
         cursor.execute("DROP PROCEDURE IF EXISTS holdfast_arm")
         cursor.execute(
-            "CREATE PROCEDURE holdfast_arm(name BLOB, token BLOB) "
+            "CREATE PROCEDURE holdfast_arm(name BLOB, token BLOB) MODIFIES SQL DATA "
             "SIGNAL SQLSTATE %s SET MYSQL_ERRNO = %s, MESSAGE_TEXT = %s",
             (state, number, message[:128]),
         )
@@ -179,7 +179,7 @@ def test_an_election_outlasts_a_read_only_mysql_but_no_mistake(wrap, client, nam
     def connect_next():
         cursor.execute("DROP PROCEDURE IF EXISTS holdfast_arm")
         cursor.execute(
-            "CREATE PROCEDURE holdfast_arm(name BLOB, token BLOB) "
+            "CREATE PROCEDURE holdfast_arm(name BLOB, token BLOB) MODIFIES SQL DATA "
             "SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = %s, MESSAGE_TEXT = %s",
             failures.pop(0),
         )
