@@ -18,7 +18,7 @@ func TestRunRecordsItsAttemptAndSignal(t *testing.T) {
 	t.Parallel()
 	s := dev(t)
 	const tell = `echo "$HOLDFAST_ONCE_FOR/$HOLDFAST_ATTEMPT."; `
-	env := append(s.on(), "HOLDFAST_ONCE_FOR=inherited", "HOLDFAST_ATTEMPT=9")
+	env := append(s.on(), "HOLDFAST_LOCK=outer", "HOLDFAST_ONCE_FOR=inherited", "HOLDFAST_ATTEMPT=9")
 	run(t, 0, env, "run", "job", "--", "sh", "-c", tell).prints("/.")
 	run(t, 3, env, onceFor("monday", "--", "sh", "-c", tell+"exit 3")...).prints("monday/1.")
 	p := start(t, env, onceFor("monday", "--retry-failed", "--", "sh", "-c", tell+`trap 'exit 0' TERM; sleep 1000 & wait`)...).runs("sleep")
