@@ -160,6 +160,30 @@ func TestMySQLHasOneGate(t *testing.T) {
 	})
 }
 
+// A client may install a gate in a database of its own, but must not upgrade one that it finds there.
+func TestMySQLRefusesAnOutdatedGateApart(t *testing.T) {
+	eachFlavour(t, func(t *testing.T, f flavour) {
+		s := emptyShop(t, f.shared(t))
+		apart := s.name + "_holdfast"
+		s.exec("CREATE DATABASE " + apart)
+		script, err := os.ReadFile("testdata/mysql-2d2ddea.sql")
+		s.must(err)
+		s.must(s.client("root", "USE "+apart+";\n"+string(script)))
+		procedures := `SELECT SUM(CRC32(routine_definition)) FROM information_schema.ROUTINES WHERE routine_schema = '` + apart + `'`
+		before := s.value(procedures)
+
+		_, err = sqlgate.NewMySQL(t.Context(), s.admin, mariaConfig())
+		s.wantCannotFence(err, apart+" is outdated")
+		s.wantText(err, "holdfast gate sql install")
+		if s.value(procedures) != before {
+			t.Error("opening the gate has changed its procedures")
+		}
+
+		s.must(sqlgate.InstallMySQL(t.Context(), s.admin))
+		s.must(s.do(s.openOn(s.admin, "invoices"), 1, ledgerInsert(1, "upgraded")))
+	})
+}
+
 // The guard was installed, and then refused every write.
 func TestMySQLTemplateOfABinaryColumn(t *testing.T) {
 	onBoth(t, func(s *mysqlShop) {
