@@ -45,9 +45,19 @@ type namedStatus struct {
 	Status *status // nil if the lock is no job
 }
 
+// retiredStatus returns the status of a job of which only its retirement is left, or nil.
+func (c Client) retiredStatus(ctx context.Context, name string) (s *status, err error) {
+	const query = `SELECT json_build_object('Job', j, 'Now', now()) FROM @.holdfast_job AS j WHERE lock = $1::text AND retired IS NOT NULL`
+	err = c.Store.Query(ctx, &s, query, name)
+	return s, err
+}
+
 func (c Client) page(ctx context.Context, f cluster.JobFilter, after string) (page []namedStatus, err error) {
 	if f.Name != "" {
 		s, err := c.status(ctx, f.Name, jobhealth.FailuresShown)
+		if s == nil && err == nil {
+			s, err = c.retiredStatus(ctx, f.Name)
+		}
 		return []namedStatus{{f.Name, s}}, err
 	}
 	if f.Declared {

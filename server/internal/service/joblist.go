@@ -128,7 +128,11 @@ func (c *Call) ListJobs(ctx context.Context, f JobFilter) (p Page[JobHealth], er
 	}
 	p.Info, err = c.queryAs(ctx, f.need, pool, false, f.Validate(), func(s *core.State, _ Moment) (bytes int) {
 		who, now := c.identity(), time.Now()
-		for status := range s.Jobs(max(names.From, f.After+"\x00"), names.To) {
+		jobs := s.Jobs(max(names.From, f.After+"\x00"), names.To)
+		if _, isJob := s.Job(f.Lock); !isJob && f.Lock > f.After && s.IsRetired(f.Lock) {
+			jobs = slices.Values([]core.JobStatus{{Lock: f.Lock, Retired: true}}) // only its retirement is left
+		}
+		for status := range jobs {
 			j := judgeJob(status, now)
 			if !j.Matches(f.Declared, f.Unhealthy) || !who.Can(policy.Read, j.Lock) {
 				continue
