@@ -3,12 +3,9 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 
-	"holdfast/driver"
 	"holdfast/engine/cluster/internal/dial"
 	"holdfast/internal/client/clientconfig"
 	"holdfast/internal/input"
@@ -27,8 +24,8 @@ import (
 // HOLDFAST_OPERATOR_TOKEN_FILE is used if there is no other token. A token or TLS
 // settings in o take precedence over their variables.
 //
-// DialEnv does not follow HOLDFAST_ENGINE. If that is set and HOLDFAST_SERVER is not, a
-// warning goes to o.Logger, or else to the default logger.
+// DialEnv does not follow HOLDFAST_ENGINE. If that is set and HOLDFAST_SERVER is not, it fails,
+// because the default server does not share the engine's locks.
 //
 // The client reads the files again when they change, and keeps its locks, waits and
 // watches; see [Options].AuthTokenNow. An unusable variable or file is an error that
@@ -42,20 +39,13 @@ func DialEnv(ctx context.Context, o *Options) (*Client, error) {
 	if err != nil {
 		return nil, invalid("", "%v", err)
 	}
-	if input.Getenv("HOLDFAST_SERVER") != "" || input.Getenv("HOLDFAST_ENGINE") == "" {
-		return Dial(ctx, endpoints, &own)
+	if input.Getenv("HOLDFAST_SERVER") == "" && input.Getenv("HOLDFAST_ENGINE") != "" {
+		// The variable's value may contain a password.
+		return nil, invalid("", "HOLDFAST_ENGINE is set, but DialEnv needs a Holdfast server, which does not share the engine's locks: "+
+			"use the engine's own package, such as pglock, or set HOLDFAST_SERVER")
 	}
-	cmp.Or(own.Logger, slog.Default()).Warn(engineIgnored, "server", endpoints)
-	c, err := Dial(ctx, endpoints, &own)
-	if e, ok := errors.AsType[*driver.Error](err); ok && e.Kind == driver.Unavailable {
-		e.Msg += "; " + engineIgnored
-	}
-	return c, err
+	return Dial(ctx, endpoints, &own)
 }
-
-// engineIgnored omits the variable's value, which may contain a password.
-const engineIgnored = "HOLDFAST_ENGINE is set, but this client ignores it and uses the default server, " +
-	"which does not share the engine's locks: set HOLDFAST_SERVER to choose a server"
 
 // readEnv fills in the credentials that o lacks, and returns the endpoints.
 func (o *Options) readEnv() (endpoints string, err error) {

@@ -3,60 +3,43 @@ package cluster
 import (
 	"context"
 	"errors"
-	"log"
 	"net"
 	"strings"
 	"syscall"
 	"testing"
 
 	"holdfast"
-	"holdfast/driver"
 	"holdfast/internal/client/clientconfig"
 	"holdfast/internal/testkit/virtual"
 )
 
 // The client silently took a lock from the default server while the command held it on the engine.
-func TestDialEnvWarnsOfAnIgnoredEngine(t *testing.T) {
+func TestDialEnvRefusesTheDefaultServerBesideAnEngine(t *testing.T) {
 	const engine = "postgres://ann:secret@db/shop"
 	for name, c := range map[string]struct {
 		server, engine string
-		mentions       int
+		want           error
 	}{
-		"default server": {"", engine, 1},
-		"chosen server":  {clientconfig.DefaultServer, engine, 0},
-		"blank engine":   {"", " ", 0},
+		"default server": {"", engine, holdfast.ErrInvalid},
+		"chosen server":  {clientconfig.DefaultServer, engine, nil},
+		"blank engine":   {"", " ", nil},
 	} {
 		virtual.Run(t, name, func(t *testing.T) {
 			setEnv(t, map[string]string{"SERVER": c.server})
 			t.Setenv("HOLDFAST_ENGINE", c.engine)
-			check := func(text string) {
-				t.Helper()
-				if strings.Count(text, "HOLDFAST_ENGINE") != c.mentions || strings.Contains(text, "secret") {
-					t.Errorf("got %q, want the variable's name %d times, and not its value", text, c.mentions)
-				}
-			}
-			var logged strings.Builder
-			defer log.SetOutput(log.Writer())
-			log.SetOutput(&logged)
-
 			addr, dial := startService(t).addr, virtual.NetDialer(t)
 			o := &Options{Clock: virtual.Clock(t), Dialer: func(ctx context.Context, network, to string) (net.Conn, error) {
 				return dial(ctx, network, strings.Replace(to, clientconfig.DefaultServer, addr, 1))
 			}}
-			client := must[*Client](t)(DialEnv(t.Context(), o))
-			defer client.Close(t.Context())
-			must[*holdfast.Grant](t)(client.Locker().Acquire(t.Context(), "a", holdfast.UntilClose()))
-			if _, err := newClient(t, addr, nil).Locker().TryAcquire(t.Context(), "a"); !errors.Is(err, holdfast.ErrBusy) {
-				t.Errorf("the lock is not on the default server: %v", err)
+			client, err := DialEnv(t.Context(), o)
+			if err == nil {
+				defer client.Close(t.Context())
+			} else if !strings.Contains(err.Error(), "HOLDFAST_ENGINE") || strings.Contains(err.Error(), "secret") {
+				t.Errorf("got %v, want the variable's name, and not its value", err)
 			}
-			check(logged.String())
-
-			o.Dialer = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
-			_, err := DialEnv(t.Context(), o)
-			if _, ok := err.(*driver.Error); !ok || !errors.Is(err, holdfast.ErrUnavailable) {
-				t.Fatalf("got %#v, want an unavailable service", err)
+			if !errors.Is(err, c.want) {
+				t.Errorf("got %v, want %v", err, c.want)
 			}
-			check(err.Error())
 		})
 	}
 }

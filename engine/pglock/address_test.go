@@ -1,29 +1,22 @@
 package pglock_test
 
 import (
-	"context"
+	"errors"
 	"strings"
 	"testing"
 
+	"holdfast"
 	"holdfast/engine/pglock"
-	"holdfast/internal/testkit/logtest"
 )
 
-// With db=prod, the locks were silently kept in the user's default database.
-func TestConnectWarnsOfAMistypedDatabase(t *testing.T) {
+// With db=prod, the locks were kept in the role's default database.
+func TestConnectRefusesAMistypedDatabase(t *testing.T) {
 	t.Setenv("PGDATABASE", "")
 	t.Setenv("PGSERVICE", "")
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel() // the warning comes before the first connection
-	for keyword, want := range map[string]int{"db": 1, "dbname": 0} {
-		logger, log := logtest.New()
-		o := &pglock.Options{}
-		o.Logger = logger
-		if _, err := pglock.Connect(ctx, "host="+t.TempDir()+" user=app "+keyword+"=prod", o); err == nil {
-			t.Fatal("connected without a server")
-		}
-		if got := strings.Count(log.String(), "names no database"); got != want {
-			t.Errorf("%s: got %d warnings, want %d:\n%s", keyword, got, want, log)
+	for keyword, want := range map[string]error{"db": holdfast.ErrInvalid, "dbname": holdfast.ErrUnavailable} {
+		_, err := pglock.Connect(t.Context(), "host="+t.TempDir()+" user=app "+keyword+"=prod", nil)
+		if !errors.Is(err, want) || strings.Contains(err.Error(), "names no database") != (keyword == "db") {
+			t.Errorf("%s: got %v, want %v", keyword, err, want)
 		}
 	}
 }

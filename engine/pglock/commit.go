@@ -50,8 +50,8 @@ func (e *engine) statement(function string, args []any) (string, []any) {
 	}
 	text := `SELECT ` + call + `, pg_current_xact_id_if_assigned() IS NOT NULL, set_config('client_min_messages', 'warning', true)`
 	if function == "run_acquire" { // a trigger stores the setting with the run
-		args = append(slices.Clone(args), e.command.Origin)
-		text += ` FROM set_config('holdfast.origin', ` + pgruns.OriginSQL(fmt.Sprintf("$%d::text", len(args))) + `, true)`
+		args = append(slices.Clone(args), e.origin.text)
+		text += fmt.Sprintf(` FROM set_config('holdfast.origin', $%d::text, true)`, len(args))
 	}
 	return pgruns.InSchema(text, e.schema), args
 }

@@ -5,6 +5,7 @@ package pglock_test
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -91,23 +92,22 @@ func TestMaximumHoldDeletesEarlierOnes(t *testing.T) {
 	}
 }
 
-func TestSkipBecauseOfAnotherSchemaWarns(t *testing.T) {
+// Staging's run made production skip its job, with one warning.
+func TestSkipBecauseOfAnotherSchemaFails(t *testing.T) {
 	t.Parallel()
 	dsn := pgtest.Shared(t).Database(t)
 	installed(t, dsn)
-	for _, c := range []struct {
-		schema   string
-		warnings int
-	}{{"staging", 0}, {"production", 1}} {
-		var log proc.Buffer
-		o := patient
-		o.Logger = slog.New(slog.NewTextHandler(&log, nil))
-		l := connect(t, dsn+"&schema="+c.schema, o)
-		for range 3 {
-			testutil.Must(l.RunOnceFor(t.Context(), "billing", "monday", succeed))(t)
+	for range 2 {
+		testutil.Must(connect(t, dsn+"&schema=staging", patient).RunOnceFor(t.Context(), "billing", "monday", succeed))(t)
+	}
+	testutil.Must(connect(t, dsn+"&schema=staging&search_path=other", patient).RunOnceFor(t.Context(), "billing", "monday", succeed))(t)
+	production := connect(t, dsn+"&schema=production", patient)
+	for range 30 {
+		if _, err := production.RunOnceFor(t.Context(), "billing", "monday", succeed); !errors.Is(err, holdfast.ErrInvalid) || !strings.Contains(err.Error(), `schema "staging"`) {
+			t.Fatalf("got %v", err)
 		}
-		if strings.Count(log.String(), "run_schema=staging") != c.warnings {
-			t.Errorf("%s: want %d warnings: %s", c.schema, c.warnings, &log)
-		}
+	}
+	if !testutil.Must(production.RunOnceFor(t.Context(), "production/billing", "monday", succeed))(t).Ran {
+		t.Error("the job with another name was skipped")
 	}
 }

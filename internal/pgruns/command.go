@@ -7,8 +7,6 @@ type CommandOptions struct {
 	// Origin and Created are as in [Store].
 	Origin  string
 	Created func()
-	// ComparesSchemas says that the command itself warns of a run from another schema.
-	ComparesSchemas bool
 	// Sharing, if not nil, makes a waiter listen on the pool's idle connection, instead of a second one.
 	Sharing *Sharing
 	// OneServer says that the address leads to one server, so a slow login is no reason to open

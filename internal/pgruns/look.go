@@ -34,12 +34,10 @@ func (s Store) Look(ctx context.Context, lock, key string) (Look, error) {
 	if err != nil || found.Run == nil || !a.ReadsJobs {
 		return found.Look, err
 	}
-	found.RunSchema, found.OwnSchema, err = s.compareOrigins(ctx, lock, found.Run.Grant)
+	origin, err := s.ReadOrigin(ctx)
+	if err != nil {
+		return found.Look, err
+	}
+	found.RunSchema, found.OwnSchema, err = s.OtherSchema(ctx, lock, found.Run.Grant, origin)
 	return found.Look, err
-}
-
-// OtherSchema returns the application's schemas of a run and of this store, if they are known to
-// differ. The role must be able to read the tables of jobs.
-func (s Store) OtherSchema(ctx context.Context, lock string, grant uint64) (runSchema, ownSchema string, _ error) {
-	return s.compareOrigins(ctx, lock, grant)
 }

@@ -2,6 +2,8 @@ package pgruns
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strings"
 )
 
@@ -22,10 +24,19 @@ func (s Store) ReadOrigin(ctx context.Context) (origin string, err error) {
 	return origin, err
 }
 
-// compareOrigins returns the schemas of a run and of this store, if they belong to two applications.
-func (s Store) compareOrigins(ctx context.Context, lock string, grant uint64) (runSchema, ownSchema string, _ error) {
+// OtherSchema returns the application's schemas of a run and of an origin, if they belong to two
+// applications. The role must be able to read the tables of jobs.
+func (s Store) OtherSchema(ctx context.Context, lock string, grant uint64, origin string) (runSchema, ownSchema string, _ error) {
 	var found struct{ Run, Own string }
-	query := strings.Replace(SQL("query/other_schema"), "$3", "("+OriginSQL("$3::text")+")", 1)
-	err := s.queryExisting(ctx, &found, query, lock, grant, s.Origin)
+	err := s.queryExisting(ctx, &found, SQL("query/other_schema"), lock, grant, origin)
 	return found.Run, found.Own, err
+}
+
+// ErrOtherSchema is wrapped by [OtherSchemaError].
+var ErrOtherSchema = errors.New("all schemas of a database share its locks")
+
+// OtherSchemaError is the error of a call whose key another application has used.
+func OtherSchemaError(key, runSchema, ownSchema string) error {
+	return fmt.Errorf("key %q was not run in schema %q, because a run in schema %q has used it: %w; "+
+		"give two environments different lock names, or give both addresses of one application the same schema parameter", key, ownSchema, runSchema, ErrOtherSchema)
 }

@@ -1,11 +1,11 @@
--- The schemas of run $2 of lock $1 and of this session, or no row if they may be one application's.
+-- The schemas of run $2 of lock $1 and of origin $3, or no row if they may be one application's.
 WITH origins (is_run, origin) AS (
 	SELECT true, origin FROM @.holdfast_job_note
 	WHERE lock = $1::text
 		AND number = $2::bigint
 		AND origin <> ''
 	UNION ALL
-	SELECT false, $3
+	SELECT false, $3::text
 ), parsed AS (
 	SELECT is_run,
 		-- The role's schema may have been renamed since.

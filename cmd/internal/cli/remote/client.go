@@ -15,7 +15,6 @@ import (
 
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
-	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/driver"
 	"holdfast/engine/cluster"
@@ -94,6 +93,9 @@ func DialWithToken(cmd *cobra.Command, token func() string) (*cluster.Client, er
 }
 
 func dialWith(cmd *cobra.Command, open dialFunc, token func() string) (*cluster.Client, error) {
+	if err := RefuseEngine(cmd, nil); err != nil {
+		return nil, err
+	}
 	servers, err := Servers(cmd)
 	if err != nil {
 		return nil, err
@@ -110,10 +112,6 @@ func dialWith(cmd *cobra.Command, open dialFunc, token func() string) (*cluster.
 		Label: "holdfast " + cmd.Name(), Host: HostName(), OpenTimeout: timeout, Dialer: open, Resolver: net.DefaultResolver, TLSNow: secure, AuthTokenNow: token,
 		ServiceDomain: ServiceDomain(cmd),
 	})
-	// Scripts may rely on the default server although the variable is set, so this only warns.
-	if RefuseEngine(cmd, nil) != nil {
-		diag.Printer(cmd)("warning: %s is set, but %s needs a Holdfast server, and looks for one at %s", flags.EnvEngine, cmd.CommandPath(), servers)
-	}
 	if err != nil {
 		return nil, Unreachable(servers, err)
 	}

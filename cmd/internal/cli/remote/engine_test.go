@@ -33,7 +33,7 @@ func TestIgnoredVariablesAreNamed(t *testing.T) {
 		t.Errorf("want one warning, got %q", &stderr)
 	}
 	_, err := dial(cmd, func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("no server") })
-	if exit.Code(err) != exit.Unreachable || !strings.Contains(stderr.String(), flags.EnvEngine+" is set") {
+	if exit.Code(err) != exit.Usage || !strings.Contains(err.Error(), flags.EnvEngine+" is set") {
 		t.Errorf("got %v after %q", err, &stderr)
 	}
 }
