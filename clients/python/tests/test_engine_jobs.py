@@ -45,18 +45,38 @@ def test_a_lone_caller_keeps_its_maximum_hold(lockdb, client):
         assert lockdb.sql(LIMIT) == [3600]
 
 
-def test_a_skip_warns_of_a_run_in_another_schema(lockdb, connect, caplog):
-    execute(lockdb, holdfast.engine_install_sql())
-    staging, production = connect(engine=f"{lockdb.address}?schema=staging"), connect()
-    assert staging.run_once_for("billing", "monday", id)
-    for client in (staging, production):
-        assert not client.run_once_for("billing", "monday", pytest.fail)
-    until(lambda: "schema 'public' because of a run in schema 'staging'" in caplog.text)
-    assert caplog.text.count("is skipped in schema") == 1
+def test_a_skip_because_of_another_schema_fails(lockdb, connect):
+    """Staging's run made production skip its job."""
+    staging = connect(engine=f"{lockdb.address}?schema=staging")
+    replica = connect(engine=f"{lockdb.address}?schema=staging")
+    production = connect()
+    message = "schema 'public', because a run in schema 'staging'.* lock names"
 
+    def check_refusals(grant):
+        for options in ({}, {"wait": 0}, {"wait": 0, "retry_failed": True}):
+            if grant and "retry_failed" in options:
+                continue
+            with pytest.raises(holdfast.Invalid, match=message):
+                production.run_once_for("billing", "monday", pytest.fail, **options)
+
+    assert staging.run_once_for("billing", "monday", check_refusals)
+    check_refusals(None)
+    assert not replica.run_once_for("billing", "monday", pytest.fail)
+    assert production.run_once_for("production/billing", "monday", id)
+
+
+def test_a_skip_fails_if_the_schemas_cannot_be_compared(lockdb, client):
+    assert client.run_once_for("billing", "monday", id)
     lockdb.sql("ALTER TABLE holdfast.holdfast_job_note RENAME TO gone")
-    for _ in range(2):
-        assert not production.run_once_for("billing", "monday", pytest.fail)
+    with pytest.raises(holdfast.Unavailable, match="holdfast_job_note"):
+        client.run_once_for("billing", "monday", pytest.fail)
+
+
+def test_a_search_path_that_a_pooler_has_kept_is_no_other_schema(lockdb, connect):
+    assert connect().run_once_for("billing", "monday", id)
+    with psycopg.connect(lockdb.address, autocommit=True) as stranger:
+        stranger.execute("SET search_path = tenant")
+    assert not connect().run_once_for("billing", "monday", pytest.fail)
 
 
 def test_a_signal_during_the_confirmation_lets_the_job_run(lockdb):

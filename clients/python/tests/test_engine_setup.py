@@ -147,21 +147,22 @@ def test_a_missing_driver_is_named():
     assert "pip install 'psycopg[binary]'" in finish(start_python(code))[0]
 
 
-@pytest.mark.parametrize("falls_back", [False, True])
-def test_the_variable_moves_no_lock_but_is_reported(falls_back):
-    code = """
-    holdfast._config.settings._DEFAULT_SERVER = "127.0.0.1:1"
-    holdfast.Client()
-    try:
-        holdfast.Client().acquire("a", wait=0.01)
-    except holdfast.Unavailable as error:
-        print(error)
-    """
-    server = "" if falls_back else "127.0.0.1:1"
-    program = start_python(code, HOLDFAST_SERVER=server, HOLDFAST_ENGINE=UNUSED)
-    out, log = finish(program)
-    assert out.count("HOLDFAST_ENGINE") == log.count("HOLDFAST_ENGINE") == falls_back
-    assert "127.0.0.1:1" in out and PASSWORD not in out + log
+def test_the_variable_forbids_the_default_server(connect, node, name, monkeypatch):
+    """Such a client took its locks apart from those of the command."""
+    monkeypatch.setattr("holdfast._config.settings._DEFAULT_SERVER", node.address)
+    monkeypatch.delenv("HOLDFAST_SERVER")
+    without_variable = connect()
+    monkeypatch.setenv("HOLDFAST_ENGINE", UNUSED)
+    for client in (connect(), connect(engine=None)):
+        for call in (client.acquire, client.inspect, lambda n: client.lead(n, id)):
+            with pytest.raises(holdfast.Invalid, match="HOLDFAST_ENGINE") as caught:
+                call(name)
+            assert PASSWORD not in str(caught.value)
+    named = connect(node.address)
+    monkeypatch.setenv("HOLDFAST_SERVER", node.address)
+    for client in (without_variable, named, connect()):
+        with client.lock(name, wait=PATIENCE):
+            assert not node.is_free(name)
 
 
 @both_drivers

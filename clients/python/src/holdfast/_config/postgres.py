@@ -3,6 +3,8 @@
 No error quotes the address, because any part of a malformed one may be a password.
 """
 
+import getpass
+import itertools
 import os
 import re
 import ssl
@@ -10,9 +12,8 @@ import urllib.parse
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from .._runtime.callbacks import warn_once
 from ..errors import Invalid
-from . import unknown
+from . import services
 from .input import clean, resolve_path
 
 _SCHEME = re.compile(
@@ -102,17 +103,9 @@ def parse(text: str) -> PostgresAddress:
     if not text:
         raise Invalid("engine is empty: want postgres://user@host/database")
     url = _SCHEME.match(text)
-    scheme = url[1] if url else ""
     if url:
-        written, keys = _split_url(scheme, text.partition("://")[2])
-    else:
-        written = _split(text)
-        keys = list(written)
-    address = _address_of(scheme, written)
-    if not address.get("dbname"):
-        if warning := unknown.warning_for(keys, address.get("service")):
-            warn_once(warning)
-    return address
+        return _address_of(url[1], _split_url(url[1], text.partition("://")[2]))
+    return _address_of("", _split(text))
 
 
 def of_keywords(keywords: dict[str, str], role: str) -> PostgresAddress:
@@ -147,7 +140,44 @@ def _address_of(scheme: str, written: dict[str, str]) -> PostgresAddress:
             )
     settings = {key: given[key] for key in given if _SERVER_SETTING.fullmatch(key)}
     origin = given.get("schema") or given.get("currentSchema", "")
+    _require_database(keywords)
     return PostgresAddress(keywords, settings, origin)
+
+
+def _require_database(keywords: dict[str, str]) -> None:
+    """Refuse libpq's default, with which a mistyped address would have other locks."""
+    if service := _setting(keywords, "service"):
+        listed = services.lookup(service)
+        if listed is None:
+            return
+        keywords = listed | keywords
+    if _setting(keywords, "dbname"):
+        return
+    role = urllib.parse.quote(_setting(keywords, "user") or _system_user(), safe="")
+    raise Invalid(
+        "engine: the PostgreSQL address names no database; any existing locks are in "
+        "the one with the role's name, so write "
+        f"postgres://{role}@{_authority(keywords)}/{role}, or name another"
+    )
+
+
+def _system_user() -> str:
+    try:
+        return getpass.getuser()
+    except (KeyError, OSError):  # a container's user may have no name
+        return "ROLE"
+
+
+def _authority(keywords: dict[str, str]) -> str:
+    """Return the hosts and ports as a URL has them."""
+    hosts = _setting(keywords, "host") or _setting(keywords, "hostaddr") or "localhost"
+    ports = itertools.cycle(_setting(keywords, "port").split(","))
+    places = []
+    for host, port in zip(hosts.split(","), ports):
+        is_ipv6 = ":" in host and not host.startswith("/")
+        written = f"[{host}]" if is_ipv6 else urllib.parse.quote(host, safe="")
+        places.append(f"{written}:{port or 5432}")
+    return ",".join(places)
 
 
 def _setting(given: dict[str, str], keyword: str) -> str:
@@ -168,11 +198,8 @@ def _split(text: str) -> dict[str, str]:
     return given
 
 
-def _split_url(scheme: str, rest: str) -> tuple[dict[str, str], list[str]]:
-    """Split what follows the scheme, and also return the query's keys in order.
-
-    urllib would refuse lists of hosts.
-    """
+def _split_url(scheme: str, rest: str) -> dict[str, str]:
+    """Split what follows the scheme. urllib would refuse lists of hosts."""
     login, at, _ = rest.partition("/")[0].rpartition("@")
     user, _, password = login.partition(":")
     place, _, query = rest.removeprefix(login + at).partition("?")
@@ -190,17 +217,15 @@ def _split_url(scheme: str, rest: str) -> tuple[dict[str, str], list[str]]:
     if scheme.startswith("jdbc:") or "+" in scheme:
         query = query.replace("+", " ")  # as JDBC and SQLAlchemy do, but not libpq
     listed: dict[str, list[str]] = {"host": [], "port": []}
-    keys = []
     for parameter in filter(None, query.split("&")):
         key, _, value = map(_decode, parameter.partition("="))
         if not re.fullmatch(r"[\w.\[\]-]+", key):
             raise Invalid(_MALFORMED)
         given[key] = value
-        keys.append(key)
         if key in listed:
             listed[key] += value.split(",")
     _gather_hosts(scheme, given, listed["host"], listed["port"])
-    return given, keys
+    return given
 
 
 def _gather_hosts(

@@ -9,7 +9,6 @@ import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from .._runtime.callbacks import warn_once
 from .._runtime.time import Duration, seconds
 from ..errors import Invalid
 from . import addresses as _addresses
@@ -22,8 +21,8 @@ _MAX_LABEL_BYTES = 256
 # Django's tests end with DROP DATABASE, which waits only 5 s for other connections.
 _DJANGO_IDLE_SECONDS = 1.5
 _IGNORED_ENGINE = (
-    "HOLDFAST_ENGINE is set, but this client ignores it and uses the server at "
-    f"{_DEFAULT_SERVER}, so it shares no locks with that engine: pass a PostgreSQL "
+    "HOLDFAST_ENGINE is set, but this client does not read it, and the default server "
+    f"at {_DEFAULT_SERVER} shares no locks with that engine: pass a PostgreSQL "
     "address as Client(engine=...), or set HOLDFAST_SERVER"
 )
 
@@ -40,7 +39,7 @@ class Settings:
     max_waits: int | None
     domain: str  # the service's required domain, or ""
     engine: str = ""  # describes the database that keeps the locks, if one does
-    advice: str = ""  # to append to an error if the service cannot be reached
+    refusal: str = ""  # why no call may use the service, if that is so
     max_idle: float = math.inf
 
     @property
@@ -105,9 +104,9 @@ def load(
                 "set HOLDFAST_CA or ssl, or use an https address"
             )
     settings = without_servers(ttl, label, max_waits)
-    if ignores_engine:  # using it would move the locks of programs that run today
-        warn_once(_IGNORED_ENGINE)
-        settings = replace(settings, advice=f"; {_IGNORED_ENGINE}")
+    if ignores_engine:
+        # A test may import a module with such a client, and then use a double.
+        settings = replace(settings, refusal=_IGNORED_ENGINE)
     return replace(settings, addresses=addresses, files=files, domain=_domain())
 
 

@@ -120,6 +120,9 @@ class ProcessState:
 
     def query(self, query: Query, timeout: float) -> None:
         """Make a call, and give up after `timeout` seconds."""
+        if self.settings.refusal:
+            query.result = Invalid(self.settings.refusal)
+            return self.worker.notify(query.signal)
         channel = query.session or self._open_reader()
 
         def finish(result: Result) -> None:
@@ -133,7 +136,7 @@ class ProcessState:
 
         def give_up() -> None:
             cause = call.failure or "the service did not answer in time"
-            finish(Unavailable(f"{query.method}: {cause}{self.settings.advice}"))
+            finish(Unavailable(f"{query.method}: {cause}"))
 
         call, query.finish = Call(query.method, query.fields, finish), finish
         self._queries.add(query)

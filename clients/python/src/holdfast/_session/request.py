@@ -105,6 +105,8 @@ class Request:
             if not self._over_limit:
                 state.waiting.add(self)
         state.requests[self] = None
+        if state.settings.refusal:
+            return self.fail(Invalid(state.settings.refusal))
         if state.closed:
             if shortcut and not shortcut.session.has_ended:
                 # The service may grant what the caller has sent, so withdraw it.

@@ -89,7 +89,7 @@ class Session:
             service = servers or self.settings.engine
             error = Unavailable(f"{service} did not answer within the wait")
         if isinstance(error, Unavailable):
-            return Unavailable(f"{error}{self.settings.advice}")
+            return Unavailable(str(error))
         return type(error)(*error.args)  # several callers may share the failure
 
     def may_open_later(self) -> bool:
