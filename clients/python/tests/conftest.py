@@ -105,7 +105,7 @@ def pooler(cluster):
 @pytest.fixture(scope="session")
 def installed_engine(resources, cluster):
     engine = Engine(cluster)
-    engine.cli("run", "install", "--ttl=5m", "--once-for=now", "--", "true")
+    engine.cli("run", "install", "--ttl=5m", "--once-for=first", "--", "true")
     return engine
 
 

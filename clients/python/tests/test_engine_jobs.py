@@ -54,8 +54,6 @@ def test_a_skip_because_of_another_schema_fails(lockdb, connect):
 
     def check_refusals(grant):
         for options in ({}, {"wait": 0}, {"wait": 0, "retry_failed": True}):
-            if grant and "retry_failed" in options:
-                continue
             with pytest.raises(holdfast.Invalid, match=message):
                 production.run_once_for("billing", "monday", pytest.fail, **options)
 

@@ -227,49 +227,7 @@ def test_run_once_for_waits_for_other_keys(service, name, pool, is_async):
 
     with service.client() as client, service.client() as other:
         with other.lock(name, once_for="monday"):
-            assert not bill("monday")
             calls = [pool.submit(bill, day) for day in days]
             until(lambda: other.inspect(name).waiters == 3 or calls[0].done())
         assert [call.result(PATIENCE) for call in calls] == [True] * 3
     assert sorted(done) == sorted(days)
-
-
-@pytest.mark.parametrize("is_async", [False, True])
-def test_a_limited_wait_warns_only_of_undone_work(service, name, caplog, is_async):
-    def skipped():
-        lines = [line for line in caplog.messages if name in line]
-        return sorted(line.split("'")[1] for line in lines if "was skipped" in line)
-
-    def call(key, wait):
-        options = {"wait": wait, "retry_failed": True}
-        return run_once_for(client, is_async, name, key, pytest.fail, **options)
-
-    with service.client() as client, service.client() as other:
-        with pytest.raises(ZeroDivisionError):
-            other.run_once_for(name, "failed", lambda _: 1 / 0)
-        with other.lock(name, once_for="running"):
-            for key, wait in [("running", 0), ("failed", 0), ("new", 0.01)]:
-                assert not call(key, wait)
-    until(lambda: len(skipped()) >= 2)
-    assert skipped() == ["failed", "new"]
-
-
-def test_a_job_that_calls_itself_is_skipped(service, name):
-    def job(grant):
-        assert not client.run_once_for(name, "monday", job, retry_failed=True)
-
-    with service.client() as client:
-        assert client.run_once_for(name, "monday", job)
-
-
-def test_a_skip_warns_if_the_lookup_fails(name, caplog, monkeypatch):
-    service = holdfast.testing.Service()
-    call = service._core.call
-
-    def fail_reads(method, *args):
-        return holdfast.Unavailable() if method == "GetLock" else call(method, *args)
-
-    monkeypatch.setattr(service._core, "call", fail_reads)
-    with service.client() as client, service.client() as other, other.lock(name):
-        assert not client.run_once_for(name, "monday", pytest.fail, wait=0)
-    until(lambda: any(name in line and "skipped" in line for line in caplog.messages))

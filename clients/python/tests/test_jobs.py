@@ -43,33 +43,17 @@ def test_a_job_inside_its_own_command_fails(client, name, monkeypatch):
 
 def test_run_once_for_that_does_not_wait(client, other, name):
     async def work(grant):
-        assert not await other.run_once_for_async(name, "tuesday", work, wait=0)
+        with pytest.raises(holdfast.Busy):
+            await other.run_once_for_async(name, "tuesday", work, wait=0)
 
     with pytest.raises(ZeroDivisionError):
         client.run_once_for(name, "monday", lambda grant: 1 / 0)
-    assert not client.run_once_for(name, "monday", print)
+    with pytest.raises(holdfast.Closed):
+        client.run_once_for(name, "monday", print)
     retry = client.run_once_for_async(name, "monday", work, retry_failed=True)
     assert asyncio.run(retry)
     run = last_run(other, name)
     assert (run.key, run.outcome, run.attempts) == ("monday", "succeeded", 2)
-
-
-def test_a_key_whose_run_did_not_succeed_is_skipped_with_a_warning(
-    client, other, server, name, caplog
-):
-    # The skip was silent, so Celery's retry reported a success.
-    assert other.run_once_for(name, "succeeded", print)
-    with pytest.raises(ZeroDivisionError):
-        other.run_once_for(name, "failed", lambda grant: 1 / 0)
-    with pytest.raises(holdfast.LockLost):
-        other.run_once_for(name, "revoked", lambda grant: server.revoke(name, now=True))
-    assert not client.run_once_for(name, "succeeded", pytest.fail)
-    assert not client.run_once_for(name, "failed", pytest.fail)
-    assert not asyncio.run(client.run_once_for_async(name, "revoked", pytest.fail))
-    for key, outcome in (("failed", "failed"), ("revoked", "lost")):
-        text = f"key {key!r} of lock {name!r} was skipped although its run did not "
-        until(lambda: f"{text}succeed ({outcome}); retry_failed" in caplog.text)
-    assert "key 'succeeded'" not in caplog.text
 
 
 @pytest.mark.needs_server

@@ -7,7 +7,6 @@ import os
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from unittest import mock
 
 import pytest
 from support import PATIENCE, Daemon, Server, reserved_address, until
@@ -15,7 +14,6 @@ from support import PATIENCE, Daemon, Server, reserved_address, until
 import holdfast
 import holdfast.testing
 from holdfast._runtime.time import now
-from holdfast._session.reads import get_lock
 from holdfast.gates import HttpGate
 
 HOUR = 3600
@@ -123,26 +121,20 @@ def test_a_healthy_host_takes_over_the_key(client, other, name, pool, front):
 
 @pytest.mark.backends("psycopg")
 @pytest.mark.parametrize("retry_failed", [False, True])
-def test_a_key_that_is_only_being_armed_is_not_skipped_in_silence(
-    client, other, server, name, pool, front, caplog, monkeypatch, retry_failed
+def test_a_key_that_is_only_being_armed_is_not_skipped(
+    client, other, server, name, pool, front, retry_failed
 ):
-    def run():
-        options = {"wait": 0.05, "retry_failed": retry_failed}
+    def run(wait):
+        options = {"wait": wait, "retry_failed": retry_failed}
         return other.run_once_for(name, "monday", id, **options)
 
     answer = threading.Event()
     front.before_answer = lambda: answer.wait(PATIENCE)
     broken = pool.submit(call, "key", client, name, id, HttpGate(front.url), wait=0)
     until(lambda: front.requests)
-    monkeypatch.setattr("holdfast._work._START_SECONDS", 0.05)
-    assert not run()
-    until(lambda: "may never run" in caplog.text)
-    monkeypatch.setattr("holdfast._work._START_SECONDS", HOUR)
-    # The first try queues too, but its short wait may end at any moment.
-    second_try = mock.Mock(wraps=holdfast._work._second_try)
-    monkeypatch.setattr("holdfast._work._second_try", second_try)
-    healthy = pool.submit(run)
-    until(lambda: second_try.called)
+    with pytest.raises(holdfast.Busy):
+        run(0.05)
+    healthy = pool.submit(run, PATIENCE)
     server.await_waiters(name, 1)
     answer.set()
     assert healthy.result(PATIENCE)
@@ -152,10 +144,8 @@ def test_a_key_that_is_only_being_armed_is_not_skipped_in_silence(
 @pytest.mark.backends("psycopg")
 @pytest.mark.parametrize("kind", ["key", "async key"])
 def test_a_try_does_not_wait_for_a_holder_that_arms(
-    kind, client, other, name, pool, front, caplog, monkeypatch
+    kind, client, other, name, pool, front
 ):
-    """It waited for a second, and then warned of a key that was about to run."""
-    monkeypatch.setattr("holdfast._work._START_SECONDS", HOUR)
     answer, gate = threading.Event(), HttpGate(front.url)
     front.status, front.before_answer = 204, lambda: answer.wait(HOUR)
     holder = pool.submit(call, "key", client, name, id, gate)
@@ -165,15 +155,13 @@ def test_a_try_does_not_wait_for_a_holder_that_arms(
         assert late.result(PATIENCE) is False
     finally:
         answer.set()
-    assert holder.result(PATIENCE) and "may never run" not in caplog.text
+    assert holder.result(PATIENCE)
 
 
 @pytest.mark.backends("psycopg")
-def test_a_short_wait_learns_that_a_slow_holder_has_started(
-    client, other, server, name, pool, front, caplog, monkeypatch
+def test_a_scheduler_soon_learns_that_a_slow_holder_has_started(
+    client, other, server, name, pool, front, monkeypatch
 ):
-    """The engine polled too late, and so warned that a running key may never run."""
-    monkeypatch.setattr("holdfast._work._START_SECONDS", HOUR)
     monkeypatch.setattr("holdfast._engine.channel._KEY_START_SECONDS", HOUR)
     monkeypatch.setattr("holdfast._engine.channel._MAX_POLL_SECONDS", HOUR)
     answer, finish = threading.Event(), threading.Event()
@@ -182,39 +170,16 @@ def test_a_short_wait_learns_that_a_slow_holder_has_started(
     holder = pool.submit(call, "key", client, name, lambda _: finish.wait(), gate)
     try:
         until(lambda: front.requests)
-        late = pool.submit(other.run_once_for, name, "monday", pytest.fail, wait=0.05)
+        late = pool.submit(
+            other.run_once_for, name, "monday", pytest.fail, skip_running=True
+        )
         server.await_waiters(name, 1)
         time.sleep(0.3)  # longer than the pause before the first poll
         answer.set()
         assert late.result(PATIENCE) is False
     finally:
         finish.set()
-    assert holder.result(PATIENCE) and "may never run" not in caplog.text
-
-
-def test_a_short_wait_is_skipped_however_many_calls_wait(
-    connect, other, server, name, pool, monkeypatch, caplog
-):
-    """Its second request counted against `max_waits`, and so raised `Limit`."""
-    grants = [other.acquire(name), other.acquire(name + " 2")]
-
-    def look_between_two_holders(state, lock):
-        grants[0].release()
-        lookup = get_lock(state, lock)
-        grants[0] = other.acquire(name)
-        waiters.append(pool.submit(client.acquire, name + " 2", wait=PATIENCE))
-        server.await_waiters(name + " 2", 1)
-        return lookup
-
-    monkeypatch.setattr("holdfast._work.get_lock", look_between_two_holders)
-    client, waiters = connect(max_waits=1), []
-    try:
-        assert not client.run_once_for(name, "monday", pytest.fail, wait=0.05)
-    finally:
-        for grant in grants:
-            grant.release()
-        waiters[0].result(PATIENCE).release()
-    until(lambda: "may never run" in caplog.text)
+    assert holder.result(PATIENCE)
 
 
 @pytest.mark.parametrize("kind", ["lock", "async key"])

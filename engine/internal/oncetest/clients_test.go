@@ -25,7 +25,10 @@ def work(grant):
         sys.exit(1)
 engine = os.environ.get("HOLDFAST_ENGINE")
 client = holdfast.Client(engine=engine, ttl=300) if engine else holdfast.Client(ttl=300)
-client.run_once_for("billing", key, work, retry_failed=retry == "true")
+try:
+    client.run_once_for("billing", key, work, retry_failed=retry == "true")
+except holdfast.Closed as error:
+    print(error)
 `
 
 // A client runs a job, and reports whether its work has started.

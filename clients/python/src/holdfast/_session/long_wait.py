@@ -26,7 +26,8 @@ def report(
                 warn(
                     f"waiting for the outcome of key {key!r} of lock {lock!r}, held by "
                     f"{run.get('label', '')!r} on {run.get('host', '')!r}, to take "
-                    "over if it fails; pass wait=0 to skip a running key"
+                    "over if it fails; to skip a running key, pass wait=0, or "
+                    "skip_running=True instead of retry_failed"
                 )
 
     session.send(Call("GetLock", members(lock=lock, queueLimit=1), answered))

@@ -247,6 +247,10 @@ class Request:
 
     def _refused(self, error: HoldfastError, waited: bool) -> None:
         fields = self._want.fields
+        run = error.run if isinstance(error, Closed) else None
+        is_running = run is not None and run.outcome == "running"
+        if is_running and self._want.awaited_run and self._may_wait:
+            error = Busy(str(error))  # a limit has kept it from waiting
         has_run = isinstance(error, Closed) and fields.keys() & {"oncePerMs", "onceFor"}
         if waited or has_run or not isinstance(error, (Busy, Closed)):
             self.fail(error)
