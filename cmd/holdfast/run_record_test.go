@@ -27,11 +27,13 @@ func TestRunRecordsItsAttemptAndSignal(t *testing.T) {
 	run(t, 0, env, "lock", "get", "job").prints(`"monday" succeeded`, "exit code 0 after SIGTERM")
 }
 
-func TestRunWarnsOfKeysForgottenEarly(t *testing.T) {
+// Beyond 10,000 keys, a lock forgot the oldest, and they ran again.
+func TestLockRemembersManyKeys(t *testing.T) {
 	t.Parallel()
 	s := startSecured(t, &cluster.Options{TTL: time.Hour}, "serve", "--data", testutil.MemoryDir(t), "--listen", port.For(t))
 	client, err := s.client()
 	noError(t, err)
+	run(t, 0, s.on(), onceFor("first", "--", "true")...)
 	var workers sync.WaitGroup
 	for w := range 10 {
 		workers.Go(func() {
@@ -49,5 +51,5 @@ func TestRunWarnsOfKeysForgottenEarly(t *testing.T) {
 	}
 	workers.Wait()
 	run(t, 0, s.on(), onceFor("monday", "--", "true")...).quiet()
-	run(t, 0, s.on(), onceFor("tuesday", "--remember", "400d", "--", "true")...).says("keys early")
+	run(t, 75, s.on(), onceFor("first", "--", "true")...)
 }

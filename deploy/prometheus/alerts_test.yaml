@@ -376,6 +376,16 @@ tests:
           - {labels: '{alertname="HoldfastJobKeysForgotten"}', value: 1}
   - interval: 1m
     input_series:
+      - {series: 'holdfast_capacity_used{job="holdfast",limit="older-run-keys"}', values: 49x30 50x30}
+      - {series: 'holdfast_capacity_limit{job="holdfast",limit="older-run-keys"}', values: 100x60}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastJobKeysFillingUp"}', value: 1}
+  - interval: 1m
+    input_series:
       - {series: 'holdfast_capacity_used{job="holdfast",limit="etcd-keys"}', values: 89x30 90x30}
       - {series: 'holdfast_capacity_limit{job="holdfast",limit="etcd-keys"}', values: 100x60}
       - {series: 'holdfast_capacity_used{job="holdfast",limit="etcd-bytes"}', values: 89x45 90x15}

@@ -197,5 +197,5 @@ func rollingUpgrade(t *testing.T, released, current string) {
 		t.Errorf("a holder gave up: %v\n%s", grant.Cause(), holder.Output())
 	}
 	run(t, nil, released, "run", "afterwards", "--server", servers, "--", "true")
-	run(t, nil, released, "backup", t.TempDir()+"/backup", "--server", servers)
+	run(t, nil, current, "backup", t.TempDir()+"/backup", "--server", servers)
 }

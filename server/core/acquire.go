@@ -84,6 +84,8 @@ func (t *step) cannotAsk(l *lock, c Acquire) rule {
 		return ruleCounterFull
 	case l.limit != max(c.Limit, 1):
 		return ruleLimit
+	case t.noRoomForKey(l.job, c.OnceFor):
+		return ruleArchiveFull
 	case l.closed() && (l.cause == CauseOncePer || c.Try):
 		return ruleClosed
 	case c.Try && !room:

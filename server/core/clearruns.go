@@ -31,11 +31,14 @@ func (t *step) clearRuns(c ClearRuns) Result {
 		t.putMonitor(m)
 		l, _ := t.lock(name)
 		runs := l.job.without(func(r *Run) bool { return !old(r) })
-		t.archive.each(name, func(a *archivedRun) {
-			if n+len(runs) < MaxForgotten && old(a.run()) {
-				runs = append(runs, a.run())
+		for a := range t.archive.of(name) {
+			if n+len(runs) >= MaxForgotten {
+				break
 			}
-		})
+			if r := a.run(); old(r) {
+				runs = append(runs, r)
+			}
+		}
 		if len(runs) > 0 {
 			t.forget(l, CauseOperator, c.By, runs)
 			n += len(runs)

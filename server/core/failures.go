@@ -167,10 +167,10 @@ func (v archive) failures(j *job) (found []*archivedRun) {
 	if j == nil || j.archivedFailures == 0 {
 		return nil
 	}
-	v.each(j.lock, func(a *archivedRun) {
+	for a := range v.of(j.lock) {
 		if a.failing() {
 			found = append(found, a)
 		}
-	})
+	}
 	return found
 }

@@ -95,6 +95,7 @@ const (
 	ruleFailureText
 	ruleConfirmVersion
 	ruleNotRunning
+	ruleArchiveFull
 	ruleEnd // one above the last
 )
 
@@ -186,6 +187,9 @@ var rules = [ruleEnd]struct {
 
 	ruleConfirmVersion: {TooNew, fmt.Sprintf("this kind of run or schedule needs cluster version %d", ConfirmVersion)},
 	ruleNotRunning:     {NotHeld, "the grant has ended or is revoked, or it has no run: do not start the work"},
+
+	ruleArchiveFull: {TooMany, "the cluster has no room to remember another key of this lock: set remember, which defaults to 45 days, " +
+		"to a shorter time, and free old keys with holdfast job clear"},
 }
 
 // refusal is what is remembered of a refused request.

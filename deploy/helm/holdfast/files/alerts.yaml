@@ -204,6 +204,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'An occurrence of {{ or $labels.lock "a job" }} got no run. Check that its hosts are up, and that each run ends before the next is due.'
+      # At nine tenths, locks with many keys refuse new ones.
+      - alert: HoldfastJobKeysFillingUp
+        expr: max by (job, namespace) (holdfast_capacity_used{limit="older-run-keys"} / holdfast_capacity_limit) >= 0.5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Finished keys use {{ $value | humanizePercentage }} of their room, and large jobs are refused at 90%. Find those with holdfast job list, and shorten their remember."
       - alert: HoldfastJobKeysForgotten
         expr: >
           max by (job, namespace, lock) (holdfast_job_forgotten_keys) > 0
