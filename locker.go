@@ -202,9 +202,14 @@ func acquire[O AcquireOption](ctx context.Context, c *locker.Client, req locker.
 		return nil, wrapOptionsError(req.Op(), req.Lock, err)
 	}
 	h, err := c.Acquire(ctx, req)
-	if e, ok := errors.AsType[*Error](err); ok && e.Kind == ErrHeldByYou && req.HasLimitedWait() {
-		// WaitAtMost promises ErrBusy, also if the holder is another goroutine of this locker.
+	return h, matchingBusy(req, err)
+}
+
+// matchingBusy makes an error match ErrBusy if another goroutine of this locker may hold the lock,
+// as WaitAtMost promises. RunOnceFor refuses a call inside its own work with the operation "run".
+func matchingBusy(req locker.Request, err error) error {
+	if e, ok := errors.AsType[*Error](err); ok && e.Kind == ErrHeldByYou && e.Op != "run" && req.HasLimitedWait() {
 		e.Err = locker.AlsoMatching(e.Err, ErrBusy)
 	}
-	return h, err
+	return err
 }

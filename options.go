@@ -61,7 +61,7 @@ type Options struct {
 	// Logger receives losses and failures. If nil, nothing is logged. The warning
 	// about an abandoned [Grant] always goes to standard error too, and package pglock
 	// then sends its rare warnings about the database's set-up to slog's default logger.
-	// So does [FencedLocker.RunOnceFor] when it skips work that may never be done.
+	// So does [FencedLocker.RunOnceFor] when it starts to await a running key.
 	// Elections and shard groups inherit this logger, and without one send their failures
 	// to the default logger.
 	Logger *slog.Logger
@@ -203,12 +203,12 @@ func Arm(gates ...Gate) AcquireOption {
 }
 
 // WaitAtMost limits how long a call waits for the lock, but not the work. If the lock is still
-// busy then, [FencedLocker.RunOnceFor] skips the job, and Acquire and Run fail with [ErrBusy].
+// busy then, Acquire, Run and [FencedLocker.RunOnceFor] fail with [ErrBusy].
 // If this locker is the holder, that error matches [ErrHeldByYou] too. With 0, the call asks once.
 //
 // Within the limit, the call also waits for a service that cannot be reached and for a gate that
 // cannot be armed yet, and queues again if it loses its session. If the wait ends after a gate has
-// failed, the call returns that error instead of a skip. TryAcquire and lock sets refuse the option.
+// failed, the call returns that error instead of ErrBusy. TryAcquire and lock sets refuse the option.
 func WaitAtMost(d time.Duration) AcquireOption {
 	return optionFunc(func(o *acquireOptions) {
 		switch {

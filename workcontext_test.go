@@ -425,7 +425,7 @@ func TestErrorsOfABusyLock(t *testing.T) {
 		{"Run with a wait", "Busy+HeldByYou", "Busy", func(ctx context.Context, l *holdfast.FencedLocker) error {
 			return l.Run(ctx, "job", idle, holdfast.WaitAtMost(time.Second))
 		}},
-		{"RunOnceFor with no wait", "nil", "nil", func(ctx context.Context, l *holdfast.FencedLocker) error {
+		{"RunOnceFor with no wait", "Busy+HeldByYou", "Busy", func(ctx context.Context, l *holdfast.FencedLocker) error {
 			return second(l.RunOnceFor(ctx, "job", "today", idle, holdfast.WaitAtMost(0)))
 		}},
 	} {

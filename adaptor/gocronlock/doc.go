@@ -25,7 +25,7 @@
 // inside the job with a key that names the occurrence:
 //
 //	today := time.Now().UTC().Format(time.DateOnly)
-//	result, err := client.Locker().RunOnceFor(ctx, "billing", today, bill, holdfast.WaitAtMost(time.Hour))
+//	result, err := client.Locker().RunOnceFor(ctx, "billing", today, bill, holdfast.SkipRunning(), holdfast.WaitAtMost(time.Hour))
 //
 // # Keeping a minimum interval
 //

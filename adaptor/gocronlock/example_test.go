@@ -60,7 +60,7 @@ func Example() {
 func scheduleBilling(scheduler gocron.Scheduler, locker *holdfast.FencedLocker, bill func(context.Context, *holdfast.Grant) error) error {
 	_, err := scheduler.NewJob(gocron.CronJob("* * * * *", false), gocron.NewTask(func(ctx context.Context) error {
 		due := time.Now().UTC().Round(time.Minute) // the same on replicas whose clocks differ slightly
-		_, err := locker.RunOnceFor(ctx, "billing", due.Format(time.RFC3339), bill, holdfast.WaitAtMost(time.Minute))
+		_, err := locker.RunOnceFor(ctx, "billing", due.Format(time.RFC3339), bill, holdfast.SkipRunning(), holdfast.WaitAtMost(time.Minute))
 		return err
 	}))
 	return err

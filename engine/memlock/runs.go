@@ -28,7 +28,7 @@ func (x *session) acquireCommand(req driver.AcquireRequest) (core.Acquire, error
 	if r := t.Run; r != nil && err == nil {
 		cmd.OnceFor, cmd.RetryFailed, cmd.Remember = r.Key, r.RetryFailed, cmp.Or(r.Remember, core.DefaultRemember)
 		cmd.UnixMilli = time.Now().UnixMilli()
-		cmd.Run = core.RunTerms{Confirm: x.confirmsRuns.Load(), RememberGiven: r.Remember != 0}
+		cmd.Run = core.RunTerms{Confirm: x.confirmsRuns.Load(), AwaitOutcome: r.AwaitOutcome, RememberGiven: r.Remember != 0}
 		err = core.ValidateRunKey(r.Key)
 	}
 	if err == nil && cmd.Remember > core.MaxPeriod {

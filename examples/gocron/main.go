@@ -77,7 +77,7 @@ func scheduleReport(ctx context.Context, scheduler gocron.Scheduler, locker *hol
 			return err
 		}
 		_, err := locker.RunOnceFor(ctx, "report", due.Format(time.RFC3339), report,
-			holdfast.Arm(gate), holdfast.WaitAtMost(period), holdfast.Remember(time.Hour))
+			holdfast.SkipRunning(), holdfast.Arm(gate), holdfast.WaitAtMost(period), holdfast.Remember(time.Hour))
 		if err != nil {
 			slog.Error("report failed", "due", due, "error", err) // gocron would drop a returned error
 		}

@@ -4,6 +4,7 @@ package oncetest
 
 import (
 	"context"
+	"errors"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -56,7 +57,7 @@ func clientsOf(t *testing.T, s service) map[string]client {
 			result, err := locker.RunOnceFor(t.Context(), "billing", key, func(context.Context, *holdfast.Grant) error {
 				return map[bool]error{false: errJob}[succeeds]
 			}, opts...)
-			if succeeds {
+			if succeeds && !errors.Is(err, holdfast.ErrClosed) {
 				testutil.Check(t, err)
 			}
 			return result.Ran

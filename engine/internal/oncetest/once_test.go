@@ -22,6 +22,9 @@ type work = func(context.Context, *holdfast.Grant) error
 
 var errJob = errors.New("the job has failed")
 
+// errRevoke tells the work of [job.hold] to have its grant revoked.
+var errRevoke = errors.New("revoke the grant")
+
 func succeed(context.Context, *holdfast.Grant) error { return nil }
 func fail(context.Context, *holdfast.Grant) error    { return errJob }
 
@@ -42,8 +45,12 @@ type call struct {
 	calls int // of the function
 }
 
-func (j job) call(l *holdfast.FencedLocker, key string, fn work, opts ...holdfast.AcquireOption) (c call) {
-	c.RunResult, c.err = l.RunOnceFor(j.Context(), j.Name(), key, func(ctx context.Context, g *holdfast.Grant) error {
+func (j job) call(l *holdfast.FencedLocker, key string, fn work, opts ...holdfast.AcquireOption) call {
+	return j.callIn(j.Context(), l, key, fn, opts...)
+}
+
+func (j job) callIn(ctx context.Context, l *holdfast.FencedLocker, key string, fn work, opts ...holdfast.AcquireOption) (c call) {
+	c.RunResult, c.err = l.RunOnceFor(ctx, j.Name(), key, func(ctx context.Context, g *holdfast.Grant) error {
 		c.calls++
 		return fn(ctx, g)
 	}, opts...)
@@ -52,11 +59,23 @@ func (j job) call(l *holdfast.FencedLocker, key string, fn work, opts ...holdfas
 
 func (j job) check(c call, want holdfast.SkipReason, wantErr error) call {
 	j.Helper()
-	hasRun := want != ran && want != holdfast.SkippedBusy
+	hasRun := want != ran
 	if c.Skipped != want || c.Ran != (want == ran) || (c.calls == 1) != c.Ran || (c.Run != nil) != hasRun || !errors.Is(c.err, wantErr) {
 		j.Fatalf("got %+v after %d calls and error %v; want the reason %q and error %v", c.RunResult, c.calls, c.err, want, wantErr)
 	}
 	return c
+}
+
+// refused checks a call that did not run. outcome is that of the key's run, or "" if it has none.
+func (j job) refused(c call, want error, outcome string) {
+	j.Helper()
+	got := ""
+	if c.Run != nil {
+		got = c.Run.Outcome
+	}
+	if c.Ran || c.Skipped != "" || c.calls != 0 || got != outcome || !errors.Is(c.err, want) {
+		j.Fatalf("got %+v after %d calls and error %v; want the outcome %q and error %v", c.RunResult, c.calls, c.err, outcome, want)
+	}
 }
 
 // want runs work that succeeds on this host.
@@ -69,10 +88,13 @@ func (j job) want(key string, want holdfast.SkipReason, opts ...holdfast.Acquire
 func (j job) hold(key string) (finish func(error) call) {
 	started, result, done := make(chan struct{}), make(chan error), make(chan call, 1)
 	go func() {
-		done <- j.call(j.other, key, func(context.Context, *holdfast.Grant) error {
+		done <- j.call(j.other, key, func(_ context.Context, g *holdfast.Grant) error {
 			close(started)
 			select {
 			case err := <-result:
+				if err == errRevoke {
+					j.revoke(g.Token())
+				}
 				return err
 			case <-j.Context().Done():
 				return nil
@@ -106,7 +128,12 @@ type gateFunc func() error
 
 func (f gateFunc) Arm(context.Context, fence.Token) error { return f() }
 
-var retry, noWait = holdfast.RetryFailed(), holdfast.WaitAtMost(0)
+var (
+	retry     = holdfast.RetryFailed()
+	noWait    = holdfast.WaitAtMost(0)
+	shortWait = holdfast.WaitAtMost(50 * time.Millisecond)
+	longWait  = holdfast.WaitAtMost(time.Hour)
+)
 
 var onceCases = map[string]func(job){
 	"a key runs once": func(j job) {
@@ -121,7 +148,7 @@ var onceCases = map[string]func(job){
 	},
 	"an error is a failure": func(j job) {
 		j.check(j.call(j.other, "k", fail), ran, errJob)
-		j.want("k", holdfast.SkippedFailed)
+		j.refused(j.call(j.here, "k", succeed), holdfast.ErrClosed, "failed")
 		j.want("k", ran, retry)
 		if run := j.want("k", holdfast.SkippedSucceeded, retry).Run; run.Attempts != 2 {
 			j.Errorf("got the run %+v", run)
@@ -132,7 +159,7 @@ var onceCases = map[string]func(job){
 			if recovered := recover(); recovered != errJob {
 				j.Fatalf("recovered %v", recovered)
 			}
-			j.want("k", holdfast.SkippedFailed)
+			j.refused(j.call(j.here, "k", succeed), holdfast.ErrClosed, "failed")
 			j.want("k", ran, retry)
 		}()
 		j.call(j.other, "k", func(context.Context, *holdfast.Grant) error { panic(errJob) })
@@ -143,20 +170,38 @@ var onceCases = map[string]func(job){
 			j.call(j.other, "k", func(context.Context, *holdfast.Grant) error { runtime.Goexit(); return nil })
 		})
 		wg.Wait()
-		j.want("k", holdfast.SkippedFailed)
+		j.refused(j.call(j.here, "k", succeed), holdfast.ErrClosed, "failed")
 	},
 	"a skip inside the work is no skip of the call": func(j job) {
 		inner := &holdfast.Error{Op: "try", Kind: holdfast.ErrBusy}
 		j.check(j.call(j.here, "k", func(context.Context, *holdfast.Grant) error { return inner }), ran, inner)
 	},
-	"a running key is skipped": func(j job) {
+	"a retry meets a running key": func(j job) {
 		finish := j.hold("k")
-		j.want("k", holdfast.SkippedRunning)
+		j.want("k", holdfast.SkippedRunning, retry, noWait)
+		j.refused(j.call(j.here, "k", succeed, retry, shortWait), holdfast.ErrBusy, "running")
+		j.check(finish(nil), ran, nil)
+	},
+	"another goroutine runs the key": func(j job) {
+		j.here = j.other
+		finish := j.hold("k")
 		j.want("k", holdfast.SkippedRunning, noWait)
 		j.want("k", holdfast.SkippedRunning, retry, noWait)
-		j.want("k", holdfast.SkippedRunning, retry, holdfast.WaitAtMost(50*time.Millisecond))
-		j.check(j.call(j.other, "k", succeed), holdfast.SkippedRunning, nil)
-		j.check(finish(nil), ran, nil)
+		j.want("k", holdfast.SkippedRunning, holdfast.SkipRunning())
+		j.refused(j.call(j.here, "k", succeed), holdfast.ErrBusy, "running")
+		j.refused(j.call(j.here, "k", succeed, shortWait), holdfast.ErrBusy, "running")
+		await := j.queue("k", longWait)
+		finish(nil)
+		j.check(await(), holdfast.SkippedSucceeded, nil)
+	},
+	"the context of work that has ended is outside it": func(j job) {
+		var kept context.Context
+		j.check(j.call(j.here, "k", func(_ context.Context, g *holdfast.Grant) error {
+			kept = context.WithoutCancel(g.Context())
+			j.refused(j.callIn(kept, j.here, "k", succeed, retry), holdfast.ErrHeldByYou, "")
+			return nil
+		}), ran, nil)
+		j.check(j.callIn(kept, j.here, "k", succeed), holdfast.SkippedSucceeded, nil)
 	},
 	"another key is awaited": func(j job) {
 		finish := j.hold("monday")
@@ -179,10 +224,11 @@ var onceCases = map[string]func(job){
 	"a busy lock leaves the key unused": func(j job) {
 		j.check(j.call(j.here, "failed", fail), ran, errJob)
 		finish := j.hold("monday")
-		j.want("tuesday", holdfast.SkippedBusy, noWait)
-		j.want("tuesday", holdfast.SkippedBusy, holdfast.WaitAtMost(50*time.Millisecond))
-		j.want("failed", holdfast.SkippedBusy, retry, noWait)
-		j.check(j.call(j.other, "tuesday", succeed, noWait), holdfast.SkippedBusy, nil)
+		j.refused(j.call(j.here, "tuesday", succeed, noWait), holdfast.ErrBusy, "")
+		j.refused(j.call(j.here, "tuesday", succeed, shortWait), holdfast.ErrBusy, "")
+		j.refused(j.call(j.here, "failed", succeed, retry, noWait), holdfast.ErrBusy, "failed")
+		j.refused(j.call(j.here, "failed", succeed, retry, shortWait), holdfast.ErrBusy, "failed")
+		j.refused(j.call(j.other, "tuesday", succeed, noWait), holdfast.ErrBusy, "")
 		finish(nil)
 		j.want("tuesday", ran)
 		j.want("failed", ran, retry)
@@ -222,7 +268,7 @@ var onceCases = map[string]func(job){
 		finish := j.hold("k")
 		testutil.Check(j, j.other.Close(j.Context()))
 		j.check(finish(nil), ran, holdfast.ErrLost)
-		j.want("k", holdfast.SkippedLost)
+		j.refused(j.call(j.here, "k", succeed), holdfast.ErrClosed, "lost")
 		j.want("k", ran, retry)
 	},
 	"a revoked run is no success": func(j job) {
@@ -230,7 +276,7 @@ var onceCases = map[string]func(job){
 			j.revoke(g.Token())
 			return nil
 		}), ran, holdfast.ErrLost)
-		j.want("k", holdfast.SkippedLost)
+		j.refused(j.call(j.here, "k", succeed), holdfast.ErrClosed, "lost")
 		j.want("k", ran, retry)
 	},
 	"a maximum hold ends the run": func(j job) {
@@ -256,7 +302,7 @@ var onceCases = map[string]func(job){
 		var wg sync.WaitGroup
 		for i := range 12 {
 			wg.Go(func() {
-				c := j.call([]*holdfast.FencedLocker{j.here, j.other}[i%2], "k", succeed)
+				c := j.call([]*holdfast.FencedLocker{j.here, j.other}[i%2], "k", succeed, longWait)
 				calls.Add(int32(c.calls))
 				if c.err != nil {
 					j.Error(c.err)
@@ -283,6 +329,7 @@ var onceCases = map[string]func(job){
 				j.Errorf("option %d: got %+v", i, c)
 			}
 		}
+		j.refused(j.call(j.here, "k", succeed, retry, holdfast.SkipRunning()), holdfast.ErrInvalid, "")
 		if _, err := j.here.RunOnceFor(j.Context(), j.Name(), "k", nil); !errors.Is(err, holdfast.ErrInvalid) {
 			j.Errorf("without a function: %v", err)
 		}

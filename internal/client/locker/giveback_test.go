@@ -3,8 +3,6 @@ package locker_test
 import (
 	"context"
 	"errors"
-	"log/slog"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -161,9 +159,6 @@ func TestEndOfTheWaitBehindAHolderReportsTheGate(t *testing.T) {
 
 // It skipped its key as running, in silence, and nobody ran the job.
 func TestKeyThatIsHeldUnarmedIsNotRunning(t *testing.T) {
-	var log strings.Builder
-	defer slog.SetDefault(slog.Default())
-	slog.SetDefault(slog.New(slog.NewTextHandler(&log, nil)))
 	bubble(t, func(b *fixture) {
 		broken, healthy := b.host(), b.host()
 		var calls sync.WaitGroup
@@ -171,8 +166,8 @@ func TestKeyThatIsHeldUnarmedIsNotRunning(t *testing.T) {
 		calls.Go(func() { _, _ = broken.RunOnceFor(b.ctx, "x", "k", noWork, b.unreachable(time.Hour, ttl)) })
 		pass(0)
 		result, err := healthy.RunOnceFor(b.ctx, "x", "k", noWork, holdfast.WaitAtMost(time.Second))
-		if result.Skipped != holdfast.SkippedBusy || err != nil || !strings.Contains(log.String(), "may never run") {
-			b.Errorf("a short wait got %v and error %v, with the log %q", result, err, &log)
+		if result.Skipped != "" || !errors.Is(err, holdfast.ErrBusy) {
+			b.Errorf("a short wait got %v and error %v", result, err)
 		}
 		if result, err := healthy.RunOnceFor(b.ctx, "x", "k", noWork, holdfast.WaitAtMost(ttl)); !result.Ran || err != nil {
 			b.Errorf("a wait of one attempt got %v and error %v", result, err)

@@ -1,42 +1,97 @@
 package locker
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"os"
+	"time"
 
 	"holdfast/internal/client/runs"
 	"holdfast/internal/client/terms"
 )
 
-// AcquireOnce is [Client.Acquire] for a request with a key. It also waits through outages, and
-// returns neither a handle nor an error if the job is to be skipped. The run is then the one that
-// has the key, or nil if the lock stayed busy.
+// AcquireOnce is [Client.Acquire] for a request with a key. It also waits through outages. It
+// returns neither a handle nor an error only if the key has succeeded, or if it is running and the
+// caller skips a running key. The run is the key's, if that is why there is no handle.
+//
+// The first request waits behind other keys, and is refused once its own key is running. Only a
+// second request awaits that run, so the call knows that it must not take over.
 func (c *Client) AcquireOnce(ctx context.Context, req Request) (*Handle, *runs.Run, error) {
-	key := terms.Of(req.Extension).Run.Key
+	own := terms.Of(req.Extension).Run
+	if err := c.checkNesting(ctx, req.Lock, own.Key); err != nil {
+		return nil, nil, c.cfg.Errors.CallFailed("run", req.Lock, ErrHeldByYou, err)
+	}
 	h, err := c.acquireArmed(ctx, req, true)
-	if err == nil {
-		return h, nil, nil
-	}
 	run := runs.Of(err)
-	switch {
-	case run == nil && (!isBusy(err) || ctx.Err() != nil):
-		return nil, nil, err
-	case run == nil:
-		c.skipLogger().Warn("a key was skipped because its lock stayed busy, and may never run", "lock", req.Lock, "key", key, "error", err)
-	case run.Outcome == runs.Failed || run.Outcome == runs.Lost:
-		c.skipLogger().Warn("a key was skipped although its run did not succeed; RetryFailed would run it again",
-			"lock", req.Lock, "key", key, "outcome", run.Outcome)
+	if run == nil || isBusy(err) {
+		return h, run, err
 	}
-	return nil, run, nil
+	skipsRunning := own.SkipRunning || (req.wait != nil && req.wait.limit == 0)
+	hasTimeLeft := req.wait != nil && time.Now().Before(req.wait.end())
+	if run.Outcome == runs.Running && !skipsRunning && !own.RetryFailed && hasTimeLeft {
+		run, err = c.awaitRun(ctx, req, run)
+		if err != nil {
+			return nil, run, err
+		}
+	}
+	switch {
+	case run.Outcome == runs.Succeeded:
+		return nil, run, nil
+	case run.Outcome != runs.Running:
+		err = fmt.Errorf("%w; the work is not done: RetryFailed would run it again", &runs.UsedError{Run: *run})
+		return nil, run, c.cfg.Errors.CallFailed("run", req.Lock, ErrClosed, err)
+	case skipsRunning:
+		return nil, run, nil
+	}
+	return nil, run, c.cfg.Errors.CallFailed("run", req.Lock, ErrBusy, stillRunning(req, run))
 }
 
-// skipLogger is for work that may never be done, which must be visible without any set-up.
-func (c *Client) skipLogger() *slog.Logger {
-	if c.ownLogger {
-		return c.cfg.Logger
+// checkNesting fails inside the key's own work, which cannot end before the call does.
+func (c *Client) checkNesting(ctx context.Context, lock, key string) error {
+	if h := c.enclosing(ctx, lock); h != nil && h.key == key && h.Err() == nil {
+		return fmt.Errorf("key %q is being run by the code that is asking for it: locks are not reentrant", key)
 	}
-	return slog.Default()
+	if os.Getenv("HOLDFAST_LOCK") == lock && os.Getenv("HOLDFAST_ONCE_FOR") == key {
+		return fmt.Errorf("'holdfast run' started this process for key %q, and locks are not reentrant: remove one of the two calls", key)
+	}
+	return nil
+}
+
+// awaitRun waits for the end of a run, and returns the key's latest state. That is still running
+// if the request's wait has ended first.
+func (c *Client) awaitRun(ctx context.Context, req Request, seen *runs.Run) (*runs.Run, error) {
+	// A scheduler whose threads fill with such calls must be able to tell why, without any set-up.
+	cmp.Or(c.Logger(), slog.Default()).Warn("waiting for the outcome of a running key; a scheduler should pass SkipRunning",
+		"lock", req.Lock, "key", seen.Key, "label", seen.Label, "host", seen.Host)
+	t := terms.Of(req.Extension)
+	t.Run = &runs.Request{Key: t.Run.Key, Remember: t.Run.Remember, AwaitOutcome: true, SeenRunning: true}
+	req.Extension = &t
+	h, err := c.obtainWithin(ctx, req)
+	switch run := runs.Of(err); {
+	case err == nil:
+		h.releaseUnused(ctx)
+		lost := *seen
+		lost.Outcome = runs.Lost
+		err = fmt.Errorf("the run of key %q on %q has vanished, as in a failover, and may have done part of its work", seen.Key, seen.Host)
+		return &lost, c.cfg.Errors.CallFailed("run", req.Lock, ErrClosed, &runs.UsedError{Run: lost, Err: err})
+	case run != nil:
+		return run, nil
+	case isBusy(err) && ctx.Err() == nil:
+		return seen, nil
+	}
+	return seen, &runs.UsedError{Run: *seen, Err: err}
+}
+
+// stillRunning explains why a call gives up on a running key.
+func stillRunning(req Request, run *runs.Run) error {
+	advice := "pass WaitAtMost to await its outcome, or SkipRunning to skip it"
+	if req.wait != nil {
+		advice = fmt.Sprintf("the wait of %v is over", req.wait.limit)
+	}
+	return &runs.UsedError{Run: *run, Err: fmt.Errorf("key %q is being run by %q on %q: %s", run.Key, run.Label, run.Host, advice)}
 }
 
 func isBusy(err error) bool { return errors.Is(err, ErrBusy) || errors.Is(err, ErrHeldByYou) }
@@ -57,8 +112,14 @@ func (c *Client) try(ctx context.Context, req Request) (*Handle, error) {
 	t.Run = &withoutRetry
 	req.Extension = &t
 	h, secondErr := c.obtain(ctx, &req)
-	if run := runs.Of(secondErr); secondErr == nil || run != nil && (run.Outcome == runs.Running || run.Outcome == runs.Succeeded) {
-		return h, secondErr
+	switch run := runs.Of(secondErr); {
+	case secondErr == nil:
+		return h, nil
+	case run == nil:
+		return nil, err
+	case run.Outcome == runs.Running || run.Outcome == runs.Succeeded:
+		return nil, secondErr
+	default: // the request would have repeated that run, if it had got the lock
+		return nil, &runs.UsedError{Run: *run, Err: err}
 	}
-	return nil, err
 }

@@ -38,7 +38,7 @@ func (a *armer) refund(ctx context.Context, h *Handle) refundResult {
 }
 
 func (h *Handle) requestRefund(ctx context.Context) refundResult {
-	if !h.hasKey && h.period == nil {
+	if h.key == "" && h.period == nil {
 		return refunded
 	}
 	call, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.s.c.releaseTimeout())
@@ -47,7 +47,7 @@ func (h *Handle) requestRefund(ctx context.Context) refundResult {
 	switch periods, ok := h.s.ds.(runs.PeriodRefunder); {
 	case h.run != nil:
 		err = h.run.session.RefundRun(call, h.run.token)
-	case ok && !h.hasKey:
+	case ok && h.key == "":
 		err = periods.RefundPeriod(call, *h.period)
 	default:
 		return cannotRefund

@@ -192,7 +192,10 @@ func (s *session) grant(a *watchdog.Action, g *driver.Grant) {
 	w := s.takeWaiter(a.Request)
 	t := terms.Of(w.extension)
 	w.h = &Handle{s: s, id: g.ID, lock: w.lock, token: g.Token, values: w.values, lockDelay: t.LockDelay, hasOutcome: t.RecordsOutcome()}
-	w.h.hasKey, w.h.wasQueued = t.Run != nil, w.queued.Load()
+	w.h.wasQueued = w.queued.Load()
+	if t.Run != nil {
+		w.h.key = t.Run.Key
+	}
 	if t.OncePer > 0 && !t.RetryFailed {
 		w.h.period = new(g.Token) // also for a locker that hides tokens
 	}

@@ -40,6 +40,8 @@ type Request struct {
 	RetryFailed  bool
 	Remember     time.Duration // 0 selects the default
 	AwaitOutcome bool          // wait while the key is running
+	SeenRunning  bool          // the caller only awaits that outcome, and needs no place in the queue
+	SkipRunning  bool          // a running key is no error; only the locker reads it
 	Schedule     string        // as in [Run]
 	// TakeOver, if not nil, receives the session of the grant. The caller then confirms the run
 	// itself, because it has more to prepare than the gates of the acquire.

@@ -143,6 +143,8 @@ func (t *Terms) Check() error {
 		return nil
 	case t.OncePer > 0 || t.Shared || t.Limit > 1:
 		return errors.New("option OnceFor with OncePer, Shared or Limit: a key needs a plain, exclusive lock")
+	case t.Run.SkipRunning && t.Run.RetryFailed:
+		return errors.New("option SkipRunning with RetryFailed, which waits to take over: choose one")
 	case t.Run.Remember != 0 && t.Run.Remember < time.Second:
 		return fmt.Errorf("option Remember %v: want 0, or at least 1s", t.Run.Remember)
 	}
