@@ -5,6 +5,7 @@ Usage: adapter.py sync|async TTL_MS LABEL
 
 import asyncio
 import concurrent.futures
+import contextlib
 import functools
 import gc
 import json
@@ -287,10 +288,12 @@ class SyncAdapter:
             while request.serve(self.inboxes[request.id].get()):
                 pass
         except WorkFailed as error:
-            request.held.release(failed=True)
+            with contextlib.suppress(holdfast.LockLost):
+                request.held.release(failed=True)
             return request.exit(error)
         if request.held:
-            request.held.release()
+            with contextlib.suppress(holdfast.LockLost):
+                request.held.release(failed=False)
             request.exit_handle()
 
     def abandon(self, id: int) -> None:
@@ -391,10 +394,12 @@ class AsyncAdapter:
                 pass
         except (Exception, asyncio.CancelledError) as error:
             if request.held:
-                await request.held.release_async(failed=True)
+                with contextlib.suppress(holdfast.LockLost):
+                    await request.held.release_async(failed=True)
             return request.exit(error)
         if request.held:
-            await request.held.release_async()
+            with contextlib.suppress(holdfast.LockLost):
+                await request.held.release_async(failed=False)
             request.exit_handle()
 
     async def campaign(self, command: Message) -> None:

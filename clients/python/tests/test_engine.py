@@ -37,7 +37,7 @@ def test_the_cli_and_python_exclude_each_other(
     assert grant.token_number == int(token.partition("@")[0]) + 1
     rival = ("run", name, "--no-wait", "--", "echo", "ran")
     assert cli(*rival, released=released, check=False).stdout == ""
-    grant.release()
+    grant.release(failed=False)
     assert cli(*rival, released=released).stdout == "ran\n"
 
 
@@ -80,7 +80,7 @@ def test_waiters_skip_a_key_as_soon_as_it_runs(lockdb, client, other, pool):
             lockdb.await_waiters("a", len(calls))
     assert calls[2].exception(PATIENCE).run.outcome == "running"
     for call in calls[:2]:
-        call.result(PATIENCE).release()
+        call.result(PATIENCE).release(failed=False)
 
 
 @pytest.fixture

@@ -75,7 +75,8 @@ def test_a_grant_counts_only_after_a_write(lockdb, client, other, pool):
     successor = waiter.result(PATIENCE)
     assert lockdb.sql(last_locker) != granter
     successor.release()
-    grant.release()
+    with pytest.raises(holdfast.LockLost):
+        grant.release()
 
 
 @contextlib.contextmanager
@@ -136,7 +137,11 @@ def test_a_lone_caller_learns_of_losses_and_survives_faults(lockdb, connect):
         for waits_for_keepalive in (True, False):
             grant = borrow(client)
             admin.execute(f"UPDATE {REQUESTS} SET state = 'over'")
-            assert not waits_for_keepalive or grant.wait_lost(PATIENCE)
+            if waits_for_keepalive:
+                assert grant.wait_lost(PATIENCE)
+            else:
+                with pytest.raises(holdfast.LockLost, match="revoked"):
+                    grant.release()
             grant.release()
             with pytest.raises(holdfast.LockLost, match="revoked"):
                 grant.check()

@@ -241,7 +241,7 @@ def test_concurrent_first_use_with_strict_defaults(lockdb, connect, pool):
     def work(number):
         # Different addresses share no connection, like different processes.
         client = connect(engine=f"{lockdb.address}?application_name={number}")
-        return sum(client.run_once_for("\\'ö", str(key), id) for key in range(5))
+        return sum(client.run_once_for("\\'ö", key, id, wait=600) for key in "01234")
 
     for default in (
         "default_transaction_isolation = serializable",

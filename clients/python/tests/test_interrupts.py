@@ -88,13 +88,12 @@ def use_handle(acquire):
         raise
 
 
-@pytest.mark.filterwarnings("error:the grant of:ResourceWarning")
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize(
     "kind", ["block", "async", *in_full_tier("set", "handle", "busy", "new")]
 )
 def test_an_exception_at_every_line_leaves_nothing_held(
-    connect, other, server, name, kind
+    connect, other, server, name, kind, caplog
 ):
     client = connect(ttl=12)
     anchor = client.acquire(name + " anchor")
@@ -136,6 +135,7 @@ def test_an_exception_at_every_line_leaves_nothing_held(
     later = time.monotonic() + anchor.remaining() + 1
     until(lambda: anchor.check() or time.monotonic() + anchor.remaining() > later)
     anchor.release()
+    assert "garbage-collected" not in caplog.text
 
 
 def test_real_signals_never_stop_the_client(server, name):

@@ -1,7 +1,6 @@
 """The outcomes of jobs, and elections that survive their work's errors."""
 
 import asyncio
-import contextlib
 import pickle
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -60,7 +59,8 @@ def test_run_once_for_that_does_not_wait(client, other, name):
 def test_run_once_for_reports_a_lock_delay(client, other, server, name):
     delayed = other.acquire(name, lock_delay=3600)
     take_away(server, name)
-    delayed.release()
+    with pytest.raises(holdfast.LockLost):
+        delayed.release()
     with pytest.raises(holdfast.Closed):
         client.run_once_for(name, "tuesday", print, wait=0)
 
@@ -82,24 +82,6 @@ def test_an_exit_is_a_failure(client, name, code, caplog):
     until(lambda: "exit with status 0" in caplog.text)
 
 
-@pytest.mark.parametrize(
-    "raises, failed, outcome",
-    [(True, None, "failed"), (False, None, "succeeded"), (True, False, "succeeded")],
-)
-def test_a_release_in_finally_sees_the_error(client, name, raises, failed, outcome):
-    try:
-        raise OSError("not an error of the job")
-    except OSError:
-        grant = client.acquire(name, once_for="monday", retry_failed=True)
-        with contextlib.suppress(KeyError):
-            try:
-                if raises:
-                    raise KeyError
-            finally:
-                grant.release(failed=failed)
-    assert last_run(client, name).outcome == outcome
-
-
 def test_a_job_that_closes_its_client_can_finish(client, other, name):
     with client.lock(name, once_for="monday") as grant:
         client.close(grace=PATIENCE)  # as a signal handler does
@@ -113,7 +95,7 @@ def test_close_waits_for_the_handle_of_a_job(client, other, server, name, pool):
     server.await_waiters(name, 1)
     closing = pool.submit(client.close, grace=PATIENCE)
     assert isinstance(waiter.exception(PATIENCE), holdfast.Invalid)
-    grant.release()
+    grant.release(failed=False)
     closing.result(PATIENCE)
     assert last_run(other, name).outcome == "succeeded"
 

@@ -2,11 +2,8 @@
 
 import asyncio
 import contextlib
-import functools
 import inspect
-import sys
 import threading
-import types
 from concurrent.futures import Future
 from unittest import mock
 
@@ -20,7 +17,11 @@ import holdfast.testing
 from holdfast._runtime.callbacks import await_callbacks
 
 both_outcomes = pytest.mark.parametrize("fails", [False, True], ids=["ok", "fails"])
-every_way = pytest.mark.parametrize("way", WAYS, ids=lambda way: way.run.__name__)
+SHARING_WAYS = [way for way in WAYS if way.may_share]
+
+
+def each(ways):
+    return pytest.mark.parametrize("way", ways, ids=lambda way: way.run.__name__)
 
 
 @pytest.fixture(scope="module")
@@ -124,7 +125,7 @@ def check_each_ends_its_own_grant(start, way, lock, fails, count_holders):
 
 @pytest.mark.parametrize("backend", ["server", "double"])  # the engine has no permits
 @both_outcomes
-@every_way
+@each(SHARING_WAYS)
 def test_a_holder_ends_its_own_grant(client, name, start, caplog, way, fails):
     # A wrapper's exit was matched to an entry by the address of a dead frame, and
     # an exit without a match released the oldest grant.
@@ -135,9 +136,7 @@ def test_a_holder_ends_its_own_grant(client, name, start, caplog, way, fails):
     assert warnings_of(caplog, name) == []
 
 
-@pytest.mark.parametrize(
-    "way", [way for way in WAYS if way.uses_block], ids=lambda way: way.run.__name__
-)
+@each([way for way in SHARING_WAYS if way.uses_block])
 def test_a_holder_ends_its_own_lock_set(client, name, start, way):
     lock = Lock(client, name, is_set=True, shared=True)
     check_each_ends_its_own_grant(
@@ -147,112 +146,74 @@ def test_a_holder_ends_its_own_lock_set(client, name, start, way):
 
 @pytest.mark.parametrize("backend", ["server", "double", *in_full_tier(VARIANTS[0])])
 @both_outcomes
-@every_way
+@each(WAYS)
 def test_a_job_records_its_outcome(client, name, start, caplog, way, fails):
-    # The release looked for the exception in its own task, which had none.
+    # `ExitStack.close` recorded a success for a job that had raised.
     holder = start(way, Lock(client, name, once_for="monday"))
     holder.leave(fails)
     assert not is_held(holder.grant)
-    is_seen = fails and not way.warning
-    assert outcome(client, name) == ("failed" if is_seen else "succeeded")
-    warnings = warnings_of(caplog, name)
-    # Another thread cannot tell a success from a failure, so it warns of both.
-    if way.warning == "failed=" or (way.warning and fails):
-        assert len(warnings) == 1 and way.warning in warnings[0]
-    else:
-        assert warnings == []
+    assert outcome(client, name) == ("failed" if fails else "succeeded")
+    if not fails:
+        assert warnings_of(caplog, name) == []
 
 
-def test_a_release_that_needs_failed_warns_once(client, name, caplog):
-    for key in ("monday", "tuesday"):
-        in_new_thread(client.acquire(name, once_for=key).release)
-    assert len(warnings_of(caplog, name)) == 1
-
-
-def test_an_older_exception_does_not_fail_a_job_from_another_thread(client, name):
-    async def job():
-        try:
-            raise OSError("not an error of the job")
-        except OSError:
-            grant = await asyncio.to_thread(client.acquire, name, once_for="monday")
-            await asyncio.shield(grant.release_async())
-
-    asyncio.run(job())
-    assert outcome(client, name) == "succeeded"
-
-
-def test_a_repeated_release_does_not_warn(client, name, caplog):
+@pytest.mark.parametrize("is_async", [False, True])
+def test_the_release_of_a_job_needs_its_outcome(client, name, is_async):
+    # It guessed a success once the job's exception had been handled.
     grant = client.acquire(name, once_for="monday")
-    grant.release()
-    in_new_thread(grant.release)
-    assert warnings_of(caplog, name) == []
+    with pytest.raises(holdfast.Invalid, match="failed=True or failed=False"):
+        asyncio.run(grant.release_async()) if is_async else grant.release()
+    assert outcome(client, name) == "failed"
+    grant.release()  # a repetition has no outcome to give
 
 
-def test_a_shielded_release_returns_the_period_of_a_failed_job(client, name):
-    async def job():
-        grant = await client.acquire_async(name, once_per=3600, retry_failed=True)
-        try:
-            raise JobError
-        finally:
-            await asyncio.shield(grant.release_async())
-
-    with pytest.raises(JobError):
-        asyncio.run(job())
-    client.acquire(name, once_per=3600, retry_failed=True).release()
+def test_a_release_without_an_outcome_returns_the_period(client, name):
+    options = {"once_per": 3600, "retry_failed": True}
+    with pytest.raises(holdfast.Invalid, match="failed="):
+        client.acquire(name, **options).release()
+    client.acquire(name, **options).release(failed=False)
+    with pytest.raises(holdfast.Closed):
+        client.acquire(name, **options)
 
 
-def test_a_periodic_job_begins_at_the_call_that_another_task_awaits(client, name):
-    async def job():
-        options = {"once_per": 3600, "retry_failed": True}
-        grant = await asyncio.create_task(client.acquire_async(name, **options))
-        try:
-            raise JobError
-        finally:
-            await asyncio.shield(grant.release_async())
-
-    with pytest.raises(JobError):
-        asyncio.run(job())
-    client.acquire(name, once_per=3600, retry_failed=True).release()
-
-
-def test_a_frame_at_a_reused_address_is_not_the_one_that_entered(client, name):
-    block = client.lock(name, limit=2)
-    frames = []
-
-    def timed(step, wanted_address=None):
-        """Run the step, unless this call's frame has another address."""
-        frames.append(sys._getframe())
-        if wanted_address in (None, id(frames[-1])):
-            return step(), True
-        return None, False
-
-    leave = functools.partial(holdfast.Block.__exit__, block, None, None, None)
-    theirs, _ = in_new_thread(timed, block.__enter__)
-    mine = block.__enter__()
-    address = id(frames.pop())
-    if not any(timed(leave, address)[1] for _ in range(100_000)):
-        leave()  # some other object has taken the address
-    assert is_held(theirs) and not is_held(mine)
-    leave()
-
-
-@pytest.mark.parametrize("wrap", [lambda block: block, Wrapper, IndirectWrapper])
-def test_nested_holders_leave_from_the_inside(client, name, wrap):
+def test_nested_holders_leave_from_the_inside(client, name):
     block = client.lock(name, limit=4)
-    with wrap(block) as first, contextlib.ExitStack() as outer:
-        second = outer.enter_context(wrap(block))
-        with wrap(block) as third:
+    with block as first, contextlib.ExitStack() as outer:
+        second = outer.enter_context(block)
+        with Wrapper(block) as third:
             with contextlib.ExitStack() as inner:
-                fourth = inner.enter_context(wrap(block))
+                fourth = inner.enter_context(block)
             assert is_held(third) and not is_held(fourth)
         assert is_held(second) and not is_held(third)
         outer.close()
         assert is_held(first) and not is_held(second)
 
 
+@pytest.mark.parametrize("wrap", [Wrapper, IndirectWrapper])
+def test_an_ambiguous_entry_is_refused(client, name, wrap):
+    # The exit ranked stack frames, and could release the other entry's grant.
+    block = client.lock(name, limit=2)
+
+    async def nest():
+        async with wrap(block) as grant:
+            with pytest.raises(holdfast.Invalid, match="once for each use"):
+                async with wrap(block):
+                    pytest.fail("the block ran")
+            assert is_held(grant)
+
+    with wrap(block) as grant:
+        with pytest.raises(holdfast.Invalid, match="once for each use"), wrap(block):
+            pytest.fail("the block ran")
+        with wrap(client.lock(name, limit=2)):
+            assert is_held(grant)
+    asyncio.run(nest())
+    with wrap(block):
+        assert len(client.inspect(name).holders) == 1
+
+
 @pytest.mark.backends("psycopg2")
 @pytest.mark.parametrize("wrap", [Wrapper, IndirectWrapper])
-def test_a_revoked_holder_leaves_its_successor_alone(client, server, name, wrap):
+def test_a_revoked_holder_leaves_its_successor_alone(client, server, name, pool, wrap):
     block = client.lock(name, wait=PATIENCE)
 
     def user():
@@ -261,40 +222,28 @@ def test_a_revoked_holder_leaves_its_successor_alone(client, server, name, wrap)
 
     revoked = user()
     successor = user()
-    in_new_thread(next, revoked)
+    next(revoked)
     server.revoke(name, now=True)
-    grant = next(successor)
+    grant = pool.submit(next, successor).result(PATIENCE)
     with pytest.raises(holdfast.LockLost, match="revoked"):
         next(revoked)
     assert is_held(grant)
     assert next(successor, None) is None and server.is_free(name)
 
 
-def test_an_unmatched_exit_ends_the_oldest_grant_and_warns(client, name, caplog):
+def test_an_ambiguous_exit_releases_nothing(client, name):
+    # It released the oldest grant, whose work could still be running.
     block = client.lock(name, limit=3)
     with block as own:
         oldest = in_new_thread(block.__enter__)
-        newest = in_new_thread(block.__enter__)
+        newest = block.__enter__()
+        with pytest.raises(holdfast.Invalid, match="once for each use"):
+            in_new_thread(block.__exit__, None, None, None)
+        assert is_held(own) and is_held(newest) and is_held(oldest)
+        block.__exit__(None, None, None)
+        assert is_held(oldest) and not is_held(newest)
         in_new_thread(block.__exit__, None, None, None)
-        assert is_held(own) and is_held(newest) and not is_held(oldest)
-        in_new_thread(block.__exit__, None, None, None)
-        assert is_held(own) and not is_held(newest)
-    (warning,) = warnings_of(caplog, name)
-    assert "call lock() once for each use" in warning
-
-
-def test_a_thread_with_a_reused_id_is_not_the_one_that_entered(
-    client, name, pool, monkeypatch
-):
-    block = client.lock(name, limit=2)
-    oldest = pool.submit(block.__enter__).result(PATIENCE)
-    # The system may give a new thread the ID of one that has ended.
-    same_id = types.SimpleNamespace(get_ident=lambda: 1)
-    monkeypatch.setattr("holdfast._runtime.scope.threading", same_id)
-    newest = in_new_thread(block.__enter__)
-    in_new_thread(block.__exit__, None, None, None)
-    assert is_held(newest) and not is_held(oldest)
-    block.__exit__(None, None, None)
+        assert is_held(own) and not is_held(oldest)
 
 
 @pytest.mark.parametrize(
@@ -303,7 +252,6 @@ def test_a_thread_with_a_reused_id_is_not_the_one_that_entered(
         (holdfast.Grant, "release_async"),
         (holdfast.LockSet, "release_async"),
         (holdfast.Client, "acquire_async"),
-        (holdfast.Block, "__aenter__"),
         (holdfast.Block, "__aexit__"),
     ],
 )

@@ -1,11 +1,9 @@
 """Acquiring, releasing and losing single locks."""
 
 import contextlib
-import gc
 import pickle
 import queue
 import threading
-import time
 from datetime import timedelta
 
 import pytest
@@ -90,7 +88,7 @@ def test_once_per(client, name):
     with pytest.raises(ZeroDivisionError):
         with client.lock(name, once_per=3600, retry_failed=True):
             raise ZeroDivisionError
-    client.acquire(name, once_per=3600, retry_failed=True).release()
+    client.acquire(name, once_per=3600, retry_failed=True).release(failed=False)
     with pytest.raises(holdfast.Closed) as caught:
         client.acquire(name, once_per=3600)
     assert 3000 < pickle.loads(pickle.dumps(caught.value)).opens_in <= 3240
@@ -178,27 +176,6 @@ def acquire_despite_stalls(client, name, **options):
         return client.acquire(name, **options)
     except (holdfast.Unavailable, holdfast.LockLost):
         return None
-
-
-def test_a_dropped_grant_warns_and_is_lost(client, server, name):
-    grant, causes = client.acquire(name), queue.Queue()
-    grant.on_lost(lambda error: causes.put(error.cause))
-    with pytest.warns(ResourceWarning, match="without a release"):
-        del grant
-        gc.collect()
-    assert causes.get(timeout=PATIENCE) == "dropped"
-    assert not server.is_free(name)
-
-
-@pytest.mark.filterwarnings("ignore::ResourceWarning")
-@pytest.mark.needs_server
-def test_a_dropped_grant_is_released_after_its_ttl_and_lock_delay(connect, name):
-    """Its release after one TTL counted as the owner's confirmation."""
-    client, start = connect(ttl=2), time.monotonic()
-    until(lambda: acquire_despite_stalls(client, name, lock_delay=1))
-    gc.collect()
-    connect().acquire(name, wait=PATIENCE).release()
-    assert time.monotonic() - start >= 2.9
 
 
 @pytest.mark.needs_server

@@ -189,44 +189,26 @@ def test_a_block_that_is_entered_by_hand_outlives_its_exit_method(client, name):
     block.__exit__(None, None, None)
 
 
-@pytest.mark.filterwarnings("ignore::ResourceWarning")
-@pytest.mark.parametrize("how", ["raises", "cancelled", "gathered", "callback"])
-def test_a_grant_that_a_task_drops_is_reported(client, name, caplog, how):
-    causes = queue.Queue()
-
-    async def acquire():
-        grant = await client.acquire_async(name)
-        grant.on_lost(lambda error: causes.put(error.cause))
-        return grant
-
-    async def work():
-        if how == "gathered":
-            await asyncio.gather(acquire(), client.acquire_async(""))
-        grant = await acquire()
-        if how == "callback":
-            grant.on_lost(lambda error: grant.release())
-        elif how == "cancelled":
-            asyncio.current_task().cancel()
-            await asyncio.sleep(PATIENCE)
-        raise KeyError
-
-    async def main():
-        await asyncio.gather(work(), return_exceptions=True)
-        await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
-
-    asyncio.run(main())
-    until(lambda: gc.collect() >= 0 and not causes.empty())
-    assert causes.get() == "dropped"
-    until(lambda: name in caplog.text and "garbage-collected" in caplog.text)
+def test_a_grant_that_is_not_kept_keeps_its_lock(connect, server, name, caplog):
+    """Its lock was freed after a TTL, under the running program."""
+    client, causes = connect(), queue.Queue()
+    client.acquire(name).on_lost(lambda error: causes.put(error.cause))
+    until(lambda: gc.collect() >= 0 and "garbage-collected" in caplog.text)
+    client.acquire(name + " 2").release()  # the worker has handled the collection
+    assert causes.empty() and not server.is_free(name)
+    client.close()
+    assert causes.get(timeout=PATIENCE) == "closed"
+    until(lambda: server.is_free(name))
 
 
-def test_the_release_reveals_a_revocation(client, server, name, caplog):
+@pytest.mark.parametrize("is_async", [False, True])
+def test_the_release_reveals_a_revocation(client, server, name, is_async):
+    """It returned normally, so the program took its work for protected."""
     grant = client.acquire(name)
     server.revoke(name, now=True)
-    grant.release()
     with pytest.raises(holdfast.LockLost, match="revoked"):
-        grant.check()
-    until(lambda: name in caplog.text)
+        asyncio.run(grant.release_async()) if is_async else grant.release()
+    grant.release()
 
 
 @pytest.mark.needs_server

@@ -1,7 +1,6 @@
 """A caller gets its wait, and a host that cannot arm leaves the lock to others."""
 
 import asyncio
-import contextlib
 import http.server
 import os
 import threading
@@ -295,22 +294,6 @@ def test_the_lock_is_kept_if_the_service_cannot_refund(name, pool, front, monkey
         front.status = 204
         waiting.result(PATIENCE)
     assert len(done) == 1 and len(set(front.tokens())) == 1
-
-
-def test_an_unconfirmed_run_elsewhere_is_no_skip(name, pool, front):
-    """Before cluster version 10, a key also runs while its holder fails to arm."""
-    service = holdfast.testing.Service()
-
-    def try_key():
-        with contextlib.suppress(holdfast.Closed):
-            return other.acquire(name, once_for="monday")
-
-    with service.client() as client, service.client() as other:
-        waiting = pool.submit(call, "key", client, name, id, HttpGate(front.url), 2)
-        until(lambda: front.requests)
-        grant = until(try_key)
-        assert isinstance(waiting.exception(PATIENCE), holdfast.Unavailable)
-        grant.release()
 
 
 def test_a_session_that_ends_while_arming_costs_no_work(client, server, name):

@@ -35,16 +35,16 @@ class Lock:
 class Way(NamedTuple):
     run: object
     uses_block: bool
-    # What the client says if the job's exception cannot reach the release.
-    warning: str
+    # Whether the client can tell its exit from those of the block's other holders.
+    may_share: bool
 
 
 WAYS = []
 
 
-def way(uses_block=True, warning=""):
+def way(uses_block=True, may_share=True):
     def register(run):
-        WAYS.append(Way(run, uses_block, warning))
+        WAYS.append(Way(run, uses_block, may_share))
         return run
 
     return register
@@ -140,7 +140,7 @@ def generator_across_threads(lock, work):
         work(grant)
 
 
-@way()
+@way(may_share=False)
 def two_wrappers_across_threads(lock, work):
     with across_threads(generator(IndirectWrapper(lock.block))) as grant:
         work(grant)
@@ -164,13 +164,30 @@ def exit_stack_across_threads(lock, work):
         work(in_new_thread(stack.enter_context, lock.block))
 
 
-@way(warning="ExitStack.close")
+@way()
 def exit_stack_closed_in_finally(lock, work):
     stack = contextlib.ExitStack()
     try:
         work(stack.enter_context(lock.block))
     finally:
         stack.close()
+
+
+@way()
+def generator_in_a_stack_closed_in_finally(lock, work):
+    stack = contextlib.ExitStack()
+    try:
+        work(stack.enter_context(generator(lock.block)))
+    finally:
+        stack.close()
+
+
+@way()
+def exit_stack_inside_an_older_handler(lock, work):
+    try:
+        raise OSError("not an error of the job")
+    except OSError:
+        exit_stack_closed_in_finally(lock, work)
 
 
 @way()
@@ -202,7 +219,7 @@ async def wrapper_with_other_tasks(lock, work):
         await work(grant)
 
 
-@way()
+@way(may_share=False)
 async def wrapper_left_in_another_task(lock, work):
     class Shielded(Wrapper):
         def __aexit__(self, *error):
@@ -219,69 +236,22 @@ async def async_exit_stack(lock, work):
 
 
 @way()
+async def async_exit_stack_closed_in_finally(lock, work):
+    stack = contextlib.AsyncExitStack()
+    try:
+        await work(await stack.enter_async_context(lock.block))
+    finally:
+        await stack.aclose()
+
+
+@way()
 async def async_exit_stack_filled_by_another_task(lock, work):
     async with contextlib.AsyncExitStack() as stack:
         await work(await asyncio.create_task(stack.enter_async_context(lock.block)))
 
 
 @way(uses_block=False)
-def release_in_finally(lock, work):
-    grant = lock.acquire()
-    try:
-        work(grant)
-    finally:
-        grant.release()
-
-
-@way(uses_block=False)
-def release_as_callback(lock, work):
-    with contextlib.ExitStack() as stack:
-        grant = lock.acquire()
-        stack.callback(grant.release)
-        work(grant)
-
-
-@way(uses_block=False)
-def callback_registered_in_except(lock, work):
-    grant = lock.acquire()
-    with contextlib.ExitStack() as stack:
-        try:
-            raise TimeoutError("the job recovers from this")
-        except TimeoutError:
-            stack.callback(grant.release)
-        work(grant)
-
-
-@way(uses_block=False)
-def release_in_a_new_event_loop(lock, work):
-    grant = lock.acquire()
-    try:
-        work(grant)
-    finally:
-        asyncio.run(grant.release_async())
-
-
-@way(uses_block=False, warning="failed=")
 def release_in_another_thread(lock, work):
-    grant = lock.acquire()
-    try:
-        work(grant)
-    finally:
-        in_new_thread(grant.release)
-
-
-@way(uses_block=False, warning="failed=")
-def acquire_and_release_in_one_pooled_thread(lock, work):
-    with ThreadPoolExecutor(1) as pool:
-        grant = pool.submit(lock.acquire).result()
-        try:
-            work(grant)
-        finally:
-            pool.submit(grant.release).result()
-
-
-@way(uses_block=False)
-def another_thread_is_told_the_outcome(lock, work):
     grant = lock.acquire()
     failed = True
     try:
@@ -292,61 +262,11 @@ def another_thread_is_told_the_outcome(lock, work):
 
 
 @way(uses_block=False)
-async def async_callback_registered_in_except(lock, work):
+async def shielded_release(lock, work):
     grant = await lock.acquire_async()
-    async with contextlib.AsyncExitStack() as stack:
-        try:
-            raise TimeoutError("the job recovers from this")
-        except TimeoutError:
-            stack.push_async_callback(grant.release_async)
-        await work(grant)
-
-
-@way(uses_block=False)
-async def release_called_early_and_awaited_in_finally(lock, work):
-    grant = await lock.acquire_async()
-    release = grant.release_async()
+    failed = True
     try:
         await work(grant)
+        failed = False
     finally:
-        await release
-
-
-@way(uses_block=False)
-async def other_tasks_inside_an_older_handler(lock, work):
-    try:
-        raise OSError("not an error of the job")
-    except OSError:
-        grant = await asyncio.create_task(lock.acquire_async())
-        try:
-            await work(grant)
-        finally:
-            await asyncio.shield(grant.release_async())
-
-
-def in_finally(name, release, warning=""):
-    """Register a task that awaits `release(grant)` after its work."""
-
-    async def run(lock, work):
-        grant = await lock.acquire_async()
-        try:
-            await work(grant)
-        finally:
-            await release(grant)
-
-    run.__name__ = name
-    way(uses_block=False, warning=warning)(run)
-
-
-async def clean_up(grant):
-    await grant.release_async()
-
-
-in_finally("await", lambda grant: grant.release_async())
-in_finally("helper", clean_up)
-in_finally("shield", lambda grant: asyncio.shield(grant.release_async()))
-in_finally("gather", lambda grant: asyncio.gather(grant.release_async()))
-in_finally("wait_for", lambda grant: asyncio.wait_for(grant.release_async(), PATIENCE))
-in_finally("create_task", lambda grant: asyncio.create_task(grant.release_async()))
-in_finally("shielded_helper", lambda grant: asyncio.shield(clean_up(grant)), "failed=")
-in_finally("to_thread", lambda grant: asyncio.to_thread(grant.release), "failed=")
+        await asyncio.shield(grant.release_async(failed=failed))

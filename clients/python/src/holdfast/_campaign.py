@@ -7,14 +7,14 @@ from collections.abc import Awaitable, Callable, Iterator
 from typing import TypeVar
 
 from ._block import Block
-from ._grant import Grant
+from ._grant import Grant, is_stale
 from ._runtime.callbacks import warn
 from ._runtime.signals import blocking_signal
 from ._runtime.time import Backoff, now
 from ._session.process import ProcessState
 from ._want import Want
 from ._work import call, call_async, check_work
-from .errors import Denied, HeldByYou, Invalid, Refused
+from .errors import Denied, HeldByYou, Invalid
 
 T = TypeVar("T")
 
@@ -49,15 +49,6 @@ async def lead_async(
                     return await call_async(work, grant)
         await asyncio.sleep(rounds.pause())
     return None
-
-
-def _is_stale(error: BaseException | None) -> bool:
-    """Report whether a gate has refused the token, which can precede the loss."""
-    for _ in range(10):  # causes can form a cycle
-        if isinstance(error, Refused):
-            return error.kind == "stale"
-        error = error and error.__cause__
-    return False
 
 
 class _Rounds:
@@ -112,7 +103,7 @@ class _Rounds:
 
     def _is_fatal(self, error: Exception) -> bool:
         if self._grant:
-            return not (self._grant._lost() or _is_stale(error))
+            return not (self._grant._lost() or is_stale(error))
         if isinstance(error, Invalid) and error._may_pass:
             return False
         mistakes = (Invalid, Denied, HeldByYou, TypeError, AttributeError, NameError)

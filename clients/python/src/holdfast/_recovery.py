@@ -23,8 +23,6 @@ class Recovery:
     ) -> None:
         # Whether an earlier grant of this call may have used up the key or period.
         self.may_have_used = False
-        # Whether a key counts as running only once its holder has armed.
-        self.runs_are_confirmed = False
         self._want = want
         self._wait_until = wait_until
         self._is_stopped = is_stopped
@@ -97,5 +95,5 @@ class Recovery:
             return False
         if outcome == "running":
             # The last try of a wait is also refused for a holder that is still arming.
-            return self.runs_are_confirmed and now() < self._wait_until
+            return now() < self._wait_until
         return outcome is not None or "oncePerMs" in self._want.fields

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from .._config.settings import Settings
 from .._rpc.replies import SessionLost
 from .._rpc.transport import Call, Channel, Result, Transport
-from .._runtime.callbacks import await_callbacks, warn
+from .._runtime.callbacks import await_callbacks
 from .._runtime.native import process_identity
 from .._runtime.scope import Stack
 from .._runtime.signals import Signal, ThreadSignal
@@ -59,7 +59,6 @@ class ProcessState:
         self.shortcuts = ShortcutOffer(self.worker)
         self.loans = LoanOffer()
         self.closed = False
-        self._warnings: set[str] = set()
         self.current: Session | None = None
         self.requests: dict[Request, None] = {}
         self.waiting: set[Request] = set()  # only if there is a limit
@@ -70,12 +69,6 @@ class ProcessState:
         self._reader: Channel | None = None  # for calls without a session
         self._read_at = 0.0
         _instances.add(self)
-
-    def warn_once(self, key: str, message: str) -> None:
-        """Log only the first message with this key. Any thread may call this."""
-        if key not in self._warnings:
-            self._warnings.add(key)
-            warn(message)
 
     def session(self) -> Session:
         """Return the current session, or start one."""

@@ -23,7 +23,7 @@ from .._runtime.worker import TICK_SECONDS, Worker
 from ..errors import HoldfastError, Unavailable
 from .closing import Closing
 from .lanes import Lanes
-from .lease import CLOSED, DROPPED, RELEASED, SESSION_ENDED, Hold, Lease, Loss, Terms
+from .lease import CLOSED, RELEASED, SESSION_ENDED, Hold, Lease, Loss, Terms
 from .renewal import Renewal
 from .shortcut import Shortcut
 
@@ -191,20 +191,6 @@ class Session:
                 hold.correct(self.lease.loss() or Loss("unreachable"))
                 self.announce([hold])
                 del self._outcomes[hold]
-
-    def drop(self, holds: list[Hold]) -> None:
-        """Release after one TTL, which gives work that still runs time to end.
-
-        The service skips the lock-delay after a release, so that passes here too.
-        """
-        self.lose(holds, DROPPED)
-        if self._closing:
-            self._closing.forget(holds)
-        delay = max(hold.want.fields.get("lockDelayMs", 0) for hold in holds) / 1000
-        self.worker.call_later(
-            self.settings.ttl + delay,
-            lambda: self.release(holds, True, True, lambda: None),
-        )
 
     def lose(self, holds: list[Hold], loss: Loss) -> None:
         """End the holds that are still held, and tell their listeners."""

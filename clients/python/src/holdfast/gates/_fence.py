@@ -1,14 +1,16 @@
 """Parses fencing tokens, and decides whether a gate accepts them."""
 
+import contextlib
 import datetime
 import functools
 import os
 import re
 import urllib.parse
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from .._arming.attempt import Attempt
-from .._grant import LockSet, Member
+from .._grant import LockSet, Member, is_stale
 from ..errors import Invalid, Refused
 
 Holder = Member | str
@@ -84,6 +86,25 @@ def token_of(holder: Holder) -> Token:
     if not isinstance(holder, str):
         raise Invalid(f"want a grant or a token's text, not {holder!r:.80}")
     return parse(holder)
+
+
+def note_refusal(holders: Iterable[Holder], error: BaseException | None) -> None:
+    """Record that a gate's error tells the program of its lock's loss."""
+    if not is_stale(error):
+        return
+    for holder in holders:
+        if isinstance(holder, Member):
+            holder._holds[0].is_loss_known = True
+
+
+@contextlib.contextmanager
+def noting_refusal(*holders: Holder) -> Iterator[None]:
+    """Call `note_refusal` for the error that ends a block."""
+    try:
+        yield
+    except Refused as error:
+        note_refusal(holders, error)
+        raise
 
 
 def attempt_of(holder: Holder, gate: object) -> Attempt:

@@ -17,7 +17,7 @@ from .._grant import Member
 from .._runtime.native import Socket
 from .._runtime.time import Duration, now, seconds
 from ..errors import Invalid, OutcomeUnknown, Refused, Unavailable
-from ._fence import Holder, attempt_of, token_of
+from ._fence import Holder, attempt_of, noting_refusal, token_of
 from ._sql.watchdog import Deadline
 
 _ARM_PATH = "/.well-known/fencing/arm"
@@ -80,6 +80,10 @@ class HttpGate:
 
         An acquire that waits for its lock also retries a gate that is unreachable.
         """
+        with noting_refusal(grant):
+            self._arm(grant)
+
+    def _arm(self, grant: Holder) -> None:
         attempt = attempt_of(grant, self)
         longest = self._timeout or _DEFAULT_SECONDS
         per_request = self._timeout or min(longest, attempt.longest_silence)

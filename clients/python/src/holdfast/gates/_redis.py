@@ -16,6 +16,7 @@ from ._fence import (
     Token,
     attempt_of,
     check_lock,
+    noting_refusal,
     parse_mark,
     raised_at,
     raised_by,
@@ -72,7 +73,7 @@ class RedisGate:
 
     def arm(self, grant: Holder) -> None:
         """Refuse older tokens from now on."""
-        with attempt_of(grant, self).reporting(_classify):
+        with noting_refusal(grant), attempt_of(grant, self).reporting(_classify):
             self._step(token_of(grant), ())
 
     def write(self, grant: Holder, *commands: Command) -> list[Any]:
@@ -83,7 +84,8 @@ class RedisGate:
         valid = all(isinstance(c, (list, tuple)) and c for c in commands)
         if not commands or not valid:
             raise Invalid("want commands that are lists, such as ['INCR', 'total']")
-        return self._step(token_of(grant), commands)
+        with noting_refusal(grant):
+            return self._step(token_of(grant), commands)
 
     def _step(self, token: Token, commands: Sequence[Command]) -> list[Any]:
         # A raw connection bypasses the client's retries, which could write twice.

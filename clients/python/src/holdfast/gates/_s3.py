@@ -10,7 +10,15 @@ from botocore.exceptions import BotoCoreError, ClientError, ParamValidationError
 from .._arming.attempt import Obstacle, Setback, by_kind
 from ..errors import Invalid, OutcomeUnknown, Refused
 from . import _record
-from ._fence import Holder, Policy, Token, attempt_of, content_bytes, token_of
+from ._fence import (
+    Holder,
+    Policy,
+    Token,
+    attempt_of,
+    content_bytes,
+    noting_refusal,
+    token_of,
+)
 
 _HEADER = "holdfast s3gate 1"
 _ATTEMPTS = 10
@@ -64,7 +72,7 @@ class S3Gate:
 
     def arm(self, grant: Holder) -> None:
         """Refuse older tokens from now on."""
-        with attempt_of(grant, self).reporting(_classify):
+        with noting_refusal(grant), attempt_of(grant, self).reporting(_classify):
             self._step(token_of(grant), None)
 
     def write(self, grant: Holder, content: bytes | str) -> None:
@@ -72,7 +80,8 @@ class S3Gate:
         token = token_of(grant)
         if isinstance(content, (str, bytes, bytearray, memoryview)):
             self._check_size(len(content))  # before it is copied
-        self._step(token, content_bytes(content))
+        with noting_refusal(grant):
+            self._step(token, content_bytes(content))
 
     def read(self) -> bytes | None:
         """Return the payload, or None if there is none. It needs no token."""

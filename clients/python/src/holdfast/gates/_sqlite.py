@@ -16,6 +16,7 @@ from ._fence import (
     Token,
     attempt_of,
     check_lock,
+    noting_refusal,
     parse_mark,
     raised_at,
     raised_by,
@@ -97,7 +98,7 @@ class SQLiteGate:
 
     def arm(self, grant: Holder) -> None:
         """Refuse older tokens from now on."""
-        with attempt_of(grant, self).reporting(_classify):
+        with noting_refusal(grant), attempt_of(grant, self).reporting(_classify):
             self._step(token_of(grant), [])
 
     def write(self, grant: Holder, *statements: Statement) -> list[SQLiteResult]:
@@ -108,7 +109,8 @@ class SQLiteGate:
         pairs = [(s, ()) if isinstance(s, str) else s for s in statements]
         if not pairs or not all(map(_is_pair, pairs)):
             raise Invalid("want statements of the form sql or (sql, parameters)")
-        return self._step(token_of(grant), pairs)
+        with noting_refusal(grant):
+            return self._step(token_of(grant), pairs)
 
     def _step(
         self, token: Token, statements: Sequence[tuple[str, Parameters]]

@@ -7,7 +7,7 @@ from typing import Any, NoReturn, TypeVar
 
 from ..._grant import LockSet, Member
 from ...errors import HoldfastError, Invalid, LockLost, Refused
-from .._fence import Holder
+from .._fence import Holder, note_refusal
 from .adapter import Adapter, Status
 from .connections import Source, Work, already_in_transaction
 
@@ -133,7 +133,12 @@ class Block(abc.ABC):
         finally:
             with contextlib.suppress(Exception):  # the first error says more
                 await self._adapter.rollback(error)
-        return await self._explain(failure)
+        return await self._verdict(failure)
+
+    async def _verdict(self, failure: BaseException) -> BaseException:
+        verdict = await self._explain(failure)
+        note_refusal(self._holders(), verdict)
+        return verdict
 
     async def _prepare_commit(self) -> None:
         """Make sure that COMMIT can only commit the transaction that has the tokens.
@@ -169,7 +174,7 @@ class Block(abc.ABC):
             if not isinstance(error, Exception):
                 raise
             if not adapter.committed:
-                _raise(await self._explain(await self._translate_commit(error)), error)
+                _raise(await self._verdict(await self._translate_commit(error)), error)
             await self._confirm()
             error.add_note("raised by a hook, after the fenced block had committed")
             raise

@@ -10,7 +10,7 @@ from ..._arming.attempt import Obstacle, Setback, by_kind, pool_full, silence
 from ..._grant import LockSet
 from ..._runtime.time import Duration, seconds
 from ...errors import HoldfastError, Invalid, OutcomeUnknown
-from .._fence import Holder, attempt_of
+from .._fence import Holder, attempt_of, noting_refusal
 from . import blocking, pools
 from .adapter import Adapter
 from .block import Block
@@ -36,14 +36,14 @@ class SQLGate(abc.ABC):
     def arm(self, grant: Holder) -> None:
         """Refuse older tokens, and wait for their commits in progress."""
         attempt = attempt_of(grant, self)
-        with attempt.reporting(self._classify):
+        with noting_refusal(grant), attempt.reporting(self._classify):
             work = functools.partial(self._arm_on, self._arming(grant))
             blocking.run(self._source.run(work, attempt))
 
     async def arm_async(self, grant: Holder) -> None:
         """Like `arm`, without blocking the event loop."""
         attempt = attempt_of(grant, self)
-        with attempt.reporting(self._classify):
+        with noting_refusal(grant), attempt.reporting(self._classify):
             work = functools.partial(self._arm_on, self._arming(grant))
             await self._source.run_async(work, attempt)
 

@@ -7,7 +7,7 @@ from typing import Any, Generic, Protocol, TypeVar
 
 from ..._grant import LockSet, Member
 from ...errors import HoldfastError, Invalid, OutcomeUnknown, Refused
-from .._fence import Holder, token_of
+from .._fence import Holder, note_refusal, noting_refusal, token_of
 from . import blocking
 from .adapter import Adapter
 from .block import holders_of
@@ -66,11 +66,13 @@ class Job(Generic[C]):
         self._test_adapter: Adapter | None = None
 
     def __enter__(self) -> C:
-        blocking.run(self._enter(asynchronous=False))
+        with noting_refusal(*self._holders):
+            blocking.run(self._enter(asynchronous=False))
         return self._connection
 
     def __exit__(self, *exc_info: Any) -> None:
-        blocking.run(self._exit(exc_info[1], asynchronous=False))
+        with noting_refusal(*self._holders):
+            blocking.run(self._exit(exc_info[1], asynchronous=False))
 
     async def __aenter__(self) -> C:
         try:
@@ -88,11 +90,12 @@ class Job(Generic[C]):
     async def _from_task(
         self, step: Callable[[bool], Coroutine[Any, Any, None]]
     ) -> None:
-        if not hasattr(self._connection, "in_atomic_block"):
-            return await step(True)
-        # Django runs a task's queries on this thread.
-        in_thread = importlib.import_module("asgiref.sync").sync_to_async
-        await in_thread(lambda: blocking.run(step(False)))()
+        with noting_refusal(*self._holders):
+            if not hasattr(self._connection, "in_atomic_block"):
+                return await step(True)
+            # Django runs a task's queries on this thread.
+            in_thread = importlib.import_module("asgiref.sync").sync_to_async
+            await in_thread(lambda: blocking.run(step(False)))()
 
     async def _enter(self, asynchronous: bool) -> None:
         if self._entered:
@@ -129,6 +132,7 @@ class Job(Generic[C]):
         return _DriverScope(self._run, await adapter.driver())
 
     async def _exit(self, error: BaseException | None, asynchronous: bool) -> None:
+        note_refusal(self._holders, error)
         run = self._run
         run.ended = True
         if self._scope:
