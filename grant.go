@@ -89,10 +89,8 @@ func (g *Grant) Contended() <-chan struct{} { return g.h.Contended() }
 // returns nil from then on, although a service without a leader may take longer to
 // free the lock. [StateReleased] confirms that it was freed.
 //
-// The release of a job (a grant with a key, or with RetryFailed) carries its outcome,
-// so the first call waits for as long as the lease lasts. It fails with
-// [ErrReleasePending] or [ErrLost] if the outcome may not have been recorded. For a grant
-// that was lost before the call, see [Grant.Cause].
+// The grant of a job (one with a key, or with RetryFailed) is released when its function returns,
+// which decides the outcome. Until then, Release fails with [ErrInvalid] unless it has [Failed].
 func (g *Grant) Release(ctx context.Context, opts ...ReleaseOption) error {
 	return g.h.Release(ctx, reportsFailure(opts))
 }
@@ -154,6 +152,7 @@ func reportsFailure(opts []ReleaseOption) bool {
 
 // Failed reports that the guarded work failed. A key or period then counts as failed, and
 // can run again at once with RetryFailed. It has no effect on a grant that has neither.
+// The function of a job need not use it, because returning an error does the same.
 func Failed() ReleaseOption { return failedOption{} }
 
 // A Gate guards one resource for one lock. Arm raises the gate's mark, the highest

@@ -10,6 +10,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/internal/client/locker"
+	"holdfast/internal/client/terms"
 )
 
 // A FencedLocker grants locks with fencing tokens, in queue order. It is safe for
@@ -61,7 +62,8 @@ func (l *FencedLocker) Efficiency() *EfficiencyLocker {
 //
 // On error, no lock remains held. A request interrupted by ctx is cancelled at the
 // service, in the background if the service is slow to respond. The returned grant
-// outlives ctx; end it with [Grant.Release].
+// outlives ctx; end it with [Grant.Release]. A deferred Release cannot tell whether the work
+// has succeeded, so Acquire refuses the options of a job. Use Run or RunOnceFor for those.
 //
 // Possible errors are [ErrUnavailable], [ErrOverloaded], [ErrClosed], [ErrLimit],
 // [ErrSessionLost] (the session ended while the request was queued), [ErrSuperseded],
@@ -70,7 +72,7 @@ func (l *FencedLocker) Efficiency() *EfficiencyLocker {
 // [ErrBusy], or [ErrUnavailable] or [ErrOverloaded] with the engine's last failure.
 // The locker's own timeouts do not match context.DeadlineExceeded.
 func (l *FencedLocker) Acquire(ctx context.Context, name string, opts ...AcquireOption) (*Grant, error) {
-	return l.acquire(ctx, name, false, opts)
+	return l.acquire(ctx, locker.Request{Lock: name}, opts)
 }
 
 // TryAcquire is like Acquire but does not queue. If the lock is held, it returns
@@ -78,7 +80,7 @@ func (l *FencedLocker) Acquire(ctx context.Context, name string, opts ...Acquire
 // locker must test for both. If the engine keeps failing, it returns [ErrUnavailable]
 // with the last failure after about one TTL.
 func (l *FencedLocker) TryAcquire(ctx context.Context, name string, opts ...AcquireOption) (*Grant, error) {
-	return l.acquire(ctx, name, true, opts)
+	return l.acquire(ctx, locker.Request{Lock: name, Try: true}, opts)
 }
 
 // Run acquires the lock, calls fn, and releases the lock once fn returns or panics,
@@ -92,7 +94,7 @@ func (l *FencedLocker) TryAcquire(ctx context.Context, name string, opts ...Acqu
 // Run returns the error from Acquire or fn, joined with any loss of the grant before
 // fn returned or failure to release it.
 func (l *FencedLocker) Run(ctx context.Context, name string, fn func(ctx context.Context, g *Grant) error, opts ...AcquireOption) error {
-	g, err := l.Acquire(ctx, name, opts...)
+	g, err := l.acquire(ctx, locker.Request{Lock: name, Promises: promisesOfRun}, opts)
 	if err != nil {
 		return err
 	}
@@ -117,17 +119,17 @@ func (l *FencedLocker) Logger() *slog.Logger { return l.c.Logger() }
 
 // Acquire waits until the lock is granted; see [FencedLocker.Acquire].
 func (l *EfficiencyLocker) Acquire(ctx context.Context, name string, opts ...HoldOption) (*Hold, error) {
-	return l.acquire(ctx, name, false, opts)
+	return l.acquire(ctx, locker.Request{Lock: name}, opts)
 }
 
 // TryAcquire is Acquire without the wait; see [FencedLocker.TryAcquire].
 func (l *EfficiencyLocker) TryAcquire(ctx context.Context, name string, opts ...HoldOption) (*Hold, error) {
-	return l.acquire(ctx, name, true, opts)
+	return l.acquire(ctx, locker.Request{Lock: name, Try: true}, opts)
 }
 
 // Run calls fn while holding the lock; see [FencedLocker.Run].
 func (l *EfficiencyLocker) Run(ctx context.Context, name string, fn func(ctx context.Context, h *Hold) error, opts ...HoldOption) error {
-	h, err := l.Acquire(ctx, name, opts...)
+	h, err := l.acquire(ctx, locker.Request{Lock: name, Promises: promisesOfRun}, opts)
 	if err != nil {
 		return err
 	}
@@ -176,8 +178,9 @@ func newClient(d driver.Driver, options *Options) (*locker.Client, error) {
 	return locker.New(d, cfg), nil
 }
 
-func (l *FencedLocker) acquire(ctx context.Context, name string, try bool, opts []AcquireOption) (*Grant, error) {
-	h, err := acquire(ctx, l.c, locker.Request{Lock: name, Try: try, Fenced: true}, opts)
+func (l *FencedLocker) acquire(ctx context.Context, req locker.Request, opts []AcquireOption) (*Grant, error) {
+	req.Fenced = true
+	h, err := acquire(ctx, l.c, req, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -186,8 +189,8 @@ func (l *FencedLocker) acquire(ctx context.Context, name string, try bool, opts 
 	return g, nil
 }
 
-func (l *EfficiencyLocker) acquire(ctx context.Context, name string, try bool, opts []HoldOption) (*Hold, error) {
-	h, err := acquire(ctx, l.c, locker.Request{Lock: name, Try: try}, opts)
+func (l *EfficiencyLocker) acquire(ctx context.Context, req locker.Request, opts []HoldOption) (*Hold, error) {
+	h, err := acquire(ctx, l.c, req, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -196,8 +199,18 @@ func (l *EfficiencyLocker) acquire(ctx context.Context, name string, try bool, o
 	return hold, nil
 }
 
+// promisesOfRun are kept by the calls that take a function.
+const promisesOfRun = terms.ReportsOutcome
+
+// errJobWithoutFunction refuses a job whose release could only guess how the work has ended.
+var errJobWithoutFunction = fmt.Errorf("%w: a job (OnceFor or RetryFailed) needs a call that learns whether its work succeeds: "+
+	"pass the work to RunOnceFor or Run, or to Task in package gocronlock", ErrInvalid)
+
 func acquire[O AcquireOption](ctx context.Context, c *locker.Client, req locker.Request, opts []O) (*locker.Handle, error) {
 	req, err := applyOptions(req, opts)
+	if t := terms.Of(req.Extension); err == nil && t.RecordsOutcome() && req.Promises&terms.ReportsOutcome == 0 {
+		return nil, wrap(req.Op(), req.Lock, ErrInvalid, errJobWithoutFunction)
+	}
 	if err != nil {
 		return nil, wrapOptionsError(req.Op(), req.Lock, err)
 	}

@@ -259,6 +259,10 @@ func WithExtension(x driver.Extension) HoldOption {
 
 // extend adds an extension. Only those of this module can be combined.
 func (o *acquireOptions) extend(x driver.Extension) {
+	if promise, ok := x.(terms.Promise); ok {
+		o.Promises |= promise
+		return
+	}
 	earlier, earlierKnown := o.Extension.(*terms.Terms)
 	added, addedKnown := x.(*terms.Terms)
 	switch {

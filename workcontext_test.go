@@ -49,6 +49,13 @@ type held interface {
 	Release(ctx context.Context, opts ...holdfast.ReleaseOption) error
 }
 
+// A jobGrant is released with a failure, because a job's function may release it in no other way.
+type jobGrant struct{ *holdfast.Grant }
+
+func (g jobGrant) Release(ctx context.Context, _ ...holdfast.ReleaseOption) error {
+	return g.Grant.Release(ctx, holdfast.Failed())
+}
+
 type workFunc = func(ctx context.Context, lock held) error
 
 // runners has each call that runs a function under the lock "job".
@@ -60,7 +67,10 @@ var runners = map[string]func(ctx context.Context, h *host, work workFunc) error
 		return h.Efficiency().Run(ctx, "job", func(ctx context.Context, hold *holdfast.Hold) error { return work(ctx, hold) })
 	},
 	"RunOnceFor": func(ctx context.Context, h *host, work workFunc) error {
-		_, err := h.RunOnceFor(ctx, "job", "today", func(ctx context.Context, g *holdfast.Grant) error { return work(ctx, g) })
+		_, err := h.RunOnceFor(ctx, "job", "today", func(ctx context.Context, g *holdfast.Grant) error { return work(ctx, jobGrant{g}) })
+		if e, ok := errors.AsType[*holdfast.Error](err); ok && e.Kind == holdfast.ErrReleased {
+			return nil // the failure that jobGrant has reported
+		}
 		return err
 	},
 	"RunAll": func(ctx context.Context, h *host, work workFunc) error {
@@ -227,7 +237,7 @@ func TestWorkMayOutliveTheCallersDeadline(t *testing.T) {
 			if limited || h.service.Lock("job").Holder == nil {
 				t.Error("the caller's deadline applies to the grant")
 			}
-			return errors.Join(g.Context().Err(), context.WithoutCancel(ctx).Err(), g.Release(ctx))
+			return errors.Join(g.Context().Err(), context.WithoutCancel(ctx).Err())
 		}
 		testutil.Must(h.RunOnceFor(caller, "job", "today", work))(t)
 		again := testutil.Must(h.RunOnceFor(t.Context(), "job", "today", work))(t)

@@ -10,6 +10,7 @@ import (
 	"holdfast/bench/internal/report"
 	"holdfast/bench/internal/testbed"
 	"holdfast/engine/cluster"
+	"holdfast/internal/client/terms"
 	"holdfast/internal/harness/localcluster"
 )
 
@@ -61,7 +62,7 @@ type jobTrial struct {
 }
 
 func (t jobTrial) run(ctx context.Context, lock string, outcome ...holdfast.ReleaseOption) error {
-	g, err := t.client.Acquire(ctx, lock, cluster.AcquireOptions{OnceFor: "key"})
+	g, err := t.client.Acquire(ctx, lock, cluster.AcquireOptions{OnceFor: "key"}, holdfast.WithExtension(terms.ReportsOutcome))
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/engine/pglock"
+	"holdfast/internal/client/terms"
 	"holdfast/internal/pgoperator"
 	"holdfast/internal/pgruns"
 	"holdfast/internal/sleep"
@@ -80,7 +81,7 @@ func (w *worker) dialEngine(ctx context.Context) (*lockClient, error) {
 	}
 	acquire := func(ctx context.Context, r record, opts []holdfast.AcquireOption) (*holdfast.Grant, error) {
 		if r.Key != "" {
-			opts = append(opts, pglock.OnceFor(r.Key, &pglock.RunOptions{RetryFailed: retriesFailed(r.Lock)}))
+			opts = append(opts, pglock.OnceFor(r.Key, &pglock.RunOptions{RetryFailed: retriesFailed(r.Lock)}), holdfast.WithExtension(terms.ReportsOutcome))
 		}
 		return locker.Acquire(ctx, r.Lock, opts...)
 	}

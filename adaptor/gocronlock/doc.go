@@ -36,9 +36,9 @@
 // the grant. Do not use it for a calendar, because a late run cancels the next one.
 //
 // With RetryFailed, the lock stays open after a run that failed or that gocron
-// skipped after locking. This requires [Locker.Task], which reports the result. For
-// jobs with different periods, use separate lockers with
-// gocron.WithDistributedJobLocker. Other engines reject OncePer.
+// skipped after locking. This requires [Locker.Task], which reports the result; any other
+// job is refused, and that is logged. For jobs with different periods, use separate lockers
+// with gocron.WithDistributedJobLocker. Other engines reject OncePer.
 //
 // # Running all jobs on a primary
 //

@@ -264,27 +264,31 @@ func TestSkippedRunLeavesThePeriodOpen(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		dial, once := hosts(t), oncePerHour(t)
 		work := func(context.Context, *holdfast.Grant) error { return nil }
-		for job, c := range map[string]struct {
-			task func(*gocronlock.Locker[*holdfast.Grant], string) any
-			want error
-		}{
-			"made by Task": {func(l *gocronlock.Locker[*holdfast.Grant], job string) any { return l.Task(job, work) }, nil},
-			"of its own":   {func(*gocronlock.Locker[*holdfast.Grant], string) any { return func() {} }, holdfast.ErrClosed},
-		} {
-			first := dial()
-			l := gocronlock.Fenced(first.Locker(), once)
-			asked := make(chan struct{})
-			tick(t, gocron.WithDistributedLocker(l), job, c.task(l, job), gocron.WithEventListeners(
-				gocron.BeforeJobRunsSkipIfBeforeFuncErrors(func(uuid.UUID, string) error {
-					close(asked)
-					return errors.New("not on this host")
-				})))
-			<-asked
-			released(t, first, job)
-			l = gocronlock.Fenced(dial().Locker(), once)
-			if o := <-tick(t, gocron.WithDistributedLocker(l), job, c.task(l, job)); !errors.Is(o.err, c.want) {
-				t.Errorf("a job %s, on the next host: %+v, want %v", job, o, c.want)
-			}
+		first := dial()
+		l := gocronlock.Fenced(first.Locker(), once)
+		asked := make(chan struct{})
+		tick(t, gocron.WithDistributedLocker(l), "job", l.Task("job", work), gocron.WithEventListeners(
+			gocron.BeforeJobRunsSkipIfBeforeFuncErrors(func(uuid.UUID, string) error {
+				close(asked)
+				return errors.New("not on this host")
+			})))
+		<-asked
+		released(t, first, "job")
+		l = gocronlock.Fenced(dial().Locker(), once)
+		if o := <-tick(t, gocron.WithDistributedLocker(l), "job", l.Task("job", work)); o != (outcome{}) {
+			t.Errorf("the next host got %+v", o)
+		}
+	})
+}
+
+// Its failures were recorded as successes, so it was never retried.
+func TestRetriedJobWithoutATaskIsRefused(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		log := logtest.CaptureDefault(t)
+		l := gocronlock.Fenced(hosts(t)().Locker(), oncePerHour(t))
+		o := <-tick(t, gocron.WithDistributedLocker(l), "job", func() {})
+		if !o.skipped || !errors.Is(o.err, holdfast.ErrInvalid) || !strings.Contains(log.String(), "Task") {
+			t.Errorf("got %+v, with the log %q", o, log)
 		}
 	})
 }

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 
 	"github.com/go-co-op/gocron/v2"
 
 	"holdfast"
+	"holdfast/internal/client/terms"
 )
 
 // A Held is the lock held by a running job: a [*holdfast.Hold], or a
@@ -29,7 +31,7 @@ type Held interface {
 //
 // gocron logs no failure, so the Locker does; see the package documentation.
 type Locker[H Held] struct {
-	try      func(ctx context.Context, job string) (H, error)
+	try      func(ctx context.Context, job string, promises holdfast.HoldOption) (H, error)
 	logger   func() *slog.Logger // of the locker; it may return nil
 	failures failureLog
 
@@ -40,20 +42,20 @@ type Locker[H Held] struct {
 
 // Efficiency returns a Locker for jobs whose duplicate runs are harmless.
 func Efficiency(l *holdfast.EfficiencyLocker, opts ...holdfast.HoldOption) *Locker[*holdfast.Hold] {
-	return newLocker(l.Logger, func(ctx context.Context, job string) (*holdfast.Hold, error) {
-		return l.TryAcquire(ctx, job, opts...)
+	return newLocker(l.Logger, func(ctx context.Context, job string, promises holdfast.HoldOption) (*holdfast.Hold, error) {
+		return l.TryAcquire(ctx, job, append(slices.Clip(opts), promises)...)
 	})
 }
 
 // Fenced returns a Locker for jobs that need mutual exclusion for correctness. They
 // must write through a gate, with the token from [Locker.Task].
 func Fenced(l *holdfast.FencedLocker, opts ...holdfast.AcquireOption) *Locker[*holdfast.Grant] {
-	return newLocker(l.Logger, func(ctx context.Context, job string) (*holdfast.Grant, error) {
-		return l.TryAcquire(ctx, job, opts...)
+	return newLocker(l.Logger, func(ctx context.Context, job string, promises holdfast.HoldOption) (*holdfast.Grant, error) {
+		return l.TryAcquire(ctx, job, append(slices.Clip(opts), promises)...)
 	})
 }
 
-func newLocker[H Held](logger func() *slog.Logger, try func(context.Context, string) (H, error)) *Locker[H] {
+func newLocker[H Held](logger func() *slog.Logger, try func(context.Context, string, holdfast.HoldOption) (H, error)) *Locker[H] {
 	return &Locker[H]{try: try, logger: logger, runs: make(map[string]*run[H]), tasks: make(map[string]bool)}
 }
 
@@ -79,7 +81,7 @@ type run[H Held] struct {
 
 // Lock is called by gocron before each run of a job.
 func (l *Locker[H]) Lock(ctx context.Context, job string) (gocron.Lock, error) {
-	held, err := l.try(ctx, job)
+	held, err := l.try(ctx, job, holdfast.WithExtension(l.promises(job)))
 	l.report(lockFailed, job, unlessStopped(ctx, unlessTaken(err)))
 	if err != nil {
 		return nil, err
@@ -90,6 +92,16 @@ func (l *Locker[H]) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	r := &run[H]{l: l, job: job, held: held, failed: l.tasks[job]}
 	l.runs[job] = r
 	return r, nil
+}
+
+// promises returns what the Locker can undertake for a job. Only a task tells it the outcome.
+func (l *Locker[H]) promises(job string) terms.Promise {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.tasks[job] {
+		return terms.ReportsOutcome
+	}
+	return 0
 }
 
 // Unlock is called by gocron after the run, also if it panicked.

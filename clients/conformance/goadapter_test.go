@@ -20,6 +20,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/httpgate"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/client/terms"
 )
 
 // adapterVariable makes the test binary act as the Go client's adapter.
@@ -147,7 +148,7 @@ func (a *goAdapter) acquire(ctx context.Context, c command) (*holdfast.Grant, []
 		case <-returned:
 		}
 	}()
-	g, err := client.Acquire(ctx, c.Lock, options, holdfast.Arm(gates...), holdfast.Queued(queued))
+	g, err := client.Acquire(ctx, c.Lock, options, holdfast.Arm(gates...), holdfast.Queued(queued), holdfast.WithExtension(terms.ReportsOutcome))
 	return g, gates, err
 }
 

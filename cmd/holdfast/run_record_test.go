@@ -9,7 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"holdfast"
 	"holdfast/engine/cluster"
+	"holdfast/internal/client/terms"
 	"holdfast/internal/harness/port"
 	"holdfast/internal/testkit/testutil"
 )
@@ -38,7 +40,7 @@ func TestLockRemembersManyKeys(t *testing.T) {
 	for w := range 10 {
 		workers.Go(func() {
 			for i := range 1010 {
-				g, err := client.Acquire(t.Context(), "job", cluster.AcquireOptions{OnceFor: fmt.Sprint(w, "/", i)})
+				g, err := client.Acquire(t.Context(), "job", cluster.AcquireOptions{OnceFor: fmt.Sprint(w, "/", i)}, holdfast.WithExtension(terms.ReportsOutcome))
 				if err == nil {
 					err = g.Release(t.Context())
 				}

@@ -35,18 +35,18 @@ type AcquireOptions struct {
 	// [holdfast.ErrClosed]. An acquire that fails, for example at a gate, leaves the
 	// period unused.
 	OncePer time.Duration
-	// RetryFailed, with OncePer or OnceFor, lets the work run again unless its
-	// release reports success (no [holdfast.Failed]).
+	// RetryFailed, with OncePer or OnceFor, lets the work run again unless it has
+	// succeeded. Like OnceFor, it needs the locker's Run, and Acquire refuses it.
 	RetryFailed bool
 	// MaxHold revokes the grant after this long.
 	MaxHold time.Duration
 	// OnceFor names one occurrence of a job, such as a date, in at most 128 bytes with
 	// the characters of a lock name. A key that has run is refused with
-	// [holdfast.ErrClosed], and [RunOf] describes that run. The release records the
-	// outcome, which is a success unless it has [holdfast.Failed]. An acquire that fails,
-	// for example at a gate, leaves the key unused, and so does a caller that dies before
-	// the acquire returns. A deferred Release records even a panic as a success, so prefer
-	// [holdfast.FencedLocker.RunOnceFor].
+	// [holdfast.ErrClosed], and [RunOf] describes that run. An acquire that fails, for
+	// example at a gate, leaves the key unused, and so does a caller that dies before
+	// the work starts. Pass it to the locker's Run with [AcquireOptions.Option], because
+	// Acquire cannot learn the outcome, and refuses it. [holdfast.FencedLocker.RunOnceFor]
+	// is easier to use.
 	//
 	// It cannot be combined with OncePer, Shared or Limit. Until every member of the
 	// cluster supports it, the acquire fails with [holdfast.ErrUnsupported].

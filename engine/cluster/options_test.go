@@ -22,7 +22,7 @@ func TestAcquireOptions(t *testing.T) {
 		ctx := t.Context()
 		grant := func(c *Client, name string, o AcquireOptions) *holdfast.Grant {
 			t.Helper()
-			return must[*holdfast.Grant](t)(c.Acquire(ctx, name, o))
+			return must[*holdfast.Grant](t)(c.Acquire(ctx, name, o, reportsOutcome))
 		}
 		release := func(g *holdfast.Grant, opts ...holdfast.ReleaseOption) {
 			t.Helper()
@@ -71,7 +71,7 @@ func TestAcquireOptions(t *testing.T) {
 		release(x, holdfast.Failed())
 		x = grant(b, "retry", AcquireOptions{OncePer: time.Hour, RetryFailed: true})
 		release(x)
-		if _, err := a.Acquire(ctx, "retry", AcquireOptions{OncePer: time.Hour, RetryFailed: true}); !errors.Is(err, holdfast.ErrClosed) {
+		if _, err := a.Acquire(ctx, "retry", AcquireOptions{OncePer: time.Hour, RetryFailed: true}, reportsOutcome); !errors.Is(err, holdfast.ErrClosed) {
 			t.Errorf("again after success: %v", err)
 		}
 	})

@@ -34,7 +34,7 @@ func TestTooOldServerIsRefused(t *testing.T) {
 			f := serverAt(t, func(time.Duration) (uint32, bool) { return version, true })
 			c := newClient(t, f.Addr, nil)
 			_, plain := c.Acquire(t.Context(), "job", AcquireOptions{})
-			_, withKey := c.Acquire(t.Context(), "job", AcquireOptions{OnceFor: "monday"})
+			_, withKey := c.Acquire(t.Context(), "job", AcquireOptions{OnceFor: "monday"}, reportsOutcome)
 			_, read := c.Get(t.Context(), "job", GetOptions{})
 			for _, err := range []error{plain, withKey, read} {
 				if !errors.Is(err, holdfast.ErrUnsupported) || !strings.Contains(err.Error(), "upgrade the servers first") {

@@ -22,14 +22,13 @@ type RunOptions struct {
 	Remember time.Duration
 }
 
-// OnceFor makes an acquire run one occurrence of a job, such as a date. The key has at most 128
+// OnceFor makes a call of Run do one occurrence of a job, such as a date. The key has at most 128
 // bytes, with the characters of a lock name. A key that has run is refused with
 // [holdfast.ErrClosed], and [RunOf] describes that run. The option also works on the Holdfast
 // server and in memlock. [holdfast.FencedLocker.RunOnceFor] is easier to use.
 //
-// The release records the outcome, which is a success unless it has [holdfast.Failed], so a
-// deferred Release records even a panic as a success. A run whose session ends is lost.
-// An acquire that fails leaves the key unused.
+// Pass it to Run, whose function decides the outcome. Acquire refuses it. A run whose session ends
+// is lost. An acquire that fails leaves the key unused.
 //
 // The first use creates the table holdfast_run, which requires CREATE on the engine's schema. A
 // nil o selects the defaults.

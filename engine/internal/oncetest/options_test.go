@@ -13,8 +13,12 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/engine/pglock"
+	"holdfast/internal/client/terms"
 	"holdfast/internal/testkit/testutil"
 )
+
+// reportsOutcome lets a test hold a job with a plain acquire, as the command does.
+var reportsOutcome = holdfast.WithExtension(terms.ReportsOutcome)
 
 // Each engine used to refuse the option of the other, and memlock refused both.
 func TestBothOptionsForAKeyWorkOnEachEngine(t *testing.T) {
@@ -28,7 +32,7 @@ func TestBothOptionsForAKeyWorkOnEachEngine(t *testing.T) {
 			},
 		} {
 			l, ctx := s.connect(), t.Context()
-			testutil.Check(t, testutil.Must(l.Acquire(ctx, name, once(false)))(t).Release(ctx, holdfast.Failed()))
+			testutil.Check(t, testutil.Must(l.Acquire(ctx, name, once(false), reportsOutcome))(t).Release(ctx, holdfast.Failed()))
 			err := l.Run(ctx, name, succeed, once(false))
 			for _, run := range []*holdfast.Run{cluster.RunOf(err), pglock.RunOf(err)} {
 				if !errors.Is(err, holdfast.ErrClosed) || run == nil || run.Outcome != cluster.RunFailed || run.ForgetIn > time.Hour {
@@ -46,13 +50,49 @@ func TestBothOptionsForAKeyWorkOnEachEngine(t *testing.T) {
 	})
 }
 
+// A deferred Release recorded an error or a panic as a success.
+func TestOnlyAJobsFunctionDecidesItsOutcome(t *testing.T) {
+	onEachEngine(t, func(t *testing.T, s service) {
+		j := job{t, s, s.connect(), s.connect()}
+		ctx := t.Context()
+		period := testutil.Must(cluster.AcquireOptions{OncePer: time.Hour, RetryFailed: true}.Option())(t)
+		for _, option := range []holdfast.HoldOption{pglock.OnceFor("k", nil), period} {
+			_, waiting := j.here.Acquire(ctx, t.Name(), option)
+			_, trying := j.here.Efficiency().TryAcquire(ctx, t.Name(), option)
+			for _, err := range []error{waiting, trying} {
+				if !errors.Is(err, holdfast.ErrInvalid) || !strings.Contains(err.Error(), "RunOnceFor") {
+					t.Errorf("a plain acquire got %v", err)
+				}
+			}
+		}
+		j.want("k", ran)
+
+		j.check(j.call(j.here, "deferred", func(ctx context.Context, g *holdfast.Grant) error {
+			defer g.Release(ctx)
+			return errJob
+		}), ran, errJob)
+		j.refused(j.call(j.other, "deferred", succeed), holdfast.ErrClosed, cluster.RunFailed)
+
+		j.check(j.call(j.here, "healthy", func(ctx context.Context, g *holdfast.Grant) error {
+			defer g.Release(ctx)
+			return nil
+		}), ran, nil)
+		j.want("healthy", holdfast.SkippedSucceeded)
+
+		j.check(j.call(j.here, "reported", func(ctx context.Context, g *holdfast.Grant) error {
+			return g.Release(ctx, holdfast.Failed())
+		}), ran, holdfast.ErrReleased)
+		j.refused(j.call(j.other, "reported", succeed), holdfast.ErrClosed, cluster.RunFailed)
+	})
+}
+
 var unsupported = map[string][]string{"pglock": {"Shared", "Limit", "Value", "LockDelay", "OncePer"}, "memlock": {"Value"}}
 
 func TestEachFieldIsHonouredOrRefusedByName(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, s service) {
 		ctx, first, second := t.Context(), s.connect(), s.connect()
 		trySecond := func(lock string, option holdfast.HoldOption) error {
-			_, err := second.TryAcquire(ctx, lock, option, holdfast.UntilClose())
+			_, err := second.TryAcquire(ctx, lock, option, holdfast.UntilClose(), reportsOutcome)
 			return err
 		}
 		for _, c := range []struct {
@@ -70,7 +110,7 @@ func TestEachFieldIsHonouredOrRefusedByName(t *testing.T) {
 			{"MaxHold", cluster.AcquireOptions{MaxHold: time.Hour}, nil, holdfast.ErrBusy},
 		} {
 			option := testutil.Must(c.options.Option())(t)
-			g, err := first.Acquire(ctx, c.field, option, holdfast.UntilClose())
+			g, err := first.Acquire(ctx, c.field, option, holdfast.UntilClose(), reportsOutcome)
 			if slices.Contains(unsupported[s.name], c.field) {
 				if !errors.Is(err, holdfast.ErrInvalid) || !strings.Contains(err.Error(), s.name+" does not support the option "+c.field+";") {
 					t.Errorf("%s: got %v, want a refusal that names it", c.field, err)

@@ -12,6 +12,7 @@ import (
 	"holdfast/driver"
 	"holdfast/fence"
 	"holdfast/internal/client/ctxerr"
+	"holdfast/internal/client/terms"
 	"holdfast/internal/client/watchdog"
 	"holdfast/internal/sleep"
 )
@@ -27,6 +28,7 @@ type Request struct {
 	Extension  driver.Extension
 	Candidate  bool
 	Queued     chan<- struct{}
+	Promises   terms.Promise
 
 	wait *explicitWait // nil unless the call has a wait apart from its context
 }

@@ -110,7 +110,7 @@ type Request struct {
 }
 
 func (r Request) options() []holdfast.AcquireOption {
-	opts := []holdfast.AcquireOption{holdfast.Queued(r.Queued)}
+	opts := []holdfast.AcquireOption{holdfast.Queued(r.Queued), holdfast.WithExtension(terms.ReportsOutcome)}
 	if r.Run != nil {
 		opts = append(opts, holdfast.WithExtension(&terms.Terms{Run: r.Run}))
 	}
