@@ -104,10 +104,16 @@ func (l *FencedLocker) Run(ctx context.Context, name string, fn func(ctx context
 // Close ends the session, which frees its locks and cancels its queued requests. It
 // cancels the grants' contexts with [CauseClosed] and closes the driver. Like
 // [Grant.Release], it ignores cancellation of ctx, returns in bounded time and is
-// idempotent. It first waits for any Release that is delivering the outcome of a job.
-// A job that is just starting is not called, and leaves its key unused.
+// idempotent.
+//
+// It first cancels the functions of Run, RunAll and RunOnceFor, and keeps their locks until they
+// return, for up to 10 s. Their calls fail with [ErrLost], and their runs do not succeed. A function
+// that closes its own locker should pass its context, so that Close does not wait for it.
+//
+// Close also waits for a job that is delivering its outcome. A job that is just starting is not
+// called, and leaves its key unused.
 func (l *FencedLocker) Close(ctx context.Context) error {
-	return l.c.Close()
+	return l.c.Close(ctx)
 }
 
 // Stats returns the locker's counters.
@@ -138,7 +144,7 @@ func (l *EfficiencyLocker) Run(ctx context.Context, name string, fn func(ctx con
 
 // Close ends the session and closes the driver; see [FencedLocker.Close].
 func (l *EfficiencyLocker) Close(ctx context.Context) error {
-	return l.c.Close()
+	return l.c.Close(ctx)
 }
 
 // Stats returns the locker's counters.
@@ -200,7 +206,7 @@ func (l *EfficiencyLocker) acquire(ctx context.Context, req locker.Request, opts
 }
 
 // promisesOfRun are kept by the calls that take a function.
-const promisesOfRun = terms.ReportsOutcome
+const promisesOfRun = terms.ReportsOutcome | terms.StopsWork
 
 // errJobWithoutFunction refuses a job whose release could only guess how the work has ended.
 var errJobWithoutFunction = fmt.Errorf("%w: a job (OnceFor or RetryFailed) needs a call that learns whether its work succeeds: "+

@@ -135,3 +135,24 @@ func TestLostPermitStopsTheFunctionsBeforeItsRelease(t *testing.T) {
 		}
 	})
 }
+
+func TestCloseKeepsAShardUntilItsFunctionReturns(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		f := newFixture(t, 1)
+		other := f.dial("")
+		tried := make(chan error, 1)
+		a := f.start(testWorker{name: "a", work: func(ctx context.Context, _ int, g *holdfast.Grant) error {
+			<-ctx.Done()
+			<-time.After(5 * time.Second)
+			_, err := other.Locker().TryAcquire(t.Context(), g.Lock())
+			tried <- err
+			return nil
+		}})
+		f.awaitBalance("a")
+		testutil.Check(t, a.client.Close(t.Context()))
+		if err := <-tried; !errors.Is(err, holdfast.ErrBusy) {
+			t.Errorf("another host's try got %v", err)
+		}
+		receive(t, a.done)
+	})
+}

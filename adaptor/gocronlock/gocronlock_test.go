@@ -293,6 +293,25 @@ func TestRetriedJobWithoutATaskIsRefused(t *testing.T) {
 	})
 }
 
+func TestCloseKeepsTheLockOfARunningTask(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		dial := hosts(t)
+		closing, other := dial(), dial()
+		l := gocronlock.Fenced(closing.Locker())
+		result := tick(t, gocron.WithDistributedLocker(l), "job", l.Task("job", func(ctx context.Context, _ *holdfast.Grant) error {
+			go closing.Close(t.Context())
+			<-ctx.Done()
+			<-time.After(5 * time.Second)
+			_, err := other.Locker().TryAcquire(t.Context(), "job")
+			return err
+		}))
+		if o := <-result; !errors.Is(o.err, holdfast.ErrBusy) {
+			t.Errorf("another host's try got %+v", o)
+		}
+		released(t, other, "job")
+	})
+}
+
 func TestJobsRunInOffice(t *testing.T) {
 	s := newService(t)
 	var candidates [2]gocronlock.Elector

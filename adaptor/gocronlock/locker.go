@@ -99,9 +99,9 @@ func (l *Locker[H]) promises(job string) terms.Promise {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.tasks[job] {
-		return terms.ReportsOutcome
+		return terms.StopsWork | terms.ReportsOutcome
 	}
-	return 0
+	return terms.StopsWork // any other job ignores the context, but Close should still wait for it
 }
 
 // Unlock is called by gocron after the run, also if it panicked.

@@ -74,7 +74,8 @@ func (c *Client) Engine() driver.Fenced { return observedEngine{c.mux.Engine(), 
 
 // Close ends the client's sessions, freeing its locks, and stops its connections and
 // goroutines. It ignores cancellation of ctx and returns in bounded time; if no
-// server responds, the sessions expire after their TTL. It is idempotent.
+// server responds, the sessions expire after their TTL. It is idempotent. It first
+// stops running functions, as [holdfast.FencedLocker.Close] does.
 func (c *Client) Close(ctx context.Context) error {
 	c.once.Do(func() {
 		ctx := context.WithoutCancel(ctx)

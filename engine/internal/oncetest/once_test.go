@@ -14,7 +14,6 @@ import (
 
 	"holdfast"
 	"holdfast/fence"
-	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -265,9 +264,9 @@ var onceCases = map[string]func(job){
 		j.want("k", ran)
 	},
 	"a run whose session ends is lost": func(j job) {
-		finish := j.hold("k")
-		testutil.Check(j, j.other.Close(j.Context()))
-		j.check(finish(nil), ran, holdfast.ErrLost)
+		j.check(j.call(j.other, "k", func(ctx context.Context, _ *holdfast.Grant) error {
+			return j.other.Close(ctx)
+		}), ran, holdfast.ErrLost)
 		j.refused(j.call(j.here, "k", succeed), holdfast.ErrClosed, "lost")
 		j.want("k", ran, retry)
 	},

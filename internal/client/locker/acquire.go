@@ -198,7 +198,11 @@ func (h *Handle) start(ctx context.Context, req *Request) error {
 	if h.run != nil {
 		defer h.s.c.beginConfirmation()()
 	}
-	if err := h.confirmRun(ctx, req.Op()); err != nil {
+	err := h.confirmRun(ctx, req.Op())
+	if err == nil {
+		err = h.beginWork(req)
+	}
+	if err != nil {
 		h.releaseUnused(ctx)
 		return err
 	}

@@ -53,6 +53,11 @@ func (c *Client) acquireMembers(ctx context.Context, a *armer, members []Request
 	if err != nil {
 		return nil, err
 	}
+	for i, h := range s.handles {
+		if err := h.beginWork(&members[i]); err != nil {
+			return nil, err
+		}
+	}
 	s.activate(members)
 	complete = true
 	return s, nil

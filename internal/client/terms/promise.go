@@ -8,6 +8,9 @@ const (
 	// ReportsOutcome says that the release tells whether the work has failed, however it ends.
 	// Without it, a plain acquire refuses a job.
 	ReportsOutcome Promise = 1 << iota
+	// StopsWork says that the grant's context ends the work, and that the release follows. Close
+	// keeps the lock until then.
+	StopsWork
 )
 
 // Engine implements [driver.Extension].
