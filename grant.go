@@ -33,8 +33,8 @@ func (s State) String() string { return watchdog.State(s).String() }
 
 // A Grant is a held lock with a fencing token. It is safe for concurrent use. The
 // caller must release it. If both the grant and its context become unreachable, the
-// lock is abandoned as if the holder had crashed, with a warning on standard error.
-// [UntilClose] prevents that.
+// lock stays held until the locker is closed, with a warning on standard error.
+// [UntilClose] prevents that warning.
 type Grant struct {
 	h   *locker.Handle
 	ctx locker.LeaseContext

@@ -59,7 +59,7 @@ type Options struct {
 	// time should supply a clock based on package time.
 	Clock func() time.Duration
 	// Logger receives losses and failures. If nil, nothing is logged. The warning
-	// about an abandoned [Grant] always goes to standard error too, and package pglock
+	// about a discarded [Grant] always goes to standard error too, and package pglock
 	// then sends its rare warnings about the database's set-up to slog's default logger.
 	// So does [FencedLocker.RunOnceFor] when it starts to await a running key.
 	// Elections and shard groups inherit this logger, and without one send their failures
@@ -299,8 +299,8 @@ func Candidate() HoldOption {
 	return holdOptionFunc(func(o *acquireOptions) { o.Candidate = true })
 }
 
-// UntilClose keeps the lock even if the program discards its grant, as a daemon that
-// holds a lock for its whole life may do. The lock is held until the locker is closed,
+// UntilClose declares that the program may discard its grant, as a daemon that holds a lock
+// for its whole life may do, so that no warning is printed. The lock is held until the locker is closed,
 // unless it is released or lost earlier. Only the grant reports a loss, so work that
 // must stop then still needs [Grant.Context].
 func UntilClose() HoldOption {

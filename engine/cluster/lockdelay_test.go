@@ -86,7 +86,8 @@ func TestReleaseWithoutTheOwnerConfirmsNothing(t *testing.T) {
 		wantFree(true, "job")
 		wantFree(false, "hung", "hung and dropped", "dropped")
 		<-time.After(delay)
-		wantFree(true, "hung", "hung and dropped", "dropped")
+		wantFree(true, "hung", "hung and dropped")
+		wantFree(false, "dropped") // its work may go on until the client closes
 	})
 }
 

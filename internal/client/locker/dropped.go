@@ -16,7 +16,7 @@ const (
 	maxUnwatched  = 256
 )
 
-// watch has the grant abandoned if c is garbage collected.
+// watch has the grant reported if c is garbage collected.
 func (h *Handle) watch(c *LeaseContext) {
 	s := h.s
 	s.mu.Lock()
@@ -58,20 +58,21 @@ func (h *Handle) markDropped() {
 	h.s.hasDropped.Store(true) // set last, because tick reads it first
 }
 
-// abandonDropped gives up the grants that were garbage collected. s.mu is held.
-func (s *session) abandonDropped() {
+// reviewDropped deals with the grants that were garbage collected. One that is held stays held,
+// because the program may still be working under it. s.mu is held.
+func (s *session) reviewDropped() {
 	lock, held := "", 0
 	for _, h := range s.mu.handles {
 		switch {
 		case h == nil || !h.dropped.Swap(false) || h.releaseCalled || h.released:
-		case h.loss != nil && h.lockDelay == 0:
+		case h.loss == nil:
+			lock = h.lock
+			held++
+			s.warn("grant dropped without a release", "lock", h.lock, "grant", h.id)
+		case h.lockDelay == 0:
 			h.releaseCalled = true
 			s.perform(s.mu.machine.Release(s.now(), h.id, true), nil)
 		default:
-			if h.loss == nil {
-				lock, held = h.lock, held+1
-				s.warn("grant dropped without a release", "lock", h.lock, "grant", h.id)
-			}
 			s.perform(s.mu.machine.Fail(s.now(), h.id, watchdog.Dropped, h.lockDelay), nil)
 		}
 	}
@@ -80,12 +81,11 @@ func (s *session) abandonDropped() {
 	}
 }
 
-// warnOfDropped does not use the logger: the program has no grant left that could tell
-// it of the loss, and by default it has no logger either.
+// warnOfDropped does not use the logger, because by default a program has none.
 func warnOfDropped(lock string, count int) {
 	others := ""
 	if count > 1 {
 		others = fmt.Sprintf(" (and %d more)", count-1)
 	}
-	fmt.Fprintf(os.Stderr, "holdfast: lock %q%s is no longer held: its grant was garbage collected without a release; keep the grant, or acquire with holdfast.UntilClose()\n", lock, others)
+	fmt.Fprintf(os.Stderr, "holdfast: lock %q%s stays held until its locker is closed: its grant was garbage collected without a release; release the grant, or acquire with holdfast.UntilClose()\n", lock, others)
 }

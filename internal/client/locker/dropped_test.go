@@ -2,10 +2,12 @@ package locker_test
 
 import (
 	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,7 +16,7 @@ import (
 	"holdfast/internal/testkit/testwait"
 )
 
-// Without a logger, a discarded grant was abandoned in silence, and nothing could keep it.
+// A discarded grant freed its lock under the running program.
 func TestDiscardedGrants(t *testing.T) {
 	t.Parallel()
 	const child = "HOLDFAST_TEST_DISCARD"
@@ -31,7 +33,7 @@ func TestDiscardedGrants(t *testing.T) {
 	var output, warnings strings.Builder
 	cmd.Stdout = &output
 	cmd.Stderr = writerFunc(func(p []byte) { warnings.Write(p); _ = input.Close() })
-	if err := cmd.Run(); err != nil || !strings.HasPrefix(warnings.String(), `holdfast: lock "abandoned" is no longer held`) || strings.Contains(warnings.String(), "kept") {
+	if err := cmd.Run(); err != nil || !strings.HasPrefix(warnings.String(), `holdfast: lock "discarded" stays held`) || strings.Contains(warnings.String(), "kept") {
 		t.Errorf("%v\nstandard error: %s\nstandard output: %s", err, &warnings, &output)
 	}
 }
@@ -42,7 +44,8 @@ func TestDiscardedGrantsOfABusySession(t *testing.T) {
 	const grants = 400
 	service := memlock.New(nil)
 	defer service.Close()
-	l, err := holdfast.NewFencedLocker(service.Driver(), &holdfast.Options{TTL: time.Hour})
+	logger, warnings := countWarnings()
+	l, err := holdfast.NewFencedLocker(service.Driver(), &holdfast.Options{TTL: time.Hour, Logger: logger})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,12 +60,21 @@ func TestDiscardedGrantsOfABusySession(t *testing.T) {
 			kept = append(kept, g)
 		}
 	}
-	testwait.Until(t, "the losses", func() bool { runtime.GC(); return l.Stats().Losses >= grants/2 })
+	testwait.Until(t, "the warnings", func() bool { runtime.GC(); return warnings.Load() >= grants/2 })
+	if n := l.Stats().Losses; n != 0 {
+		t.Errorf("%d grants were lost", n)
+	}
 	for _, g := range kept {
 		if err := g.Err(); err != nil {
 			t.Error(err)
 		}
 	}
+}
+
+func countWarnings() (*slog.Logger, *atomic.Int64) {
+	count := new(atomic.Int64)
+	lines := writerFunc(func([]byte) { count.Add(1) })
+	return slog.New(slog.NewTextHandler(lines, &slog.HandlerOptions{Level: slog.LevelWarn})), count
 }
 
 type writerFunc func([]byte)
@@ -80,16 +92,16 @@ func discardGrants(t *testing.T) {
 	if _, err := l.Acquire(t.Context(), "kept", holdfast.UntilClose()); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := l.Acquire(t.Context(), "abandoned"); err != nil {
+	if _, err := l.Acquire(t.Context(), "discarded"); err != nil {
 		t.Fatal(err)
 	}
 	warned := make(chan struct{}, 1)
 	go func() { _, _ = fmt.Scanln(); warned <- struct{}{} }()
 	testwait.Until(t, "the warning", func() bool { runtime.GC(); return len(warned) > 0 })
-	if n := l.Stats().Losses; n != 1 {
+	if n := l.Stats().Losses; n != 0 || service.Lock("discarded").Holder == nil {
 		t.Errorf("%d grants were lost", n)
 	}
-	if err := l.Close(t.Context()); err != nil || service.Lock("kept").Holder != nil {
-		t.Errorf("after Close: %v, %+v", err, service.Lock("kept"))
+	if err := l.Close(t.Context()); err != nil || service.Lock("kept").Holder != nil || service.Lock("discarded").Holder != nil {
+		t.Errorf("after Close: %v, %+v, %+v", err, service.Lock("kept"), service.Lock("discarded"))
 	}
 }

@@ -413,19 +413,23 @@ func TestRunAllReleasesAfterAPanic(t *testing.T) {
 	})
 }
 
-func TestDiscardedSetIsAbandoned(t *testing.T) {
+func TestDiscardedSetStaysHeld(t *testing.T) {
 	bubble(t, func(b *fixture) {
-		l, _ := b.locker(b.options())
+		logger, warnings := countWarnings()
+		options := b.options()
+		options.Logger = logger
+		l, _ := b.locker(options)
 		b.acquireAll(l, holdfast.Named("a"), holdfast.Named("b", holdfast.UntilClose()))
 		ctx := b.acquireAll(l, named("c", "d")...).Context()
 		b.acquireAll(l, named("e", "f")...)
-		for i := 0; l.Stats().Losses < 2 && i < 10_000; i++ {
+		for i := 0; warnings.Load() < 2 && i < 10_000; i++ {
 			runtime.GC()
 			pass(time.Second)
 		}
 		pass(2 * ttl)
-		if b.inUse("a", "b", "c", "d"); ctx.Err() != nil {
-			b.Error(context.Cause(ctx))
+		b.inUse("a", "b", "c", "d", "e", "f")
+		if ctx.Err() != nil || warnings.Load() != 2 {
+			b.Errorf("got %d warnings, and the cause %v", warnings.Load(), context.Cause(ctx))
 		}
 	})
 }

@@ -52,7 +52,7 @@ func (s *session) tickLocked() {
 	s.mu.tickSet = false
 	s.watchAll()
 	if s.hasDropped.Swap(false) {
-		s.abandonDropped()
+		s.reviewDropped()
 	}
 	now := s.now()
 	s.tickMissed(now)
