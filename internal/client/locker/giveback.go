@@ -25,9 +25,12 @@ func (c *Client) acquireArmed(ctx context.Context, req Request, job bool) (*Hand
 	for {
 		var h *Handle
 		var err error
-		if job || req.wait != nil || a.setback != nil {
+		switch {
+		case job && a.setback == nil:
+			h, err = c.obtainKey(ctx, req)
+		case req.wait != nil || a.setback != nil:
 			h, err = c.obtainWithin(ctx, req)
-		} else {
+		default:
 			h, err = c.obtain(ctx, &req)
 		}
 		if err != nil {

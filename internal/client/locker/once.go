@@ -29,7 +29,7 @@ func (c *Client) AcquireOnce(ctx context.Context, req Request) (*Handle, *runs.R
 	if run == nil || isBusy(err) {
 		return h, run, err
 	}
-	skipsRunning := own.SkipRunning || (req.wait != nil && req.wait.limit == 0)
+	skipsRunning := own.SkipRunning || req.asksOnce()
 	hasTimeLeft := req.wait != nil && time.Now().Before(req.wait.end())
 	if run.Outcome == runs.Running && !skipsRunning && !own.RetryFailed && hasTimeLeft {
 		run, err = c.awaitRun(ctx, req, run)
@@ -63,9 +63,7 @@ func (c *Client) checkNesting(ctx context.Context, lock, key string) error {
 // awaitRun waits for the end of a run, and returns the key's latest state. That is still running
 // if the request's wait has ended first.
 func (c *Client) awaitRun(ctx context.Context, req Request, seen *runs.Run) (*runs.Run, error) {
-	// A scheduler whose threads fill with such calls must be able to tell why, without any set-up.
-	cmp.Or(c.Logger(), slog.Default()).Warn("waiting for the outcome of a running key; a scheduler should pass SkipRunning",
-		"lock", req.Lock, "key", seen.Key, "label", seen.Label, "host", seen.Host)
+	c.reportWait(req.Lock, seen, "a scheduler should pass SkipRunning")
 	t := terms.Of(req.Extension)
 	t.Run = &runs.Request{Key: t.Run.Key, Remember: t.Run.Remember, AwaitOutcome: true, SeenRunning: true}
 	req.Extension = &t
@@ -83,6 +81,38 @@ func (c *Client) awaitRun(ctx context.Context, req Request, seen *runs.Run) (*ru
 		return seen, nil
 	}
 	return seen, &runs.UsedError{Run: *seen, Err: err}
+}
+
+// obtainKey makes the first request of a run-once call. One that retries is never told that it
+// waits for its own key, so it asks without RetryFailed first.
+func (c *Client) obtainKey(ctx context.Context, req Request) (*Handle, error) {
+	if !terms.Of(req.Extension).Run.RetryFailed || req.asksOnce() {
+		return c.obtainWithin(ctx, req)
+	}
+	h, err := c.obtainWithin(ctx, withoutRetry(req))
+	run := runs.Of(err)
+	if run == nil || run.Outcome == runs.Succeeded {
+		return h, err
+	}
+	if run.Outcome == runs.Running {
+		c.reportWait(req.Lock, run, "a scheduler should pass SkipRunning instead of RetryFailed")
+	}
+	return c.obtainWithin(ctx, req)
+}
+
+// withoutRetry returns a request that any run of its key refuses.
+func withoutRetry(req Request) Request {
+	t := terms.Of(req.Extension)
+	run := *t.Run
+	run.RetryFailed = false
+	t.Run = &run
+	req.Extension = &t
+	return req
+}
+
+// reportWait also logs without any set-up, because a scheduler that fills with such calls shows no other sign.
+func (c *Client) reportWait(lock string, run *runs.Run, advice string) {
+	cmp.Or(c.Logger(), slog.Default()).Warn("waiting for the outcome of a running key; "+advice, "lock", lock, "key", run.Key, "label", run.Label, "host", run.Host)
 }
 
 // stillRunning explains why a call gives up on a running key.
@@ -107,11 +137,7 @@ func (c *Client) try(ctx context.Context, req Request) (*Handle, error) {
 
 	// A request that retries is not told that the holder is running its key, but any other is.
 	// If the lock has become free, that request gets it only for a key that has never run.
-	withoutRetry := *t.Run
-	withoutRetry.RetryFailed = false
-	t.Run = &withoutRetry
-	req.Extension = &t
-	h, secondErr := c.obtain(ctx, &req)
+	h, secondErr := c.obtain(ctx, new(withoutRetry(req)))
 	switch run := runs.Of(secondErr); {
 	case secondErr == nil:
 		return h, nil

@@ -28,6 +28,9 @@ func (r *Request) LimitWait(d time.Duration) { r.wait = &explicitWait{began: tim
 // HasLimitedWait reports whether [Request.LimitWait] was called.
 func (r *Request) HasLimitedWait() bool { return r.wait != nil }
 
+// asksOnce reports whether the wait is 0.
+func (r *Request) asksOnce() bool { return r.wait != nil && r.wait.limit == 0 }
+
 // A CheckedDriver has reached its service while it was created.
 type CheckedDriver interface{ CheckedService() }
 
