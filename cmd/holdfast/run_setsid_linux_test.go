@@ -1,0 +1,44 @@
+//go:build integration
+
+package main
+
+import (
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"holdfast/cmd/internal/cli/exit"
+)
+
+// setsid forks when it leads a process group, and run took its exit for the command's.
+func TestRunAwaitsTheProgramOfSetsid(t *testing.T) {
+	t.Parallel()
+	s, dir := dev(t), t.TempDir()
+	for key, command := range map[string][]string{
+		"direct":  {"setsid", "sh", "-c", "exit 3"},
+		"wrapped": {"env", "A=1", "setsid", "sh", "-c", "sleep 0.2; exit 3"},
+		"script":  {"sh", "-c", "exec setsid sh -c 'exit 3'"},
+		"waiting": {"setsid", "--wait", "sh", "-c", "exit 3"},
+	} {
+		run(t, 3, s.on(), onceFor(key, append([]string{"--"}, command...)...)...)
+		run(t, exit.Conflict, s.on(), onceFor(key, "--", "true")...).says("failed")
+	}
+	run(t, 0, s.on(), onceFor("works", "--", "setsid", "true")...)
+
+	pidFile := filepath.Join(dir, "pid")
+	p := start(t, s.on(), onceFor("stopped", "--", "setsid", "sh", "-c", `echo $$ >"$0"; exec sleep 1000`, pidFile)...)
+	pid := pidFrom(t, pidFile)
+	s.holds(t, "job")
+	p.signal(syscall.SIGTERM)
+	p.expect(128 + int(syscall.SIGTERM))
+	gone(t, pid)
+
+	// A script may still leave a daemon behind.
+	pidFile = filepath.Join(dir, "daemon")
+	run(t, 0, s.on(), "run", "job", "--", "sh", "-c", `setsid -f sh -c 'echo $$ >"$0"; exec sleep 1000' "$0" >/dev/null 2>&1; until [ -s "$0" ]; do sleep 0.02; done`, pidFile)
+	daemon := pidFrom(t, pidFile)
+	defer kill(daemon, syscall.SIGKILL)
+	if !alive(daemon) {
+		t.Error("the daemon was ended")
+	}
+}
