@@ -13,7 +13,7 @@ import (
 )
 
 // Two applications whose roles had schemas of their own names took each other's runs in silence.
-func TestWarningOfAnotherRolesSchema(t *testing.T) {
+func TestSkipForAnotherRolesSchemaFails(t *testing.T) {
 	withLastRelease(t, func(t *testing.T, r release) {
 		dsn, released, current := pgtest.Shared(t).Database(t), r.binary(t), testbin.Holdfast(t)
 		db, prefix := openDB(t, "pgx", dsn), "origin"+string(r)
@@ -22,11 +22,12 @@ func TestWarningOfAnotherRolesSchema(t *testing.T) {
 			expectOnEngine(t, current, dsn, "engine install --job-role "+prefix+role, 0, "")
 		}
 		testutil.Must(db.Exec("CREATE SCHEMA AUTHORIZATION " + prefix + "shop; CREATE SCHEMA AUTHORIZATION " + prefix + "blog"))(t)
-		expect := func(binary, role, job string, warns bool) {
+		expect := func(binary, role, job string, notices bool) {
 			t.Helper()
 			output, err := exec.CommandContext(t.Context(), binary, "run", job, "--engine", dsn+"&user="+prefix+role, "--schedule", "@yearly", "--no-wait", "--", "true").CombinedOutput()
-			if err != nil || strings.Contains(string(output), "all schemas of a database share its locks") != warns {
-				t.Errorf("%s as %s: want a warning: %t; got %v: %s", job, role, warns, err, output)
+			fails := notices && binary == current // the last release only warns
+			if (err != nil) != fails || strings.Contains(string(output), "schemas") != notices {
+				t.Errorf("%s as %s: want a word on the schemas: %t; got %v: %s", job, role, notices, err, output)
 			}
 		}
 		expect(current, "shop", "new", false)

@@ -48,22 +48,21 @@ def worker():
             os.killpg(process.pid, signal.SIGKILL)
 
 
-def send_twice(order):
+def send_twice(server, order):
     """Return how Celery has recorded the two tasks."""
     command = [sys.executable, "-c", SEND, order]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as sender:
         try:
             if order.endswith("dies"):
                 until(Path(f"started-{order}").exists)
-                revoke = ["lock", "revoke", f"receipt/{order}", "--now"]
-                page.run(resource("BINARY"), *revoke)
+                server.revoke(f"receipt/{order}", now=True)
             return sender.communicate(timeout=PATIENCE)[0].split()
         finally:
             sender.kill()
 
 
 @pytest.mark.parametrize("retry_failed", [False, True])
-def test_a_task_is_done_or_reported_as_failed(monkeypatch, retry_failed):
+def test_a_task_is_done_or_reported_as_failed(server, monkeypatch, retry_failed):
     queue = uuid.uuid4().hex
     tasks = TASKS.replace("Client()", "Client(ttl=600)")
     if retry_failed:
@@ -75,8 +74,8 @@ def test_a_task_is_done_or_reported_as_failed(monkeypatch, retry_failed):
     works, fails, dies = (f"{queue}-{end}" for end in ("works", "fails", "dies"))
     later = "SUCCESS" if retry_failed else "Closed"
     with worker():
-        assert send_twice(works) == ["SUCCESS", "SUCCESS"]
-        assert send_twice(fails) == ["OSError", later]
-        assert send_twice(dies) == [later, later]
+        assert send_twice(server, works) == ["SUCCESS", "SUCCESS"]
+        assert send_twice(server, fails) == ["OSError", later]
+        assert send_twice(server, dies) == [later, later]
     sent = Path("sent").read_text().split()
     assert sent == ([works, fails, dies] if retry_failed else [works])
