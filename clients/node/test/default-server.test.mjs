@@ -13,25 +13,25 @@ function runIsolated(program, variables) {
   return promisify(execFile)("unshare", ["--map-root-user", "--net", ...node], { env: { PATH: process.env.PATH, ...variables } });
 }
 
-test("a client that ignores HOLDFAST_ENGINE warns once, and names it when it cannot connect", async () => {
+test("with HOLDFAST_ENGINE set, each call refuses the default server", async () => {
   const program = `
     const client = new Client();
     const calls = [client.acquire("a"), client.acquire("b", { waitMs: 0 }), new Client().acquire("c", { waitMs: 300 }), client.inspect("d")];
     for (const { reason } of await Promise.allSettled(calls)) console.log(String(reason));`;
   const { stdout, stderr } = await runIsolated(program, { HOLDFAST_ENGINE: engine });
-  assert.match(stdout, /^(UnavailableError: .*127\.0\.0\.1:7433.*HOLDFAST_ENGINE.*\n){4}$/);
-  assert.equal(stderr.match(/HoldfastWarning: HOLDFAST_ENGINE/g).length, 2, "one for each client");
-  assert.doesNotMatch(stdout + stderr, /secret/);
+  assert.match(stdout, /^(InvalidError: .*HOLDFAST_ENGINE.*127\.0\.0\.1:7433.*HOLDFAST_SERVER\n){4}$/);
+  assert.equal(stderr, "");
+  assert.doesNotMatch(stdout, /secret/);
 });
 
-test("a chosen server or a blank HOLDFAST_ENGINE causes no warning", async () => {
-  for (const [program, variables] of [
+test("a chosen server or a blank HOLDFAST_ENGINE is not refused", async () => {
+  const cases = [
     ["new Client()", { HOLDFAST_ENGINE: " " }],
     ["new Client()", { HOLDFAST_ENGINE: engine, HOLDFAST_SERVER: "127.0.0.1:7433" }],
     ["new Client({ servers: '127.0.0.1:7433' })", { HOLDFAST_ENGINE: engine }],
-  ]) {
-    assert.equal((await runIsolated(program, variables)).stderr, "");
-  }
+  ];
+  const codeOf = async ([client, variables]) => (await runIsolated(`await ${client}.inspect("a").catch(({ code }) => console.log(code))`, variables)).stdout;
+  assert.deepEqual(await Promise.all(cases.map(codeOf)), cases.map(() => "unavailable\n"));
 });
 
 test("a database's address is refused without its password", () => {

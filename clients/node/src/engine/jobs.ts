@@ -1,17 +1,19 @@
 // What a session does with the tables of jobs.
 import type { Cancellation } from "../cancellation.js";
 import { CallError } from "../rpc/call-error.js";
-import { warn } from "../warning.js";
 import { setUp } from "./errors.js";
-import type { RunRow } from "./protocol.js";
+import type { Answers, RunRow } from "./protocol.js";
 import type { Queries } from "./queries.js";
 
 /** Each session looks at the tables again, because a restore can bring back older ones. */
 export class JobTables {
   #limitsHolds = false;
-  #readsOrigins = false;
+  #origin: Promise<Answers["origin"]> | undefined;
 
-  constructor(private readonly queries: Queries) {}
+  constructor(
+    private readonly queries: Queries,
+    private readonly closed: Cancellation,
+  ) {}
 
   /** Throws unless the database can enforce a maximum hold. It installs the engine if a restore has changed that during the session. */
   async requireHoldLimits(cancellation: Cancellation): Promise<void> {
@@ -23,19 +25,29 @@ export class JobTables {
     }
   }
 
-  /** Warns if the run that has used a key belongs to another schema. It never rejects, because the key is used in any case. */
-  async warnOfOtherSchema(lock: string, run: RunRow, cancellation: Cancellation): Promise<void> {
-    const { queries } = this;
-    try {
-      this.#readsOrigins ||= (await queries.run("origin rights", {}, cancellation)).may_read;
-      if (!this.#readsOrigins) return;
-      const { schemas } = await queries.run("other schema", { lock, number: run.Grant, origin: queries.origin }, cancellation);
-      if (!schemas) return;
-      const [job, own, other] = [lock, schemas.own, schemas.run].map((name) => JSON.stringify(name));
-      const cause = `job ${job} is skipped in schema ${own} because of a run in schema ${other}: all schemas of a database share its locks`;
-      warn(`${cause}; if these are two environments, give their jobs different names`);
-    } catch {
-      this.#readsOrigins = false;
+  /** Returns what identifies the application in its runs. The session's calls share one read. */
+  origin(cancellation: Cancellation): Promise<Answers["origin"]> {
+    const { queries, closed } = this;
+    const attempt = () => queries.run("origin", { schema: queries.schema }, closed);
+    if (!this.#origin) {
+      this.#origin = queries.retry(attempt, closed, { hasSession: true, warns: true });
+      this.#origin.catch(() => (this.#origin = undefined));
     }
+    return cancellation.race(this.#origin);
+  }
+
+  /** Throws unless the run that has used a key is this application's. Otherwise staging's run would pass for production's. */
+  async checkSchema(lock: string, run: RunRow, cancellation: Cancellation): Promise<void> {
+    const { origin, may_read: mayRead } = await this.origin(cancellation);
+    if (!mayRead) return;
+    const attempt = () => this.queries.run("other schema", { lock, number: run.Grant, origin }, cancellation);
+    const { schemas } = await this.queries.retry(attempt, cancellation, { hasSession: true });
+    if (!schemas) return;
+    const [job, own, other] = [lock, schemas.own, schemas.run].map((name) => JSON.stringify(name));
+    throw new CallError(
+      "invalid",
+      `job ${job} has not run in schema ${own}, because a run in schema ${other} has its key, and all schemas of a database share its locks: ` +
+        "give two environments different lock names, or put the same schema parameter into both addresses of one application",
+    );
   }
 }

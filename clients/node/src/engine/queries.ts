@@ -51,7 +51,8 @@ export class Queries {
     return this.#target;
   }
 
-  get origin(): string {
+  /** The application's schema, if the address names it. */
+  get schema(): string {
     return this.engine.address?.origin ?? "";
   }
 

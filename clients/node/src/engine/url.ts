@@ -20,14 +20,8 @@ export function malformed(): Error {
   return new Error("the URL is malformed: check its port, and percent-encode characters such as / ? @ % in its password and database name");
 }
 
-/** The parts and parameters of a URL by libpq's keywords, and the keys of its query in order. */
-export interface UrlParts {
-  readonly given: Map<string, string>;
-  readonly queryKeys: readonly string[];
-}
-
-/** The URL class would refuse a list of hosts, or a user without a host. */
-export function splitUrl(url: string): UrlParts {
+/** Returns the parts and parameters of a URL by libpq's keywords. The URL class would refuse a list of hosts, or a user without a host. */
+export function splitUrl(url: string): Map<string, string> {
   const [, scheme, driver, rest = ""] = schemes.exec(url) ?? [];
   if (!scheme) throw new Error("this is not a PostgreSQL URL: want postgres://user@host/database");
   const [, user = "", password = "", place = "", query = ""] = /^(?:([^:/]*)(?::([^/]*))?@)?([^?]*)(?:\?(.*))?$/s.exec(rest) ?? [];
@@ -43,7 +37,7 @@ export function splitUrl(url: string): UrlParts {
   // SQLAlchemy, whose schemes name a driver, writes a space as a plus. libpq does not.
   const parameters = splitQuery(driver ? query.replaceAll("+", " ") : query);
   addParameters(keywords, parameters, driver !== undefined);
-  return { given: keywords, queryKeys: parameters.map(([key]) => key) };
+  return keywords;
 }
 
 function splitQuery(query: string): [string, string][] {

@@ -85,9 +85,8 @@ export function failedAs(error: unknown, ...kinds: string[]): error is CallError
 }
 
 /** Returns the error with which a call gives up after `errors`. */
-export function givenUp(errors: readonly CallError[], advice?: string): CallError {
+export function givenUp(errors: readonly CallError[]): CallError {
   const messages = new Set(errors.map((error) => error.message));
-  if (advice !== undefined) messages.add(advice);
   const causes = [...messages].join("; ");
   if (errors.every((error) => error.kind === "certificate-rejected")) return new CallError("denied", causes);
   const Failure = errors.every((error) => error.misconfigured) ? CallError : OutageError;

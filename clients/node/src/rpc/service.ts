@@ -34,18 +34,17 @@ export class Service {
   /** Quick reads must not shorten the timeout of calls that wait for a slow disk. */
   readonly #readTimeout: AdaptiveTimeout;
   readonly #calls = new Semaphore(maxConcurrentCalls);
-  readonly #warning: string | undefined;
+  readonly #refusal: string | undefined;
 
   constructor(
-    { addresses, credentials, serviceDomain, warning }: NetworkSettings,
+    { addresses, credentials, serviceDomain, refusal }: NetworkSettings,
     readonly timing: Timing,
   ) {
     this.http = new HttpClient(new RotatingCredentials(credentials, warn), timing);
     this.servers = new Servers(this.http, timing, { configured: addresses, pinnedDomain: serviceDomain });
     this.#timeout = new AdaptiveTimeout(timing);
     this.#readTimeout = new AdaptiveTimeout(timing);
-    this.#warning = warning;
-    if (warning !== undefined) warn(warning);
+    this.#refusal = refusal;
   }
 
   /** Makes a call that the service answers at once. Without a session, it gives up as soon as opening one would. */
@@ -82,6 +81,7 @@ export class Service {
 
   /** Repeats `send` while it fails in a way that a retry may fix. */
   async retry<T>(send: () => Promise<T>, { cancellation, patienceMs, failFast, onFailure }: RetryOptions): Promise<T> {
+    if (this.#refusal !== undefined) throw new CallError("invalid", this.#refusal);
     let recent: CallError[] = [];
     let failingMs = 0;
     for (let failures = 1; ; failures++) {
@@ -97,8 +97,8 @@ export class Service {
       // A slow server gets its chance with the longer timeout. A much longer attempt was held up in this process.
       if (this.#timeout.ms <= timeoutMs) failingMs += Math.min(monotonicMs() - start, 2 * timeoutMs);
       const hopeless = failFast && recent.every((error) => error.misconfigured);
-      if (failures >= this.servers.configured.length && hopeless) throw givenUp(recent, this.#warning);
-      if (failures > 1 && failingMs >= patienceMs) throw givenUp(recent, this.#warning);
+      if (failures >= this.servers.configured.length && hopeless) throw givenUp(recent);
+      if (failures > 1 && failingMs >= patienceMs) throw givenUp(recent);
       const pauseMs = backoffMs(failures, this.timing.maxBackoffMs);
       await sleep(pauseMs, cancellation, { ref: false });
       failingMs += pauseMs;

@@ -4,20 +4,12 @@ import { after, describe, test } from "node:test";
 import { PostgresGate, engineInstallSql } from "holdfast-client";
 import pg from "pg";
 import { Cluster, routes } from "../support/engine.mjs";
-import { runScript } from "../support/processes.mjs";
 
 const cluster = await Cluster.start();
 after(() => cluster.stop());
 await cluster.sql("CREATE ROLE app LOGIN");
 const maxHoldMs = 3_600_000;
 const grantAll = "GRANT USAGE ON SCHEMA holdfast TO app; GRANT ALL ON ALL TABLES IN SCHEMA holdfast TO app";
-
-/** Starts a job in a process of its own, and returns its result and its warnings. */
-function runJob(url) {
-  return runScript(`
-    process.emitWarning = (message) => console.log(message);
-    console.log(await new Client({ engine: "${url}", ttlMs: 120_000 }).runOnceFor("billing", "monday", () => {}));`);
-}
 
 describe("a maximum hold", { concurrency: true }, () => {
   for (const route of routes) {
@@ -50,17 +42,27 @@ describe("a maximum hold", { concurrency: true }, () => {
   });
 });
 
-test("a skip warns of a run in another schema, and never fails for that", async () => {
-  const engine = await cluster.engine();
-  const staging = engine.url({ query: "schema=staging" });
-  assert.equal(await runJob(staging), "true\n");
-  assert.equal(await runJob(staging), "false\n");
-  assert.match(await runJob(engine.url()), /^job "billing" is skipped in schema "public" because of a run in schema "staging".*\nfalse\n$/);
-  await engine.sql(`${grantAll}; REVOKE ALL ON holdfast.holdfast_job_note FROM app`);
-  assert.equal(await runJob(engine.url({ login: "app" })), "false\n");
-  await engine.sql("ALTER TABLE holdfast.holdfast_job_note RENAME origin TO gone");
-  assert.equal(await runJob(engine.url()), "false\n");
-});
+for (const route of routes) {
+  test(`a skip for a run in another schema fails: ${route}`, async (t) => {
+    const engine = await cluster.engine(route);
+    const connect = (place) => engine.client(t, { engine: engine.url(place) });
+    const bill = (client, options = {}) => client.runOnceFor("billing", "monday", options, assert.fail);
+    const production = connect();
+    const refusal = { code: "invalid", message: /not run in schema "public", because a run in schema "staging".*lock names.*same schema/ };
+    await connect({ query: "schema=staging" }).runOnceFor("billing", "monday", () => assert.rejects(bill(production, { waitMs: 0 }), refusal));
+    await assert.rejects(bill(production), refusal);
+    assert.equal(await bill(connect({ query: "currentSchema=staging" })), false);
+
+    // A session that could read the origins fails if it cannot compare them. A later one compares nothing.
+    await engine.sql(grantAll);
+    const app = connect({ login: "app" });
+    await app.runOnceFor("outer", "monday", async () => {
+      await engine.sql("REVOKE SELECT ON holdfast.holdfast_job_note FROM app");
+      await assert.rejects(bill(app), { code: "denied" });
+    });
+    assert.equal(await bill(connect({ login: "app" })), false);
+  });
+}
 
 test("a missing gate names the client's own installers", async (t) => {
   const engine = await cluster.emptyEngine();

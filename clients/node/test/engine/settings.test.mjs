@@ -30,24 +30,20 @@ test("addresses agree with the shared cases", () => {
 });
 
 // With db=prod, the locks were silently kept in the user's default database.
-test("an unknown parameter gets one warning if no database is named", (t) => {
-  const emitWarning = t.mock.method(process, "emitWarning", () => {});
-  const warnings = () => emitWarning.mock.calls.map((call) => call.arguments[0]);
-  for (const { address, unknown, env = {} } of sharedCases("postgresql-addresses", "warnings").filter(({ refused }) => !refused)) {
-    const before = warnings().length;
+test("an address must name its database", () => {
+  for (const { address, shown, env = {} } of sharedCases("postgresql-addresses", "without_database")) {
     Object.assign(process.env, env);
-    new Client({ engine: address });
-    new Client({ engine: address });
+    const isRefusal = ({ code, message, stack }) => code === "invalid" && message.includes(`write ${shown},`) && !stack.includes("hunter2");
+    if (shown) assert.throws(() => new Client({ engine: address }), isRefusal, address);
+    else assert.equal(parseEngineAddress(address).database, "shop", address);
     for (const name of Object.keys(env)) delete process.env[name];
-    if (unknown) assert.equal(warnings().filter((text) => text.includes(`: ${unknown};`)).length, 1, address);
-    else assert.equal(warnings().length, before, address);
   }
-  assert.doesNotMatch(warnings().join(), /hunter2/);
 });
 
 test("addresses mean what they mean to pg", (t) => {
   process.env.PGUSER = "ann";
-  t.after(() => delete process.env.PGUSER);
+  process.env.PGDATABASE = "books";
+  t.after(() => ["PGUSER", "PGDATABASE"].forEach((name) => delete process.env[name]));
   for (const address of [
     "/run/postgresql",
     "/cloudsql/project:region:1 shop",

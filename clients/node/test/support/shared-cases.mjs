@@ -6,7 +6,8 @@ import { packageDir } from "./processes.mjs";
 
 /** Returns the cases that all clients share, with this client's deliberate differences applied. */
 export function sharedCases(name, list = "cases") {
-  const { [list]: cases } = JSON.parse(readFileSync(join(packageDir, `../conformance/testdata/${name}.json`), "utf8"));
+  const { [list]: section } = JSON.parse(readFileSync(join(packageDir, `../conformance/testdata/${name}.json`), "utf8"));
+  const cases = section.cases ?? section;
   assert.ok(cases.length > 0);
   return cases.map((each) => ({ ...each, ...each.differs?.node }));
 }
