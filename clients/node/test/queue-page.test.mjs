@@ -5,7 +5,7 @@ import { readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { Queue } from "bullmq";
-import { packageDir, start, temporaryDirectory, until } from "./support/processes.mjs";
+import { packageDir, run, start, temporaryDirectory, until } from "./support/processes.mjs";
 import { examplesOf, Project } from "./support/project.mjs";
 import { Server } from "./support/server.mjs";
 
@@ -62,7 +62,7 @@ async function setUp(t, retryFailed) {
     workers.push(await start(process.execPath, ["worker.mjs"], /ready/, { cwd: project.dir, env }));
     return workers.at(-1);
   };
-  return { server, queue, project, startWorker };
+  return { server, path, queue, project, startWorker };
 }
 
 function outcomeOf(job) {
@@ -74,7 +74,7 @@ function outcomeOf(job) {
 
 for (const retryFailed of [false, true]) {
   test(`a job is done or reported as failed, with retryFailed ${retryFailed}`, async (t) => {
-    const { server, queue, project, startWorker } = await setUp(t, retryFailed);
+    const { server, path, queue, project, startWorker } = await setUp(t, retryFailed);
     const add = (order) => queue.add("receipt", { order }, { attempts: 3 });
     const later = retryFailed ? "completed" : "failed";
     const { child } = await startWorker();
@@ -86,7 +86,7 @@ for (const retryFailed of [false, true]) {
     const job = await add("dies");
     await died;
     // Both of the dead worker's leases end, the queue's first.
-    await (await queue.client).del(queue.toKey(`${job.id}:lock`));
+    await run("redis-cli", ["-s", path, "del", queue.toKey(`${job.id}:lock`)]);
     await startWorker();
     await server.untilWaiters("receipt/dies", 1);
     await server.revoke("receipt/dies", { now: true });
