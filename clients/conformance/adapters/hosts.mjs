@@ -82,7 +82,7 @@ class Host {
     let ran = true;
     try {
       if (call === "job") {
-        ran = await client.runOnceFor(lock, key, { waitMs, arm }, work);
+        ran = await client.runOnceFor(lock, key, { waitMs, arm, skipRunning: true }, work);
       } else if (call === "election") {
         await client.lead(lock, { arm }, work);
       } else if (call === "set") {

@@ -1,7 +1,7 @@
 // Takes a call from its plan to locks that are held and armed. Every decision to keep, give back or fail is carried out here.
 import { Cancellation } from "./cancellation.js";
 import { monotonicMs } from "./clock.js";
-import { BusyError, ClosedError, LockLostError, messageOf } from "./errors.js";
+import { BusyError, ClosedError, LockLostError, type Run, messageOf } from "./errors.js";
 import type { Gate } from "./gates/gate.js";
 import { HttpGate } from "./gates/http.js";
 import { type Obstacle, obstacleOf } from "./gates/obstacle.js";
@@ -48,8 +48,6 @@ export class Call {
   #series: Map<string, Series> | undefined;
   #failures = 0;
   #interruption: Interruption | undefined;
-  /** Whether the grant that it gave back awaited a confirmation. Those of the test double do not. */
-  #runsAreConfirmed = true;
 
   constructor(sessions: Sessions, plan: Plan, closed: Cancellation) {
     const { wants, waitMs, signal } = plan;
@@ -93,6 +91,7 @@ export class Call {
         holdings.push(holding);
         if (this.#goesOn) cleanups.push(holding.observe(() => cancellation.cancel(holding.error())));
       }
+      if (this.#plan.awaitedRun) throw vanished(holdings[0]!.terms.lock, this.#plan.awaitedRun);
       if (this.#budget.totalMs === Infinity && monotonicMs() - requestedAt > longQueueMs) {
         this.#series = undefined;
         this.#failures = 0;
@@ -184,7 +183,6 @@ export class Call {
   /** Releases the locks for the pause. It throws if the key or period may stay used, because the next request would take that for a skip. */
   async #giveBack(holdings: readonly Holding[], interruption: Interruption): Promise<Interruption> {
     const first = holdings[0]!;
-    this.#runsAreConfirmed = first.unconfirmed;
     if (first.needsRefund && !(await processHold.during(this.#stopped.race(first.refund())))) throw interruption.error;
     await releaseHoldings(holdings, "unused");
     return interruption;
@@ -209,13 +207,20 @@ export class Call {
 
   /** Reports whether the holder that has used the key or period may still give it back. */
   async #mayReopen({ run }: ClosedError): Promise<boolean> {
-    // Where runs are confirmed, only work that has started refuses its key.
-    if (run) return run.outcome === "running" && (this.#budget.spent || !this.#runsAreConfirmed);
+    // Only work that has started refuses a request that waits.
+    if (run) return run.outcome === "running" && this.#budget.spent;
     const { lock, oncePerMs } = this.#plan.wants[0]!.terms;
     if (!oncePerMs) return this.#budget.spent;
     const { holders = [], opensInMs = "0" } = (await processHold.during(this.#sessions.peek(lock))) ?? {};
     return holders.length > 0 || opensInMs === "0";
   }
+}
+
+/** Returns the error for a key that was running, and is free again. */
+function vanished(lock: string, run: Run): ClosedError {
+  const subject = `the run of key ${JSON.stringify(run.key)} on ${JSON.stringify(run.host)}`;
+  const message = `lock ${JSON.stringify(lock)}: ${subject} has vanished, as in a failover, and may have done part of its work`;
+  return new ClosedError(message, { lock, run: { ...run, outcome: "lost" } });
 }
 
 function warnOfObstacle(gate: Gate, obstacle: Obstacle, lock: string, error: unknown): void {

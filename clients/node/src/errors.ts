@@ -41,10 +41,13 @@ export class BusyError extends HoldfastError {
   override readonly code: "busy" | "held-by-you" = "busy";
   /** A current holder, if the service named one. */
   readonly holder: Holder | undefined;
+  /** From `runOnceFor`, the latest attempt at its key, if there is one. */
+  readonly run: Run | undefined;
 
-  constructor(message: string, details: Details & { holder?: Holder | undefined } = {}) {
+  constructor(message: string, details: Details & { holder?: Holder | undefined; run?: Run | undefined } = {}) {
     super(message, details);
     this.holder = details.holder;
+    this.run = details.run;
   }
 }
 

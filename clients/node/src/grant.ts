@@ -10,7 +10,7 @@ import { checkDuration, checkFlag, checkFunction, checkKeys, checkText, invalid 
 
 /** The options of a release. */
 export interface ReleaseOptions {
-  /** Tells the service that the work failed. */
+  /** Tells the service whether the work failed. A job that releases its grant inside its callback must say so. */
   failed?: boolean | undefined;
 }
 
@@ -163,6 +163,12 @@ export function signalOf(holdings: readonly Holding[]): AbortSignal {
 export async function releaseAll(holdings: readonly Holding[], options: ReleaseOptions): Promise<void> {
   checkKeys("options", options, ["failed"]);
   const outcome = checkFlag("failed", options.failed) ? "failed" : "done";
+  // Such a release may come from a finally block, and only the end of the callback shows how the work went.
+  const job = options.failed === undefined && holdings.find((holding) => holding.isJob && !holding.releasing);
+  if (job) {
+    const { lock } = job.terms;
+    throw new InvalidError(`lock ${JSON.stringify(lock)} records the outcome of its work: remove this release, or pass failed: true or false`, { lock });
+  }
   const loss = await releaseHoldings(holdings, outcome);
   if (loss) throw loss;
 }

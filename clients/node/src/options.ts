@@ -1,5 +1,5 @@
 import { isUint8Array } from "node:util/types";
-import { InvalidError } from "./errors.js";
+import { HeldByYouError, InvalidError, type Run } from "./errors.js";
 import type { Gate } from "./gates/gate.js";
 import type { LockTerms } from "./rpc/messages.js";
 import { checkCount, checkDuration, checkFlag, checkKeys, checkLockName, invalid } from "./validate.js";
@@ -39,7 +39,15 @@ export interface LockOptions extends WaitOptions, HoldOptions {
 }
 
 /** The options of `runOnceFor`. */
-export type RunOnceForOptions = Omit<LockOptions, "oncePerMs" | "onceFor" | "shared" | "limit">;
+export interface RunOnceForOptions extends Omit<LockOptions, "oncePerMs" | "onceFor" | "shared" | "limit"> {
+  /**
+   * How long to wait for other keys, and for the outcome of this one. With 0, a running key is skipped. Without it, the call waits
+   * for other keys without a limit, and a running key throws `BusyError` at once, unless the call has `retryFailed`.
+   */
+  waitMs?: number | undefined;
+  /** Resolves to false for a key that is running elsewhere, as a scheduler should. That run may still fail. */
+  skipRunning?: boolean | undefined;
+}
 
 /** The options of `acquire` and `tryAcquire`. */
 export type AcquireOptions = Omit<LockOptions, "retryFailed" | "onceFor" | "rememberMs">;
@@ -67,6 +75,14 @@ export interface Plan {
   readonly wants: readonly Want[];
   readonly waitMs: number;
   readonly signal: AbortSignal | undefined;
+  /** Set if it only waits for the end of this run, and must never start the work. */
+  readonly awaitedRun?: Run;
+}
+
+/** A validated call of `runOnceFor`. */
+export interface OncePlan extends Plan {
+  /** What it does if its key is running elsewhere. */
+  readonly whileRunning: "skip" | "await" | "fail";
 }
 
 const maxPeriodMs = 400 * 86_400_000;
@@ -107,15 +123,20 @@ export function planLead(name: string, options: LeadOptions): Plan {
 }
 
 /** Validates the arguments of `runOnceFor`. */
-export function planOnceFor(name: string, key: string, options: RunOnceForOptions): Plan {
-  checkKeys("options", options, ["waitMs", "signal", "arm", "value", "lockDelayMs", "maxHoldMs", "rememberMs", "retryFailed"]);
+export function planOnceFor(name: string, key: string, options: RunOnceForOptions): OncePlan {
+  checkKeys("options", options, ["waitMs", "signal", "arm", "value", "lockDelayMs", "maxHoldMs", "rememberMs", "retryFailed", "skipRunning"]);
   if (typeof key !== "string") throw invalid("the key", key, "a string");
-  // After a skip, that command would record a success for work that nobody did.
+  // That command's run cannot end before this process does.
   if (process.env.HOLDFAST_LOCK === name && process.env.HOLDFAST_ONCE_FOR === key) {
     const run = `key ${JSON.stringify(key)} of lock ${JSON.stringify(name)}`;
-    throw new InvalidError(`'holdfast run' started this process for ${run}, and locks are not reentrant: remove one of the two calls`);
+    throw new HeldByYouError(`'holdfast run' started this process for ${run}, and locks are not reentrant: remove one of the two calls`, { lock: name });
   }
-  return planLock(name, { ...options, onceFor: key });
+  const { skipRunning, ...lockOptions } = options;
+  const result = planLock(name, { ...lockOptions, onceFor: key });
+  checkFlag("skipRunning", skipRunning);
+  if (skipRunning && options.retryFailed) throw new InvalidError("skipRunning excludes retryFailed, which waits to take over");
+  if (skipRunning || result.waitMs === 0) return { ...result, whileRunning: "skip" };
+  return { ...result, whileRunning: options.waitMs === undefined ? "fail" : "await" };
 }
 
 /** Validates a lock set, merges its duplicates, and sorts it in the order that all clients share. */

@@ -121,35 +121,22 @@ for (const where of onServer ? ["a server", "the test double"] : ["the engine"])
     let calls;
     let settled = false;
     await other.runOnceFor("dates", "monday", async () => {
-      assert.equal(await client.runOnceFor("dates", "monday", assert.fail), false);
+      assert.equal(await client.runOnceFor("dates", "monday", { skipRunning: true }, assert.fail), false);
       calls = Promise.all(days.map((day) => client.runOnceFor("dates", day, () => done.push(day)))).finally(() => (settled = true));
       await until("three waiters", async () => settled || (await other.inspect("dates")).waiters === 3);
     });
     assert.deepEqual([await calls, done], [[true, true, true], days]);
   });
 
-  test(`runOnceFor with a limited wait warns only of undone work on ${where}`, async (t) => {
+  test(`runOnceFor with retryFailed learns the state of its key behind a holder on ${where}`, async (t) => {
     const [client, other] = connect(t);
-    const warn = t.mock.method(process, "emitWarning", () => {});
+    const retry = (key) => client.runOnceFor("limited", key, { waitMs: 0, retryFailed: true }, assert.fail);
     await assert.rejects(other.runOnceFor("limited", "failed", () => Promise.reject(new RangeError())), RangeError);
     await other.runOnceFor("limited", "running", async () => {
-      for (const [key, waitMs] of Object.entries({ running: 0, failed: 0, new: 10 })) {
-        assert.equal(await client.runOnceFor("limited", key, { waitMs, retryFailed: true }, assert.fail), false);
-      }
+      assert.equal(await retry("running"), false);
+      await assert.rejects(retry("failed"), ({ code, run }) => code === "busy" && run.outcome === "failed");
+      await assert.rejects(retry("new"), { code: "busy", run: undefined });
     });
-    assert.deepEqual(warn.mock.calls.flatMap((call) => /^key "(\w+)" was skipped/.exec(call.arguments[0])?.[1] ?? []), ["failed", "new"]);
-  });
-
-  test(`a key that a failed run has used is skipped with a warning on ${where}`, async (t) => {
-    const [client, other] = connect(t);
-    const warn = t.mock.method(process, "emitWarning", () => {});
-    await assert.rejects(other.runOnceFor("unfinished", "monday", () => Promise.reject(new RangeError())), RangeError);
-    await other.runOnceFor("unfinished", "tuesday", async () => {
-      assert.equal(await client.runOnceFor("unfinished", "tuesday", assert.fail), false);
-    });
-    for (const key of ["monday", "tuesday"]) assert.equal(await client.runOnceFor("unfinished", key, assert.fail), false);
-    const text = 'key "monday" of lock "unfinished" was skipped although its run did not succeed (failed); retryFailed would run it again';
-    assert.deepEqual(warn.mock.calls.map((call) => call.arguments[0]).filter((message) => message.includes("unfinished")), [text]);
   });
 }
 
@@ -169,17 +156,18 @@ test("runOnceFor fails inside a command that runs the same key", () => {
   const code = `new (require("holdfast-client").Client)(${JSON.stringify(server.options)}).runOnceFor("wrapped", "monday", () => {})`;
   const args = ["run", "wrapped", "--ttl=5m", "--once-for=monday", ...server.flags, "--", process.execPath, "-e", code];
   const { status, stderr } = spawnSync(binary, args, { cwd: packageDir, env: {}, encoding: "utf8" });
-  assert.match(stderr, /not reentrant/);
+  assert.match(stderr, /HeldByYouError.*not reentrant/);
   assert.equal(status, 1);
 });
 
-test("runOnceFor skips a used key", async (t) => {
+test("runOnceFor repeats a failed key only with retryFailed", async (t) => {
   const client = server.client(t);
   await assert.rejects(client.runOnceFor("keys", undefined, assert.fail), { code: "invalid" });
   await assert.rejects(client.runOnceFor("keys", "monday", async function* () {}), /generator/);
   await assert.rejects(client.runOnceFor("keys", "monday", () => Promise.reject(new RangeError())), RangeError);
-  assert.equal(await client.runOnceFor("keys", "monday", assert.fail), false);
-  const nested = async () => assert.equal(await client.runOnceFor("keys", "monday", { retryFailed: true }, assert.fail), false);
+  await assert.rejects(client.runOnceFor("keys", "monday", assert.fail), { code: "closed", message: /not done: retryFailed/ });
+  await assert.rejects(client.runOnceFor("keys", "monday", { retryFailed: true, skipRunning: true }, assert.fail), { code: "invalid" });
+  const nested = () => assert.rejects(client.withLock("keys", { onceFor: "monday", retryFailed: true }, assert.fail), { code: "held-by-you" });
   assert.equal(await client.runOnceFor("keys", "monday", { retryFailed: true }, nested), true);
 });
 

@@ -37,6 +37,12 @@ function skipIfClosed(error) {
   return false;
 }
 
+/** On a stalled machine, the service may not confirm in time that the lock is busy. */
+function falseIfBusy(error) {
+  assert.match(error.code, /^(busy|unavailable)$/);
+  return false;
+}
+
 function openPool(t, options = {}) {
   const pool = new pg.Pool({ connectionString: postgres.url, max: 1, ...options });
   t.after(() => pool.end());
@@ -196,7 +202,7 @@ function testUnarmedKeys() {
       const key = `key ${++keys}`;
       const fail = await holdUnarmed(t, "given back", key);
       let ran;
-      const job = client.runOnceFor("given back", key, { waitMs: 200 }, () => {}).then((result) => (ran = result));
+      const job = client.runOnceFor("given back", key, { waitMs: 200 }, () => {}).catch(falseIfBusy).then((result) => (ran = result));
       await until("the job to queue", async () => ran !== undefined || (await server.lock("given back")).waiters > 0);
       await fail();
       return job;
@@ -218,15 +224,11 @@ function testUnarmedKeys() {
     });
   }
 
-  for (const [index, options] of [{ waitMs: 200 }, { waitMs: 200, retryFailed: true }].entries()) {
-    test(`a skip behind a key that stays unarmed is reported: ${JSON.stringify(options)}`, async (t) => {
+  for (const [index, options] of [{ waitMs: 200 }, { waitMs: 200, skipRunning: true }, { waitMs: 200, retryFailed: true }].entries()) {
+    test(`a key that stays unarmed is not skipped: ${JSON.stringify(options)}`, async (t) => {
       const name = `unarmed ${index}`;
       const fail = await holdUnarmed(t, name, name);
-      const said = warning(new RegExp(`"${name}" was skipped, and may never run`));
-      // On a stalled machine, the service may not confirm in time that the lock is busy.
-      const skip = () => server.client(t).runOnceFor(name, name, options, assert.fail);
-      await until("a skip", () => skip().then((ran) => !ran, (error) => assert.equal(error.code, "unavailable")));
-      await said;
+      await assert.rejects(server.client(t).runOnceFor(name, name, options, assert.fail), { code: /^(busy|unavailable)$/ });
       await fail();
     });
   }

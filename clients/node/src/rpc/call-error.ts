@@ -10,7 +10,7 @@ import {
   messageOf,
   stringProperty,
 } from "../errors.js";
-import type { ErrorInfo } from "./messages.js";
+import type { ErrorInfo, LockTerms } from "./messages.js";
 
 /** Kinds of failure without an answer from the service. The others are those of `ErrorInfo`. */
 const unanswered = ["network", "timeout", "wrong-address", "handshake", "certificate-rejected", "foreign"];
@@ -103,6 +103,11 @@ export function frameFailure(address: string, info: ErrorInfo): CallError {
   const { kind = "unavailable", message = kind, holder } = info;
   if (retryable.has(kind)) return new CallError(kind, `${address}: ${message}`, info);
   return new CallError(kind, holder ? `${message}; ${heldBy(holder)}` : message, info);
+}
+
+/** Names the key of a job for a message. */
+export function describeKey({ lock, onceFor }: LockTerms): string {
+  return `key ${JSON.stringify(onceFor)} of lock ${JSON.stringify(lock)}`;
 }
 
 /** Names a holder for a message. */

@@ -23,6 +23,8 @@ export interface LockTerms {
   readonly onceFor?: string | undefined;
   readonly rememberMs?: number | undefined;
   readonly retryFailed?: true | undefined;
+  /** Waits while the key is running, and is refused with its outcome. */
+  readonly awaitOutcome?: true | undefined;
   readonly maxHoldMs?: number | undefined;
   readonly candidate?: true | undefined;
 }

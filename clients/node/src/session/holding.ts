@@ -30,12 +30,13 @@ export class Holding {
   reported = false;
   /** Whether a callback runs under it, whose call rejects after a loss. */
   hasCallback = false;
+  /** How its owner has said that the work went. It is set by the first release. */
+  outcome: Outcome | undefined;
   /** How many callers go on until it is lost, so that a grace would not help them. */
   #lossWaiters = 0;
   #loss: Loss | undefined;
   #error: LockLostError | undefined;
   #observers = 0;
-  #releasing = false;
   #release: Promise<unknown> | undefined;
   #refund: Promise<boolean> | undefined;
 
@@ -81,7 +82,7 @@ export class Holding {
 
   /** Whether its owner has asked for the release, which confirms that the work has stopped. */
   get releasing(): boolean {
-    return this.#releasing;
+    return this.outcome !== undefined;
   }
 
   /** Whether the service records how its work has ended. */
@@ -145,7 +146,7 @@ export class Holding {
   notify(): void {
     if (this.ended.cancelled) return;
     // A callback may run on for long after a loss, except when its client is being closed.
-    const expected = this.reported || this.#releasing || this.#observers > 0 || (this.hasCallback && this.#loss?.reason === "closed");
+    const expected = this.reported || this.releasing || this.#observers > 0 || (this.hasCallback && this.#loss?.reason === "closed");
     if (this.lost && !expected) warn(this.error().message);
     this.ended.cancel();
   }
@@ -161,8 +162,8 @@ export class Holding {
    * returns the loss that came before it, if any. It never rejects.
    */
   release(outcome: Outcome): Promise<LockLostError | undefined> {
-    if (this.#releasing) return Promise.resolve(this.#release).then(() => undefined);
-    this.#releasing = true;
+    if (this.releasing) return Promise.resolve(this.#release).then(() => undefined);
+    this.outcome = outcome;
     this.remainingMs();
     this.markEnded(released);
     const release = this.#awaitSettlement(this.session.release(this, outcome), outcome);

@@ -14,7 +14,7 @@ export function watchLongWait(sessions: Sessions, lock: string, key: string): ()
     if (!waiting || !running) return;
     warn(
       `waiting for the outcome of key ${JSON.stringify(key)} of lock ${JSON.stringify(lock)}, ${heldBy(running)}, ` +
-        "to take over if it fails; pass waitMs: 0 to skip a running key",
+        "to take over if it fails; to skip a running key, pass waitMs: 0, or skipRunning: true instead of retryFailed",
     );
   };
   const stopTimer = startTimer(longWaitMs, () => void report(), { ref: false });

@@ -40,6 +40,8 @@ interface Hold {
   readonly slot: number;
   readonly since: number;
   revoked: boolean;
+  /** Whether its holder has confirmed that the work of its key starts. */
+  started: boolean;
   stopTimer?: () => void;
 }
 
@@ -92,9 +94,18 @@ export class MemoryLock {
     if (hold) {
       hold.stopTimer?.();
       this.holds.delete(claim);
-      this.#record(claim.terms, hold.revoked && (ending === "succeeded" || ending === "failed") ? "ended" : ending, monotonicMs() - hold.since);
+      this.#record(claim.terms, hold.revoked && (ending === "succeeded" || ending === "failed") ? "ended" : ending, hold);
     }
     this.#advance();
+  }
+
+  /** Uses up the key of a claim, and reports whether the claim still holds the lock. */
+  confirm(claim: Claim): boolean {
+    const hold = this.holds.get(claim);
+    if (!hold) return false;
+    hold.started = true;
+    this.#refuseRuledOut();
+    return true;
   }
 
   /** Leaves out the runs that have ended. */
@@ -120,7 +131,10 @@ export class MemoryLock {
   #refusal({ terms, waits }: Claim): CallError | undefined {
     const name = `lock ${JSON.stringify(this.#name)}`;
     const run = this.#lastRun(terms.onceFor)?.message;
-    if (run && (run.outcome === "succeeded" || !terms.retryFailed)) {
+    const [holder] = this.holds.values();
+    // A holder that has not started its work may still give the key back.
+    const awaitsHolder = run?.outcome === "running" && waits && (terms.awaitOutcome || !holder?.started);
+    if (run && !awaitsHolder && (run.outcome === "succeeded" || !terms.retryFailed)) {
       return new CallError("closed", `${name} has already run for ${JSON.stringify(terms.onceFor)}`, { run });
     }
     if ((terms.limit ?? 1) !== this.#limit) return new CallError("limit", `${name} is in use with a limit of ${this.#limit}`);
@@ -145,7 +159,7 @@ export class MemoryLock {
     while (!shared && used.has(slot)) slot++;
     const number = this.#issuer.nextNumber();
     const token = (shared && others[0]?.grant.token) || this.#issuer.token(number, this.#name, shared, slot);
-    const hold: Hold = { grant: { number, token, onceFor }, slot, since: monotonicMs(), revoked: false };
+    const hold: Hold = { grant: { number, token, onceFor, unconfirmed: onceFor !== undefined }, slot, since: monotonicMs(), revoked: false, started: false };
     this.holds.set(claim, hold);
     if (maxHoldMs) hold.stopTimer = startTestTimer(maxHoldMs, () => this.#endMaxHold(claim, hold));
     if (onceFor !== undefined) this.#startRun(onceFor, claim.owner);
@@ -161,8 +175,9 @@ export class MemoryLock {
     claim.owner.revoked({ grant: hold.grant.number, cause: "max-hold" });
   }
 
-  #record({ onceFor, oncePerMs, retryFailed, rememberMs = defaultRememberMs, lockDelayMs }: LockTerms, ending: Ending, heldMs: number): void {
-    if (onceFor !== undefined) this.#endRun(onceFor, ending, rememberMs);
+  #record({ onceFor, oncePerMs, retryFailed, rememberMs = defaultRememberMs, lockDelayMs }: LockTerms, ending: Ending, hold: Hold): void {
+    const heldMs = monotonicMs() - hold.since;
+    if (onceFor !== undefined) this.#endRun(onceFor, hold.started ? ending : "unused", rememberMs);
     if (oncePerMs && ending === "unused") this.#reopen("period");
     else if (oncePerMs && retryFailed && ending === "succeeded") this.#close("period", oncePerMs * closedShare - heldMs);
     if (lockDelayMs && ending === "lost") this.#close("delay", lockDelayMs);

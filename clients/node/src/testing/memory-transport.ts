@@ -36,6 +36,8 @@ export class MemoryTransport implements Transport {
     switch (method) {
       case "GetLock":
         return Promise.resolve({ lock: this.#service.lock(lock).describe() });
+      case "ConfirmRun":
+        return this.#sessions.get(id)?.confirmRun(token) ? Promise.resolve({}) : Promise.reject(new CallError("not-held", "the grant has ended"));
       case "RefundPeriod":
         this.#sessions.get(id)?.refund(token);
         return Promise.resolve({});
@@ -118,6 +120,12 @@ class MemorySession implements Link, Owner {
 
   revoked(revocation: Revocation): void {
     this.#report([revocation]);
+  }
+
+  /** Reports whether the grant is still held. */
+  confirmRun(token: string): boolean {
+    const claim = [...this.#grants.values()].find((grant) => grant.token === token)?.claim;
+    return claim !== undefined && this.#service.lock(claim.terms.lock).confirm(claim);
   }
 
   refund(token: string): void {

@@ -157,7 +157,7 @@ describe("the installation", { concurrency: true }, () => {
     assert.deepEqual(await fresh.sql("SELECT to_regnamespace('holdfast')"), [null]);
     // Clients with different settings have connections of their own.
     const clients = Array.from({ length: 6 }, (_, i) => fresh.client(t, { ttlMs: 120_000 + (i % 3) }));
-    const ran = await Promise.all(clients.map((client) => client.runOnceFor("a", "monday", () => {})));
+    const ran = await Promise.all(clients.map((client) => client.runOnceFor("a", "monday", { skipRunning: true }, () => {})));
     assert.equal(ran.filter(Boolean).length, 1);
     await assert.rejects(clients[0].withLock("a", (grant) => grant.sign()), fails("invalid", /sign needs a Holdfast server/));
   });

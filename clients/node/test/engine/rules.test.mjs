@@ -222,7 +222,7 @@ rules.set("many waiting keys poll little, and still learn that a key is used", a
   const winner = other.runOnceFor("a", "key 49", async () => assert.equal(await jobs.pop(), false));
   await engine.untilWaiters("a", 1);
   const start = performance.now();
-  const jobs = range(50).map((i) => client.runOnceFor("a", `key ${i}`, () => {}));
+  const jobs = range(50).map((i) => client.runOnceFor("a", `key ${i}`, { skipRunning: true }, () => {}));
   const asks = (i) => forwarder.queries(new RegExp(`"key ${i}"`)).length;
   await engine.untilWaiters("a", 51);
   const earlier = asks(0);
@@ -232,6 +232,22 @@ rules.set("many waiting keys poll little, and still learn that a key is used", a
   await grant.release();
   assert.equal(await winner, true);
   assert.ok((await Promise.all(jobs)).every(Boolean));
+});
+
+rules.set("the callers of a running key wait outside the queue, and share one read a second", async (t, engine) => {
+  const [forwarder, options] = await observe(engine);
+  const client = engine.client(t, options);
+  const reads = () => forwarder.queries(/"await_outcome":true/).flatMap((query) => query.match(/"await_outcome":true/g)).length;
+  let calls;
+  await engine.client(t).runOnceFor("a", "monday", async () => {
+    const start = performance.now();
+    calls = range(5).map(() => client.runOnceFor("a", "monday", { waitMs: 600_000 }, assert.fail));
+    await until("three polls", () => reads() >= 5 + 3);
+    // Each asks when it arrives, and again after a lost connection.
+    assert.ok(reads() <= 5 * forwarder.logins + (performance.now() - start) / 1000, `${reads()} reads`);
+    assert.equal((await engine.lock("a")).waiters, 0);
+  });
+  assert.deepEqual(await Promise.all(calls), range(5).map(() => false));
 });
 
 test("a burst sends its settings and the installer to the worker once", async () => {
