@@ -97,7 +97,7 @@ func testJobsInAnOutage(t *testing.T, address string, beginOutage func() (end fu
 	var calls []call
 	for range 2 { // replicas
 		calls = append(calls,
-			call{connect(t, address, o), "first", []holdfast.AcquireOption{holdfast.Arm(ownGate)}},
+			call{connect(t, address, o), "first", []holdfast.AcquireOption{holdfast.Arm(ownGate), holdfast.SkipRunning()}},
 			call{connect(t, elsewhere, patient), "gated", []holdfast.AcquireOption{holdfast.Arm(remoteGate), holdfast.WaitAtMost(time.Hour)}})
 	}
 	hasty := connect(t, address, o)

@@ -37,9 +37,7 @@ func connect(t *testing.T, s *server.Server, bearer string) *cluster.Client {
 func populate(t *testing.T, c *cluster.Client, prefix string) fence.Token {
 	ctx := t.Context()
 	acquire := func(name string, o cluster.AcquireOptions) *holdfast.Grant {
-		g := must(c.Acquire(ctx, prefix+name, o))(t)
-		t.Cleanup(func() { _ = g.State() }) // an unreferenced grant would be released
-		return g
+		return must(c.Acquire(ctx, prefix+name, o, holdfast.UntilClose()))(t)
 	}
 	must(c.Put(ctx, "value/"+prefix+"café", []byte{0, 1, 0xff}, cluster.PutOptions{}))(t)
 	check(t, acquire("once", cluster.AcquireOptions{OncePer: 24 * time.Hour}).Release(ctx))
