@@ -104,9 +104,10 @@ func repeatFailures(t *testing.T, output string) {
 	}
 }
 
-// noteSources lists the source directories. The test cache records that, and so does not
-// reuse a result after they have changed.
+// noteSources lists the source directories, and reads the shared table. The test cache records
+// that, and so does not reuse a result after they have changed.
 func noteSources(t *testing.T) {
+	testutil.Must(os.ReadFile("../conformance/testdata/run-once.json"))(t)
 	testutil.Check(t, filepath.WalkDir(".", func(_ string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.Name() == "target" {
 			return fs.SkipDir

@@ -9,16 +9,24 @@ public class BusyException extends HoldfastException {
 
   private final String lock;
   private final @Nullable Holder holder;
+  private final @Nullable Run run;
 
   /** Creates the error. The holder is null if it is not known. */
   public BusyException(String message, String lock, @Nullable Holder holder) {
-    this("busy", message, lock, holder);
+    this(message, lock, holder, null);
   }
 
-  BusyException(String kind, String message, String lock, @Nullable Holder holder) {
+  /** Creates the error, with the latest run of the caller's key if there is one. */
+  public BusyException(String message, String lock, @Nullable Holder holder, @Nullable Run run) {
+    this("busy", message, lock, holder, run);
+  }
+
+  BusyException(
+      String kind, String message, String lock, @Nullable Holder holder, @Nullable Run run) {
     super(kind, message, null);
     this.lock = lock;
     this.holder = holder;
+    this.run = run;
   }
 
   /** Returns the lock's name. */
@@ -29,5 +37,10 @@ public class BusyException extends HoldfastException {
   /** Returns one of the lock's holders, if the service has named one. */
   public Optional<Holder> holder() {
     return Optional.ofNullable(holder);
+  }
+
+  /** Returns the latest run of a run-once call's key, if it has one. */
+  public Optional<Run> run() {
+    return Optional.ofNullable(run);
   }
 }

@@ -40,20 +40,23 @@ public interface Held extends AutoCloseable {
    *
    * <p>It may be repeated, succeeds after a loss, and works on an interrupted thread. If the
    * service does not answer within a third of the TTL, or 10 seconds, it continues in the
-   * background. With {@code onceFor} or {@code retryFailed}, it waits while the lease lasts, and
-   * logs a warning if the outcome was not confirmed.
+   * background.
+   *
+   * @throws InvalidException inside a job with {@code onceFor} or {@code retryFailed}, which
+   *     succeeds only by returning
    */
   void release();
 
-  /** Like {@link #release}, but lets a run with {@link LockOptions#retryFailed} be repeated. */
+  /**
+   * Like {@link #release}, but records a job's run as failed. With {@code onceFor} or {@code
+   * retryFailed}, it waits while the lease lasts, and logs a warning if that was not confirmed.
+   */
   void releaseAsFailed();
 
   /**
-   * Releases the lock, and then reports a loss. It cannot see exceptions of the work, so {@link
-   * LockOptions#retryFailed} needs {@link HoldfastClient#withLock} or {@link #releaseAsFailed}.
+   * Calls {@link #release}, and then reports a loss.
    *
-   * @throws LockLostException if the lock was lost before its release, or a run's outcome was not
-   *     confirmed
+   * @throws LockLostException if the lock was lost before its release
    */
   @Override
   void close();

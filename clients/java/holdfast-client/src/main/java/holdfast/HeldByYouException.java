@@ -8,6 +8,6 @@ public final class HeldByYouException extends BusyException {
 
   /** Creates the error. The holder is null if it is not known. */
   public HeldByYouException(String message, String lock, @Nullable Holder holder) {
-    super("held-by-you", message, lock, holder);
+    super("held-by-you", message, lock, holder, null);
   }
 }

@@ -56,7 +56,9 @@ public interface HoldfastClient extends AutoCloseable {
    * <p>Grants are not reentrant: a thread that asks again waits like any other.
    *
    * @throws BusyException if the lock was not granted within the wait
-   * @throws ClosedException if a period, a key that has run or a lock-delay closes the lock
+   * @throws ClosedException if a period or a lock-delay closes the lock
+   * @throws InvalidException with {@code onceFor} or {@code retryFailed}, because a release cannot
+   *     tell whether the work has succeeded
    */
   Grant acquire(String name, LockOptions options) throws InterruptedException;
 
@@ -118,23 +120,37 @@ public interface HoldfastClient extends AutoCloseable {
     return tryWithLock(name, LockOptions.defaults().oncePer(period), work);
   }
 
-  /**
-   * Runs the work unless some client is running it or has run it for this key, such as a date. It
-   * waits while another key has the lock.
-   *
-   * @return whether the work ran
-   */
+  /** Like {@link #runOnceFor(String, String, LockOptions, LockedTask)}, with default options. */
   default <E extends Exception> boolean runOnceFor(String name, String key, LockedTask<E> work)
       throws E, InterruptedException {
-    return tryWithLock(name, LockOptions.defaults().onceFor(key), work);
+    return runOnceFor(name, key, LockOptions.defaults(), work);
   }
 
   /**
-   * Like {@link #runWithLock}, but skips the work if the lock is busy or closed. Use it for
-   * periodic jobs with gates or other options.
+   * Runs the work once for a key, such as a date, among all clients. It returns normally only if
+   * that work has succeeded, unless the options ask it to skip a running key.
    *
-   * <p>It waits only if the options have an explicit wait or a {@linkplain LockOptions#onceFor
-   * key}. If an explicit wait ends although that key is not running or done, it logs a warning.
+   * <p>The wait covers other keys, and the outcome of this one. Without an explicit wait, the call
+   * waits only for other keys, unless it has {@link LockOptions#retryFailed}. With {@link
+   * LockOptions#skipRunning} or a wait of 0, it returns false for a running key.
+   *
+   * @return true if the work has succeeded here, and false if it has elsewhere
+   * @throws ClosedException if the key's run failed or was lost
+   * @throws BusyException if the wait has ended, or the key is running and there is no wait
+   * @throws HeldByYouException inside the key's own work
+   */
+  default <E extends Exception> boolean runOnceFor(
+      String name, String key, LockOptions options, LockedTask<E> work)
+      throws E, InterruptedException {
+    return tryWithLock(name, options.onceFor(key), work);
+  }
+
+  /**
+   * Like {@link #runWithLock}, but skips the work if the lock is busy or closed. It waits only if
+   * the options have an explicit wait.
+   *
+   * <p>With a {@linkplain LockOptions#onceFor key}, it acts as {@link #runOnceFor(String, String,
+   * LockOptions, LockedTask)} instead.
    *
    * @return whether the work ran
    */

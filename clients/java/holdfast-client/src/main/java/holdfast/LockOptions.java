@@ -142,7 +142,10 @@ public final class LockOptions {
     return consistent(changed);
   }
 
-  /** Runs once for this key, such as a date. A key that has run throws {@link ClosedException}. */
+  /**
+   * Runs once for this key, such as a date. Only the calls that run the work accept it. In {@link
+   * HoldfastClient#withLock}, a key that is running or has run throws {@link ClosedException}.
+   */
   public LockOptions onceFor(String key) {
     Checks.name("onceFor", key, MAX_KEY_BYTES);
     Values changed = values.copy();
@@ -161,7 +164,17 @@ public final class LockOptions {
   public LockOptions retryFailed() {
     Values changed = values.copy();
     changed.retryFailed = true;
-    return new LockOptions(changed);
+    return consistent(changed);
+  }
+
+  /**
+   * Has {@link HoldfastClient#runOnceFor} return false for a key that is running elsewhere,
+   * although that run may still fail. A scheduler should pass it, so that its threads do not wait.
+   */
+  public LockOptions skipRunning() {
+    Values changed = values.copy();
+    changed.skipRunning = true;
+    return consistent(changed);
   }
 
   /** Returns the explicit wait, if there is one. */
@@ -225,7 +238,15 @@ public final class LockOptions {
     return values.retryFailed;
   }
 
+  /** Returns whether a running key is to be skipped. */
+  public boolean isSkipRunning() {
+    return values.skipRunning;
+  }
+
   private static LockOptions consistent(Values values) {
+    if (values.skipRunning && values.retryFailed) {
+      throw new InvalidException("skipRunning excludes retryFailed, which waits to take over");
+    }
     if (values.shared && values.limit > 1) {
       throw new InvalidException("shared and limit exclude each other");
     }
@@ -248,6 +269,7 @@ public final class LockOptions {
     @Nullable String onceFor;
     Duration remember = Duration.ZERO;
     boolean retryFailed;
+    boolean skipRunning;
 
     Values copy() {
       Values copy = new Values();
@@ -263,6 +285,7 @@ public final class LockOptions {
       copy.onceFor = onceFor;
       copy.remember = remember;
       copy.retryFailed = retryFailed;
+      copy.skipRunning = skipRunning;
       return copy;
     }
   }

@@ -113,6 +113,12 @@ class ArgumentsTest extends ClientFixture {
     assertInvalid("4096", () -> DEFAULTS.value(new byte[4097]));
     assertInvalid("not valid Unicode", () -> client.acquire("a\uD800"));
     assertInvalid("retryFailed", () -> client.acquire(name, DEFAULTS.retryFailed()));
+    assertInvalid("excludes", () -> DEFAULTS.skipRunning().retryFailed());
+    assertInvalid("excludes", () -> DEFAULTS.retryFailed().skipRunning());
+    LockOptions skipping = DEFAULTS.skipRunning();
+    assertInvalid("onceFor", () -> client.tryWithLock(name, skipping, Grant::check));
+    assertInvalid(
+        "runOnceFor", () -> client.runWithLock(name, skipping.onceFor("a"), Grant::check));
     assertInvalid("remember", () -> client.acquire(name, DEFAULTS.remember(HOUR)));
     assertInvalid("0 names", () -> client.acquireAll(List.of(), DEFAULTS));
     assertInvalid("oncePer", () -> client.acquireAll(List.of(name), DEFAULTS.oncePer(HOUR)));

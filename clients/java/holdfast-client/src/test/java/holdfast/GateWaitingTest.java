@@ -70,7 +70,7 @@ class GateWaitingTest extends ClientFixture {
 
   @Test
   void aHealthyHostRunsTheKeyInsteadOfTheBrokenOne() throws Exception {
-    LockOptions options = DEFAULTS.onceFor("monday").arm(gate);
+    LockOptions options = DEFAULTS.onceFor("monday").skipRunning().arm(gate);
     var broken = new Background<>(() -> client.tryWithLock(name, options, job));
     awaitAttempts(1);
     assertTrue(other.runOnceFor(name, "monday", job));
@@ -163,14 +163,13 @@ class GateWaitingTest extends ClientFixture {
   @Test
   void theLockIsKeptWhileAnOlderWriteDrains() throws Exception {
     status = UNDRAINED;
-    var holder = new Background<>(() -> client.acquire(name, DEFAULTS.onceFor("day").arm(gate)));
+    var holder = new Background<>(() -> client.runOnceFor(name, "day", DEFAULTS.arm(gate), job));
     awaitAttempts(2);
     // The key looks as if it were running, but its work has not begun.
     LockOptions brief = LockOptions.waitAtMost(Duration.ofMillis(1100)).onceFor("day");
-    assertFalse(other.tryWithLock(name, brief, job));
-    until("the warning", () -> warned(name, "may never run"));
+    assertThrows(BusyException.class, () -> other.tryWithLock(name, brief, job));
     status = ARMED;
-    holder.result().release();
+    assertTrue(holder.result());
     assertEquals(1, tokens.stream().distinct().count());
   }
 

@@ -85,7 +85,7 @@ class LockTest extends ClientFixture {
     assertFalse(client.tryWithLock(name, monday, Grant::check));
 
     assertThrows(IOException.class, () -> client.runOnceFor(name, "tuesday", failing));
-    assertFalse(client.runOnceFor(name, "tuesday", Grant::check));
+    assertThrows(ClosedException.class, () -> client.runOnceFor(name, "tuesday", Grant::check));
   }
 
   @Test
@@ -255,7 +255,9 @@ class LockTest extends ClientFixture {
     HoldfastClient closing = connect(builder().closeTimeout(HOUR));
     assertTrue(closing.runOnceFor(name, "monday", grant -> closing.close()));
     var refusal =
-        assertThrows(ClosedException.class, () -> other.acquire(name, DEFAULTS.onceFor("monday")));
+        assertThrows(
+            ClosedException.class,
+            () -> other.runWithLock(name, DEFAULTS.onceFor("monday"), Grant::check));
     assertEquals("succeeded", refusal.run().orElseThrow().outcome());
   }
 

@@ -130,7 +130,7 @@ final class Programs {
   private static void runAJob() throws Exception {
     try (HoldfastClient client = connect(Duration.ofHours(1))) {
       System.out.println("ran: " + client.runOnceFor(lock, "monday", Grant::check));
-    } catch (InvalidException e) {
+    } catch (HeldByYouException e) {
       System.out.println(e.getMessage());
     }
   }

@@ -1,12 +1,17 @@
 package holdfast;
 
 import static holdfast.testsupport.TestServer.until;
+import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import holdfast.internal.session.DefaultGrant;
 import holdfast.testing.TestService;
 import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 
@@ -14,15 +19,14 @@ class RunOnceForTest extends ClientFixture {
   /** The calls did not wait by default, so queued dates were skipped and looked done. */
   @Test
   void waitsForOtherKeys() throws Exception {
-    Grant monday = other.acquire(name, DEFAULTS.onceFor("monday"));
-    assertFalse(client.runOnceFor(name, "monday", Grant::check));
+    RunningJob monday = new RunningJob(other, name, "monday");
     var tuesday = new Background<>(() -> client.runOnceFor(name, "tuesday", Grant::check));
     LockOptions retried = DEFAULTS.onceFor("wednesday").retryFailed();
     var wednesday = new Background<>(() -> client.tryWithLock(name, retried, Grant::check));
     until(
         "two waiters",
         () -> state(name).waiters() == 2 || tuesday.task.isDone() || wednesday.task.isDone());
-    monday.close();
+    monday.succeed();
     assertTrue(tuesday.result());
     assertTrue(wednesday.result());
   }
@@ -31,7 +35,7 @@ class RunOnceForTest extends ClientFixture {
   @Tag("full")
   void longWaitForItsOwnRunningKeyIsLogged() throws Exception {
     LockOptions retried = DEFAULTS.retryFailed();
-    Grant monday = other.acquire(name, DEFAULTS.onceFor("monday"));
+    RunningJob monday = new RunningJob(other, name, "monday");
     var later =
         new Background<>(() -> client.tryWithLock(name, retried.onceFor("tuesday"), Grant::check));
     until("the first waiter", () -> state(name).waiters() == 1);
@@ -40,77 +44,116 @@ class RunOnceForTest extends ClientFixture {
     until("the warning", () -> warned(name, "key \"monday\""));
     assertTrue(warned(name, "holder: \"" + state(name).holders().get(0).label()));
     assertTrue(warned(name, "a wait of 0"));
-    monday.close();
+    monday.succeed();
     assertFalse(same.result());
     assertTrue(later.result());
     assertFalse(warned(name, "key \"tuesday\""));
   }
 
   @Test
-  void nestedCallIsSkippedOnlyForTheRunningKey() throws Exception {
+  void nestedCallIsSkippedOnlyForAKeyThatHasSucceeded() throws Exception {
+    assertTrue(client.runOnceFor(name, "sunday", Grant::check));
     LockedTask<InterruptedException> job =
         grant -> {
-          assertFalse(client.runOnceFor(name, "monday", Grant::check));
+          assertFalse(client.runOnceFor(name, "sunday", Grant::check));
           assertThrows(
               HeldByYouException.class, () -> client.runOnceFor(name, "tuesday", Grant::check));
         };
     assertTrue(client.runOnceFor(name, "monday", job));
   }
 
-  /** The skip was silent, so a scheduler's retry reported a success. */
   @Test
-  void keyOfFailedRunIsSkippedWithWarning() throws Exception {
-    LockedTask<RuntimeException> failing =
-        grant -> {
-          throw new IllegalStateException();
-        };
-    assertTrue(other.runOnceFor(name, "done", Grant::check));
-    assertThrows(IllegalStateException.class, () -> other.runOnceFor(name, "run", failing));
-    assertThrows(IllegalStateException.class, () -> other.runOnceFor(name, "tried", failing));
-    assertFalse(client.runOnceFor(name, "done", failing));
-    assertFalse(client.runOnceFor(name, "run", failing));
-    assertTrue(client.tryAcquire(name, DEFAULTS.onceFor("tried")).isEmpty());
-    for (String key : new String[] {"run", "tried"}) {
-      until("a warning for " + key, () -> warned(name, "key \"" + key + "\" of lock"));
+  void anEndlessWaitAwaitsARunningKeyAndSaysSo() throws Exception {
+    RunningJob monday = new RunningJob(other, name, "monday");
+    LockOptions endless = LockOptions.waitForever().onceFor("monday");
+    var call = new Background<>(() -> client.tryWithLock(name, endless, Grant::check));
+    awaitWaiters(1);
+    until("the line in the log", () -> warned(name, "skipRunning"));
+    monday.succeed();
+    assertFalse(call.result());
+  }
+
+  @Test
+  void aRetryThatGetsNoLockCarriesTheFailedRun() throws Exception {
+    new RunningJob(other, name, "sunday").fail();
+    LockOptions retry = LockOptions.noWait().retryFailed();
+    try (RunningJob monday = new RunningJob(other, name, "monday")) {
+      assertFalse(client.runOnceFor(name, "monday", retry, Grant::check));
+      var busy =
+          assertThrows(
+              BusyException.class, () -> client.runOnceFor(name, "sunday", retry, Grant::check));
+      assertEquals("failed", busy.run().orElseThrow().outcome());
     }
-    assertTrue(warned(name, "did not succeed (failed); retryFailed"));
-    assertFalse(warned(name, "key \"done\""));
   }
 
+  /** The refund of a run that has started stands for a failover that erases it. */
   @Test
-  void limitedWaitWarnsOnlyOfUndoneWork() throws Exception {
-    checkWarnings(client, other);
-  }
-
-  @Test
-  void limitedWaitWarnsOnlyOfUndoneWorkInMemory() throws Exception {
+  void aCallThatHasSeenItsKeyRunningNeverRunsIt() throws Exception {
     TestService service = new TestService();
     try (HoldfastClient caller = service.client();
         HoldfastClient holder = service.client("other")) {
-      checkWarnings(caller, holder);
+      RunningJob monday = new RunningJob(holder, name, "monday");
+      LockOptions patient = LockOptions.waitAtMost(HOUR);
+      var call = new Background<>(() -> caller.runOnceFor(name, "monday", patient, Grant::check));
+      until("the call to await the run", () -> warned(name, "waiting for the outcome"));
+      ((DefaultGrant) monday.grant).endPeriod();
+      monday.fail();
+      var closed = assertInstanceOf(ClosedException.class, call.failure());
+      assertEquals("lost", closed.run().orElseThrow().outcome());
+      assertTrue(caller.runOnceFor(name, "monday", Grant::check));
     }
   }
 
-  private void checkWarnings(HoldfastClient caller, HoldfastClient holder) throws Exception {
-    LockedTask<RuntimeException> failing =
-        grant -> {
-          throw new IllegalStateException();
-        };
-    assertThrows(IllegalStateException.class, () -> holder.runOnceFor(name, "failed", failing));
-    LockOptions retry = LockOptions.noWait().retryFailed();
-    LockOptions brief = LockOptions.waitAtMost(Duration.ofMillis(10));
-    holder.runOnceFor(
-        name,
-        "running",
-        grant -> {
-          assertFalse(caller.tryWithLock(name, retry.onceFor("running"), failing));
-          assertFalse(caller.tryWithLock(name, retry.onceFor("failed"), failing));
-          assertFalse(caller.tryWithLock(name, brief.onceFor("new"), failing));
-          assertTrue(caller.tryAcquire(name, DEFAULTS.onceFor("tried")).isEmpty());
-        });
-    for (String key : new String[] {"failed", "new", "tried"}) {
-      until("a warning for " + key, () -> warned(name, "key \"" + key + "\" was skipped"));
+  @Test
+  void aKeyThatIsLostWhileItsHolderArmsIsRunInMemory() throws Exception {
+    TestService service = new TestService();
+    try (HoldfastClient caller = service.client();
+        HoldfastClient holder = service.client("other")) {
+      CompletableFuture<Grant> arming = new CompletableFuture<>();
+      Gate stuck =
+          grant -> {
+            arming.complete(grant);
+            grant.awaitLoss();
+          };
+      LockOptions armed = DEFAULTS.arm(stuck);
+      var first = new Background<>(() -> holder.runOnceFor(name, "monday", armed, Grant::check));
+      Grant grant = arming.get();
+      var second = new Background<>(() -> caller.runOnceFor(name, "monday", Grant::check));
+      until("the call to wait", () -> grant.isContended() || second.task.isDone());
+      service.lose(grant);
+      assertTrue(second.result());
+      assertInstanceOf(LockLostException.class, first.failure());
     }
-    assertFalse(warned(name, "key \"running\""));
+  }
+
+  @Test
+  void aCallThatReturnsTheGrantRefusesAJob() throws Exception {
+    LockOptions key = DEFAULTS.onceFor("monday");
+    LockOptions period = DEFAULTS.oncePer(HOUR).retryFailed();
+    for (LockOptions job : List.of(key, period)) {
+      assertThrows(InvalidException.class, () -> client.acquire(name, job));
+      assertThrows(InvalidException.class, () -> client.tryAcquire(name, job));
+    }
+    assertTrue(client.runOnceFor(name, "monday", Grant::check));
+  }
+
+  @Test
+  void aJobCannotRecordItsSuccessBeforeItReturns() throws Exception {
+    LockedTask<RuntimeException> job =
+        grant -> {
+          assertThrows(InvalidException.class, grant::release);
+          assertThrows(InvalidException.class, () -> grant.releaseAfter(Duration.ZERO));
+          grant.close();
+        };
+    assertThrows(InvalidException.class, () -> client.runOnceFor(name, "monday", job));
+    var closed =
+        assertThrows(ClosedException.class, () -> other.runOnceFor(name, "monday", Grant::check));
+    assertEquals("failed", closed.run().orElseThrow().outcome());
+  }
+
+  @Test
+  void aJobThatReleasesItselfAsFailedIsNoSuccess() {
+    assertThrows(
+        ClosedException.class, () -> client.runOnceFor(name, "monday", Grant::releaseAsFailed));
   }
 }

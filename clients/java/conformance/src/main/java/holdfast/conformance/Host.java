@@ -43,7 +43,7 @@ final class Host {
     LockOptions options = LockOptions.waitAtMost(wait).arm(gates);
     switch (call) {
       case "job" -> {
-        return client.tryWithLock(lock, options.onceFor("monday"), grant -> work());
+        return client.runOnceFor(lock, "monday", options.skipRunning(), grant -> work());
       }
       case "election" -> client.campaign(lock, LockOptions.defaults().arm(gates), grant -> work());
       case "once-per" ->

@@ -2,6 +2,7 @@ package holdfast.internal;
 
 import static java.util.Objects.requireNonNull;
 
+import holdfast.ClosedException;
 import holdfast.Gate;
 import holdfast.Grant;
 import holdfast.Holder;
@@ -67,12 +68,13 @@ public final class DefaultClient implements HoldfastClient {
 
   @Override
   public DefaultGrant acquire(String name, LockOptions options) throws InterruptedException {
-    return acquirer.acquire(new Want(name, options), waitOf(options, Clock.FOREVER));
+    return acquirer.acquire(withoutOutcome(name, options), waitOf(options, Clock.FOREVER));
   }
 
   @Override
   public Optional<Grant> tryAcquire(String name, LockOptions options) throws InterruptedException {
-    return Optional.ofNullable(acquirer.tryAcquire(new Want(name, options), waitOf(options, 0)));
+    Want want = withoutOutcome(name, options);
+    return Optional.ofNullable(acquirer.tryAcquire(want, waitOf(options, 0)));
   }
 
   /**
@@ -123,7 +125,11 @@ public final class DefaultClient implements HoldfastClient {
   public <T extends @Nullable Object, E extends Exception> T withLock(
       String name, LockOptions options, LockedFunction<T, E> work) throws E, InterruptedException {
     requireNonNull(work, "work");
-    return runBlock(acquire(name, options), work);
+    Want want = new Want(name, options);
+    if (options.isSkipRunning()) {
+      throw new InvalidException("skipRunning requires runOnceFor or tryWithLock, which can skip");
+    }
+    return runBlock(acquirer.acquire(want, waitOf(options, Clock.FOREVER)), work);
   }
 
   @Override
@@ -135,10 +141,19 @@ public final class DefaultClient implements HoldfastClient {
           work.run(held);
           return true;
         };
-    // Another key's run does not do this key's work, so a busy lock is no reason to skip it.
-    long wait = waitOf(options, options.getOnceFor().isPresent() ? Clock.FOREVER : 0);
-    DefaultGrant grant = acquirer.acquireOrSkip(new Want(name, options), wait);
-    return grant != null && runBlock(grant, block);
+    Want want = new Want(name, options);
+    boolean hasKey = options.getOnceFor().isPresent();
+    DefaultGrant grant =
+        hasKey ? acquirer.acquireKey(want) : acquirer.tryAcquire(want, waitOf(options, 0));
+    if (grant == null) {
+      return false;
+    }
+    runBlock(grant, block);
+    if (hasKey && grant.hasFailed()) {
+      String message = "the job of lock " + Checks.quote(name) + " has released its run as failed";
+      throw new ClosedException(message, name, Duration.ZERO);
+    }
+    return true;
   }
 
   @Override
@@ -194,9 +209,20 @@ public final class DefaultClient implements HoldfastClient {
       }
       throw t;
     }
-    grant.release();
+    grant.releaseAsSucceeded();
     grant.checkNotLost();
     return result;
+  }
+
+  /** Refuses a job in a call that returns the grant, and so never learns how the work ends. */
+  private static Want withoutOutcome(String name, LockOptions options) {
+    Want want = new Want(name, options);
+    if (want.hasOutcome()) {
+      throw new InvalidException(
+          "acquire and tryAcquire allow no onceFor and no retryFailed, because a release cannot"
+              + " tell whether the work has succeeded: pass the work to runOnceFor or withLock");
+    }
+    return want;
   }
 
   private static long waitOf(LockOptions options, long otherwise) {

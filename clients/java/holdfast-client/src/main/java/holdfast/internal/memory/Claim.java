@@ -23,6 +23,9 @@ final class Claim {
 
   boolean refunded;
 
+  /** Whether its holder has confirmed the run of its key. */
+  boolean started;
+
   Claim(MemorySession session, Json request, Outcome<Call.Reply> reply) {
     this.session = session;
     this.request = request;

@@ -85,6 +85,12 @@ final class MemoryLock {
     advance();
   }
 
+  /** Records that the work of a claim's key starts, which refuses the key's waiters. */
+  void confirm(Claim claim) {
+    claim.started = true;
+    advance();
+  }
+
   Json describe() {
     Json lock = Json.EMPTY.with("waiters", queue.size());
     for (Claim holder : holders) {
@@ -117,8 +123,7 @@ final class MemoryLock {
   private boolean refuseIfRuledOut(Claim claim) {
     KeyRun run = lastRun(claim);
     long closedFor = closedFor();
-    if (run != null
-        && (!claim.retriesFailed() || run.message().text("outcome").equals("succeeded"))) {
+    if (run != null && isRefusedBy(run, claim)) {
       Json info = Json.EMPTY.with("run", run.message());
       refuse(claim, "closed", "has already run for " + Checks.quote(claim.key()), info);
     } else if (claim.limit() != limit) {
@@ -128,6 +133,17 @@ final class MemoryLock {
       refuse(claim, "closed", "is closed by a period or a lock-delay", info);
     } else {
       return false;
+    }
+    return true;
+  }
+
+  private boolean isRefusedBy(KeyRun run, Claim claim) {
+    String outcome = run.message().text("outcome");
+    if (claim.retriesFailed()) {
+      return outcome.equals("succeeded");
+    }
+    if (outcome.equals("running") && claim.waits()) {
+      return holders.get(0).started && !claim.request.flag("awaitOutcome");
     }
     return true;
   }
@@ -168,7 +184,8 @@ final class MemoryLock {
             .with("number", claim.number)
             .with("token", claim.token)
             .with("tokenNumber", Token.parse(claim.token).number())
-            .with("onceFor", claim.key());
+            .with("onceFor", claim.key())
+            .with("unconfirmed", !claim.key().isEmpty());
     claim.reply.set(new Call.Reply(Json.EMPTY.with("grant", grant), null));
   }
 
@@ -212,7 +229,7 @@ final class MemoryLock {
 
   private void endRun(Claim claim, Ending ending) {
     KeyRun run = requireNonNull(runs.remove(claim.key()));
-    if (ending != Ending.UNUSED) {
+    if (claim.started && ending != Ending.UNUSED) {
       String outcome =
           switch (ending) {
             case SUCCEEDED -> "succeeded";

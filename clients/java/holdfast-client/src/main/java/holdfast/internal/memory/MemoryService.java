@@ -49,6 +49,7 @@ public final class MemoryService implements LocalService {
       case CANCEL -> cancel(session(request), request);
       case RELEASE -> release(session(request), request);
       case REFUND_PERIOD -> refund(session(request), request.text("token"));
+      case CONFIRM_RUN -> confirm(session(request), request.text("token"));
       case GET_LOCK -> Json.EMPTY.with("lock", lock(request.text("lock")).describe());
       default ->
           throw RpcException.refusal(
@@ -170,6 +171,16 @@ public final class MemoryService implements LocalService {
       end(claim, request.flag("failed") ? Ending.FAILED : Ending.SUCCEEDED);
     }
     return Json.EMPTY.with("ended", !claim.revoked.isEmpty());
+  }
+
+  private Json confirm(MemorySession session, String token) throws RpcException {
+    for (Claim claim : session.grants.values()) {
+      if (claim.token.equals(token) && claim.revoked.isEmpty()) {
+        lock(claim.lock()).confirm(claim);
+        return Json.EMPTY;
+      }
+    }
+    throw RpcException.refusal("not-held", "the grant has ended", Json.EMPTY);
   }
 
   private static Json refund(MemorySession session, String token) {

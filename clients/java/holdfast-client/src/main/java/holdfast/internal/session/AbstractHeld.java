@@ -3,6 +3,7 @@ package holdfast.internal.session;
 import static java.util.Objects.requireNonNull;
 
 import holdfast.Held;
+import holdfast.InvalidException;
 import holdfast.LockLostException;
 import holdfast.internal.Checks;
 import holdfast.internal.Clock;
@@ -89,6 +90,7 @@ abstract class AbstractHeld implements Held {
 
   @Override
   public final void release() {
+    refuseToGuessOutcome();
     release(false);
   }
 
@@ -99,16 +101,23 @@ abstract class AbstractHeld implements Held {
 
   @Override
   public final void close() {
-    Hold first = holds.get(0);
-    boolean assumesSuccess = !first.finished;
-    release(false);
+    release();
     checkNotLost();
-    if (assumesSuccess && first.want.hasOutcome()) {
-      first.session.workers.warn(
-          "close() has recorded the run of lock "
+  }
+
+  /** Releases the locks for the call that has seen their work return. */
+  public final void releaseAsSucceeded() {
+    release(false);
+  }
+
+  /** Throws if a release would record a success for work that is still running. */
+  final void refuseToGuessOutcome() {
+    Hold first = holds.get(0);
+    if (first.want.hasOutcome() && !first.finished) {
+      throw new InvalidException(
+          "the job of lock "
               + Checks.quote(first.want.name())
-              + " as a success, but cannot see exceptions: use withLock, or call release or"
-              + " releaseAsFailed first");
+              + " cannot release its own grant: return from the work to record a success");
     }
   }
 

@@ -3,17 +3,12 @@ package holdfast.internal.session;
 import holdfast.BusyException;
 import holdfast.ClosedException;
 import holdfast.Gate;
-import holdfast.HoldfastException;
-import holdfast.InvalidException;
 import holdfast.LockSet;
-import holdfast.Run;
-import holdfast.internal.Checks;
 import holdfast.internal.Clock;
-import holdfast.internal.rpc.RpcException;
 import java.util.List;
 import org.jspecify.annotations.Nullable;
 
-/** Starts each kind of acquire, and reports the skips that leave work undone. */
+/** Starts each kind of acquire. */
 public final class Acquirer {
   private final Sessions sessions;
 
@@ -36,10 +31,6 @@ public final class Acquirer {
     try {
       return acquireInOrder(List.of(want), wait).get(0);
     } catch (BusyException | ClosedException e) {
-      if (leavesKeyUndone(want, e)) {
-        warnOfSkip(want, e);
-      }
-      warnIfUnfinished(want, e);
       return null;
     }
   }
@@ -49,66 +40,9 @@ public final class Acquirer {
     return tryAcquire(want, Wait.ofJob(sessions.outage));
   }
 
-  /** Like {@link #tryAcquire}, but throws if the lock is closed for a key that nobody has run. */
-  public @Nullable DefaultGrant acquireOrSkip(Want want, long wait) throws InterruptedException {
-    // After a skip, that command would record a success for work that nobody did.
-    String key = want.options().getOnceFor().orElse(null);
-    if (key != null
-        && key.equals(System.getenv("HOLDFAST_ONCE_FOR"))
-        && want.name().equals(System.getenv("HOLDFAST_LOCK"))) {
-      throw new InvalidException(
-          "'holdfast run' started this process for key \"%s\" of lock \"%s\""
-                  .formatted(key, want.name())
-              + ", and locks are not reentrant: remove one of the two calls");
-    }
-    try {
-      return acquire(want, wait);
-    } catch (BusyException | ClosedException e) {
-      if (leavesKeyUndone(want, e)) {
-        // Only nesting ends an endless wait.
-        if (e instanceof ClosedException || wait == Clock.FOREVER) {
-          throw e;
-        }
-        warnOfSkip(want, e);
-      }
-      warnIfUnfinished(want, e);
-      return null;
-    }
-  }
-
-  /** Returns whether a refused request has a key that is not known to be running or done. */
-  private boolean leavesKeyUndone(Want want, HoldfastException refusal)
-      throws InterruptedException {
-    String key = want.options().getOnceFor().orElse(null);
-    if (key == null) {
-      return false;
-    }
-    if (refusal instanceof ClosedException closed) {
-      return closed.run().isEmpty();
-    }
-    try {
-      return sessions.getLock(want.name()).object("lock").objects("runs").stream()
-          .filter(run -> run.text("key").equals(key))
-          .noneMatch(run -> List.of("running", "succeeded").contains(run.text("outcome")));
-    } catch (RpcException | InvalidException e) {
-      return true; // the lookup has failed, or the client was closed meanwhile
-    }
-  }
-
-  private void warnOfSkip(Want want, HoldfastException refusal) {
-    String key = Checks.quote(want.options().getOnceFor().orElse(""));
-    sessions.warn("key " + key + " was skipped, and may never run: " + refusal.getMessage());
-  }
-
-  /** A scheduler's retry of a failed or lost run would take the skip for a success. */
-  private void warnIfUnfinished(Want want, HoldfastException refusal) {
-    Run run = refusal instanceof ClosedException closed ? closed.run().orElse(null) : null;
-    if (run != null && List.of("failed", "lost").contains(run.outcome())) {
-      sessions.warn(
-          "key %s of lock %s was skipped although its run did not succeed (%s)"
-                  .formatted(Checks.quote(run.key()), Checks.quote(want.name()), run.outcome())
-              + "; retryFailed would run it again");
-    }
+  /** Acquires a key for a run-once call. Returns null if its work is to be skipped. */
+  public @Nullable DefaultGrant acquireKey(Want want) throws InterruptedException {
+    return new OnceCall(sessions, this, want).acquire();
   }
 
   /** Acquires a set, whose members are in the order of acquisition. */

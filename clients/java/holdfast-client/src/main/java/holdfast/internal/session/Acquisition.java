@@ -99,6 +99,9 @@ final class Acquisition {
       throws InterruptedException, NextRound {
     try {
       request(holds);
+      if (wants.get(0).purpose() == Want.Purpose.AWAIT_OUTCOME) {
+        throw new OnceCall.RunVanished();
+      }
       sessions.checkOpen(); // closing may not have seen these holds
       List<DefaultGrant> grants = new ArrayList<>(holds.size());
       for (Hold hold : holds) {

@@ -62,6 +62,11 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
     return hold.revoked;
   }
 
+  /** Returns whether the grant was released as failed. */
+  public boolean hasFailed() {
+    return hold.failed;
+  }
+
   /** Returns the means to ask about the lock's other grants. */
   public GrantHistory history() {
     return history;
@@ -163,6 +168,7 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
   @Override
   public synchronized void releaseAfter(Duration delay) {
     long nanos = Clock.nanos(Checks.notNegative("delay", delay));
+    refuseToGuessOutcome();
     if (hold.finished) {
       return;
     }
@@ -189,6 +195,14 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
     return client == owner
         && hold.owner == Thread.currentThread()
         && name().equals(lock)
+        && isHeld();
+  }
+
+  /** Returns whether this grant is running the key that a client is asking for. */
+  boolean isRunOf(Sessions owner, Want want) {
+    return client == owner
+        && name().equals(want.name())
+        && hold.want.options().getOnceFor().equals(want.options().getOnceFor())
         && isHeld();
   }
 

@@ -293,28 +293,11 @@ final class Request {
       return tryOnce(session, giveUpAt);
     } catch (BusyException e) {
       throw timedOut(e.holder().orElse(null));
-    } catch (ClosedException e) {
-      warnIfNotStarted(call, e);
-      throw e;
     } catch (UnavailableException e) {
       if (!call.wasQueued() || session.lease.remaining() == 0) {
         throw e;
       }
       throw timedOut(null);
-    }
-  }
-
-  /**
-   * The start of a key's work refuses its waiters. If this one was left to wait, the key only looks
-   * as if it were running: its holder is still arming, and may fail.
-   */
-  private void warnIfNotStarted(Call waiter, ClosedException refusal) {
-    boolean wasLeftToWait = waiter.wasQueued() || Clock.now() - startedAt > Clock.SECOND;
-    if (wasLeftToWait && refusal.run().filter(run -> run.outcome().equals("running")).isPresent()) {
-      sessions.warn(
-          "key %s of lock %s was skipped, and may never run: its holder has not started the work"
-              .formatted(
-                  Checks.quote(want.options().getOnceFor().orElse("")), Checks.quote(want.name())));
     }
   }
 
@@ -364,7 +347,8 @@ final class Request {
               + Checks.quote(want.name())
               + " is already running"
               + RpcException.describe(holder)
-              + ", and this call waits to retry it if it fails: to skip it instead, pass a wait of 0 with LockOptions.noWait()");
+              + ", and this call waits to retry it if it fails: to skip it instead, pass a wait of 0"
+              + " with LockOptions.noWait(), or skipRunning in place of retryFailed");
     }
   }
 

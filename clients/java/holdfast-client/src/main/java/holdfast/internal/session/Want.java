@@ -18,8 +18,20 @@ import java.util.Map;
  * @param options its options, apart from the wait
  * @param candidate whether it is for an election
  * @param term how long the holder intends to keep the lock at most, or zero if it has not said
+ * @param purpose what a request with a key is for
  */
-public record Want(String name, LockOptions options, boolean candidate, Duration term) {
+public record Want(
+    String name, LockOptions options, boolean candidate, Duration term, Purpose purpose) {
+  /** The requests that an {@link OnceCall} makes. */
+  public enum Purpose {
+    /** Asks as the options say. */
+    ACQUIRE,
+    /** Leaves out retryFailed, so that any run of the key refuses it, and is named. */
+    FIND_RUN,
+    /** Waits until the key's run has ended. Its grant is never used. */
+    AWAIT_OUTCOME
+  }
+
   private static final int MAX_SET_SIZE = 1000;
   private static final int CONFIRM_VERSION = 10;
 
@@ -34,6 +46,14 @@ public record Want(String name, LockOptions options, boolean candidate, Duration
     if (!options.getRemember().isZero() && options.getOnceFor().isEmpty()) {
       throw new InvalidException("remember requires onceFor");
     }
+    if (options.isSkipRunning() && options.getOnceFor().isEmpty()) {
+      throw new InvalidException("skipRunning requires onceFor");
+    }
+  }
+
+  /** Asks for a lock as the options say. */
+  public Want(String name, LockOptions options, boolean candidate, Duration term) {
+    this(name, options, candidate, term, Purpose.ACQUIRE);
   }
 
   /** Asks for a lock outside an election, and without a term. */
@@ -64,7 +84,13 @@ public record Want(String name, LockOptions options, boolean candidate, Duration
 
   /** Returns whether the options have more than a wait and gates. */
   public static boolean hasLockOptions(LockOptions options) {
-    return !optionFields(options).isEmpty() || !options.getMinTtl().isZero();
+    return !optionFields(options, Purpose.ACQUIRE).isEmpty()
+        || !options.getMinTtl().isZero()
+        || options.isSkipRunning();
+  }
+
+  Want withPurpose(Purpose other) {
+    return new Want(name, options, candidate, term, other);
   }
 
   /** Returns whether a grant uses up a period or a key. */
@@ -73,7 +99,7 @@ public record Want(String name, LockOptions options, boolean candidate, Duration
   }
 
   /** Returns whether the service records how the work has ended. */
-  boolean hasOutcome() {
+  public boolean hasOutcome() {
     return options.isRetryFailed() || options.getOnceFor().isPresent();
   }
 
@@ -88,16 +114,17 @@ public record Want(String name, LockOptions options, boolean candidate, Duration
   /** Returns the fields of an AcquireRequest, in the order that the server parses fastest. */
   String fields(Lanes.Lane lane, boolean waits, long clusterVersion) {
     String wait = waits ? ",\"waitForever\":true" : "";
-    StringBuilder newer = new StringBuilder();
+    StringBuilder json = new StringBuilder(optionFields(options, purpose));
     // An older server refuses a field that it does not know.
     if (clusterVersion >= CONFIRM_VERSION) {
-      flag(newer, "confirmRun", options.getOnceFor().isPresent());
-      flag(newer, "candidate", candidate);
+      flag(json, "confirmRun", options.getOnceFor().isPresent());
+      flag(json, "awaitOutcome", waits && purpose == Purpose.AWAIT_OUTCOME);
+      flag(json, "candidate", candidate);
     }
-    return lane.field() + ",\"lock\":" + Json.quote(name) + wait + optionFields(options) + newer;
+    return lane.field() + ",\"lock\":" + Json.quote(name) + wait + json;
   }
 
-  private static String optionFields(LockOptions options) {
+  private static String optionFields(LockOptions options, Purpose purpose) {
     StringBuilder json = new StringBuilder();
     flag(json, "shared", options.isShared());
     if (options.getLimit() > 1) {
@@ -110,7 +137,7 @@ public record Want(String name, LockOptions options, boolean candidate, Duration
     millis(json, "oncePerMs", options.getOncePer());
     options.getOnceFor().ifPresent(key -> text(json, "onceFor", key));
     millis(json, "rememberMs", options.getRemember());
-    flag(json, "retryFailed", options.isRetryFailed());
+    flag(json, "retryFailed", options.isRetryFailed() && purpose != Purpose.FIND_RUN);
     millis(json, "maxHoldMs", options.getMaxHold());
     return json.toString();
   }
