@@ -207,7 +207,8 @@ public interface HoldfastClient extends AutoCloseable {
 
     /**
      * Sets the addresses, as {@code host:port}. An entry may hold several, separated by commas. The
-     * default is {@code HOLDFAST_SERVER}, or {@code 127.0.0.1:7433}.
+     * default is {@code HOLDFAST_SERVER}, or else {@code 127.0.0.1:7433} unless {@code
+     * HOLDFAST_ENGINE} is set.
      */
     public Builder servers(String... servers) {
       return servers(List.of(servers));

@@ -4,12 +4,17 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import holdfast.Grant;
 import holdfast.HoldfastClient;
 import holdfast.InvalidException;
+import holdfast.LockOptions;
 import holdfast.UnavailableException;
 import holdfast.boot.HoldfastAutoConfiguration;
 import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
 import java.util.Map;
+import org.assertj.core.api.ThrowableAssert.ThrowingCallable;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -22,28 +27,47 @@ class DefaultServerTest {
       new ApplicationContextRunner()
           .withConfiguration(AutoConfigurations.of(HoldfastAutoConfiguration.class));
 
-  /** Makes four clients, of which only the last must warn. */
+  /** Makes four clients, of which only the last must refuse its calls. */
   static final class Program {
     private Program() {}
 
     public static void main(String[] arguments) {
-      HoldfastClient.builder().environment(Map.of("HOLDFAST_ENGINE", " ")).build().close();
+      Map<String, String> blank = Map.of("HOLDFAST_ENGINE", " ");
       Map<String, String> both = Map.of("HOLDFAST_ENGINE", "x", "HOLDFAST_SERVER", "127.0.0.1");
-      HoldfastClient.builder().environment(both).build().close();
+      for (Map<String, String> environment : List.of(blank, both)) {
+        try (HoldfastClient client = HoldfastClient.builder().environment(environment).build()) {
+          assertConnects(client);
+        }
+      }
       STARTER
           .withPropertyValues("holdfast.server=127.0.0.1")
-          .run(context -> assertThat(context).hasSingleBean(HoldfastClient.class));
-      STARTER.run(
-          context ->
-              assertThatThrownBy(() -> context.getBean(HoldfastClient.class).acquire("a"))
-                  .isInstanceOf(UnavailableException.class)
-                  .hasMessageContainingAll("127.0.0.1:7433", "HOLDFAST_ENGINE")
-                  .hasMessageNotContaining("secret"));
+          .run(context -> assertConnects(context.getBean(HoldfastClient.class)));
+      STARTER.run(context -> assertRefuses(context.getBean(HoldfastClient.class)));
+    }
+
+    private static void assertConnects(HoldfastClient client) {
+      assertThatThrownBy(() -> client.acquire("a", LockOptions.waitAtMost(Duration.ofMillis(1))))
+          .isInstanceOf(UnavailableException.class);
+    }
+
+    private static void assertRefuses(HoldfastClient client) {
+      List<ThrowingCallable> calls =
+          List.of(
+              () -> client.acquire("a"),
+              () -> client.inspect("a"),
+              () -> client.runOnceFor("a", "monday", Grant::check),
+              () -> client.campaign("a", LockOptions.defaults(), Grant::check));
+      for (ThrowingCallable call : calls) {
+        assertThatThrownBy(call)
+            .isInstanceOf(InvalidException.class)
+            .hasMessageContainingAll("127.0.0.1:7433", "HOLDFAST_ENGINE", "HOLDFAST_SERVER")
+            .hasMessageNotContaining("secret");
+      }
     }
   }
 
   @Test
-  void anIgnoredEngineIsNamedInOneWarningAndInTheFailureToConnect() throws Exception {
+  void withAnEngineTheDefaultServerIsRefusedAtTheFirstCall() throws Exception {
     String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
     // In an empty network namespace, the default port belongs to nobody else.
     ProcessBuilder builder =
@@ -60,7 +84,7 @@ class DefaultServerTest {
     Process process = builder.redirectErrorStream(true).start();
     String output = new String(process.getInputStream().readAllBytes(), UTF_8);
     assertThat(process.waitFor()).as(output).isZero();
-    assertThat(output).containsOnlyOnce("HOLDFAST_ENGINE").doesNotContain("secret");
+    assertThat(output).doesNotContain("HOLDFAST_ENGINE", "secret");
   }
 
   @ParameterizedTest

@@ -51,9 +51,6 @@ public final class DefaultClient implements HoldfastClient {
     sessions = new Sessions(settings, local);
     acquirer = new Acquirer(sessions);
     views = new LockViews(acquirer);
-    if (!settings.warning().isEmpty()) {
-      System.getLogger("holdfast").log(System.Logger.Level.WARNING, settings.warning());
-    }
   }
 
   /** Returns the sessions, for health checks and metrics. */

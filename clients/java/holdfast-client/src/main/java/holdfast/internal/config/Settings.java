@@ -26,7 +26,7 @@ import org.jspecify.annotations.Nullable;
  * @param closeTimeout how long closing the client waits for releases
  * @param label describes the client to others
  * @param host the name of this machine, or ""
- * @param warning why these may not be the servers that the user meant, or ""
+ * @param refusal why the client must not use these servers, or ""
  */
 public record Settings(
     List<Address> addresses,
@@ -36,12 +36,13 @@ public record Settings(
     long closeTimeout,
     String label,
     String host,
-    String warning) {
+    String refusal) {
 
   // This omits the variable's value, which may contain a password.
   private static final String ENGINE_IGNORED =
-      "HOLDFAST_ENGINE is set, but this client ignores it and uses the default server, which"
-          + " does not share the engine's locks: set HOLDFAST_SERVER to choose a server";
+      "HOLDFAST_ENGINE is set, but this client does not read it, and the default server at"
+          + " 127.0.0.1:7433 shares no locks with that engine: set HOLDFAST_SERVER, or name the"
+          + " servers in the builder or in holdfast.server";
 
   /** Combines a builder's values with the environment. Null selects the default. */
   public static Settings load(

@@ -15,7 +15,6 @@ final class Connector {
   private final Servers servers;
   private final ServiceIdentity identity;
   private final Pool pool;
-  private final String warning;
 
   Connector(
       Settings settings,
@@ -27,7 +26,6 @@ final class Connector {
     this.servers = servers;
     this.identity = identity;
     this.pool = pool;
-    warning = settings.warning();
     connections = new Connections(settings.ttl(), workers, resolver, pool, this::greet);
   }
 
@@ -114,7 +112,7 @@ final class Connector {
     if (!error.isTimeout() || !route.wasHeardWithin(Rpc.PROBE_TIMEOUT)) {
       servers.unreachable(route);
     }
-    return warning.isEmpty() ? error : error.withAdvice(warning);
+    return error;
   }
 
   private void silent(Route route) {

@@ -130,11 +130,6 @@ public final class RpcException extends Exception {
     return unavailable(address + ": " + reason, error);
   }
 
-  /** Returns the same failure with advice at the end of its message. */
-  RpcException withAdvice(String advice) {
-    return new RpcException(nature, kind, getMessage() + "; " + advice, info, getCause());
-  }
-
   /** Converts a Holder message. */
   public static Holder holderOf(Json holder) {
     // Errors name a holder's token, but not its number.

@@ -176,9 +176,13 @@ public final class Sessions {
     }
   }
 
+  /** Throws unless the client may use the service. */
   void checkOpen() {
     if (closing.isSet()) {
       throw new InvalidException("the client is closed");
+    }
+    if (!settings.refusal().isEmpty()) {
+      throw new InvalidException(settings.refusal());
     }
   }
 
