@@ -286,12 +286,7 @@ class MySqlTest extends LedgerFixture {
   void gateInItsOwnDatabaseIsFound() {
     String shop = createDatabase();
     outside.execute("CREATE DATABASE `" + shop + "_holdfast`");
-    direct(shop)
-        .execute(
-            (Connection connection) -> {
-              MySqlGateLocation.install(connection, MySqlGate.installSql());
-              return null;
-            });
+    installGate(shop);
     assertEquals(List.of("note"), direct(shop).queryForList("SHOW TABLES", String.class));
     jobs.interest(
         () -> {
@@ -302,6 +297,27 @@ class MySqlTest extends LedgerFixture {
     assertEquals(List.of("a", "next"), notes(direct(shop)));
     assertEquals(
         1, direct(shop + "_holdfast").queryForList("SELECT 1 FROM holdfast_gate_mark").size());
+  }
+
+  @Test
+  void gateWhoseTablesWereDroppedIsInstalledBesideItsProcedures() {
+    String shop = createDatabase();
+    installGate(shop);
+    List<String> tables = direct(shop).queryForList("SHOW TABLES LIKE 'holdfast%'", String.class);
+    direct(shop).execute("DROP TABLE " + String.join(", ", tables));
+    outside.execute("CREATE DATABASE `" + shop + "_holdfast`");
+    installGate(shop);
+    assertEquals(List.of(), direct(shop + "_holdfast").queryForList("SHOW TABLES"));
+    assertEquals(1, direct(shop).queryForList("SHOW TABLES LIKE 'holdfast_gate'").size());
+  }
+
+  private void installGate(String shop) {
+    direct(shop)
+        .execute(
+            (Connection connection) -> {
+              MySqlGateLocation.install(connection, MySqlGate.installSql());
+              return null;
+            });
   }
 
   private void writeIn(String tenant, String note) {

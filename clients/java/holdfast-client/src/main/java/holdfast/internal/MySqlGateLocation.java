@@ -1,6 +1,8 @@
 package holdfast.internal;
 
 import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.util.List;
 import java.util.Map;
@@ -67,7 +69,7 @@ public final class MySqlGateLocation {
     String current = MySqlSession.database(connection);
     boolean isApart =
         !current.isEmpty()
-            && !hasGate(connection, current)
+            && !staysInPlace(connection, current)
             && finds(connection, "USE " + MySqlSession.quote(current + SUFFIX));
     try {
       for (String sql : script) {
@@ -76,6 +78,26 @@ public final class MySqlGateLocation {
     } finally {
       if (isApart) {
         MySqlSession.execute(connection, "USE " + MySqlSession.quote(current));
+      }
+    }
+  }
+
+  /** A fresh migration drops the tables of a gate, whose holder may still be running. */
+  private static boolean staysInPlace(Connection connection, String current) throws SQLException {
+    if (hasGate(connection, current)) {
+      return true;
+    }
+    return !hasGate(connection, current + SUFFIX) && hasProcedures(connection, current);
+  }
+
+  private static boolean hasProcedures(Connection connection, String database) throws SQLException {
+    String sql =
+        "SELECT 1 FROM information_schema.ROUTINES"
+            + " WHERE routine_schema = ? AND routine_name = 'holdfast_arm'";
+    try (PreparedStatement query = connection.prepareStatement(sql)) {
+      query.setString(1, database);
+      try (ResultSet row = query.executeQuery()) {
+        return row.next();
       }
     }
   }
