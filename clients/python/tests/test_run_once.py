@@ -249,3 +249,30 @@ def test_a_waiter_learns_that_the_holder_has_died(lockdb, client, other, pool, c
     assert waiter.exception(PATIENCE).run.outcome == "lost"
     with contextlib.suppress(holdfast.LockLost):
         grant.release(failed=True)
+
+
+@everywhere
+def test_work_that_releases_itself_as_failed_is_not_done(client, name):
+    def work(grant):
+        grant.release(failed=True)
+
+    with pytest.raises(holdfast.Closed, match="as failed"):
+        client.run_once_for(name, KEY, work)
+    assert client.run_once_for(name, "next", lambda grant: grant.release(failed=False))
+
+
+def test_async_work_that_handles_its_last_error_has_succeeded(client, name):
+    """The pure-Python task of nest_asyncio resumes work inside an except clause."""
+
+    async def work(grant):
+        loop = asyncio.get_running_loop()
+        future = loop.create_future()
+        loop.call_soon(future.set_exception, OSError())
+        with contextlib.suppress(OSError):
+            await future
+
+    async def main():
+        return await asyncio.tasks._PyTask(client.run_once_for_async(name, KEY, work))
+
+    assert asyncio.run(main())
+    assert not client.run_once_for(name, KEY, pytest.fail)

@@ -157,6 +157,16 @@ def _inside(grant: Grant) -> Iterator[None]:
             _enclosing.reset(token)
 
 
+def _accept_return(grant: Grant) -> None:
+    """Count the work as done, unless it has released its own grant as failed."""
+    if grant._has_failed:
+        name = grant._holds[0].want.name
+        error = Closed(f"the work has released lock {name!r} as failed")
+        error.lock = name
+        raise error
+    grant._has_returned = True
+
+
 def _run(block: Block[Grant], work: Callable[[Grant], object]) -> Refusal | None:
     """Run the work, or return the refusal that keeps it from starting."""
     has_started = False
@@ -164,6 +174,7 @@ def _run(block: Block[Grant], work: Callable[[Grant], object]) -> Refusal | None
         with block as grant, _inside(grant):
             has_started = True
             call(work, grant)
+            _accept_return(grant)
     except (Busy, Closed) as error:
         if has_started:
             raise
@@ -180,6 +191,7 @@ async def _run_async(
             has_started = True
             with _inside(grant):
                 await call_async(work, grant)
+            _accept_return(grant)
     except (Busy, Closed) as error:
         if has_started:
             raise
