@@ -4,6 +4,7 @@ package main
 
 import (
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -33,12 +34,17 @@ func TestRunAwaitsTheProgramOfSetsid(t *testing.T) {
 	p.expect(128 + int(syscall.SIGTERM))
 	gone(t, pid)
 
+	run(t, exit.Failure, s.on(), onceFor("background", "--grace", "100ms", "--", "setsid", "sh", "-c", "sleep 1000 &")...)
+
 	// A script may still leave a daemon behind.
-	pidFile = filepath.Join(dir, "daemon")
-	run(t, 0, s.on(), "run", "job", "--", "sh", "-c", `setsid -f sh -c 'echo $$ >"$0"; exec sleep 1000' "$0" >/dev/null 2>&1; until [ -s "$0" ]; do sleep 0.02; done`, pidFile)
-	daemon := pidFrom(t, pidFile)
-	defer kill(daemon, syscall.SIGKILL)
-	if !alive(daemon) {
-		t.Error("the daemon was ended")
+	const script = `setsid -f sh -c 'echo $$ >"$0"; exec sleep 1000' "$0" >/dev/null 2>&1; until [ -s "$0" ]; do sleep 0.02; done`
+	for name, prefix := range map[string][]string{"plain": nil, "forking": {"setsid"}, "waiting": {"setsid", "-w"}} {
+		pidFile = filepath.Join(dir, name)
+		run(t, 0, s.on(), slices.Concat([]string{"run", "job", "--"}, prefix, []string{"sh", "-c", script, pidFile})...)
+		daemon := pidFrom(t, pidFile)
+		defer kill(daemon, syscall.SIGKILL)
+		if !alive(daemon) {
+			t.Errorf("%s: the daemon was ended", name)
+		}
 	}
 }
