@@ -123,8 +123,8 @@ func closeDuringConfirmation(s *stage) {
 	}
 }
 
-// noConfirmationOnOlderServers: a server of an older release refuses JSON with the field.
-func noConfirmationOnOlderServers(s *stage) {
+// noKeyOnOlderServers: a server below version 10 may ignore a key, so the client sends none.
+func noKeyOnOlderServers(s *stage) {
 	a, version := s.start(longTTL), regexp.MustCompile(`"clusterVersion":\s*\d+`)
 	a.proxy.on("GetStatus", func(c *call, _ int) *response {
 		res := c.forward()
@@ -133,9 +133,9 @@ func noConfirmationOnOlderServers(s *stage) {
 		}
 		return res
 	})
-	a.hold(command{OnceFor: "monday"}).release()
+	a.begin(command{OnceFor: "monday"}).fails("Invalid")
 	for _, c := range a.proxy.seen("Acquire") {
-		if bytes.Contains(c.body, []byte("confirmRun")) {
+		if bytes.Contains(c.body, []byte("monday")) {
 			s.Errorf("the client sent %s", c.body)
 		}
 	}

@@ -118,7 +118,7 @@ var scenarios = []scenario{
 	{name: "S6_KilledWaiterUsesNoKey", run: killedWaiter},
 	{name: "S6_LossDuringArmingUsesNoKey", run: lossDuringArming},
 	{name: "S6_FailedConfirmation", run: failedConfirmation, jsonOnly: true},
-	{name: "S6_NoConfirmationOnOlderServers", run: noConfirmationOnOlderServers, jsonOnly: true, only: []string{"java"}},
+	{name: "S6_NoKeyOnOlderServers", run: noKeyOnOlderServers, jsonOnly: true, only: []string{"java"}},
 	{name: "S7_ReleaseFindsTheLoss", run: releaseFindsTheLoss, jsonOnly: true},
 	{name: "S7_LossOfAHandleIsReported", run: lossOfAHandle, jsonOnly: true},
 	{name: "S8_DroppedGrant", run: droppedGrant, jsonOnly: true},
