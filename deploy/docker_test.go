@@ -20,7 +20,7 @@ func startImage(t *testing.T) (h host, dir string) {
 	run(t, "holdfast", "cluster", "init", "--dir", dir, "n1="+string(h))
 	h.start(t, args, "/etc/holdfast", dir+"/n1", "/data", t.TempDir())
 	h.await(t, 7435, "/readyz")
-	retry(t, slices.Concat([]string{"run", "job", "--once-for", "today", "--conflict-exit-code", "0"}, h.flags(dir+"/client"), []string{"--", "true"})...)
+	retry(t, slices.Concat([]string{"run", "job", "--once-for", "monday", "--conflict-exit-code", "0"}, h.flags(dir+"/client"), []string{"--", "true"})...)
 	return h, dir
 }
 
