@@ -70,7 +70,7 @@ func TestRecipeOutput(t *testing.T) {
 func TestRunOutputKeepsTheFileIfAStopOvertakesRun(t *testing.T) {
 	t.Parallel()
 	s := dev(t)
-	for range 8 {
+	for i := range 16 {
 		path, pidFile := oldFile(t), filepath.Join(t.TempDir(), "pid")
 		const script = `trap 'exit 0' TERM; echo half; echo $$ >"$0"; while :; do sleep 0.05; done`
 		p := start(t, s.on(), "run", "l", "--ttl", "10m", "--output", path, "--", "sh", "-c", script, pidFile)
@@ -78,7 +78,9 @@ func TestRunOutputKeepsTheFileIfAStopOvertakesRun(t *testing.T) {
 		command, _ := proctable.Get(pid)
 		p.signal(syscall.SIGSTOP)
 		p.signal(syscall.SIGTERM)
-		noError(t, syscall.Kill(command.Parent, syscall.SIGTERM))
+		if i%4 == 0 { // the guardian too
+			noError(t, syscall.Kill(command.Parent, syscall.SIGTERM))
+		}
 		noError(t, syscall.Kill(pid, syscall.SIGTERM))
 		gone(t, pid)
 		p.signal(syscall.SIGCONT)
