@@ -157,7 +157,8 @@ def _require_database(keywords: dict[str, str]) -> None:
     raise Invalid(
         "engine: the PostgreSQL address names no database; any existing locks are in "
         "the one with the role's name, so write "
-        f"postgres://{role}@{_authority(keywords)}/{role}, or name another"
+        f"postgres://{role}@{_authority(keywords)}/{role}, or name another; "
+        "keep any password and parameters"
     )
 
 
