@@ -99,6 +99,13 @@ var keyCases = map[string]func(t *testing.T, k runKeeper){
 			t.Errorf("got %+v", l)
 		}
 	},
+	"a run does not await its own key": func(t *testing.T, k runKeeper) {
+		p := k.start("--once-for", "k", "--", binary(t), "run", k.lock, "--once-for", "k", "--", "true")
+		if code := p.wait(); code != exit.Conflict && code != exit.Usage {
+			t.Errorf("exit code %d", code)
+		}
+		p.says("not reentrant")
+	},
 	"a forgotten key runs again": func(t *testing.T, k runKeeper) {
 		k.start("--once-for", "k", "--remember", "1s", "--", "false").expect(1)
 		eventually(t, "the end of --remember", func() bool { return k.get().RunCount == 0 })
@@ -233,7 +240,6 @@ var keyCases = map[string]func(t *testing.T, k runKeeper){
 			hosts = append(hosts, k.start("--schedule", yearly, "--", "echo", "ran"))
 			k.queued(i + 1)
 		}
-		time.Sleep(10 * time.Second) // a shorter wait trusts the look before it
 		end().expect(0)
 		hosts[0].expect(0).prints("ran")
 		if out := hosts[1].expect(0).says("already started").stdout.String(); out != "" {

@@ -35,8 +35,8 @@ func (j *job) checkNested(ctx context.Context, key string, shared, bounded bool)
 	}
 	problem := fmt.Sprintf("lock %q is held by %s, and locks are not reentrant", j.name, holder)
 	const advice = "remove one of the nested calls, or give them different locks"
-	if bounded && key != "" && slices.Contains(outer, "HOLDFAST_ONCE_FOR="+key) {
-		// After a skip, the enclosing run would record a success for work that nobody did.
+	if (bounded || !knowsHolders) && key != "" && slices.Contains(outer, "HOLDFAST_ONCE_FOR="+key) {
+		// It would await its own outcome. After a skip, the enclosing run would record a success for work that nobody did.
 		return exit.WithCode(exit.Conflict, fmt.Errorf("%s; %s", problem, advice))
 	}
 	if bounded || !knowsHolders {

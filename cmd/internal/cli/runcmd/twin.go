@@ -16,20 +16,17 @@ import (
 // for the same key. The look precedes the acquire, because a key that is given back counts as a
 // failure to start.
 func (a *acquisition) followTwin(ctx context.Context) {
-	if s := a.schedule; s != nil && s.lookedAt.IsZero() {
+	if s := a.schedule; s != nil && !s.hasLooked {
 		if run, theirs := s.findTwin(a.newestRuns(ctx)); run != nil {
 			a.adoptKey(run, theirs)
 		}
 	}
 }
 
-// staleLook is the age from which the look before a grant may have missed a twin.
-const staleLook = 10 * time.Second
-
-// yieldsToTwin gives a grant back if a twin has run while this start was queued, or could not look.
+// yieldsToTwin gives a grant back if a twin has run since the first look, or that look has failed.
 func (a *acquisition) yieldsToTwin(ctx context.Context, lock heldLock) bool {
 	s := a.schedule
-	if s == nil || s.twin != nil || a.host.now().Sub(s.lookedAt) < staleLook {
+	if s == nil || s.twin != nil {
 		return false
 	}
 	isThisGrant := func(r cluster.Run) bool { return r.Outcome == cluster.RunRunning && r.Attempts <= 1 }
@@ -47,9 +44,7 @@ func (a *acquisition) newestRuns(ctx context.Context) []cluster.Run {
 	ctx, cancel := context.WithTimeout(ctx, backend.LookupTimeout)
 	defer cancel()
 	runs, err := a.conn.Newest(ctx, a.name)
-	if err == nil {
-		a.schedule.lookedAt = a.host.now()
-	}
+	a.schedule.hasLooked = err == nil
 	return runs
 }
 
