@@ -101,7 +101,9 @@ func TestCommitThatWaitsForTheGateLeavesTheEngineFree(t *testing.T) {
 		const stopsRenewals = `SELECT bool_or(granted AND mode ~ 'Share.*Exclusive|AccessExclusive' AND relation = 'holdfast.holdfast_lock_session'::regclass)
 			FROM pg_locks WHERE pid = (SELECT pid FROM pg_locks WHERE NOT granted AND relation = 'guarded'::regclass)`
 		var stops sql.NullBool
-		testwait.Until(t, "the commit's wait", func() bool { return s.db.QueryRow(stopsRenewals).Scan(&stops) == nil && stops.Valid || len(committed) > 0 })
+		testwait.Until(t, "the commit's wait", func() bool {
+			return s.db.QueryRow(stopsRenewals).Scan(&stops) == nil && stops.Valid || len(committed) > 0
+		})
 		check(t, writer.Rollback())
 		if err := <-committed; stops.Bool || err != nil && !strings.Contains(err.Error(), "lock timeout") {
 			t.Fatalf("renewals were stopped: %t; the commit: %v", stops.Bool, err)
