@@ -56,6 +56,8 @@ func TestEveryFlagIsPortableOrRefused(t *testing.T) {
 		scheme, _, _ := strings.Cut(form, "HOST")
 		engine := scheme + "127.0.0.1:1"
 		switch scheme {
+		case "postgres://":
+			engine += "/app"
 		case "redis+sentinel://":
 			engine += "/main"
 		case "redlock://":
