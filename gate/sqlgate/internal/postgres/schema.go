@@ -68,7 +68,8 @@ func functionBodies(text string) map[string]string {
 // ensure creates the gate's tables if there are none, and checks those that
 // are there.
 func (g *Gate) ensure(ctx context.Context, conn *sql.Conn) error {
-	for giveUp := time.Now().Add(installerWait); ; time.Sleep(installerPause) {
+	giveUp := time.Now().Add(installerWait)
+	for {
 		have, err := readSchema(ctx, conn, g.schema)
 		if err == nil && len(have) == 0 {
 			err = g.create(ctx, conn)
@@ -83,6 +84,11 @@ func (g *Gate) ensure(ctx context.Context, conn *sql.Conn) error {
 			return err
 		case time.Now().After(giveUp):
 			return fmt.Errorf("%w: %w; try again", fence.ErrUndrained, err)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(installerPause):
 		}
 	}
 }
