@@ -50,18 +50,18 @@ holdfast run x --ttl 5m --fence URL --arm "postgres=$URL" -- sh -c 'holdfast gat
 }
 
 // With db=prod, the locks were silently kept in the user's default database.
-func TestMistypedDatabaseGetsOneWarning(t *testing.T) {
+func TestMistypedDatabaseIsRefused(t *testing.T) {
 	t.Parallel()
-	const warning = `ignored as unknown: "db"`
+	const refusal = "names no database"
 	s := newShop(t)
 	s.setenv("HOLDFAST_SERVER=", "PGPASSWORD="+password, fmt.Sprintf("ADDRESS=host=localhost port=%d user=%s", postgres.Port(), s.name))
-	for _, command := range []string{"run x --ttl 5m -- true", "lock list", "elect x --show || true", "engine install", `gate sql install --dsn "$HOLDFAST_ENGINE"`} {
-		output := s.sh(`export HOLDFAST_ENGINE="$ADDRESS db=hunter2"; holdfast ` + command).expect(0)
-		if strings.Count(output, warning) != 1 {
-			t.Errorf("%s: want one warning:\n%s", command, output)
+	for _, command := range []string{"run x --ttl 5m -- true", "lock list", "elect x --show", "engine install"} {
+		output := s.sh(`export HOLDFAST_ENGINE="$ADDRESS db=hunter2"; holdfast `+command).expect(64, refusal)
+		if strings.Contains(output, "hunter2") {
+			t.Errorf("%s shows a parameter, which may be a secret:\n%s", command, output)
 		}
 	}
-	s.sh(`PGDATABASE=$NAME holdfast lock list --engine "$ADDRESS db=other"`).lacks(0, warning)
+	s.sh(`PGDATABASE=$NAME holdfast run x --ttl 5m --engine "$ADDRESS db=other" -- true`).lacks(0, refusal)
 }
 
 // The driver sends an empty password if it finds none, so the server reported a wrong one.
