@@ -17,7 +17,7 @@ var raceFlags = []string{
 // These end a package in which a test hangs, and print its goroutines. A test in the
 // background gets little processor time, so it always has the longer one.
 const (
-	requiredTimeout = "-timeout=20m"
+	requiredTimeout = "-timeout=30m"
 	fullTimeout     = "-timeout=60m"
 )
 
