@@ -19,7 +19,7 @@ var setsidWaits = lazyregexp.New(`\bsetsid(\s+-\S+)*\s+(-[cf]*w[cf]*|--wait)\s`)
 
 // mayFork reports whether the command is setsid(1), and may leave its program behind.
 func (g *guardian) mayFork() bool {
-	return g.command == g.pgid && g.exited == 0 && !setsidWaits().MatchString(g.commandLine) && isSetsid(g.pgid)
+	return g.fork == 0 && g.exited == 0 && !setsidWaits().MatchString(g.commandLine) && isSetsid(g.pgid)
 }
 
 // isSetsid reports whether the process, dead or alive, is setsid(1).
