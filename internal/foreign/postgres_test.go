@@ -169,7 +169,7 @@ func TestPostgresMistakes(t *testing.T) {
 	wantRefusal(t, as("nobody"), holdfast.ErrDenied, `"nobody" does not exist`)
 	wantRefusal(t, c.TCP("missing"), holdfast.ErrDenied, `"missing" does not exist`)
 	execute(t, c, `CREATE ROLE app LOGIN`)
-	wantRefusal(t, as("app"), holdfast.ErrDenied, "permission denied for database")
+	wantRefusal(t, as("app"), holdfast.ErrDenied, "role app lacks CREATE on the database")
 	check(t, lockOnce(t, as("postgres")))
 	wantRefusal(t, as("app"), holdfast.ErrDenied, "permission denied for schema")
 	execute(t, c, `GRANT USAGE ON SCHEMA holdfast TO app`, `GRANT ALL ON ALL TABLES IN SCHEMA holdfast TO app`)
