@@ -26,7 +26,7 @@ type watch struct {
 	ended    chan struct{} // closed when the key has stopped running
 }
 
-// watches has an engine's running keys that somebody awaits.
+// watches holds an engine's running keys that at least one caller awaits.
 type watches struct {
 	sync.Mutex
 	of map[lockKey]*watch
