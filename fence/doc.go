@@ -3,8 +3,10 @@
 //
 // A process that pauses for longer than its lease may resume after another has
 // acquired the lock. No client can prevent this. The resource stays safe by
-// remembering the highest token it has seen, called the mark, and rejecting lower
-// ones. See Kleppmann, "How to do distributed locking" (2016), and Burrows, "The
+// remembering the highest token with which it was armed, called the mark, and accepting
+// writes only with that token.
+//
+// See Kleppmann, "How to do distributed locking" (2016), and Burrows, "The
 // Chubby lock service" (OSDI 2006), which calls the token a sequencer.
 //
 // The main entry points are [Token] and [Judge]. The package depends only on the

@@ -30,6 +30,7 @@ func TestErrors(t *testing.T) {
 		fence.KindShared:     {&fence.SharedError{Gate: "g", Offered: long}, []string{"gate g", "33", "exclusively"}},
 		fence.KindRevocation: {&fence.RevocationError{Gate: "g", Offered: offered}, []string{"gate g", "33", "can only arm"}},
 		fence.KindExpired:    {&fence.ExpiredError{Gate: "g", Offered: seen, Seen: offered}, []string{"gate g", "34", "(33)", "request a new signature"}},
+		fence.KindUnarmed:    {&fence.UnarmedError{Gate: "g", Offered: seen, Seen: offered}, []string{"gate g", "34", "33", "holdfast.Arm", "read only after"}},
 		fence.KindUntrusted:  {fmt.Errorf("gate g: %w: forged", fence.ErrUntrusted), []string{"gate g", "not trusted"}},
 		fence.KindMove:       {&fence.MoveError{Gate: "g", Move: fence.Move{From: domainA, To: domainB}, Reason: "because"}, []string{"gate g", hexA, domainB.String(), "because"}},
 	} {

@@ -31,12 +31,12 @@ func TestJudge(t *testing.T) {
 		arm     string // the verdict or the kind of refusal
 		write   string
 	}{
-		{"first", guard, fence.Domain{}, fence.Token{}, token(1), "raise", "raise"},
-		{"first, configured", guard, domainA, fence.Token{}, token(1), "raise", "raise"},
+		{"first", guard, fence.Domain{}, fence.Token{}, token(1), "raise", "unarmed"},
+		{"first, configured", guard, domainA, fence.Token{}, token(1), "raise", "unarmed"},
 		{"first, configured otherwise", guard, domainB, fence.Token{}, token(1), "domain", "domain"},
 		{"equal", guard, domainA, seen, token(5), "accept", "accept"},
-		{"higher", guard, domainA, seen, token(6), "raise", "raise"},
-		{"higher, other incarnation", guard, domainA, seen, token(6, forked), "raise", "raise"},
+		{"higher", guard, domainA, seen, token(6), "raise", "unarmed"},
+		{"higher, other incarnation", guard, domainA, seen, token(6, forked), "raise", "unarmed"},
 		{"lower", guard, domainA, seen, token(4), "stale", "stale"},
 		{"malformed first of all", guard, domainB, seen, token(0, lock, slot), "malformed", "malformed"},
 		{"no token", guard, domainA, seen, fence.Token{}, "malformed", "malformed"},
@@ -49,13 +49,13 @@ func TestJudge(t *testing.T) {
 		{"shared, equal", guard, domainA, seen, token(5, shared), "shared", "shared"},
 		{"shared, higher", guard, domainA, seen, token(6, shared), "shared", "shared"},
 		{"shared, first", guard, fence.Domain{}, fence.Token{}, token(6, shared), "shared", "shared"},
-		{"shared, allowed", fence.Guard{Gate: "g", Lock: "invoices", Shared: true}, domainA, seen, token(6, shared), "raise", "raise"},
+		{"shared, allowed", fence.Guard{Gate: "g", Lock: "invoices", Shared: true}, domainA, seen, token(6, shared), "raise", "unarmed"},
 		{"revocation, higher", guard, domainA, seen, token(6, revocation), "raise", "revocation"},
 		{"revocation, equal", guard, domainA, token(5, revocation), token(5, revocation), "accept", "revocation"},
 		{"revocation, lower", guard, domainA, seen, token(4, revocation), "stale", "stale"},
-		{"above a revocation", guard, domainA, token(5, revocation), token(6), "raise", "raise"},
+		{"above a revocation", guard, domainA, token(5, revocation), token(6), "raise", "unarmed"},
 		{"below a revocation", guard, domainA, token(5, revocation), token(4), "stale", "stale"},
-		{"one of many slots", fence.Guard{Gate: "g", Lock: "invoices", Slots: 2}, domainA, fence.Token{}, token(1, slot), "raise", "raise"},
+		{"one of many slots", fence.Guard{Gate: "g", Lock: "invoices", Slots: 2}, domainA, fence.Token{}, token(1, slot), "raise", "unarmed"},
 		{"a float64 would not see it", guard, domainA, token(9007199254740993), token(9007199254740992), "stale", "stale"},
 		{"the highest", guard, domainA, token(fence.MaxNumber), token(fence.MaxNumber), "accept", "accept"},
 		{"a mark of another lock", guard, domainA, token(5, lock), token(6), "bad-record", "bad-record"},
@@ -143,7 +143,7 @@ func TestMarkNeverFalls(t *testing.T) {
 			lawful := o.Validate() == nil && o.Lock == g.Lock && o.Slot < g.Slots && (active == fence.Domain{} || active == o.Domain) &&
 				o.Number >= was.Number && (o.Number > was.Number || o.Incarnation == was.Incarnation) &&
 				(o.Mode != fence.Shared || g.Shared) && (o.Mode != fence.Revocation || use == fence.ToArm) &&
-				(!o.Expired || o.Number == was.Number)
+				(!o.Expired || o.Number == was.Number) && (use == fence.ToArm || o.Number == was.Number)
 			if !lawful || (v == fence.Raise) != (o.Number > was.Number) {
 				t.Fatalf("%v at mark %v to %s is let in: %s", o, was, use, v)
 			}

@@ -27,7 +27,7 @@ func sortMarks(ms []fence.Mark) {
 
 // A gate that is right passes.
 func TestRightGatePasses(t *testing.T) {
-	fencetest.Run(t, fencetest.Harness{ArmBound: 20 * time.Second, New: func(t fencetest.T) fencetest.Resource {
+	fencetest.Run(t, fencetest.Harness{ArmBound: 20 * time.Second, Announces: true, New: func(t fencetest.T) fencetest.Resource {
 		m := newModel("")
 		m.bound = testutil.GateBound(t, modelBound)
 		return m
@@ -85,8 +85,12 @@ func TestBrokenGatesAreCaught(t *testing.T) {
 		"move drops the old mark":        "Move",
 		"ignores cancelled contexts":     "CancelledContext",
 		"first use is not atomic":        "CasebookC48_FirstUseRace",
-		"writes do not raise":            "FirstWritePins",
-		"writes do not pin":              "FirstWritePins",
+		"writes raise":                   "UnarmedIsRefused",
+		"unarmed writes land":            "UnarmedIsRefused",
+		"a refused write raises":         "UnarmedIsRefused",
+		"a refused write pins":           "UnarmedIsRefused",
+		"does not announce":              "UnarmedAnnounces",
+		"any refusal announces":          "UnarmedAnnounces",
 		"equal changes when it rose":     "RaisedAt",
 	} {
 		t.Run(fault, func(t *testing.T) {
@@ -102,7 +106,7 @@ func TestBrokenGatesAreCaught(t *testing.T) {
 
 // Faults that only a storm or a crowd would show are caught by these too.
 func TestStormSeesBrokenGates(t *testing.T) {
-	for _, fault := range []string{"lets the last but one pass", "writes do not raise", "writes twice"} {
+	for _, fault := range []string{"lets the last but one pass", "forgets on reopen", "writes twice"} {
 		if said := fencetest.Try(t, harness(fault), "Storm"); said == "" {
 			t.Errorf("the storm passes a gate that %s", fault)
 		}

@@ -26,11 +26,14 @@ type Harness struct {
 	// ArmBound is the maximum time that a blocked Arm takes when its context has no
 	// deadline. Required.
 	ArmBound time.Duration
-	// Rounds is the number of races between two first writers. Default 200.
+	// Rounds is the number of races between two first holders. Default 200.
 	Rounds int
 	// ExclusiveOnly is for a gate that accepts only exclusive tokens of a lock with one
 	// permit. The checks SharedAllowed and Slots do not apply, and the others use such tokens.
 	ExclusiveOnly bool
+	// Announces is for a gate that can announce a successor without raising its mark. It adds
+	// the check UnarmedAnnounces: an unarmed write makes every lower token stale.
+	Announces bool
 }
 
 // A Resource is a guarded resource under test. It must be safe for concurrent use.
@@ -87,6 +90,9 @@ func Run(t *testing.T, h Harness) {
 	t.Helper()
 	for _, c := range checks {
 		if h.ExclusiveOnly && (c.name == "SharedAllowed" || c.name == "Slots") {
+			continue
+		}
+		if !h.Announces && c.name == "UnarmedAnnounces" {
 			continue
 		}
 		t.Run(c.name, func(t *testing.T) { c.run(newWorld(t, h)) })

@@ -31,8 +31,9 @@ type model struct {
 }
 
 type marks struct {
-	active fence.Domain
-	of     map[markKey]fence.Mark
+	active    fence.Domain
+	of        map[markKey]fence.Mark
+	announced map[markKey]fence.Token
 }
 
 type markKey struct {
@@ -64,7 +65,7 @@ func (m *model) Open(_ fencetest.T, o fencetest.Options) (fencetest.Gate, error)
 		name = strings.ToLower(strings.TrimSpace(name))
 	}
 	if m.locks[name] == nil || m.is("forgets on reopen") {
-		m.locks[name] = &marks{of: map[markKey]fence.Mark{}}
+		m.locks[name] = &marks{of: map[markKey]fence.Mark{}, announced: map[markKey]fence.Token{}}
 	}
 	g.marks = m.locks[name]
 	if o.Domain != (fence.Domain{}) && !m.is("ignores the configured domain") {
@@ -200,6 +201,9 @@ func (g *modelGate) raise(t fence.Token) {
 		key.slot = 0
 	}
 	g.marks.active = t.Domain
+	if g.marks.announced[key].Number <= t.Number {
+		delete(g.marks.announced, key)
+	}
 	g.marks.of[key] = fence.Mark{Token: t, RaisedAt: time.Now()}
 }
 
@@ -223,6 +227,15 @@ func (g *modelGate) arm(ctx context.Context, t fence.Token) error {
 	case err != nil:
 		return err
 	case g.is("arms only with data"):
+	case v == fence.Raise && g.is("first use is not atomic") && len(g.marks.of) == 0:
+		g.mu.Unlock()
+		g.leave()
+		for range 20 {
+			runtime.Gosched()
+		}
+		g.door <- struct{}{}
+		g.mu.Lock()
+		g.raise(t)
 	case v == fence.Raise || g.is("equal changes when it rose"):
 		g.raise(t)
 	}
@@ -273,29 +286,40 @@ func (g *modelGate) write(ctx context.Context, w fencetest.Write) error {
 	return g.land(w)
 }
 
-// admit judges and raises.
+// admit judges a write, and announces a token that is not armed.
 func (g *modelGate) admit(w fencetest.Write) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	v, err := g.judge(w.Token, fence.ToWrite)
-	switch {
-	case err != nil:
-		return err
-	case v == fence.Raise && g.is("first use is not atomic") && len(g.marks.of) == 0:
-		g.mu.Unlock()
-		g.leave()
-		for range 20 {
-			runtime.Gosched()
+	t := w.Token
+	key := markKey{t.Domain, t.Slot}
+	_, err := g.judge(t, fence.ToWrite)
+	unarmed := fence.KindOf(err) == fence.KindUnarmed
+	if err != nil && !unarmed {
+		if g.is("any refusal announces") {
+			g.marks.announced[key] = t
 		}
-		g.door <- struct{}{}
-		g.mu.Lock()
-		g.raise(w.Token)
-	case g.is("writes do not raise"):
-	case g.is("writes do not pin") && g.marks.active == fence.Domain{}:
-	case v == fence.Raise || g.is("equal changes when it rose"):
-		g.raise(w.Token)
+		return err
 	}
-	return nil
+	if newer := g.marks.announced[key]; newer.Number > t.Number {
+		return &fence.StaleError{Gate: g.guard.Gate, Offered: t, Seen: newer}
+	}
+	switch {
+	case !unarmed && g.is("equal changes when it rose"):
+		g.raise(t)
+	case !unarmed || g.is("does not announce"):
+	case g.is("writes raise"):
+		g.raise(t)
+		return nil
+	case g.is("unarmed writes land"):
+		return nil
+	case g.is("a refused write raises"):
+		g.raise(t)
+	case g.is("a refused write pins"):
+		g.marks.active = t.Domain
+	default:
+		g.marks.announced[key] = t
+	}
+	return err
 }
 
 func (g *modelGate) land(w fencetest.Write) error {

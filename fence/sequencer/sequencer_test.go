@@ -249,7 +249,7 @@ func TestReplayAfterExpiry(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		verdict, err := fence.Judge(guard, mark.Domain, c.seen, offered, fence.ToWrite)
+		verdict, err := fence.Judge(guard, mark.Domain, c.seen, offered, fence.ToArm)
 		if verdict != c.want || fence.KindOf(err) != c.kind {
 			t.Errorf("after %v at mark %v: %s, %v; want %s, %s", c.after, c.seen, verdict, err, c.want, c.kind)
 		}
