@@ -221,7 +221,7 @@ func TestBackupRoleDumpsTheRuns(t *testing.T) {
 	k.start("--", "true").expect(0)
 	k.start("--once-for", "k", "--", "false").expect(1).quiet()
 	k.env = append(k.env, "DATABASE_URL="+source)
-	k.start("--fence", "DATABASE_URL", "--", "true").expect(0)
+	k.start("--fence", "DATABASE_URL", "--allow-unused-fence", "--", "true").expect(0)
 	for _, target := range []string{source, postgres.Database(t)} {
 		const script = `pg_dump --role backup_role -Fc -f "$0" "$1"; pg_restore --clean --if-exists -e -d "$2" "$0"`
 		if out, err := exec.CommandContext(t.Context(), "sh", "-ec", script, dump, source, target).CombinedOutput(); err != nil {

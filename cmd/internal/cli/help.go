@@ -21,7 +21,7 @@ type flagGroup struct{ title, names string }
 
 var (
 	leaseFlags   = flagGroup{"The lease", "ttl grace max-hold label value"}
-	fencingFlags = flagGroup{"Fencing", "fence trust-proxy arm arm-header-file audience share-session require-fencing"}
+	fencingFlags = flagGroup{"Fencing", "fence trust-proxy allow-unused-fence arm arm-header-file audience share-session require-fencing"}
 	serviceFlags = flagGroup{"Where the lock is kept", "engine server service-domain auth-token-file ca cert key"}
 )
 

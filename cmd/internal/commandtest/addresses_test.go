@@ -132,10 +132,10 @@ func TestCertificateWithOnlyACommonName(t *testing.T) {
 	}
 }
 
-// With verify-ca and the system's authorities, pgx on its own refuses a certificate for another host.
+// Anyone can get a certificate from the system's authorities, and verify-ca accepted one for any host.
 func TestVerifyCAWithTheSystemsAuthorities(t *testing.T) {
 	t.Parallel()
-	const otherHost = "a certificate for another host"
+	const otherHost = "checks the host name too"
 	cluster, err := pgtest.Start()
 	check(t, err)
 	t.Cleanup(func() { check(t, cluster.Stop()) })
@@ -153,8 +153,10 @@ func TestVerifyCAWithTheSystemsAuthorities(t *testing.T) {
 	s.fenced("true").lacks(0, otherHost)
 
 	useAddress("127.0.0.1", "verify-ca")
-	s.fenced("true").expect(0, otherHost)
-	s.sh(`unset HOLDFAST_SERVER; holdfast run x --ttl 5m --engine "$DATABASE_URL" -- true`).expect(0, otherHost)
+	s.fenced("true").expect(1, otherHost)
+	s.sh(`unset HOLDFAST_SERVER; holdfast run x --ttl 5m --engine "$DATABASE_URL" -- true`).expect(69, otherHost)
+	useAddress("127.0.0.1", "verify-ca&sslrootcert="+ca)
+	s.fenced("true").expect(0)
 
 	useAddress("127.0.0.1", "verify-full")
 	s.fenced("true").expect(1, "certificate")

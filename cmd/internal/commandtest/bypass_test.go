@@ -13,6 +13,7 @@ import (
 
 const (
 	pastTheRelay = "past the relay"
+	unusedRelay  = "nothing connected through the relay"
 	behindAProxy = "a tunnel or a port proxy"
 )
 
@@ -47,10 +48,11 @@ func TestMakefileThatReloadsTheAddress(t *testing.T) {
 
 			if name != "TCP" {
 				// The warning came only when the command had ended.
+				s.setenv(allowUnused)
 				job := s.fenced(`(` + awaitFile("go") + `echo SELECT) | psql "$(cut -d= -f2- "$SCRATCH/.env")" -X`)
 				job.awaitText(map[string]string{"socket": pastTheRelay, "NAT": behindAProxy}[name])
 				s.signal("go")
-				job.expect(0, pastTheRelay, "nothing connected through the relay")
+				job.expect(1, pastTheRelay, unusedRelay, "only a guard")
 				return
 			}
 			release := s.hold("SELECT pg_advisory_xact_lock(1)")
@@ -130,4 +132,30 @@ func TestAnotherRoleIsStoppedOnlyIfItWrites(t *testing.T) {
 	s.fenced(direct+`'CREATE TEMP TABLE report AS TABLE item; SELECT pg_sleep(3)'`).expect(0, pastTheRelay)
 	s.fenced(direct+`'SELECT pg_sleep(1); INSERT INTO item VALUES (9); SELECT pg_sleep(3600)'`).expect(1, pastTheRelay)
 	s.want("SELECT sum(id) FROM item", "2")
+}
+
+// The watch misses a brief connection, so the run exited with 0 although its write was not fenced.
+func TestCommandThatUsesNoRelayFails(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.setenv(allowUnused, "DIRECT="+routes["NAT"](s), "SECOND="+s.url("postgres"))
+	s.fenced(`psql "$DIRECT" -Xc 'INSERT INTO item VALUES (1)'`).expect(1, unusedRelay, "only a guard", "--allow-unused-fence")
+	s.fenced("exit 7").lacks(7, unusedRelay)
+	s.fenced("true", "--allow-unused-fence").lacks(0, unusedRelay)
+	s.fenced(psql+"-c SELECT", "--fence", "SECOND").lacks(0, unusedRelay)
+}
+
+func TestArgumentWithTheAddressIsRefused(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	const run = `holdfast run "$NAME" --ttl 5m --fence DATABASE_URL -- `
+	keywords := fmt.Sprintf("host=localhost port=%d user=%s dbname=%[2]s", postgres.Port(), s.name)
+	s.setenv("PGPASSWORD=" + password)
+	for _, address := range []string{keywords, fmt.Sprintf("postgres://%s@localhost:%d/%[1]s", s.name, postgres.Port())} {
+		s.setenv("DATABASE_URL=" + address)
+		for _, command := range []string{`psql "$DATABASE_URL"`, `sh -c "psql '$DATABASE_URL' -c SELECT"`, `true "--url=$DATABASE_URL?sslmode=require"`} {
+			s.sh(run+command).expect(64, "an argument has the database's direct address")
+		}
+		s.sh(run + `true "${DATABASE_URL}_copy"`).expect(0)
+	}
 }

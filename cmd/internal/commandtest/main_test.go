@@ -85,6 +85,9 @@ type shop struct {
 	program string // of its runs, if that is not binary
 }
 
+// allowUnused begins a setting that all shops have, because many of their commands only wait.
+const allowUnused = "HOLDFAST_ALLOW_UNUSED_FENCE="
+
 func newShop(t *testing.T) *shop {
 	db, err := sql.Open("pgx", postgres.Database(t))
 	check(t, err)
@@ -95,7 +98,7 @@ func newShop(t *testing.T) *shop {
 CREATE TABLE item (id int); ALTER TABLE item OWNER TO %[1]s`, s.name, password))
 	s.env = []string{
 		"HOLDFAST_SERVER=" + servers, "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH"), "DATABASE_URL=" + s.url("postgres"),
-		"NAME=" + s.name, "PYTHON=" + python, "PYTHONDONTWRITEBYTECODE=1", "SCRATCH=" + t.TempDir(),
+		"NAME=" + s.name, "PYTHON=" + python, "PYTHONDONTWRITEBYTECODE=1", "SCRATCH=" + t.TempDir(), allowUnused + "1",
 	}
 	return s
 }

@@ -29,10 +29,12 @@ func TestMySQLDirectConnections(t *testing.T) {
 
 			if route != "TCP" {
 				// The warning came only when the command had ended.
+				s.setenv(allowUnused)
 				open := s.client(`(` + awaitFile("warned") + `echo 'DO 0') | (` + mysql + direct + `)`)
 				open.awaitText(map[string]string{"socket": pastTheRelay, "NAT": behindAProxy}[route])
 				s.signal("warned")
-				open.expect(0, pastTheRelay, "nothing connected through the relay")
+				open.expect(1, pastTheRelay, unusedRelay)
+				s.setenv(allowUnused + "1")
 
 				// The watch cannot see the job's session, and blamed the web application's.
 				s.exec("ALTER USER " + other.name + " REQUIRE NONE")

@@ -211,13 +211,16 @@ func TestMySQLScriptRefusesASecondGate(t *testing.T) {
 	})
 }
 
-func TestMySQLWarnsOfSkippedVerification(t *testing.T) {
+// MariaDB Connector/C 3.4 does not verify a server at 127.0.0.1, which was the relay's address.
+func TestMySQLRelayDoesNotPassForALocalServer(t *testing.T) {
 	onBoth(t, func(s *mysqlShop) {
-		s.install()
-		s.fenced("true").expect(0, "Connector/C")
-		for _, url := range []string{s.url("mysql+pymysql"), strings.Replace(s.url("mysql"), "VERIFY_CA", "REQUIRED", 1) + "&allowCleartextPasswords=1"} {
+		for url, host := range map[string]string{
+			s.url("mysql"):         "@127.0.0.2:",
+			s.url("mysql+pymysql"): "@127.0.0.1:",
+			strings.Replace(s.url("mysql"), "VERIFY_CA", "REQUIRED", 1): "@127.0.0.1:",
+		} {
 			s.setenv("DATABASE_URL=" + url)
-			s.fenced("true").lacks(0, "Connector/C")
+			s.fenced(`echo "@${DATABASE_URL##*@}"`).expect(0, host)
 		}
 	})
 }

@@ -119,6 +119,7 @@ func newMySQLShop(t testing.TB, server *mariatest.Server) *mysqlShop {
 		"HOLDFAST_SERVER=" + servers, "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH"), "DATABASE_URL=" + s.url("mysql"), "HOLDFAST_DSN=" + s.url("mysql"),
 		"PYTHON=" + python, "PYTHONPATH=../../../../clients/python/src", "PYTHONDONTWRITEBYTECODE=1", "SCRATCH=" + t.TempDir(), "CA=" + mysqlCertificates + "/ca.pem",
 		"MYSQL_HOST=127.0.0.1", fmt.Sprint("MYSQL_TCP_PORT=", server.Port()), "MYSQL_USER=" + s.name, "MYSQL_PWD=" + password, "MYSQL_DATABASE=" + s.database,
+		allowUnused + "1",
 	}
 	s.install()
 	return s

@@ -69,8 +69,7 @@ func TestWaysToLogIn(t *testing.T) {
 	s.fenced(`psql "$DATABASE_URL&password=wrong"`).expect(2, "password authentication failed")
 	s.fenced(`psql "$DATABASE_URL&dbname=template0"`).expect(2, `only database "`+s.name+`" is fenced`)
 	s.fenced(`PGOPTIONS='-c work_mem=77kB -c default_transaction_read_only=on' `+psql+`-c 'SHOW work_mem'`).expect(0, "77kB")
-	s.fenced(`env`).expect(0, "the command was not fenced")
-	s.sh(`holdfast run "$NAME" --fence DATABASE_URL -- true "$DATABASE_URL"`).expect(0, "an argument has the database's direct address")
+	s.fenced(`env`).expect(0) // which has no password
 
 	services := filepath.Join(t.TempDir(), "services")
 	check(t, os.WriteFile(services, fmt.Appendf(nil, "[shop]\nhost=localhost\nport=%d\nuser=%s\npassword=%s\nsslmode=verify-full\nsslrootcert=%s\noptions=-cwork_mem=88kB\n",

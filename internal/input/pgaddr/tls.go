@@ -8,11 +8,9 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 
 	"github.com/jackc/pgx/v5"
 
@@ -117,25 +115,14 @@ func replaceVerification(c *tls.Config, host string) {
 		c.InsecureSkipVerify = true
 		c.VerifyConnection = func(state tls.ConnectionState) error { return Verify(state, c.RootCAs, c.ServerName) }
 	case c.VerifyPeerCertificate != nil && c.RootCAs == nil: // verify-ca without sslrootcert
-		warnOfOtherNames(c, host)
-	}
-}
-
-var otherNameWarning sync.Once
-
-// warnOfOtherNames accepts a certificate from the system's authorities for any host, which the
-// driver does only if it is given the roots. Addresses with an alias or a private IP address depend
-// on that. Anyone can get such a certificate, so a name that does not match causes a warning.
-func warnOfOtherNames(c *tls.Config, host string) {
-	c.RootCAs, _ = x509.SystemCertPool() // if this fails, so does the handshake
-	c.VerifyConnection = func(state tls.ConnectionState) error {
-		if err := Verify(state, c.RootCAs, host); err != nil {
-			otherNameWarning.Do(func() {
-				slog.Warn("holdfast: sslmode=verify-ca without sslrootcert accepted a certificate for another host, "+
-					"which may be an impostor's; set sslrootcert, or use sslmode=verify-full", "error", err)
-			})
+		// Anyone can get a certificate from the system's authorities, so only its name proves anything.
+		c.VerifyPeerCertificate = nil
+		c.VerifyConnection = func(state tls.ConnectionState) error {
+			if err := Verify(state, nil, host); err != nil {
+				return fmt.Errorf("%w; without sslrootcert, sslmode=verify-ca checks the host name too, so set sslrootcert to the database's authority", err)
+			}
+			return nil
 		}
-		return nil
 	}
 }
 

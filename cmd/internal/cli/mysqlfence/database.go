@@ -28,6 +28,7 @@ type Database struct {
 	Report   func(text string)
 
 	config     *mysql.Config
+	relayHost  string
 	socketPath string   // of the server
 	recorder   recorder // set by Arm
 	wasUsed    bool     // the last command has connected through the relay
@@ -87,12 +88,9 @@ func (d *Database) Lookup() (err error) {
 		return errors.New("no database is named, in the address or for MYSQL_HOST in MYSQL_DATABASE")
 	case d.config.Net == "unix":
 		return errors.New("a Unix socket cannot be relayed, because the server would take every client for the user who runs holdfast; use a host and a port")
-	case d.config.TLS != nil && !d.config.TLS.InsecureSkipVerify && d.config.TLS.ServerName != relay.Loopback:
-		return errors.New("the address verifies the server's host name, but the command will connect to 127.0.0.1; verify only the authority, with ssl-mode=VERIFY_CA and ssl-ca or the driver's equivalent")
 	}
-	verifies := d.config.TLS != nil && (!d.config.TLS.InsecureSkipVerify || d.config.TLS.VerifyConnection != nil)
-	if verifies && dsn.MayUseConnectorC(address) {
-		d.Report("warning: the address asks to verify the server's certificate, but a program that uses MariaDB Connector/C 3.4 or later skips that on the relay's address, 127.0.0.1")
+	if d.relayHost, err = chooseRelayHost(d.config, address); err != nil {
+		return err
 	}
 	d.config.TLSConfig = cmp.Or(d.config.TLSConfig, "preferred") // the command may configure TLS elsewhere
 	return nil
@@ -101,7 +99,7 @@ func (d *Database) Lookup() (err error) {
 // environ returns env with the variable pointing at a relay.
 func (d *Database) environ(env []string, port string) []string {
 	if d.Variable == hostVariable {
-		return relay.Setenv(relay.Setenv(env, hostVariable, relay.Loopback), "MYSQL_TCP_PORT", port)
+		return relay.Setenv(relay.Setenv(env, hostVariable, d.relayHost), "MYSQL_TCP_PORT", port)
 	}
-	return relay.Setenv(env, d.Variable, dsn.MySQLAt(Address(d.Variable), relay.Loopback+":"+port))
+	return relay.Setenv(env, d.Variable, dsn.MySQLAt(Address(d.Variable), d.relayHost+":"+port))
 }

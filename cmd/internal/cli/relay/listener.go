@@ -49,9 +49,9 @@ type Listener struct {
 	reported map[string]bool
 }
 
-// Start serves a free loopback port. report must not block. The caller must call Close.
-func (l *Listener) Start(handle Handler, report func(problem string)) (err error) {
-	if l.listener, err = net.Listen("tcp4", Loopback+":0"); err != nil {
+// Start serves a free port of a loopback address. report must not block. The caller must call Close.
+func (l *Listener) Start(host string, handle Handler, report func(problem string)) (err error) {
+	if l.listener, err = net.Listen("tcp4", host+":0"); err != nil {
 		return fmt.Errorf("start the relay: %w", err)
 	}
 	ctx, abort := context.WithCancel(context.Background())

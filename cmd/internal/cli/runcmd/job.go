@@ -48,6 +48,8 @@ type job struct {
 	waitUntil    time.Time // the end of --wait; zero: no limit
 	givenUntil   time.Time // the same, but zero if only a schedule limits the wait
 
+	allowsUnusedFence bool
+
 	serviceOutage, gateOutage outage
 	gateWaits                 []*gateWait // of fenced and gates; nil after a success
 
@@ -85,6 +87,7 @@ func (f *jobFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.audience, "audience", "", "with --arm: sign the token for the gate with this `name`")
 	cmd.Flags().StringArrayVar(&f.fence, "fence", nil, "fence the command's connections to the PostgreSQL or MySQL database whose URL is in this environment `VARIABLE`; may be repeated")
 	flags.AddBool(cmd.Flags(), &f.trustProxy, "trust-proxy", "with --fence on PostgreSQL: accept a proxy that gives each client a database session of its own")
+	flags.AddBool(cmd.Flags(), new(bool), unusedFenceFlag, "with --fence: succeed even if the command does not connect to the database (default: $"+flags.EnvName(unusedFenceFlag)+")")
 	remote.AddEngineFlag(cmd)
 	remote.AddServerFlags(cmd)
 }
@@ -125,6 +128,9 @@ func (f *jobFlags) request(cmd *cobra.Command, args []string, h host, stderr *di
 	}
 	if traits := j.service.Traits(); f.fencing && !traits.Fenced {
 		return j, exit.Usagef("--require-fencing: %s has no fencing tokens, so stale writes cannot be rejected; use etcd, ZooKeeper, PostgreSQL or 'holdfast serve', or omit the flag if a duplicate run is harmless", traits.Name)
+	}
+	if j.allowsUnusedFence, err = boolOrEnv(cmd, unusedFenceFlag); err != nil {
+		return j, err
 	}
 	if j.label == "" {
 		j.label = output.Label(remote.UserName() + ": " + filepath.Base(j.argv[0]))

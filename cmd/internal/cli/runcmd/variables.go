@@ -46,3 +46,17 @@ func warnOfVariables(cmd *cobra.Command, stderr *diag.AsyncWriter) {
 		stderr.Printf("warning: %s is set, but run does not read it; use the flag --%s", flags.EnvName(name), name)
 	}
 }
+
+// boolOrEnv reads a flag or its variable. The variable also suits a crontab that is shared
+// with hosts whose release lacks the flag.
+func boolOrEnv(cmd *cobra.Command, name string) (bool, error) {
+	text := flags.ValueOrEnv(cmd, name)
+	if text == "" {
+		return false, nil
+	}
+	isSet, err := input.Bool(text)
+	if err != nil {
+		return false, exit.Usagef("%s: %w", flags.EnvName(name), err)
+	}
+	return isSet, nil
+}
