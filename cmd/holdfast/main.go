@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"holdfast/cmd/internal/cli"
+	"holdfast/cmd/internal/cli/argv"
 	"holdfast/cmd/internal/cli/buildinfo"
 	"holdfast/cmd/internal/cli/gcpolicy"
 )
@@ -14,6 +15,7 @@ import (
 var version string
 
 func main() {
+	argv.HidePasswords()
 	gcpolicy.DelayFirstCollection()
 	buildinfo.Version = version
 	os.Exit(cli.Execute(os.Args[1:], os.Stdout, os.Stderr))

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/cmd/internal/cli/argv"
 	"holdfast/internal/platform"
 )
 
@@ -21,6 +22,9 @@ import (
 func init() {
 	if len(os.Args) < 2 {
 		return
+	}
+	if os.Args[1] == GuardCommand {
+		argv.HidePasswords() // the command may be another holdfast, which hides its own
 	}
 	if code, ok := helperMain(os.Args[1:]); ok {
 		os.Exit(code)
@@ -44,7 +48,7 @@ func helperMain(args []string) (code int, ok bool) {
 
 // spawnSelf starts the running binary again. fds keep their
 // numbers: ExtraFiles would occupy 3, 4, …, which the command may need to inherit.
-func spawnSelf(argv, env []string, stdout uintptr, sys *syscall.SysProcAttr, fds ...int) (pid int, err error) {
+func spawnSelf(args, env []string, stdout uintptr, sys *syscall.SysProcAttr, fds ...int) (pid int, err error) {
 	self, err := platform.Executable()
 	if err != nil {
 		return 0, err
@@ -55,12 +59,12 @@ func spawnSelf(argv, env []string, stdout uintptr, sys *syscall.SysProcAttr, fds
 		}
 	}
 	attr := &syscall.ProcAttr{Env: env, Files: []uintptr{0, stdout, 2}, Sys: sys}
-	pid, _, err = syscall.StartProcess(self, append([]string{os.Args[0]}, argv...), attr)
+	pid, _, err = syscall.StartProcess(self, append([]string{os.Args[0]}, args...), attr)
 	for _, fd := range fds {
 		unix.CloseOnExec(fd)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("starting %s: %w", argv[0], err)
+		return 0, fmt.Errorf("starting %s: %w", args[0], err)
 	}
 	return pid, nil
 }
