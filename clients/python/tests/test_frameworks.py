@@ -73,22 +73,22 @@ def background(*args, **options):
 
 @pytest.mark.full
 def test_django_runs_its_tests(project):
-    assert "Ran 23 tests" in manage("test", "--noinput")
+    assert "Ran 21 tests" in manage("test", "--noinput")
 
 
 @pytest.mark.full
 def test_the_oldest_django(project, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(OLDEST_LIBRARIES), prepend=os.pathsep)
     assert manage("--version").strip() == "4.2"
-    assert "Ran 23 tests" in manage("test", "--noinput")
-    assert "Ran 8 tests" in manage("test", "--noinput", "shop.job_checks")
+    assert "Ran 21 tests" in manage("test", "--noinput")
+    assert "Ran 13 tests" in manage("test", "--noinput", "shop.job_checks")
 
 
 @pytest.mark.parametrize("pooled", [False, True])
 def test_django_job_scope(project, pooled):
     with open("settings.py", "a") as settings:
         settings.write(f"DATABASES['default']['OPTIONS'] = dict(pool={pooled})")
-    assert "Ran 8 tests" in manage("test", "--noinput", "shop.job_checks")
+    assert "Ran 13 tests" in manage("test", "--noinput", "shop.job_checks")
 
 
 def test_django_migrates_loads_fixtures_and_runs_tasks(project, database, monkeypatch):

@@ -137,6 +137,35 @@ def test_python_and_go_fence_each_other(make, request, client, other, server, na
         site.gate.arm(successor)
 
 
+@pytest.mark.parametrize("make", [sqlite_site, redis_site, postgres_site, http_site])
+def test_a_write_does_not_arm(make, request, client, name):
+    """A holder could read, let an older one's write land, and overwrite it."""
+    site = open_site(make, request, name)
+    with client.lock(name, arm=[site.gate]) as grant:
+        site.write(grant, "armed")
+    with client.lock(name) as grant:
+        for _ in range(2):
+            with pytest.raises(holdfast.Refused, match="read only after") as caught:
+                site.write(grant, "unarmed")
+            assert caught.value.kind == "unarmed"
+        assert site.read() == "armed"
+        site.gate.arm(grant)
+        site.write(grant, "armed later")
+    assert site.read() == "armed later"
+
+
+def test_sqlite_by_path_refuses_foreign_keys(request, client, name):
+    """The gate's connection ignored them, and left orphans."""
+    site = open_site(sqlite_site, request, name)
+    with client.lock(name, arm=[site.gate]) as grant:
+        site.write(grant, "kept")
+        with contextlib.closing(sqlite3.connect("a?.db")) as db:
+            db.execute("CREATE TABLE child (parent REFERENCES t)")
+        with pytest.raises(holdfast.Invalid, match="'child' has a foreign key"):
+            site.write(grant, "lost")
+    assert site.read() == "kept"
+
+
 @pytest.mark.parametrize("make", [file_site, sqlite_site, redis_site, s3_site])
 def test_a_missing_gate_says_how_to_create_it(make, request, client, name):
     with pytest.raises(holdfast.Refused, match="holdfast gate init"):
@@ -240,7 +269,7 @@ def test_redis_py_before_5_3(request: Any, client: holdfast.Client, name: str) -
 
     site = open_site(redis_site, request, name)
     old = redis.Redis(connection_pool=OldPool.from_url(resource("REDIS")))
-    with client.lock(name) as grant:
+    with client.lock(name, arm=[site.gate]) as grant:
         gates.RedisGate(old, name).write(grant, ["SET", name, "text"])
     assert site.read() == "text"
 

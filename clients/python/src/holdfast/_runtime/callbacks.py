@@ -40,10 +40,10 @@ def warn(message: str, error: BaseException | None = None) -> None:
     run_in_background(lambda: logger.warning("%s", message, exc_info=error))
 
 
-def warn_once(message: str, key: str = "") -> None:
-    """Log a message, or one of the messages with this key, once in a process."""
-    if (key or message) not in _warned:
-        _warned.add(key or message)
+def warn_once(message: str) -> None:
+    """Log a message once in a process."""
+    if message not in _warned:
+        _warned.add(message)
         warn(message)
 
 

@@ -3,7 +3,7 @@
 import contextlib
 import inspect
 import types
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
 
 from ..._runtime.time import now
@@ -192,6 +192,10 @@ class AsyncPsycopg(Psycopg3):
     async def _set_autocommit(self, value: bool) -> None:
         await self._connection.set_autocommit(value)
 
+    async def shut_out(self, is_stray: Callable[[], bool]) -> None:
+        await interrupt(self._connection)
+        self._connection.pgconn.finish()  # `close` may return it to its pool
+
 
 class Asyncpg(_Driver):
     """A connection of asyncpg."""
@@ -230,6 +234,9 @@ class Asyncpg(_Driver):
 
     async def rollback(self, error: BaseException) -> None:
         await self._transaction.rollback()
+
+    async def shut_out(self, is_stray: Callable[[], bool]) -> None:
+        await self._connection.close(timeout=_CANCEL_SECONDS)
 
 
 def driver_adapter(connection: Any) -> Adapter | None:

@@ -4,8 +4,7 @@ from dataclasses import dataclass, field
 
 from ..._runtime.catalog import catalog_advice
 from ...errors import Invalid, Refused
-from .._fence import Token
-from .._sql import verdicts
+from .._fence import ARM_ADVICE, Token
 from .._sql.adapter import Adapter
 from . import errors
 from .schema import Schema
@@ -52,7 +51,7 @@ class PostgresJoiner:
                 if errors.state(error) != "40001":
                     raise
             if not await self.schema.is_armed(adapter, token):
-                raise Refused("unarmed", verdicts.ARM_ADVICE)
+                raise Refused("unarmed", ARM_ADVICE)
 
     async def destination(self, adapter: Adapter) -> object:
         driver = await adapter.driver()

@@ -112,6 +112,12 @@ class Adapter(abc.ABC):
     def refuse_old_reads(self) -> None:
         """Refuse data that `refresh` cannot renew, until the transaction ends."""
 
+    async def shut_out(self, is_stray: Callable[[], bool]) -> None:
+        """Stop the statements of the tasks that have outlived a failed block.
+
+        `is_stray` reports whether one of them is calling.
+        """
+
     async def commit_settings(self, started: float) -> bool:
         """Commit the open transaction if it only set up a connection since `started`.
 

@@ -10,6 +10,7 @@ from ...errors import HoldfastError, Invalid, LockLost, Refused
 from .._fence import Holder, note_refusal
 from .adapter import Adapter, Status
 from .connections import Source, Work, already_in_transaction
+from .tasks import StartedTasks
 
 T = TypeVar("T")
 
@@ -55,6 +56,7 @@ class Block(abc.ABC):
         self._caught_error = False
         self._carry_failure: Exception | None = None
         self._committing = False
+        self._tasks: StartedTasks | None = None
 
     @abc.abstractmethod
     def _holders(self) -> list[Holder]:
@@ -110,9 +112,13 @@ class Block(abc.ABC):
             await adapter.refresh()
         except BaseException as error:
             _raise(await self._abort(error), error)
+        if adapter.asynchronous and not adapter.in_test:
+            self._tasks = StartedTasks()
 
     async def end(self, error: BaseException | None) -> None:
         """Commit, or roll back after the block's error and raise any better one."""
+        if self._tasks:
+            self._tasks.close()
         if error is None:
             await self._commit()
         elif (failure := await self._abort(error)) is not error:
@@ -131,9 +137,16 @@ class Block(abc.ABC):
             if self._driver and self._adapter.status() is not Status.ENDED:
                 await self._interrupt()
         finally:
+            await self._shut_out_tasks()
             with contextlib.suppress(Exception):  # the first error says more
                 await self._adapter.rollback(error)
         return await self._verdict(failure)
+
+    async def _shut_out_tasks(self) -> None:
+        """After the transaction's end, their writes would commit without a check."""
+        if self._tasks and self._tasks.are_running():
+            with contextlib.suppress(Exception):  # the first error says more
+                await self._adapter.shut_out(self._tasks.include_caller)
 
     async def _verdict(self, failure: BaseException) -> BaseException:
         verdict = await self._explain(failure)
@@ -174,6 +187,7 @@ class Block(abc.ABC):
             if not isinstance(error, Exception):
                 raise
             if not adapter.committed:
+                await self._shut_out_tasks()
                 _raise(await self._verdict(await self._translate_commit(error)), error)
             await self._confirm()
             error.add_note("raised by a hook, after the fenced block had committed")

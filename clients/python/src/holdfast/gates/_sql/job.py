@@ -1,5 +1,6 @@
 """A scope that fences a job's connections, and leaves its transactions alone."""
 
+import contextlib
 import functools
 import importlib
 from collections.abc import Awaitable, Callable, Coroutine
@@ -8,7 +9,7 @@ from typing import Any, Generic, Protocol, TypeVar
 from ..._grant import LockSet, Member
 from ...errors import HoldfastError, Invalid, OutcomeUnknown, Refused
 from .._fence import Holder, note_refusal, noting_refusal, token_of
-from . import blocking
+from . import blocking, routers
 from .adapter import Adapter
 from .block import holders_of
 from .connections import Source
@@ -64,6 +65,7 @@ class Job(Generic[C]):
         self._entered = False
         self._scope: _Scope | None = None
         self._test_adapter: Adapter | None = None
+        self._watches = contextlib.ExitStack()
 
     def __enter__(self) -> C:
         with noting_refusal(*self._holders):
@@ -102,13 +104,20 @@ class Job(Generic[C]):
             raise Invalid("this scope was entered before: call job for each run")
         self._entered = True
         self._scope = await self._new_scope(asynchronous)
-        if not self._scope:
-            return await self._check(asynchronous)
+        if self._scope:
+            await self._enter_scope(self._scope)
+        else:
+            await self._check(asynchronous)
+        target: Any = self._connection
+        if hasattr(target, "in_atomic_block"):
+            routers.watch(target.alias, target.vendor, self._watches)
+
+    async def _enter_scope(self, scope: _Scope) -> None:
         try:
-            await self._scope.enter()
+            await scope.enter()
         except BaseException:
             self._run.ended = True
-            await self._scope.exit()
+            await scope.exit()
             raise
 
     async def _new_scope(self, asynchronous: bool) -> _Scope | None:
@@ -135,6 +144,7 @@ class Job(Generic[C]):
         note_refusal(self._holders, error)
         run = self._run
         run.ended = True
+        self._watches.close()
         if self._scope:
             await self._scope.exit()
         if error is None:

@@ -1,4 +1,4 @@
-"""Refuses the reads that a Django router sends from a fenced block to a replica.
+"""Refuses the reads that a Django router sends from fenced code to a replica.
 
 A replica may lack the previous holder's commit, so an update would be lost.
 """
@@ -23,7 +23,10 @@ def watch(primary: str, vendor: str, cleanup: contextlib.ExitStack) -> None:
     for alias in db.connections:
         if alias != primary and db.connections[alias].vendor == vendor:
             other = db.connections[alias]
-            cleanup.enter_context(other.execute_wrapper(_Check(primary, other)))
+            check = _Check(primary, other)
+            # Jobs of several tasks end in any order, and execute_wrapper pops the last.
+            other.execute_wrappers.insert(0, check)
+            cleanup.callback(other.execute_wrappers.remove, check)
 
 
 class _Check:
@@ -48,9 +51,10 @@ class _Check:
         # A router that chooses at random may name the primary this time.
         if router.db_for_read(model) != self._primary or self._is_replica:
             raise Invalid(
-                f"the fenced block reads {model._meta.label} from the replica "
-                f"{self._connection.alias!r}, which may lag: use select_for_update(), "
-                f"or have DATABASE_ROUTERS choose {self._primary!r} inside atomic()"
+                f"fenced code reads {model._meta.label} from the replica "
+                f"{self._connection.alias!r}, which may lag: read with "
+                f"using({self._primary!r}), or inside atomic() and have "
+                f"DATABASE_ROUTERS choose {self._primary!r} there"
             )
 
     @functools.cached_property

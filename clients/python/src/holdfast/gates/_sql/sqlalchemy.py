@@ -14,6 +14,9 @@ from .adapter import Adapter, Row, Status, plain_row, pyformat
 
 T = TypeVar("T")
 _MAX_FLUSHES = 100  # as in Session.commit
+# The events that precede a write.
+_SESSION_EVENTS = ("do_orm_execute", "before_attach", "before_flush", "before_commit")
+_CONNECTION_EVENTS = ("before_cursor_execute",)
 
 # The blocking connections that a gate's `in_test` is using.
 test_connections: list[Any] = []
@@ -181,6 +184,24 @@ class SQLAlchemy(Adapter):
                 raise self._objection
 
         self._listen("after_begin", check)
+
+    async def shut_out(self, is_stray: Callable[[], bool]) -> None:
+        def refuse(*_: object) -> None:
+            if is_stray():
+                raise Invalid(
+                    "the fenced block that started this task has failed: await its "
+                    "tasks inside the block, as asyncio.TaskGroup does"
+                )
+
+        # SQLAlchemy would replace the closed connection for their next statement.
+        event = importlib.import_module("sqlalchemy.event")
+        for name in _SESSION_EVENTS if self.is_session else _CONNECTION_EVENTS:
+            event.listen(self._inner, name, refuse)
+        # After the transaction's end, the pool may have lent it to other code.
+        if self.status() is not Status.ENDED:
+            direct = self._adapt(self._driver)
+            assert direct
+            await direct.shut_out(is_stray)
 
     async def commit_after(self, check: Callable[[], Awaitable[None]]) -> None:
         if self.status() is not Status.OPEN:

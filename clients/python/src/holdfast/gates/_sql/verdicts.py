@@ -1,11 +1,11 @@
 """The SQLSTATEs with which the gate's routines refuse a token."""
 
 from ...errors import Refused
+from .._fence import ARM_ADVICE
 
 OTHER_TRANSACTION = "ZHF04"
 NO_TOKEN = "ZHF10"
 STALE = "ZHF15"
-ARM_ADVICE = "pass the gate in arm=[gate]"
 
 _KIND_OF_STATE = {
     "ZHF01": "stale",
@@ -30,5 +30,4 @@ def refusal(state: str, message: str) -> Refused | None:
     kind = _KIND_OF_STATE.get(state)
     if not kind:
         return None
-    advice = f"{ARM_ADVICE}: " if kind == "unarmed" else ""
-    return Refused(kind, advice + message)
+    return Refused(kind, f"{ARM_ADVICE} ({message})" if kind == "unarmed" else message)
