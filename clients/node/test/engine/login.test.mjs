@@ -110,12 +110,13 @@ describe("TLS", { concurrency: true }, () => {
   for (const [query, address, isEncrypted] of [
     ["", engine.address, true],
     ["sslmode=disable", engine.address, false],
-    ["sslmode=require", engine.address, true],
+    [`sslmode=require&${root}`, named, true],
+    ["sslmode=require&uselibpqcompat=true", engine.address, true],
     [`sslmode=no-verify&sslrootcert=${stranger.certFile}`, engine.address, true],
     [`sslmode=verify-ca&${root}`, engine.address, true],
     [`sslmode=verify-full&${root}`, named, true],
     [`sslaccept=strict&sslcert=${authority.certFile}`, named, true],
-    ["sslmode=require&channel_binding=require", engine.address, true],
+    ["sslmode=no-verify&channel_binding=require", engine.address, true],
   ]) {
     test(`connects with ${query.replace(/=\/[^&]*/g, "=FILE") || "no parameter"}`, async (t) => {
       const name = `tls${locks++}`;
@@ -126,19 +127,21 @@ describe("TLS", { concurrency: true }, () => {
   }
 
   test("a server that cannot be verified is refused at once", async (t) => {
-    const queries = [`sslmode=verify-full&${root}`, `sslmode=require&sslrootcert=${stranger.certFile}`, "sslmode=verify-full", "ssl=true", "sslaccept=strict"];
-    for (const query of queries) await assert.rejects(lock(t, { login: "app:hunter2", query }), fails("unavailable", /certificate.*check sslmode/), query);
+    // With sslmode=require, the password went to a server that pg refuses.
+    const required = ["sslmode=require", `sslmode=require&${root}`, `sslmode=require&sslrootcert=${stranger.certFile}`];
+    const queries = [...required, `sslmode=verify-full&${root}`, "sslmode=verify-full", "ssl=true", "sslaccept=strict"];
+    for (const query of queries) await assert.rejects(lock(t, { login: "app:hunter2", query }), fails("unavailable", /certificate.*sslrootcert.*no-verify/), query);
   });
 
   test("only prefer falls back to a plain connection", async (t) => {
     const { address } = await startForwarder(engine.address);
     await Promise.all([lock(t, { address }), lock(t, { login: "plain" })]);
     await assert.rejects(lock(t, { address, query: "sslmode=require" }), fails("unavailable", /does not support SSL/));
-    await assert.rejects(lock(t, { login: "plain", query: "sslmode=require" }), fails("denied", /pg_hba/));
+    await assert.rejects(lock(t, { login: "plain", query: "sslmode=no-verify" }), fails("denied", /pg_hba/));
   });
 
   test("a client certificate logs in", (t) => {
-    return lock(t, { login: "certified", query: `sslmode=require&sslcert=${clientCertificate.certFile}&sslkey=${clientCertificate.keyFile}` });
+    return lock(t, { login: "certified", query: `sslmode=no-verify&sslcert=${clientCertificate.certFile}&sslkey=${clientCertificate.keyFile}` });
   });
 
   test("without channel binding, a server gets nothing of a password that requires it", async (t) => {

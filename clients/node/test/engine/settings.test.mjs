@@ -21,9 +21,11 @@ test("addresses agree with the shared cases", () => {
       continue;
     }
     const got = parseEngineAddress(address);
+    // The cases have libpq's meaning of this word, and the client has that of pg.
+    const verifies = /ssl(mode)?=require/i.test(address) && !/accept_invalid_certs|uselibpqcompat/.test(address);
     assert.deepEqual(
       [got.hosts.map(({ host, port }) => `${host}:${port}`), got.database, got.user, got.password, got.tls?.mode ?? "disable", got.origin, got.settings],
-      [hosts, database, user, password, sslmode, origin, settings],
+      [hosts, database, user, password, verifies ? "verify-full" : sslmode, origin, settings],
       name,
     );
   }
@@ -72,7 +74,7 @@ test("libpq's variables fill the gaps of a URL", (t) => {
   Object.assign(process.env, variables);
   t.after(() => Object.keys(variables).forEach((name) => delete process.env[name]));
   const { hosts, user, database, password, tls, applicationName } = parseEngineAddress("postgres://");
-  assert.deepEqual([hosts, user, database, password, tls.mode, applicationName], [[{ host: "db", port: 7 }], "ann", "shop", "secret", "require", "holdfast engine web"]);
+  assert.deepEqual([hosts, user, database, password, tls.mode, applicationName], [[{ host: "db", port: 7 }], "ann", "shop", "secret", "verify-full", "holdfast engine web"]);
   assert.deepEqual(parseEngineAddress("postgres://other:8").hosts, [{ host: "other", port: 8 }]);
 });
 
