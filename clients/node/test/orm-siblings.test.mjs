@@ -1,5 +1,6 @@
 // Blocks with several tasks. No statement may commit by itself, unless the error says so.
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
 import { after, test } from "node:test";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
@@ -11,6 +12,7 @@ import { Server } from "./support/server.mjs";
 await installOrms();
 const [server, postgres, mysql] = await Promise.all([Server.start(), startPostgresDatabase(), startMySQLDatabase()]);
 after(() => Promise.all([server.stop(), postgres.stop(), mysql.stop()]));
+await mysql.rows(`CREATE PROCEDURE insert_and_select() BEGIN ${insertion("called")}; SELECT 1; END`);
 
 const failure = new Error("the application failed");
 const isFailure = (error) => error === failure;
@@ -21,7 +23,7 @@ async function open(t, database, library, connections = 1) {
   await database.takeIds();
   const orm = await database.open(t, library, connections);
   const token = await server.client(t).withLock(`siblings/${++locks}`, { arm: [database.gate] }, (grant) => grant.token);
-  const gate = orm.gate({ pool: null });
+  const gate = orm.gate(library === "prisma" ? {} : { pool: null });
   return { orm, token, fenced: (work) => gate.transaction(token, work), write: async (tx, id) => await orm.write(tx, "plain", id) };
 }
 
@@ -185,7 +187,7 @@ for (const database of [postgres, mysql]) {
     };
     const db = orm.db.$extends({ query: { plain: { create: audit } }, model: { plain: { add } } });
     const query = (text, tx) => (tx ?? db).$queryRawUnsafe(text);
-    const gate = new OrmGate(db.$transaction.bind(db), { query, pool: null, dialect: database === mysql ? "mysql" : "postgres" });
+    const gate = new OrmGate(db.$transaction.bind(db), { query, pool: orm.pool ?? null, dialect: database === mysql ? "mysql" : "postgres" });
     const found = await gate.transaction(token, async (tx) => {
       current = tx;
       await Promise.all([tx.plain.add("a"), tx.plain.add("b")]);
@@ -240,7 +242,7 @@ async function openNestingPrisma(t) {
   const nest = (tx, work) => (Array.isArray(work) ? orm.db.$transaction(work) : work(tx));
   const nesting = (tx) => new Proxy(tx, { get: (_, key) => (key === "$transaction" ? (work) => nest(tx, work) : tx[key]) });
   const query = (text, tx) => (tx ?? orm.db).$queryRawUnsafe(text);
-  const gate = new OrmGate((work) => orm.transaction((tx) => work(nesting(tx))), { query, pool: null });
+  const gate = new OrmGate((work) => orm.transaction((tx) => work(nesting(tx))), { query, pool: orm.pool });
   return { orm, gate, token };
 }
 
@@ -295,6 +297,12 @@ test("prisma on PostgreSQL: an operation writes nothing after Prisma's timeout",
   assert.deepEqual(await postgres.takeIds(), ["next"]);
 });
 
+// Without the pool, nothing could stop that second statement.
+test("prisma on PostgreSQL: a gate without the pool is refused", async (t) => {
+  const { orm, token } = await open(t, postgres, "prisma");
+  await assert.rejects(orm.gate({ pool: null }).transaction(token, assert.fail), { code: "invalid", message: /pg\.Pool/ });
+});
+
 // The read waited for the writes before it, and they for their extension, as happens with a shared data loader.
 test("prisma on MySQL: an extension may wait for a later read of the callback", async (t) => {
   const { orm, token } = await open(t, mysql, "prisma");
@@ -347,6 +355,26 @@ function assertPlainDeadlock(error) {
   assert.match(`${error.message} ${error.cause?.message}`, /deadlock/i);
 }
 
+// The gate saw neither the deadlock nor the writes.
+test("sequelize: a deadlock hides no write that CLS has added to the transaction", async (t) => {
+  const block = await open(t, mysql, "sequelize");
+  const { Sequelize } = block.orm.db;
+  const storage = new AsyncLocalStorage();
+  Sequelize.useCLS({
+    run: (work) => storage.run(new Map(), work),
+    bind: (work) => work,
+    get: (key) => storage.getStore()?.get(key),
+    set: (key, value) => storage.getStore()?.set(key, value),
+  });
+  t.after(() => delete Sequelize._cls);
+  const write = (id) => block.write(undefined, id);
+  assertPlainDeadlock(await loseDeadlock(t, block, () => write("b")));
+  assert.match((await loseDeadlock(t, block, () => Promise.all(["b", "c"].map(write)))).message, /ended early/);
+  assert.deepEqual(await mysql.takeIds(), ["c"]);
+  await block.fenced(() => Promise.all(["a", "b"].map(write)));
+  assert.deepEqual(await mysql.takeIds(), ["a", "b"]);
+});
+
 for (const library of mysqlLibraries) {
   const ways = { "its own writes": ({ write }) => write, "raw statements": ({ orm }) => async (tx, id) => await orm.sql(tx, insertion(id)) };
   // Prisma sends the operations of one turn as a batch, which ends at its first error.
@@ -365,11 +393,21 @@ for (const library of mysqlLibraries) {
     });
   }
 
-  test(`${library}: a deadlock that only reads have followed can be retried`, async (t) => {
+  // Its result had rows in place of a count, so it passed for a read.
+  test(`${library}: a deadlock hides no write that returns rows`, async (t) => {
     const block = await open(t, mysql, library);
-    const { orm, fenced, write } = block;
-    const harmless = ["SELECT id FROM guarded", "DELETE FROM guarded"];
-    assertPlainDeadlock(await loseDeadlock(t, block, (tx) => Promise.all([write(tx, "b"), ...harmless.map((text) => nextTurn().then(() => orm.sql(tx, text)))])));
+    const call = async (tx) => await block.orm.sql(tx, "CALL insert_and_select()");
+    const error = await loseDeadlock(t, block, (tx) => Promise.all([block.write(tx, "b"), nextTurn().then(() => call(tx))]));
+    const isPartial = library !== "prisma";
+    assert.deepEqual(await mysql.takeIds(), isPartial ? ["called"] : []);
+    if (isPartial) assert.match(error.message, /ended early/);
+    assertPlainDeadlock(isPartial ? error.cause : error);
+  });
+
+  test(`${library}: a deadlock with nothing else in flight can be retried`, async (t) => {
+    const block = await open(t, mysql, library);
+    const { fenced, write } = block;
+    assertPlainDeadlock(await loseDeadlock(t, block, (tx) => write(tx, "b")));
     await fenced((tx) => Promise.all([write(tx, "a"), write(tx, "b")]));
     assert.deepEqual(await mysql.takeIds(), ["a", "b"]);
   });

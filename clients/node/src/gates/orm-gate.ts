@@ -19,7 +19,7 @@ export interface OrmGateOptions<Tx> extends PostgresGateOptions {
   /** Runs a statement in `tx`, or outside any transaction if `tx` is undefined. It returns the ORM's result. */
   query: (sql: string, tx: Tx | undefined) => PromiseLike<unknown>;
   /**
-   * The `pg.Pool` that you gave the ORM, or `null` if the ORM makes its own connections.
+   * The `pg.Pool` that you gave the ORM, or `null` if the ORM makes its own connections. Prisma on PostgreSQL needs one.
    * The gate keeps closed connections from crashing the process or filling the pool.
    */
   pool: ObservedPool | null;

@@ -9,6 +9,7 @@ export function open({ url, connections }) {
   const prisma = new PrismaClient({ adapter: new PrismaPg(pool), transactionOptions: { maxWait: 120_000, timeout: 120_000 } });
   return {
     db: prisma,
+    pool,
     gate: (options) =>
       new OrmGate(prisma.$transaction.bind(prisma), {
         query: (text, tx) => (tx ?? prisma).$queryRawUnsafe(text),

@@ -3,8 +3,7 @@ import { Origin } from "./origin.js";
 
 interface KnexTransaction {
   isTransaction: true;
-  on(event: "query", listener: () => void): void;
-  on(event: "query-response", listener: (processed: unknown, query: { response?: unknown }) => void): void;
+  on(event: "query" | "query-response", listener: () => void): void;
   on(event: "query-error", listener: (error: unknown) => void): void;
 }
 
@@ -21,8 +20,13 @@ export function knexHandle<Tx extends KnexTransaction>(tx: Tx, guard: HandleGuar
     // Until Knex sends ROLLBACK, it would accept a statement although the connection is leaving its tokens.
     if (blockFailed && !origin.isOrm) throw endedError();
   });
-  tx.on("query-response", (_, { response }) => observer.succeeded(response));
-  tx.on("query-error", (error) => observer.failed(error));
+  tx.on("query-response", () => {
+    if (!origin.isOrm) observer.ran();
+  });
+  tx.on("query-error", (error) => {
+    // The gate's own statements fail once the transaction has ended.
+    if (!origin.isOrm || !observer.conflict) observer.failed(error);
+  });
   return {
     tx,
     run: (callback) => origin.runAsCallback(callback),

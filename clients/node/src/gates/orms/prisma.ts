@@ -39,6 +39,8 @@ export class PrismaHandle<Tx extends PrismaTransaction> implements Handle<Tx> {
   #sinceLastWrite: Promise<void>[] = [];
   #lastList: Promise<unknown> = Promise.resolve();
   #modelOperations = 0;
+  #sentInTurn = 0;
+  #inFlight = 0;
   #blockFailed = false;
 
   constructor(tx: Tx, guard: HandleGuard, observer: StatementObserver | undefined) {
@@ -110,7 +112,7 @@ export class PrismaHandle<Tx extends PrismaTransaction> implements Handle<Tx> {
     if (this.#guard.sealed && (!isInner || this.#running.size === 0)) return Promise.reject(this.#guard.disconnect ?? endedError());
     const observer = isInner ? undefined : this.#observer;
     const isRead = reads.test(name);
-    const result = observer ? this.#sendInTurn(operation, name, observer) : this.#send(operation);
+    const result = observer ? this.#sendInTurn(operation, name, observer) : this.#sendObserved(operation);
     const isOfModel = !/^[$_]/.test(name);
     const forget = (): void => {
       this.#running.delete(end);
@@ -139,14 +141,29 @@ export class PrismaHandle<Tx extends PrismaTransaction> implements Handle<Tx> {
     const { conflict } = observer;
     if (conflict && conflict !== earlierConflict && (await this.#rollsBack(conflict))) throw conflict;
     if (this.#blockFailed) throw endedError();
+    const overlapsEarlier = this.#inFlight > 0;
+    const number = ++this.#sentInTurn;
+    this.#inFlight++;
     try {
-      const sent = this.#send(operation);
+      const sent = this.#sendObserved(operation);
       void this.#turns.watch(sent);
-      const result = await sent;
-      observer.succeeded({ affectedRows: rowsWritten(name, result) });
+      return await sent;
+    } catch (error) {
+      // Prisma may report operations that overlap in another order than the server ran them.
+      if (overlapsEarlier || number < this.#sentInTurn) observer.ran();
+      throw error;
+    } finally {
+      this.#inFlight--;
+    }
+  }
+
+  async #sendObserved(operation: PromiseLike<unknown>): Promise<unknown> {
+    try {
+      const result = await this.#send(operation);
+      this.#observer?.ran();
       return result;
     } catch (error) {
-      observer.failed(error);
+      this.#observer?.failed(error);
       throw error;
     }
   }
@@ -161,13 +178,6 @@ export class PrismaHandle<Tx extends PrismaTransaction> implements Handle<Tx> {
   #send(operation: PromiseLike<unknown>): Promise<unknown> {
     return enclosing.run(this, () => new Promise((resolve, reject) => void operation.then(resolve, reject)));
   }
-}
-
-/** Returns how many rows an operation is known to have written. */
-function rowsWritten(name: string, result: unknown): unknown {
-  if (name.startsWith("$executeRaw")) return result;
-  if (/^(create|update|delete)Many$/.test(name)) return (result as { count?: number } | undefined)?.count;
-  return /^(create|update|upsert|delete)$/.test(name) ? 1 : 0;
 }
 
 async function runInOrder(operations: unknown[]): Promise<unknown[]> {

@@ -1,12 +1,31 @@
 import { type Handle, type HandleGuard, type StatementObserver, endedError, isPlainPromise } from "../sql/handle.js";
+import { Origin } from "./origin.js";
 
 type Callable = (...args: unknown[]) => unknown;
 
 interface SequelizeTransaction {
-  sequelize: object;
+  sequelize: { addHook(name: "beforeQuery", hook: typeof redirect): unknown };
   connection: object;
+  parent?: SequelizeTransaction;
   /** Set just before Sequelize sends COMMIT or ROLLBACK. */
   finished?: string;
+}
+
+interface QueryOptions {
+  transaction?: SequelizeTransaction | null;
+  completesTransaction?: boolean;
+}
+
+/** The connection's view for each fenced transaction on MySQL. */
+const views = new WeakMap<object, { connection: object; origin: Origin }>();
+const hooked = new WeakSet<object>();
+
+/** Sends a statement through the view, if Sequelize's CLS has given it the transaction itself. Other transactions pass unchanged. */
+function redirect({ transaction, completesTransaction }: QueryOptions, query: { connection: object }): void {
+  let root = transaction;
+  while (root?.parent) root = root.parent;
+  const view = root ? views.get(root) : undefined;
+  if (view && !view.origin.isOrm && !completesTransaction) query.connection = view.connection;
 }
 
 export function isSequelize(tx: unknown): tx is SequelizeTransaction {
@@ -34,8 +53,15 @@ export function sequelizeHandle<Tx extends SequelizeTransaction>(tx: Tx, guard: 
     // that rollback, and with the mark Sequelize would never return the connection to its pool.
     set: (target, key, value) => (key === "finished" && guard.sealed) || Reflect.set(target, key, value),
   });
+  const origin = new Origin(guard);
+  if (observer) {
+    views.set(tx, { connection, origin });
+    if (!hooked.has(tx.sequelize)) tx.sequelize.addHook("beforeQuery", redirect);
+    hooked.add(tx.sequelize);
+  }
   return {
     tx: view,
+    run: (callback) => origin.runAsCallback(callback),
     settle(succeeded) {
       blockFailed = !succeeded;
     },
@@ -54,11 +80,11 @@ function sendObserved(send: Callable, args: unknown[], observer: StatementObserv
   if (typeof callback === "function") {
     return send(...args.slice(0, -1), (error: unknown, ...results: unknown[]) => {
       if (error) observer.failed(error);
-      else observer.succeeded(results[0]);
+      else observer.ran();
       (callback as Callable)(error, ...results);
     });
   }
   const sent = send(...args);
-  if (isPlainPromise(sent)) sent.then((result) => observer.succeeded(result), (error) => observer.failed(error));
+  if (isPlainPromise(sent)) sent.then(() => observer.ran(), (error) => observer.failed(error));
   return sent;
 }

@@ -20,7 +20,6 @@ interface TypeOrmEvent {
   queryRunner: QueryRunner;
   query?: string;
   success?: boolean;
-  rawResults?: unknown;
   error?: unknown;
 }
 
@@ -112,11 +111,11 @@ export class TypeOrmHandle<Tx extends TypeOrmManager> implements Handle<Tx> {
     this.#unanswered++;
   }
 
-  noteAnswer({ success, rawResults, error }: TypeOrmEvent): void {
+  noteAnswer({ success, error }: TypeOrmEvent): void {
     this.#unanswered--;
     if (this.#openSavepoints < 0) return;
     if (!success) this.#observer?.failed(error);
-    else if (!this.#origin.isOrm) this.#observer?.succeeded(rawResults);
+    else if (!this.#origin.isOrm) this.#observer?.ran();
   }
 
   noteNesting(change: number): void {

@@ -16,10 +16,15 @@ import org.jspecify.annotations.Nullable;
  * A gate refused the token, and nothing was written.
  *
  * <p>{@link #kind} is "stale" if a newer holder exists, "undrained" if an older write blocks the
- * gate, or "aborted" if the transaction had already failed. Other kinds point to the configuration.
+ * gate, "unarmed" if the holder has not armed it, or "aborted" if the transaction had already
+ * failed. Other kinds point to the configuration.
  */
 public final class RefusedException extends HoldfastException {
   private static final long serialVersionUID = 1L;
+
+  private static final String ARM_ADVICE =
+      "acquire the lock again with this gate in LockOptions.arm, and read only after that; "
+          + "if you did, the gate has lost its mark";
 
   private static final Map<String, String> KIND_OF_SQL_STATE =
       Map.ofEntries(
@@ -45,7 +50,11 @@ public final class RefusedException extends HoldfastException {
 
   /** Creates the error with its cause. */
   public RefusedException(String kind, String detail, @Nullable Throwable cause) {
-    super(kind, "refused by the gate (" + kind + "): " + detail, cause);
+    super(kind, "refused by the gate (" + kind + "): " + withAdvice(kind, detail), cause);
+  }
+
+  private static String withAdvice(String kind, String detail) {
+    return kind.equals("unarmed") ? ARM_ADVICE + " (" + detail + ")" : detail;
   }
 
   /**
