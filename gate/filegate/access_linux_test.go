@@ -58,6 +58,9 @@ func (s *shop) replaceAs(n uint64, uid int, groups ...int) error {
 		if s.gate, err = filegate.New(s.Context(), s.config()); err != nil {
 			return err
 		}
+		if err := s.gate.Arm(s.Context(), token(n)); err != nil {
+			return err
+		}
 		return s.gate.Replace(s.Context(), token(n), func(context.Context, io.Writer) error { return nil })
 	})
 }

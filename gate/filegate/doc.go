@@ -1,7 +1,8 @@
-// Package filegate guards a file on a local disk. A write cannot replace the file if
-// its fencing token is lower than the highest one seen.
+// Package filegate guards a file on a local disk. A write replaces the file only if
+// its fencing token is the highest one with which the gate was armed.
 //
 //	gate, err := filegate.New(ctx, filegate.Config{Path: "/srv/shop/summary.json", Lock: "invoices"})
+//	err = gate.Arm(ctx, token) // or acquire the lock with holdfast.Arm(gate)
 //	err = gate.Replace(ctx, token, func(ctx context.Context, w io.Writer) error {
 //		return json.NewEncoder(w).Encode(summary)
 //	})

@@ -37,6 +37,7 @@ func Example() {
 			return err
 		})
 	}
+	fmt.Println("33 arms:", gate.Arm(ctx, older))
 	fmt.Println("33 writes:", write(older, "100 EUR"))
 	fmt.Println("34 arms:", gate.Arm(ctx, newer))
 	err = write(older, "200 EUR")
@@ -48,6 +49,7 @@ func Example() {
 	text, err := os.ReadFile(path)
 	fmt.Println(string(text), err)
 	// Output:
+	// 33 arms: <nil>
 	// 33 writes: <nil>
 	// 34 arms: <nil>
 	// 33 writes late: offered 33 seen 34

@@ -132,7 +132,7 @@ func TestDamagedRecordFailsClosed(t *testing.T) {
 			if err := s.gate.Arm(t.Context(), token(n)); !errors.Is(err, fence.ErrRecord) {
 				t.Errorf("%s: Arm(%d) got %v; want ErrRecord", name, n, err)
 			}
-			if err := s.write(n, "must not land"); !errors.Is(err, fence.ErrRecord) {
+			if err := s.writeUnarmed(n, "must not land"); !errors.Is(err, fence.ErrRecord) {
 				t.Errorf("%s: Write(%d) got %v; want ErrRecord", name, n, err)
 			}
 		}
@@ -245,6 +245,7 @@ func TestReplacedFolderInTheLastStep(t *testing.T) {
 // gate is noticed too.
 func TestDoNoticesAChangeSinceOld(t *testing.T) {
 	s := newShop(t)
+	s.arm(5)
 	between := func(read bool, change func() error) error {
 		return s.gate.Do(t.Context(), token(5), func(_ context.Context, u *filegate.Update) error {
 			if read {
@@ -279,6 +280,7 @@ func TestDoNoticesAChangeSinceOld(t *testing.T) {
 // Many goroutines of one holder count up and lose nothing.
 func TestDoLosesNoUpdate(t *testing.T) {
 	s := newShop(t)
+	s.arm(5)
 	const workers, each = 4, 10
 	errs := make([]error, workers)
 	var all sync.WaitGroup
@@ -311,6 +313,7 @@ func TestDoLosesNoUpdate(t *testing.T) {
 // ends with its function, and an error of that comes back as it is.
 func TestUpdate(t *testing.T) {
 	s := newShop(t)
+	s.arm(5)
 	do := func(fn func(u *filegate.Update) error) error {
 		return s.gate.Do(t.Context(), token(5), func(_ context.Context, u *filegate.Update) error { return fn(u) })
 	}
@@ -401,6 +404,7 @@ func TestMarkIsOnDiskBeforeAWrite(t *testing.T) {
 // A sweep removes what the dead have left and nothing that somebody works on.
 func TestSweep(t *testing.T) {
 	s := newShop(t)
+	s.arm(5)
 	left := filepath.Join(s.room(), "data-1-0000000000000000.scratch")
 	if err := os.WriteFile(left, []byte("left"), 0o644); err != nil {
 		t.Fatal(err)
@@ -449,7 +453,7 @@ func TestNewRace(t *testing.T) {
 func TestReplaceWithNothingEmptiesTheFile(t *testing.T) {
 	s := newShop(t)
 	nothing := func(context.Context, io.Writer) error { return nil }
-	if err := errors.Join(s.write(1, "yesterday"), s.gate.Replace(t.Context(), token(2), nothing)); err != nil {
+	if err := errors.Join(s.write(1, "yesterday"), s.gate.Arm(t.Context(), token(2)), s.gate.Replace(t.Context(), token(2), nothing)); err != nil {
 		t.Fatal(err)
 	}
 	if content, err := os.ReadFile(s.path); err != nil || len(content) > 0 {
@@ -472,4 +476,25 @@ func TestSlowSyncIsUndrained(t *testing.T) {
 	if err := s.gate.Arm(t.Context(), token(1)); !errors.Is(err, fence.ErrUndrained) {
 		t.Errorf("got %v, want ErrUndrained", err)
 	}
+}
+
+// An unarmed write raised the mark. It is refused, and still stops a write that is under way.
+func TestUnarmedWriteStopsOlderHolders(t *testing.T) {
+	s := newShop(t)
+	s.arm(33)
+	err := s.gate.Do(t.Context(), token(33), func(_ context.Context, u *filegate.Update) error {
+		if err := s.writeUnarmed(35, "unarmed"); fence.KindOf(err) != fence.KindUnarmed {
+			t.Errorf("an unarmed write got %v", err)
+		}
+		return appendLine(u, token(33), "late")
+	})
+	for _, err := range []error{err, s.another().Arm(t.Context(), token(34)), s.writeUnarmed(34, "late")} {
+		if fence.KindOf(err) != fence.KindStale {
+			t.Errorf("a lower token got %v; want stale", err)
+		}
+	}
+	if err := s.write(35, "armed"); err != nil {
+		t.Fatal(err)
+	}
+	s.wantValues("armed")
 }

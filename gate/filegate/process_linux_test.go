@@ -25,7 +25,7 @@ import (
 // childDo says, to the file at childPath.
 const (
 	childPath  = "FILEGATE_TEST_PATH"
-	childDo    = "FILEGATE_TEST_DO" // write or remove
+	childDo    = "FILEGATE_TEST_DO" // write, remove or prune
 	childStop  = "FILEGATE_TEST_STOP"
 	childDie   = "FILEGATE_TEST_DIE"
 	childToken = "FILEGATE_TEST_TOKEN"
@@ -66,6 +66,10 @@ func child(path string) error {
 	})
 	g, err := filegate.New(ctx, filegate.Config{Path: path, Lock: token.Lock, Bound: 20 * time.Second, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
+		return err
+	}
+	if os.Getenv(childDo) == "prune" {
+		_, err := filegate.Prune(filepath.Dir(path), time.Hour)
 		return err
 	}
 	if err := g.Arm(ctx, token); err != nil {
@@ -116,7 +120,22 @@ func (s *shop) another() *filegate.Gate {
 	return g
 }
 
+func (s *shop) arm(n uint64) {
+	s.Helper()
+	if err := s.gate.Arm(s.Context(), token(n)); err != nil {
+		s.Fatal(err)
+	}
+}
+
+// write arms the gate, as a holder does, and appends value.
 func (s *shop) write(n uint64, value string) error {
+	if err := s.gate.Arm(s.Context(), token(n)); err != nil {
+		return err
+	}
+	return s.writeUnarmed(n, value)
+}
+
+func (s *shop) writeUnarmed(n uint64, value string) error {
 	return suiteGate{s.gate}.Write(s.Context(), fencetest.Write{Token: token(n), Value: value})
 }
 
@@ -195,10 +214,15 @@ func TestCasebookC53_AgeIsNoDeath(t *testing.T) {
 				}
 				s.gate.SetBound(20 * time.Second)
 				want := []string{"child", "by 34"}
-				if killed {
+				switch {
+				case killed:
 					a.Kill()
 					want = want[1:]
-				} else {
+				case stop == filegate.PointLocked:
+					a.Resume()
+					a.Line("refused") // its last check sees that 34 is announced
+					want = want[1:]
+				default:
 					a.Resume()
 					a.Line("done") // it was admitted, and nobody newer was
 				}
@@ -302,7 +326,7 @@ func (s *shop) afterDeath(last string, had []string, armed bool) {
 	if err := s.write(35, "next"); err != nil {
 		s.Fatalf("%s: the next holder's write: %v", last, err)
 	}
-	if err := s.write(34, "late"); fence.KindOf(err) != fence.KindStale {
+	if err := s.writeUnarmed(34, "late"); fence.KindOf(err) != fence.KindStale {
 		s.Fatalf("%s: a late write got %v", last, err)
 	}
 	s.wantValues(append(got, "next")...)

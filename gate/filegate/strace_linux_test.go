@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -34,6 +35,19 @@ func TestCasebookC53_KilledBeforeAnySystemCall(t *testing.T) {
 				t.Errorf("new directory %t: the child made fewer than %d calls of %s, want %d or more", fresh, n, call, least)
 			}
 		}
+	}
+}
+
+// Opening a gate, and Prune, called stat for every file in the directory.
+func TestOtherFilesAreNotExamined(t *testing.T) {
+	s := newShop(t)
+	dir := filepath.Dir(s.path)
+	s.check(os.WriteFile(filepath.Join(dir, "bystander"), nil, 0o644))
+	cmd := exec.Command("strace", "-f", "-e", "trace=%file", os.Args[0])
+	cmd.Env = append(os.Environ(), childPath+"="+s.path, childToken+"="+token(1).String(), childDo+"=prune")
+	calls, err := cmd.CombinedOutput()
+	if err != nil || !strings.Contains(string(calls), ".ledger.holdfast") || strings.Contains(string(calls), "bystander") {
+		t.Errorf("%v\n%s", err, calls)
 	}
 }
 

@@ -147,7 +147,7 @@ func appendLine(u *filegate.Update, t fence.Token, value string) error {
 }
 
 func harness(rounds int) fencetest.Harness {
-	return fencetest.Harness{New: newResource, ArmBound: 20 * time.Second, Rounds: rounds}
+	return fencetest.Harness{New: newResource, ArmBound: 20 * time.Second, Rounds: rounds, Announces: true}
 }
 
 func TestGate(t *testing.T) { fencetest.Run(t, harness(10)) }
@@ -193,6 +193,7 @@ func TestCasebookC44_NumbersAreExact(t *testing.T) {
 		{9007199254740993, fence.KindNone}, {9007199254740992, fence.KindStale}, {9007199254740993, fence.KindNone},
 		{1<<63 - 1, fence.KindNone}, {1<<63 - 2, fence.KindStale},
 	} {
+		_ = g.Arm(t.Context(), token(c.number)) // the write gets the same verdict
 		if err := g.Write(t.Context(), fencetest.Write{Token: token(c.number), Value: "v"}); fence.KindOf(err) != c.kind || (err != nil) != (c.kind != fence.KindNone) {
 			t.Errorf("a write of %d got %v; want %s", c.number, err, c.kind)
 		}
