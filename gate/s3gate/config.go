@@ -34,7 +34,8 @@ var (
 	ErrUpdateClosed = errors.New("update used after its function returned")
 	// ErrOutcomeUnknown is wrapped when the store did not confirm a write within
 	// Config.Bound. The write may still take effect until the object is changed or the
-	// gate is armed.
+	// gate is armed. It also accompanies a refusal or ErrChanged after so many other writes
+	// that the object cannot show whether a load balancer's copy of the put came first.
 	ErrOutcomeUnknown = errors.New("write outcome unknown")
 )
 
@@ -45,7 +46,8 @@ type Config struct {
 	// Key is the object to guard. If it does not exist, New creates it without a payload.
 	Key string
 	// Adopt lets New convert an existing plain object to an envelope, with its content as
-	// the payload. All readers must already understand envelopes.
+	// the payload. All readers must already understand envelopes. New refuses an object with
+	// tags, or with its own ACL or encryption, and adopts only through miniostore or awsstore.
 	Adopt bool
 	// QuickProbe makes New check with one request that the store enforces If-Match, and omit
 	// the test of concurrent puts. Set it only if a gate has been opened on this store before.

@@ -41,6 +41,7 @@ func Example() {
 			return err
 		})
 	}
+	fmt.Println("33 arms:", gate.Arm(ctx, token(33)))
 	fmt.Println("33 writes:", write(token(33), "100 EUR"))
 	fmt.Println("34 arms:", gate.Arm(ctx, token(34)))
 	var stale *fence.StaleError
@@ -50,6 +51,7 @@ func Example() {
 	text, err := s3gate.Read(ctx, store, "summary.txt")
 	fmt.Println(string(text), err)
 	// Output:
+	// 33 arms: <nil>
 	// 33 writes: <nil>
 	// 34 arms: <nil>
 	// 33 writes late: offered 33 seen 34
@@ -63,6 +65,9 @@ func ExamplePrefix() {
 	defer closing()
 	reports, err := s3gate.NewPrefix(ctx, s3gate.Config{Store: store, Key: "reports", Lock: "invoices", Bound: time.Minute, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
+		panic(err)
+	}
+	if err := reports.Arm(ctx, token(33)); err != nil {
 		panic(err)
 	}
 	err = reports.Do(ctx, token(33), func(ctx context.Context, b *s3gate.Batch) error {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"holdfast/fence"
@@ -26,6 +27,7 @@ type Gate struct {
 	report     fence.Reporter
 	tally      fence.Tally
 	log        *slog.Logger
+	sawUnarmed atomic.Bool // see judge
 }
 
 // New opens the gate for c.Key and creates the object if necessary. It first probes
@@ -86,6 +88,9 @@ func (g *Gate) create(ctx context.Context, adopt bool) error {
 			if !adopt || !errors.Is(err, errNoEnvelope) {
 				return err
 			}
+			if err := g.checkAdoptable(ctx); err != nil {
+				return fmt.Errorf("gate %s: cannot adopt object %q: %w", g.guard.Gate, g.key, err)
+			}
 			e = e.holding(body)
 			e.metadata = metadata
 			if err := g.checkSize(e); err != nil {
@@ -116,13 +121,13 @@ func (g *Gate) Refusals() map[fence.Kind]uint64 { return g.tally.Counts() }
 
 // Arm raises the mark to t without changing the payload. When it returns nil, no
 // write with a lower token can still take effect, however long it has been in flight.
-// Arm before reading, or a stale holder could write between your read and your write.
+// Every holder must arm the gate before it writes, and read only after that.
 //
 // A refusal wraps [fence.ErrRefused] or [fence.ErrMalformed]. If the store does not
 // confirm the write within Config.Bound, or ctx is done first, the error wraps
 // [fence.ErrUndrained]: arm again.
 func (g *Gate) Arm(ctx context.Context, t fence.Token) error {
-	_, err := g.arm(ctx, t, fence.ToArm)
+	err := g.arm(ctx, t)
 	switch unsettled, ok := errors.AsType[*unsettledError](err); {
 	case !ok:
 	case g.boundGiven:
@@ -134,7 +139,8 @@ func (g *Gate) Arm(ctx context.Context, t fence.Token) error {
 	return err
 }
 
-func (g *Gate) arm(ctx context.Context, t fence.Token, use fence.Use) (version, error) {
+// loadFor reads the object for a call with t.
+func (g *Gate) loadFor(ctx context.Context, t fence.Token) (version, error) {
 	if err := t.Validate(); err != nil {
 		return version{}, fmt.Errorf("gate %s: %w", g.guard.Gate, err)
 	}
@@ -142,14 +148,19 @@ func (g *Gate) arm(ctx context.Context, t fence.Token, use fence.Use) (version, 
 		return version{}, fmt.Errorf("gate %s: %w", g.guard.Gate, context.Cause(ctx))
 	}
 	was, err := g.loadBounded(ctx)
+	return was, g.unsettled(t, err)
+}
+
+func (g *Gate) arm(ctx context.Context, t fence.Token) error {
+	was, err := g.loadFor(ctx, t)
 	if err != nil {
-		return was, g.unsettled(t, err)
+		return err
 	}
 	bounded, cancel := g.withBound(ctx)
 	defer cancel()
 	lost := -1
 	raise := func(e envelope) (envelope, error) {
-		verdict, err := fence.Judge(g.guard, e.Active, e.Mark(t.Domain, t.Slot), t, use)
+		verdict, err := g.judge(bounded, e, t, fence.ToArm)
 		if err != nil || verdict == fence.Accept {
 			return e, err
 		}
@@ -159,11 +170,11 @@ func (g *Gate) arm(ctx context.Context, t fence.Token, use fence.Use) (version, 
 		e.Record = e.With(t, g.self)
 		return e.next(), nil
 	}
-	v, err := g.change(bounded, was, raise)
+	_, err = g.change(bounded, was, raise)
 	for errors.Is(err, errBuried) { // whoever raised the mark: what it is now decides
-		v, err = g.change(bounded, version{}, raise)
+		_, err = g.change(bounded, version{}, raise)
 	}
-	return v, g.unsettled(t, err)
+	return g.unsettled(t, err)
 }
 
 // unsettled says of a call that ended without a verdict what was in its way.

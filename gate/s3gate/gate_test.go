@@ -10,11 +10,13 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"holdfast/fence"
 	"holdfast/gate/s3gate"
+	"holdfast/internal/testkit/testutil"
 )
 
 // open opens the gate of the object that faults are for.
@@ -27,8 +29,15 @@ func open(t *testing.T, s s3gate.Store) *s3gate.Gate {
 	return g
 }
 
-// put writes payload without asking for the old one.
+// put arms the gate, as a holder does, and writes payload without asking for the old one.
 func put(ctx context.Context, g *s3gate.Gate, n uint64, payload string) error {
+	if err := g.Arm(ctx, token(n)); err != nil {
+		return err
+	}
+	return putUnarmed(ctx, g, n, payload)
+}
+
+func putUnarmed(ctx context.Context, g *s3gate.Gate, n uint64, payload string) error {
 	return g.Do(ctx, token(n), func(_ context.Context, u *s3gate.Update) error {
 		_, err := u.Write([]byte(payload))
 		return err
@@ -106,7 +115,7 @@ func TestCasebookC49_LostAnswerOfARefusal(t *testing.T) {
 			}
 			lose(w, r, h)
 		})
-		wantStale(t, put(t.Context(), g, 33, "late"), 33, 34)
+		wantStale(t, putUnarmed(t.Context(), g, 33, "late"), 33, 34)
 		wantPayload(t, s, "the next holder's")
 	})
 }
@@ -196,7 +205,7 @@ func TestSamePayloadArmedAnewIsAnotherObject(t *testing.T) {
 	if err := s.Put(t.Context(), "summary", old, etag); err == nil {
 		t.Fatal("the ETag of 33 came back with an equal payload")
 	}
-	wantStale(t, put(t.Context(), g, 33, "equal"), 33, 34)
+	wantStale(t, putUnarmed(t.Context(), g, 33, "equal"), 33, 34)
 }
 
 // What a store answers in passing is no verdict on the token.
@@ -255,9 +264,34 @@ func TestStoreIsDown(t *testing.T) {
 func TestReplaceWithNothingEmptiesThePayload(t *testing.T) {
 	s := ofMinio(t, serve(t))
 	g, nothing := open(t, s), func(context.Context, io.Writer) error { return nil }
-	if err := errors.Join(put(t.Context(), g, 1, "yesterday"), g.Replace(t.Context(), token(2), nothing)); err != nil {
+	if err := errors.Join(put(t.Context(), g, 1, "yesterday"), g.Arm(t.Context(), token(2)), g.Replace(t.Context(), token(2), nothing)); err != nil {
 		t.Fatal(err)
 	}
 	wantPayload(t, s, "")
 	wantStale(t, g.Replace(t.Context(), token(1), nothing), 1, 2)
+}
+
+// An unarmed write raised the mark. It is refused, and an armed one still takes two requests.
+func TestUnarmedWriteIsAnnounced(t *testing.T) {
+	t.Parallel()
+	var requests atomic.Int32
+	s := ofMinio(t, serve(t, func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			requests.Add(1)
+			next.ServeHTTP(w, r)
+		})
+	}))
+	g, other := open(t, s), open(t, s)
+	testutil.Check(t, g.Arm(t.Context(), token(33)))
+	requests.Store(0)
+	large := strings.Repeat("large", 1<<16) // its next writer always reads the intent
+	if err := putUnarmed(t.Context(), g, 33, large); err != nil || requests.Load() != 2 {
+		t.Errorf("an armed write got %v after %d requests", err, requests.Load())
+	}
+	if err := putUnarmed(t.Context(), g, 34, "unarmed"); fence.KindOf(err) != fence.KindUnarmed {
+		t.Errorf("an unarmed write got %v", err)
+	}
+	wantStale(t, putUnarmed(t.Context(), g, 33, "late"), 33, 34)
+	wantStale(t, putUnarmed(t.Context(), other, 33, "late"), 33, 34)
+	wantPayload(t, s, large)
 }

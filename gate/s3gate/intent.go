@@ -17,7 +17,25 @@ func (g *Gate) intentKey(slot uint32) string {
 	return g.key + ".holdfast-intent-" + strconv.FormatUint(uint64(slot), 10)
 }
 
-// announce leaves word that t is being armed. If it fails, it is left out.
+// judge is [fence.Judge]. Once this gate has refused an unarmed write, it also refuses t as stale if
+// a higher token has been announced. Until then that would cost every healthy write a request.
+func (g *Gate) judge(ctx context.Context, e envelope, t fence.Token, use fence.Use) (fence.Verdict, error) {
+	verdict, err := fence.Judge(g.guard, e.Active, e.Mark(t.Domain, t.Slot), t, use)
+	if fence.KindOf(err) == fence.KindUnarmed {
+		g.sawUnarmed.Store(true)
+		g.announce(ctx, t) // the token proves that older grants have ended
+	} else if err != nil {
+		return verdict, err
+	}
+	if g.sawUnarmed.Load() {
+		if stale := g.overtaken(ctx, t); stale != nil {
+			return fence.Refuse, stale
+		}
+	}
+	return verdict, err
+}
+
+// announce leaves word that t exists. If it fails, it is left out.
 func (g *Gate) announce(ctx context.Context, t fence.Token) {
 	body, etag, err := g.store.Get(ctx, g.intentKey(t.Slot))
 	if err != nil && !mayBeMissing(err) {
@@ -29,7 +47,7 @@ func (g *Gate) announce(ctx context.Context, t fence.Token) {
 	_ = g.store.Put(ctx, g.intentKey(t.Slot), []byte(t.String()), etag)
 }
 
-// overtaken refuses t if a newer token is being armed in its slot, or was.
+// overtaken refuses t if a newer token has been announced in its slot.
 func (g *Gate) overtaken(ctx context.Context, t fence.Token) error {
 	body, _, err := g.store.Get(ctx, g.intentKey(t.Slot))
 	if err != nil {

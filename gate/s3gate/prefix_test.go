@@ -13,6 +13,7 @@ import (
 	"holdfast/fence"
 	"holdfast/fence/fencetest"
 	"holdfast/gate/s3gate"
+	"holdfast/internal/testkit/testutil"
 )
 
 // prefixes is a resource whose ledgers are objects of guarded prefixes.
@@ -84,8 +85,11 @@ func openPrefix(t *testing.T, s s3gate.Store) *s3gate.Prefix {
 	return p
 }
 
-// putAll gives objects new bodies, of which each is its name and with.
+// putAll arms the gate, and gives objects new bodies, of which each is its name and with.
 func putAll(ctx context.Context, p *s3gate.Prefix, t fence.Token, with string, names ...string) error {
+	if err := p.Arm(ctx, t); err != nil {
+		return err
+	}
 	return p.Do(ctx, t, func(ctx context.Context, b *s3gate.Batch) error {
 		for _, name := range names {
 			if err := b.Put(ctx, name, []byte(name+with)); err != nil {
@@ -183,6 +187,7 @@ func TestPrefixOfTwoWithOneToken(t *testing.T) {
 	t.Parallel()
 	s := ofMinio(t, serve(t))
 	p := openPrefix(t, s)
+	testutil.Check(t, p.Arm(t.Context(), token(33)))
 	meanwhile := func(reads bool) error {
 		return p.Do(t.Context(), token(33), func(ctx context.Context, b *s3gate.Batch) error {
 			if reads {
@@ -211,6 +216,7 @@ func TestPrefixRefuses(t *testing.T) {
 		t.Errorf("Adopt: %v; want ErrMalformed", err)
 	}
 	p := openPrefix(t, s)
+	testutil.Check(t, p.Arm(t.Context(), token(1)))
 	err := p.Do(t.Context(), token(1), func(ctx context.Context, b *s3gate.Batch) error {
 		for _, name := range []string{"", "\xff", strings.Repeat("n", s3gate.MaxName+1)} {
 			if err := b.Put(ctx, name, nil); !errors.Is(err, fence.ErrMalformed) {

@@ -18,6 +18,8 @@ const MaxObject = 64 << 20
 // gate recognizes its own write even if the retry is refused. It counts the requests of
 // a put through the context, with net/http/httptrace. If it cannot, it assumes a retry, and
 // reports a put that the store forbids with [ErrOutcomeUnknown].
+//
+// Pass the context to net/http or to a bundled store. [New] uses it to make its test puts overlap.
 type Store interface {
 	// Get returns an object and its ETag, in the form that Put expects.
 	Get(ctx context.Context, key string) (body []byte, etag string, err error)

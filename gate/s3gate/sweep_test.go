@@ -23,6 +23,9 @@ func wantSwept(t *testing.T, p *s3gate.Prefix, keep time.Duration, removed, wait
 // late is a Do that has put its body and not yet its manifest.
 func late(t *testing.T, p *s3gate.Prefix, tok fence.Token) (resume func() error) {
 	t.Helper()
+	if err := p.Arm(t.Context(), tok); err != nil {
+		t.Fatal(err)
+	}
 	stopped, goOn, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 	go func() {
 		ended <- p.Do(t.Context(), tok, func(ctx context.Context, b *s3gate.Batch) error {

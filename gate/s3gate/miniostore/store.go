@@ -1,7 +1,6 @@
 package miniostore
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -36,7 +35,7 @@ func (s store) Get(ctx context.Context, key string) (body []byte, etag string, e
 }
 
 func (s store) Put(ctx context.Context, key string, body []byte, etag string) error {
-	_, err := s.Upload(ctx, key, io.NewSectionReader(bytes.NewReader(body), 0, int64(len(body))), etag, streaming.Metadata{})
+	_, err := s.Upload(ctx, key, streaming.Body(ctx, body), etag, streaming.Metadata{})
 	return err
 }
 
