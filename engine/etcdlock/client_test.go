@@ -119,3 +119,41 @@ func TestWatchStartsAfterTheLook(t *testing.T) {
 		t.Errorf("after a look at revision 1 the watch starts at %d", got)
 	}
 }
+
+// An agingStream answers keepalives as etcd's gRPC proxy does after its own renewal has failed.
+type agingStream struct {
+	grpc.ClientStream
+	age *atomic.Int64
+}
+
+func (s agingStream) RecvMsg(m any) error {
+	err := s.ClientStream.RecvMsg(m)
+	if reply, ok := m.(*etcdserverpb.LeaseKeepAliveResponse); ok {
+		reply.TTL -= s.age.Load()
+	}
+	return err
+}
+
+// Any positive TTL counted as a renewal, so the client trusted its lease for too long.
+func TestRemainingTTLIsNoRenewal(t *testing.T) {
+	t.Parallel()
+	var age atomic.Int64
+	aging := func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+		stream, err := open(ctx, desc, cc, method, opts...)
+		return agingStream{stream, &age}, err
+	}
+	client, err := clientv3.New(clientv3.Config{Endpoints: shared.cluster.Endpoints(), DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(aging)}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = client.Close() })
+	s := openOn(t, client)
+	age.Store(1)
+	if _, err := s.Keepalive(t.Context()); driver.KindOf(err) != driver.Unavailable || !strings.Contains(err.Error(), "not renewed") {
+		t.Errorf("with a shorter TTL: %v", err)
+	}
+	age.Store(0)
+	if _, err := s.Keepalive(t.Context()); err != nil {
+		t.Errorf("with the whole TTL: %v", err)
+	}
+}

@@ -83,15 +83,17 @@ func (e *engine) Open(ctx context.Context, req driver.OpenRequest) (driver.Sessi
 	if err != nil {
 		return nil, err
 	}
-	seconds := int64((req.TTL + time.Second - 1) / time.Second)
 	lease, failed := call(ctx, e.router, delay, func(ctx context.Context, r *route) (*etcdserverpb.LeaseGrantResponse, error) {
-		return etcdserverpb.NewLeaseClient(r.conn).LeaseGrant(ctx, &etcdserverpb.LeaseGrantRequest{TTL: seconds})
+		return etcdserverpb.NewLeaseClient(r.conn).LeaseGrant(ctx, &etcdserverpb.LeaseGrantRequest{TTL: leaseSeconds(req.TTL)})
 	}, nil)
 	if failed != nil {
 		return nil, failed
 	}
 	return newSession(e, line, clientv3.LeaseID(lease.GetID()), req), nil
 }
+
+// leaseSeconds rounds a TTL up to etcd's unit.
+func leaseSeconds(ttl time.Duration) int64 { return int64((ttl + time.Second - 1) / time.Second) }
 
 // do runs an idempotent operation.
 func (e *engine) do(ctx context.Context, delay time.Duration, op clientv3.Op) (clientv3.OpResponse, *driver.Error) {

@@ -129,7 +129,7 @@ func (r *record) bytes() []byte {
 func (r *record) strings() []string {
 	n := int(r.int())
 	if n < 0 || n > len(r.rest)/4 {
-		r.short = n != -1
+		r.short = r.short || n != -1
 		return nil
 	}
 	all := make([]string, 0, n)
