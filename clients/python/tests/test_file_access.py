@@ -21,6 +21,7 @@ os.umask(0o077)
 os.setgroups([int(group) for group in groups])
 os.setgid(int(user))
 os.setuid(int(user))
+FileGate(path).arm(token)
 FileGate(path).write(token, "new")
 """
 

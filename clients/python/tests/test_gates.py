@@ -287,8 +287,8 @@ def test_boto3_without_if_match(
     put.input_shape.members.pop("IfMatch", None)
     conditions: list[bytes | None] = []
     old.meta.events.register("before-send.s3.PutObject", note)
-    etag = old.head_object(Bucket="shop", Key=key)["ETag"]
-    with client.lock(name) as grant:
+    with client.lock(name, arm=[site.gate]) as grant:
+        etag = old.head_object(Bucket="shop", Key=key)["ETag"]
         gates.S3Gate(old, "shop", key).write(grant, "text")
     assert conditions == [etag.encode()]
     assert site.read() == "text"
@@ -298,7 +298,7 @@ def test_s3_refusal_beneath_many_writes(request, client, name):
     """A plain 412 was an unknown outcome once the successor had written 15 times."""
 
     def take_over(**_):
-        with client.lock(name) as successor:
+        with client.lock(name, arm=[site.gate]) as successor:
             for _ in range(17):
                 site.gate.write(successor, "successor")
 

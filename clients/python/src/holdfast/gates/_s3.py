@@ -45,6 +45,10 @@ class _Envelope(NamedTuple):
     put_arguments: dict[str, Any]  # for a put that replaces exactly this version
 
 
+class _RefusedPerhapsWritten(Refused, OutcomeUnknown):
+    """A refusal after too many writes to tell whether a copy of the put came first."""
+
+
 class S3Gate:
     """Keeps the mark inside an object, and writes with conditional puts.
 
@@ -92,8 +96,16 @@ class S3Gate:
         name = secrets.token_hex(16)
         envelope = self._get()
         may_have_landed = False
+        is_buried = False
         for attempt in range(1, _ATTEMPTS + 1):
-            body = self._successor(envelope, token, name, payload)
+            try:
+                body = self._successor(envelope, token, name, payload)
+            except Refused as refusal:
+                if not is_buried:
+                    raise
+                doubt = "it may have landed if a load balancer has sent the put twice"
+                detail = f"{refusal.args[1]}; {doubt}"
+                raise _RefusedPerhapsWritten(refusal.kind, detail) from None
             if body is None:
                 return
             try:
@@ -112,16 +124,21 @@ class S3Gate:
             try:
                 envelope = self._get()
             except (BotoCoreError, ClientError, Refused):
-                if not may_have_landed:
+                if payload is None and not may_have_landed:
                     raise
+                # Even a refusal proves nothing: a load balancer may have sent it twice.
+                may_have_landed = True
                 break
-            if name in envelope.writes:
+            origins = [p.split()[0] for p in _record.values(envelope.lines, "payload")]
+            if name in envelope.writes + origins:
                 return
+            if payload is not None and base not in envelope.writes:
+                is_buried = True
             if may_have_landed and base not in envelope.writes:
                 break  # too many writes have followed to tell
             if envelope.writes[0] == base and denied:
                 raise failure
-        if not may_have_landed:
+        if not may_have_landed and not is_buried:
             cause = f"other writers kept changing {self._name}"
             if envelope.writes[0] == base and _was_refused(failure, 412):
                 cause = (
