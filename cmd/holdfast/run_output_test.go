@@ -159,12 +159,14 @@ func TestRunOutputRefusesBadInput(t *testing.T) {
 	}
 }
 
-func TestRunNamesWhatChangedPastItsGate(t *testing.T) {
+// A direct write only caused a warning.
+func TestRunFailsIfItsCommandWritesPastTheGate(t *testing.T) {
 	t.Parallel()
 	r := newRecipeShell(t)
 	for _, script := range []string{"echo created >f", "echo appended >>f", "sed -i s/a/b/ f", "touch -d 2001-01-01 g; mv g f"} {
-		r.sh("holdfast run l --arm file=f -- sh -c '" + script + "'").expect(0).says("file f was changed without passing its gate")
+		r.sh("holdfast run l --arm file=f -- sh -c '" + script + "'").expect(exit.Failure).says("file f was changed without passing its gate")
 	}
+	r.sh("holdfast run l --arm file=f -- sh -c 'echo failed >f; exit 7'").expect(7)
 	r.sh("holdfast run l --arm file=f -- cat f").expect(0).quiet()
 	python, err := venv.Python()
 	noError(t, err)
@@ -176,7 +178,7 @@ for text in "abcd": holdfast.gates.FileGate("f").write(os.environ["HOLDFAST_TOKE
 	armed := "holdfast run l --arm s3=" + object + " -- curl -sS --noproxy '*' " + object
 	r.sh(armed + " -o copy").expect(0).quiet()
 	for _, upload := range []string{"copy", "f"} {
-		r.sh(armed+" -T "+upload).expect(0).says(object, "without passing its gate")
+		r.sh(armed+" -T "+upload).expect(exit.Failure).says(object, "without passing its gate")
 	}
 	r.sh(armed).expect(exit.Failure).says("wrote it directly", "puts a header into its data")
 }

@@ -1,22 +1,27 @@
 package runcmd
 
 import (
+	"cmp"
 	"context"
 
 	"holdfast"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/supervise"
 )
 
-// watchGates returns a function to call after the command. It names the armed files and
-// objects that were written directly, which users easily mistake for a fenced write.
-func (j *job) watchGates(lock heldLock) (report func()) {
+// watchGates returns a function to call after the command. It fails the run if an armed file or
+// object was written directly, which users easily mistake for a fenced write.
+func (j *job) watchGates(lock heldLock) (check func(*supervise.Result)) {
 	var bypassed []func(context.Context) bool
 	for _, g := range j.gates {
 		bypassed = append(bypassed, g.Watch(lock.(*holdfast.Grant).Token()))
 	}
-	return func() {
+	return func(end *supervise.Result) {
 		for i, g := range j.gates {
-			if bypassed[i](context.Background()) { // a gate bounds its own waits
-				j.stderr.Printf("warning: %s was changed without passing its gate, so that write was not fenced; write through a client's gate, or print a local file's content under 'holdfast run --output'", g.Name)
+			// A gate bounds its own waits. The file of --output is checked when it is published.
+			if bypassed[i](context.Background()) && g.Flag != "--output" {
+				j.stderr.Printf("%s was changed without passing its gate, so that write was not fenced; write through a client's gate, or print a local file's content under 'holdfast run --output'", g.Name)
+				end.Code = cmp.Or(end.Code, exit.Failure)
 			}
 		}
 	}

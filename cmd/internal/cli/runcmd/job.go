@@ -230,10 +230,11 @@ func (j *job) execute(lock heldLock, c supervise.Command) supervise.Result {
 		}
 		c.Env = append(c.Env, flags.EnvSession+"="+proof)
 	}
-	defer j.watchGates(lock)()
+	checkGates := j.watchGates(lock)
 	explainLoss := j.followLease(lock)
 	end := j.runFenced(lock, c)
 	explainLoss(&end)
+	checkGates(&end)
 	if len(end.Survivors) > 0 {
 		j.stderr.Printf("processes started by the command are still running without the lock: %s", proctable.Format(end.Survivors))
 	}
