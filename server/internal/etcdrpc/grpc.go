@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/connlimit"
 	"holdfast/internal/node/keyspace"
 	"holdfast/internal/protoscan"
 	"holdfast/server/internal/transport"
@@ -77,7 +78,7 @@ func (a *API) NewGRPCServer() *grpc.Server {
 }
 
 // markPassive lets the connection of a watch or an observer be evicted.
-func (r *route) markPassive(use *transport.Call) {
+func (r *route) markPassive(use *connlimit.Call) {
 	if r.stream && r.method != pb.Lease_LeaseKeepAlive_FullMethodName {
 		use.Passive(nil)
 	}

@@ -2,7 +2,6 @@ package transport
 
 import (
 	"io"
-	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -52,9 +51,7 @@ func (t *Tracker) Drain(done func()) {
 // empty kernel buffer. It stops when that makes no more progress: the remaining
 // clients send without pause, or do not read their responses.
 func (t *Tracker) drainConns(nextPass func() bool) bool {
-	t.mu.Lock()
-	conns := slices.Collect(maps.Keys(t.conns))
-	t.mu.Unlock()
+	conns := t.conns.All()
 	for idle := 0; ; idle++ {
 		before := len(conns)
 		conns = slices.DeleteFunc(conns, func(c *conn) bool {

@@ -19,9 +19,7 @@ func TestAbandonedHandshakeIsSkipped(t *testing.T) {
 	testwait.Until(t, "the client waits", func() bool { return metric(t, tracker, "holdfast_tls_handshakes_waiting") == 1 })
 	_ = c.Close()
 	testwait.Until(t, "the server's kernel has seen it leave", func() bool {
-		tracker.mu.Lock()
-		defer tracker.mu.Unlock()
-		for c := range tracker.conns {
+		for _, c := range tracker.conns.All() {
 			if !c.abandoned() {
 				return false
 			}

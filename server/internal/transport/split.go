@@ -7,6 +7,8 @@ import (
 	"io"
 	"net"
 	"time"
+
+	"holdfast/internal/connlimit"
 )
 
 const (
@@ -82,11 +84,11 @@ type ConnInfo struct {
 	Remote string
 	TLS    *tls.ConnectionState // nil without TLS
 	Abort  func()               // closes the connection at once
-	usage  *usage
+	usage  *connlimit.Usage
 }
 
 // Begin starts a call that is not an HTTP request of this package.
-func (c *ConnInfo) Begin() Call { return c.usage.begin() }
+func (c *ConnInfo) Begin() connlimit.Call { return c.usage.Begin() }
 
 // splitConn returns the bytes that Split has read before the rest.
 type splitConn struct {

@@ -15,6 +15,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"holdfast/internal/connlimit"
 )
 
 // Config configures a [Tracker]. Zero limits select the defaults.
@@ -29,6 +31,7 @@ type Config struct {
 // Tracker knows the open connections and requests of all ports of one server.
 type Tracker struct {
 	cfg    Config
+	conns  *connlimit.Set[*conn]
 	active atomic.Int64
 
 	crowded    atomic.Bool // there are more than pacedConns connections
@@ -37,27 +40,19 @@ type Tracker struct {
 	errorLog   errorLog
 	metrics    metrics
 
-	admission          sync.Mutex // held while a connection is added
-	refusing, evicting bool       // and that was logged
-	searchAt           time.Time  // earliest time of the next search for idle connections
-
 	mu      sync.Mutex
-	conns   map[*conn]struct{}
 	pending map[*Request]struct{} // requests that may still yield a keepalive
 }
 
 // NewTracker returns a tracker without connections.
 func NewTracker(cfg Config) *Tracker {
-	cfg.MaxConns, cfg.WriteTimeout = cmp.Or(cfg.MaxConns, connLimit(fileLimit())), cmp.Or(cfg.WriteTimeout, 20*time.Second)
-	t := &Tracker{cfg: cfg, conns: map[*conn]struct{}{}, pending: map[*Request]struct{}{}}
+	cfg.MaxConns, cfg.WriteTimeout = cmp.Or(cfg.MaxConns, connlimit.Available()), cmp.Or(cfg.WriteTimeout, 20*time.Second)
+	t := &Tracker{cfg: cfg, conns: connlimit.NewSet[*conn](cfg.MaxConns, cfg.Logger), pending: map[*Request]struct{}{}}
 	t.handshakes.free = turnsPerCPU * runtime.GOMAXPROCS(0)
 	t.metrics = newMetrics(&t.handshakes)
 	t.errorLog = errorLog{log: cfg.Logger, count: t.metrics.errors}
 	return t
 }
-
-// connLimit keeps 64 files, or half of a small limit, for the store, members and probes.
-func connLimit(files uint64) int { return int(min(files-min(64, files/2), 1<<20)) }
 
 // Active returns the number of requests that are being served.
 func (t *Tracker) Active() int { return int(t.active.Load()) }

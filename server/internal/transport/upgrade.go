@@ -10,14 +10,12 @@ const lingerPause = 100 * time.Millisecond
 // MayUpgrade reports whether there is room for an optional second connection. These
 // must not take the place of other clients' first ones.
 func (r *Request) MayUpgrade() bool {
-	r.tracker.mu.Lock()
-	defer r.tracker.mu.Unlock()
-	return len(r.tracker.conns) <= r.tracker.cfg.MaxConns/3
+	return r.tracker.conns.Len() <= r.tracker.cfg.MaxConns/3
 }
 
 // HandOver hijacks the request's connection for another request to adopt. It is never evicted.
 func (r *Request) HandOver() (net.Conn, error) {
-	usageOf(r.conn).begin()
+	usageOf(r.conn).Begin()
 	c, _, err := r.control.Hijack()
 	return c, err
 }

@@ -1,9 +1,7 @@
-package transport
+package connlimit
 
 import (
 	"cmp"
-	"crypto/tls"
-	"net"
 	"slices"
 	"sync"
 	"time"
@@ -13,8 +11,9 @@ import (
 // passive one is closed in its place.
 const newConnGrace = time.Second
 
-// usage records the calls on a connection, to decide whether it may be evicted.
-type usage struct {
+// A Usage records the calls on a connection, to decide whether it may be evicted. The zero
+// value is ready to use.
+type Usage struct {
 	mu       sync.Mutex
 	busy     int                   // calls that protect the connection
 	passive  map[*Call]func() bool // calls that do not while their function returns true
@@ -24,9 +23,10 @@ type usage struct {
 }
 
 // A Call protects its connection from eviction until it ends or becomes passive.
-type Call struct{ usage *usage }
+type Call struct{ usage *Usage }
 
-func (u *usage) begin() Call {
+// Begin starts a call.
+func (u *Usage) Begin() Call {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.busy++
@@ -73,43 +73,15 @@ func (c *Call) End() {
 	u.lastUsed = time.Now()
 }
 
-// usageOf returns the record of a tracked connection, below any TLS.
-func usageOf(c net.Conn) *usage {
-	switch c := c.(type) {
-	case *conn:
-		return &c.usage
-	case *splitConn:
-		return c.info.usage
-	case *tls.Conn:
-		return usageOf(c.NetConn())
-	}
-	return new(usage)
-}
-
-// Protect returns a listener whose tracked connections are never evicted, for a protocol
-// that does not report its calls.
-func Protect(l net.Listener) net.Listener { return protectingListener{l} }
-
-type protectingListener struct{ net.Listener }
-
-// Accept implements [net.Listener].
-func (l protectingListener) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	if err == nil {
-		usageOf(c).begin()
-	}
-	return c, err
-}
-
 // candidate is a connection that may be evicted.
 type candidate struct {
-	conn     *conn
+	conn     Conn
 	lastUsed time.Time
 	passive  bool
 }
 
-func (c *conn) candidate() (_ candidate, ok bool) {
-	u := &c.usage
+func candidateOf(c Conn) (_ candidate, ok bool) {
+	u := c.Usage()
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.busy > 0 || time.Now().Before(u.protectedUntil) {
@@ -126,10 +98,10 @@ func (c *conn) candidate() (_ candidate, ok bool) {
 // evictionOrder lists the connections that may be closed: first those without a call,
 // then those with only passive ones, each starting with the least recently used. The few
 // that were used just now come last, because their clients are probably between two calls.
-func evictionOrder(conns []*conn) []candidate {
+func evictionOrder[C Conn](conns []C) []candidate {
 	var unused, passive []candidate
 	for _, c := range conns {
-		if c, ok := c.candidate(); ok && c.passive {
+		if c, ok := candidateOf(c); ok && c.passive {
 			passive = append(passive, c)
 		} else if ok {
 			unused = append(unused, c)

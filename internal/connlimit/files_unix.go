@@ -1,6 +1,6 @@
 //go:build unix
 
-package transport
+package connlimit
 
 import "golang.org/x/sys/unix"
 
