@@ -19,7 +19,7 @@ func TestWaitOutlastsAnOlderWrite(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newOnceFixture(t)
 			gate := testutil.Must(memgate.New(memgate.Config{Lock: "billing", Bound: bound}))(t)
-			old := testutil.Must(f.holder.Acquire(t.Context(), "billing"))(t)
+			old := testutil.Must(f.holder.Acquire(t.Context(), "billing", holdfast.Arm(gate)))(t)
 			var write sync.WaitGroup
 			defer write.Wait()
 			write.Go(func() {

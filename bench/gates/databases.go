@@ -45,6 +45,7 @@ func openSQLite(ctx context.Context, env *environment) (pair, error) {
 		return pair{}, err
 	}
 	return pair{
+		gate:  g,
 		plain: plainly(db, insert),
 		guarded: func(ctx context.Context) error {
 			return g.Do(ctx, held, func(context.Context, *sqlgate.Snapshot) ([]sqlgate.Stmt, error) {
@@ -82,6 +83,7 @@ func openPostgres(newGate func(context.Context, *sql.DB, sqlgate.Config) (*sqlga
 			return pair{}, err
 		}
 		return pair{
+			gate:  g,
 			plain: plainly(db, insert),
 			guarded: func(ctx context.Context) error {
 				return g.Do(ctx, held, nil, func(ctx context.Context, tx *sql.Tx) error {
@@ -109,6 +111,7 @@ func openPgx(ctx context.Context, env *environment) (pair, error) {
 	}
 	env.cleanup(func() { g.Close() })
 	return pair{
+		gate: g,
 		plain: func(ctx context.Context) error {
 			return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
 				_, err := tx.Exec(ctx, insert, 7, 120)

@@ -109,6 +109,11 @@ func (k kind) measure(ctx context.Context, lasts time.Duration) (result, error) 
 	if err != nil {
 		return result{}, err
 	}
+	if p.gate != nil {
+		if err := p.gate.Arm(ctx, held); err != nil {
+			return result{}, err
+		}
+	}
 	r, err := measure(ctx, p, lasts)
 	r.name = k.name
 	return r, err

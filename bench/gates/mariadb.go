@@ -40,38 +40,41 @@ func startShop(ctx context.Context, env *environment, start starter) (*sql.DB, e
 	return sql.Open("mysql", server.TCP("shop"))
 }
 
-// onServer pairs a plain transaction with the write that openGate returns.
-func onServer(start starter, openGate func(context.Context, *sql.DB) (func(context.Context) error, error)) func(context.Context, *environment) (pair, error) {
+// onServer pairs a plain transaction with the guarded write that openGate returns.
+func onServer(start starter, openGate func(context.Context, *sql.DB) (pair, error)) func(context.Context, *environment) (pair, error) {
 	return func(ctx context.Context, env *environment) (pair, error) {
 		db, err := startShop(ctx, env, start)
 		if err != nil {
 			return pair{}, err
 		}
 		env.cleanup(func() { db.Close() })
-		guarded, err := openGate(ctx, db)
-		return pair{plain: plainly(db, mysqlInsert), guarded: guarded}, err
+		p, err := openGate(ctx, db)
+		p.plain = plainly(db, mysqlInsert)
+		return p, err
 	}
 }
 
-func mysqlWrite(ctx context.Context, db *sql.DB) (func(context.Context) error, error) {
+func mysqlWrite(ctx context.Context, db *sql.DB) (pair, error) {
 	if err := sqlgate.InstallMySQL(ctx, db); err != nil {
-		return nil, err
+		return pair{}, err
 	}
 	g, err := sqlgate.NewMySQL(ctx, db, sqlgate.Config{Lock: lock, Logger: quiet, Bound: time.Minute})
-	return func(ctx context.Context) error {
+	write := func(ctx context.Context) error {
 		return g.Do(ctx, held, nil, func(ctx context.Context, tx *sql.Tx) error {
 			_, err := tx.ExecContext(ctx, mysqlInsert, 7, 120)
 			return err
 		})
-	}, err
+	}
+	return pair{gate: g, guarded: write}, err
 }
 
-func mariaDBWrite(ctx context.Context, db *sql.DB) (func(context.Context) error, error) {
+func mariaDBWrite(ctx context.Context, db *sql.DB) (pair, error) {
 	g, err := sqlgate.NewMariaDB(ctx, db, sqlgate.Config{Lock: lock, Logger: quiet})
-	return func(ctx context.Context) error {
+	write := func(ctx context.Context) error {
 		return g.Do(ctx, held, nil, func(ctx context.Context, tx *sqlgate.MariaTx) error {
 			_, err := tx.ExecContext(ctx, mysqlInsert, 7, 120)
 			return err
 		})
-	}, err
+	}
+	return pair{gate: g, guarded: write}, err
 }

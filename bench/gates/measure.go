@@ -8,11 +8,13 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"holdfast"
 	"holdfast/bench/internal/report"
 )
 
 // A pair is one resource and two ways to write to it.
 type pair struct {
+	gate    holdfast.Gate               // to arm with held; nil if the resource was opened armed
 	plain   func(context.Context) error // without the gate, as a careful program does it
 	guarded func(context.Context) error // the same write through the gate, with held
 	slow    bool                        // a write takes so long that it is a turn by itself

@@ -38,6 +38,7 @@ func openMemory(context.Context, *environment) (pair, error) {
 		return nil
 	}
 	return pair{
+		gate:    g,
 		plain:   func(context.Context) error { return pay() },
 		guarded: func(ctx context.Context) error { return g.Do(ctx, held, pay) },
 	}, err
@@ -46,6 +47,7 @@ func openMemory(context.Context, *environment) (pair, error) {
 func openFile(ctx context.Context, env *environment) (pair, error) {
 	g, err := filegate.New(ctx, filegate.Config{Path: filepath.Join(env.dir, "guarded.json"), Lock: lock, Logger: quiet})
 	return pair{
+		gate:  g,
 		plain: func(context.Context) error { return replaceFile(filepath.Join(env.dir, "plain.json"), document) },
 		guarded: func(ctx context.Context) error {
 			return g.Do(ctx, held, func(_ context.Context, u *filegate.Update) error {
@@ -109,7 +111,7 @@ func openHTTP(ctx context.Context, env *environment) (pair, error) {
 			return err
 		}
 	}
-	return pair{plain: post(plain), guarded: post(guarded)}, nil
+	return pair{gate: d, plain: post(plain), guarded: post(guarded)}, nil
 }
 
 const bucket = "shop"
@@ -139,6 +141,7 @@ func openObject(ctx context.Context, _ *environment) (pair, error) {
 		return pair{}, err
 	}
 	return pair{
+		gate:  g,
 		plain: putPlain(client),
 		guarded: func(ctx context.Context) error {
 			return g.Do(ctx, held, func(_ context.Context, u *s3gate.Update) error {
@@ -159,6 +162,7 @@ func openPrefix(ctx context.Context, _ *environment) (pair, error) {
 		return pair{}, err
 	}
 	return pair{
+		gate:  g,
 		plain: putPlain(client),
 		guarded: func(ctx context.Context) error {
 			return g.Do(ctx, held, func(ctx context.Context, b *s3gate.Batch) error { return b.Put(ctx, "document.json", document) })

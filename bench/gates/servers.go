@@ -43,6 +43,7 @@ func openRedis(ctx context.Context, env *environment) (pair, error) {
 		return pair{}, err
 	}
 	return pair{
+		gate:  g,
 		plain: func(ctx context.Context) error { return client.HIncrBy(ctx, "{invoices}:plain", "7", 120).Err() },
 		guarded: func(ctx context.Context) error {
 			return g.Do(ctx, held, func(context.Context) ([]redisgate.Command, error) {
@@ -92,5 +93,6 @@ func openGRPC(ctx context.Context, env *environment) (p pair, err error) {
 	if err != nil {
 		return pair{}, fmt.Errorf("serving: %w", err)
 	}
+	p.gate = d
 	return p, nil
 }

@@ -62,6 +62,7 @@ func TestGateHTTPWithMarksInPostgreSQL(t *testing.T) {
 	control := filepath.Join(shortDir(t), "first")
 	first := startWithDatabase(t, dsn, api.URL, append(flags, control)...)
 	first.serves()
+	first.arm(t, gateToken("invoices", 5))
 	if status, kind := first.send(t, "POST", "/", gateToken("invoices", 5).String()); status != http.StatusOK {
 		t.Fatalf("the first proxy answers %d %q", status, kind)
 	}
@@ -79,7 +80,7 @@ func TestGateHTTPWithMarksInPostgreSQL(t *testing.T) {
 	first.expect(128 + int(syscall.SIGKILL))
 	second.serves()
 	for n, want := range map[uint64]string{4: "stale", 5: "", 6: "undrained"} {
-		if _, kind := second.send(t, "POST", "/", gateToken("invoices", n).String()); kind != want {
+		if _, kind := second.send(t, "POST", httpgate.ArmPath, gateToken("invoices", n).String()); kind != want {
 			t.Errorf("after the take-over token %d got %q, want %q", n, kind, want)
 		}
 	}

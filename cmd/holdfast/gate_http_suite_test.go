@@ -98,6 +98,7 @@ func (a *proxiedAPI) serve(o fencetest.Options) (url string, err error) {
 		r.proxy.expect(0)
 	}
 	args := []string{"gate", "http", "--listen", "127.0.0.1:0", "--marks", a.marks, "--upstream", a.server.URL, "--upstream-max-request", "1m",
+		"--slow-failure", "1h", "--log-level", "debug", // which logs every refusal
 		"--bound", "1500ms", "--log-format", "json", "--lock", o.Lock, "--name", o.Name, "--slots", strconv.Itoa(int(max(o.Slots, 1)))}
 	if o.AllowShared {
 		args = append(args, "--shared")
@@ -248,7 +249,7 @@ func post(ctx context.Context, client *httpgate.Remote, url string, t fence.Toke
 // starts many processes, and all in the long form. Package httpgate runs all of
 // it on the same proxy in one process.
 func TestGateHTTPSuite(t *testing.T) {
-	h := fencetest.Harness{ArmBound: 20 * time.Second, Rounds: 1, New: newProxiedAPI}
+	h := fencetest.Harness{Announces: true, ArmBound: 20 * time.Second, Rounds: 1, New: newProxiedAPI}
 	if os.Getenv(soakVariable) != "" {
 		fencetest.Run(t, h)
 		return

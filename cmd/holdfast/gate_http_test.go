@@ -8,6 +8,7 @@ import (
 	"encoding/pem"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -19,6 +20,7 @@ import (
 	"holdfast/cmd/internal/cli/gatecmd"
 	"holdfast/cmd/internal/cli/gateopen"
 	"holdfast/engine/cluster"
+	"holdfast/fence"
 	"holdfast/gate/httpgate"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/server/tlsfiles/tlstest"
@@ -72,6 +74,14 @@ func (p *gateProxy) send(t *testing.T, method, path, token string) (status int, 
 	}
 	defer resp.Body.Close()
 	return resp.StatusCode, resp.Header.Get(httpgate.RefusedHeader)
+}
+
+// arm arms the proxy for the token's lock.
+func (p *gateProxy) arm(t *testing.T, token fence.Token) {
+	t.Helper()
+	if status, kind := p.send(t, "POST", httpgate.ArmPath+"?lock="+url.QueryEscape(token.Lock), token.String()); status != http.StatusNoContent {
+		t.Fatalf("arming with %s got %d %q", token, status, kind)
+	}
 }
 
 // A grant of a real service arms the proxy, and the holder before is refused.
@@ -138,6 +148,8 @@ func TestGateHTTPRoutes(t *testing.T) {
 	api := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer api.Close()
 	p := startGateProxy(t, filepath.Join(shortDir(t), "marks"), api.URL, "--upstream-max-request", "1m", "--route", "/invoices=invoices", "--route", "/invoices/old/=archive")
+	p.arm(t, gateToken("invoices", 5))
+	p.arm(t, gateToken("archive", 5))
 	invoices, archive := gateToken("invoices", 5).String(), gateToken("archive", 5).String()
 	for _, c := range []struct {
 		method, path, token string
@@ -193,6 +205,7 @@ func TestGateHTTPEnds(t *testing.T) {
 	flags := []string{"--lock", "invoices", "--bound", "1s", "--upstream-max-request"}
 	begin := func(n uint64) (p *gateProxy, status <-chan string) {
 		p = startGateProxy(t, marks, api.URL, append(flags, "1h")...)
+		p.arm(t, gateToken("invoices", n))
 		got := make(chan string, 1)
 		go func() {
 			req, _ := http.NewRequestWithContext(context.WithoutCancel(t.Context()), http.MethodPost, p.url, nil)
@@ -277,7 +290,7 @@ func TestGateHTTPSpeaksTLS(t *testing.T) {
 	tlstest.Replace(t, roots, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: api.Certificate().Raw}))
 	marks := filepath.Join(shortDir(t), "marks")
 	p := start(t, []string{"SSL_CERT_FILE=" + roots}, "gate", "http", "--listen", "127.0.0.1:0", "--marks", marks, "--upstream", api.URL, "--lock", "invoices", "--upstream-max-request", "1m",
-		"--cert", s.path("server.pem"), "--key", s.path("server.key"), "--ca", s.path("ca.pem"))
+		"--arm-on-write", "--cert", s.path("server.pem"), "--key", s.path("server.key"), "--ca", s.path("ca.pem"))
 	eventually(t, "the address of the proxy", func() bool { return strings.Contains(p.stdout.String(), "\n") || p.ended() })
 	_, rest, _ := strings.Cut(p.stdout.String(), " on ")
 	at, _, _ := strings.Cut(rest, ",")

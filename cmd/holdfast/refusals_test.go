@@ -156,6 +156,7 @@ func TestGateHTTPWithoutTheService(t *testing.T) {
 	defer api.Close()
 	flags := []string{"--lock", "invoices", "--upstream-max-request", "1m"}
 	proxy := startGateProxy(t, filepath.Join(shortDir(t), "marks"), api.URL, append(flags, "--report-to", port.For(t))...)
+	proxy.arm(t, gateToken("invoices", 34))
 	if status, _ := proxy.send(t, "POST", "/", gateToken("invoices", 34).String()); status != http.StatusOK {
 		t.Errorf("the holder got %d", status)
 	}

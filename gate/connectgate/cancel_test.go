@@ -16,7 +16,8 @@ import (
 
 func TestCancelledCallStillCounts(t *testing.T) {
 	for _, by := range []string{"nobody", "client", "handler"} {
-		d := testutil.Must(door.New(t.Context(), door.Config{Lock: "invoices", Marks: door.MemoryMarks(), AfterCancel: time.Hour, Bound: time.Millisecond}))(t)
+		d := testutil.Must(door.New(t.Context(), door.Config{Lock: "invoices", Marks: door.MemoryMarks(), MaxRequest: time.Hour, Bound: time.Millisecond}))(t)
+		testutil.Check(t, d.Arm(t.Context(), token(1)))
 		ctx, cancel := context.WithCancel(t.Context())
 		call := connectgate.New(func(string) *door.Door { return d }).WrapUnary(func(context.Context, connect.AnyRequest) (connect.AnyResponse, error) {
 			switch by {

@@ -1,15 +1,12 @@
 // Package connectgate guards connectrpc.com/connect services. A call that writes
-// carries its fencing token in the Fencing-Token header, and is refused if the gate
-// has seen a newer token. Clients may use Connect, gRPC or gRPC-Web.
+// carries its fencing token in the Fencing-Token header, and is refused unless the gate
+// is armed with that token. Clients may use Connect, gRPC or gRPC-Web.
 //
 // On the server, a [door.Door] stores the marks and [New] returns an interceptor that
 // enforces them. Holders arm the gate over HTTP, using httpgate.Endpoint and
 // httpgate.Remote:
 //
-//	d, err := door.New(ctx, door.Config{
-//		Lock: "invoices", Marks: marks, MaxRequest: 30 * time.Second,
-//		AfterCancel: 30 * time.Second, SlowFailure: 100 * time.Millisecond,
-//	})
+//	d, err := door.New(ctx, door.Config{Lock: "invoices", Marks: marks, MaxRequest: 30 * time.Second})
 //	rule := func(method string) *door.Door { return d }
 //	mux.Handle(shopv1connect.NewInvoicesHandler(shop, connect.WithInterceptors(connectgate.New(rule))))
 //	mux.Handle(httpgate.ArmPath, httpgate.Endpoint(d))

@@ -23,6 +23,7 @@ import (
 	"holdfast/gate/connectgate"
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
+	"holdfast/internal/testkit/testutil"
 )
 
 // quiet keeps refusals out of the tests' output.
@@ -217,7 +218,7 @@ func TestGate(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			fencetest.Run(t, fencetest.Harness{ArmBound: 20 * time.Second, Rounds: 10, New: func(fencetest.T) fencetest.Resource {
+			fencetest.Run(t, fencetest.Harness{Announces: true, ArmBound: 20 * time.Second, Rounds: 10, New: func(fencetest.T) fencetest.Resource {
 				return &shop{marks: door.MemoryMarks(), method: s.method, how: s.how}
 			}})
 		})
@@ -275,6 +276,7 @@ func TestOvertakenStream(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			testutil.Check(t, d.Arm(t.Context(), token(1)))
 			s := &shop{inside: make(chan struct{}, 1), ended: make(chan error, 1)}
 			server := s.serve(t, d)
 			stream := connect.NewClient[text, empty](httpClient(t, old), server.URL+upload).CallClientStream(t.Context())

@@ -24,10 +24,11 @@ func TestSlowFailureCountsAsCancelled(t *testing.T) {
 		connect.NewError(connect.CodeNotFound, nil): false,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			config := door.Config{Lock: "invoices", Marks: door.MemoryMarks(), AfterCancel: time.Hour, SlowFailure: time.Second}
+			config := door.Config{Lock: "invoices", Marks: door.MemoryMarks(), MaxRequest: time.Hour}
 			d := testutil.Must(door.New(t.Context(), config))(t)
+			testutil.Check(t, d.Arm(t.Context(), token(1)))
 			work := func() error {
-				<-time.After(2 * time.Second)
+				<-time.After(101 * time.Millisecond)
 				if result == panics {
 					panic(result)
 				}

@@ -12,6 +12,7 @@ import (
 
 	"holdfast/gate/connectgate"
 	"holdfast/gate/door"
+	"holdfast/internal/testkit/testutil"
 )
 
 // A step is one action of a stream's handler. The handler ignores its errors.
@@ -61,6 +62,7 @@ func runSteps(t *testing.T, steps []step, http1 bool, options ...connect.ClientO
 	if err != nil {
 		t.Fatal(err)
 	}
+	testutil.Check(t, d.Arm(t.Context(), token(1)))
 	handler := script{steps: steps, arm: func() {
 		armed := make(chan error, 1)
 		go func() { armed <- d.Arm(t.Context(), token(2)) }()

@@ -3,7 +3,6 @@ package door_test
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -45,37 +44,23 @@ func serveOnce(t *testing.T, d *door.Door, ending string) {
 	v.Leave()
 }
 
-// A handler returns when its context ends, but its statement may go on in the database.
+// A handler returns when its context ends, but its statement may go on in the database. By default,
+// the next holder did not wait for it. After healthy work, it must not wait at all.
 func TestAfterCancel(t *testing.T) {
+	const maxRequest = time.Minute
 	for _, ending := range []string{"completed", "completed stream", "cancelled", "cancelled stream", "deadline", "overtaken"} {
-		for _, afterCancel := range []time.Duration{0, 20 * time.Second} {
+		for afterCancel, wait := range map[time.Duration]time.Duration{0: maxRequest, 20 * time.Second: 20 * time.Second} {
 			synctest.Test(t, func(t *testing.T) {
-				var log strings.Builder
-				d := testutil.Must(door.New(t.Context(), door.Config{
-					Lock: "invoices", Marks: door.MemoryMarks(), MaxRequest: time.Minute, AfterCancel: afterCancel, Bound: time.Hour,
-					Logger: slog.New(slog.NewTextHandler(&log, nil)),
-				}))(t)
+				d := newDoor(t, door.Config{Marks: door.MemoryMarks(), MaxRequest: maxRequest, AfterCancel: afterCancel, Bound: time.Hour})
 				serveOnce(t, d, ending)
 				began := time.Now()
 				mustEnter(t, d, 1).Leave() // the holder itself does not wait
 				testutil.Check(t, errors.Join(d.Arm(t.Context(), token(2)), d.Arm(t.Context(), token(3))))
-				wait, warnings := afterCancel, 0
 				if strings.HasPrefix(ending, "completed") {
 					wait = 0
-				} else if afterCancel == 0 {
-					warnings = 1
 				}
-				if took := time.Since(began); took != wait || strings.Count(log.String(), "AfterCancel") != warnings {
-					t.Errorf("%s, AfterCancel %v: arming took %v and logged %q", ending, afterCancel, took, &log)
-				}
-
-				log.Reset()
-				v := mustEnter(t, d, 3)
-				v.MarkCancelled()
-				v.Leave()
-				<-time.After(time.Minute)
-				if err := d.Arm(t.Context(), token(4)); err != nil || log.Len() > 0 {
-					t.Errorf("after MaxRequest: got %v and the log %q", err, &log)
+				if took := time.Since(began); took != wait {
+					t.Errorf("%s, AfterCancel %v: arming took %v, want %v", ending, afterCancel, took, wait)
 				}
 			})
 		}
@@ -84,10 +69,10 @@ func TestAfterCancel(t *testing.T) {
 
 func TestOnlyAFailureBeyondSlowFailureDelaysArming(t *testing.T) {
 	const afterCancel = 20 * time.Second
-	for _, limit := range []time.Duration{time.Millisecond, 5 * time.Second} {
+	for option, limit := range map[time.Duration]time.Duration{0: 100 * time.Millisecond, time.Millisecond: time.Millisecond, 5 * time.Second: 5 * time.Second} {
 		for takes, want := range map[time.Duration]time.Duration{limit: 0, limit + 1: afterCancel} {
 			synctest.Test(t, func(t *testing.T) {
-				d := newDoor(t, door.Config{Marks: door.MemoryMarks(), AfterCancel: afterCancel, SlowFailure: limit, Bound: time.Hour})
+				d := newDoor(t, door.Config{Marks: door.MemoryMarks(), MaxRequest: afterCancel, SlowFailure: option, Bound: time.Hour})
 				v := mustEnter(t, d, 1)
 				<-time.After(takes)
 				v.MarkFailed()

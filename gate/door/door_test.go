@@ -32,11 +32,19 @@ func newDoor(t *testing.T, c door.Config) *door.Door {
 	return d
 }
 
+// armAndEnter enters as a holder does.
+func armAndEnter(ctx context.Context, d *door.Door, t fence.Token) (*door.Visit, error) {
+	if err := d.Arm(ctx, t); err != nil {
+		return nil, err
+	}
+	return d.Enter(ctx, t)
+}
+
 func mustEnter(t *testing.T, d *door.Door, n uint64) *door.Visit {
 	t.Helper()
-	v, err := d.Enter(t.Context(), token(n))
+	v, err := armAndEnter(t.Context(), d, token(n))
 	for errors.Is(err, door.ErrLost) && t.Context().Err() == nil { // the machine is busy
-		v, err = d.Enter(t.Context(), token(n))
+		v, err = armAndEnter(t.Context(), d, token(n))
 	}
 	if err != nil {
 		t.Fatalf("Enter(%d): %v", n, err)
@@ -126,7 +134,7 @@ func TestSlotsDoNotWaitForEachOther(t *testing.T) {
 	defer mustEnter(t, d, 1).Leave()
 	other := token(1)
 	for other.Slot = 1; other.Number < 4; other.Number++ {
-		v, err := d.Enter(t.Context(), other)
+		v, err := armAndEnter(t.Context(), d, other)
 		if err != nil {
 			t.Fatalf("Enter(%s): %v", other, err)
 		}

@@ -184,7 +184,7 @@ func TestCasebookC73_SessionDiesUnnoticed(t *testing.T) {
 	t.Parallel()
 	dsn := pgtest.Shared(t).Database(t)
 	m := mustPostgres(t, dsn)
-	d := newDoor(t, door.Config{Marks: m, MaxRequest: time.Hour, Bound: time.Minute})
+	d := newDoor(t, door.Config{Marks: m, MaxRequest: time.Hour, AfterCancel: time.Nanosecond, Bound: time.Minute})
 	mustEnter(t, d, 4).Leave()
 	v := mustEnter(t, d, 5)
 	ctx, cancel := v.Context(t.Context())

@@ -32,9 +32,9 @@ func child(at string) {
 	}
 	d, err := door.New(ctx, door.Config{Lock: "invoices", Marks: marks, MaxRequest: time.Second})
 	if err == nil {
-		_, err = d.Enter(ctx, token(5))
+		_, err = armAndEnter(ctx, d, token(5))
 		for errors.Is(err, door.ErrLost) { // the machine is busy
-			_, err = d.Enter(ctx, token(5))
+			_, err = armAndEnter(ctx, d, token(5))
 		}
 	}
 	fmt.Println("inside", err)

@@ -21,6 +21,7 @@ func TestAfterCancelWithMarksThatCanBeLost(t *testing.T) {
 			marks.tenure.Store(ownership)
 			d := testutil.Must(New(t.Context(), Config{Lock: "invoices", Marks: marks, AfterCancel: afterCancel, Bound: time.Minute}))(t)
 			token := fence.Token{Domain: fence.Domain{1}, Incarnation: 2, Lock: "invoices", Mode: fence.Exclusive, Number: 1}
+			testutil.Check(t, d.Arm(t.Context(), token))
 			visit := testutil.Must(d.Enter(t.Context(), token))(t)
 			request, cancel := context.WithCancel(t.Context())
 			defer cancel()

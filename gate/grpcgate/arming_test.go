@@ -24,6 +24,7 @@ import (
 
 func TestRemoteReportsWhatMayBeRetried(t *testing.T) {
 	d := testutil.Must(door.New(t.Context(), door.Config{Lock: "invoices", Marks: door.MemoryMarks(), Bound: time.Millisecond, Logger: quiet}))(t)
+	testutil.Check(t, d.Arm(t.Context(), token(2)))
 	defer testutil.Must(d.Enter(t.Context(), token(2)))(t).Leave()
 	gate := serve(t, grpc.NewServer(), func(s *grpc.Server) { grpcgate.Register(s, d) })
 	untrusted := httptest.NewUnstartedServer(nil)
@@ -58,7 +59,8 @@ func TestInnerDeadlineCountsAsCancelled(t *testing.T) {
 	for result, cancelled := range map[error]bool{
 		context.DeadlineExceeded: true, status.Error(codes.Canceled, ""): true, status.Error(codes.NotFound, ""): false, nil: false,
 	} {
-		d := testutil.Must(door.New(t.Context(), door.Config{Lock: "invoices", Marks: door.MemoryMarks(), AfterCancel: time.Hour, Bound: time.Millisecond}))(t)
+		d := testutil.Must(door.New(t.Context(), door.Config{Lock: "invoices", Marks: door.MemoryMarks(), MaxRequest: time.Hour, Bound: time.Millisecond}))(t)
+		testutil.Check(t, d.Arm(t.Context(), token(1)))
 		ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs("fencing-token", token(1).String()))
 		intercept := grpcgate.Unary(func(string) *door.Door { return d })
 		_, _ = intercept(ctx, nil, &grpc.UnaryServerInfo{}, func(context.Context, any) (any, error) { return nil, result })

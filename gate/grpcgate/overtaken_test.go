@@ -14,6 +14,7 @@ import (
 
 	"holdfast/gate/door"
 	"holdfast/gate/grpcgate"
+	"holdfast/internal/testkit/testutil"
 )
 
 // A step is one action of a stream's handler. The handler ignores its errors.
@@ -31,6 +32,7 @@ const (
 // It returns the client's responses and final error.
 func runSteps(t *testing.T, desc grpc.StreamDesc, steps []step) (responses int, err error) {
 	d := newDoor(t, time.Minute)
+	testutil.Check(t, d.Arm(t.Context(), token(1)))
 	armed := make(chan error, 1)
 	desc.StreamName = "Upload"
 	desc.Handler = func(_ any, stream grpc.ServerStream) error {

@@ -21,6 +21,7 @@ import (
 	"holdfast/fence/fencetest"
 	"holdfast/gate/door"
 	"holdfast/gate/grpcgate"
+	"holdfast/internal/testkit/testutil"
 )
 
 func token(n uint64) fence.Token {
@@ -91,6 +92,11 @@ func TestAnswers(t *testing.T) {
 			}
 		}
 	}
+	ctx := metadata.AppendToOutgoingContext(t.Context(), "fencing-token", token(35).String())
+	got := status.Convert(send(ctx, conn, unary, "0"))
+	if got.Code() != codes.PermissionDenied || fence.KindOf(grpcgate.Refusal(got.Err())) != fence.KindUnarmed || !strings.Contains(got.Message(), "fencing.v1.Gate/Arm") {
+		t.Errorf("an unarmed token got %v; want a refusal that says how to arm", got)
+	}
 	if err := grpcgate.Refusal(errors.New("another error")); err != nil {
 		t.Errorf("an error of something else became %v", err)
 	}
@@ -125,6 +131,7 @@ func TestOvertakenStream(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			d := newDoor(t, time.Minute)
+			testutil.Check(t, d.Arm(t.Context(), token(1)))
 			inside, ended := make(chan struct{}), make(chan error, 1)
 			s := &shop{talk: func(stream grpc.ServerStream) error {
 				close(inside)

@@ -40,8 +40,9 @@ func TestStreamHandlersOwnDeadlineDelaysArming(t *testing.T) {
 		{nil, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			config := door.Config{Lock: "invoices", Marks: door.MemoryMarks(), AfterCancel: afterCancel, Bound: time.Minute}
+			config := door.Config{Lock: "invoices", Marks: door.MemoryMarks(), MaxRequest: afterCancel, Bound: time.Minute}
 			d := testutil.Must(door.New(t.Context(), config))(t)
+			testutil.Check(t, d.Arm(t.Context(), token(1)))
 			ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs("fencing-token", token(1).String()))
 			intercept := grpcgate.Stream(func(string) *door.Door { return d })
 			_ = intercept(nil, contextStream{ctx: ctx}, &grpc.StreamServerInfo{}, func(any, grpc.ServerStream) error { return c.result })

@@ -241,7 +241,7 @@ func TestGate(t *testing.T) {
 	for _, method := range []string{unary, upload} {
 		t.Run(method[1:], func(t *testing.T) {
 			t.Parallel()
-			fencetest.Run(t, fencetest.Harness{ArmBound: 20 * time.Second, Rounds: 20, New: func(fencetest.T) fencetest.Resource {
+			fencetest.Run(t, fencetest.Harness{Announces: true, ArmBound: 20 * time.Second, Rounds: 20, New: func(fencetest.T) fencetest.Resource {
 				return &shop{marks: door.MemoryMarks(), method: method}
 			}})
 		})

@@ -21,6 +21,9 @@ func BenchmarkGuard(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
+	if err := d.Arm(b.Context(), token(5)); err != nil {
+		b.Fatal(err)
+	}
 	work := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) })
 	var took [2][]time.Duration
 	var servers [2]*httptest.Server

@@ -18,7 +18,7 @@ import (
 // refused once the next has armed the gate.
 func Example() {
 	ctx, quiet := context.Background(), slog.New(slog.DiscardHandler)
-	d, err := door.New(ctx, door.Config{Lock: "invoices", Name: "shop", Marks: door.MemoryMarks(), AfterCancel: 30 * time.Second, SlowFailure: 100 * time.Millisecond, Logger: quiet})
+	d, err := door.New(ctx, door.Config{Lock: "invoices", Name: "shop", Marks: door.MemoryMarks(), MaxRequest: 30 * time.Second, Logger: quiet})
 	if err != nil {
 		panic(err)
 	}
@@ -49,11 +49,13 @@ func Example() {
 		defer resp.Body.Close()
 		fmt.Println(resp.Status)
 	}
+	fmt.Println(gate.Arm(ctx, older)) // Acquire does this, with holdfast.Arm(gate)
 	pay(older)
-	fmt.Println(gate.Arm(ctx, newer)) // Acquire does this, with holdfast.Arm(gate)
+	fmt.Println(gate.Arm(ctx, newer))
 	pay(older)
 	pay(newer)
 	// Output:
+	// <nil>
 	// 200 OK
 	// <nil>
 	// gate shop: stale token: offered 33, already seen 34 (lock "invoices"): the grant was lost; stop, and acquire the lock again

@@ -13,12 +13,14 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
+	"holdfast/internal/testkit/testutil"
 )
 
 func token(n uint64) fence.Token {
 	return fence.Token{Domain: fence.Domain{1}, Incarnation: 2, Lock: "invoices", Mode: fence.Exclusive, Number: n}
 }
 
+// newDoor returns a door that is armed with token 1.
 func newDoor(t *testing.T, c door.Config) *door.Door {
 	t.Helper()
 	c.Lock, c.Logger = "invoices", quiet
@@ -32,6 +34,7 @@ func newDoor(t *testing.T, c door.Config) *door.Door {
 	if err != nil {
 		t.Fatal(err)
 	}
+	testutil.Check(t, d.Arm(t.Context(), token(1)))
 	return d
 }
 
@@ -133,6 +136,10 @@ func TestAnswers(t *testing.T) {
 	}
 	if a := ask(t, s.Client(), http.MethodPut, s.URL, tokens(token(33).String())); a.problem.Offered != token(33).String() || a.problem.Seen != good {
 		t.Errorf("a stale token gets %+v; want both tokens as text", a.problem)
+	}
+	a := ask(t, s.Client(), http.MethodPut, s.URL, tokens(token(35).String()))
+	if a.status != http.StatusForbidden || a.kind != "unarmed" || a.problem.Seen != good || !strings.Contains(a.problem.Detail, httpgate.ArmPath) {
+		t.Errorf("an unarmed token gets %+v; want a refusal that says how to arm", a.problem)
 	}
 }
 

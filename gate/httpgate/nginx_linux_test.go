@@ -21,6 +21,7 @@ import (
 	"holdfast/gate/httpgate"
 	"holdfast/internal/harness/port"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -81,6 +82,7 @@ func TestCasebookC52_ProxyDropsTheTokenHeader(t *testing.T) {
 	s := serve(t, d, httpgate.Options{}, false, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header })
 	client := nginx(t, s.URL, "")
 
+	testutil.Check(t, d.Arm(t.Context(), token(5)))
 	header := tokens(token(5).String())
 	underscored := strings.Replace(httpgate.Header, "-", "_", 1)
 	header[underscored] = []string{token(5).String()}

@@ -14,6 +14,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
+	"holdfast/internal/testkit/testutil"
 )
 
 // http.TimeoutHandler, for one, responds with 503 while its handler goes on.
@@ -25,7 +26,7 @@ func TestProxyWaitsAfterInconclusiveStatus(t *testing.T) {
 	} {
 		t.Run(strconv.Itoa(status), func(t *testing.T) {
 			upstream := newUpstream(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) })
-			s := newProxy(t, newDoor(t, door.Config{Bound: 50 * time.Millisecond}), httpgate.ProxyConfig{Upstream: upstream, MaxRequest: time.Hour}, false)
+			s := newProxy(t, newDoor(t, door.Config{Bound: 50 * time.Millisecond, MaxRequest: time.Hour, SlowFailure: time.Hour}), httpgate.ProxyConfig{Upstream: upstream, MaxRequest: time.Hour}, false)
 			for range 2 { // the holder itself is not delayed
 				if a := ask(t, s.Client(), http.MethodPost, s.URL, tokens(token(1).String())); a.status != status {
 					t.Fatalf("the client got %+v", a)
@@ -37,6 +38,61 @@ func TestProxyWaitsAfterInconclusiveStatus(t *testing.T) {
 				armEventually(t, s, 2)
 			}
 		})
+	}
+}
+
+// An upstream's own timeout abandoned a statement, and the proxy took its 500 as final.
+func TestProxyWaitsAfterASlowFailure(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		status int
+		limit  time.Duration
+		waits  bool
+	}{
+		"500":                  {status: 500, waits: true},
+		"500 within the limit": {status: 500, limit: time.Hour},
+		"200":                  {status: 200},
+		"409":                  {status: 409},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			upstream := newUpstream(t, func(w http.ResponseWriter, _ *http.Request) {
+				<-time.After(110 * time.Millisecond)
+				w.WriteHeader(c.status)
+			})
+			d := newDoor(t, door.Config{Bound: 50 * time.Millisecond, MaxRequest: time.Hour, SlowFailure: c.limit})
+			s := newProxy(t, d, httpgate.ProxyConfig{Upstream: upstream, MaxRequest: time.Hour}, false)
+			if a := ask(t, s.Client(), http.MethodPost, s.URL, tokens(token(1).String())); a.status != c.status {
+				t.Fatalf("the client got %+v", a)
+			}
+			if !c.waits {
+				armEventually(t, s, 2)
+				return
+			}
+			wantUndrained(t, arm(t, s, 2))
+		})
+	}
+}
+
+func TestArmedWriteIsOneRequest(t *testing.T) {
+	d := newDoor(t, door.Config{})
+	mux := http.NewServeMux()
+	mux.Handle("/", httpgate.Guard(d, httpgate.Options{})(http.HandlerFunc(nothing)))
+	mux.Handle(httpgate.ArmPath, httpgate.Endpoint(d))
+	var requests atomic.Int32
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		requests.Add(1)
+		mux.ServeHTTP(w, r)
+	}))
+	defer s.Close()
+	gate := remoteOf(t, s)
+	testutil.Check(t, gate.Arm(t.Context(), token(2)))
+	for range 10 {
+		req := testutil.Must(http.NewRequestWithContext(t.Context(), http.MethodPost, s.URL, nil))(t)
+		testutil.Must(gate.Do(token(2), req))(t).Body.Close()
+	}
+	if n := requests.Load(); n != 11 {
+		t.Errorf("one arming and ten writes made %d requests, want 11", n)
 	}
 }
 

@@ -26,7 +26,7 @@ func onPostgres(t *testing.T) fencetest.Harness {
 	}
 	t.Cleanup(func() { db.Close() })
 	var schemas atomic.Int64
-	return fencetest.Harness{ArmBound: 20 * time.Second, Rounds: 10, New: func(t fencetest.T) fencetest.Resource {
+	return fencetest.Harness{Announces: true, ArmBound: 20 * time.Second, Rounds: 10, New: func(t fencetest.T) fencetest.Resource {
 		marks, err := door.PostgresMarks(context.Background(), db, door.PostgresOptions{Schema: fmt.Sprintf("suite_%d", schemas.Add(1)), Logger: quiet})
 		if err != nil {
 			t.Fatalf("open the marks: %v", err)

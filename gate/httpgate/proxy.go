@@ -43,7 +43,8 @@ type ProxyConfig struct {
 // A client disconnect does not cancel a forwarded request. The request counts as in
 // flight until the upstream's response is complete. If the connection breaks, or the
 // status means that work may continue (202, 408, 499, or 502 and above), it counts
-// until MaxRequest after its last byte was sent.
+// until MaxRequest after its last byte was sent. So does a request that gets a 500 or 501
+// after more than the Door's SlowFailure.
 //
 // The upstream receives the request's target, headers, body and trailers unchanged,
 // apart from hop-by-hop and forwarding headers. A request that cannot be forwarded
@@ -148,7 +149,7 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, d *door.Door) {
 		refuse(w, d, err)
 		return
 	}
-	x := newExchange(r.Context(), p, visit, up)
+	x := newExchange(r.Context(), p, visit, up, d.SlowFailure())
 	defer x.end()
 	p.relay(w, out.WithContext(x.ctx), up, x, func(err error) {
 		if x.conn != nil {

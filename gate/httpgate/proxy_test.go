@@ -92,7 +92,7 @@ func TestProxyPassesOn(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			req.Header = tokens(token(5).String())
+			req.Header = tokens(token(1).String())
 			req.Header.Set("X-Question", "yes")
 			req.Header.Set("Expect", "100-continue")
 			resp, err := s.Client().Do(req)
@@ -105,7 +105,7 @@ func TestProxyPassesOn(t *testing.T) {
 				t.Errorf("%s, %d bytes: the answer is %s %v with %d bytes, %v, trailer %v", name, size, resp.Status, resp.Header, len(got), err, resp.Trailer)
 			}
 			r := <-seen
-			if r.RequestURI != "/api/a%2Fb?q=1" || r.Header.Get("X-Question") != "yes" || r.Header.Get(httpgate.Header) != token(5).String() || r.Header.Get("X-Forwarded-For") != "127.0.0.1" {
+			if r.RequestURI != "/api/a%2Fb?q=1" || r.Header.Get("X-Question") != "yes" || r.Header.Get(httpgate.Header) != token(1).String() || r.Header.Get("X-Forwarded-For") != "127.0.0.1" {
 				t.Errorf("%s, %d bytes: the upstream got %s %s %v", name, size, r.Method, r.RequestURI, r.Header)
 			}
 		}
@@ -119,7 +119,7 @@ func TestProxyKnowsWrites(t *testing.T) {
 	free := newProxy(t, newDoor(t, door.Config{}), httpgate.ProxyConfig{Upstream: upstream}, false)
 	guarded := newProxy(t, newDoor(t, door.Config{}), httpgate.ProxyConfig{Upstream: upstream, Reads: true}, false)
 	down := newProxy(t, newDoor(t, door.Config{}), httpgate.ProxyConfig{Upstream: "http://127.0.0.1:1"}, false)
-	good := tokens(token(5).String())
+	good := tokens(token(1).String())
 	socket := http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}}
 	for _, c := range []struct {
 		name   string
@@ -177,7 +177,7 @@ func TestProxyTellsWhoAsked(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			req.Host, req.Header = "gate.example", tokens(token(5).String())
+			req.Host, req.Header = "gate.example", tokens(token(1).String())
 			maps.Copy(req.Header, c.said)
 			resp, err := s.Client().Do(req)
 			if err != nil {
@@ -341,7 +341,7 @@ type proxied struct{ *api }
 
 func (a proxied) Open(t fencetest.T, o fencetest.Options) (fencetest.Gate, error) {
 	d, err := door.New(context.Background(), door.Config{
-		Lock: o.Lock, Marks: a.marks, MaxRequest: time.Millisecond, Name: o.Name, Slots: o.Slots, AllowShared: o.AllowShared,
+		Lock: o.Lock, Marks: a.marks, MaxRequest: time.Millisecond, SlowFailure: time.Hour, Name: o.Name, Slots: o.Slots, AllowShared: o.AllowShared,
 		Domain: o.Domain, Bound: 1500 * time.Millisecond, Reporter: o.Reporter, Logger: quiet,
 	})
 	if err != nil {
@@ -364,7 +364,7 @@ func (g remoteGate) Write(ctx context.Context, w fencetest.Write) error {
 
 func TestProxy(t *testing.T) {
 	t.Parallel()
-	fencetest.Run(t, fencetest.Harness{ArmBound: 20 * time.Second, Rounds: 20, New: func(t fencetest.T) fencetest.Resource {
+	fencetest.Run(t, fencetest.Harness{Announces: true, ArmBound: 20 * time.Second, Rounds: 20, New: func(t fencetest.T) fencetest.Resource {
 		a := newAPI(t, door.MemoryMarks())
 		a.gates = append(a.gates, http.HandlerFunc(a.write))
 		return proxied{a}

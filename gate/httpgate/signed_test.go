@@ -70,15 +70,22 @@ func TestSignedTokens(t *testing.T) {
 		{0, token(fence.MaxNumber).String(), 403, "untrusted"},
 		{0, first[:len(first)-9], 403, "untrusted"},
 		{0, "33", 400, "malformed"},
+		{0, first, 403, "unarmed"},
+		{0, first, 204, ""}, // this status is that of arming
 		{0, first, 200, ""},
 		{60, first, 200, ""},
 		{60, second, 403, "expired"},
+		{0, second, 204, ""},
 		{0, second, 200, ""},
 		{60, second, 200, ""},
 		{60, first, 409, "stale"},
 	} {
 		keys.now.Store(c.after)
-		if a := ask(t, http.DefaultClient, http.MethodPost, api.URL, tokens(c.text)); a.status != c.status || a.kind != c.kind {
+		url := api.URL
+		if c.status == http.StatusNoContent {
+			url += httpgate.ArmPath
+		}
+		if a := ask(t, http.DefaultClient, http.MethodPost, url, tokens(c.text)); a.status != c.status || a.kind != c.kind {
 			t.Errorf("%.40s after %d s: %d %s (%s); want %d %s", c.text, c.after, a.status, a.kind, a.problem.Detail, c.status, c.kind)
 		}
 	}

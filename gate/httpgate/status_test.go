@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -32,9 +31,9 @@ type frameworkWriter struct{ *httptest.ResponseRecorder }
 
 func (w frameworkWriter) Status() int { return w.Code }
 
-// A handler's own timeout abandoned its statement, which the gate neither waited for nor reported.
+// A handler's own timeout abandoned its statement, for which the gate did not wait by default.
 func TestSlowFailure(t *testing.T) {
-	const afterCancel, slow, quick = 20 * time.Second, 101 * time.Millisecond, 100 * time.Millisecond
+	const maxRequest, slow, quick = 20 * time.Second, 101 * time.Millisecond, 100 * time.Millisecond
 	status := func(code int) func(http.ResponseWriter) { return func(w http.ResponseWriter) { w.WriteHeader(code) } }
 	for name, c := range map[string]struct {
 		takes     time.Duration
@@ -55,14 +54,13 @@ func TestSlowFailure(t *testing.T) {
 		"409":              {takes: slow, respond: status(409)},
 		"success":          {takes: slow, respond: func(http.ResponseWriter) {}},
 	} {
-		for _, option := range []time.Duration{0, quick} {
+		for _, own := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
-				var log strings.Builder
-				d := testutil.Must(door.New(t.Context(), door.Config{
-					Lock: "invoices", Marks: door.MemoryMarks(), AfterCancel: afterCancel, SlowFailure: option, Bound: time.Hour,
-					Logger: slog.New(slog.NewTextHandler(&log, nil)),
-				}))(t)
+				d := newDoor(t, door.Config{MaxRequest: maxRequest, Bound: time.Hour})
 				var w http.ResponseWriter = httptest.NewRecorder()
+				if own {
+					w = &hijackingWriter{w}
+				}
 				if c.framework {
 					w = frameworkWriter{httptest.NewRecorder()}
 				}
@@ -73,14 +71,12 @@ func TestSlowFailure(t *testing.T) {
 				began := time.Now()
 				postThrough(d, httptest.NewRecorder(), nothing) // the holder itself does not wait
 				testutil.Check(t, errors.Join(d.Arm(t.Context(), token(2)), d.Arm(t.Context(), token(3))))
-				wait, warnings := time.Duration(0), 0
-				if c.counts && option > 0 {
-					wait = afterCancel
-				} else if c.counts {
-					warnings = 1
+				wait := time.Duration(0)
+				if c.counts {
+					wait = maxRequest
 				}
-				if took := time.Since(began); took != wait || strings.Count(log.String(), "SlowFailure") != warnings {
-					t.Errorf("%s, SlowFailure %v: arming took %v and logged %q", name, option, took, &log)
+				if took := time.Since(began); took != wait {
+					t.Errorf("%s, behind a middleware %v: arming took %v, want %v", name, own, took, wait)
 				}
 			})
 		}
@@ -131,11 +127,13 @@ func TestGuardKeepsTheWritersInterfaces(t *testing.T) {
 	}
 }
 
-// Watching for a slow failure hid the writer of the application's middleware from its handlers.
-func TestGuardPassesOnAMiddlewaresWriter(t *testing.T) {
+func TestHandlerReachesAMiddlewaresWriter(t *testing.T) {
+	d := newDoor(t, door.Config{})
 	own := &hijackingWriter{httptest.NewRecorder()}
 	var got http.ResponseWriter
-	postThrough(newDoor(t, door.Config{}), own, func(w http.ResponseWriter, _ *http.Request) { got = w })
+	postThrough(d, own, func(w http.ResponseWriter, _ *http.Request) {
+		got = w.(interface{ Unwrap() http.ResponseWriter }).Unwrap()
+	})
 	if got != own {
 		t.Errorf("the handler got a %T", got)
 	}

@@ -94,7 +94,7 @@ func (a *api) write(w http.ResponseWriter, r *http.Request) {
 
 func (a *api) Open(t fencetest.T, o fencetest.Options) (fencetest.Gate, error) {
 	d, err := door.New(context.Background(), door.Config{
-		Lock: o.Lock, Marks: a.marks, MaxRequest: time.Millisecond, Name: o.Name, Slots: o.Slots, AllowShared: o.AllowShared,
+		Lock: o.Lock, Marks: a.marks, MaxRequest: time.Millisecond, SlowFailure: time.Hour, Name: o.Name, Slots: o.Slots, AllowShared: o.AllowShared,
 		Domain: o.Domain, Bound: 1500 * time.Millisecond, Reporter: o.Reporter, Logger: quiet,
 	})
 	if err != nil {
@@ -161,13 +161,13 @@ func (g *suiteGate) Write(ctx context.Context, w fencetest.Write) error {
 }
 
 func onMemory() fencetest.Harness {
-	return fencetest.Harness{ArmBound: 5 * time.Second, Rounds: 50, New: func(t fencetest.T) fencetest.Resource {
+	return fencetest.Harness{Announces: true, ArmBound: 5 * time.Second, Rounds: 50, New: func(t fencetest.T) fencetest.Resource {
 		return newAPI(t, door.MemoryMarks())
 	}}
 }
 
 func onSQLite() fencetest.Harness {
-	return fencetest.Harness{ArmBound: 20 * time.Second, Rounds: 10, New: func(t fencetest.T) fencetest.Resource {
+	return fencetest.Harness{Announces: true, ArmBound: 20 * time.Second, Rounds: 10, New: func(t fencetest.T) fencetest.Resource {
 		return newAPI(t, openMarks(t, newPath(t)))
 	}}
 }

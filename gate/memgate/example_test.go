@@ -27,11 +27,13 @@ func Example() {
 			return nil
 		})
 	}
+	fmt.Println(gate.Arm(ctx, older))
 	fmt.Println(set(older, 150), balance)
 	fmt.Println(gate.Arm(ctx, newer))
 	fmt.Println(set(older, 0))
 	fmt.Println(set(newer, balance+50), balance)
 	// Output:
+	// <nil>
 	// <nil> 150
 	// <nil>
 	// gate memgate: stale token: offered 33, already seen 34 (lock "account"): the grant was lost; stop, and acquire the lock again

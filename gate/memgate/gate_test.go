@@ -116,6 +116,7 @@ func TestDoWhenTheWriterFails(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	testutil.Check(t, g.Arm(ctx, token(5)))
 	other := &fence.StaleError{Gate: "another", Offered: token(1), Seen: token(2)}
 	if err := g.Do(ctx, token(5), func() error { return other }); err != error(other) {
 		t.Fatalf("Do returned %v, want the writer's error", err)
@@ -123,6 +124,7 @@ func TestDoWhenTheWriterFails(t *testing.T) {
 	if n := g.Refusals(); len(n) != 0 {
 		t.Fatalf("a writer's error was counted: %v", n)
 	}
+	testutil.Check(t, g.Arm(ctx, token(6)))
 	func() {
 		defer func() { _ = recover() }()
 		_ = g.Do(ctx, token(6), func() error { panic("writer") })

@@ -30,8 +30,9 @@ var (
 	ErrCannotFence = errors.New("this Redis cannot fence")
 	// ErrCommand is wrapped when Do rejects a command.
 	ErrCommand = errors.New("command not allowed")
-	// ErrForgotten is wrapped when a failover, restart or flush lowered the mark during
-	// Do or removed the gate's record. It wraps [fence.ErrRecord].
+	// ErrForgotten is wrapped when a failover, restart or flush lowered the mark or removed
+	// the gate's record. The holder must end its work and acquire the lock again. It wraps
+	// [fence.ErrRecord].
 	ErrForgotten = fmt.Errorf("%w: the server lost the mark", fence.ErrRecord)
 	// ErrPartial is wrapped when a command failed after others had taken effect:
 	// Redis rolls nothing back.

@@ -1,8 +1,9 @@
-// Package redisgate guards keys in Redis. A write has no effect if its fencing token
-// is lower than the highest one seen.
+// Package redisgate guards keys in Redis. A write has no effect unless the gate is
+// armed with its fencing token.
 //
 //	client := redis.NewClient(&redis.Options{Addr: addr, ContextTimeoutEnabled: true})
 //	gate, err := redisgate.New(ctx, client, redisgate.Config{Lock: "invoices"})
+//	err = gate.Arm(ctx, token) // or pass holdfast.Arm(gate) when you acquire the lock
 //	err = gate.Do(ctx, token, func(ctx context.Context) ([]redisgate.Command, error) {
 //		return []redisgate.Command{{"INCRBY", "{invoices}:total", 42}, {"RPUSH", "{invoices}:paid", id}}, nil
 //	})
@@ -15,8 +16,8 @@
 // Redis imposes two limits:
 //
 //   - A failover loses unreplicated writes and a restart loses unsynced ones,
-//     including marks. A stale token may then pass until the current holder arms
-//     or writes. If that is unacceptable, use a database with durable commits.
+//     including marks. A stale token may then pass until the next holder arms, and the
+//     current holder must acquire the lock again. If that is unacceptable, use a database with durable commits.
 //   - There is no rollback. If a command fails, earlier ones remain applied
 //     ([ErrPartial]).
 package redisgate

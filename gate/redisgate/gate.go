@@ -50,7 +50,7 @@ func (g *Gate) Refusals() map[fence.Kind]uint64 { return g.tally.Counts() }
 // A refusal wraps [fence.ErrRefused] or [fence.ErrMalformed]. If the server does not
 // answer within Config.Bound, the error wraps [fence.ErrUndrained].
 func (g *Gate) Arm(ctx context.Context, t fence.Token) error {
-	_, err := g.arm(ctx, t, fence.ToArm)
+	_, err := g.offer(ctx, t, fence.ToArm)
 	switch {
 	case !errors.Is(err, fence.ErrUndrained):
 	case g.boundGiven:
@@ -62,8 +62,9 @@ func (g *Gate) Arm(ctx context.Context, t fence.Token) error {
 	return err
 }
 
-// arm returns a record of which t is a mark.
-func (g *Gate) arm(ctx context.Context, t fence.Token, use fence.Use) (*record, error) {
+// offer judges t by the server's record, and raises the mark if t arms. It returns a record of
+// which t is a mark.
+func (g *Gate) offer(ctx context.Context, t fence.Token, use fence.Use) (*record, error) {
 	if err := t.Validate(); err != nil {
 		return nil, fmt.Errorf("gate %s: %w", g.guard.Gate, err)
 	}
@@ -122,7 +123,7 @@ func (g *Gate) change(ctx context.Context, next func(*record) ([]string, error))
 }
 
 func (g *Gate) gone() error {
-	return fmt.Errorf("gate %s: %w: key %q is gone: reopen the gate (restart this program), and arm it with a fresh token before any write", g.guard.Gate, ErrForgotten, g.key)
+	return fmt.Errorf("gate %s: %w: key %q is gone: reopen the gate (restart this program), arm it with a fresh token, and read only after that", g.guard.Gate, ErrForgotten, g.key)
 }
 
 // update is change of a record that is there. Afterwards a missing one is damage,

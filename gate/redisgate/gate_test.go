@@ -15,11 +15,12 @@ import (
 	"holdfast/internal/testkit/redistest"
 
 	"github.com/redis/go-redis/v9"
+	"holdfast/internal/testkit/testutil"
 )
 
 // What the documentation says of a fail-over: a replica that had not received
 // the last raise does not know it, and lets the older token pass, until the
-// holder is back. The holder's own gate notices.
+// next holder arms.
 func TestFailoverForgetsTheMark(t *testing.T) {
 	primary, replica := redistest.Start(t), redistest.Start(t)
 	before := connect(t, primary.Addr, 0)
@@ -44,11 +45,11 @@ func TestFailoverForgetsTheMark(t *testing.T) {
 		t.Fatalf("after the fail-over the late write got %v; it is documented to pass", err)
 	}
 	wantValue(t, after, "k", "late")
-	if err := open(t, after).Arm(t.Context(), token(34)); err != nil {
+	if err := open(t, after).Arm(t.Context(), token(35)); err != nil {
 		t.Fatal(err)
 	}
 	if err := do(t, late, 33, redisgate.Command{"SET", "k", "late again"}); fence.KindOf(err) != fence.KindStale {
-		t.Errorf("once the holder has armed again, the late write got %v; want stale", err)
+		t.Errorf("once the next holder has armed, the late write got %v; want stale", err)
 	}
 	wantValue(t, after, "k", "late")
 }
@@ -65,20 +66,66 @@ func TestForgottenDuringDo(t *testing.T) {
 	fall := func(ctx context.Context) error { // as a fail-over does
 		return client.RestoreReplace(ctx, redisgate.DefaultKey("invoices"), 0, old).Err()
 	}
-	for name, raise := range map[string]func(context.Context) error{
-		"fallen": func(context.Context) error { return nil },
-		"raised": func(ctx context.Context) error { return open(t, client).Arm(ctx, token(5)) },
+	for kind, raise := range map[fence.Kind]func(context.Context) error{
+		fence.KindUnarmed: func(context.Context) error { return nil },
+		fence.KindRecord:  func(ctx context.Context) error { return open(t, client).Arm(ctx, token(5)) },
 	} {
+		testutil.Check(t, g.Arm(t.Context(), token(5)))
 		err := g.Do(t.Context(), token(5), func(ctx context.Context) ([]redisgate.Command, error) {
 			return set, errors.Join(fall(ctx), raise(ctx))
 		})
-		if !errors.Is(err, redisgate.ErrForgotten) || fence.KindOf(err) != fence.KindRecord {
-			t.Errorf("%s: Do got %v; want ErrForgotten", name, err)
+		if !errors.Is(err, redisgate.ErrForgotten) || fence.KindOf(err) != kind || !strings.Contains(err.Error(), "read only after") {
+			t.Errorf("Do got %v; want ErrForgotten of the kind %s", err, kind)
 		}
 		wantValue(t, client, "k", "")
 	}
-	if err := do(t, g, 5, set...); err != nil {
-		t.Errorf("the next Do got %v", err)
+}
+
+// After a failover, the error advised a second Do. That raised the mark again, and overwrote
+// what an older holder had written since the first read.
+func TestWriteDoesNotRestoreALostMark(t *testing.T) {
+	client := connect(t, redistest.Start(t).Addr, 0)
+	g := open(t, client)
+	testutil.Check(t, g.Arm(t.Context(), token(33)))
+	old := client.Dump(t.Context(), redisgate.DefaultKey("invoices")).Val()
+	testutil.Check(t, g.Arm(t.Context(), token(34)))
+	testutil.Check(t, client.RestoreReplace(t.Context(), redisgate.DefaultKey("invoices"), 0, old).Err())
+	testutil.Check(t, write(t, open(t, client), 33, redisgate.Command{"SET", "k", "by 33"}))
+	for range 3 {
+		if err := write(t, g, 34, redisgate.Command{"SET", "k", "by 34"}); fence.KindOf(err) != fence.KindUnarmed {
+			t.Fatalf("Do got %v; want it unarmed", err)
+		}
+	}
+	wantValue(t, client, "k", "by 33")
+	testutil.Check(t, g.Arm(t.Context(), token(35)))
+	testutil.Check(t, write(t, g, 35, redisgate.Command{"SET", "k", "by 35"}))
+}
+
+// counting counts a client's commands.
+type counting struct {
+	stopping
+	commands *int
+}
+
+func (c counting) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		*c.commands++
+		return next(ctx, cmd)
+	}
+}
+
+func TestArmedWriteIsOneRoundTrip(t *testing.T) {
+	client := connect(t, redistest.Start(t).Addr, 0)
+	g := open(t, client)
+	testutil.Check(t, do(t, g, 4, incr)) // the gate asks once about each command's keys
+	testutil.Check(t, g.Arm(t.Context(), token(5)))
+	commands := 0
+	client.AddHook(counting{commands: &commands})
+	for range 10 {
+		testutil.Check(t, write(t, g, 5, incr))
+	}
+	if commands != 10 {
+		t.Errorf("ten writes sent %d commands, want 10", commands)
 	}
 }
 
@@ -165,6 +212,7 @@ func TestWords(t *testing.T) {
 func TestFullMemory(t *testing.T) {
 	client := connect(t, redistest.Start(t).Addr, 0)
 	g := open(t, client)
+	testutil.Check(t, g.Arm(t.Context(), token(5)))
 	memory := func(most string) {
 		if err := client.ConfigSet(t.Context(), "maxmemory", most).Err(); err != nil {
 			t.Fatal(err)

@@ -160,7 +160,19 @@ func openFor(t *testing.T, client redis.UniversalClient, bound time.Duration) *r
 	return g
 }
 
+// do writes as the holder of token n, and arms the gate if that token is new.
 func do(t *testing.T, g *redisgate.Gate, n uint64, commands ...redisgate.Command) error {
+	err := write(t, g, n, commands...)
+	if fence.KindOf(err) != fence.KindUnarmed {
+		return err
+	}
+	if err := g.Arm(t.Context(), token(n)); err != nil {
+		return err
+	}
+	return write(t, g, n, commands...)
+}
+
+func write(t *testing.T, g *redisgate.Gate, n uint64, commands ...redisgate.Command) error {
 	return g.Do(t.Context(), token(n), func(context.Context) ([]redisgate.Command, error) { return commands, nil })
 }
 

@@ -1,5 +1,4 @@
-// Package faillog is the logger of a long-running loop whose user has set none. It passes
-// failures to slog's default logger, at a limited rate.
+// Package faillog logs failures at a limited rate.
 package faillog
 
 import (
@@ -16,8 +15,9 @@ const (
 	maxErrors = 5
 )
 
-// New returns a logger that drops everything below a warning, and limits the rest. The next record
-// of a message says how many were suppressed. Messages must be constants, because each is remembered.
+// New returns the logger of a long-running loop whose user has set none. It drops everything below
+// a warning, and passes the rest to slog's default logger at a limited rate. The next record of a
+// message says how many were suppressed. Messages must be constants, because each is remembered.
 func New() *slog.Logger {
 	return slog.New(handler{
 		limiter: &limiter{messages: make(map[string]*history)},
@@ -25,17 +25,38 @@ func New() *slog.Logger {
 	})
 }
 
+// Limit returns a logger that passes records to log. It limits only those that carry an error,
+// and none if log shows the debug level.
+func Limit(log *slog.Logger) *slog.Logger {
+	if log.Enabled(context.Background(), slog.LevelDebug) {
+		return log
+	}
+	return slog.New(handler{
+		limiter:    &limiter{messages: make(map[string]*history)},
+		next:       log.Handler,
+		onlyErrors: true,
+	})
+}
+
 type handler struct {
-	limiter *limiter
-	next    func() slog.Handler // a program may set its default logger late
+	limiter    *limiter
+	next       func() slog.Handler // a program may set its default logger late
+	onlyErrors bool                // records without an error pass, whatever their level
 }
 
 func (h handler) Enabled(ctx context.Context, level slog.Level) bool {
+	if h.onlyErrors {
+		return h.next().Enabled(ctx, level)
+	}
 	return level >= slog.LevelWarn && slog.Default().Enabled(ctx, level)
 }
 
 func (h handler) Handle(ctx context.Context, r slog.Record) error {
-	admitted, suppressed := h.limiter.admit(r.Message, errorText(r), r.Time)
+	text := errorText(r)
+	if h.onlyErrors && text == "" {
+		return h.next().Handle(ctx, r)
+	}
+	admitted, suppressed := h.limiter.admit(r.Message, text, r.Time)
 	if !admitted {
 		return nil
 	}
@@ -47,11 +68,11 @@ func (h handler) Handle(ctx context.Context, r slog.Record) error {
 }
 
 func (h handler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return handler{h.limiter, func() slog.Handler { return h.next().WithAttrs(slices.Clone(attrs)) }}
+	return handler{h.limiter, func() slog.Handler { return h.next().WithAttrs(slices.Clone(attrs)) }, h.onlyErrors}
 }
 
 func (h handler) WithGroup(name string) slog.Handler {
-	return handler{h.limiter, func() slog.Handler { return h.next().WithGroup(name) }}
+	return handler{h.limiter, func() slog.Handler { return h.next().WithGroup(name) }, h.onlyErrors}
 }
 
 // errorText returns the text of a record's first error, or "".
@@ -59,6 +80,9 @@ func errorText(r slog.Record) string {
 	for attr := range r.Attrs {
 		if err, ok := attr.Value.Any().(error); ok {
 			return err.Error()
+		}
+		if attr.Key == "error" {
+			return attr.Value.String()
 		}
 	}
 	return ""

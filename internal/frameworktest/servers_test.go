@@ -34,19 +34,19 @@ const (
 	gated         setup = "gate"
 	ungated       setup = "no-gate"
 	noAfterCancel setup = "no-AfterCancel"
-	slowFailure   setup = "SlowFailure"
+	noSlowFailure setup = "no-SlowFailure"
 )
 
 func newDoor(t *testing.T, s setup) *door.Door {
 	db := testutil.OpenDB(t, "sqlite", "file:"+testutil.MemoryDir(t)+"/marks")
 	marks := must(door.SQLiteMarks(t.Context(), db))(t)
 	t.Cleanup(func() { _ = marks.Close(context.Background()) })
-	c := door.Config{Lock: lock, Marks: marks, MaxRequest: maxRequest, AfterCancel: maxRequest, Logger: quiet}
+	c := door.Config{Lock: lock, Marks: marks, MaxRequest: maxRequest, Logger: quiet}
 	switch s {
 	case noAfterCancel:
-		c.AfterCancel = 0
-	case slowFailure:
-		c.SlowFailure = 100 * time.Millisecond
+		c.AfterCancel = time.Nanosecond
+	case noSlowFailure:
+		c.SlowFailure = time.Hour
 	}
 	return must(door.New(t.Context(), c))(t)
 }

@@ -16,10 +16,10 @@ import (
 )
 
 // A timeout inside the guard abandoned a statement, which then wrote after the successor had armed.
-// In each control, without SlowFailure, it still does.
+// In each control, whose SlowFailure is too long, it still does.
 func TestHandlersOwnTimeout(t *testing.T) {
 	for name, build := range map[string]router{"chi": chiRouter, "gin": ginRouter, "Echo": echoRouter} {
-		for _, s := range []setup{slowFailure, gated} {
+		for _, s := range []setup{gated, noSlowFailure} {
 			t.Run(fmt.Sprint(name, "_", s), func(t *testing.T) {
 				t.Parallel()
 				testOwnTimeout(t, build, s)
@@ -34,6 +34,7 @@ func testOwnTimeout(t *testing.T, build router, s setup) {
 		return fence.Token{Domain: fence.Domain{1}, Lock: lock, Mode: fence.Exclusive, Number: n}
 	}
 	db, d := newMariaDB(t), newDoor(t, s)
+	check(t, d.Arm(t.Context(), token(1)))
 	db.createShop(t)
 	unlock := db.lockRows(t, `SELECT name FROM account WHERE name = 'old'`)
 	defer unlock()
@@ -57,7 +58,7 @@ func testOwnTimeout(t *testing.T, build router, s setup) {
 	if db.number(t, invoices) == read {
 		t.Fatal("the abandoned statement did not write")
 	}
-	if waits := errors.Is(err, fence.ErrUndrained); waits != (s == slowFailure) {
+	if waits := errors.Is(err, fence.ErrUndrained); waits != (s == gated) {
 		t.Errorf("while the statement was running, Arm got %v", err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"holdfast/fence"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -82,12 +83,14 @@ func TestWritesAndMark(t *testing.T) {
 	mark(0)
 	write(Never, 9, Written{Line: 1})
 	mark(0)
+	testutil.Check(t, l.Gate().Arm(ctx, token(5)))
 	write(Always, 5, Written{Line: 2, Compared: true, Mark: 5})
 	refused(Always, 4, 5)
 	if on, err := other.Comparing(ctx); err != nil || !on {
 		t.Errorf("a new ledger compares: %v, %v", on, err)
 	}
 	refused(BySwitch, 4, 5)
+	testutil.Check(t, l.Gate().Arm(ctx, token(6)))
 	write(BySwitch, 6, Written{Line: 3, Compared: true, Mark: 6})
 	if err := other.SetComparing(ctx, false); err != nil {
 		t.Fatal(err)

@@ -46,6 +46,9 @@ func Describe(d *door.Door, err error) (code uint32, text string, detail *errdet
 	if !ok {
 		code = permissionDenied
 	}
+	if a.Kind == string(fence.KindUnarmed) {
+		a.Detail += "; other clients arm by calling fencing.v1.Gate/Arm, or for Connect by a POST to /.well-known/fencing/arm"
+	}
 	fields := map[string]string{
 		"gate": a.Gate, "lock": a.Lock, "offered": a.Offered, "seen": a.Seen, "active": a.Active, "by": a.By, "detail": a.Detail,
 	}

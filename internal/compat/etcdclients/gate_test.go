@@ -16,8 +16,9 @@ import (
 	"holdfast/internal/harness/port"
 )
 
-// writeScript gets a token, waits for the file $2, and writes its name through the gate.
+// writeScript gets a token, arms the gate, waits for the file $2, and writes its name through the gate.
 const writeScript = `token=$("$HOLDFAST" token key "$ETCD_LOCK_KEY") || exit
+curl -fsS -X POST -H "Fencing-Token: $token" "$GATE/.well-known/fencing/arm" || exit
 echo "has a token"
 while [ ! -e "$2" ] && kill -0 $PPID; do sleep 0.1; done
 curl -si -H "Fencing-Token: $token" -d "$1" "$GATE"

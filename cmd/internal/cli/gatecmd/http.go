@@ -21,6 +21,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
+	"holdfast/internal/faillog"
 	"holdfast/server/tlsfiles"
 )
 
@@ -51,8 +52,8 @@ func gateHTTPCmd() *cobra.Command {
 		Use:   "http --upstream URL --lock NAME --marks FILE --upstream-max-request DURATION",
 		Short: "Run a proxy that fences writes to an HTTP API",
 		Long: `Runs a reverse proxy that fences an unmodified HTTP API. A request that writes must
-carry the lock's fencing token in the Fencing-Token header, and is refused if the
-gate has seen a newer token. GET, HEAD, OPTIONS and TRACE need no token. Make sure
+carry the lock's fencing token in the Fencing-Token header, and is refused unless
+the gate is armed with it. GET, HEAD, OPTIONS and TRACE need no token. Make sure
 that clients can reach the API only through the proxy, and that no load balancer
 behind the proxy retries requests.
 
@@ -64,7 +65,8 @@ Arming succeeds once no older request can take effect: each has either received
 its response or was sent more than --upstream-max-request ago. Set that flag to
 the longest time the API can keep processing a request, even after a disconnect.
 Newer tokens also wait that long after the proxy is killed, and after a status
-that may leave work running: 202, 408, 499, or 502 and above.
+that may leave work running: 202, 408, 499, 502 and above, or a 500 or 501 that
+took longer than --slow-failure.
 
 With --report-to, refused tokens are reported to the lock service in the
 background and appear in 'holdfast refusals'.
@@ -106,6 +108,9 @@ func (s *gateHTTPSettings) register(cmd *cobra.Command) {
 	s.marks.register(cmd)
 	f.Var(flags.Duration(&s.deadline, time.Millisecond, door.MaxBound), "upstream-max-request", "maximum time the API can spend processing a request (required)")
 	f.Var(flags.Duration(&s.door.Bound, time.Millisecond, door.MaxBound), "bound", "how long arming waits for older requests (default "+door.DefaultBound.String()+")")
+	f.Var(flags.Duration(&s.door.SlowFailure, time.Millisecond, door.MaxBound), "slow-failure",
+		"treat a 500 that took longer than this like a 504; keep it below the API's shortest timeout (default "+door.DefaultSlowFailure.String()+")")
+	flags.AddBool(f, &s.door.ArmOnWrite, "arm-on-write", "let a write with a newer token arm the gate; only for callers that cannot arm and never read before they write")
 	f.Var(flags.Int(&s.slots, 1, gateopen.MaxSlots), "slots", "number of permits of the lock")
 	flags.AddBool(f, &s.door.AllowShared, "shared", "allow writes with shared tokens")
 	flags.AddBool(f, &s.proxy.Reads, "guard-reads", "also require a token for GET, HEAD, OPTIONS and TRACE")
@@ -158,7 +163,9 @@ func (s *gateHTTPSettings) run(cmd *cobra.Command) (err error) {
 	}
 	log, flush := daemon.StartLog(cmd, s.log)
 	defer flush()
-	s.proxy.Logger, s.door.Logger = log, log
+	limited := faillog.Limit(log) // clients decide how often a request is refused
+	s.proxy.Logger = limited
+	s.door.Logger = limited
 	reporter, err := s.reports.open(log)
 	if err != nil {
 		return err
@@ -261,6 +268,7 @@ func (s *gateHTTPSettings) listen(ctx context.Context, log *slog.Logger) (net.Li
 	if err != nil {
 		return nil, fmt.Errorf("--listen: %w", err)
 	}
+	l = limitConnections(l, log)
 	if set == nil {
 		return l, nil
 	}

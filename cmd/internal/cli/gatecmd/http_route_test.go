@@ -29,7 +29,7 @@ func TestRoutedProxyIsTransparent(t *testing.T) {
 				proxy, proxyErr := httpgate.NewProxy(httpgate.ProxyConfig{Upstream: upstream, MaxRequest: time.Minute, KeepHost: true})
 				l, err := net.Listen("tcp", "127.0.0.1:0")
 				if err = errors.Join(err, routeErr, proxyErr); err == nil {
-					_, err = routes.open(t.Context(), door.Config{Marks: door.MemoryMarks()}, proxy)
+					_, err = routes.open(t.Context(), door.Config{Marks: door.MemoryMarks(), ArmOnWrite: true}, proxy)
 				}
 				if err != nil {
 					t.Fatal(err)

@@ -23,7 +23,8 @@ type gateServers struct {
 
 func (g *gateServers) add(l net.Listener, h http.Handler) {
 	s := &http.Server{
-		Handler: h, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, Protocols: new(http.Protocols),
+		Handler: protectConnection(h), ConnContext: withUsage,
+		ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, Protocols: new(http.Protocols),
 		DisableGeneralOptionsHandler: true, // OPTIONS * is for the upstream
 		ErrorLog:                     slog.NewLogLogger(g.log.Handler(), slog.LevelDebug),
 	}
