@@ -36,8 +36,25 @@ func State(ctx context.Context, g *core.Base, q core.Queryer, at string) (fence.
 
 // BelowFloor returns a StaleError if t is below a floor. at is as for State.
 func BelowFloor(ctx context.Context, g *core.Base, q core.Queryer, at string, t fence.Token) error {
-	return g.BelowFloor(ctx, q, t, "SELECT MAX(number) FROM "+at+"holdfast_prune_floor WHERE domain = "+hexText(t.Domain.String())+
-		" AND prefix = LEFT("+hexText(t.Lock)+", LENGTH(prefix))")
+	query := "SELECT MAX(number) FROM " + at + "holdfast_prune_floor WHERE domain = " + hexText(t.Domain.String()) +
+		" AND prefix = LEFT(" + hexText(t.Lock) + ", LENGTH(prefix))"
+	return g.BelowFloor(t, q.QueryRowContext(ctx, query).Scan)
+}
+
+// AnnounceUnarmed makes t the intent if err refuses it as unarmed. at is as for State.
+func AnnounceUnarmed(ctx context.Context, g *core.Base, at string, t fence.Token, err error) {
+	g.AnnounceUnarmed(ctx, t, err, func(ctx context.Context) error {
+		// A transaction of its own also commits where the pool has autocommit off.
+		tx, err := g.DB.BeginTx(ctx, nil)
+		if err != nil {
+			return err
+		}
+		defer tx.Rollback() // ErrTxDone after a commit
+		if _, err := tx.ExecContext(ctx, mariaSQL{lock: hexText(g.Guard.Lock), at: at}.announce(t)); err != nil {
+			return err
+		}
+		return tx.Commit()
+	})
 }
 
 // SumOfMarks returns a number that changes whenever a mark rises.

@@ -109,7 +109,7 @@ func (q mariaSQL) pin(d fence.Domain) string {
 
 // announce stores the intent of t, unless there is a higher one (E5).
 func (q mariaSQL) announce(t fence.Token) string {
-	return fmt.Sprintf(atOnce+`INSERT INTO %sholdfast_gate_intent (lock_name, domain, slot, number, token) VALUES (%s, %s, %d, %d, %s)
+	return fmt.Sprintf(`INSERT INTO %sholdfast_gate_intent (lock_name, domain, slot, number, token) VALUES (%s, %s, %d, %d, %s)
 ON DUPLICATE KEY UPDATE token = IF(VALUES(number) > number, VALUES(token), token), number = GREATEST(number, VALUES(number))`,
 		q.at, q.lock, hexText(t.Domain.String()), t.Slot, t.Number, hexText(t.String()))
 }
@@ -167,7 +167,7 @@ func (q mariaSQL) raise(t fence.Token, by string, first bool) string {
 	IF NOT (serves <=> %s) THEN %s; END IF;
 	%s;
 	COMMIT;
-END`, q.announce(t), pin, q.at, q.lock, hexText(t.Domain.String()), changed, q.requireUnjoined(t.Slot)+q.store(t, by))
+END`, atOnce+q.announce(t), pin, q.at, q.lock, hexText(t.Domain.String()), changed, q.requireUnjoined(t.Slot)+q.store(t, by))
 }
 
 // move makes m.To the active domain, if the record is still s. Marks only rise,

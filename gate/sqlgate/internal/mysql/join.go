@@ -8,6 +8,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate/internal/core"
+	"holdfast/gate/sqlgate/internal/mariadb"
 )
 
 // pinSession keeps a pooler from changing the connection's session. ProxySQL and RDS Proxy
@@ -41,5 +42,7 @@ func (g *Gate) callOrClose(ctx context.Context, conn *sql.Conn, t fence.Token, s
 	case stateInTransaction, stateNotJoined, stateUnarmed:
 		err = fmt.Errorf("%w: %w", core.ErrTransaction, err)
 	}
-	return cmp.Or(claim{g, t}.refusal(ctx, g.DB), g.wrap(advise(err)))
+	refusal := claim{g, t}.refusal(ctx, g.DB)
+	mariadb.AnnounceUnarmed(ctx, &g.Base, g.at, t, refusal)
+	return cmp.Or(refusal, g.wrap(advise(err)))
 }

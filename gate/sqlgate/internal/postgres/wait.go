@@ -66,7 +66,7 @@ func (g *Gate) hindered(ctx context.Context, conn *sql.Conn, t fence.Token, err 
 	switch sqlState(err) {
 	case stateNoLock, stateCancelled, stateDeadlock:
 	case core.StateStale:
-		return cmp.Or(g.belowFloor(ctx, conn, t), err)
+		return cmp.Or(g.belowFloor(ctx, rowQuery(conn), t), err)
 	default:
 		if !errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 			return fmt.Errorf("gate %s: %w", g.Guard.Gate, err)

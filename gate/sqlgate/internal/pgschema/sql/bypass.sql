@@ -25,10 +25,12 @@ BEGIN
 END
 $body$;
 
--- Adds the test for the bypass to this role's generated trigger functions, whichever release made them.
+-- Completes this role's generated trigger functions, whichever release made them. It adds the test for the
+-- bypass. It also skips the two calls for a row whose lock has just passed, which are most of a bulk write's cost.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_add_bypass() RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
 	generated record;
+	code text;
 	prologue text := $code$BEGIN
 	IF current_setting('holdfast.unguarded', true) <> '' THEN
 		IF "holdfast".holdfast_guard_bypassed(TG_RELID) THEN
@@ -38,13 +40,27 @@ DECLARE
 			RETURN NEW;
 		END IF;
 	END IF;$code$;
+	calls text := 'PERFORM "holdfast".holdfast_guard_group[(]TG_RELID, (.*)[)], "holdfast".holdfast_guard_defer[(][)];';
+	-- Migration tools rewrite a backslash, so an exclamation mark stands for it.
+	shortcut text := translate($code$IF current_setting('holdfast.matched', true) IS DISTINCT FROM
+		concat_ws(' ', pg_current_xact_id(), current_setting('holdfast.token', true), !1, '"holdfast".')
+	THEN
+		!&
+	END IF;$code$, '!', chr(92));
 BEGIN
 	FOR generated IN SELECT p.oid::regprocedure AS name, p.prosrc FROM pg_proc AS p
 		WHERE p.proname > 'holdfast_row_' AND p.proname < 'holdfast_row_a' AND p.pronamespace = to_regnamespace('"holdfast"')
-		AND strpos(p.prosrc, 'holdfast_guard_bypassed') = 0 AND pg_has_role(p.proowner, 'USAGE') AND has_schema_privilege(p.pronamespace, 'CREATE')
+		AND pg_has_role(p.proowner, 'USAGE') AND has_schema_privilege(p.pronamespace, 'CREATE')
 	LOOP
-		EXECUTE format('CREATE OR REPLACE FUNCTION %s RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS %L',
-			generated.name, regexp_replace(generated.prosrc, 'BEGIN', prologue));
+		code := generated.prosrc;
+		IF strpos(code, 'holdfast_guard_bypassed') = 0 THEN
+			code := regexp_replace(code, 'BEGIN', prologue);
+		END IF;
+		IF strpos(code, 'holdfast.matched') = 0 THEN
+			code := regexp_replace(code, calls, shortcut, 'gn');
+		END IF;
+		CONTINUE WHEN code = generated.prosrc;
+		EXECUTE format('CREATE OR REPLACE FUNCTION %s RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS %L', generated.name, code);
 	END LOOP;
 END
 $body$;

@@ -1,6 +1,6 @@
 -- Attaches evict.sql to the gate's tables.
 IF NOT evicts THEN
-	-- A template's commit never moves a gate, and must take no predicate lock on this table. NOT VALID
+	-- No trigger moves a gate, and one must take no predicate lock on this table. NOT VALID
 	-- keeps the functions from running for existing rows, also when a dump is restored.
 	ALTER TABLE "holdfast".holdfast_gate DROP CONSTRAINT IF EXISTS holdfast_evict,
 		ADD CONSTRAINT holdfast_evict CHECK (pg_trigger_depth() > 0 OR lock = '' OR active = '' OR "holdfast".holdfast_evict_on_move(lock, active)) NOT VALID;

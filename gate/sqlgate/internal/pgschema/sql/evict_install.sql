@@ -1,4 +1,4 @@
--- Lets the roles that may raise a mark use the objects of evict.sql.
+-- Lets the roles that may raise a mark arm, queue the commit check, and use the objects of evict.sql.
 DECLARE
 	writer text;
 BEGIN
@@ -11,6 +11,7 @@ BEGIN
 		WHERE c.oid = '"holdfast".holdfast_gate_mark'::regclass AND a.privilege_type = 'UPDATE'
 	LOOP
 		EXECUTE format('GRANT SELECT, INSERT, UPDATE, DELETE ON "holdfast".holdfast_join_session, "holdfast".holdfast_join_lock TO %s', writer);
+		EXECUTE format('GRANT SELECT, INSERT, UPDATE, DELETE ON "holdfast".holdfast_gate_intent, "holdfast".holdfast_gate_step TO %s', writer);
 		EXECUTE (SELECT coalesce(string_agg(format('GRANT EXECUTE ON ROUTINE %s TO %s', p.oid::regprocedure, writer), '; '), '') FROM pg_proc AS p
 			WHERE p.pronamespace = to_regnamespace('"holdfast"') AND p.proname = ANY (routines) AND p.oid <> ALL (existing) AND NOT has_function_privilege('public', p.oid, 'EXECUTE'));
 	END LOOP;

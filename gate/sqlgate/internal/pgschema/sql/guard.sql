@@ -3,7 +3,8 @@
 -- The setting holdfast.token has the transaction's ID and its token. Without the ID, a trigger could
 -- not tell it from a value that another client left in a pooled session. The first guarded write
 -- judges the token, queues the commit check, and records that in holdfast.admitted. A rollback to a
--- savepoint undoes the settings and the check together.
+-- savepoint undoes the settings and the check together. Each schema has its own marks, so every
+-- setting that records a check also names the schema.
 
 -- Reports whether the last token is of another lock, and holdfast_fence has queued the commit check
 -- of a token of this lock. Its caller fixes the search path.
@@ -41,14 +42,16 @@ BEGIN
 			RETURN NEW;
 		END IF;
 	END IF;
-	IF (split_part(carried, ' ', 1) <> own OR admitted <> TG_ARGV[0] || ' ' || carried) AND current_setting('holdfast.joined', true) IS DISTINCT FROM own || ' ' || TG_ARGV[0] THEN
+	IF (split_part(carried, ' ', 1) <> own OR admitted <> TG_ARGV[0] || ' ' || carried || ' "holdfast".')
+		AND current_setting('holdfast.joined', true) IS DISTINCT FROM own || ' ' || TG_ARGV[0] || ' "holdfast".'
+	THEN
 		BEGIN
 			joined := "holdfast".holdfast_join_token(TG_ARGV[0]);
 		EXCEPTION WHEN insufficient_privilege THEN
 			NULL; -- this role cannot have joined, and gets the usual refusal
 		END;
 		IF joined IS NOT NULL THEN
-			joined := set_config('holdfast.joined', own || ' ' || TG_ARGV[0], true);
+			joined := set_config('holdfast.joined', own || ' ' || TG_ARGV[0] || ' "holdfast".', true);
 		ELSIF split_part(carried, ' ', 1) <> own THEN
 			RAISE EXCEPTION 'holdfast: table %.% is guarded by lock "%", and this transaction carries no fencing token', quote_ident(TG_TABLE_SCHEMA), quote_ident(TG_TABLE_NAME), TG_ARGV[0]
 			USING ERRCODE = 'ZHF10', HINT = 'Write it in a fenced block or job, under holdfast run --fence, or after SELECT "holdfast".holdfast_carry(''TOKEN''). For a migration or a fixture, the owner of the table can begin the transaction with SELECT "holdfast".holdfast_unguarded().';
@@ -56,7 +59,7 @@ BEGIN
 		-- admitted, or the commit would skip the check of the last token.
 		ELSIF NOT "holdfast".holdfast_guard_fenced_earlier(TG_ARGV[0], substr(carried, length(own) + 2)) THEN
 			PERFORM "holdfast".holdfast_guard_admit(TG_ARGV[0], substr(carried, length(own) + 2));
-			PERFORM set_config('holdfast.admitted', TG_ARGV[0] || ' ' || carried, true);
+			PERFORM set_config('holdfast.admitted', TG_ARGV[0] || ' ' || carried || ' "holdfast".', true);
 		END IF;
 	END IF;
 	IF TG_OP = 'DELETE' THEN

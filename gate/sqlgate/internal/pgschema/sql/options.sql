@@ -13,14 +13,17 @@ CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_save_options() RETURNS void
 DECLARE
 	saved jsonb;
 	options jsonb;
+	revision_line text; -- without it, an older installer would put its functions back
 BEGIN
 	IF to_regprocedure('"holdfast".holdfast_guard_saved_options()') IS NOT NULL THEN
 		saved := "holdfast".holdfast_guard_saved_options();
+		revision_line := substring(pg_get_functiondef(to_regproc('"holdfast".holdfast_guard_saved_options')) FROM ' -- Holdfast gate revision [0-9]+ of [0-9a-f]+');
 	END IF;
 	SELECT coalesce(saved, '{}') || coalesce(jsonb_object_agg(c.lock, jsonb_build_object('slots', c.slots, 'shared', c.shared)), '{}') INTO options
 	FROM "holdfast".holdfast_guard_lock AS c WHERE c.slots > 1 OR c.shared OR saved -> c.lock IS NOT NULL;
 	IF options IS DISTINCT FROM saved THEN
-		EXECUTE format('CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_saved_options() RETURNS jsonb LANGUAGE sql AS %L', format('SELECT %L::jsonb', options));
+		EXECUTE format('CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_saved_options() RETURNS jsonb LANGUAGE sql AS %L',
+			format('SELECT %L::jsonb%s', options, revision_line));
 	END IF;
 EXCEPTION WHEN insufficient_privilege THEN
 	RAISE WARNING 'holdfast: a schema-only dump will lack the options of this lock until the owner of schema "holdfast" runs holdfast gate sql install';

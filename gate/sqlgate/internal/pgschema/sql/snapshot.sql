@@ -1,9 +1,8 @@
--- Reporting LOCK TABLE under a snapshot that the gate has started.
+-- Refusing LOCK TABLE under a snapshot that the gate has started.
 --
 -- Above READ COMMITTED, a transaction that begins with LOCK TABLE sees every write to that table. In a
 -- fenced block, the gate's own query comes first and fixes the snapshot. No statement can avoid that.
--- The gate sees that another transaction has committed since, but not what it wrote. So the commit only
--- warns, unless the setting holdfast.strict_snapshot is on.
+-- The gate cannot see what other transactions have written since, so the commit always fails.
 
 -- A table that this transaction has locked against writers, or null.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_snapshot_locked() RETURNS oid LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off AS $body$
@@ -14,27 +13,9 @@ BEGIN
 END
 $body$;
 
--- Reports whether a transaction has committed that the snapshot hides.
-CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_snapshot_outdated() RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
-DECLARE
-	later bigint := pg_snapshot_xmax(pg_current_snapshot())::text;
-BEGIN
-	IF EXISTS (SELECT FROM pg_snapshot_xip(pg_current_snapshot()) AS id WHERE pg_xact_status(id) = 'committed') THEN
-		RETURN true;
-	END IF;
-	WHILE pg_xact_status(later::text::xid8) <> 'committed' LOOP
-		later := later + 1;
-	END LOOP;
-	RETURN true;
-EXCEPTION WHEN invalid_parameter_value THEN
-	RETURN false; -- the loop has passed the newest transaction
-END
-$body$;
-
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_snapshot_commit() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
 	locked oid := "holdfast".holdfast_guard_snapshot_locked();
-	message text;
 BEGIN
 	IF locked IS NULL THEN
 		RETURN NULL;
@@ -42,17 +23,10 @@ BEGIN
 	-- DDL and TRUNCATE take the same locks. Visible rows that are no older than this transaction are its own.
 	IF NOT EXISTS (SELECT FROM (SELECT xmin FROM pg_class WHERE relpersistence <> 't' UNION ALL SELECT xmin FROM pg_attribute WHERE attrelid = locked
 		UNION ALL SELECT xmin FROM pg_trigger WHERE tgrelid = locked UNION ALL SELECT xmin FROM pg_constraint WHERE locked IN (conrelid, confrelid)) AS o (id)
-		WHERE age(o.id) BETWEEN -1000000 AND 0) AND "holdfast".holdfast_guard_snapshot_outdated() THEN
-		message := format('holdfast: the snapshot of this fenced block is older than its lock on table %s, so it may have missed writes '
-			'that a LOCK TABLE waited for: use READ COMMITTED, or fence the whole job', locked::regclass);
-		IF nullif(current_setting('holdfast.strict_snapshot', true), '')::boolean THEN
-			RAISE EXCEPTION '%', message USING ERRCODE = 'invalid_transaction_state';
-		ELSIF current_setting('synchronous_standby_names') = '' THEN
-			RAISE WARNING '%', message;
-		ELSE
-			-- Clients take any warning of this commit to mean that the standbys have not confirmed it.
-			RAISE LOG '%', message;
-		END IF;
+		WHERE age(o.id) BETWEEN -1000000 AND 0) THEN
+		RAISE EXCEPTION 'holdfast: the snapshot of this fenced block is older than its lock on table %, so it may have missed writes '
+			'that a LOCK TABLE waited for: use READ COMMITTED, or fence the whole job', locked::regclass
+		USING ERRCODE = 'invalid_transaction_state';
 	END IF;
 	RETURN NULL;
 END
