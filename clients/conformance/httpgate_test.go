@@ -82,9 +82,10 @@ func (s *stage) post(url string, token fence.Token, want int) {
 	}
 }
 
-// rivalPosts writes as an earlier holder, and returns its token.
+// rivalPosts arms and writes as an earlier holder, and returns its token.
 func (s *stage) rivalPosts(url string, want int) fence.Token {
 	old := s.rivalHolds()
+	s.post(url+httpgate.ArmPath, old.grant.Token(), http.StatusNoContent)
 	s.post(url, old.grant.Token(), want)
 	old.release()
 	return old.grant.Token()
