@@ -35,6 +35,10 @@ func tokenOf(lock string, number uint64) fence.Token {
 
 func writeMySQL(t *testing.T, db *sql.DB, lock string, number uint64) error {
 	g := must(sqlgate.NewMySQL(t.Context(), db, sqlgate.Config{Lock: lock, Bound: time.Minute, Logger: quiet}))(t)
+	if err := g.Arm(t.Context(), tokenOf(lock, number)); err != nil && fence.KindOf(err) != fence.KindStale {
+		return err
+	}
+	// A stale token goes on, because the write itself must refuse it.
 	return g.Do(t.Context(), tokenOf(lock, number), nil, func(ctx context.Context, tx *sql.Tx) error {
 		_, err := tx.ExecContext(ctx, guardedWrites[lock])
 		return err
