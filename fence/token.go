@@ -33,10 +33,10 @@ func (d Domain) String() string { return hex.EncodeToString(d[:]) }
 func ParseDomain(s string) (Domain, error) {
 	var d Domain
 	if len(s) != 2*len(d) || s != strings.ToLower(s) {
-		return d, fmt.Errorf("%w: domain %q: want %d lower-case hexadecimal digits", ErrMalformed, clip(s), 2*len(d))
+		return d, fmt.Errorf("%w: invalid domain: want %d lower-case hexadecimal digits", ErrMalformed, 2*len(d))
 	}
 	if _, err := hex.Decode(d[:], []byte(s)); err != nil {
-		return Domain{}, fmt.Errorf("%w: domain %q: want %d lower-case hexadecimal digits", ErrMalformed, clip(s), 2*len(d))
+		return Domain{}, fmt.Errorf("%w: invalid domain: want %d lower-case hexadecimal digits", ErrMalformed, 2*len(d))
 	}
 	return d, nil
 }
@@ -203,8 +203,8 @@ func (t Token) appendText(b []byte) []byte {
 // [ErrMalformed].
 func ParseToken(s string) (Token, error) {
 	t, ok := parseToken(s)
-	if !ok {
-		return Token{}, fmt.Errorf("%w: %q is not a fencing token: want NUMBER@DOMAIN.INCARNATION.MODESLOT.LOCK as the lock service printed it", ErrMalformed, clip(s))
+	if !ok { // it may be a bearer token, so it is not quoted
+		return Token{}, fmt.Errorf("%w: the text is not a fencing token: want NUMBER@DOMAIN.INCARNATION.MODESLOT.LOCK as the lock service printed it", ErrMalformed)
 	}
 	if err := t.Validate(); err != nil {
 		return Token{}, err

@@ -25,7 +25,7 @@ func TestBadAddresses(t *testing.T) {
 	for _, c := range []struct{ list, says string }{
 		{"", "is empty"},
 		{"127.0.0.1", "missing port"},
-		{"127.0.0.1:", "port \"\""},
+		{"127.0.0.1:", "no port"},
 		{"127.0.0.1:0", "1 to 65535"},
 		{"127.0.0.1:65536", "1 to 65535"},
 		{"127.0.0.1:http", "1 to 65535"},

@@ -109,7 +109,7 @@ func (o *Options) newMux(endpoints string) (*mux.Mux, error) {
 		err = dial.CheckToken(o.token(), o.TLS != nil || o.TLSNow != nil, list)
 	}
 	if _, malformed := fence.ParseDomain(o.ServiceDomain); err == nil && o.ServiceDomain != "" && malformed != nil {
-		err = fmt.Errorf("the service domain is %.64q: want 32 lower-case hexadecimal digits, as 'holdfast cluster status' shows them", o.ServiceDomain)
+		err = fmt.Errorf("the service domain is invalid: want 32 lower-case hexadecimal digits, as 'holdfast cluster status' shows them")
 	}
 	if err != nil {
 		return nil, invalid("", "%v", err)

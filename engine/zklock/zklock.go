@@ -66,9 +66,10 @@ func newEngine(z Ensemble) (*engine, error) {
 	if len(z.Servers) == 0 {
 		return nil, fmt.Errorf("%w: no ZooKeeper server given: want at least one host:port", holdfast.ErrInvalid)
 	}
-	for _, s := range z.Servers {
-		if _, port, err := net.SplitHostPort(s); err != nil || port == "" {
-			return nil, fmt.Errorf("%w: ZooKeeper server %q: want host:port", holdfast.ErrInvalid, s)
+	for i, s := range z.Servers {
+		// A malformed address may have a password, which later errors would show too.
+		if _, port, err := net.SplitHostPort(s); err != nil || port == "" || strings.Trim(port, "0123456789") != "" || strings.Contains(s, "@") {
+			return nil, fmt.Errorf("%w: ZooKeeper server %d is invalid: want host:port", holdfast.ErrInvalid, i+1)
 		}
 	}
 	if e.root == "" {

@@ -141,10 +141,10 @@ type URLOptions struct {
 func URL(address string, o URLOptions) (KeySource, error) {
 	u, err := url.Parse(address)
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
-		return nil, fmt.Errorf("%w: key URL is %q: want https://HOST:PORT of the lock service", fence.ErrMalformed, address)
+		return nil, fmt.Errorf("%w: key URL is invalid: want https://HOST:PORT of the lock service", fence.ErrMalformed)
 	}
 	if u.Scheme == "http" && !o.Insecure && !thisMachine(u.Hostname()) {
-		return nil, fmt.Errorf("%w: key URL %q is insecure: want https, or the key set in a file", fence.ErrMalformed, address)
+		return nil, fmt.Errorf("%w: key URL of %q is insecure: want https, or the key set in a file", fence.ErrMalformed, u.Host)
 	}
 	if o.Refresh < 0 || o.Keep < 0 {
 		return nil, fmt.Errorf("%w: Refresh %v and Keep %v: want more than 0, or 0 for the default", fence.ErrMalformed, o.Refresh, o.Keep)
@@ -175,7 +175,7 @@ func URL(address string, o URLOptions) (KeySource, error) {
 		}
 		defer resp.Body.Close()
 		if resp.StatusCode != http.StatusOK {
-			return nil, fmt.Errorf("%s from %s", resp.Status, u)
+			return nil, fmt.Errorf("%s from %s", resp.Status, u.Redacted())
 		}
 		return readSet(resp.Body)
 	}}, nil

@@ -177,13 +177,13 @@ func (g *Remote) Move(ctx context.Context, m fence.Move) error {
 	}
 	defer resp.Body.Close()
 	if err := confirmed(resp); err != nil {
-		return fmt.Errorf("gate %s: not moved at %s: %w", g.guard.Gate, g.control, err)
+		return fmt.Errorf("gate %s: not moved at %s: %w", g.guard.Gate, g.control.Redacted(), err)
 	}
 	return nil
 }
 
 func (g *Remote) operate(ctx context.Context, method string, body []byte) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, method, g.control+"?"+url.Values{"lock": {g.guard.Lock}}.Encode(), bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, method, g.control.String()+"?"+url.Values{"lock": {g.guard.Lock}}.Encode(), bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
@@ -198,7 +198,7 @@ func (g *Remote) operate(ctx context.Context, method string, body []byte) (*http
 	if resp.StatusCode >= http.StatusMultipleChoices {
 		defer resp.Body.Close()
 		text, _ := io.ReadAll(io.LimitReader(resp.Body, 200))
-		err := fmt.Errorf("gate %s: %s from %s: %q: is httpgate.Control served there?", g.guard.Gate, resp.Status, g.control, text)
+		err := fmt.Errorf("gate %s: %s from %s: %q: is httpgate.Control served there?", g.guard.Gate, resp.Status, g.control.Redacted(), text)
 		if resp.StatusCode == http.StatusNotFound {
 			err = fmt.Errorf("%w: %w", ErrNoGate, err)
 		}

@@ -75,7 +75,7 @@ type Proxy struct {
 func NewProxy(c ProxyConfig) (*Proxy, error) {
 	u, err := url.Parse(c.Upstream)
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || u.RawQuery != "" || u.Fragment != "" || u.User != nil {
-		return nil, fmt.Errorf("%w: httpgate: Upstream is %q: want http://HOST:PORT or https://HOST, with an optional path", fence.ErrMalformed, c.Upstream)
+		return nil, fmt.Errorf("%w: httpgate: Upstream is invalid: want http://HOST:PORT or https://HOST, with an optional path and no query or credentials", fence.ErrMalformed)
 	}
 	if c.MaxRequest < time.Millisecond || c.MaxRequest > door.MaxBound {
 		return nil, fmt.Errorf("%w: httpgate: MaxRequest is %v: want 1ms – %v, the upstream's maximum processing time", fence.ErrMalformed, c.MaxRequest, door.MaxBound)

@@ -18,6 +18,7 @@ const secretAdvice = "want the path of a file, not the secret itself"
 
 var (
 	firstDirectory = lazyregexp.New(`^[/\\]*[^/\\]+[/\\]`)
+	fileName       = lazyregexp.New(`^[^@=\n]*\.[A-Za-z]{2,4}$`)
 	expandable     = lazyregexp.New(`^(~|\$[A-Z_][A-Z0-9_]*|\$\{\w+\})[/\\]`)
 )
 
@@ -43,4 +44,12 @@ func HideSecretPath(err error) error {
 		return fmt.Errorf("%w: %s", &fs.PathError{Op: e.Op, Path: NotShown, Err: e.Err}, secretAdvice)
 	}
 	return err
+}
+
+// RefuseSecretAsPath refuses the path of a TLS file if [MayBeSecret], unless it has an extension.
+func RefuseSecretAsPath(path string) error {
+	if !MayBeSecret(path) || fileName().MatchString(Clean(path)) {
+		return nil
+	}
+	return HideSecretPath(&fs.PathError{Op: "open", Path: path, Err: fs.ErrNotExist})
 }

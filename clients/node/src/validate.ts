@@ -1,4 +1,3 @@
-import { inspect } from "node:util";
 import { InvalidError } from "./errors.js";
 
 const maxLockNameBytes = 512;
@@ -7,9 +6,14 @@ const forbiddenInLockName = /[\p{Cc}\p{Cs}\p{Cf}\p{Zl}\p{Zp}\p{Default_Ignorable
 
 /** Returns the error for an argument that is not what `want` describes. */
 export function invalid(name: string, value: unknown, want: string): InvalidError {
-  // The properties of an object could be credentials.
-  const shown = inspect(value, { depth: -1, maxStringLength: 80, breakLength: Infinity });
-  return new InvalidError(`${name} is ${shown}: want ${want}`);
+  return new InvalidError(`${name} is ${describe(value)}: want ${want}`);
+}
+
+/** Names only the type of a value that could be a secret in the wrong place. */
+function describe(value: unknown): string {
+  if (value === null || ["undefined", "boolean", "number"].includes(typeof value)) return `${value as number}`;
+  if (value === "") return "empty";
+  return typeof value === "object" ? `of type ${value.constructor?.name ?? "Object"}` : `a ${typeof value}`;
 }
 
 /** Refuses unknown options, so that a misspelled one is not silently ignored. */

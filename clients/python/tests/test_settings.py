@@ -43,7 +43,7 @@ def test_address_spellings(monkeypatch, text, parsed):
         ({"servers": "a:70000"}, "1 to 65535"),
         ({"servers": "redis://a:1"}, "unknown scheme"),
         ({"servers": "http://a:1/v1"}, "a path"),
-        ({"servers": "http://ann:secret@a:1"}, r"'http://\.\.\.@a:1'"),
+        ({"servers": "http://ann:secret@a:1"}, "has credentials"),
         ({"servers": "http://a:1,https://b:1"}, "mixes"),
         ({"servers": ["a:1", "a:1"]}, "twice"),
         ({"servers": ""}, "0 addresses"),

@@ -57,6 +57,11 @@ func TLS(f tlsfiles.Files, transport input.Transport, names Names, log *slog.Log
 	case (f.Cert == "") != (f.Key == ""):
 		return nil, fmt.Errorf("%s and %s must be set together", names.Cert, names.Key)
 	}
+	for _, file := range []struct{ name, path string }{{names.CA, f.CA}, {names.Cert, f.Cert}, {names.Key, f.Key}} {
+		if err := input.RefuseSecretAsPath(file.path); err != nil && file.path != tlsfiles.SystemCA {
+			return nil, fmt.Errorf("%s: %w", file.name, err)
+		}
+	}
 	set, err := tlsfiles.Open(f, tlsfiles.Options{Role: tlsfiles.Client, Logger: log})
 	if err != nil {
 		return nil, err

@@ -32,7 +32,7 @@ export function tokenOf(fenced: Fenced): { token: string; lock: string } {
   const token = typeof fenced === "string" ? fenced.trim() : fenced.token;
   const escaped = tokenFormat.exec(token)?.[1];
   if (escaped === undefined) {
-    throw new RefusedError("malformed", `${JSON.stringify(token.slice(0, 64))} is not a fencing token: pass it as the lock service issued it`);
+    throw new RefusedError("malformed", "the text is not a fencing token: pass it as the lock service issued it");
   }
   return { token, lock: unescape(escaped) };
 }

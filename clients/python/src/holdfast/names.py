@@ -52,7 +52,7 @@ def order(names: Iterable[str]) -> list[str]:
 def idempotency_key(lock: str, operation: str) -> str:
     """Return the UUID that every holder of `lock` derives for `operation`."""
     if not isinstance(operation, str) or not operation:
-        raise Invalid(f"operation is {operation!r}: want a non-empty str")
+        raise Invalid("operation is empty, or of another type: want a non-empty str")
     text = f"holdfast idempotency 1\n{lock}\n{operation}"
     h = hashlib.sha256(text.encode()).hexdigest()
     return f"{h[:8]}-{h[8:12]}-8{h[13:16]}-8{h[17:20]}-{h[20:32]}"

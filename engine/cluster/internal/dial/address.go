@@ -13,22 +13,23 @@ import (
 // maxEndpoints is how many servers one client may be configured with.
 const maxEndpoints = 64
 
-// ParseEndpoints reads "host:port,host:port,…".
+// maxLabel is the limit of DNS for each part of a name.
+const maxLabel = 63
+
+// ParseEndpoints reads "host:port,host:port,…". Its errors quote no malformed address, because
+// any part of one may be a secret.
 func ParseEndpoints(list string) ([]string, error) {
 	if err := input.RefuseSecrets(list); err != nil {
 		return nil, err
 	}
 	var endpoints []string
-	for part := range strings.SplitSeq(list, ",") {
+	for i, part := range strings.Split(list, ",") {
 		addr := strings.TrimSpace(part)
-		if addr == "" {
-			return nil, fmt.Errorf("server address %q is empty, or has an empty part: want host:port, or several separated by commas, for example 127.0.0.1:7433", list)
-		}
 		if err := CheckEndpoint(addr); err != nil {
-			return nil, fmt.Errorf("server address %q of %q: %v: want host:port, or several separated by commas, for example 127.0.0.1:7433", addr, list, err)
+			return nil, fmt.Errorf("server address %d: %v: want host:port, or several separated by commas, for example 127.0.0.1:7433", i+1, err)
 		}
 		if slices.Contains(endpoints, addr) {
-			return nil, fmt.Errorf("server address %q is listed twice in %q", addr, list)
+			return nil, fmt.Errorf("server address %q is listed twice", addr)
 		}
 		endpoints = append(endpoints, addr)
 	}
@@ -44,7 +45,7 @@ func CheckEndpoint(addr string) error {
 		return fmt.Errorf("is empty")
 	}
 	if scheme, _, ok := strings.Cut(addr, "://"); ok {
-		return fmt.Errorf("has the scheme %q", scheme)
+		return fmt.Errorf("has the scheme %.12q", scheme)
 	}
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -59,8 +60,13 @@ func CheckEndpoint(addr string) error {
 	if strings.ContainsAny(host, "/@?# \t\r\n") {
 		return fmt.Errorf("has invalid characters in the host name")
 	}
+	for label := range strings.SplitSeq(host, ".") {
+		if len(label) > maxLabel {
+			return fmt.Errorf("is too long for a host name, and may be a token")
+		}
+	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		return fmt.Errorf("has port %q, not a number from 1 to 65535", port)
+		return fmt.Errorf("has no port from 1 to 65535")
 	}
 	return nil
 }

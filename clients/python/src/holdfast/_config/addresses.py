@@ -46,13 +46,13 @@ def parse(
     """Return the addresses, and whether their scheme asks for TLS, if it says."""
     addresses: list[Address] = []
     schemes: set[bool] = set()
-    for item in _split(setting, servers):
+    for number, item in enumerate(_split(setting, servers), 1):
         try:
             address, tls = _parse_one(item)
         except ValueError as error:
-            shown = re.sub(r"(^|(?<=://))[^/]*@", "...@", item)[:120]
+            # Any part of a malformed address may be a password.
             raise Invalid(
-                f"{setting}: the address {shown!r} {error}: "
+                f"{setting}: address {number} {error}: "
                 "want host:port, such as 127.0.0.1:7433"
             ) from None
         if address in addresses:
@@ -88,6 +88,9 @@ def _split(setting: str, servers: str | Sequence[str]) -> list[str]:
             f"{setting} has a PostgreSQL address: to keep the locks in that database, "
             "pass it as Client(engine=...)"
         )
+    # This comes before the split, because a password may contain a separator.
+    if "@" in servers:
+        raise Invalid(f"{setting}: an address has credentials: want host:port only")
     text = clean(servers)
     is_ipv6 = re.fullmatch(r"\[[0-9a-fA-F.]*:[0-9a-fA-F.]*:[0-9a-fA-F:.]*\]", text)
     if text.startswith("[") and text.endswith("]") and not is_ipv6:

@@ -26,6 +26,9 @@ class Contents(NamedTuple):
     ca: str
     cert_and_key: str
 
+    def __repr__(self) -> str:
+        return "<credentials>"
+
 
 @dataclass(frozen=True)
 class CredentialFiles:

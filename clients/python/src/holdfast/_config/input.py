@@ -7,6 +7,7 @@ import re
 import textwrap
 import unicodedata
 
+from .._runtime.values import describe
 from ..errors import Invalid
 
 StrPath = str | os.PathLike[str]
@@ -18,6 +19,7 @@ _MAX_FILE_BYTES = 1 << 20
 _VARIABLE = re.compile(r"\$(?:([A-Za-z_]\w*)|\{([A-Za-z_]\w*)\})")
 _FIRST_DIRECTORY = re.compile(r"[/\\]*[^/\\]+[/\\]")
 _EXPANDABLE = re.compile(r"(~|\$[A-Z_][A-Z0-9_]*|\$\{\w+\})[/\\]")
+_FILE_NAME = re.compile(r"[^@=\n]*\.[A-Za-z]{2,4}")
 _SECRET_ADVICE = "want the path of a file, not the secret itself"
 _PEM_BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \1-----", re.S)
 
@@ -96,10 +98,12 @@ def _expand_path(setting: str, written: StrPath, secret: bool) -> str:
 class SettingFile:
     """A file that a setting names, and that may be replaced at any time.
 
-    With `secret`, errors do not show a path that may be the file's content instead.
+    Errors do not show a path that may be a secret instead. Without `secret`, a name
+    with an extension counts as a path.
     """
 
     def __init__(self, setting: str, path: StrPath, *, secret: bool = False) -> None:
+        secret = secret or not _FILE_NAME.fullmatch(clean(str(path)))
         expanded = _expand_path(setting, path, secret)
         self._setting = setting
         self._path = _absolute(expanded)
@@ -170,6 +174,6 @@ class SettingFile:
 def check_function(name: str, function: object) -> None:
     """Raise `Invalid` unless calling `function` runs its body."""
     if not callable(function):
-        raise Invalid(f"{name} is {function!r:.80}: want a function")
+        raise Invalid(f"{name} is {describe(function)}: want a function")
     if inspect.iscoroutinefunction(function):
         raise Invalid(f"{name} is async and would not be awaited: want a plain def")

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from datetime import timedelta
 
 from ..errors import Invalid
+from .values import describe
 
 Duration = float | timedelta
 
@@ -35,10 +36,12 @@ def seconds(name: str, value: Duration, least: float, most: float) -> float:
     if isinstance(value, timedelta):
         value = value.total_seconds()
     if isinstance(value, bool) or not isinstance(value, (int, float)):
-        raise Invalid(f"{name} is {value!r}: want seconds or a timedelta")
+        raise Invalid(f"{name} is {describe(value)}: want seconds or a timedelta")
     if not least <= value <= most:
         limit = "or more" if most == float("inf") else f"to {most:.0f}"
-        raise Invalid(f"{name} is {value!r}: want seconds from {least:g} {limit}")
+        raise Invalid(
+            f"{name} is {describe(value)}: want seconds from {least:g} {limit}"
+        )
     return float(value)
 
 

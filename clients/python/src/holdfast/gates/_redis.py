@@ -115,13 +115,13 @@ class RedisGate:
         """Return the keys that the script must declare."""
         own = [self._record, self._record + ":done"]
         keys: list[Word] = [*own]
-        for command in commands:
+        for number, command in enumerate(commands, 1):
             try:
                 found = _ask(connection, "COMMAND", "GETKEYS", *command)
             except redis.ResponseError as error:
-                raise Invalid(f"{command!r:.80} cannot be guarded: {error}") from error
+                raise Invalid(f"command {number} cannot be guarded: {error}") from error
             if any(_text(key) in own for key in found):
-                raise Invalid(f"{command!r:.80} names the gate's own key")
+                raise Invalid(f"command {number} names the gate's own key")
             keys += found
         return keys
 

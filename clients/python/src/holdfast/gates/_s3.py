@@ -8,6 +8,7 @@ from botocore import exceptions
 from botocore.exceptions import BotoCoreError, ClientError, ParamValidationError
 
 from .._arming.attempt import Obstacle, Setback, by_kind
+from .._runtime.values import describe
 from ..errors import Invalid, OutcomeUnknown, Refused
 from . import _record
 from ._fence import (
@@ -67,7 +68,7 @@ class S3Gate:
         shared: bool = False,
     ) -> None:
         if not hasattr(client, "put_object") or not hasattr(client, "get_object"):
-            raise Invalid(f"client is {client!r:.80}: want boto3.client('s3')")
+            raise Invalid(f"client is {describe(client)}: want boto3.client('s3')")
         _support_if_match(client)
         self._client = client
         self._object = {"Bucket": bucket, "Key": key}

@@ -5,6 +5,7 @@ from typing import Any, TypeVar
 
 from ..._grant import LockSet
 from ..._runtime.time import Duration
+from ..._runtime.values import describe
 from ...errors import Invalid
 from .._fence import Holder, token_of
 from .._sql import blocking
@@ -45,7 +46,7 @@ class MySQLGate(SQLGate):
         pool_wait: Duration | None = None,
     ) -> None:
         if schema is not None and not (isinstance(schema, str) and schema):
-            raise Invalid(f"schema is {schema!r:.80}: want the name of a database")
+            raise Invalid(f"schema is {describe(schema)}: want the name of a database")
         super().__init__(MYSQL, connect, pool_wait)
         self._procedures = procedures.Procedures(schema)
         if self._source.engine:

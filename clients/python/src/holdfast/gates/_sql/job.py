@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Generic, Protocol, TypeVar
 
 from ..._grant import LockSet, Member
+from ..._runtime.values import describe
 from ...errors import HoldfastError, Invalid, OutcomeUnknown, Refused
 from .._fence import Holder, note_refusal, noting_refusal, token_of
 from . import blocking, routers
@@ -56,7 +57,7 @@ class Job(Generic[C]):
         trust_proxy: bool,
     ) -> None:
         if not isinstance(trust_proxy, bool):
-            raise Invalid(f"trust_proxy is {trust_proxy!r:.80}: want True or False")
+            raise Invalid(f"trust_proxy is {describe(trust_proxy)}: want True or False")
         self._source = source
         self._connection = connection
         self._holders = holders_of(grant)

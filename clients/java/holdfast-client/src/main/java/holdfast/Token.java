@@ -72,7 +72,7 @@ public final class Token {
     } catch (IllegalArgumentException e) {
       cause = e;
     }
-    throw new RefusedException("malformed", Checks.quote(text) + " is not a fencing token", cause);
+    throw new RefusedException("malformed", "the text is not a fencing token", cause);
   }
 
   /**

@@ -94,6 +94,40 @@ class ArgumentsTest extends ClientFixture {
     }
   }
 
+  @ParameterizedTest
+  @ValueSource(
+      strings = {
+        "postgres://ann:s3cr3t@db/shop",
+        "redis://db:1/s3cr3t",
+        "ann:s3cr3t",
+        "s3cr3t0123456789012345678901234567890123456789012345678901234567",
+        "-----BEGIN PRIVATE KEY-----\ns3cr3t/x=\n-----END PRIVATE KEY-----"
+      })
+  void secretInTheWrongPlaceIsNeverShown(String secret) {
+    Map<String, String> key =
+        Map.of("HOLDFAST_CA", "system", "HOLDFAST_CERT", "/dev/null", "HOLDFAST_KEY", secret);
+    List<Executable> calls =
+        List.of(
+            () -> builder().servers(secret).build(),
+            () -> builder().label(secret + "\n").build(),
+            builder().environment(key)::build,
+            builder().environment(Map.of("HOLDFAST_CA", secret))::build,
+            builder().environment(Map.of("HOLDFAST_SERVICE_DOMAIN", secret))::build,
+            () -> Token.parse(secret));
+    for (Executable call : calls) {
+      for (Throwable e = assertThrows(HoldfastException.class, call); e != null; e = e.getCause()) {
+        assertFalse(e.toString().contains("s3cr3t"), e.toString());
+      }
+    }
+  }
+
+  @Test
+  void unarmedRefusalSaysHowToArm() {
+    Executable check = () -> HttpGate.checkHeader("unarmed");
+    String message = assertThrows(RefusedException.class, check).getMessage();
+    assertTrue(message.contains("LockOptions.arm, and read only after"), message);
+  }
+
   @Test
   void mistypedTokenPathIsShown(@TempDir Path directory) {
     assertInvalid("mistyped", builder().authTokenFile(directory.resolve("mistyped/token"))::build);

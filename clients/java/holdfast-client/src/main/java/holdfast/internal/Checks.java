@@ -66,7 +66,7 @@ public final class Checks {
       throw new InvalidException(what + " is longer than " + MAX_LABEL_BYTES + " bytes");
     }
     if (text.chars().anyMatch(Character::isISOControl)) {
-      throw new InvalidException(what + " " + quote(text) + " has a control character");
+      throw new InvalidException(what + " has a control character");
     }
     return text;
   }
@@ -74,7 +74,7 @@ public final class Checks {
   /** Encodes text, and refuses a lone surrogate, which Java would turn into a question mark. */
   public static byte[] utf8(String what, String text) {
     if (!UTF_8.newEncoder().canEncode(requireNonNull(text, what))) {
-      throw new InvalidException(what + " " + quote(text) + " is not valid Unicode");
+      throw new InvalidException(what + " is not valid Unicode");
     }
     return text.getBytes(UTF_8);
   }

@@ -4,7 +4,6 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.Objects.requireNonNull;
 
 import holdfast.InvalidException;
-import holdfast.internal.Checks;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.UncheckedIOException;
@@ -19,9 +18,7 @@ final class InstallScript {
     // The name also appears in string literals and function bodies, where quoting is not enough.
     if (!requireNonNull(schema, "schema").matches("[a-z_][a-z0-9_]{0,62}")) {
       throw new InvalidException(
-          "schema "
-              + Checks.quote(schema)
-              + " must have 1 to 63 of the characters a-z, 0-9 and _, and not start with a digit");
+          "schema must have 1 to 63 of the characters a-z, 0-9 and _, and not start with a digit");
     }
     return read("postgresql.sql").replace("\"holdfast\"", '"' + schema + '"');
   }

@@ -7,6 +7,7 @@ import java.security.GeneralSecurityException;
 import java.security.KeyStore;
 import java.security.cert.Certificate;
 import java.util.List;
+import java.util.regex.Pattern;
 import javax.net.ssl.KeyManager;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
@@ -17,6 +18,9 @@ import org.jspecify.annotations.Nullable;
 
 /** Where a client's token and TLS settings come from. */
 public final class CredentialFiles {
+  // Errors show such a path of a TLS file even if it does not exist.
+  private static final Pattern FILE_NAME = Pattern.compile("[^@=\\n]*\\.[A-Za-z]{2,4}");
+
   private final @Nullable SettingFile token;
   private final @Nullable SSLContext context;
   private final @Nullable SettingFile ca;
@@ -76,7 +80,10 @@ public final class CredentialFiles {
   }
 
   private static @Nullable SettingFile variable(Input input, String name) {
-    return input.get(name).isEmpty() ? null : new SettingFile(name, input.path(name));
+    if (FILE_NAME.matcher(Input.clean(input.get(name))).matches()) {
+      return new SettingFile(name, input.path(name));
+    }
+    return secretVariable(input, name);
   }
 
   private static @Nullable SettingFile secretVariable(Input input, String name) {

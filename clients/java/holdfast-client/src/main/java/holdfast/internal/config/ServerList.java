@@ -1,7 +1,6 @@
 package holdfast.internal.config;
 
 import holdfast.InvalidException;
-import holdfast.internal.Checks;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Locale;
@@ -38,7 +37,7 @@ record ServerList(List<Address> addresses, boolean http, boolean https) {
     for (String item : split(written)) {
       int end = item.indexOf("://");
       String scheme = end < 0 ? "" : item.substring(0, end).toLowerCase(Locale.ROOT);
-      Address address = parseOne(setting, item, scheme, end < 0 ? item : item.substring(end + 3));
+      Address address = parseOne(setting, scheme, end < 0 ? item : item.substring(end + 3));
       if (addresses.contains(address)) {
         throw new InvalidException(setting + " lists " + address + " twice");
       }
@@ -65,7 +64,7 @@ record ServerList(List<Address> addresses, boolean http, boolean https) {
     return SEPARATOR.splitAsStream(text).map(Input::clean).filter(item -> !item.isEmpty()).toList();
   }
 
-  private static Address parseOne(String setting, String item, String scheme, String rest) {
+  private static Address parseOne(String setting, String scheme, String rest) {
     String hostPort = rest.replaceFirst("/+$", "");
     try {
       if (!SCHEMES.contains(scheme)) {
@@ -76,12 +75,9 @@ record ServerList(List<Address> addresses, boolean http, boolean https) {
       }
       return Address.parse(hostPort);
     } catch (IllegalArgumentException e) {
-      String shown = item.replaceFirst("\\?.*", "?...");
+      // Any part of a malformed address may be a secret, and the cause may quote it.
       throw new InvalidException(
-          String.format(
-              "%s: the address %s %s: want host:port, such as 127.0.0.1:7433",
-              setting, Checks.quote(shown), e.getMessage()),
-          e);
+          setting + ": an address " + e.getMessage() + ": want host:port, such as 127.0.0.1:7433");
     }
   }
 }

@@ -108,8 +108,7 @@ public record Settings(
   private static String domain(Input input) {
     String domain = Input.clean(input.get("HOLDFAST_SERVICE_DOMAIN")).toLowerCase(Locale.ROOT);
     if (!domain.matches("|(?!0{32})[0-9a-f]{32}")) {
-      throw new InvalidException(
-          "HOLDFAST_SERVICE_DOMAIN is " + Checks.quote(domain) + ": want 32 hexadecimal digits");
+      throw new InvalidException("HOLDFAST_SERVICE_DOMAIN is invalid: want 32 hexadecimal digits");
     }
     return domain;
   }
