@@ -50,8 +50,7 @@ type language struct {
 }
 
 var languages = []language{
-	{rows: []string{"database-sql", "database-sql-pipelined", "pgx"}, prepare: prepareGo, armsItself: true},
-	{rows: []string{"database-sql-tx", "pgx-tx"}, prepare: prepareGo},
+	{rows: []string{"database-sql", "database-sql-pipelined", "pgx", "database-sql-tx", "pgx-tx"}, prepare: prepareGo},
 	{rows: []string{"django", "sqlalchemy", "sqlalchemy-core", "sqlalchemy-async", "asyncpg", "psycopg", "psycopg-async"}, prepare: preparePython, usesOwnConnection: true},
 	{rows: []string{"pg", "postgres3", "postgres4", "drizzle", "drizzle-postgres3", "kysely", "knex", "sequelize", "typeorm", "prisma"}, prepare: prepareNode},
 	{rows: []string{"jdbc"}, prepare: prepareJava},

@@ -15,7 +15,7 @@ import (
 )
 
 var mysqlLanguages = []language{
-	{rows: []string{"mysql-go"}, prepare: prepareGo, armsItself: true},
+	{rows: []string{"mysql-go"}, prepare: prepareGo},
 	{rows: []string{"mysql-django", "mysql-sqlalchemy"}, prepare: preparePython, seesOuterTransaction: true, usesOwnConnection: true},
 	{rows: []string{"mysql2"}, prepare: prepareNode},
 	{rows: []string{"mysql-jdbc"}, prepare: prepareJava, seesOuterTransaction: true},

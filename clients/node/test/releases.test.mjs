@@ -8,9 +8,9 @@ import pg from "pg";
 import { startHttpGate } from "./support/http-gate.mjs";
 import { installOrms, ormDir } from "./support/orms.mjs";
 import { startPostgres } from "./support/postgres.mjs";
-import { packageDir } from "./support/processes.mjs";
+import { packageDir, run } from "./support/processes.mjs";
 import { Project, compiled, continuedProgram, createExampleTables, examplesOf } from "./support/project.mjs";
-import { buildReleasedClient, nameOf, recorded, releasedTree } from "./support/releases.mjs";
+import { buildReleasedClient, nameOf, recorded, releasedBinary, releasedTree } from "./support/releases.mjs";
 import { Server } from "./support/server.mjs";
 
 const [server, postgres] = await Promise.all([Server.start(), startPostgres(), installOrms()]);
@@ -128,3 +128,23 @@ async function requireRefusals(gates, pool, grant) {
   connection.release();
   assert.equal((await pool.query("TABLE holdfast.holdfast_gate_mark")).rowCount, 0);
 }
+
+// Its commit raised the mark, so an unarmed holder could overwrite a late write.
+test("a lock template needs a current gate, and arming", async (t) => {
+  await postgres.pool.query("CREATE TABLE wallet (id int PRIMARY KEY, n int); INSERT INTO wallet VALUES (7, 0)");
+  const guard = ["--schema", "older", "--table", "wallet", "--lock-template", "wallet/{id}"];
+  await run(await releasedBinary(), ["gate", "sql", "install", "--dsn", postgres.url, ...guard]);
+  const client = server.client(t);
+  const gate = new PostgresGate(postgres.pool, { schema: "older" });
+  const pay = (fenced) => gate.transaction(fenced, (tx) => tx.query("UPDATE wallet SET n = n + 1"));
+  await client.withLock("plain", { arm: [gate] }, (grant) => gate.transaction(grant, () => {}));
+  const outdated = { code: "invalid", message: /outdated.*gate sql install/ };
+  await assert.rejects(client.acquire("wallet/7", { arm: [gate] }), outdated);
+  await assert.rejects(client.withLock("wallet/7", pay), outdated);
+
+  await postgres.pool.query(postgresInstallSql({ schema: "older" }));
+  const older = await client.withLock("wallet/7", { arm: [gate] }, (grant) => pay(grant).then(() => grant.token));
+  await assert.rejects(client.withLock("wallet/7", pay), { kind: "unarmed" });
+  await assert.rejects(pay(older), { kind: "stale" });
+  assert.deepEqual((await postgres.pool.query("SELECT n FROM wallet")).rows, [{ n: 1 }]);
+});

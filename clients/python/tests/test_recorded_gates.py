@@ -1,5 +1,7 @@
 """The PostgreSQL gate on the SQL that each release has installed."""
 
+import subprocess
+
 import psycopg
 import pytest
 import releases
@@ -65,3 +67,38 @@ def test_a_gate_is_refused_until_it_is_installed_again(database, client, install
 
     sql(database, PostgresGate.install_sql())
     write_in_each_way(gate, database, client)
+
+
+def test_a_template_needs_a_current_gate_and_arming(database, client):
+    """Its commit raised the mark, so an unarmed holder could overwrite a late write."""
+
+    def pay(grant):
+        with gate.transaction(grant) as cursor:
+            cursor.execute("UPDATE account SET balance = balance + 1 WHERE id = 7")
+
+    def kind_of_refusal(token):
+        with pytest.raises(holdfast.Refused) as caught:
+            pay(token)
+        return caught.value.kind
+
+    guard = ("--table", "account", "--lock-template", "account/{id}")
+    command = [releases.binary(), "gate", "sql", "install", "--dsn", database, *guard]
+    subprocess.run(command, check=True, capture_output=True)
+    gate = PostgresGate(new_engine(database))
+    with client.lock("plain", arm=[gate]) as grant, gate.transaction(grant):
+        pass
+    with client.lock("account/7") as grant:
+        for use in (gate.arm, pay):
+            with pytest.raises(holdfast.Invalid, match="gate sql install"):
+                use(grant)
+
+    sql(database, PostgresGate.install_sql())
+    with client.lock("account/7", arm=[gate]) as older:
+        pay(older)
+    with client.lock("account/7") as grant:
+        assert kind_of_refusal(grant) == "unarmed"
+        assert kind_of_refusal(older.token) == "stale"
+        assert kind_of_refusal(grant) == "unarmed"
+        gate.arm(grant)
+        pay(grant)
+    assert sql(database, "SELECT balance FROM account WHERE id = 7") == [102]

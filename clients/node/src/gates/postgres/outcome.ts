@@ -112,6 +112,19 @@ export class Outcome {
     return new RefusedError("aborted", message, { lock, cause: error });
   }
 
+  /** An unarmed token still proves that the grants of lower ones have ended. It has written nothing, so a failure here is harmless. */
+  async announceTokens(): Promise<void> {
+    for (const [{ statements }, tokens] of this.#tokens) {
+      for (const token of new Set(tokens)) {
+        try {
+          await this.#database.inquire(statements.announce(token));
+        } catch (error) {
+          if (sqlState(error) === "") return; // The database cannot be reached.
+        }
+      }
+    }
+  }
+
   endedEarly(cause?: unknown): InvalidError {
     const message = "the transaction ended early: the callback must not commit or roll back, and the transaction function must await it";
     return new InvalidError(message, { lock: this.#lock, cause });
