@@ -52,12 +52,6 @@ var sessionCases = []testCase{
 		name: "table lock after another's write", databases: []string{serializable, replicatedSerial},
 		steps:     []step{guarded("a"), pause, statement("LOCK TABLE plain")},
 		meanwhile: func(t *trial) { must(t.db.admin.Exec(`INSERT INTO plain VALUES ('b')`))(t) },
-		want:      committed("a b"),
-	},
-	{
-		name: "table lock with strict snapshots", databases: []string{serializable},
-		steps:     []step{statement("SET LOCAL holdfast.strict_snapshot = on"), guarded("a"), pause, statement("LOCK TABLE plain")},
-		meanwhile: func(t *trial) { must(t.db.admin.Exec(`INSERT INTO plain VALUES ('b')`))(t) },
 		want:      outcome{kinds: []string{"other"}, mentions: "LOCK TABLE", rows: "b"},
 	},
 	{name: "local role", steps: []step{guarded("a"), becomeTenant, plain("b")}, want: committed("a b")},

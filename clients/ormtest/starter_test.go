@@ -8,12 +8,11 @@ import "slices"
 // a gate, so a current holder gets what the plain driver does.
 func starterCases(all []testCase) []testCase {
 	asDriver := map[string]outcome{
-		"caught failed statement":          committed(""),
-		"block rolls back":                 committed(""),
-		"block replaces its transaction":   committed("b"),
-		"block commits":                    committed("a b"),
-		"nothing stays in the session":     committed("a"),
-		"table lock after another's write": committed("a b"),
+		"caught failed statement":        committed(""),
+		"block rolls back":               committed(""),
+		"block replaces its transaction": committed("b"),
+		"block commits":                  committed("a b"),
+		"nothing stays in the session":   committed("a"),
 		// Only a transaction that carries its token, behind the pooler, knows that it was aborted.
 		"terminated session": fails("", "aborted", "other"),
 	}

@@ -2,6 +2,7 @@ package holdfast.jdbc;
 
 import holdfast.InvalidException;
 import holdfast.RefusedException;
+import holdfast.Token;
 import holdfast.internal.UnsafeGate;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
@@ -12,6 +13,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import org.jspecify.annotations.Nullable;
 
@@ -25,6 +27,7 @@ final class GateSql {
 
   private static final int CALL_TIMEOUT_SECONDS = 10;
   private static final int QUERY_TIMEOUT_SECONDS = 3;
+  private static final int MAX_PLAIN_LOCKS = 10_000;
 
   // The process and the start time tell equal transaction IDs of different servers apart.
   private static final String TRANSACTION_KEY =
@@ -47,6 +50,18 @@ final class GateSql {
         WHERE p.pronamespace = n.oid AND p.proname = 'holdfast_fence')::text
       FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
       WHERE n.nspname = ?::name AND c.relname = 'holdfast_gate'""";
+
+  // Only a gate whose lock templates accept unarmed tokens has this function.
+  private static final String HAS_OLD_TEMPLATES =
+      """
+      SELECT p.proname FROM pg_catalog.pg_proc AS p
+        JOIN pg_catalog.pg_namespace AS n ON n.oid = p.pronamespace
+      WHERE n.nspname = ?::name AND p.proname = 'holdfast_guard_unpinned'""";
+
+  private static final String IS_TEMPLATED =
+      """
+      SELECT p.lock FROM {schema}.holdfast_guard_parse(?::text) AS p
+      WHERE {schema}.holdfast_guard_templated(p.lock)""";
 
   // Tokens contain no spaces.
   private static final String FENCE_CALL =
@@ -117,7 +132,9 @@ final class GateSql {
   private final String schema;
   private final String quotedSchema;
   private final Map<String, String> statements = new ConcurrentHashMap<>(); // by template
+  private final Set<String> plainLocks = ConcurrentHashMap.newKeySet(); // they fit no template
   private volatile boolean isKnownCurrent;
+  private volatile boolean mayHaveOldTemplates = true;
 
   GateSql(String schema) {
     this.schema = schema;
@@ -137,7 +154,44 @@ final class GateSql {
       throw UnsafeGate.refusal(
           "the gate in schema " + quotedSchema + " is outdated: run holdfast gate sql install");
     }
+    mayHaveOldTemplates = true;
+    plainLocks.clear();
     isKnownCurrent = hasFence != null;
+  }
+
+  /** Refuses a lock that fits a template of a gate from before release 0.14.0. */
+  private void refuseOldTemplate(Connection connection, String token) throws SQLException {
+    if (!mayHaveOldTemplates) {
+      return;
+    }
+    String lock = Token.parse(token).lock();
+    if (plainLocks.contains(lock)) {
+      return;
+    }
+    if (queryText(connection, HAS_OLD_TEMPLATES, schema) == null) {
+      mayHaveOldTemplates = false;
+      return;
+    }
+    if (queryText(connection, IS_TEMPLATED, token) != null) {
+      throw UnsafeGate.refusal(
+          "the gate in schema "
+              + quotedSchema
+              + " is outdated, and its lock templates accept unarmed tokens: make every holder"
+              + " arm, and run holdfast gate sql install");
+    }
+    if (plainLocks.size() > MAX_PLAIN_LOCKS) {
+      plainLocks.clear();
+    }
+    plainLocks.add(lock);
+  }
+
+  /** Makes every lower token stale, without arming this one. Use autocommit. */
+  void announce(Connection connection, String token) throws SQLException {
+    String announce = "SELECT {schema}.holdfast_guard_announce(?::text)";
+    try (PreparedStatement query = prepare(connection, announce, token)) {
+      query.setQueryTimeout(QUERY_TIMEOUT_SECONDS);
+      query.execute();
+    }
   }
 
   /**
@@ -148,6 +202,7 @@ final class GateSql {
   boolean arm(Connection connection, String token) throws SQLException {
     requireCurrent(connection);
     try {
+      refuseOldTemplate(connection, token);
       return callWithoutWarning(connection, "CALL {schema}.holdfast_arm(?::text, '1 s')", token)
           || awaitStandbys(connection, token);
     } catch (SQLException e) {
@@ -181,6 +236,9 @@ final class GateSql {
   /** Adds tokens to a transaction that a successor may end. */
   TransactionInfo fence(Connection connection, List<String> tokens, @Nullable Duration idleLimit)
       throws SQLException {
+    for (String token : tokens) {
+      refuseOldTemplate(connection, token);
+    }
     try (PreparedStatement query =
             prepare(connection, FENCE, String.join(" ", tokens), null, interval(idleLimit));
         ResultSet row = query.executeQuery()) {

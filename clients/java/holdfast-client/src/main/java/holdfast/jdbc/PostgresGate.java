@@ -100,6 +100,17 @@ public final class PostgresGate extends JdbcGate implements Gate {
   }
 
   @Override
+  void announce(Held held, RefusedException refusal) {
+    try (BorrowedConnection borrowed = borrowForStatements()) {
+      for (Grant grant : grantsOf(held)) {
+        sql.announce(borrowed.connection(), grant.token());
+      }
+    } catch (SQLException | HoldfastException e) {
+      refusal.addSuppressed(e); // the token has written nothing, so safety does not depend on this
+    }
+  }
+
+  @Override
   void raiseMark(Connection connection, Grant grant) throws SQLException {
     if (!sql.arm(connection, grant.token())) {
       throw new OutcomeUnknownException("the standbys have not confirmed that the gate is armed");

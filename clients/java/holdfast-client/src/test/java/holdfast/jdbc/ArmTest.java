@@ -161,6 +161,33 @@ class ArmTest extends GateFixture {
     assertEquals(List.of("new"), database.execute("TABLE audit"));
   }
 
+  // Its commit raised the mark, so an unarmed holder could overwrite a late write.
+  @Test
+  void lockTemplateNeedsACurrentGateAndArming() throws Exception {
+    database.execute("CREATE TABLE wallet (id text PRIMARY KEY)");
+    String template = TestServer.uniqueName() + "/{id}";
+    String wallet = template.replace("{id}", "7");
+    ProcessBuilder install = new ProcessBuilder(Releases.lastBinary(), "gate", "sql", "install");
+    install.command().addAll(List.of("--dsn", database.dsn(), "--schema", "older"));
+    install.command().addAll(List.of("--table", "wallet", "--lock-template", template));
+    install.redirectErrorStream(true).redirectOutput(ProcessBuilder.Redirect.DISCARD);
+    assertEquals(0, install.start().waitFor());
+    PostgresGate older = new PostgresGate(pool, "older").withPoolWait(TestServer.PATIENCE);
+    acquire(older).close();
+    try (Grant grant = client.acquire(wallet)) {
+      assertMentions("outdated", assertThrows(InvalidException.class, () -> older.arm(grant)));
+      assertThrows(InvalidException.class, () -> older.transaction(grant, c -> audit(c, "old")));
+
+      database.execute(PostgresGate.installSql("older"));
+      assertRefused("unarmed", () -> older.transaction(grant, c -> audit(c, "unarmed")));
+      String announced = "SELECT token FROM older.holdfast_gate_intent WHERE lock LIKE '%/7'";
+      assertEquals(List.of(grant.token()), database.execute(announced));
+      older.arm(grant);
+      older.transaction(grant, c -> audit(c, "armed"));
+    }
+    assertEquals(List.of("armed"), database.execute("TABLE audit"));
+  }
+
   @Test
   void badArgumentsFailAtOnce() {
     assertThrows(NullPointerException.class, () -> new PostgresGate(null));
