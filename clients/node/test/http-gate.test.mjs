@@ -79,6 +79,7 @@ test("a missing gate and a missing response are told apart", async (t) => {
   const absent = new HttpGate(`http://${await unusedAddress()}`);
   await assert.rejects(client.acquire("faults", { arm: [absent], waitMs: 0 }), { code: "unavailable", message: /ECONNREFUSED/ });
   await client.withLock("faults", { waitMs: 0 }, async (grant) => {
+    await new HttpGate(url).arm(grant);
     await assert.rejects(absent.fetch(grant, "/", post), { code: "unavailable" });
     for (const base of [url, upstream]) await assert.rejects(new HttpGate(base).fetch(grant, "/cut", post), { code: "outcome-unknown" });
   });
