@@ -216,7 +216,7 @@ func TestBadRequestsChangeNothing(t *testing.T) {
 		{"client x", "--server", exit.Usage, remove("a")},
 		{"client x", "ca.key: no such file", exit.Failure, remove("ca/ca.key")},
 		{"client x", "not the unencrypted key", exit.Failure, put("ca/ca.key", foreign["ca/ca.key"])},
-		{"client x", "holdfast.yaml: yaml", exit.Failure, put("a/"+configFile, "a: [")},
+		{"client x", "holdfast.yaml: line 1: a bracket", exit.Failure, put("a/"+configFile, "a: [")},
 		{"client x", "another command", exit.Failure, func(d testDir) {
 			held := must(openClusterDir(d.root))(d.t)
 			d.t.Cleanup(func() { _ = held.lock.Close() })

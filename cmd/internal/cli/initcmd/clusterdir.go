@@ -15,6 +15,7 @@ import (
 
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/internal/input"
+	"holdfast/internal/input/yamlfile"
 	"holdfast/internal/platform"
 )
 
@@ -100,14 +101,10 @@ func readMemberConfig(dir string) (c memberConfig, err error) {
 	if err != nil {
 		return c, err
 	}
-	var doc yaml.Node
-	if err := yaml.Unmarshal([]byte(text), &doc); err != nil {
+	c.dir = dir
+	if c.settings, err = yamlfile.Settings(text); err != nil {
 		return c, err
 	}
-	if len(doc.Content) == 0 || doc.Content[0].Kind != yaml.MappingNode {
-		return c, errors.New("want a mapping of settings")
-	}
-	c.dir, c.settings = dir, doc.Content[0].Content
 	c.name = cmp.Or(c.get("name"), filepath.Base(dir))
 	if c.host, c.port, err = c.hostPort("advertise", "listen"); err != nil {
 		return c, err

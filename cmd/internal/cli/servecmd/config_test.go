@@ -81,7 +81,7 @@ func TestConfigRefusals(t *testing.T) {
 		"null":               {file: "data:\n", want: []string{"line 1", "has no value"}},
 		"not a mapping":      {file: "- listen\n", want: []string{"line 1", "mapping"}},
 		"scalar":             {file: "just text\n", want: []string{"mapping"}},
-		"two documents":      {file: "data: a\n---\ndata: b\n", want: []string{"one YAML document"}},
+		"two documents":      {file: "data: a\n---\ndata: b\n", want: []string{"line 3", "several YAML documents"}},
 		"broken":             {file: "data: [\n", want: []string{"config file", "line"}},
 		"alias bomb":         {file: "a: &a [x,x]\nb: &b [*a,*a]\nlisten: *b\n", want: []string{"line 1", `unknown key "a"`}},
 		"not text":           {file: "\xff\xfe\x00", want: []string{"config file"}},

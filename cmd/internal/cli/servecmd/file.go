@@ -3,7 +3,6 @@ package servecmd
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,7 +12,7 @@ import (
 
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/internal/input"
-	"holdfast/internal/lazyregexp"
+	"holdfast/internal/input/yamlfile"
 )
 
 const maxConfigBytes = 1 << 20
@@ -175,32 +174,15 @@ func scalarText(node *yaml.Node) (string, error) {
 	return node.Value, nil
 }
 
-// linePrefix matches a line up to its value. Text copied from a web page has
-// no-break spaces there, which YAML does not treat as white space.
-var linePrefix = lazyregexp.New(`(?m)^[ \x{a0}]*(-[ \x{a0}]+)?([\w-]+:[ \x{a0}])?`)
-
 // readMapping returns the keys and values of the file's mapping, alternating.
 func readMapping(path string) (pairs []*yaml.Node, err error) {
 	text, err := input.ReadText(path, maxConfigBytes)
 	if err != nil {
 		return nil, fmt.Errorf("config file: %w", err)
 	}
-	text = linePrefix().ReplaceAllStringFunc(text, strings.NewReplacer("\u00a0", " ").Replace)
-	for dec := yaml.NewDecoder(strings.NewReader(text)); ; {
-		var doc yaml.Node
-		if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
-			return pairs, nil
-		} else if err != nil {
-			return nil, fmt.Errorf("config file %s: %.200s", path, err)
-		}
-		switch top := doc.Content[0]; {
-		case top.Kind == yaml.ScalarNode && top.Tag == "!!null":
-		case pairs != nil:
-			return nil, fmt.Errorf("config file %s, line %d: want one YAML document, found a second", path, top.Line)
-		case top.Kind != yaml.MappingNode:
-			return nil, fmt.Errorf("config file %s, line %d: want a mapping of settings, such as 'listen: 127.0.0.1:7433'", path, top.Line)
-		default:
-			pairs = top.Content
-		}
+	pairs, err = yamlfile.Settings(text)
+	if err != nil {
+		return nil, fmt.Errorf("config file %s, %w", path, err)
 	}
+	return pairs, nil
 }

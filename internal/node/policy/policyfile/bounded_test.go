@@ -48,7 +48,7 @@ func TestLargeMappingsAreSplitAndKeepTheirMeaning(t *testing.T) {
 		numbered("  i%[1]d: {<<: *base, roles: r%[1]d}\n", 200)
 	var want file
 	testutil.Check(t, yaml.Unmarshal([]byte(text), &want))
-	if got, err := decode(text); err != nil || !reflect.DeepEqual(got, want) {
+	if got, _, err := decode(text); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, %v; want %v", got, err, want)
 	}
 

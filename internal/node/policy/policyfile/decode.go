@@ -8,24 +8,32 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"holdfast/internal/input/yamlfile"
 	"holdfast/internal/lazyregexp"
 )
 
-func decode(text string) (f file, err error) {
+func decode(text string) (f file, l layout, err error) {
 	if len(text) > MaxBytes {
-		return f, fmt.Errorf("the policy has %d bytes: want at most %d", len(text), MaxBytes)
+		return f, l, fmt.Errorf("the policy has %d bytes: want at most %d", len(text), MaxBytes)
 	}
+	top, err := yamlfile.Parse(text)
+	if err != nil {
+		return f, l, err
+	}
+	if top == nil {
+		return f, l, errors.New("the policy is empty: want roles and identities")
+	}
+	// Only a decoder of text refuses unknown fields.
 	d := yaml.NewDecoder(strings.NewReader(text))
 	d.KnownFields(true)
-	switch err := d.Decode(&boundedFile{&f}); {
-	case errors.Is(err, io.EOF):
-		return f, errors.New("the policy is empty: want roles and identities")
-	case err != nil:
-		return f, withStrayText(text, explain(err))
-	case !errors.Is(d.Decode(new(yaml.Node)), io.EOF):
-		return f, errors.New("the policy has several YAML documents: want one")
+	for err == nil {
+		err = d.Decode(&boundedFile{&f}) // all documents but one are empty
 	}
-	return f, nil
+	if !errors.Is(err, io.EOF) {
+		return f, l, yamlfile.WithStrayText(text, explain(err))
+	}
+	l, err = readLayout(top)
+	return f, l, err
 }
 
 var (
@@ -43,9 +51,6 @@ var (
 func explain(err error) error {
 	types, ok := errors.AsType[*yaml.TypeError](err)
 	if !ok {
-		if strings.Contains(err.Error(), "alphabetic or numeric") {
-			return fmt.Errorf(`%w (write "*" in quotes)`, err)
-		}
 		if strings.Contains(err.Error(), "anchor") {
 			return errors.New("invalid YAML alias: put a value that starts with * or & in quotes")
 		}
@@ -65,33 +70,6 @@ func explain(err error) error {
 	return fmt.Errorf("%.200s", first)
 }
 
-// strayText is what editors, chats and web pages leave in a copied file.
-var strayText = []struct {
-	pattern lazyregexp.Regexp
-	cause   string
-}{
-	{lazyregexp.New("^\\s*(```|~~~)"), "a Markdown code fence is not YAML: delete the fence lines"},
-	{lazyregexp.New(`^[ -]*\t\s*[^#\s]`), "the line is indented with a tab, which YAML forbids: use spaces"},
-	{lazyregexp.New(`^[^#]*[^\P{Zs} ]`), "the line has a non-breaking or other special space: replace it with an ordinary space"},
-	{lazyregexp.New(`^[^#]*\p{Cf}|[^\P{Cc}\t\r\n]`), "the line has an invisible character: type the line again"},
-	{lazyregexp.New(`^[^#]*[“”‘’]`), `the line has typographic quotes: use plain ones (")`},
-	{lazyregexp.New(`^\s*[–—•]`), "the list item starts with a dash or bullet: use a hyphen (-)"},
-	{lazyregexp.New(`^(<{7}|={7}|>{7})`), "the line marks a merge conflict: resolve it"},
-	{lazyregexp.New(`^\s*(\$ )?cat\s.*<<|^EOF\s*$`), "the line belongs to a shell command: keep only the lines between <<EOF and EOF"},
-}
-
-// withStrayText returns the likely cause of a decoding error, or else the error.
-func withStrayText(text string, err error) error {
-	for i, line := range strings.Split(text, "\n") {
-		for _, stray := range strayText {
-			if stray.pattern().MatchString(line) {
-				return fmt.Errorf("line %d: %s (%w)", i+1, stray.cause, err)
-			}
-		}
-	}
-	return err
-}
-
 // layout is what decoding loses: how values were written.
 type layout struct {
 	quotedItems map[string]bool // list items in quotes, which are meant literally
@@ -99,11 +77,10 @@ type layout struct {
 }
 
 // readLayout refuses custom tags, which decoding would drop: "!secret name" would become "name".
-func readLayout(text string) (layout, error) {
+func readLayout(top *yaml.Node) (layout, error) {
 	l := layout{map[string]bool{}, map[string]bool{}}
-	var root yaml.Node
-	err := yaml.Unmarshal([]byte(text), &root)
-	for pending := []*yaml.Node{&root}; err == nil && len(pending) > 0; pending = pending[1:] {
+	document := &yaml.Node{Content: []*yaml.Node{top}}
+	for pending := []*yaml.Node{document}; len(pending) > 0; pending = pending[1:] {
 		parent := pending[0]
 		for i, n := range parent.Content {
 			switch pending = append(pending, n); {
@@ -116,5 +93,5 @@ func readLayout(text string) (layout, error) {
 			}
 		}
 	}
-	return l, err
+	return l, nil
 }

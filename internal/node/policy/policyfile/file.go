@@ -85,14 +85,11 @@ func Parse(text string, previous *policy.Policy) (*policy.Policy, error) {
 
 // Read decodes a file and checks its form. [Draft.Check] judges its content.
 func Read(text string) (*Draft, error) {
-	f, err := decode(text)
+	f, l, err := decode(text)
 	if err != nil {
 		return nil, err
 	}
-	d := &Draft{file: f}
-	if d.layout, err = readLayout(text); err != nil {
-		return nil, err
-	}
+	d := &Draft{file: f, layout: l}
 	doc, err := f.document()
 	if err != nil {
 		return nil, err
