@@ -248,7 +248,7 @@ func TestOneBackupOfThreeNodesRestoredTwice(t *testing.T) {
 		p.end()
 	}
 	restore("the first", "--keep-domain")
-	restore("the second", "--keep-domain", "--above", before[1].last().String())
+	restore("the second", "--keep-domain")
 	restore("a copy", "--new-domain")
 }
 

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/internal/platform"
+	"holdfast/server/core"
 	"holdfast/server/store"
 )
 
@@ -51,7 +52,7 @@ func newDirectory(o Options) (*directory, error) {
 	}
 	err := d.step("open")
 	if err == nil {
-		d.store, err = store.Open(store.Options{Dir: d.staging, Logger: o.Logger, Fault: d.step})
+		d.store, err = store.Open(store.Options{Dir: d.staging, Logger: o.Logger, Fault: d.step, StateOnDisk: true})
 	}
 	if err != nil {
 		d.close()
@@ -198,8 +199,8 @@ func (d *directory) sweep() error {
 
 // finish writes the service's first snapshot, and puts the directory into its
 // place: before the rename nothing is there, after it everything.
-func (d *directory) finish(incarnation uint64, first *raftpb.Snapshot) error {
-	if err := d.store.Bootstrap(incarnation, first); err != nil {
+func (d *directory) finish(first *raftpb.SnapshotMetadata, s *core.State) error {
+	if err := d.store.BootstrapStream(s.Incarnation(), first, s.Encode); err != nil {
 		return err
 	}
 	if err := d.store.Close(); err != nil {

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"bytes"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
@@ -71,29 +70,6 @@ var (
 	ErrNoEpoch = errors.New("no epoch is left")
 )
 
-// firstDay is the day from which epochs count.
-var firstDay = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
-
-const epochShift = 48
-
-// NextEpoch returns the epoch of a restored service. It exceeds data and the epoch of
-// the token number above (0 for none), and is at least the number of days from
-// 2025-01-01 UTC to today.
-func NextEpoch(data uint16, today time.Time, above uint64) (uint16, error) {
-	days := today.Sub(firstDay) / (24 * time.Hour)
-	if today.Before(firstDay) || days < 1 {
-		return 0, fmt.Errorf("%w: it reads %s: correct it, because new token numbers depend on the date", ErrClock, today.UTC().Format(time.RFC3339))
-	}
-	next := max(uint64(data)+1, uint64(days))
-	if above != 0 {
-		next = max(next, above>>epochShift+1)
-	}
-	if next > core.MaxEpoch {
-		return 0, fmt.Errorf("%w: the next would be %d and the maximum is %d; a new domain is required", ErrNoEpoch, next, core.MaxEpoch)
-	}
-	return uint16(next), nil
-}
-
 // Restore creates a new service's data directory from a backup. It changes nothing
 // until the whole backup is verified.
 func Restore(r io.Reader, o Options) (Header, Begun, error) {
@@ -115,7 +91,7 @@ func begin(s *core.State, term uint64, o Options, what string) (Begun, error) {
 	if err != nil {
 		return Begun{}, err
 	}
-	raise := core.RaiseEpoch{Epoch: epoch, Incarnation: drawNumber()}
+	raise := core.RaiseEpoch{Epoch: epoch, Incarnation: drawNumber(), Start: counterStart(epoch, o.Today)}
 	for raise.Incarnation == s.Incarnation() {
 		raise.Incarnation = drawNumber()
 	}
@@ -128,15 +104,17 @@ func begin(s *core.State, term uint64, o Options, what string) (Begun, error) {
 		return Begun{}, err
 	}
 	defer d.close()
-	cmds := []core.Command{raise, core.Members{Members: []core.Member{{ID: d.store.Meta().NodeID}}}}
-	if record := recordOf(what, o); s.Version() >= core.VersionOf(record) {
-		cmds = append(cmds, record)
+	cmds := []core.Command{
+		core.SetVersion{Version: max(s.Version(), core.StartVersion)},
+		raise,
+		core.Members{Members: []core.Member{{ID: d.store.Meta().NodeID}}},
+		recordOf(what, o),
 	}
 	snap, err := beginning(s, term, d.store.Meta().NodeID, cmds)
 	if err != nil {
 		return Begun{}, err
 	}
-	if err := d.finish(raise.Incarnation, snap); err != nil {
+	if err := d.finish(snap, s); err != nil {
 		return Begun{}, err
 	}
 	return Begun{
@@ -163,9 +141,9 @@ func recordOf(what string, o Options) core.Audit {
 }
 
 // beginning applies the raised epoch, and what goes with it, as an entry of its
-// own in a term of its own. What it returns is the first snapshot of the new
+// own in a term of its own. It returns the metadata of the first snapshot of the new
 // service, whose only member is this node.
-func beginning(s *core.State, term, node uint64, cmds []core.Command) (*raftpb.Snapshot, error) {
+func beginning(s *core.State, term, node uint64, cmds []core.Command) (*raftpb.SnapshotMetadata, error) {
 	e := core.Entry{Index: s.Index() + 1, Term: term + 1, Header: core.Header{Clock: s.Clock()}, Commands: cmds}
 	did, err := s.Apply(e)
 	if err != nil {
@@ -179,13 +157,9 @@ func beginning(s *core.State, term, node uint64, cmds []core.Command) (*raftpb.S
 	if err := s.Check(); err != nil {
 		return nil, err
 	}
-	var b bytes.Buffer
-	if err := s.Encode(&b); err != nil {
-		return nil, err
-	}
-	return &raftpb.Snapshot{Data: b.Bytes(), Metadata: &raftpb.SnapshotMetadata{
+	return &raftpb.SnapshotMetadata{
 		Index: new(e.Index), Term: new(e.Term), ConfState: &raftpb.ConfState{Voters: []uint64{node}},
-	}}, nil
+	}, nil
 }
 
 // drawNumber returns a random number from 1 to 2^63−1.

@@ -72,7 +72,7 @@ func TestRestoreKeepsWhatBelongsToNoSession(t *testing.T) {
 	o := options(t)
 	o.By = "ann@here"
 	b, s := restored(t, w.s, o)
-	if b.Epoch != 697 || b.Lowest != 697<<48+1 || b.Domain != before.Domain() || b.Incarnation == before.Incarnation() || b.Incarnation == 0 {
+	if b.Epoch != 697 || b.Lowest>>48 != 697 || b.Domain != before.Domain() || b.Incarnation == before.Incarnation() || b.Incarnation == 0 {
 		t.Errorf("begun %+v", b)
 	}
 	if b.Ended != (core.Size{Sessions: 6, Grants: before.Size().Grants, Waits: before.Size().Waits}) || s.SessionCount() != 0 || s.Size().Grants+s.Size().Waits != 0 {
@@ -163,37 +163,11 @@ func TestCasebookC75_NumbersAndRevisionsGoOnAboveTheLostRun(t *testing.T) {
 	}
 }
 
-// One backup restored twice on one day without Above: the epochs are equal, so
-// the numbers are, and only the incarnation tells them apart.
-func TestSecondRestoreOfOneDayNeedsAbove(t *testing.T) {
-	file := backupOf(t, everyKind(t).s)
-	begin := func(above uint64, day int) Begun {
-		o := options(t)
-		o.Above, o.Today = above, today.AddDate(0, 0, day)
-		_, b, err := Restore(bytes.NewReader(file), o)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return b
-	}
-	first, second := begin(0, 0), begin(0, 0)
-	if first.Lowest != second.Lowest || first.Incarnation == second.Incarnation || first.NodeID == second.NodeID {
-		t.Errorf("first %+v, second %+v", first, second)
-	}
-	if third := begin(second.Lowest, 0); third.Epoch != second.Epoch+1 {
-		t.Errorf("third %+v", third)
-	}
-	if tomorrow := begin(0, 1); tomorrow.Epoch != first.Epoch+1 {
-		t.Errorf("tomorrow %+v", tomorrow)
-	}
-}
-
-// A service of the first cluster version goes on in it, without a record that
-// it does not know.
+// The stored formats before version 11 cannot hold a keyspace whose counter starts above 1.
 func TestRestoreOfTheFirstVersion(t *testing.T) {
 	old := &service{t: t, s: core.New(core.Config{Domain: [16]byte{1}, Incarnation: 7}), next: map[core.SessionID]uint64{}}
 	old.open(1)
-	if b, s := restored(t, old.s, options(t)); s.Version() != 1 || b.Left.Events != 1 || len(s.Audits(1)) != 0 {
+	if b, s := restored(t, old.s, options(t)); s.Version() != core.StartVersion || len(s.Audits(1)) != 1 {
 		t.Errorf("version %d, %+v", s.Version(), b)
 	}
 }

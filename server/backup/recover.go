@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -49,7 +48,7 @@ func Recover(from string, o Options) (Survivor, Begun, error) {
 	}
 	// Opening a store writes its mark and the end of its log again, as new files.
 	defer restoreOwner(from, meta, o.Logger)
-	old, err := store.Open(store.Options{Dir: from, Logger: o.Logger})
+	old, err := store.Open(store.Options{Dir: from, Logger: o.Logger, StateOnDisk: true})
 	if err != nil {
 		return Survivor{}, Begun{}, err
 	}
@@ -60,13 +59,14 @@ func Recover(from string, o Options) (Survivor, Begun, error) {
 	if old.Recovered().Snapshot == nil {
 		return Survivor{}, Begun{}, fmt.Errorf("%w in %s: the member joined but had not received the state yet", ErrNoData, from)
 	}
-	s, term, err := replay(old.Recovered())
+	committed := max(old.Recovered().HardState.GetCommit(), old.Recovered().Snapshot.GetMetadata().GetIndex())
+	s, term, err := replay(old)
 	if err != nil {
 		return Survivor{}, Begun{}, err
 	}
 	found := Survivor{
 		Domain: s.Domain(), Incarnation: s.Incarnation(), NodeID: old.Meta().NodeID, Epoch: s.Epoch(), LastNumber: s.LastNumber(),
-		Committed: max(old.Recovered().HardState.GetCommit(), old.Recovered().Snapshot.GetMetadata().GetIndex()), Last: s.Index(),
+		Committed: committed, Last: s.Index(),
 	}
 	members, _ := s.Members()
 	for _, m := range members {
@@ -83,13 +83,20 @@ func Recover(from string, o Options) (Survivor, Begun, error) {
 
 // replay returns the state after all that a store holds, and the highest term
 // that it knows.
-func replay(found store.Recovered) (*core.State, uint64, error) {
-	s, err := core.Decode(bytes.NewReader(found.Snapshot.GetData()))
+func replay(old *store.Store) (*core.State, uint64, error) {
+	found := old.TakeRecovered()
+	encoded, err := old.OpenState(found.Snapshot.GetMetadata())
+	if err != nil {
+		return nil, 0, fmt.Errorf("the snapshot: %w", err)
+	}
+	defer encoded.Close()
+	s, err := core.Decode(encoded)
 	if err != nil {
 		return nil, 0, fmt.Errorf("the snapshot: %w", err)
 	}
 	term := max(found.Snapshot.GetMetadata().GetTerm(), found.HardState.GetTerm())
-	for _, e := range found.Entries {
+	for i, e := range found.Entries {
+		found.Entries[i] = nil // the log can be as large as the state
 		entry := core.Entry{Index: e.GetIndex(), Term: e.GetTerm()}
 		// Changes of the membership do not matter: it is replaced. So do
 		// raft's own entries (D9), which are empty.

@@ -175,6 +175,8 @@ func VersionOf(c Command) uint32 {
 		return SchedulesVersion
 	case kindTermsAcquire, kindConfirmRun, kindDeclareJob:
 		return ConfirmVersion
+	case kindStartEpoch:
+		return StartVersion
 	}
 	return 1
 }

@@ -128,6 +128,14 @@ func (x *codec) raiseEpoch(c *RaiseEpoch) {
 	x.fixed(c.NewDomain[:])
 }
 
+func (x *codec) startEpoch(c *RaiseEpoch) {
+	x.raiseEpoch(c)
+	x.u64(&c.Start)
+	if x.reading() && c.Start == 0 {
+		x.corrupt("the start of an epoch is 0")
+	}
+}
+
 func (x *codec) setVersion(c *SetVersion) { x.u32(&c.Version, "version") }
 
 func (x *codec) membersCommand(c *Members) {

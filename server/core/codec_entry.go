@@ -67,8 +67,9 @@ const (
 	kindTermsAcquire
 	kindConfirmRun
 	kindDeclareJob
+	kindStartEpoch
 
-	lastKind = kindDeclareJob
+	lastKind = kindStartEpoch
 )
 
 // kindOf returns the kind of a command; 0 for one that this code does not
@@ -101,6 +102,9 @@ func kindOf(c Command) uint64 {
 	case Tick:
 		return kindTick
 	case RaiseEpoch:
+		if c.Start != 0 {
+			return kindStartEpoch
+		}
 		return kindRaiseEpoch
 	case SetVersion:
 		return kindSetVersion
@@ -249,6 +253,8 @@ func (x *codec) command(kind uint64, c *Command) bool {
 		pass(x, c, func(*codec, *Tick) {})
 	case kindRaiseEpoch:
 		pass(x, c, (*codec).raiseEpoch)
+	case kindStartEpoch:
+		pass(x, c, (*codec).startEpoch)
 	case kindSetVersion:
 		pass(x, c, (*codec).setVersion)
 	case kindMembers:

@@ -166,7 +166,7 @@ func (x *codec) stateKeys(s *State) {
 	if x.format < KeyspaceVersion {
 		// The keyspace is empty, and its revision follows from the epoch.
 		if x.reading() && s.epoch > 0 {
-			s.keys.RaiseEpoch(s.epoch)
+			s.keys.RaiseEpoch(s.epoch, 0)
 		}
 		return
 	}

@@ -192,7 +192,13 @@ type RaiseEpoch struct {
 	Incarnation uint64
 	// NewDomain, if not zero, replaces the domain.
 	NewDomain [16]byte
+	// Start is the first value of the counters, as a fraction of 2^64 of the lower half of
+	// their ranges. Unless it is 0, it needs [StartVersion].
+	Start uint64
 }
+
+// StartVersion is the cluster version from which an epoch's counters can start above 0.
+const StartVersion = 11
 
 // SetVersion raises the cluster version (invariant 9). Lowering is refused.
 type SetVersion struct{ Version uint32 }

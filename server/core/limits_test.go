@@ -106,7 +106,7 @@ func TestCounterFull(t *testing.T) {
 		t.Fatal(formatResult(r))
 	}
 	s.epoch, s.counter = MaxEpoch, MaxCounter-1
-	s.mutableKeys().RaiseEpoch(MaxEpoch)
+	s.mutableKeys().RaiseEpoch(MaxEpoch, 0)
 	if r := do(t, s, "acquire 1 0/2 b"); r.Status != Granted || r.Grant.Number != 1<<63-1 {
 		t.Fatal(formatResult(r))
 	}

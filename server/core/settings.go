@@ -18,7 +18,8 @@ func (t *step) raiseEpoch(c RaiseEpoch) Result {
 	if c.Incarnation == 0 || c.Incarnation == t.incarnation {
 		return refuse(ruleIncarnation)
 	}
-	t.revision = max(t.revision, Revision(c.Epoch)<<epochShift)
+	counter := c.Start >> (64 - epochShift + 1)
+	t.revision = max(t.revision, Revision(c.Epoch)<<epochShift+Revision(counter))
 	var ids []SessionID
 	t.sessions.Ascend(func(x session) bool {
 		ids = append(ids, x.id)
@@ -29,13 +30,15 @@ func (t *step) raiseEpoch(c RaiseEpoch) Result {
 	var touched []string
 	for _, id := range ids {
 		touched = append(touched, t.endSession(id, CauseEpoch, "")...)
+		t.out.Events = t.out.Events[:t.firstEvent] // all of them would take more memory than the state
 	}
 	t.settleAll(touched)
 	t.events = eventLog{}
 	t.out.Events = t.out.Events[:t.firstEvent]
 	t.emit(Event{Kind: EventEpoch, Cause: CauseEpoch})
-	t.mutableKeys().RaiseEpoch(c.Epoch)
-	t.epoch, t.counter = c.Epoch, 0
+	t.mutableKeys().RaiseEpoch(c.Epoch, c.Start)
+	t.epoch = c.Epoch
+	t.counter = counter
 	t.incarnation = c.Incarnation
 	if c.NewDomain != ([16]byte{}) {
 		t.domain = c.NewDomain

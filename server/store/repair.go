@@ -247,7 +247,7 @@ func (s *Store) newestSnapshot(records []*walpb.Record, m mark) (sn *raftpb.Snap
 	files, _ := os.ReadDir(s.snapDir())
 	for _, f := range files {
 		if strings.HasSuffix(f.Name(), fmt.Sprintf("-%016x.snap", index)) {
-			if sn, err = readSnapshotFile(filepath.Join(s.snapDir(), f.Name())); err == nil && sn.GetMetadata().GetIndex() == index {
+			if sn, err = s.readSnapshot(filepath.Join(s.snapDir(), f.Name())); err == nil && sn.GetMetadata().GetIndex() == index {
 				return sn, recorded, nil
 			}
 		}

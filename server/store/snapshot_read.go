@@ -1,7 +1,6 @@
 package store
 
 import (
-	"errors"
 	"hash/crc32"
 	"os"
 	"path/filepath"
@@ -50,7 +49,7 @@ func unmarshalExcept(b []byte, m proto.Message, field protowire.Number) (value [
 	for len(b) > 0 {
 		number, kind, n := protowire.ConsumeField(b)
 		if n < 0 {
-			return nil, errors.New("truncated or malformed snapshot")
+			return nil, errMalformedSnapshot
 		}
 		if number == field && kind == protowire.BytesType {
 			_, _, tag := protowire.ConsumeTag(b)

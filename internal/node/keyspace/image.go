@@ -29,6 +29,16 @@ func (s *Store) Image() Image {
 	return im
 }
 
+// beforeChanges returns the revision that precedes the first change.
+func (im Image) beforeChanges() int64 {
+	// An epoch's first revision has no changes. After a restore, the history starts there.
+	restored := im.First > maxCounter
+	if restored && (len(im.Changes) == 0 || im.Changes[0].ModRevision > im.First) {
+		return im.First
+	}
+	return max(im.First-1, im.Revision&^maxCounter+1)
+}
+
 // Load fills a store that has only leases by replaying an image, whose versions
 // it keeps. It refuses an inconsistent image.
 func (s *Store) Load(im Image) error {
@@ -43,7 +53,7 @@ func (s *Store) Load(im Image) error {
 		}
 		s.replace(nil, kv)
 	}
-	s.revision = max(im.First-1, im.Revision&^maxCounter+1) // an epoch's first revision has no changes
+	s.revision = im.beforeChanges()
 	s.changes = make([]Event, 0, len(im.Changes))
 	for i, kv := range im.Changes {
 		e := Event{kv, s.Get(kv.Key)}

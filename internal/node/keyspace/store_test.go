@@ -214,7 +214,7 @@ func BenchmarkDeleteEveryKey(b *testing.B) {
 
 func TestDeletionsOutlastTheCounter(t *testing.T) {
 	s := New()
-	s.RaiseEpoch(1<<15 - 1)
+	s.RaiseEpoch(1<<15-1, 0)
 	s.Grant(1, 1, 0)
 	s.revision += maxPutCounter - 2
 	apply(t, s, put("a"), leased("b", 1))

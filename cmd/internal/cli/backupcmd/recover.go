@@ -51,6 +51,7 @@ never be started on their old data again.
 		if !only {
 			return exit.Usagef("--i-am-the-only-one is missing: it confirms that no other member will run on its old data again; changes that only they stored are lost; see '%s --help'", cmd.CommandPath())
 		}
+		paceLikeServer(o.Logger)
 		found, begun, err := backup.Recover(args[0], o)
 		if errors.Is(err, backup.ErrNoData) {
 			return exit.WithCode(exit.Missing, err)
