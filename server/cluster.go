@@ -47,8 +47,8 @@ type ClusterConfig struct {
 	// to that cluster instead. Silent addresses are ignored.
 	Siblings []string
 	// TLS names the certificate, key and CA for peer connections; all three are required.
-	// The certificate must have Name as a DNS name. The files are reloaded when they
-	// change. The zero value disables TLS.
+	// The certificate must have Name as a DNS name, and the CA must not be that of clients.
+	// The files are reloaded when they change. The zero value disables TLS.
 	TLS tlsfiles.Files
 }
 
@@ -210,6 +210,9 @@ func (c Config) listenForPeers(ctx context.Context, clients string) (PeerConfig,
 		return p, nil
 	}
 	p.Siblings = cluster.Siblings
+	if c.nodeHooks.NewAddresses {
+		node.MarkNewAddress(&p)
+	}
 	host, port, err := net.SplitHostPort(cluster.PeerListen)
 	if err != nil {
 		return p, err

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -224,4 +226,84 @@ func TestNewServiceListensOnlyIfItCanBeCalled(t *testing.T) {
 			})
 		})
 	}
+}
+
+// grownFromThree returns a cluster of five whose founders have lost their disks.
+func grownFromThree(t *testing.T) (r *rig, founders []*rigNode) {
+	r = newCluster(t, 3, defaultTiming)
+	for _, all := range []string{"abcd", "abcde"} {
+		r.add(r.joiner(defaultTiming))
+		r.voters(all)
+	}
+	for _, m := range r.nodes[:3] {
+		m.loseDisk()
+	}
+	return r, r.nodes[:3]
+}
+
+// The founders asked only each other, and all were new.
+func TestFoundersThatLoseTheirDisksStartNoSecondService(t *testing.T) {
+	for name, hidden := range map[string]int{"all are called": 0, "only one is called": 2} {
+		virtual.Run(t, name, func(t *testing.T) {
+			r, founders := grownFromThree(t)
+			r.linesMu.Lock()
+			for _, survivor := range r.nodes[3:] {
+				survivor.beforeDial = func(to int) error {
+					if to < hidden {
+						return errors.New("no such host")
+					}
+					return nil
+				}
+			}
+			r.linesMu.Unlock()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			results := make(chan error, len(founders))
+			for _, m := range founders {
+				go func() { results <- m.start(ctx) }()
+			}
+			for range founders {
+				if err := <-results; !errors.Is(err, context.DeadlineExceeded) {
+					t.Errorf("a founder did not wait: %v", err)
+				}
+			}
+			founders[2].says(refusesSecondService)
+
+			r.nodes[3].stop()
+			r.nodes[4].stop()
+			r.start(founders...) // deliberately
+		})
+	}
+}
+
+// A founder that dies after it has agreed is called by the others when it returns.
+func TestFounderDoesNotTakeTheOthersForAnOlderCluster(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := newClusterRig(t, 3, defaultTiming, func(c *NodeConfig) { c.Peers.Siblings = []string{"a.test:7434", "b.test:7434", "c.test:7434"} })
+		var founded atomic.Int32
+		var starting sync.WaitGroup
+		for _, m := range r.nodes {
+			node.HooksOf(&m.cfg).Founded = func() error {
+				if founded.Add(1) == 3 {
+					return errors.New("a crash")
+				}
+				return nil
+			}
+			starting.Go(func() {
+				if m.start(t.Context()) != nil {
+					<-time.After(10 * time.Second)
+					if err := m.start(t.Context()); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		starting.Wait()
+		r.voters("abc")
+		for _, m := range r.nodes {
+			if strings.Contains(m.log.String(), refusesSecondService) {
+				t.Errorf("%s took a founder for an older cluster", rigName(m.i))
+			}
+		}
+	})
 }

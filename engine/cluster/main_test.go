@@ -21,6 +21,7 @@ import (
 	"holdfast/engine/cluster/internal/mux"
 	"holdfast/internal/harness/port"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/platform/nethook"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
@@ -61,6 +62,7 @@ func serveProcess(dir, listen string) int {
 		}
 		i := slices.IndexFunc(list, func(f peer.Founder) bool { return f.Name == name })
 		cfg.Tick, cfg.Cluster = 50*time.Millisecond, server.ClusterConfig{Name: name, PeerListen: list[i].Addr, Founders: list}
+		ctx = nethook.With(ctx, nethook.Network{NewAddresses: true})
 	}
 	s, err := server.Start(ctx, cfg)
 	if err != nil {

@@ -15,7 +15,13 @@ type Network struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// LookupHost resolves the names of other members. If only Dial is set, it gets the names.
 	LookupHost func(ctx context.Context, host string) ([]string, error)
+	// NewAddresses says that the server's ports were just reserved. No cluster can know
+	// them, so the server bootstraps without listening for one.
+	NewAddresses bool
 }
+
+// NewAddressesEnv is the variable that sets [Network.NewAddresses] for "holdfast serve".
+const NewAddressesEnv = "HOLDFAST_TEST_NEW_ADDRESSES"
 
 type key struct{}
 

@@ -72,7 +72,9 @@ func StartCluster(t testing.TB, change ...func(*server.Config)) []*Server {
 // start starts the servers concurrently, because founders wait for each other.
 func start(t testing.TB, servers ...*Server) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(nethook.With(t.Context(), virtual.Network(t)), testwait.Timeout)
+	network := virtual.Network(t)
+	network.NewAddresses = len(servers) > 1
+	ctx, cancel := context.WithTimeout(nethook.With(t.Context(), network), testwait.Timeout)
 	defer cancel()
 	UseSmallSegments()
 	errs := make([]error, len(servers))

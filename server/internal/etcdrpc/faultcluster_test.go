@@ -85,7 +85,7 @@ func startFaultCluster(t *testing.T, electionTimeout time.Duration, options ...f
 
 func (m *faultMember) start(t *testing.T, cfg server.Config) {
 	ctx := node.WithHooks(t.Context(), node.Hooks{
-		Network: nethook.Network{Listen: m.Listen, Dial: m.Dial}, BeforeTurn: m.WaitWhilePaused, Started: func(n *node.Node) { m.node = n },
+		Network: nethook.Network{Listen: m.Listen, Dial: m.Dial, NewAddresses: true}, BeforeTurn: m.WaitWhilePaused, Started: func(n *node.Node) { m.node = n },
 		HangCheck: time.Hour, // in a paused process, the watchdog is paused too
 		Trailing:  trailingEntries,
 	})

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -11,9 +12,9 @@ import (
 	"holdfast/server/peer"
 )
 
-// The first member of a cluster that grew from one node may still have settings that name no
-// other member. On an empty disk it would bootstrap a second service, which grants the same
-// locks. So a node that is about to bootstrap alone first looks for a cluster that expects it.
+// The first members of a cluster that has grown may still have settings that name no later
+// member. On empty disks they would bootstrap a second service, which grants the same locks.
+// So a node that is about to bootstrap first looks for a cluster that expects it.
 
 // searchInterval is the time between two looks for such a cluster.
 const searchInterval = 500 * time.Millisecond
@@ -22,10 +23,58 @@ const searchInterval = 500 * time.Millisecond
 // the agreement of any other node.
 func (c PeerConfig) bootstrapsAlone() bool { return len(c.Join) == 0 && len(c.Founders) <= 1 }
 
+// isFounder reports whether the settings list a node. Such a node is no sign of an older
+// cluster: it may just have written the plan to which this one agreed. [founding.follow] decides.
+func (c PeerConfig) isFounder(name, addr string) bool {
+	return slices.Contains(c.Founders, peer.Founder{Name: name, Addr: addr})
+}
+
+// firstPlan returns the plan of the service that a new node bootstraps, or else a member of
+// a cluster that expects the node.
+func (n *Node) firstPlan(ctx context.Context) (*peer.Plan, *peer.Member, error) {
+	if !n.cfg.Peers.bootstrapsAlone() {
+		return n.foundWhileListening(ctx)
+	}
+	member, err := n.findCluster(ctx)
+	if member != nil || err != nil {
+		return nil, member, err
+	}
+	n.identity.endListening()
+	if len(n.cfg.Peers.Founders) == 0 {
+		return drawPlan([]peer.Facts{n.identity.facts}), nil, nil
+	}
+	plan, err := found(ctx, n.cfg, &n.identity)
+	return plan, nil, err
+}
+
+// foundWhileListening is firstPlan with other founders. It asks them meanwhile, so that their
+// waits overlap and wrong settings show at once. The node agrees to no plan while it listens.
+func (n *Node) foundWhileListening(ctx context.Context) (*peer.Plan, *peer.Member, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	result := make(chan *peer.Member, 1)
+	go func() {
+		member, err := n.findCluster(ctx)
+		if member != nil {
+			cancel()
+		} else if err == nil {
+			n.identity.endListening()
+		}
+		result <- member
+	}()
+	plan, err := found(ctx, n.cfg, &n.identity)
+	cancel()
+	member := <-result
+	if member != nil && errors.Is(err, context.Canceled) {
+		return nil, member, nil
+	}
+	return plan, nil, err
+}
+
 // findCluster returns a member that calls this node within one cycle of redials, or a
 // sibling that is a member. It returns nil if there is none.
 func (n *Node) findCluster(ctx context.Context) (*peer.Member, error) {
-	if n.port == nil || n.cfg.Peers.newAddress || !n.cfg.Peers.bootstrapsAlone() {
+	if n.port == nil || n.cfg.Peers.newAddress {
 		return nil, nil
 	}
 	limit := n.port.RedialCycle()
@@ -44,7 +93,7 @@ func (n *Node) findCluster(ctx context.Context) (*peer.Member, error) {
 			return sibling, nil
 		}
 		sleep.For(search, searchInterval)
-		if caller, called := n.port.Caller(); called {
+		if caller, called := n.port.Caller(); called && !n.cfg.Peers.isFounder(caller.Name, caller.Addr) {
 			return &caller, nil
 		}
 	}
@@ -60,7 +109,7 @@ func (n *Node) askSiblings(ctx context.Context) *peer.Member {
 		cfg.Peers.Founders = append(cfg.Peers.Founders, peer.Founder{Addr: addr})
 	}
 	for _, h := range askFounders(ctx, cfg, peer.Question{}) {
-		if h.err == nil && h.answer.State == peer.IsMember {
+		if h.err == nil && h.answer.State == peer.IsMember && !n.cfg.Peers.isFounder(h.answer.Name, h.answer.PeerAddr) {
 			return &peer.Member{ID: h.answer.ID, Name: h.answer.Name, Addr: h.founder.Addr}
 		}
 	}

@@ -39,6 +39,8 @@ type identity struct {
 	// supports is the newest cluster version that the node can apply.
 	supports uint32
 	process  uint64
+	// listening is set until a new node has found no cluster that expects it.
+	listening bool
 	// onMembers, if set, is called on a goroutine of its own after each change of members.
 	onMembers func()
 }
@@ -73,6 +75,12 @@ func (i *identity) belongs(meta store.Meta, plan *peer.Plan) {
 	}
 }
 
+func (i *identity) endListening() {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.listening = false
+}
+
 // answer says who listens here, and whether the node agrees to a plan.
 func (i *identity) answer(q peer.Question) peer.Answer {
 	i.mu.Lock()
@@ -93,6 +101,8 @@ func (i *identity) objection(p *peer.Plan) string {
 	switch {
 	case i.state != peer.IsNew:
 		return "the node already belongs to a cluster, or is joining one"
+	case i.listening:
+		return "the node is still checking that no older cluster expects it"
 	case p.Incarnation == 0 || len(p.Members) != len(i.list):
 		return fmt.Sprintf("the bootstrap plan has %d members, but its --initial-cluster has %d", len(p.Members), len(i.list))
 	case !slices.Contains(p.Members, i.facts):

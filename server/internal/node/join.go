@@ -73,19 +73,6 @@ func (j *joining) round(ctx context.Context) (plan *peer.Plan, waits string, err
 	return nil, strings.Join(reasons, "; "), nil
 }
 
-// joinExisting waits until a new node is added to the cluster that its settings name, or to
-// one that expects it. It returns nil if the node is to bootstrap a cluster instead.
-func (n *Node) joinExisting(ctx context.Context) (*peer.Plan, error) {
-	if len(n.cfg.Peers.Join) > 0 {
-		return join(ctx, n.cfg, &n.identity)
-	}
-	member, err := n.findCluster(ctx)
-	if member == nil {
-		return nil, err
-	}
-	return n.awaitReplacement(ctx, *member)
-}
-
 // setUpJoined makes a new node's directory that of a member without a state.
 func (n *Node) setUpJoined(s *store.Store, plan *peer.Plan) error {
 	if err := writePlanTo(filepath.Join(n.cfg.Dir, joinedFile), plan); err != nil {

@@ -154,6 +154,7 @@ func (n *Node) openWith(ctx context.Context, s *store.Store) error {
 	me.facts = peer.Facts{ID: s.Meta().NodeID, Name: p.Name, ClientAddr: p.ClientAddr, PeerAddr: p.PeerAddr}
 	me.list, me.state, me.process = p.Founders, peer.IsNew, rand.Uint64()|1
 	me.supports = n.cfg.newestVersion()
+	me.listening = !p.newAddress
 	if s.Meta().Member {
 		me.belongs(s.Meta(), readPlan(n.cfg.Dir))
 	}
@@ -202,18 +203,25 @@ func (n *Node) setUp(ctx context.Context, s *store.Store) error {
 	if err := n.disk.checkCapacity(); err != nil {
 		return err
 	}
-	switch joined, err := n.joinExisting(ctx); {
-	case err != nil:
-		return err
-	case joined != nil:
-		return n.setUpJoined(s, joined)
-	}
-	plan := drawPlan([]peer.Facts{n.identity.facts})
-	if len(n.cfg.Peers.Founders) > 0 {
-		var err error
-		if plan, err = found(ctx, n.cfg, &n.identity); err != nil {
+	if len(n.cfg.Peers.Join) > 0 {
+		joined, err := join(ctx, n.cfg, &n.identity)
+		if err != nil {
 			return err
 		}
+		return n.setUpJoined(s, joined)
+	}
+	plan, expectedBy, err := n.firstPlan(ctx)
+	if err != nil {
+		return err
+	}
+	if expectedBy != nil {
+		joined, err := n.awaitReplacement(ctx, *expectedBy)
+		if err != nil {
+			return err
+		}
+		return n.setUpJoined(s, joined)
+	}
+	if len(n.cfg.Peers.Founders) > 0 {
 		if f := n.cfg.hooks.Founded; f != nil {
 			if err := f(); err != nil {
 				return err

@@ -14,6 +14,7 @@ import (
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/internal/input"
 	"holdfast/internal/lazyregexp"
+	"holdfast/internal/platform/nethook"
 	"holdfast/server"
 )
 
@@ -100,7 +101,7 @@ var serviceLink = lazyregexp.New(`^\w+_(SERVICE_HOST=|SERVICE_PORT(_\w+)?=|PORT_
 // do not stop the server, because other programs may have set them.
 func warnOfUnknownEnv(log *slog.Logger, fs *pflag.FlagSet, environ []string) {
 	known := append([]string{remote.EnvServer, remote.EnvConnectTimeout, flags.EnvEngine, flags.EnvSession, flags.EnvName(remote.AuthTokenFlag), flags.EnvName(remote.DomainFlag)}, flags.EnvGrant...)
-	known = append(known, flags.EnvArmHeader, flags.EnvArmHeaderFile)
+	known = append(known, flags.EnvArmHeader, flags.EnvArmHeaderFile, nethook.NewAddressesEnv)
 	fs.VisitAll(func(f *pflag.Flag) { known = append(known, flags.EnvName(f.Name)) })
 	for _, entry := range environ {
 		name, _, _ := strings.Cut(entry, "=")

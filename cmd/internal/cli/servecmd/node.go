@@ -15,6 +15,7 @@ import (
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/gcpolicy"
+	"holdfast/internal/platform/nethook"
 	"holdfast/server"
 )
 
@@ -85,6 +86,9 @@ func startServer(ctx context.Context, s *serveSettings, log *slog.Logger) (runni
 	cfg, err := serverConfig(ctx, s, log)
 	if err != nil {
 		return nil, err
+	}
+	if os.Getenv(nethook.NewAddressesEnv) != "" {
+		ctx = nethook.With(ctx, nethook.Network{NewAddresses: true})
 	}
 	relaxTimers()
 	gcpolicy.LimitMemory(log)
