@@ -78,8 +78,8 @@ func (r *run) placeServer(i int, n *localcluster.Node) error {
 
 // reissue replaces a server's certificates for clients and for peers.
 func (r *run) reissue(v *server, lifetime time.Duration) error {
-	ca := r.cluster.CA
-	return errors.Join(ca.Issue("port-"+v.name, v.name, v.ip, lifetime), ca.Issue("peer-"+v.name, v.name, v.ip, lifetime))
+	c := r.cluster
+	return errors.Join(c.CA.Issue("port-"+v.name, v.name, v.ip, lifetime), c.PeerCA.Issue("peer-"+v.name, v.name, v.ip, lifetime))
 }
 
 // statusWithin asks a server for its status, from the hub.

@@ -98,7 +98,7 @@ func transfersOnRecord(t *testing.T, worlds []*world, client func(w *world, toke
 	}
 
 	_, err = client(old, "").ExpelSession(t.Context(), connect.NewRequest(&holdfastv1.ExpelSessionRequest{SessionId: 7, By: "bob"}))
-	if got := lead.records("expel"); got != "bob, session 7: denied denied\n" || wire.FromError(err).Kind != driver.Denied {
+	if got := lead.records("expel"); got != "client at 127.0.0.1, session 7: denied denied\n" || wire.FromError(err).Kind != driver.Denied {
 		t.Errorf("denied by a follower with %v; records:\n%s", err, got)
 	}
 

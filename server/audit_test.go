@@ -104,7 +104,7 @@ func TestDeniedCallsDoNotFillTheLog(t *testing.T) {
 				t.Fatal(got)
 			}
 		}
-		if got := w.audits(); got != "expel by ann, , on session 12345: denied denied 1\n" {
+		if got := w.audits(); got != "expel by client at 127.0.0.1, , on session 12345: denied denied 1\n" {
 			t.Errorf("records:\n%s", got)
 		}
 		if n := len(w.log.lines(`"msg":"audit"`, `"outcome":"denied"`)); n != 50 {

@@ -54,7 +54,8 @@ type Config struct {
 	// Console serves the web console at /console.
 	Console bool
 	// TLS names the client port's certificate and key. If CA is set, clients must present
-	// a certificate that it signed. The files are reloaded when they change. The zero
+	// a certificate that it signed. Otherwise callers from other machines need an access
+	// policy or an operator's token. The files are reloaded when they change. The zero
 	// value disables TLS.
 	TLS tlsfiles.Files
 	// ClientCertsOptional lets clients without a certificate use a token or password of
@@ -64,8 +65,8 @@ type Config struct {
 	// OperatorTokenFile names a file of NAME:TOKEN lines, which is reloaded when it
 	// changes. OperatorCertNames lists names in client certificates, and requires TLS.CA.
 	// A caller that presents such a certificate, or "Authorization: Bearer TOKEN", is an
-	// operator. If neither is set, every loopback caller is an operator unless its
-	// request shows that it came through a proxy.
+	// operator. If neither is set, a loopback caller is an operator unless its request
+	// shows that it came through a proxy. On Linux it must be root or the server's user.
 	OperatorTokenFile string
 	OperatorCertNames []string
 	// SequencerKeys lists PEM files with one Ed25519 private key each. The first key
@@ -73,7 +74,7 @@ type Config struct {
 	// files are reloaded when they change. Use the same keys on every member.
 	SequencerKeys []string
 	// Insecure allows listening beyond loopback without TLS. Session secrets then cross
-	// the network unencrypted.
+	// the network unencrypted. With TLS but neither a CA nor a policy, it serves everyone.
 	Insecure bool
 	// AllowedHosts lists the names, besides IP addresses and localhost, that a loopback
 	// port without TLS accepts in the Host header. Other ports accept any name. A request
@@ -96,6 +97,8 @@ type Config struct {
 
 	// Cluster makes the server a member of a cluster.
 	Cluster ClusterConfig
+
+	authorities *authorities
 
 	// For tests.
 	nodeHooks         node.Hooks
@@ -120,6 +123,7 @@ func (c Config) withDefaults() Config {
 	}
 	c.AllowedHosts = hosts
 	c.Cluster = c.Cluster.withDefaults()
+	c.authorities = new(authorities)
 	return c
 }
 
@@ -146,7 +150,7 @@ func checkListen(ctx context.Context, cfg Config) (loopback bool, err error) {
 	case err != nil:
 		return false, fmt.Errorf("listen is %q: %w", cfg.Listen, err)
 	case !loopback && !cfg.Insecure && cfg.TLS.IsZero():
-		return false, fmt.Errorf("listen is %q, which other machines can reach, and there is no TLS: set a certificate and key, listen on loopback (%s), or set insecure to send session secrets unencrypted", cfg.Listen, DefaultListen)
+		return false, fmt.Errorf("listen is %q, which other machines can reach, and there is no TLS: set a certificate, its key and a CA for clients, listen on loopback (%s), or set insecure to send session secrets unencrypted", cfg.Listen, DefaultListen)
 	}
 	return loopback, nil
 }

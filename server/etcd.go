@@ -81,7 +81,7 @@ func (c Config) etcdDefaultAddr(ctx context.Context) (index int, err error) {
 }
 
 func errEtcdExposed(addr string) error {
-	return fmt.Errorf("etcd-listen %s is reachable from other machines and has no TLS: set cert and key, use a loopback address, or set insecure", addr)
+	return fmt.Errorf("etcd-listen %s is reachable from other machines and has no TLS: set cert, key and ca, use a loopback address, or set insecure", addr)
 }
 
 // etcdPort serves the etcd API. The zero value is a port that is turned off.

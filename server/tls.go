@@ -42,6 +42,7 @@ func openTLS(cfg Config, role tlsfiles.Role, files tlsfiles.Files, suits func(*x
 	used, refused := reads.WithLabelValues("used"), reads.WithLabelValues("refused")
 	set, err := tlsfiles.Open(files, tlsfiles.Options{
 		Role: role, Logger: cfg.Logger, Every: cfg.certificatesEvery, Suits: suits, ClientCertOptional: cfg.ClientCertsOptional,
+		SuitsCAs: func(cas []*x509.Certificate) error { return cfg.authorities.admit(role, cas) },
 		Changed: func(err error) {
 			if err != nil {
 				refused.Inc()

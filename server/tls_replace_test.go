@@ -19,7 +19,7 @@ func TestAnotherMembersCertificateIsNotTaken(t *testing.T) {
 	t.Parallel()
 	ca, dir := tlstest.NewCA(t, "members"), t.TempDir()
 	log := &logBuffer{}
-	cfg := Config{Logger: slog.New(slog.NewTextHandler(log, nil)), Registry: prometheus.NewRegistry(), Cluster: ClusterConfig{Name: "a", TLS: memberFiles(ca, dir, "a")}}
+	cfg := Config{Logger: slog.New(slog.NewTextHandler(log, nil)), Registry: prometheus.NewRegistry(), authorities: new(authorities), Cluster: ClusterConfig{Name: "a", TLS: memberFiles(ca, dir, "a")}}
 	p, err := openPeerTLS(cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -130,7 +130,7 @@ func TestTLSLetsOthersIn(t *testing.T) {
 	s := startSecured(t, false, func(c *Config) { c.Listen = "0.0.0.0:0" })
 	_, port, _ := net.SplitHostPort(s.Addr())
 	c := s.client("", false)
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://127.0.0.1:"+port+"/readyz", nil)
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://127.0.0.1:"+port+"/healthz", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -29,31 +29,39 @@ import (
 type rotating struct {
 	t         *testing.T
 	old, next *tlstest.CA
-	worlds    []*world // the leader first
+	// The peer ports have authorities of their own.
+	oldPeers, nextPeers *tlstest.CA
+	worlds              []*world // the leader first
 }
 
 func startRotating(t *testing.T) *rotating {
-	r := &rotating{t: t, old: tlstest.NewCA(t, "old"), next: tlstest.NewCA(t, "next")}
+	r := &rotating{t: t, old: tlstest.NewCA(t, "old"), next: tlstest.NewCA(t, "next"), oldPeers: tlstest.NewCA(t, "old peers"), nextPeers: tlstest.NewCA(t, "next peers")}
 	r.worlds = startServers(t, 3, func(c *Config) {
-		var files tlsfiles.Files
-		files.Cert, files.Key, files.CA = r.old.Write(t.TempDir(), "member", tlstest.Certificate{DNSNames: []string{c.Cluster.Name}})
-		tlstest.Replace(t, files.CA, slices.Concat(r.old.PEM(), r.next.PEM()))
-		c.TLS, c.Cluster.TLS, c.EtcdListen, c.Tick = files, files, virtual.Addr(t), 100*time.Millisecond
+		write := func(old, next *tlstest.CA) (files tlsfiles.Files) {
+			files.Cert, files.Key, files.CA = old.Write(t.TempDir(), "member", tlstest.Certificate{DNSNames: []string{c.Cluster.Name}})
+			tlstest.Replace(t, files.CA, slices.Concat(old.PEM(), next.PEM()))
+			return files
+		}
+		c.TLS, c.Cluster.TLS = write(r.old, r.next), write(r.oldPeers, r.nextPeers)
+		c.EtcdListen, c.Tick = virtual.Addr(t), 100*time.Millisecond
 	})
 	return r
 }
 
 func (r *rotating) renewMembers() {
 	for _, w := range r.worlds {
-		cert, key := r.next.Issue(tlstest.Certificate{DNSNames: []string{w.cfg.Cluster.Name}})
-		tlstest.Replace(r.t, w.cfg.TLS.Cert, cert)
-		tlstest.Replace(r.t, w.cfg.TLS.Key, key)
+		for files, ca := range map[tlsfiles.Files]*tlstest.CA{w.cfg.TLS: r.next, w.cfg.Cluster.TLS: r.nextPeers} {
+			cert, key := ca.Issue(tlstest.Certificate{DNSNames: []string{w.cfg.Cluster.Name}})
+			tlstest.Replace(r.t, files.Cert, cert)
+			tlstest.Replace(r.t, files.Key, key)
+		}
 	}
 }
 
 func (r *rotating) withdraw() {
 	for _, w := range r.worlds {
 		tlstest.Replace(r.t, w.cfg.TLS.CA, r.next.PEM())
+		tlstest.Replace(r.t, w.cfg.Cluster.TLS.CA, r.nextPeers.PEM())
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/cmd/internal/cli/exit"
-	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/render"
 	"holdfast/server/tlsfiles/tlstest"
 )
@@ -44,7 +43,7 @@ func TestAuditSurvivesRestarts(t *testing.T) {
 			if err := json.Unmarshal([]byte(line), &r); err != nil {
 				t.Fatalf("%q: %v", line, err)
 			}
-			if r.By != remote.OperatorName() || !strings.HasPrefix(r.Peer, "127.0.0.1:") || r.Told == "-" || r.Count != 1 {
+			if (r.By == "ann") != (r.Credential == "token ann") || !strings.HasPrefix(r.Peer, "127.0.0.1:") || r.Told == "-" || r.Count != 1 {
 				t.Errorf("record %+v", r)
 			}
 			got = append(got, strings.Join([]string{r.Call, r.Outcome, r.Kind, r.Credential, r.On}, "|"))

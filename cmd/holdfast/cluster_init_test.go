@@ -44,20 +44,16 @@ func TestClusterInit(t *testing.T) {
 		return []string{"HOLDFAST_SERVER=" + servers, "HOLDFAST_CA=" + at + "/ca.pem", "HOLDFAST_CERT=" + at + "/cert.pem", "HOLDFAST_KEY=" + at + "/key.pem"}
 	}
 	run(t, exit.Usage, as("client"), "serve", "--config", dir+"/a/holdfast.yaml").says("unset HOLDFAST_CA")
-	var member *program
 	for _, name := range []string{"a", "b", "c"} {
 		moved := filepath.Join(t.TempDir(), "another $host")
 		if err := os.Rename(filepath.Join(dir, name), moved); err != nil {
 			t.Fatal(err)
 		}
-		member = start(t, nil, "serve", "--config", moved+"/holdfast.yaml")
+		start(t, nil, "serve", "--config", moved+"/holdfast.yaml")
 	}
 	eventually(t, "a leader", func() bool { return start(t, as("client"), "value", "put", "v", "1").wait() == exit.OK })
 	run(t, exit.Failure, as("client"), "session", "end", "7").says("operator")
 	run(t, exit.Missing, as("operator"), "session", "end", "7")
-	if strings.Contains(member.stderr.String(), "share a certificate authority") {
-		t.Errorf("the authorities are not separate: %s", member.stderr)
-	}
 	for _, mistake := range [][]string{{"--ca", dir + "/ca/peer-ca.pem"}, {"--ca", dir + "/ca/ca.pem"}, {}} {
 		text := run(t, exit.Unreachable, nil, append([]string{"lock", "list", "--server", servers}, mistake...)...).stderr.String()
 		if len(text) > 300 || !strings.HasPrefix(text, "holdfast: the server") {
@@ -66,8 +62,13 @@ func TestClusterInit(t *testing.T) {
 	}
 }
 
-func TestSharedAuthorityWarning(t *testing.T) {
+// The server only warned, and its peer port trusted the certificates of clients.
+func TestSharedAuthorityIsRefused(t *testing.T) {
 	t.Parallel()
 	dir, _ := initCluster(t, "a")
-	start(t, nil, "serve", "--config", dir+"/a/holdfast.yaml", "--ca", dir+"/ca/peer-ca.pem").says("share a certificate authority")
+	serve := []string{"serve", "--config", dir + "/a/holdfast.yaml"}
+	run(t, exit.OK, nil, append(serve, "--check")...)
+	shared := append(serve, "--ca", dir+"/ca/peer-ca.pem")
+	run(t, exit.Permanent, nil, shared...).says("share the authority", "signs nothing else")
+	run(t, exit.Permanent, nil, append(shared, "--check")...).says("share the authority")
 }

@@ -137,7 +137,7 @@ func TestServeTLSRefusals(t *testing.T) {
 		{pair[2:], exit.Usage, "--key is given without --cert"},
 		{[]string{"--ca", s.path("ca.pem")}, exit.Usage, "--ca is given without --cert and --key"},
 		{append([]string{"--ca", "system"}, pair...), exit.Usage, "any public authority"},
-		{[]string{"--listen", "0.0.0.0:0"}, exit.Usage, "set --cert and --key"},
+		{[]string{"--listen", "0.0.0.0:0"}, exit.Usage, "set --cert, --key and --ca"},
 		{[]string{"--cert", s.path("server.pem"), "--key", s.path("client.key")}, exit.Permanent, "belongs to it"},
 	} {
 		run(t, c.code, nil, append([]string{"serve", "--data", s.data, "--listen", "127.0.0.1:0"}, c.flags...)...).says(c.says)

@@ -76,10 +76,11 @@ func (n *costlyNetwork) charge(cost time.Duration) (conns int) {
 
 // startSecureCluster starts three members with mutual TLS on all ports.
 func startSecureCluster(t *testing.T, ca *tlstest.CA) []*servertest.Server {
+	peers := tlstest.NewCA(t, "peers")
 	return servertest.StartCluster(t, func(c *server.Config) {
 		peer := &c.Cluster.TLS
 		c.TLS.Cert, c.TLS.Key, c.TLS.CA = ca.Write(t.TempDir(), "server", tlstest.Certificate{})
-		peer.Cert, peer.Key, peer.CA = ca.Write(t.TempDir(), "peer", tlstest.Certificate{DNSNames: []string{c.Cluster.Name}})
+		peer.Cert, peer.Key, peer.CA = peers.Write(t.TempDir(), "peer", tlstest.Certificate{DNSNames: []string{c.Cluster.Name}})
 	})
 }
 

@@ -16,7 +16,8 @@ type RevokeOptions struct {
 	// keep working until it is notified, and only gates stop it. Without Now, the holder
 	// is notified and the lock is freed when it stops or its TTL elapses.
 	Now bool
-	// By names the operator to the holder and in the audit log.
+	// By names the operator to the holder and in the audit log. As in all operators' calls,
+	// the server uses the name of the caller's credential instead, if there is one.
 	By string
 	// Audience, if not nil, also requests a signed revocation token; see [Client.Sequencer].
 	Audience *string

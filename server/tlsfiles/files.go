@@ -62,6 +62,8 @@ type Options struct {
 	Now func() time.Time
 	// Suits, if not nil, applies further checks to a certificate, such as of its names.
 	Suits func(leaf *x509.Certificate) error
+	// SuitsCAs, if not nil, applies further checks to the certificates of the CA file.
+	SuitsCAs func(cas []*x509.Certificate) error
 	// ClientCertOptional makes a [Server] also accept clients without a certificate. It
 	// has no effect in other roles.
 	ClientCertOptional bool
@@ -129,6 +131,13 @@ func (s *Set) parse(raw contents) (*material, error) {
 	m, err := raw.parse(s.files, s.o.Role)
 	if err == nil && s.o.Suits != nil && m.leaf != nil {
 		err = s.o.Suits(m.leaf)
+	}
+	if err == nil && s.o.SuitsCAs != nil {
+		var cas []*x509.Certificate
+		for _, ca := range m.cas {
+			cas = append(cas, ca.Cert)
+		}
+		err = s.o.SuitsCAs(cas)
 	}
 	return m, err
 }

@@ -65,7 +65,7 @@ func TestFailedJob(t *testing.T) {
 	p.click(holders + " button")
 	p.confirm("The grant has ended")
 	p.shows(holders, "next")
-	p.shows(runs, "Lost", "Ended by operator console")
+	p.shows(runs, "Lost", "Ended by operator")
 	ask("standby", markup+"3")
 	p.shows(waiters, "standby")
 	p.has(0, "main img")

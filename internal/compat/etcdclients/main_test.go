@@ -49,7 +49,8 @@ func startCluster(t *testing.T, mutualTLS bool, options ...func(*etcdtest.Holdfa
 		authority := tlstest.NewCA(t, "test CA")
 		cert, key, ca := authority.Write(dir, "all", tlstest.Certificate{CommonName: "test", DNSNames: []string{"m0", "m1", "m2", "localhost"}, IPs: []net.IP{{127, 0, 0, 1}}})
 		c.files = []string{ca, cert, key}
-		c.config.Flags = []string{"--cert", cert, "--key", key, "--ca", ca, "--peer-cert", cert, "--peer-key", key, "--peer-ca", ca}
+		peerCert, peerKey, peerCA := tlstest.NewCA(t, "peer CA").Write(t.TempDir(), "peer", tlstest.Certificate{DNSNames: []string{"m0", "m1", "m2"}})
+		c.config.Flags = []string{"--cert", cert, "--key", key, "--ca", ca, "--peer-cert", peerCert, "--peer-key", peerKey, "--peer-ca", peerCA}
 		c.config.TLS = &tls.Config{RootCAs: authority.Pool(), Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(cert, key))(t)}}
 	}
 	c.Cluster = must(c.config.Start(dir))(t)

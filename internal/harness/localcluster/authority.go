@@ -18,22 +18,25 @@ const certLifetime = 365 * 24 * time.Hour
 
 // An Authority issues certificates as files in a directory.
 type Authority struct {
-	dir string
-	ca  *pki.Pair
+	dir  string
+	file string // of its own certificate
+	ca   *pki.Pair
 }
 
 // NewAuthority creates an authority and writes its certificate to dir/ca.pem.
-func NewAuthority(dir string) (*Authority, error) {
-	ca, err := pki.NewCA("local cluster")
+func NewAuthority(dir string) (*Authority, error) { return newAuthority(dir, "ca") }
+
+func newAuthority(dir, name string) (*Authority, error) {
+	ca, err := pki.NewCA("local cluster " + name)
 	if err != nil {
 		return nil, err
 	}
-	a := &Authority{dir: dir, ca: ca}
+	a := &Authority{dir: dir, file: name + ".pem", ca: ca}
 	return a, replaceFile(a.CertFile(), ca.CertPEM)
 }
 
 // CertFile returns the path of the authority's own certificate.
-func (a *Authority) CertFile() string { return filepath.Join(a.dir, "ca.pem") }
+func (a *Authority) CertFile() string { return filepath.Join(a.dir, a.file) }
 
 // Files returns the paths that Issue writes for a file name without an extension.
 func (a *Authority) Files(file string) (cert, key string) {
@@ -54,14 +57,14 @@ func (a *Authority) Issue(file, name, ip string, lifetime time.Duration) error {
 }
 
 // issueNode issues the certificates "port-<name>" for clients and "peer-<name>" for peers.
-func (a *Authority) issueNode(n *Node) error {
+func (c *Cluster) issueNode(n *Node) error {
 	ip, _, err := net.SplitHostPort(n.Client)
 	if err != nil {
 		return err
 	}
-	n.CertFile, n.KeyFile = a.Files("port-" + n.Name)
-	n.PeerCertFile, n.PeerKeyFile = a.Files("peer-" + n.Name)
-	return errors.Join(a.Issue("port-"+n.Name, n.Name, ip, certLifetime), a.Issue("peer-"+n.Name, n.Name, ip, certLifetime))
+	n.CertFile, n.KeyFile = c.CA.Files("port-" + n.Name)
+	n.PeerCertFile, n.PeerKeyFile = c.PeerCA.Files("peer-" + n.Name)
+	return errors.Join(c.CA.Issue("port-"+n.Name, n.Name, ip, certLifetime), c.PeerCA.Issue("peer-"+n.Name, n.Name, ip, certLifetime))
 }
 
 // clientConfig issues a certificate and returns the settings of a client that uses it.

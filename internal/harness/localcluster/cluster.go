@@ -50,6 +50,7 @@ type Cluster struct {
 	Config
 	Nodes     []*Node
 	CA        *Authority   // nil without TLS
+	PeerCA    *Authority   // for the connections between nodes; nil without TLS
 	ClientTLS *tls.Config  // for the certificate named "client"; nil without TLS
 	HTTP      *http.Client // for requests to the nodes; the caller may replace it
 
@@ -81,6 +82,9 @@ func FromNodes(cfg Config, nodes ...*Node) *Cluster {
 func (c *Cluster) prepare() (err error) {
 	if c.TLS {
 		if c.CA, err = NewAuthority(c.Dir); err != nil {
+			return err
+		}
+		if c.PeerCA, err = newAuthority(c.Dir, "peer-ca"); err != nil {
 			return err
 		}
 		if c.ClientTLS, err = c.CA.clientConfig("client"); err != nil {
@@ -127,7 +131,7 @@ func (c *Cluster) AddNode() (*Node, error) {
 		n.LogFile = filepath.Join(c.Dir, n.Name+".log")
 	}
 	if c.TLS {
-		if err := c.CA.issueNode(n); err != nil {
+		if err := c.issueNode(n); err != nil {
 			return nil, err
 		}
 	}

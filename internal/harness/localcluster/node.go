@@ -3,9 +3,11 @@ package localcluster
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/platform/nethook"
 )
 
 // A Node is one server of a cluster. Its methods are safe for concurrent use. Its fields
@@ -29,6 +31,7 @@ type Node struct {
 
 	cluster  *Cluster
 	starting sync.Mutex
+	started  bool
 }
 
 // Start starts or restarts the node, and does not wait until it is ready.
@@ -41,12 +44,26 @@ func (n *Node) Start() (err error) {
 		n.Args, err = n.cluster.Server.Command(n.cluster, n)
 	}
 	if err == nil {
-		err = n.Program.Start()
+		err = n.startProgram()
 	}
 	if err != nil {
 		return fmt.Errorf("starting node %s: %w", n.Name, err)
 	}
 	return nil
+}
+
+// startProgram spares the founders of a new cluster the seconds in which they would listen
+// for an older one.
+func (n *Node) startProgram() error {
+	isFounding := !n.started && strings.Contains(n.InitialCluster, ",")
+	n.started = true
+	if !isFounding {
+		return n.Program.Start()
+	}
+	env := n.Env
+	defer func() { n.Env = env }()
+	n.Env = append(slices.Clip(env), nethook.NewAddressesEnv+"=1")
+	return n.Program.Start()
 }
 
 // ServeArgs returns the node's command line. It omits the flags of empty fields.
@@ -70,7 +87,7 @@ func (n *Node) ServeArgs() []string {
 	}
 	if ca := n.cluster.CA; ca != nil {
 		args = append(args, "--ca", ca.CertFile(), "--cert", n.CertFile, "--key", n.KeyFile,
-			"--peer-ca", ca.CertFile(), "--peer-cert", n.PeerCertFile, "--peer-key", n.PeerKeyFile)
+			"--peer-ca", n.cluster.PeerCA.CertFile(), "--peer-cert", n.PeerCertFile, "--peer-key", n.PeerKeyFile)
 	}
 	return append(args, n.Flags...)
 }

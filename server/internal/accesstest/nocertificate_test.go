@@ -37,7 +37,7 @@ func startOptionalCluster(t *testing.T) *optionalCluster {
 	c.members = servertest.StartCluster(t, func(cfg *server.Config) {
 		cfg.TLS, cfg.ClientCertsOptional, cfg.OperatorCertNames = tlsfiles.Files{Cert: cert, Key: key, CA: root}, true, []string{"root"}
 		cfg.EtcdListen, cfg.Pprof, cfg.Console, cfg.ElectionTimeout = "127.0.0.1:0", true, true, 2*time.Second
-		cfg.Cluster.TLS = cfg.TLS
+		cfg.Cluster.TLS = peerFiles(t, cfg.Cluster.Name)
 	})
 	for _, s := range c.members {
 		testwait.Until(t, "a linearizable read", func() bool { return strings.HasPrefix(c.ask(c.certified, "", s.EtcdAddr(), "/health", ""), "200") })
@@ -139,7 +139,7 @@ identities:
 			streams = append(streams, c.keepAliveStream(s, lease), must(c.open(c.bare, "team", s.EtcdAddr(), "/v3/watch", `{"create_request":{"key":<key>}}`))(t))
 
 			config := c.bare.Clone()
-			config.ServerName = "127.0.0.1"
+			config.InsecureSkipVerify = true // the peer port has another authority
 			conn := tls.Client(virtual.Dial(t, s.PeerAddr()), config)
 			wantError(t, "certificate required", errOf(conn.Read(make([]byte, 1))))
 			_ = conn.Close()

@@ -26,16 +26,28 @@ func issue(t *testing.T, name string) *pki.Pair {
 	}))(t)
 }
 
+var peerAuthority = sync.OnceValues(func() (*pki.Pair, error) { return pki.NewCA("test peers") })
+
+// peerFiles writes the files of a member's peer port.
+func peerFiles(t *testing.T, name string) tlsfiles.Files {
+	ca := must(peerAuthority())(t)
+	return writeFiles(t, must(ca.Issue(x509.Certificate{DNSNames: []string{name}, NotAfter: time.Now().Add(time.Hour)}))(t), ca)
+}
+
+func writeFiles(t *testing.T, pair, ca *pki.Pair) tlsfiles.Files {
+	dir := t.TempDir()
+	write := func(name string, data []byte) string {
+		check(t, os.WriteFile(filepath.Join(dir, name), data, 0o600))
+		return filepath.Join(dir, name)
+	}
+	return tlsfiles.Files{Cert: write("cert", pair.CertPEM), Key: write("key", pair.KeyPEM), CA: write("ca", ca.CertPEM)}
+}
+
 // withTLS makes a member require certificates from clients and peers.
 func withTLS(t *testing.T) func(*server.Config) {
 	return func(c *server.Config) {
-		dir, pair := t.TempDir(), issue(t, c.Cluster.Name)
-		write := func(name string, data []byte) string {
-			check(t, os.WriteFile(filepath.Join(dir, name), data, 0o600))
-			return filepath.Join(dir, name)
-		}
-		c.TLS = tlsfiles.Files{Cert: write("cert", pair.CertPEM), Key: write("key", pair.KeyPEM), CA: write("ca", must(authority())(t).CertPEM)}
-		c.Cluster.TLS = c.TLS
+		c.TLS = writeFiles(t, issue(t, c.Cluster.Name), must(authority())(t))
+		c.Cluster.TLS = peerFiles(t, c.Cluster.Name)
 	}
 }
 

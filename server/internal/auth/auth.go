@@ -37,7 +37,10 @@ type Caller struct {
 	// Proxy describes what shows that the call came through a proxy, such as a
 	// header. It is not sent to the leader.
 	Proxy string
+	// Local is the server's end of the connection, if known. It is not sent to the leader.
+	Local net.Addr
 
+	anyone  bool // the port admits whoever can reach it, over TLS
 	exposed bool // the connection crosses a network unencrypted
 	chain   []*x509.Certificate
 	clear   bool // the token crossed a network unencrypted
@@ -61,8 +64,8 @@ func isLoopback(addr string) bool {
 	return err == nil && a.Addr().Unmap().IsLoopback()
 }
 
-// Config names the credentials of operators. Without any, every direct caller on the
-// server's own machine is an operator.
+// Config names the credentials of operators. Without any, a direct caller on the
+// server's own machine can be an operator.
 type Config struct {
 	TokenFile string
 	CertNames []string
@@ -70,7 +73,13 @@ type Config struct {
 	ClientCAs func() *x509.CertPool
 	// ProxyHost, if set, reports whether a Host header names a proxy.
 	ProxyHost func(host string) bool
-	Logger    *slog.Logger
+	// KnowsUsers says that the kernel tells which user a local caller is. Then only root and
+	// the server's user are operators without a credential.
+	KnowsUsers bool
+	// GuardsNetwork says that TLS does not identify clients, and that other machines are
+	// served only under a policy.
+	GuardsNetwork bool
+	Logger        *slog.Logger
 }
 
 // Authenticator checks credentials. The zero value has none configured.
@@ -122,14 +131,24 @@ func (a *Authenticator) Identify(addr, bearerToken string, conn *tls.ConnectionS
 			c.CertNames = append(c.CertNames, u.String())
 		}
 	}
-	c.NoCertificate = a.LacksCertificate(conn)
+	c.NoCertificate = a.cfg.ClientCAs != nil && conn != nil && len(conn.VerifiedChains) == 0
+	c.anyone = a.cfg.GuardsNetwork
 	return c
 }
 
-// LacksCertificate reports whether a connection has no client certificate although
-// the server verifies them.
-func (a *Authenticator) LacksCertificate(conn *tls.ConnectionState) bool {
-	return a.cfg.ClientCAs != nil && conn != nil && len(conn.VerifiedChains) == 0
+// OpenToAnyone says why a server with TLS and without a CA or a policy serves no other machine.
+const OpenToAnyone = "callers from other machines are denied, because the server has neither --ca nor an access policy: " +
+	"set --ca, or run 'holdfast auth apply' on its machine or with an operator's token; --insecure serves everyone"
+
+// NeedsPolicy returns why c is served only while there is an access policy, or "".
+func (a *Authenticator) NeedsPolicy(c Caller) string {
+	switch {
+	case c.NoCertificate:
+		return "a client certificate is required while the cluster has no access policy"
+	case c.anyone && !c.onOwnMachine() && a.tokenName(c.TokenSum) == "":
+		return OpenToAnyone
+	}
+	return ""
 }
 
 // IsProxyHost reports whether a Host header names a proxy.
@@ -149,6 +168,9 @@ func (a *Authenticator) Operator(c Caller) (credential string, err error) {
 		}
 		if !isLoopback(c.Addr) {
 			return "", errors.New("operator calls are accepted only from the server's own machine: run the command there, against a loopback address")
+		}
+		if err := a.checkLocalUser(c); err != nil {
+			return "", err
 		}
 		return "this machine", nil
 	}

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -99,6 +100,20 @@ func (a *Authenticator) ServerCredential(c Caller) string {
 		}
 	}
 	return ""
+}
+
+// Name returns the name that the caller's credential proves, or "". s is the caller under the
+// policy, if there is one.
+func (a *Authenticator) Name(c Caller, s Subject) string {
+	switch s.Identity {
+	case policy.Unrestricted, policy.ServerOperator, policy.Nobody:
+	default:
+		if s.Identity.Name != policy.Anonymous {
+			return s.Identity.Name
+		}
+	}
+	// Operators may share the name that authorizes them, so a certificate's first name is used.
+	return cmp.Or(a.tokenName(c.TokenSum), c.CertificateName())
 }
 
 // IsServerCredential reports whether a recorded credential is that of an operator from

@@ -83,6 +83,9 @@ func (a *API) checkVoter(r *http.Request) error {
 // checkRead returns an error, with the text that a client would get, if this member
 // cannot serve a read.
 func (a *API) checkRead(r *http.Request, stale bool) error {
+	if reason := a.Service.DeniesNetwork(); reason != "" {
+		return errors.New(reason)
+	}
 	c := a.begin(connOf(r), &jsonStream{r: r})
 	defer c.End()
 	err := c.CheckKeyspace(r.Context(), stale)

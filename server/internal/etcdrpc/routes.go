@@ -121,6 +121,7 @@ func (a *API) begin(conn *transport.ConnInfo, s stream) *call {
 	}
 	caller := a.Auth.Identify(conn.Remote, token, conn.TLS)
 	caller.Login = token
+	caller.Local = conn.Addr
 	return &call{a.Service.Begin(caller, conn.Abort), a, s}
 }
 

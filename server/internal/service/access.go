@@ -50,8 +50,8 @@ var withoutPolicy = &access{Subject: auth.Subject{Identity: policy.Unrestricted}
 func (c *Call) access() *access {
 	applied := c.s.node.Policy()
 	if applied.Policy == nil {
-		if c.caller.NoCertificate {
-			return c.s.lockedOut(applied)
+		if reason := c.s.cfg.Auth.NeedsPolicy(c.caller); reason != "" {
+			return c.s.lockedOut(applied, reason)
 		}
 		return withoutPolicy
 	}
@@ -162,7 +162,7 @@ func (s *Service) awaitPolicy(ctx context.Context, revision uint64) bool {
 	return true
 }
 
-// followOperatorTokens reloads the token file while a policy exists, because its
+// followOperatorTokens reloads the token file on an exposed member or under a policy, because its
 // tokens then authorize streams and watches too.
 func (s *Service) followOperatorTokens() {
 	for tick := time.Tick(recheckEvery); ; {
@@ -170,7 +170,7 @@ func (s *Service) followOperatorTokens() {
 		case <-s.node.Done():
 			return
 		case <-tick:
-			if s.node.Policy().Policy != nil {
+			if s.cfg.Exposed || s.node.Policy().Policy != nil {
 				s.cfg.Auth.Reload()
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/internal/node/nodeloop"
+	"holdfast/internal/node/policy"
 	"holdfast/internal/sleep"
 	"holdfast/server/core"
 )
@@ -43,11 +44,13 @@ func (c *Call) operate(ctx context.Context, op *operation, do func() error) erro
 	s := c.s
 	c.local, op.peer = true, c.caller.Addr
 	err := checkText("by", op.by)
-	if op.by = cmp.Or(op.by, "operator at "+op.peer); err != nil {
+	if err != nil {
 		op.by = ""
 	}
 	var denied error
-	if op.credential, denied = c.operator(ctx, op.lock); denied != nil {
+	op.credential, denied = c.operator(ctx, op.lock)
+	c.attribute(op, denied == nil)
+	if denied != nil {
 		s.logAudit(op, core.AuditDenied, denied)
 		if record, due := s.denials.add(op.record(core.AuditDenied, driver.Denied.String(), 1), time.Now()); due {
 			_ = s.commitAudit(ctx, record, false) // it is logged and counted
@@ -59,6 +62,27 @@ func (c *Call) operate(ctx context.Context, op *operation, do func() error) erro
 	}
 	s.finish(ctx, op, err)
 	return err
+}
+
+// attribute replaces the name that the caller gave, op.by, by what is known of the caller. The
+// given name is believed only from an operator on this machine, who could also edit the data.
+func (c *Call) attribute(op *operation, isOperator bool) {
+	given, a := op.by, c.access()
+	op.by = sanitize(c.s.cfg.Auth.Name(c.caller, a.Subject))
+	switch {
+	case op.by != "":
+	case a.Identity.Name == policy.Anonymous:
+		op.by = policy.Anonymous
+	case isOperator && given != "":
+		op.by = given
+	case isOperator:
+		op.by = cmp.Or(c.s.cfg.Auth.LocalUser(c.caller), "operator at "+c.caller.Addr)
+	default:
+		op.by = cmp.Or(c.s.cfg.Auth.LocalUser(c.caller), "client at "+c.caller.Host())
+	}
+	if given != "" && given != op.by {
+		op.attrs = append(op.attrs, "given_name", given)
+	}
 }
 
 // doAudited proposes a command and its record in one log entry.

@@ -230,7 +230,8 @@ func checkRetirement(d Declaration, caller policy.ID) error {
 // lockerOperation describes a change by a caller that is no operator. Only a command that is
 // proposed with it leaves an audit record, so that refusals cannot fill the audit.
 func (c *Call) lockerOperation(call, lock, by string) *operation {
-	op := jobOperation(call, lock, cmp.Or(by, "client at "+c.caller.Addr))
+	op := jobOperation(call, lock, by)
+	c.attribute(op, false)
 	op.peer, op.recorded = c.caller.Addr, true
 	switch a := c.access(); {
 	case a != withoutPolicy:

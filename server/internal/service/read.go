@@ -155,6 +155,10 @@ func (c *Call) Status(ctx context.Context, withHash bool) (st nodeloop.Status, h
 	if st = c.s.node.Status(); c.identity() == policy.Nobody {
 		st.Sessions, st.Locks, st.LastNumber = 0, 0, 0
 	}
+	if denial := c.s.DeniesNetwork(); st.Ready && denial != "" {
+		st.Ready = false
+		st.Reason = denial
+	}
 	if withHash {
 		_, err = c.queryAs(ctx, onAllLocks(policy.Read), c.s.pools.hashes, true, nil, func(s *core.State, _ Moment) int {
 			st.Applied, st.Revision, hash = s.Index(), s.Revision(), fmt.Sprintf("%x", s.Hash())

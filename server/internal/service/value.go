@@ -31,8 +31,9 @@ func (c *Call) runValueChange(ctx context.Context, lock string, cmd core.Command
 		return c.s.do(ctx, put)
 	}
 	c.s.cfg.Auth.Reload()
-	op := &operation{call: "put", by: "operator at " + c.caller.Addr, on: "the published value of lock " + quote(lock), credential: c.valueOperator(lock), peer: c.caller.Addr}
+	op := &operation{call: "put", on: "the published value of lock " + quote(lock), credential: c.valueOperator(lock), peer: c.caller.Addr}
 	put.Operator = op.credential != ""
+	c.attribute(op, put.Operator)
 	res, err := c.s.doAudited(ctx, op, put)
 	c.s.finish(ctx, op, err)
 	return res, err

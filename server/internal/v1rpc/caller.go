@@ -3,6 +3,7 @@ package v1rpc
 import (
 	"cmp"
 	"encoding/hex"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -20,12 +21,19 @@ const (
 	maxNameBytes = 6 << 10
 )
 
-func (a *API) clientCaller(r *http.Request) auth.Caller {
+// Identify returns the sender of a request to the port for clients.
+func Identify(a *auth.Authenticator, r *http.Request) auth.Caller {
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if !strings.EqualFold(scheme, "Bearer") {
 		token = ""
 	}
-	c := a.Auth.Identify(r.RemoteAddr, strings.TrimSpace(token), r.TLS)
+	c := a.Identify(r.RemoteAddr, strings.TrimSpace(token), r.TLS)
+	c.Local, _ = r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	return c
+}
+
+func (a *API) clientCaller(r *http.Request) auth.Caller {
+	c := Identify(a.Auth, r)
 	c.Forwarded = r.Header.Get(forwardedHeader) != "" // this only takes rights away
 	c.Proxy = a.proxyEvidence(r)
 	return c

@@ -35,7 +35,7 @@ func (s *clusterSettings) register(fs *pflag.FlagSet) {
 		"if one belongs to a cluster, the node waits to be added to it")
 	fs.StringVar(&s.tls.Cert, "peer-cert", "", "PEM `file` with the peer certificate, whose DNS names must include --name; enables peer TLS with --peer-key and --peer-ca")
 	fs.StringVar(&s.tls.Key, "peer-key", "", "PEM `file` with the key of --peer-cert")
-	fs.StringVar(&s.tls.CA, "peer-ca", "", "PEM `file` with the CA that signs peer certificates; keep it separate from --ca")
+	fs.StringVar(&s.tls.CA, "peer-ca", "", "PEM `file` with the CA that signs peer certificates; it must not be, or have signed, that of --ca")
 	fs.Var(flags.Duration(&s.heartbeat, 0, 0), "heartbeat-interval", "time between the leader's heartbeats, 10ms to 10s; if unset, the shorter of 100ms and a tenth of --election-timeout")
 	fs.Var(flags.Duration(&s.election, 0, 0), "election-timeout", "how long followers wait for a silent leader, at least 5 heartbeat intervals; if unset, 10 of them (1s); use the same value on all members")
 }

@@ -25,7 +25,7 @@ func (s *tlsSettings) register(fs *pflag.FlagSet) {
 	s.TLSFlags.Register(fs)
 	s.clientCerts = certsRequired
 	fs.Var(flags.Choice(&s.clientCerts, certsRequired, certsOptional), "client-certs", "with --ca, whether clients need a certificate; if optional, a token or password of the access policy is enough, and nothing is served without either a policy or a certificate")
-	fs.StringVar(&s.tokens, remote.TokenFileFlag, "", "`file` of operator tokens, one NAME:TOKEN per line (default: every local user is an operator)")
+	fs.StringVar(&s.tokens, remote.TokenFileFlag, "", "`file` of operator tokens, one NAME:TOKEN per line (default: root and the server's user are operators, on its machine)")
 	fs.StringVar(&s.certNames, "operator-cert-name", "", "`name,…` of the client certificates that identify operators; requires --ca")
 }
 
@@ -34,7 +34,7 @@ func (s *tlsSettings) check() error {
 	case err != nil || s.CA != "":
 		return err
 	case s.clientCerts == certsOptional:
-		return exit.Usagef("--client-certs optional requires --cert, --key and --ca: without --ca, no client is asked for a certificate and no policy is required")
+		return exit.Usagef("--client-certs optional requires --cert, --key and --ca: without --ca, no client is asked for a certificate")
 	case s.certNames != "":
 		return exit.Usagef("--operator-cert-name requires client certificates: also set --cert, --key and --ca")
 	}

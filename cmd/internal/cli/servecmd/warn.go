@@ -1,7 +1,6 @@
 package servecmd
 
 import (
-	"bytes"
 	"crypto/x509"
 	"log/slog"
 	"os"
@@ -15,16 +14,6 @@ import (
 func (s *serveSettings) warnOfMistakes(log *slog.Logger) {
 	if input.Clean(s.data) != s.data || strings.HasPrefix(s.data, "~") || strings.Contains(s.data, "$") {
 		log.Warn("the data path exists exactly as written, so it was not trimmed or expanded", "data", s.data)
-	}
-	peerCAs := readCertificates(s.cluster.tls.CA)
-	for _, clientCA := range readCertificates(s.tls.CA) {
-		if slices.ContainsFunc(peerCAs, func(peerCA *x509.Certificate) bool {
-			return bytes.Equal(peerCA.RawSubjectPublicKeyInfo, clientCA.RawSubjectPublicKeyInfo) || clientCA.CheckSignatureFrom(peerCA) == nil
-		}) {
-			log.Warn("--ca and --peer-ca share a certificate authority, so the peer port trusts client certificates; use a separate authority for members, as 'holdfast cluster init' does",
-				"authority", clientCA.Subject.String())
-			return
-		}
 	}
 }
 

@@ -2,12 +2,10 @@ package sockets
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"holdfast/internal/testkit/testwait"
@@ -56,17 +54,5 @@ func TestWatchFindsConnectionsOfDescendants(t *testing.T) {
 		if len(looks) != 2 {
 			t.Errorf("%s: offered at the looks %v", network, looks)
 		}
-	}
-}
-
-func TestOnlyEstablishedSocketsAreListed(t *testing.T) {
-	const row = "0: 0100007F:0001 0000000000000000FFFF00000200007F:0002 %s 0:0 0:0 0 1000 0 7\n"
-	var found []string
-	readTable(strings.NewReader("sl local\n"+fmt.Sprintf(row, "05")+fmt.Sprintf(row, "01")), func(s TCP) bool {
-		found = append(found, fmt.Sprint(s))
-		return true
-	})
-	if got, want := fmt.Sprint(found), "[{127.0.0.1:1 127.0.0.2:2 1000 7}]"; got != want {
-		t.Errorf("got %s, want %s", got, want)
 	}
 }

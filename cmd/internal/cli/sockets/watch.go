@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/internal/platform/proctable"
+	"holdfast/internal/platform/tcptable"
 	"holdfast/internal/sleep"
 )
 
@@ -75,7 +76,7 @@ func addAddresses(pending map[string]Connection) {
 	if len(pending) == 0 {
 		return // reading the table takes a millisecond or more
 	}
-	for s := range Established() {
+	for s := range tcptable.Established() {
 		if c, ok := pending[s.Inode]; ok {
 			c.TCP = s
 			pending[s.Inode] = c

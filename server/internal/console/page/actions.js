@@ -8,7 +8,6 @@ import { ask } from "./dialog.js";
 import { h } from "./dom.js";
 import { duration, printable } from "./format.js";
 
-const by = "console";
 const holderChanged = "The holder changed: this grant has already ended. Nothing was revoked.";
 
 /** @param {string} tone @param {string} text */
@@ -35,7 +34,7 @@ export function revoke(lock, holder) {
     h("p", {}, "The holder is told to stop. Its grant ends when it releases the lock, or after one session TTL. ",
       "If the holder is gone, such as an abandoned pipeline, choose “Free now” afterwards. The action is audited.",
       holder.shared && " New requests wait until all shared holders have left."),
-  ], "Revoke", () => call("LockService/RevokeGrant", { lock, grant: holder.grant, by }).then(({ revision, revocationToken, note }) => {
+  ], "Revoke", () => call("LockService/RevokeGrant", { lock, grant: holder.grant }).then(({ revision, revocationToken, note }) => {
     if (!revision && !revocationToken) return [notice("bad", holderChanged)];
     return [
       notice("good", revision ? "The grant is revoked." : "The grant was already revoked."),
@@ -50,7 +49,7 @@ export function freeNow(lock, holder) {
   ask("Free this lock now?", [
     facts(lock, holder, { Token: holder.tokenNumber, "Held for": duration(holder.heldMs) }),
     h("p", {}, "The grant ends at once, and the next client can get the lock. If this holder is still working, only a gate stops its writes. The action is audited."),
-  ], "Free now", () => call("LockService/RevokeGrant", { lock, grant: holder.grant, now: true, by }).then(({ revision }) => [
+  ], "Free now", () => call("LockService/RevokeGrant", { lock, grant: holder.grant, now: true }).then(({ revision }) => [
     revision ? notice("good", "The grant has ended.") : notice("bad", holderChanged),
   ], failure));
 }
@@ -60,7 +59,7 @@ export function reopen({ lock, closingRevision }) {
   ask("Reopen this lock?", [
     facts(lock.name, lock.closedBy, { "Opens in": duration(lock.opensInMs) }),
     h("p", {}, "The once-per period ends now, so the job can run a second time. Holders keep their grants. The action is audited."),
-  ], "Reopen", () => call("PeriodService/ReopenLock", { lock: lock.name, ifClosingRevision: closingRevision, by }).then(({ opensInMs }) => [
+  ], "Reopen", () => call("PeriodService/ReopenLock", { lock: lock.name, ifClosingRevision: closingRevision }).then(({ opensInMs }) => [
     notice("good", opensInMs ? `The period has ended. A lock-delay keeps the lock closed for ${duration(opensInMs)}.` : "The lock is open."),
   ], failure));
 }
