@@ -21,7 +21,6 @@ import (
 	"holdfast/engine/cluster/internal/mux"
 	"holdfast/internal/harness/port"
 	"holdfast/internal/harness/proc"
-	"holdfast/internal/platform/nethook"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
@@ -62,7 +61,7 @@ func serveProcess(dir, listen string) int {
 		}
 		i := slices.IndexFunc(list, func(f peer.Founder) bool { return f.Name == name })
 		cfg.Tick, cfg.Cluster = 50*time.Millisecond, server.ClusterConfig{Name: name, PeerListen: list[i].Addr, Founders: list}
-		ctx = nethook.With(ctx, nethook.Network{NewAddresses: true})
+		ctx = servertest.WithNewAddresses(ctx)
 	}
 	s, err := server.Start(ctx, cfg)
 	if err != nil {

@@ -78,7 +78,7 @@ func TestTLSAloneServesNoOtherMachine(t *testing.T) {
 	other.expect(cli+"run job -- true", 1, why)
 	other.expect(curl+"7433/v1/watch", 0, `(?s)`+why+".* 403$")
 	other.expect(curl+"7433/holdfast.v1.LockService/OpenSession"+json+`'{"ttlMs":9000}'`, 0, `(?s)`+why+".* 403$")
-	other.expect(curl+"2379/v3/kv/range"+json+`'{"key":"YQ=="}'`, 0, why)
+	other.expect(curl+"2379/v3/kv/range"+json+`'{"key":"YQ=="}'`, 0, "permission denied")
 	other.expect(curl+"7433/metrics", 0, `(?s)`+why+".* 403$")
 	other.expect(curl+"7433/healthz", 0, " 200$")
 	for _, probe := range []string{"7433/readyz", "2379/readyz", "2379/health"} {

@@ -69,6 +69,11 @@ func StartCluster(t testing.TB, change ...func(*server.Config)) []*Server {
 	return members
 }
 
+// WithNewAddresses spares a founder in a process of its own the wait for an older cluster.
+func WithNewAddresses(ctx context.Context) context.Context {
+	return nethook.With(ctx, nethook.Network{NewAddresses: true})
+}
+
 // start starts the servers concurrently, because founders wait for each other.
 func start(t testing.TB, servers ...*Server) {
 	t.Helper()
