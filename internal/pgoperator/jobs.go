@@ -12,6 +12,7 @@ import (
 	"holdfast/internal/jobhealth"
 	"holdfast/internal/jobtime"
 	"holdfast/internal/pgruns"
+	"holdfast/internal/pgsetup"
 	"holdfast/server/core"
 )
 
@@ -169,7 +170,12 @@ func (c Client) ReportStartFailure(ctx context.Context, name string, f cluster.S
 	}
 	const statement = `SELECT @.holdfast_job_start_failed($1::text, $2::text, $3::text, $4::text, $5::text, $6::bigint * interval '1 ms')
 FROM @.holdfast_job_enter($1::text)`
-	return c.Store.Query(ctx, nil, statement, name, f.Key, f.Label, f.Host, f.Reason, cmp.Or(f.Remember, jobtime.DefaultRemember).Milliseconds())
+	remember := cmp.Or(f.Remember, jobtime.DefaultRemember).Milliseconds()
+	err := c.Store.Query(ctx, nil, statement, name, f.Key, f.Label, f.Host, f.Reason, remember)
+	if pgsetup.IsUntranslatable(err) {
+		return c.Store.Query(ctx, nil, statement, name, f.Key, pgsetup.ASCII(f.Label), pgsetup.ASCII(f.Host), pgsetup.ASCII(f.Reason), remember)
+	}
+	return err
 }
 
 func noJob(name string) error {

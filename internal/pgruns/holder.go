@@ -16,11 +16,11 @@ import (
 // connection to it, so that the pool looks for the primary again.
 func ReadHolder(ctx context.Context, conn *pgconn.PgConn, schema, lock string) (observe.Holder, error) {
 	query := `SELECT pg_is_in_recovery(), (` + InSchema(SQL("query/lock"), schema) + `)`
-	result := conn.ExecParams(ctx, query, [][]byte{[]byte(lock)}, nil, nil, nil).Read()
-	if result.Err != nil {
-		return observe.Holder{}, ignoreMissing(result.Err)
+	row, err := ReadCommitted(ctx, conn, query, []any{lock})
+	if err != nil {
+		return observe.Holder{}, ignoreMissing(err)
 	}
-	isStandby, text := string(result.Rows[0][0]) == "t", result.Rows[0][1]
+	isStandby, text := string(row[0]) == "t", row[1]
 	if isStandby {
 		_ = conn.Close(ctx)
 		return observe.Holder{}, pgsetup.ErrStandby

@@ -2,6 +2,7 @@ package pgruns
 
 import (
 	"context"
+	"database/sql"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -25,11 +26,17 @@ func ReadCommitted(ctx context.Context, conn *pgconn.PgConn, query string, args 
 	return transact(ctx, conn, nil, query, args)
 }
 
+// SpeaksUTF8 reports whether the server reads a connection's text correctly. If not, use [ReadCommitted].
+func SpeaksUTF8(conn *pgconn.PgConn) bool { return conn.ParameterStatus("client_encoding") == "UTF8" }
+
 // transact is [ReadCommitted] with statements that precede the query.
 func transact(ctx context.Context, conn *pgconn.PgConn, settings []string, query string, args []any) ([][]byte, error) {
 	values := make([][]byte, len(args))
 	for i, arg := range args {
 		values[i] = fmt.Append([]byte{}, arg) // nil would be NULL
+	}
+	if !SpeaksUTF8(conn) {
+		settings = append([]string{pgsetup.UseUTF8}, settings...)
 	}
 	var batch pgconn.Batch
 	batch.ExecParams("BEGIN ISOLATION LEVEL READ COMMITTED", nil, nil, nil, nil)
@@ -92,7 +99,7 @@ func (s Store) query(ctx context.Context, result any, settings []string, query s
 	})
 	if wrapped { // pglock.Runs only reads, and accepts a driver that wraps pgx
 		row = make([][]byte, 1)
-		err = conn.QueryRowContext(ctx, query, append([]any{pgx.QueryExecModeExec}, args...)...).Scan(&row[0])
+		row[0], err = queryWrapped(ctx, conn, query, args)
 	}
 	if LacksSetup(err) {
 		return &driver.Error{Kind: driver.Denied, Err: err, Msg: serverMessage(err) + "; " + eitherAdvice(err, s.Schema, role)}
@@ -101,6 +108,19 @@ func (s Store) query(ctx context.Context, result any, settings []string, query s
 		return classify(err)
 	}
 	return json.Unmarshal(row[0], result)
+}
+
+func queryWrapped(ctx context.Context, conn *sql.Conn, query string, args []any) (text []byte, err error) {
+	tx, err := conn.BeginTx(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer tx.Rollback() // the query only reads
+	if _, err := tx.ExecContext(ctx, pgsetup.UseUTF8); err != nil {
+		return nil, err
+	}
+	err = tx.QueryRowContext(ctx, query, append([]any{pgx.QueryExecModeExec}, args...)...).Scan(&text)
+	return text, err
 }
 
 // missingObject has the SQLSTATE codes for a schema, table and function that do not exist.

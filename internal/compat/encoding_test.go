@@ -1,0 +1,101 @@
+//go:build integration
+
+package compat
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast"
+	"holdfast/engine/pglock"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testbin"
+)
+
+const anotherForm = "another form(?s:.*)holdfast (engine|gate sql) install"
+
+// eachEncoding gives a test databases that misread the UTF-8 of a client that names no encoding.
+func eachEncoding(t *testing.T, test func(t *testing.T, dsn string)) {
+	for name, setUp := range map[string]string{
+		"WIN1252":        `CREATE DATABASE %s TEMPLATE template0 ENCODING 'WIN1252' LOCALE 'C'`,
+		"LATIN1":         `CREATE DATABASE %s TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C'`,
+		"LATIN1 clients": `CREATE DATABASE %[1]s TEMPLATE template0 ENCODING 'UTF8' LOCALE 'C'; ALTER DATABASE %[1]s SET client_encoding = 'LATIN1'`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db, database := openDB(t, "pgx", pgtest.Shared(t).Database(t)), ""
+			check(t, db.QueryRow(`SELECT current_database() || '_encoded'`).Scan(&database))
+			for statement := range strings.SplitSeq(fmt.Sprintf(setUp, database), ";") {
+				must(db.Exec(statement))(t)
+			}
+			test(t, pgtest.Shared(t).DSN(database))
+		})
+	}
+}
+
+func lockerOn(t *testing.T, db *sql.DB) *holdfast.FencedLocker {
+	options := &pglock.Options{Options: holdfast.Options{TTL: 5 * time.Minute, Label: "日本"}}
+	locker := must(pglock.New(t.Context(), db, options))(t)
+	t.Cleanup(func() { _ = locker.Close(context.Background()) })
+	return locker
+}
+
+// Go named no encoding, so its büro was another lock than Python's.
+func TestNameIsOneLockInEveryEncoding(t *testing.T) {
+	eachEncoding(t, func(t *testing.T, dsn string) {
+		current, db := testbin.Holdfast(t), openDB(t, "pgx", dsn)
+		locker := lockerOn(t, db)
+		must(locker.TryAcquire(t.Context(), "Ábüro"))(t)
+		expectOnEngine(t, current, dsn, "run Ábüro --no-wait -- true", 75, "")
+		expectOnEngine(t, current, dsn, "lock list", 0, "Ábüro")
+		expectOnEngine(t, lastRelease().binary(t), dsn, "run Ábüro --no-wait -- echo ran", 1, anotherForm)
+		const script = `import holdfast, sys
+try:
+    holdfast.Client(engine=sys.argv[1]).acquire("Ábüro", wait=0)
+except holdfast.Busy:
+    print("busy")`
+		wantText(t, string(runPython(t, "-c", script, dsn)), "busy\n")
+
+		var clientEncoding, serverEncoding string
+		check(t, db.QueryRow(`SELECT pg_client_encoding(), getdatabaseencoding()`).Scan(&clientEncoding, &serverEncoding))
+		if clientEncoding == "UTF8" {
+			t.Error("the engine has changed the encoding of the application's pool")
+		}
+		_, err := locker.TryAcquire(t.Context(), "日本")
+		if serverEncoding == "UTF8" {
+			check(t, err)
+		} else if !errors.Is(err, holdfast.ErrInvalid) || !strings.Contains(err.Error(), serverEncoding) {
+			t.Errorf("got %v, want a refusal that names the encoding", err)
+		}
+	})
+}
+
+// With only the right form, a finished job would run again, and both releases could hold the lock.
+func TestInstallRenamesWrongForms(t *testing.T) {
+	eachEncoding(t, func(t *testing.T, dsn string) {
+		current, released := testbin.Holdfast(t), lastRelease().binary(t)
+		expectOnEngine(t, released, dsn, "run Ábüro --once-for März --label Ángel -- true", 0, "")
+		expectOnEngine(t, released, dsn, "job set Ábüro --every 24h", 0, "")
+		expectOnEngine(t, released, dsn, "run billing --once-for März -- true", 0, "")
+		expectOnEngine(t, released, dsn, "run あ --once-for k -- true", 0, "")
+		expectOnEngine(t, released, dsn+"&client_encoding=UTF8", "run billing --once-for März -- false", 1, "")
+
+		expectOnEngine(t, current, dsn, "run plain --once-for k -- true", 0, "")
+		expectOnEngine(t, current, dsn, "run Ábüro -- true", 64, anotherForm)
+		expectOnEngine(t, current, dsn, "run billing --once-for März --retry-failed -- true", 64, anotherForm)
+		expectOnEngine(t, released, dsn, "run Ábüro -- "+current+" engine install", 75, `lock "Ábüro" is held`)
+
+		installEngine(t, current, dsn)
+		expectOnEngine(t, current, dsn, "run Ábüro --once-for März -- true", 75, "succeeded")
+		expectOnEngine(t, current, dsn, "run billing --once-for März --retry-failed -- true", 75, "succeeded")
+		expectOnEngine(t, current, dsn, "run Ábüro --once-for April -- true", 0, "")
+		expectOnEngine(t, current, dsn, "job list -o json", 0, "Ábüro(?s:.*)86400")
+		expectOnEngine(t, released, dsn, "run Ábüro -- true", 1, anotherForm)
+		expectOnEngine(t, released, dsn, "run billing --once-for März -- true", 1, anotherForm)
+	})
+}
