@@ -13,6 +13,8 @@ import (
 
 	"holdfast"
 	"holdfast/engine/pglock"
+	"holdfast/fence"
+	"holdfast/gate/sqlgate"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testbin"
 )
@@ -97,5 +99,70 @@ func TestInstallRenamesWrongForms(t *testing.T) {
 		expectOnEngine(t, current, dsn, "job list -o json", 0, "Ábüro(?s:.*)86400")
 		expectOnEngine(t, released, dsn, "run Ábüro -- true", 1, anotherForm)
 		expectOnEngine(t, released, dsn, "run billing --once-for März -- true", 1, anotherForm)
+	})
+}
+
+// writeOnOwnPool arms a gate and writes through it, on a pool that names no encoding.
+func writeOnOwnPool(t *testing.T, dsn string, token fence.Token) error {
+	g, err := sqlgate.NewPostgres(t.Context(), openDB(t, "pgx", dsn), sqlgate.Config{Lock: token.Lock, Bound: time.Minute, Logger: quiet})
+	if err != nil {
+		return err
+	}
+	if err := g.Arm(t.Context(), token); err != nil {
+		return err
+	}
+	return g.Do(t.Context(), token, nil, func(ctx context.Context, tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, "INSERT INTO guarded DEFAULT VALUES")
+		return err
+	})
+}
+
+// Go armed another mark than Python's, so the stale write of either committed.
+func TestGateHasOneMarkInEveryEncoding(t *testing.T) {
+	eachEncoding(t, func(t *testing.T, dsn string) {
+		const lock = "Ábüro"
+		current, released, db := testbin.Holdfast(t), lastRelease().binary(t), openDB(t, "pgx", dsn)
+		arm := func(number uint64) string {
+			return "gate arm --kind postgres --dsn " + dsn + " --token " + tokenOf(lock, number).String()
+		}
+		armInPython := func(number uint64) string {
+			const script = `import holdfast, holdfast.gates, psycopg, sys
+try:
+    holdfast.gates.PostgresGate(lambda: psycopg.connect(sys.argv[1])).arm(sys.argv[2])
+except holdfast.HoldfastError as error:
+    print(error)`
+			return string(runPython(t, "-c", script, dsn, tokenOf(lock, number).String()))
+		}
+		var serverEncoding string
+		check(t, db.QueryRow(`SELECT getdatabaseencoding()`).Scan(&serverEncoding))
+		must(db.Exec("CREATE TABLE guarded (id int)"))(t)
+		expectOnEngine(t, released, dsn, "gate sql install --table guarded --lock "+lock+" --dsn "+dsn, 0, "")
+		expectOnEngine(t, released, dsn, arm(34), 0, "")
+
+		expectOnEngine(t, current, dsn, arm(35), 1, anotherForm)
+		if err := writeOnOwnPool(t, dsn, tokenOf(lock, 35)); !strings.Contains(fmt.Sprint(err), "another form") {
+			t.Errorf("before the install: %v", err)
+		}
+		if serverEncoding != "UTF8" && !strings.Contains(armInPython(35), "another form") {
+			t.Error("Python has armed the other form")
+		}
+
+		expectOnEngine(t, current, dsn, "gate sql install --dsn "+dsn, 0, "")
+		for number, want := range map[uint64]fence.Kind{33: fence.KindStale, 34: fence.KindNone} {
+			if err := writeOnOwnPool(t, dsn, tokenOf(lock, number)); fence.KindOf(err) != want || (want == fence.KindNone && err != nil) {
+				t.Errorf("token %d: got %v, want %q", number, err, want)
+			}
+		}
+		wantText(t, armInPython(36), "")
+		if err := writeOnOwnPool(t, dsn, tokenOf(lock, 35)); fence.KindOf(err) != fence.KindStale {
+			t.Errorf("after Python's arming: %v", err)
+		}
+		expectOnEngine(t, released, dsn, arm(37), 1, "another form")
+
+		check(t, sqlgate.GuardTable(t.Context(), db, sqlgate.Config{Lock: "März"}, "guarded"))
+		check(t, writeOnOwnPool(t, dsn, tokenOf("März", 1)))
+		if err := writeOnOwnPool(t, dsn, tokenOf("日本", 1)); !strings.Contains(fmt.Sprint(err), "cannot hold the name") {
+			t.Errorf("a name that the encoding lacks: %v", err)
+		}
 	})
 }

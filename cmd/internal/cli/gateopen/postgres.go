@@ -60,6 +60,7 @@ func ConnectPostgres(ctx context.Context, p Config) (Database, error) {
 		return Database{}, exit.Usagef("--dsn: %w", err)
 	}
 	config.RuntimeParams["application_name"] = "holdfast gate"
+	config.RuntimeParams["client_encoding"] = "UTF8" // pgx sends Go's strings as they are
 	p.schema = cmp.Or(p.schema, config.RuntimeParams[pgaddr.SchemaKeyword])
 	delete(config.RuntimeParams, pgaddr.SchemaKeyword)
 	db := stdlib.OpenDB(*config)

@@ -21,6 +21,7 @@ type Gate struct {
 	core.Base
 	swept  atomic.Bool // an arming has deleted old rows of holdfast_gate_step
 	schema string      // quoted
+	name   string      // the lock's name in the encoding of the pool, for statements
 	sql    postgresSQL
 	// admitted has an admission for each slot.
 	admitted sync.Map
@@ -75,7 +76,7 @@ func (g *Gate) store(ctx context.Context, tx *sql.Tx, t fence.Token, replace boo
 	if replace {
 		text = g.sql.updateMark
 	}
-	res, err := tx.ExecContext(ctx, text, g.Guard.Lock, t.Domain.String(), int64(t.Slot), int64(t.Number), t.String(), g.Process)
+	res, err := tx.ExecContext(ctx, text, g.name, t.Domain.String(), int64(t.Slot), int64(t.Number), t.String(), g.Process)
 	if err != nil {
 		return false, err
 	}
@@ -97,7 +98,7 @@ func (g *Gate) Show(ctx context.Context) (s fence.State, err error) {
 // state reads everything the gate remembers of its lock, in one statement.
 func (g *Gate) state(ctx context.Context, q core.Queryer) (s fence.State, err error) {
 	s.Guard = g.Guard
-	rows, err := q.QueryContext(ctx, g.sql.state, g.Guard.Lock)
+	rows, err := q.QueryContext(ctx, g.sql.state, g.name)
 	if err != nil {
 		return s, fmt.Errorf("gate %s: cannot read the marks: %w", g.Guard.Gate, err)
 	}
@@ -135,7 +136,7 @@ func (g *Gate) Move(ctx context.Context, m fence.Move) error {
 	return g.RunMove(ctx, m, func(conn *sql.Conn) error {
 		err := g.exclusively(ctx, conn, m.Token, func(ctx context.Context, tx *sql.Tx) error {
 			// Whoever raises or commits holds the gate's row shared.
-			if _, err := tx.ExecContext(ctx, g.sql.lockMove, g.Guard.Lock); err != nil {
+			if _, err := tx.ExecContext(ctx, g.sql.lockMove, g.name); err != nil {
 				return err
 			}
 			s, err := g.state(ctx, tx)
@@ -148,7 +149,7 @@ func (g *Gate) Move(ctx context.Context, m fence.Move) error {
 			if _, err := g.store(ctx, tx, m.Token, !s.Mark(m.To, m.Token.Slot).IsZero()); err != nil {
 				return err
 			}
-			_, err = tx.ExecContext(ctx, g.sql.activate, g.Guard.Lock, m.To.String())
+			_, err = tx.ExecContext(ctx, g.sql.activate, g.name, m.To.String())
 			return err
 		})
 		if err == nil {
@@ -168,7 +169,7 @@ func (g *Gate) pin(ctx context.Context, d fence.Domain) error {
 	}
 	return g.WithConn(ctx, fence.Token{}, func(conn *sql.Conn) error {
 		return g.exclusively(ctx, conn, fence.Token{}, func(ctx context.Context, tx *sql.Tx) error {
-			if _, err := tx.ExecContext(ctx, g.sql.pin, g.Guard.Lock, d.String()); err != nil {
+			if _, err := tx.ExecContext(ctx, g.sql.pin, g.name, d.String()); err != nil {
 				return err
 			}
 			s, err := g.state(ctx, tx)

@@ -132,7 +132,7 @@ func (g *Gate) awaitStandbys(ctx context.Context, query RowQuery, server string)
 	defer cancel()
 	err := core.Retry(ctx, worthAskingAgain, false, func() error {
 		var reached, position, ignored string
-		if err := query(ctx, g.sql.barrier, []any{g.Guard.Lock}, &reached, &position, &ignored); err != nil {
+		if err := query(ctx, g.sql.barrier, []any{g.name}, &reached, &position, &ignored); err != nil {
 			return err
 		}
 		if server != "" && reached != server {

@@ -79,13 +79,17 @@ func templateText(schema, table, column, template string) (string, error) {
 	if len(columns) == 0 || strings.ContainsAny(pattern, "{}") || fence.ValidateLockName(braces().ReplaceAllString(template, "x")) != nil {
 		return "", fmt.Errorf("%w: sqlgate: the lock of a row is %q: want a name with columns in braces, such as account/{id}", fence.ErrMalformed, core.Clip(template))
 	}
-	args := make([]string, 0, 2+len(columns))
-	for _, a := range append([]string{table, pattern}, columns...) {
-		quoted, err := literal("table, column or lock", a)
+	lock, err := nameLiteral(pattern)
+	if err != nil {
+		return "", err
+	}
+	var args []string
+	for _, a := range append([]string{table}, columns...) {
+		quoted, err := literal("table or column", a)
 		if err != nil {
 			return "", err
 		}
 		args = append(args, quoted)
 	}
-	return migration(schema, fmt.Sprintf("holdfast_guard_rows(%s, %s, %s)", args[0], column, strings.Join(args[1:], ", "))), nil
+	return migration(schema, fmt.Sprintf("holdfast_guard_rows(%s, %s, %s, %s)", args[0], column, lock, strings.Join(args[1:], ", "))), nil
 }

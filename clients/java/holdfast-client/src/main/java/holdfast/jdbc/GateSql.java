@@ -63,6 +63,14 @@ final class GateSql {
       SELECT p.lock FROM {schema}.holdfast_guard_parse(?::text) AS p
       WHERE {schema}.holdfast_guard_templated(p.lock)""";
 
+  // Whether the lock has a mark under the name that its UTF-8 spells in this database.
+  private static final String HAS_WRONG_FORM =
+      """
+      SELECT 'yes' FROM {schema}.holdfast_gate_mark
+      WHERE lock <> ?::text AND lock = CASE
+        WHEN pg_encoding_max_length(pg_char_to_encoding(getdatabaseencoding())) = 1
+        THEN convert_from(convert_to(?::text, 'UTF8'), getdatabaseencoding()) END""";
+
   // Tokens contain no spaces.
   private static final String FENCE_CALL =
       "{schema}.holdfast_fence(string_to_array(?::text, ' '), ?::text, ?::text::interval)";
@@ -203,6 +211,7 @@ final class GateSql {
     requireCurrent(connection);
     try {
       refuseOldTemplate(connection, token);
+      refuseWrongForm(connection, Token.parse(token).lock());
       return callWithoutWarning(connection, "CALL {schema}.holdfast_arm(?::text, '1 s')", token)
           || awaitStandbys(connection, token);
     } catch (SQLException e) {
@@ -212,6 +221,19 @@ final class GateSql {
         requireCurrent(connection);
       }
       throw e;
+    }
+  }
+
+  /** Throws if arming would miss the mark of an earlier Go client. */
+  private void refuseWrongForm(Connection connection, String lock) throws SQLException {
+    boolean isAscii = lock.chars().allMatch(c -> c < 0x80);
+    if (!isAscii && queryText(connection, HAS_WRONG_FORM, lock, lock) != null) {
+      throw UnsafeGate.refusal(
+          "lock \""
+              + lock
+              + "\" is also stored in another form, because a Go client or command of 0.13.0 or"
+              + " earlier has misread this database's encoding: upgrade those clients, and run"
+              + " holdfast gate sql install");
     }
   }
 

@@ -11,6 +11,7 @@ import holdfast.InvalidException;
 import holdfast.LockOptions;
 import holdfast.UnavailableException;
 import holdfast.testsupport.Releases;
+import holdfast.testsupport.TestDatabase;
 import holdfast.testsupport.TestServer;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Proxy;
@@ -32,6 +33,22 @@ class ArmTest extends GateFixture {
           grant, c -> execute(c, "UPDATE invoice SET note = current_setting('application_name')"));
     }
     assertEquals("from the pool", database.note());
+  }
+
+  @Test
+  void nameWhoseMarkIsStoredInAMisreadFormIsRefused() throws Exception {
+    try (TestDatabase latin = TestDatabase.create("TEMPLATE template0 ENCODING LATIN1 LOCALE 'C'");
+        Connection connection = DriverManager.getConnection(latin.jdbcUrl())) {
+      latin.install();
+      latin.execute(
+          "INSERT INTO holdfast.holdfast_gate_mark VALUES ('bÃ¼ro', '', 0, 1, '', now(), '')");
+      LockOptions options = LockOptions.waitForever().arm(new PostgresGate(lend(connection)));
+
+      var error = assertThrows(InvalidException.class, () -> client.acquire("büro", options));
+
+      assertMentions("another form", error);
+      client.acquire("März", options).close();
+    }
   }
 
   @Test

@@ -36,8 +36,13 @@ public final class TestDatabase implements AutoCloseable {
 
   /** Creates a database without a gate. */
   public static TestDatabase create() {
+    return create("");
+  }
+
+  /** Creates a database without a gate, with the given options of CREATE DATABASE. */
+  public static TestDatabase create(String options) {
     TestDatabase database = new TestDatabase();
-    run(database.jdbcUrl("postgres"), "CREATE DATABASE " + database.name);
+    run(database.jdbcUrl("postgres"), "CREATE DATABASE " + database.name + " " + options);
     database.execute(SCHEMA);
     return database;
   }
