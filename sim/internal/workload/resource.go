@@ -59,7 +59,7 @@ func (w *Workload) drawLock(i int, r *rand.Rand) *Lock {
 }
 
 // A Resource is what a lock protects. Its gate applies the rules of package fence, and checks a
-// token, writes and raises the mark in one guarded step.
+// token and then writes or raises the mark, in one guarded step.
 type Resource struct {
 	world.Process
 	w       *Workload
