@@ -237,15 +237,13 @@ func (s scenario) restart() {
 	s.confirm("The grant is revoked")
 }
 
-func TestConsoleOnFollower(t *testing.T) {
-	t.Parallel()
-	var members []member
+// startCluster starts three members, and returns the index of their leader too.
+func startCluster(t *testing.T, electionTimeout time.Duration) (members []member, processes []*testchild.Process, leader int) {
 	var founders []string
 	for _, name := range []string{"n1", "n2", "n3"} {
-		m := member{Name: name, Dir: t.TempDir(), Addr: port.For(t), Peer: port.For(t)}
+		m := member{Name: name, Dir: t.TempDir(), Addr: port.For(t), Peer: port.For(t), ElectionTimeout: electionTimeout}
 		members, founders = append(members, m), append(founders, name+"="+m.Peer)
 	}
-	var processes []*testchild.Process
 	for _, m := range members {
 		m.Founders = strings.Join(founders, ",")
 		processes = append(processes, m.start(t))
@@ -253,7 +251,30 @@ func TestConsoleOnFollower(t *testing.T) {
 	for i, m := range members {
 		m.awaitReady(t, processes[i])
 	}
-	leader := slices.IndexFunc(members, func(m member) bool { return strings.Contains(m.post(t, "LockService/GetStatus", `{}`), `"leader"`) })
+	leader = slices.IndexFunc(members, func(m member) bool { return strings.Contains(m.post(t, "LockService/GetStatus", `{}`), `"leader"`) })
+	return members, processes, leader
+}
+
+// The overview waited for an event and then for an election, and showed the dead leader as reachable meanwhile.
+func TestOverviewDuringAnElection(t *testing.T) {
+	t.Parallel()
+	members, processes, leader := startCluster(t, 10*time.Second)
+	p := openPage(t, members[(leader+1)%3])
+	p.has(3, "[data-key=Members] .good")
+	p.run(`window.states = new Set();
+		new MutationObserver(() => states.add(document.querySelector(".stats strong").textContent))
+			.observe(document.querySelector("main"), {subtree: true, childList: true, characterData: true})`)
+	processes[leader].Pause() // a kill closes its connections, and the others elect a leader at once
+	p.shows(".stats", "Awaiting a leader", "2 of 3 members answer")
+	p.has(1, "[data-key=Members] .bad")
+	p.shows(".stats", "Degraded")
+	p.has(2, "[data-key=Members] .good")
+	p.await(`!states.has("No quorum")`)
+}
+
+func TestConsoleOnFollower(t *testing.T) {
+	t.Parallel()
+	members, processes, leader := startCluster(t, 2*time.Second)
 	p, c := openPage(t, members[(leader+1)%3]), members[leader].connect(t)
 	p.has(3, "[data-key=Members] .good")
 	p.await(`/n1.*v1.2.3.*n2.*v1.2.3.*n3.*v1.2.3/.test(document.querySelector("[data-key=Members]").textContent)`)

@@ -38,6 +38,7 @@ const rootToken, viewerToken = "root-token-0123456789", "viewer-token-0123456789
 type member struct {
 	Name, Dir, Addr, Etcd, Peer, Founders string
 	MaxSessions                           int
+	ElectionTimeout                       time.Duration
 }
 
 func TestMain(m *testing.M) {
@@ -49,7 +50,7 @@ func TestMain(m *testing.M) {
 	cfg.MaxSessions = c.MaxSessions
 	if cfg.Cluster.Name, cfg.Cluster.PeerListen = c.Name, c.Peer; c.Founders != "" {
 		cfg.Cluster.Founders, _ = server.ParseFounders(c.Founders)
-		cfg.ElectionTimeout = 2 * time.Second
+		cfg.ElectionTimeout = c.ElectionTimeout
 	}
 	_, err := server.Start(context.Background(), cfg)
 	fmt.Println("started:", err)
@@ -212,12 +213,12 @@ func (p page) signIn(token string) {
 }
 
 // inspect checks accessibility and width in a light wide window and a dark narrow one.
-// Screenshots also cover the other two combinations.
+// Screenshots also cover the other two combinations, and a tablet.
 func (p page) inspect(name string) {
 	p.t.Helper()
 	looks := []browser.Look{{Theme: "dark", Width: 390, Height: 800}, {Theme: "light", Width: 1280, Height: 800}}
 	if *shots != "" {
-		looks = append([]browser.Look{{Theme: "light", Width: 390, Height: 800}, {Theme: "dark", Width: 1280, Height: 800}}, looks...)
+		looks = append([]browser.Look{{Theme: "light", Width: 390, Height: 800}, {Theme: "light", Width: 768, Height: 1024}, {Theme: "dark", Width: 1280, Height: 800}}, looks...)
 	}
 	for _, look := range looks {
 		check(p.t, p.SetLook(look))

@@ -12,7 +12,6 @@ import (
 )
 
 func TestLossesOutlastTheTimeline(t *testing.T) {
-	const past = `[data-key="Losses and long holds"]`
 	m := member{Name: "n1", Dir: t.TempDir(), Addr: port.For(t), MaxSessions: 10}
 	m.awaitReady(t, m.start(t))
 	p, c := openPage(t, m), m.connect(t)
@@ -36,8 +35,8 @@ func TestLossesOutlastTheTimeline(t *testing.T) {
 	}
 
 	p.visit("lock", "billing")
-	p.shows(past, `<b>night</b>\u202e`, "app-1", "Revoked", "By ann", "Not started", "no <i>command</i>", "The record reaches back to")
-	p.has(2, past+" tbody tr")
-	p.has(0, past+" b")
+	p.shows(losses, `<b>night</b>\u202e`, "app-1", "Revoked", "By ann", "Not started", "no <i>command</i>", "The record reaches back to")
+	p.has(2, losses+" tbody tr")
+	p.has(0, losses+" b")
 	p.has(0, timeline+" tbody tr")
 }

@@ -70,11 +70,19 @@ export function signIn(done) {
     h("label", {}, "Access token", h("input", { name: "token", type: "password", required: "", autocomplete: "current-password" })),
     h("p", {}, "The token is kept until you sign out or close this tab."),
   ], "Sign in", async (form) => {
-    const token = String(form.get("token")).trim();
-    if (!/^[ -~]+$/.test(token)) throw new Error("A token has only printable ASCII characters. Copy it again.");
-    const who = await call("AccessService/WhoAmI", {}, undefined, token);
-    if (!who.operator && (!who.identity || who.identity === "anonymous")) throw new Error("The server does not accept this token.");
-    saveToken(token);
+    const text = String(form.get("token")).trim();
+    if (!/^[ -~]+$/.test(text)) throw new Error("A token has only printable ASCII characters. Copy it again.");
+    saveToken(await acceptedToken(text));
     done();
   });
+}
+
+/** Returns the token in TOKEN or NAME:TOKEN. An operator's token may itself have a colon, so the server decides. @param {string} text */
+async function acceptedToken(text) {
+  const afterName = text.slice(text.indexOf(":") + 1).trim();
+  for (const token of new Set([afterName || text, text])) {
+    const who = await call("AccessService/WhoAmI", {}, undefined, token);
+    if (who.operator || (who.identity && who.identity !== "anonymous")) return token;
+  }
+  throw new Error("The server does not accept this token.");
 }

@@ -1,4 +1,5 @@
 /** @import {Responses} from "./types.js" */
+import { hearTime } from "./clock.js";
 
 /** The path under which a proxy serves this server, with a final slash. */
 export const root = new URL(".", location.href).pathname;
@@ -54,7 +55,17 @@ export async function call(method, request, signal, token = savedToken()) {
   }
   if (!response.ok) {
     const { headers } = response;
-    throw new CallError(body.message, headers.get("Holdfast-Error-Kind") ?? "internal", headers.get("Holdfast-Error-Outcome") ?? "unknown");
+    // A request that cannot be decoded is refused before the service gives it a kind.
+    const kind = headers.get("Holdfast-Error-Kind") ?? (response.status === 400 ? "invalid" : "internal");
+    throw new CallError(body.message, kind, headers.get("Holdfast-Error-Outcome") ?? "unknown");
   }
+  hearTime(response.headers.get("Date"));
   return body;
+}
+
+/** Returns a parameter of the address that must be a decimal ID, or "". @param {URLSearchParams} params @param {string} name */
+export function idParam(params, name) {
+  const text = params.get(name) ?? "";
+  if (!/^(-?\d+)?$/.test(text)) throw new CallError(`The ${name} in this address must be a decimal number.`, "invalid", "no");
+  return text;
 }

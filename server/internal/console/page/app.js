@@ -5,6 +5,8 @@
 import { signIn } from "./actions.js";
 import { call, CallError, savedToken, saveToken } from "./api.js";
 import { loadAudit } from "./audit.js";
+import { serverTime } from "./clock.js";
+import { dismiss } from "./dialog.js";
 import { byId, h, update } from "./dom.js";
 import { loadKeyLocks, loadLeases } from "./etcd.js";
 import { time } from "./format.js";
@@ -13,6 +15,7 @@ import { loadJobs } from "./jobs.js";
 import { loadLock } from "./lock.js";
 import { loadLocks } from "./locks.js";
 import { loadOverview } from "./overview.js";
+import { enterPlace, leavePlace } from "./place.js";
 import { loadRefusals } from "./refusals.js";
 import { loadSessions } from "./sessions.js";
 import { badge, button, href } from "./widgets.js";
@@ -34,7 +37,7 @@ const tabs = [
 ];
 const search = /** @type {HTMLInputElement} */ (byId("prefix"));
 
-/** @type {{who?: Identity, view?: View, loadedAt?: number, problem?: string, silent?: boolean}} */
+/** @type {{who?: Identity, view?: View, loadedAt?: number, readAt?: number, problem?: string, silent?: boolean}} loadedAt is the browser's time, and readAt the server's */
 let state = {};
 let updates = new AbortController();
 let typing = 0;
@@ -69,16 +72,16 @@ async function read(signal) {
   } catch (error) {
     if (!(error instanceof CallError)) throw error;
     if (error.kind === "denied") return { who, view: message("Access denied", error.message) };
-    if (error.kind === "invalid") return { who, view: message("Invalid request", error.message) };
+    if (error.kind === "invalid") return { who, view: { ...message("Invalid request", error.message), final: true } };
     if (error.kind !== "unavailable" && error.kind !== "unreachable") throw error;
-    const problem = "this member cannot reach a quorum. You are seeing its local copy, and holders may have changed.";
+    const problem = "no quorum confirms this view. You are seeing this member's local copy, and holders may have changed.";
     return { who, problem, view: await load({ params, signal, who, allowStale: true }) };
   }
 }
 
 /** Keeps the last data on screen. @param {Error} error */
 function failed(error) {
-  return { ...state, silent: true, problem: `${error.message}. ${state.loadedAt ? `Last updated ${time(state.loadedAt)}. ` : ""}Retrying.` };
+  return { ...state, silent: true, problem: `${error.message}. ${state.readAt ? `Last updated ${time(state.readAt)}. ` : ""}Retrying.` };
 }
 
 function render() {
@@ -95,7 +98,7 @@ function render() {
   ]);
   update(byId("stale"), [problem && h("p", { class: "warn" }, h("strong", {}, "Stale: "), problem)]);
   byId("view").classList.toggle("stale", Boolean(problem));
-  const source = !view.message && h("small", {}, `${view.poll ? `Revision ${view.poll.afterRevision ?? 0}, read` : "Read"} ${time(state.loadedAt ?? 0)}`);
+  const source = !view.message && h("small", {}, `${view.poll ? `Revision ${view.poll.afterRevision ?? 0}, read` : "Read"} ${time(state.readAt ?? 0)}`);
   update(byId("view"), [...view.render(!problem, !silent), source]);
 }
 
@@ -110,11 +113,13 @@ async function follow() {
   updates = new AbortController();
   const { signal } = updates;
   while (!signal.aborted && !document.hidden) {
-    const next = await read(signal).then((result) => ({ ...result, loadedAt: Date.now() }), failed);
+    const next = await read(signal).then((result) => ({ ...result, loadedAt: Date.now(), readAt: serverTime() }), failed);
     if (signal.aborted) return;
     state = next;
     render();
-    await Promise.all([sleep(minRefreshMs), state.problem || changed(signal)]);
+    if (state.view) enterPlace();
+    if (state.view?.final) return;
+    await Promise.all([sleep(minRefreshMs), state.problem || state.view?.timed || changed(signal)]);
   }
 }
 
@@ -130,6 +135,7 @@ function changed(signal) {
 }
 
 function navigate() {
+  leavePlace();
   state = { who: state.who, problem: state.problem };
   render();
   follow();
@@ -144,7 +150,8 @@ function signOut() {
 function find() {
   clearTimeout(typing);
   const view = searched();
-  const address = href({ view, prefix: view === "locks" ? search.value.normalize() : search.value });
+  const prefix = search.value.trim();
+  const address = href({ view, prefix: view === "locks" ? prefix.normalize() : prefix });
   const { params } = route();
   history[params.get("view") === view && !params.has("name") ? "replaceState" : "pushState"](null, "", address);
   navigate();
@@ -152,6 +159,7 @@ function find() {
 
 function open() {
   clearTimeout(typing);
+  dismiss();
   search.value = route().params.get("prefix") ?? "";
   navigate();
 }

@@ -1,5 +1,5 @@
 /** @import {Query, View} from "./types.js" */
-import { call } from "./api.js";
+import { call, idParam } from "./api.js";
 import { h } from "./dom.js";
 import { count, printable, time } from "./format.js";
 import { badge, card, pages, stack, table } from "./widgets.js";
@@ -10,7 +10,7 @@ const tones = { done: "good", begun: "plain", refused: "warn", unknown: "warn", 
 
 /** Loads a page of the audit. @param {Query} query @returns {Promise<View>} */
 export async function loadAudit({ params, allowStale, signal }) {
-  const page = params.get("page") ?? "";
+  const page = idParam(params, "page");
   // Followers do not forward ListAudit, so it reads this member's copy. The other call
   // fails if this member is cut off from the quorum.
   const [{ records = [], read }] = await Promise.all([

@@ -4,6 +4,12 @@ import { button } from "./widgets.js";
 
 const dialog = /** @type {HTMLDialogElement} */ (byId("dialog"));
 
+/** Closes the dialog, and drops whatever was typed into it. */
+export function dismiss() {
+  dialog.close();
+  dialog.replaceChildren();
+}
+
 /**
  * Opens a form. If submit throws, the form stays open and shows the error. Otherwise
  * the dialog shows what submit returns, or closes if that is nothing.

@@ -2,7 +2,7 @@
 // they are shown.
 
 /** @import {KeyLock, Lease, LeasedKey, Query, View} from "./types.js" */
-import { call } from "./api.js";
+import { call, idParam } from "./api.js";
 import { h } from "./dom.js";
 import { base64, bytesText, count, duration, leaseID, printable } from "./format.js";
 import { leaseLeft } from "./sessions.js";
@@ -26,7 +26,7 @@ export async function loadKeyLocks({ params, allowStale, signal }) {
             keyOwner(holder), identityLink(holder.session?.identity), holder.session && leaseLeft(holder.session, live),
             shortList(waiters.map(keyOwner), lock.keyCount - 1, href({ view: "etcd", name: lock.name })), value(holder, 20),
           ];
-        }), "No key has a lease.")),
+        }), "No key that you may read has a lease.")),
     ],
   };
 }
@@ -48,7 +48,8 @@ function oneLock(name, lock) {
 
 /** Loads a page of etcd leases, or one lease. @param {Query} query @returns {Promise<View>} */
 export async function loadLeases({ params, allowStale, signal }) {
-  const [lease, pageToken] = ["lease", "page"].map((name) => params.get(name) ?? "");
+  const lease = idParam(params, "lease");
+  const pageToken = params.get("page") ?? "";
   const { leases = [], nextPageToken } = await call("InventoryService/ListLeases", { lease: lease || "0", pageToken, pageSize: 50, allowStale }, signal);
   const title = lease ? `Lease ${leaseID(lease)}` : "etcd leases";
   return {
@@ -59,7 +60,7 @@ export async function loadLeases({ params, allowStale, signal }) {
         table("Leases", ["Lease", "Identity", "Host", "Lease left", "Age", ...(lease ? [] : ["Keys"])], leases.map(({ session, keys = [], keyCount = 0 }) => [
           session.id, leaseLink(session.lease ?? "0"), identityLink(session.identity), printable(session.host), leaseLeft(session, live), duration(session.ageMs),
           shortList(keys.map((key) => h("div", { class: "inline" }, state(key), lockLink(key.queue ?? key.key))), keyCount, href({ view: "leases", lease: session.lease ?? "" })),
-        ]), lease ? "This lease has ended, or you may not see it." : "No lease is open.")),
+        ]), lease ? "This lease has ended, or you may not see it." : "No lease that you may see is open.")),
       lease && leases[0] && keysOf(leases[0]),
     ],
   };

@@ -67,10 +67,11 @@ export function bytesText(encoded, cut = false) {
   }
 }
 
-/** Shows a value as text if it is UTF-8. @param {string} encoded base64 */
+/** Shows a value as text, with its lines and tabs, if it is UTF-8. @param {string} encoded base64 */
 export function value(encoded) {
   try {
-    return printable(new TextDecoder("utf-8", { fatal: true }).decode(Uint8Array.from(atob(encoded), (c) => c.charCodeAt(0))));
+    const text = new TextDecoder("utf-8", { fatal: true }).decode(Uint8Array.from(atob(encoded), (c) => c.charCodeAt(0)));
+    return text.replaceAll("\r\n", "\n").replace(/[^\n\t]+/g, (part) => printable(part));
   } catch {
     return `base64: ${encoded}`;
   }

@@ -1,5 +1,6 @@
 /** @import {Diagnosis, Job, Query, Run, View} from "./types.js" */
 import { call } from "./api.js";
+import { serverTime } from "./clock.js";
 import { h } from "./dom.js";
 import { count, duration, printable, time } from "./format.js";
 import { keyCell, outcomeCell } from "./runs.js";
@@ -36,18 +37,25 @@ export function jobBadges(job) {
 
 /** @param {string} when */
 function relative(when) {
-  const ms = Date.parse(when) - Date.now();
+  const ms = Date.parse(when) - serverTime();
   return ms > 0 ? `in ${duration(ms)}` : `${duration(-ms)} ago`;
 }
 
-/** @param {string} [when] */
-function timeCell(when) {
-  return when ? stack(relative(when), time(when)) : "None";
+/** @param {string} [when] @param {string} [age] */
+function timeCell(when, age) {
+  return when ? stack(age ?? relative(when), time(when)) : "None";
 }
 
-/** Leaves the exact time to the tooltip. @param {string} [when] */
-function briefTimeCell(when) {
-  return when ? h("span", { title: time(when) }, relative(when)) : "None";
+/** Leaves the exact time to the tooltip. @param {string} [when] @param {string} [age] */
+function briefTimeCell(when, age) {
+  return when ? h("span", { title: time(when) }, age ?? relative(when)) : "None";
+}
+
+/** Prefers the server's own figure, which is exact and so agrees with the age of the last run. @param {Job} job */
+function lastSuccessCell({ succeeded, lastSuccess }, showTime = timeCell) {
+  const when = succeeded ?? lastSuccess?.ended;
+  if (!when || when !== lastSuccess?.ended) return showTime(when);
+  return showTime(when, `${duration(lastSuccess.endedAgoMs)} ago`);
 }
 
 /** @param {Job} job */
@@ -69,16 +77,24 @@ function scheduleCell({ schedule }) {
 function lastRunCell(run) {
   if (!run) return "None";
   // A schedule's key is a time, which must not be read as the time of the end.
-  const key = h("div", {}, "Key ", shortName(run.key));
+  const key = h("div", {}, "Key ", ...shortNames([run.key]));
   const age = h("div", {}, `Ended ${duration(run.endedAgoMs)} ago`);
   return stack(outcomeCell(run), h("div", {}, age, key));
 }
 
 /** Keeps both ends of a long name or key, so that it cannot fill the screen. @param {string} text */
-function shortName(text) {
+function shorten(text) {
   const letters = [...printable(text)];
-  const shown = letters.length > 64 ? [...letters.slice(0, 36), "…", ...letters.slice(-20)] : letters;
-  return h("span", { class: "name", title: printable(text) }, shown.join(""));
+  return (letters.length > 64 ? [...letters.slice(0, 36), "…", ...letters.slice(-20)] : letters).join("");
+}
+
+/** Shortens the names of a list, except those that would then look the same. @param {string[]} texts */
+function shortNames(texts) {
+  const short = texts.map(shorten);
+  return texts.map((text, i) => {
+    const unique = short.indexOf(short[i]) === short.lastIndexOf(short[i]);
+    return h("span", { class: "name", title: printable(text) }, unique ? short[i] : printable(text));
+  });
 }
 
 /** @param {Job} job */
@@ -89,19 +105,20 @@ function stateCell(job) {
     h("div", { class: "badges" }, ...(badges.length > 0 ? badges : [badge("good", "OK")])),
     overdue && neverRan(job) && h("strong", { class: "warn" }, countedRuns),
     missed && h("small", {}, `No run for ${time(missed)}`),
-    shortList(failedKeys.map((run) => shortName(run.key)), failedKeyCount, href({ lock })));
+    shortList(shortNames(failedKeys.map((run) => run.key)), failedKeyCount, href({ lock })));
 }
 
 /** @param {string} title @param {Job[]} jobs @param {string} empty */
 function jobTable(title, jobs, empty) {
-  return h("div", { class: "jobs" }, table(title, ["Job", "State", "Last run", "Schedule", "Next due", "Last success"], jobs.map((job) => [
+  const names = shortNames(jobs.map((job) => job.lock));
+  return h("div", { class: "jobs" }, table(title, ["Job", "State", "Last run", "Schedule", "Next due", "Last success"], jobs.map((job, i) => [
     job.lock,
-    h("a", { href: href({ lock: job.lock }) }, shortName(job.lock)),
+    h("a", { href: href({ lock: job.lock }) }, names[i]),
     stateCell(job),
     job.running && !job.lastRun ? "In progress" : lastRunCell(job.lastRun),
     scheduleCell(job),
     dueCell(job, briefTimeCell),
-    briefTimeCell(job.succeeded ?? job.lastSuccess?.ended),
+    lastSuccessCell(job, briefTimeCell),
   ]), empty));
 }
 
@@ -143,13 +160,13 @@ export function jobCards(job) {
     job.overdue && neverRan(job) && h("p", { class: "notice warn" }, `This job has no run, even if its lock was granted. ${countedRuns}`),
     job.missed && h("p", { class: "notice bad" }, `The occurrence of ${time(job.missed)} got no run.`),
     card("Schedule", "",
-      table("Schedule", ["Schedule", "Next due", "Deadline", "Last success"], [[job.lock, scheduleCell(job), dueCell(job), timeCell(job.deadline), timeCell(job.succeeded)]]),
+      table("Schedule", ["Schedule", "Next due", "Deadline", "Last success"], [[job.lock, scheduleCell(job), dueCell(job), timeCell(job.deadline), lastSuccessCell(job)]]),
       job.overdue && !neverRan(job) && h("p", { class: "notice info" }, countedRuns),
       !job.schedule && h("p", { class: "notice info" }, "An undeclared job can stop without an alert. To declare it:",
         h("code", {}, "holdfast job set NAME --schedule CRON"))),
     failedKeys.length > 0 && card("Failed keys", portion(failedKeys, job.failedKeyCount),
       table("Failed keys", ["Key", "Outcome", "Client", "Ended"], failedKeys.map((run) => [
-        run.key, keyCell(run.key), outcomeCell(run), (run.label ?? run.sessionId) && owner(run), timeCell(run.ended),
+        run.key, keyCell(run.key), outcomeCell(run), (run.label ?? run.sessionId) && owner(run), timeCell(run.ended, `${duration(run.endedAgoMs)} ago`),
       ]))),
   ];
 }

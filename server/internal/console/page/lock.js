@@ -1,8 +1,10 @@
-/** @import {Cluster, Inspection, Lock, Query, View} from "./types.js" */
+/** @import {Cluster, Holder, Inspection, Lock, Query, View} from "./types.js" */
 import { freeNow, reopen, revoke } from "./actions.js";
 import { call, root } from "./api.js";
+import { serverTime } from "./clock.js";
 import { h } from "./dom.js";
-import { count, duration, ownerName, time, value } from "./format.js";
+import { revocation } from "./ending.js";
+import { count, duration, ownerName, printable, time, value } from "./format.js";
 import { jobBadges, jobCards } from "./jobs.js";
 import { pastCard } from "./past.js";
 import { refusalCard } from "./refusals.js";
@@ -34,7 +36,7 @@ export async function loadLock({ params, allowStale, signal }) {
       holders(lock, live, live && allowed && leads),
       lock.value !== undefined && card("Value", "", h("pre", {}, value(lock.value))),
       runsCard(inspection),
-      timeline(inspection),
+      timeline(inspection, live),
       card("Waiters", portion(queue, lock.waiters), table("Waiters", ["Place", "Client", "Identity", "Session", "Mode", "Waiting for", ...keyColumn],
         queue.map((w) => [`${w.sessionId}`, count(w.place), owner(w), identityLink(w.identity), sessionLink(w.sessionId),
           w.shared ? "Shared" : "Exclusive", duration(w.waitedMs), keyCell(w.onceFor)]),
@@ -80,8 +82,15 @@ function holders(lock, live, operate) {
     identityLink(holder.identity),
     sessionLink(holder.sessionId),
     h("code", {}, holder.tokenNumber),
-    stack(duration(holder.heldMs), live && `since ${time(Date.now() - Number(holder.heldMs ?? 0))}`),
-    holder.revoked ? badge("warn", "Revoked") : live ? duration(holder.ttlLeftMs) : "Unknown",
+    stack(duration(holder.heldMs), live && `since ${time(serverTime() - Number(holder.heldMs ?? 0))}`),
+    leaseCell(holder, live),
     button(holder.revoked ? "Free now…" : "Revoke…", () => (holder.revoked ? freeNow : revoke)(lock.name, holder), { class: "danger" }),
   ]), "No client holds this lock."));
+}
+
+/** @param {Holder} holder @param {boolean} live */
+function leaseCell({ ttlLeftMs, revoked, revokeCause, revokeBy }, live) {
+  const left = live ? duration(ttlLeftMs) : "Unknown";
+  if (!revoked) return left;
+  return stack(h("span", {}, left, " ", badge(...revocation(revokeCause))), revokeBy && `By ${printable(revokeBy)}`);
 }

@@ -23,6 +23,14 @@ export function unreachable(cluster, member) {
   return member.known && !member.reached && member.id !== cluster.nodeId;
 }
 
+/**
+ * Reports whether a member gave no report although others did. The leader needs an election timeout to notice that.
+ * @param {Cluster[]} reports @param {Member} member
+ */
+export function silent(reports, member) {
+  return reports.length > 1 && !reports.some((report) => report.nodeId === member.id);
+}
+
 /** @param {Member} member */
 function nameOf({ name, id }) {
   return name ?? BigInt(id).toString(16).padStart(16, "0");
@@ -48,7 +56,7 @@ export function memberCard(cluster, reports, freshness) {
       m.id,
       stack(nameOf(m), m.id === self && "serves this page"),
       m.id === cluster.leaderId ? "Leader" : m.learner ? "Learner" : known || own ? "Follower" : "Voter",
-      known ? state(cluster, m, own) : freshness !== "local" ? badge("plain", "Unknown") : own ? badge("warn", "No quorum") : badge("bad", "No answer"),
+      known ? state(cluster, m, reports) : freshness !== "local" ? badge("plain", "Unknown") : own ? badge("warn", "Answers") : badge("bad", "No answer"),
       known && count(behind > 0 ? behind : 0),
       stack(own ? printable(own.version) : "Unknown", supports !== undefined && supports !== cluster.clusterVersion && `supports cluster version ${supports}`),
       h("code", {}, m.clientAddress ?? (m.id === self && location.host)),
@@ -56,9 +64,11 @@ export function memberCard(cluster, reports, freshness) {
   })));
 }
 
-/** @param {Cluster} cluster @param {Member} member @param {Cluster | undefined} own */
-function state(cluster, member, own) {
+/** @param {Cluster} cluster @param {Member} member @param {Cluster[]} reports */
+function state(cluster, member, reports) {
+  const own = reports.find((report) => report.nodeId === member.id);
   if (unreachable(cluster, member)) return badge("bad", "Unreachable");
+  if (silent(reports, member)) return badge("bad", "No answer");
   if (member.receivesSnapshot) return badge("warn", "Receiving a snapshot");
   return own && !own.ready ? badge("warn", "Not ready") : badge("good", "Reachable");
 }

@@ -1,20 +1,23 @@
-/** @import {Capacity, Deadlock, Diagnosis, Identity, Query, View} from "./types.js" */
+/** @import {Capacity, Cluster, Deadlock, Diagnosis, Identity, Query, View} from "./types.js" */
 import { call } from "./api.js";
 import { h } from "./dom.js";
 import { count, duration, size } from "./format.js";
 import { jobsSummary } from "./jobs.js";
-import { memberCard, unreachable, warnings } from "./members.js";
+import { memberCard, silent, unreachable, warnings } from "./members.js";
 import { card, href, identityLink, lockLink, owner, portion, table } from "./widgets.js";
+
+const silentLeaderMs = 1000;
 
 /** Loads the cluster's health and queues. @param {Query} query @returns {Promise<View>} */
 export async function loadOverview({ allowStale, signal, who }) {
-  const [report, { members: reports }] = await Promise.all([
-    call("DiagnosticsService/Diagnose", { allowStale }, signal),
-    call("InventoryService/SurveyMembers", {}, signal),
-  ]);
+  const { members: reports } = await call("InventoryService/SurveyMembers", {}, signal);
+  // Without a leader, a confirmed read waits for an election, and the page would go on showing a healthy cluster.
+  const mayWait = allowStale || reports.some((node) => node.nodeId === reports[0].leaderId);
+  const patience = mayWait ? signal : AbortSignal.any([signal, AbortSignal.timeout(silentLeaderMs)]);
+  const report = await call("DiagnosticsService/Diagnose", { allowStale }, patience);
   const { cluster, queues = [], deadlocks = [] } = report;
   const nodes = [cluster, ...reports.filter((node) => node.nodeId !== cluster.nodeId)];
-  const degraded = nodes.some((node) => !node.ready) || cluster.members?.some((m) => unreachable(cluster, m));
+  const degraded = nodes.some((node) => !node.ready) || cluster.members?.some((m) => unreachable(cluster, m) || silent(reports, m));
   const scarce = (report.capacities ?? []).filter((capacity) => percent(capacity) >= 80);
   const health = degraded ? "Degraded" : scarce.length > 0 ? "Near a limit" : "Healthy";
   /** @param {boolean} live @param {boolean} answering */
@@ -22,11 +25,12 @@ export async function loadOverview({ allowStale, signal, who }) {
   return {
     title: "Overview",
     poll: { afterRevision: report.read.revision },
+    timed: true, // the death of a member is no event
     render: (live, answering) => [
       h("h1", {}, "Overview"),
       h("dl", { class: "stats" },
         !answering ? stat("Cluster", "No contact", "This member does not answer", "bad")
-          : !live ? stat("Cluster", "No quorum", `${reports.length} of ${cluster.members?.length} members answer`, "bad")
+          : !live ? unconfirmedStat(cluster, reports)
             : stat("Cluster", health, `Term ${count(cluster.term)}`, health === "Healthy" ? "good" : "warn"),
         ...counts(report, who)),
       report.totals && !report.totals.wholeCluster && h("small", { "data-key": "scope" }, "These counts cover your own sessions, and the locks that you may read."),
@@ -45,6 +49,15 @@ export async function loadOverview({ allowStale, signal, who }) {
       live && !degraded && members(live, answering),
     ],
   };
+}
+
+/** Says why no quorum has confirmed a read. @param {Cluster} cluster @param {Cluster[]} reports */
+function unconfirmedStat({ members = [] }, reports) {
+  const voters = members.filter((m) => !m.learner);
+  const answering = voters.filter((m) => reports.some((node) => node.nodeId === m.id));
+  const detail = `${reports.length} of ${members.length} members answer`;
+  if (2 * answering.length > voters.length) return stat("Cluster", "Awaiting a leader", detail, "warn");
+  return stat("Cluster", "No quorum", detail, "bad");
 }
 
 /** @param {Diagnosis} report @param {Identity} who */

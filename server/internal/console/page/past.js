@@ -1,19 +1,22 @@
 /** @import {EndedGrant, Inspection, Past} from "./types.js" */
+import { serverTime } from "./clock.js";
 import { h } from "./dom.js";
+import { ending } from "./ending.js";
 import { duration, printable, time } from "./format.js";
 import { keyCell } from "./runs.js";
-import { ending } from "./timeline.js";
 import { badge, card, owner, stack, table } from "./widgets.js";
 
 const title = "Losses and long holds";
 
 /** Lists the losses, failed runs and long holds that the answering member remembers. @param {Inspection} inspection */
-export function pastCard({ past }) {
+export function pastCard(inspection) {
+  const { past } = inspection;
   const { ended = [] } = past;
   const keyColumn = ended.some(({ event }) => event.onceFor) ? ["Key"] : [];
+  const rows = ended.map((grant, place) => row(inspection, grant, place));
   return card(title, reach(past),
     past.omissions && h("p", { class: "notice warn" }, "A session ended with over 1,000 locks, and the record omits the rest."),
-    table(title, ["Token", "Holder", "Ended", "Held for", "Outcome", ...keyColumn], ended.map(row), "No loss, failed run or long hold of this lock is recorded."));
+    table(title, ["Token", "Holder", "Ended", "Held for", "Outcome", ...keyColumn], rows, "No loss, failed run or long hold of this lock is recorded."));
 }
 
 /** Says how far back the record reaches. @param {Past} past */
@@ -23,34 +26,27 @@ function reach({ lossesFromUnixMs, failedRunsFromUnixMs, longHoldsFromUnixMs }) 
   return `The record reaches back to ${losses} for losses, ${runs} for failed runs, and ${holds} for long holds`;
 }
 
-/** @param {EndedGrant} grant @param {number} place @returns {Parameters<typeof table>[2][number]} */
-function row(grant, place) {
+/** @param {Inspection} inspection @param {EndedGrant} grant @param {number} place @returns {Parameters<typeof table>[2][number]} */
+function row(inspection, grant, place) {
+  const { tone, text, by } = ending(inspection, grant);
   const { event, agoMs, heldMs } = grant;
-  const end = event.unixMs ? Number(event.unixMs) : Date.now() - Number(agoMs ?? 0);
+  const end = event.unixMs ? Number(event.unixMs) : serverTime() - Number(agoMs ?? 0);
   return [
     `${place}`,
     event.grant && h("code", {}, event.tokenNumber),
     owner(event),
     stack(time(end), `${duration(agoMs)} ago`),
     event.grant && stack(duration(heldMs), `from ${time(end - Number(heldMs ?? 0))}`),
-    stack(badge(...outcome(grant)), details(grant)),
+    stack(badge(tone, text), details(grant, by)),
     keyCell(event.onceFor),
   ];
 }
 
-/** @param {EndedGrant} grant @returns {[tone: string, text: string]} */
-function outcome({ event, revokeCause, notStarted }) {
-  if (revokeCause === "operator") return ["warn", "Revoked"];
-  if (revokeCause) return ending({ ...event, cause: revokeCause });
-  if (notStarted && !["expired", "operator"].includes(event.cause)) return ["bad", "Not started"];
-  return ending(event);
-}
-
-/** @param {EndedGrant} grant */
-function details({ event, revokeCause, stoppingMs, silentMs, reason, exitCode, signal }) {
+/** @param {EndedGrant} grant @param {string} by */
+function details({ event, revokeCause, stoppingMs, silentMs, reason, exitCode, signal }, by) {
   const stopped = ["released", "ended"].includes(event.cause) ? "Released" : "Freed without its holder";
   return [
-    event.by && `By ${printable(event.by)}`,
+    by && `By ${by}`,
     revokeCause && `${stopped} ${duration(stoppingMs)} later`,
     silentMs && `No renewal for ${duration(silentMs)}`,
     printable(reason),

@@ -1,17 +1,18 @@
-/** @import {Query, Session, View} from "./types.js" */
-import { call } from "./api.js";
+/** @import {Identity, Query, Session, View} from "./types.js" */
+import { call, idParam } from "./api.js";
 import { h } from "./dom.js";
 import { duration, printable } from "./format.js";
 import { badge, card, href, identityLink, leaseLink, lockLink, pages, portion, sessionLink, shortList, stack, table } from "./widgets.js";
 
 /** Loads a page of sessions, or one session. @param {Query} query @returns {Promise<View>} */
 export async function loadSessions({ params, allowStale, signal, who }) {
-  const [identity, sessionId, pageToken] = ["identity", "session", "page"].map((name) => params.get(name) ?? "");
+  const [identity, pageToken] = ["identity", "page"].map((name) => params.get(name) ?? "");
+  const sessionId = idParam(params, "session");
   const { sessions = [], nextPageToken, read } = await call("LockService/ListSessions",
     { identity, sessionId: sessionId || "0", pageToken, pageSize: 50, allowStale }, signal);
   const title = sessionId ? `Session ${sessionId}` : "Sessions";
   const heading = sessionId ? "Client" : identity ? `Of identity ${identity}` : "Sessions that you may see";
-  const empty = sessionId ? "This session has ended, or you may not see it." : "No session is open.";
+  const empty = sessionId ? "This session has ended, or you may not see it." : sessions.length === 0 ? await whyNone(identity, who, signal) : "";
   return {
     title,
     poll: { afterRevision: read.revision },
@@ -34,6 +35,16 @@ export async function loadSessions({ params, allowStale, signal, who }) {
       ] : []),
     ],
   };
+}
+
+/** Explains an empty list, from which the server omits what the caller may not see. @param {string} identity @param {Identity} who @param {AbortSignal} signal */
+async function whyNone(identity, who, signal) {
+  if (!who.enforced || identity === who.identity) return "No session is open.";
+  const { allowed } = await call("AccessService/Can", { right: "read", lock: "*" }, signal);
+  if (allowed) return "No session is open.";
+  const need = "That needs the read right on all locks.";
+  if (identity) return `You may not see the sessions of ${identity}. ${need}`;
+  return `You have no open session, and may not see those of other identities. ${need}`;
 }
 
 /** Shows how long a session lasts without a keepalive. @param {Session} session @param {boolean} live */

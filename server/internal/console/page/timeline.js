@@ -1,44 +1,28 @@
-/** @import {EndedGrant, Inspection} from "./types.js" */
+/** @import {Inspection} from "./types.js" */
 import { h } from "./dom.js";
-import { duration, printable } from "./format.js";
+import { ending } from "./ending.js";
+import { duration } from "./format.js";
 import { badge, card, owner, stack, table } from "./widgets.js";
-
-/** @type {Record<string, [tone: string, text: string]>} */
-const endings = {
-  released: ["good", "Released"],
-  ended: ["good", "Session closed"],
-  cancelled: ["plain", "Cancelled"],
-  expired: ["bad", "Lease expired"],
-  operator: ["warn", "Ended by operator"],
-  "max-hold": ["warn", "Max hold reached"],
-  epoch: ["warn", "Ended by a restore"],
-};
-
-/** Says how a grant ended. @param {EndedGrant["event"]} event @param {boolean} [revoked] @returns {[tone: string, text: string]} */
-export function ending({ cause, failed, onceFor }, revoked) {
-  const usual = endings[cause] ?? ["plain", cause];
-  if (usual[0] !== "good") return usual;
-  if (revoked) return ["warn", "Revoked"];
-  if (failed) return ["bad", "Failed"];
-  // Only a release reports that a run has succeeded.
-  return onceFor && cause !== "released" ? ["bad", usual[1]] : usual;
-}
 
 /**
  * Draws the current and recent grants of a lock on one time axis, except those for the keys in its table of runs.
  * @param {Inspection} inspection
+ * @param {boolean} live
  */
-export function timeline({ lock, ended = [], historyMs }) {
+export function timeline(inspection, live) {
+  const { lock, ended = [], historyMs } = inspection;
   const { runs = [] } = lock;
   const keys = new Set(runs.map((run) => run.key));
+  const holding = live ? { tone: "info", text: "Still held" } : { tone: "plain", text: "Last seen held" };
   // from and to are milliseconds before now.
   const current = (lock.holders ?? []).filter((who) => who.grant !== runs[0]?.grant).slice(0, 50).map((who) => (
-    { who, from: Number(who.heldMs ?? 0), to: 0, held: duration(who.heldMs), tone: "info", text: "Still held", detail: "" }));
-  const past = ended.filter(({ event }) => !keys.has(event.onceFor ?? "")).map(({ event: who, agoMs, heldMs, revoked }) => {
+    { who, from: Number(who.heldMs ?? 0), to: 0, held: duration(who.heldMs), ...holding, detail: "" }));
+  const past = ended.filter(({ event }) => !keys.has(event.onceFor ?? "")).map((grant) => {
+    const { event: who, agoMs, heldMs } = grant;
     const to = Number(agoMs ?? 0);
     const from = heldMs ? to + Number(heldMs) : Number(historyMs ?? 0);
-    const [tone, text] = ending(who, revoked);
-    const detail = `${duration(to)} ago${who.by ? `, by ${printable(who.by)}` : ""}`;
+    const { tone, text, by } = ending(inspection, grant);
+    const detail = `${duration(to)} ago${by && `, by ${by}`}`;
     return { who, from, to, held: `${heldMs ? "" : "over "}${duration(from - to)}`, tone, text, detail };
   });
   const grants = [...current, ...past];

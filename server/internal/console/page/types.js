@@ -3,7 +3,8 @@
 
 /**
  * @typedef {{sessionId?: string, identity?: string, label?: string, host?: string}} Owner
- * @typedef {Owner & {grant: string, tokenNumber: string, heldMs?: string, ttlLeftMs?: string, shared?: boolean, revoked?: boolean}} Holder
+ * @typedef {Owner & {grant: string, tokenNumber: string, heldMs?: string, ttlLeftMs?: string, shared?: boolean,
+ *   revoked?: boolean, revokeCause?: string, revokeBy?: string}} Holder
  * @typedef {Owner & {place?: number, waitedMs?: string, shared?: boolean, onceFor?: string}} Waiter
  * @typedef {Owner & {key: string, outcome: string, attempts?: number, started: string, ended?: string, startedAgoMs?: string, endedAgoMs?: string,
  *   grant: string, exitCode?: number, signal?: string, cause?: string, reason?: string, previous?: Run}} Run
@@ -74,7 +75,9 @@
  * @property {string} title
  * @property {(live: boolean, answering: boolean) => Child[]} render A view is not live without a quorum, even if its member still answers.
  * @property {{afterRevision?: string, lock?: string, prefix?: string}} [poll] The request that waits for its next change, if there is one.
+ * @property {boolean} [timed] It is reloaded as often as any view may be, without waiting for a change.
  * @property {boolean} [message] It shows no data.
+ * @property {boolean} [final] Loading it again cannot change it.
  */
 /** Makes this file a module. */
 export {};

@@ -1,4 +1,5 @@
 /** @import {Child, Lock, Owner} from "./types.js" */
+import { serverTime } from "./clock.js";
 import { h } from "./dom.js";
 import { count, duration, leaseID, printable, time } from "./format.js";
 
@@ -88,7 +89,7 @@ export function portion(shown, total = 0) {
 
 /** Says when a closed lock opens. @param {Lock} lock @param {boolean} live */
 export function reopening({ opensInMs }, live) {
-  return `in ${duration(opensInMs)}${live ? `, on ${time(Date.now() + Number(opensInMs ?? 0))}` : ""}`;
+  return `in ${duration(opensInMs)}${live ? `, on ${time(serverTime() + Number(opensInMs ?? 0))}` : ""}`;
 }
 
 /** Summarizes a lock's state. @param {Lock} lock */

@@ -1,0 +1,44 @@
+// How a grant ended. The cluster's events and the member's record each know a part of
+// that, so every table asks here and gets the same answer.
+
+/** @import {EndedGrant, Inspection} from "./types.js" */
+import { printable } from "./format.js";
+
+/** @typedef {[tone: string, text: string]} Outcome */
+
+/** @type {Record<string, Outcome>} */
+const causes = {
+  released: ["good", "Released"],
+  ended: ["good", "Session closed"],
+  cancelled: ["plain", "Cancelled"],
+  expired: ["bad", "Lease expired"],
+  operator: ["warn", "Ended by operator"],
+  "max-hold": ["warn", "Max hold reached"],
+  epoch: ["warn", "Ended by a restore"],
+};
+
+/** Says why a holder was told to stop. @param {string} [cause] @returns {Outcome} */
+export function revocation(cause) {
+  return cause === "max-hold" ? causes[cause] : ["warn", "Revoked"];
+}
+
+/** Returns the outcome of a grant, and the operator who ended it. @param {Inspection} inspection @param {EndedGrant} grant */
+export function ending({ ended = [], past }, grant) {
+  const id = grant.event.grant;
+  const accounts = id ? [...(past.ended ?? []), ...ended].filter(({ event }) => event.grant === id) : [grant];
+  const [tone, text] = outcome(accounts);
+  return { tone, text, by: printable(accounts.find(({ event }) => event.by)?.event.by) };
+}
+
+/** @param {EndedGrant[]} accounts of one grant, the fullest first @returns {Outcome} */
+function outcome(accounts) {
+  const [{ event: { cause, onceFor }, revoked, revokeCause }] = accounts;
+  if (revoked) return revocation(revokeCause ?? cause);
+  const lost = cause === "expired" || cause === "operator";
+  if (!lost && accounts.some(({ notStarted }) => notStarted)) return ["bad", "Not started"];
+  const usual = causes[cause] ?? ["plain", cause];
+  if (usual[0] !== "good") return usual;
+  // Only a release reports how a run has ended.
+  if (onceFor && cause !== "released") return ["bad", usual[1]];
+  return accounts.some(({ event, exitCode }) => event.failed || exitCode) ? ["bad", "Failed"] : usual;
+}
