@@ -23,6 +23,7 @@ func (w *world) hear(r *round, s *seat, said stage.Said) {
 		w.tell(event{Kind: kindQueued, Who: s.name})
 	case stage.SaidAcquired:
 		s.standing, s.token, s.lockValue = holds, token, r.lockValue(s.name)
+		r.lastHolder = s.name
 		w.tell(event{Kind: kindAcquired, Who: s.name, Token: token, TookMS: new(millis(said.Took)), LeftMS: new(millis(said.Left)), Mark: said.Mark})
 	case stage.SaidPulse:
 		w.pulse(r, s, token, said.Left)
@@ -126,13 +127,8 @@ func (w *world) wrote(r *round, s *seat, said stage.Said) {
 		seq = w.tell(event{Kind: kindError, Who: whoLab, Text: err.Error()})
 	}
 	e := event{Kind: kindCorrupted, Who: whoGate}
-	for _, f := range stage.Corruption(all) {
-		if f.Line == said.Line {
-			e.Texts = append(e.Texts, f.Text)
-		}
-	}
-	if e.Texts != nil {
-		e.BadLines = []int64{said.Line}
+	e.BadLines, e.Texts = blame(stage.Corruption(all), said, s.name == r.lastHolder)
+	if e.BadLines != nil {
 		e.Text = r.job.damage(slices.DeleteFunc(all, func(n stage.Line) bool { return n.Seq > said.Line }))
 		if r.job == reportJob {
 			e.Kind, e.Texts = kindDuplicate, nil
@@ -140,6 +136,30 @@ func (w *world) wrote(r *round, s *seat, said stage.Said) {
 		seq = w.tell(e)
 	}
 	w.finish(s, outcome{seq: seq})
+}
+
+// blame returns the lines that a write shows to have come too late, and what the write broke.
+// The rightful holder is never late. If it overwrites lines that it has not read, those were.
+func blame(found []stage.Finding, write stage.Said, rightful bool) (late []int64, texts []string) {
+	blamed := map[int64]bool{}
+	for _, f := range found {
+		blamed[f.Line] = true
+		if f.Line == write.Line {
+			texts = append(texts, f.Text)
+		}
+	}
+	if texts == nil {
+		return nil, nil
+	}
+	if !rightful {
+		return []int64{write.Line}, texts
+	}
+	for line := write.Basis + 1; line < write.Line; line++ {
+		if !blamed[line] {
+			late = append(late, line)
+		}
+	}
+	return late, texts
 }
 
 // gone takes the end of a worker's process.

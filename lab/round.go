@@ -56,9 +56,10 @@ type round struct {
 	earlier   []stage.Line
 
 	// Only the world's goroutine touches these.
-	seats     map[string]*seat
-	comparing bool
-	turning   *errand // the switch is being turned
+	seats      map[string]*seat
+	lastHolder string // the worker that was granted the lock last
+	comparing  bool
+	turning    *errand // the switch is being turned
 }
 
 // newRound begins a round in a directory of its own: a fresh service, the

@@ -79,11 +79,26 @@ func (p *page) disaster(compare bool) {
 		p.t.Errorf("lost: %+v", l)
 	}
 	p.refused(doWrite, workerA, "acquire again")
-	if !compare { // B's next line rests on its last: it is told alone
-		seq := p.act(doWrite, workerB)
-		if c := p.await(seq-1, kindCorrupted, whoGate); c.Seq != seq || string(c.Lines) != "[35]" || len(c.Texts) != 1 {
-			p.t.Errorf("after B's second write: %+v", c)
-		}
+	// B's next line overwrites A's late one unread, for which B was blamed too.
+	seq = p.act(doWrite, workerB)
+	if w := p.await(seq-1, kindWrote, workerB); w.Seq != seq {
+		p.t.Errorf("B's second write %+v caused event %d", w, seq)
+	}
+}
+
+// A's late write comes between B's read and B's write. The loss shows at B's, but is A's fault.
+func TestTheRightfulHolderIsNeverBlamed(t *testing.T) {
+	t.Parallel()
+	p := open(t).newPage(`{"ttlMs":5000}`)
+	p.hear()
+	from := p.goodDay(false)
+	p.act(doAcquire, workerB)
+	p.await(from, kindAcquired, workerB)
+	p.act(doWake, workerA)
+	late := p.await(from, kindWrote, workerA)
+	p.act(doWrite, workerB)
+	if c := p.await(from, kindCorrupted, whoGate); string(c.Lines) != fmt.Sprintf("[%d]", late.Line) {
+		t.Errorf("A wrote line %d too late, and the lab says %+v", late.Line, c)
 	}
 }
 

@@ -43,6 +43,8 @@ let state = initial();
 let connection = 'starting';
 /** Said once the next world is there. */
 let news = '';
+/** The world's earlier events are being heard. The guide has followed those already, before the reload. */
+let replaying = false;
 
 // The guide is drawn last, because it points at the other pieces' buttons.
 const pieces = /** @type {Piece[]} */ ([...document.querySelectorAll('[data-hf]:not(hf-guide)'), document.querySelector('hf-guide')]);
@@ -97,7 +99,7 @@ const feed = new Feed({
 	world: entered,
 	settings: () => (state.round === 0
 		? linkSettings()
-		: { setup: scene.settings.setup, ttlMs: state.ttlMs, compare: state.gate.compare, values: given(state.workers.A.value, state.workers.B.value) }),
+		: { setup: scene.settings.setup, ttlMs: state.ttlMs, compare: currentLink().compare, values: given(state.workers.A.value, state.workers.B.value) }),
 });
 
 const service = new ServiceClient({
@@ -222,7 +224,10 @@ function become(next, routine = false) {
 	if (earlier.signals !== next.signals) {
 		lead();
 	}
-	tour.follow(earlier, next);
+	replaying &&= !next.live;
+	if (!replaying) {
+		tour.follow(earlier, next);
+	}
 	void tour.advance();
 	announce();
 	if (!routine) {
@@ -243,7 +248,7 @@ function announce() {
 	const { progress, player, scene: { steps } } = tour;
 	const { step, action } = tour.place();
 	const now = `${progress.step} ${progress.finished || action?.label}`;
-	if (now === announced || state.round === 0 || player.arranging || progress.free) {
+	if (now === announced || state.round === 0 || replaying || player.arranging || progress.free) {
 		return;
 	}
 	const [before] = announced.split(' ');
@@ -280,6 +285,7 @@ let enteredAt = 0;
 /** The page has another world. @param {string} world */
 function entered(world) {
 	enteredAt = performance.now();
+	replaying = true;
 	const fresh = initial();
 	// Until its first event, what is known of the old one is nothing but the settings of the new one.
 	state = { ...fresh, ttlMs: state.ttlMs };
@@ -356,11 +362,14 @@ function draw() {
 	}
 }
 
-/** The link as things are now. @returns {import('./link.js').Link} */
+/**
+ * The link as things are now. It has fencing on only in free play, because a story must begin without it.
+ * @returns {import('./link.js').Link}
+ */
 function currentLink() {
 	return state.round === 0 ? { ...link, step: 0 } : {
-		scene: scene.name, ttlMs: state.ttlMs, compare: state.gate.compare, a: state.workers.A.value, b: state.workers.B.value,
-		speed: tour.player.speed, theme: link.theme, step: 0,
+		scene: scene.name, ttlMs: state.ttlMs, compare: tour.progress.free && state.gate.compare,
+		a: state.workers.A.value, b: state.workers.B.value, speed: tour.player.speed, theme: link.theme, step: 0,
 	};
 }
 
@@ -399,7 +408,17 @@ function relinked() {
 	}
 	showTheme(link.theme);
 	tour.player.speed = link.speed;
-	void act({ do: 'reset', ...linkSettings() }).then(() => (link.step ? tour.goto(link.step) : undefined));
+	void tour.restart(linkSettings()).then(openLink);
+}
+
+/** Goes where the link leads: to its step, or with fencing on to free play. */
+async function openLink() {
+	if (link.step > 0) {
+		await untilLive();
+		await tour.goto(link.step);
+	} else if (link.compare) {
+		tour.setFree(true);
+	}
 }
 
 /** @param {string[]} found */
@@ -456,12 +475,8 @@ async function start() {
 	complain(problems);
 	draw();
 	frames.wake();
-	const { step } = link;
 	await feed.start(scene.name);
-	if (step > 0) {
-		await untilLive();
-		await tour.goto(step);
-	}
+	await openLink();
 }
 
 /** @returns {Promise<void>} */

@@ -22,7 +22,8 @@ export const speeds = [0.5, 1, 2, 4];
 /** The shortest and the longest lease, in ms, as the lab takes them. */
 export const ttlLimits = { min: 2000, max: 10000 };
 
-const maxValue = 80;
+/** The most characters of a job. */
+export const maxValue = 80;
 
 /** What a link that says nothing means. @param {string} scene @returns {Link} */
 export function defaults(scene) {

@@ -3,7 +3,7 @@
 
 import { keep, recall } from './kept.js';
 import { Player } from './player.js';
-import { atStep, before, beginning, follow, placeOf, restored } from './progress.js';
+import { atStep, before, beginning, follow, offers, placeOf, restored } from './progress.js';
 
 /** @typedef {import('./types.js').State} State */
 /** @typedef {import('./progress.js').Progress} Progress */
@@ -65,6 +65,11 @@ export class Tour {
 		return this.#autoError && place.action === this.#auto?.action ? { ...place, off: `${this.#autoError}.` } : place;
 	}
 
+	/** Whether the page shows a control. @param {Target} target */
+	offers(target) {
+		return offers(this.scene, this.progress, this.#hands.state(), target);
+	}
+
 	/** Performs the next action, once, if it is automatic. Call it after every change. */
 	async advance() {
 		const state = this.#hands.state();
@@ -111,11 +116,17 @@ export class Tour {
 		return true;
 	}
 
+	/** Begins the scene again, as for a new visitor. @param {Scene['settings']} [settings] */
+	restart(settings) {
+		this.progress = beginning();
+		return this.goto(1, settings);
+	}
+
 	/** To the beginning of a step: a new round, and all that it needs is done for the visitor. @param {number} step */
-	async goto(step) {
+	async goto(step, settings = this.scene.settings) {
 		step = Math.min(step, this.scene.steps.length);
 		this.#set({ ...atStep(this.progress, step), free: false });
-		const there = await this.player.arrange(before(this.scene, step), () => this.#hands.reset(this.scene.settings));
+		const there = await this.player.arrange(before(this.scene, step), () => this.#hands.reset(settings));
 		if (there) {
 			const now = follow(this.scene, this.progress, this.#hands.state(), this.#hands.state());
 			this.#set(now.step === step ? now : this.progress);

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import test from 'node:test';
 import { initial, reduce } from '../page/model.js';
-import { atStep, before, beginning, follow, placeOf, restored } from '../page/progress.js';
+import { atStep, before, beginning, follow, offers, placeOf, restored } from '../page/progress.js';
 import { sceneOf, scenes } from '../page/scenes/index.js';
 import { consensus } from '../page/scenes/consensus.js';
 import { pausedHolder } from '../page/scenes/paused-holder.js';
@@ -176,12 +176,28 @@ test('the stage for a step is set by all that the steps before it need', () => {
 
 test('progress survives a reload of the same world only', () => {
 	const kept = JSON.stringify({ scene: 'paused-holder', world: 'w', step: 3, done: 2, finished: true, free: false, proved: 'x' });
-	assert.deepEqual(restored(kept, pausedHolder, 'w'), { step: 3, done: 2, finished: true, free: false, proved: 'x' });
+	assert.deepEqual(restored(kept, pausedHolder, 'w'), { step: 3, done: 2, finished: true, free: false, proved: 'x', closing: '', moment: null });
 	for (const text of ['', '{', '[]', 'null', '{"scene":"paused-holder","world":"w","step":9,"done":0}',
 		'{"scene":"paused-holder","world":"w","step":"1","done":0}']) {
 		assert.deepEqual(restored(text, pausedHolder, 'w'), beginning());
 	}
 	assert.deepEqual(restored(kept, pausedHolder, 'other'), beginning());
+});
+
+test('the conclusion outlasts what the visitor does afterwards', () => {
+	const end = walk(log.events);
+	const { seq, atMs } = end.state;
+	const { progress } = walk([{ seq: seq + 1, atMs, kind: 'acquired', who: 'A', token: 35 }], end);
+	assert.match(progress.closing, /it had 2\.99 s left/);
+	assert.deepEqual(restored(JSON.stringify({ ...progress, scene: pausedHolder.name, world: 'w' }), pausedHolder, 'w'), progress);
+});
+
+test('the button that the guide names is always shown', () => {
+	walk(log.events, { pick: (p, state) => {
+		const target = placeOf(pausedHolder, p, state).action?.target;
+		assert.ok(!target || offers(pausedHolder, p, state, target), JSON.stringify(target));
+		assert.equal(offers(pausedHolder, p, state, { do: 'kill', worker: 'A' }), p.done === 5);
+	} });
 });
 
 test('each scene is complete', () => {

@@ -49,6 +49,11 @@ var pageTests = []struct {
 	{"eight tabs and a ninth", eightTabs},
 	{"five steps by clicks", fiveStepsByClicks},
 	{"five steps by keyboard", fiveStepsByKeyboard},
+	{"a reload at every step", reloadAtEveryStep},
+	{"the rightful holder", rightfulHolder},
+	{"an early disaster", earlyDisaster},
+	{"controls appear when needed", controlsAppear},
+	{"the job has a limit", jobLimit},
 	{"the focus follows the guide", focusFollowsGuide},
 	{"small screens", smallScreen},
 	{"accessible in every state", accessible},
@@ -83,6 +88,13 @@ func (v *venue) visit(t *testing.T, lab string, hash string, look browser.Look) 
 	p := v.arrive(t, lab, hash, look)
 	p.settled()
 	return p
+}
+
+// playFreely leaves the guide, which shows only the controls that its story has needed.
+func (p *visitor) playFreely() {
+	p.t.Helper()
+	p.click("#free")
+	p.await(`document.body.hasAttribute("data-free")`)
 }
 
 // arrive is visit without the wait; faults with a forgiven text are none.
@@ -205,7 +217,7 @@ func button(worker, do string) string {
 // can waits until a worker's button may be pressed.
 func (p *visitor) can(worker, do string) {
 	p.t.Helper()
-	p.await(`(b => b && b.getAttribute("aria-disabled") !== "true" && !b.disabled)(document.querySelector(` + quoted(button(worker, do)) + `))`)
+	p.await(`(b => b?.checkVisibility() && b.getAttribute("aria-disabled") !== "true" && !b.disabled)(document.querySelector(` + quoted(button(worker, do)) + `))`)
 }
 
 // do clicks a worker's button once it can be pressed.

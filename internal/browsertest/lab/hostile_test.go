@@ -33,6 +33,7 @@ func hostileValues(t *testing.T, v *venue) {
 	lab := startLab(t)
 	p := v.visit(t, lab, "#ttl=10", browser.Look{Still: true})
 	p.do("A", "acquire")
+	p.can("A", "write")
 	for i, c := range hostile {
 		p.writeJob("A", c.value)
 		p.do("A", "write")

@@ -49,11 +49,11 @@ func focusIsNotStolen(t *testing.T, v *venue) {
 
 	byKeyboard(p, button("A", "write"))
 	p.focusIsOn(button("A", "release"))
-	p.walkTo("#value-B")
+	p.walkTo("#value-A")
 	p.ok(p.tab.Type("x"))
 	eval[bool](p, `(document.querySelector(`+quoted(button("A", "release"))+`).click(), true)`)
 	p.await(`document.querySelector("#next[data-cue]")`)
-	p.focusIsOn("#value-B")
+	p.focusIsOn("#value-A")
 
 	byKeyboard(p, "#next")
 	p.focusIsOn(button("A", "acquire"))

@@ -133,6 +133,7 @@ func resetIsQuick(t *testing.T, v *venue) {
 	p := v.visit(t, lab, "#ttl=10", browser.Look{})
 	opening := float64(time.Since(began).Milliseconds())
 	best := math.Inf(1)
+	p.playFreely()
 	for range 3 {
 		p.do("A", "acquire")
 		p.do("A", "write")
@@ -257,7 +258,7 @@ func logDownloads(t *testing.T, v *venue) {
 // freePlay leaves the guide and uses every button.
 func freePlay(t *testing.T, v *venue) {
 	p := v.visit(t, startLab(t), "#ttl=2", browser.Look{Still: true})
-	p.click("#free")
+	p.playFreely()
 	p.do("A", "acquire")
 	p.shows("A", "32")
 	p.do("B", "acquire")
@@ -307,6 +308,7 @@ func reloadKeeps(t *testing.T, v *venue) {
 // for stillness, while everything still works.
 func reducedMotion(t *testing.T, v *venue) {
 	p := v.visit(t, startLab(t), "#ttl=2", browser.Look{Still: true})
+	p.playFreely()
 	p.do("A", "acquire")
 	p.shows("A", "32")
 	p.do("A", "write")

@@ -141,16 +141,21 @@ func patchesScene(patches ...string) func(*visitor, hand) {
 			p.concludes(outcomes[patch])
 			p.isShown("hf-ledger", "should say “invoice 4711: 250 EUR”, but says “invoice 4711: 100 EUR”")
 		}
+		ttl := 4
+		if patches[len(patches)-1] == "long-lease" {
+			ttl = 10
+		}
 		p.follow(by, "#next", "#measure")
-		p.measured(4)
+		p.measured(ttl)
 		p.ok(p.tab.Reload())
-		p.isShown("#guide-proved", "A 4 s lease")
+		p.isShown("#guide-proved", fmt.Sprintf("A %d s lease", ttl))
+		p.isShown("#ttl-value", fmt.Sprintf("%d s", ttl))
 		p.await(`document.querySelector("#measure:not([aria-disabled])")`)
 		p.walkTo("#ttl-slider")
 		p.ok(p.tab.Press(kb.ArrowLeft))
-		p.isShown("#ttl-value", "3 s")
+		p.isShown("#ttl-value", fmt.Sprintf("%d s", ttl-1))
 		by(p, "#measure")
-		p.measured(3)
+		p.measured(ttl - 1)
 		p.concludes("trades load against recovery time")
 		p.await(`document.querySelectorAll("#measurements tbody tr").length === 2`)
 	}
@@ -190,10 +195,24 @@ func redlockScene(p *visitor, by hand) {
 	p.noticeIsClear("no fencing tokens", func() { by(p, "#compare") })
 }
 
+// noOverprint fails if two labels of the timeline lie on top of each other.
+func (p *visitor) noOverprint() {
+	p.t.Helper()
+	for _, pair := range eval[[]string](p, `(() => {
+		const labels = [...document.querySelectorAll("hf-timeline svg text")].filter((e) => e.textContent && e.checkVisibility({checkVisibilityCSS: true}));
+		const overlap = (a, b) => a.left < b.right && b.left < a.right && a.top + 2 < b.bottom && b.top + 2 < a.bottom;
+		return labels.flatMap((a, i) => labels.slice(i + 1)
+			.filter((b) => overlap(a.getBoundingClientRect(), b.getBoundingClientRect())).map((b) => a.textContent + " and " + b.textContent));
+	})()`) {
+		p.t.Errorf("the timeline overprints %s", pair)
+	}
+}
+
 func consensusScene(p *visitor, by hand) {
 	p.showsServers(2, "follower")
 	p.follow(by, button("A", "acquire"), "#kill-leader")
 	p.concludes("A kept its lock and token 32")
+	p.noOverprint()
 	p.ok(p.tab.Reload())
 	p.showsServers(1, "dead")
 	p.showsServers(1, "leader")
@@ -204,6 +223,7 @@ func consensusScene(p *visitor, by hand) {
 		p.follow(by, "#next", "#kill-second", button("A", "acquire"))
 	})
 	p.concludes("1 of 3 members running, nothing was granted")
+	p.noOverprint()
 	p.isShown("hf-service", "no leader")
 	if token := p.attr("hf-worker[worker=A]", "data-token"); token != "" {
 		p.t.Errorf("A got token %s without a majority", token)
@@ -217,6 +237,7 @@ func consensusScene(p *visitor, by hand) {
 
 // switchScenes leaves each scene midway. Only the newest world may remain in dir.
 func switchScenes(p *visitor, dir string) {
+	p.playFreely()
 	for i, scene := range []string{"redlock", "consensus", "no-expiry"} {
 		p.do("A", "acquire")
 		p.can("A", "write")

@@ -20,6 +20,7 @@ func twoTabs(t *testing.T, v *venue) {
 	q := p.beside(lab, "#ttl=10")
 	p.do("A", "acquire")
 	p.shows("A", "32")
+	q.playFreely()
 	q.do("B", "acquire")
 	q.shows("B", "32")
 	q.do("B", "write")

@@ -52,10 +52,14 @@ func (p *visitor) inSight(css string) {
 // fit: what the guide tells to watch is seen when it happens, and nobody has
 // to look for it.
 func smallScreen(t *testing.T, v *venue) {
-	for _, size := range [][2]int{{390, 844}, {360, 740}, {1280, 720}} {
+	for _, size := range [][2]int{{390, 844}, {320, 568}, {740, 360}, {1280, 720}} {
 		p := v.visit(t, startLab(t), "#ttl=2", browser.Look{Width: size[0], Height: size[1], Still: size[0] != 390})
 		p.pressAtSight(button("A", "acquire"))
 		p.pressAtSight(button("A", "write"))
+		if size[0] < 1200 {
+			p.isShown("#guide-row", "A, 32")
+			p.inSight("#guide-row")
+		}
 		p.pressAtSight(button("A", "release"))
 		p.inSight("hf-service")
 		p.pressAtSight("#next")
@@ -67,12 +71,16 @@ func smallScreen(t *testing.T, v *venue) {
 		p.pressAtSight("#next")
 		p.pressAtSight(button("B", "acquire"))
 		p.pressAtSight(button("B", "write"))
-		p.inSight("[data-overlap] .overlap-label")
+		if size[1] > 700 {
+			p.inSight("[data-overlap] .overlap-label")
+		}
 		p.inSight("hf-ledger tr[data-token='34']")
 		p.pressAtSight("#next")
-		p.inSight("hf-worker[worker=A]")
 		p.pressAtSight(button("A", "wake"))
-		p.inSight("hf-ledger[data-verdict=corrupted]")
+		p.inSight("hf-ledger tr[data-bad]")
+		if size[1] > 700 {
+			p.inSight("hf-ledger[data-verdict=corrupted]")
+		}
 		p.pressAtSight("#next")
 		p.notDone()
 		p.replay(func(p *visitor, css string) { p.t.Helper(); p.pressAtSight(css) })

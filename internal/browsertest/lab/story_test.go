@@ -286,7 +286,6 @@ func (p *visitor) zombieOn(by hand) {
 	p.t.Helper()
 	p.onStep(5)
 	p.await(`document.querySelector("hf-gate").dataset.compare === "on" || document.querySelector("#compare[data-cue], #reset[data-cue]")`)
-	p.isShown("#compare", "fencing")
 	presses := 0
 	p.replay(func(p *visitor, css string) { presses++; by(p, css) })
 	if presses != 3 {

@@ -26,6 +26,18 @@ function barCell(text, share) {
 	return cell;
 }
 
+function showSliderValue() {
+	say(part('ttl-value', HTMLSpanElement), `${part('ttl-slider', HTMLInputElement).value} s`);
+}
+
+/** @param {number} ttlMs */
+function moveSlider(ttlMs) {
+	const slider = part('ttl-slider', HTMLInputElement);
+	slider.step = ttlMs % 1000 === 0 ? '1' : '0.5';
+	slider.valueAsNumber = ttlMs / 1000;
+	showSliderValue();
+}
+
 /** `<hf-controls>`. Its markup is in index.html. */
 export class Controls extends Piece {
 	#step = '';
@@ -34,15 +46,15 @@ export class Controls extends Piece {
 
 	/** @override */
 	connectedCallback() {
-		const slider = part('ttl-slider', HTMLInputElement);
-		const showValue = () => say(part('ttl-value', HTMLSpanElement), `${slider.value} s`);
-		slider.addEventListener('input', showValue);
-		showValue();
+		part('ttl-slider', HTMLInputElement).addEventListener('input', showSliderValue);
 		this.#drawTable();
 	}
 
-	/** @override @param {import('../types.js').State} state */
-	draw(state) {
+	/** @override @param {import('../types.js').State} state @param {import('../types.js').State|null} before */
+	draw(state, before) {
+		if (!before) {
+			moveSlider(state.ttlMs);
+		}
 		const tour = this.ctx?.tour;
 		if (!tour) {
 			return;

@@ -72,6 +72,7 @@ export class Gate extends Piece {
 		put(this, 'data-compare', gate.compare ? 'on' : 'off');
 		put(this, 'data-mark', state.round > 0 ? gate.mark : '');
 		put(this, 'data-arm', arm);
+		put(this.#switch, 'hidden', this.ctx?.tour.offers('compare') === false);
 		put(this.#switch, 'aria-checked', String(gate.compare));
 		say(this.#switchState, gate.compare ? 'on' : 'off');
 		say(this.#mark, state.round > 0 && state.fenced ? String(gate.mark) : '–');

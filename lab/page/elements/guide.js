@@ -6,6 +6,7 @@
 
 import { h, put, say } from './dom.js';
 import { FocusLead } from './focus.js';
+import { lastRowWords } from './ledger.js';
 import { show } from './view.js';
 
 /** @typedef {import('../types.js').State} State */
@@ -24,6 +25,29 @@ export function buttonOf(target) {
 		? `#${target}` : `button[data-do="${target.do}"][data-worker="${target.worker}"]`);
 }
 
+/** What to bring into view for a sight, the most important part first. @param {import('../scenes/index.js').Sight} sight @returns {Element[]} */
+function partsOf(sight) {
+	const selectors = sight === 'ledger' ? ['hf-ledger tr[data-seq]:last-child', 'hf-ledger'] : [`hf-${sight}`];
+	return selectors.flatMap((selector) => document.querySelector(selector) ?? []);
+}
+
+/** What the guide asks for now. @param {Tour} tour */
+function instruction(tour) {
+	const { progress, scene, player } = tour;
+	const { step, action, off } = tour.place();
+	if (player.arranging) {
+		return `Preparing step ${progress.step} …`;
+	}
+	if (off) {
+		return `Press “Restart step ${progress.step}”.`;
+	}
+	if (!progress.finished) {
+		return (action ?? step.actions[step.actions.length - 1]).text;
+	}
+	const last = progress.step === scene.steps.length;
+	return last ? 'That was the last step. Keep experimenting, or choose another scene.' : 'Done. Read what it proved, then continue.';
+}
+
 /** `<hf-guide>`. */
 export class Guide extends HTMLElement {
 	/** @type {GuideContext|null} */
@@ -38,7 +62,7 @@ export class Guide extends HTMLElement {
 	#action = null;
 	/** The place in the story at which something was brought into view last. @type {string|null} */
 	#sighted = null;
-	#closed = false;
+	#closing = '';
 	#focus = new FocusLead();
 
 	/** @param {GuideContext} ctx */
@@ -47,8 +71,13 @@ export class Guide extends HTMLElement {
 		this.#ctx = ctx;
 		if (first) {
 			this.#listen();
-			new ResizeObserver(() => document.documentElement.style.setProperty('--sheet', `${this.offsetHeight}px`)).observe(this);
+			new ResizeObserver(() => this.#measure()).observe(this);
 		}
+	}
+
+	/** Tells the style sheets how much of the window the guide covers. */
+	#measure() {
+		document.documentElement.style.setProperty('--sheet', `${this.offsetHeight}px`);
 	}
 
 	/** @param {number} _now */
@@ -66,11 +95,14 @@ export class Guide extends HTMLElement {
 		put(this, 'data-done', progress.done);
 		put(this, 'data-finished', progress.finished);
 		put(this, 'data-playing', player.playing);
+		// The clocks matter from the moment when one of them can stop.
+		put(document.body, 'data-clockless', !tour.offers({ do: 'pause', worker: 'A' }));
 		this.#showStep(tour);
+		this.#showLastRow(tour, state);
 		this.#showActions(tour, state);
 		this.#showSteps(tour);
 		this.#showPlayer(tour);
-		this.#showClosing(tour, state);
+		this.#showClosing(tour);
 		this.#showFree(tour);
 		this.#point(tour);
 		this.#bringIntoView(tour, state);
@@ -94,10 +126,10 @@ export class Guide extends HTMLElement {
 		say(this.#part('guide-title'), step.title);
 		say(this.#part('guide-story'), step.story);
 		const shown = action ?? step.actions[step.actions.length - 1];
-		const text = player.arranging ? `Preparing step ${progress.step} …` : !progress.finished ? shown.text
-			: last ? 'That was the last step. Keep experimenting, or choose another scene.' : 'Done. Read what it proved, then continue.';
+		const text = instruction(tour);
 		say(this.#part('guide-do'), text);
 		say(this.#part('guide-watch'), shown.watch);
+		put(this.#part('guide-now'), 'data-off', off !== '');
 		put(this.#part('guide-now'), 'data-waiting', action !== null && (!action.target || action.auto === true));
 		put(this.#part('guide-off'), 'hidden', off === '' || player.arranging);
 		say(this.#part('guide-off-text'), off);
@@ -109,6 +141,14 @@ export class Guide extends HTMLElement {
 		put(next, 'title', last ? 'This is the last step' : progress.finished ? null : 'Finish this step first, or press “Play it for me”');
 		const open = this.#part('guide-fold').getAttribute('aria-expanded') === 'true';
 		say(this.#part('guide-fold-text'), open ? `Step ${progress.step} of ${scene.steps.length}` : `${progress.step}. ${text}`);
+	}
+
+	/** Repeats the row that the guide names, from the action that writes it until the one after. @param {Tour} tour @param {State} state */
+	#showLastRow(tour, state) {
+		const { step, action } = tour.place();
+		const at = action ? step.actions.indexOf(action) : -1;
+		const named = [action, step.actions[at - 1]].some((one) => one?.sights[0] === 'ledger');
+		say(this.#part('guide-row'), named ? lastRowWords(state.ledger) : '');
 	}
 
 	/** The step's actions as a list of ticks. @param {Tour} tour @param {State} state */
@@ -176,19 +216,16 @@ export class Guide extends HTMLElement {
 			: player.playing ? 'Playing. Press a worker’s button to take over.' : player.text);
 	}
 
-	/** @param {Tour} tour @param {State} state */
-	#showClosing({ scene, progress }, state) {
-		const closing = this.#part('closing');
-		const open = progress.finished && progress.step === scene.steps.length;
-		put(closing, 'hidden', !open);
-		if (open && !this.#closed) {
-			const moment = scene.closing.moment?.(state) ?? null;
+	/** @param {Tour} tour */
+	#showClosing({ scene, progress: { closing, moment } }) {
+		put(this.#part('closing'), 'hidden', closing === '');
+		if (closing !== '' && closing !== this.#closing) {
 			say(this.#part('closing-title'), scene.closing.title);
-			this.#part('closing-text').replaceChildren(...scene.closing.text(state).map((text) => h('p', {}, text)));
+			this.#part('closing-text').replaceChildren(...closing.split('\n').map((text) => h('p', {}, text)));
 			put(this.#part('closing-moment'), 'hidden', moment === null);
 			this.#ctx?.select(moment);
 		}
-		this.#closed = open;
+		this.#closing = closing;
 	}
 
 	/** @param {Tour} tour */
@@ -209,6 +246,7 @@ export class Guide extends HTMLElement {
 			this.#cued?.removeAttribute('data-cue');
 			this.#cued = button;
 			if (button && !this.contains(button)) {
+				this.#measure();
 				const begun = tour.progress.done + tour.progress.step > 1;
 				show([button, (begun && button.closest('[data-hf]')) || button]);
 			} else if (button?.closest('hf-controls')) {
@@ -219,7 +257,7 @@ export class Guide extends HTMLElement {
 			put(button, 'data-cue', true);
 			put(button, 'data-cue-playing', tour.player.playing && !tour.player.paused);
 		}
-		this.#focus.pointAt(tour.player.playing ? null : button ?? (this.#closed ? this.#part('closing-title') : null));
+		this.#focus.pointAt(tour.player.playing ? null : button ?? (this.#closing ? this.#part('closing-title') : null));
 	}
 
 	/**
@@ -240,7 +278,7 @@ export class Guide extends HTMLElement {
 		if (first || off !== '' || progress.free || !last || (!progress.finished && last.target && !last.auto)) {
 			return;
 		}
-		const pieces = last.sights.flatMap((sight) => document.querySelector(`hf-${sight}`) ?? []);
+		const pieces = last.sights.flatMap(partsOf);
 		// The guide itself may have grown just now: it is measured before the next frame.
 		requestAnimationFrame(() => show(pieces, true));
 	}
@@ -274,9 +312,10 @@ export class Guide extends HTMLElement {
 		on('reset', ({ act }) => void act({ do: 'reset' }));
 		on('free', ({ tour }) => tour.setFree(!tour.progress.free));
 		on('guide-back', ({ tour }) => void tour.goto(tour.progress.step));
+		on('again', ({ tour }) => void tour.restart());
 		on('closing-moment', ({ tour, select }) => {
 			select(null);
-			select(this.#state ? tour.scene.closing.moment?.(this.#state) ?? null : null);
+			select(tour.progress.moment);
 			document.querySelector('hf-timeline')?.scrollIntoView({ block: 'nearest' });
 		});
 		on('guide-fold', () => this.#fold());

@@ -24,6 +24,19 @@ function rowWords(row) {
 	return `${instant(row.atMs)} s, ${row.worker}, ${row.token}, “${row.value}”, ${verdictWords(row)}`;
 }
 
+/** The ledger's last row, for a screen on which the ledger itself is out of view; or ''. @param {State['ledger']} ledger */
+export function lastRowWords({ rows }) {
+	const row = rows.at(-1);
+	return row ? `Last row of the ledger: ${row.worker}, ${row.token}, “${row.value}”, ${verdictWords(row)}.` : '';
+}
+
+/** The lab describes the damage as it was at the late write. @param {State['ledger']} ledger */
+function damageWords({ rows, damage }) {
+	const late = rows.findLast((row) => row.bad);
+	const last = rows.findLast((row) => row.verdict === 'accepted');
+	return late && last !== late ? `${late.worker} wrote too late, and an update was lost. ${last?.worker} has written since.` : damage;
+}
+
 /** `<hf-ledger>`. */
 export class Ledger extends Piece {
 	/** @type {Map<number, HTMLTableRowElement>} */
@@ -109,7 +122,7 @@ export class Ledger extends Piece {
 		put(this, 'data-tokenless', !state.fenced);
 		say(/** @type {Element} */ (this.querySelector('th.col-ticket')), state.fenced ? 'token' : 'lock');
 		say(this.#verdict, state.round === 0 ? 'not started yet' : broken ? 'corrupted: update lost' : 'correct: no update was lost');
-		say(this.#findings, ledger.damage);
+		say(this.#findings, damageWords(ledger));
 		if (fresh.length > 0) {
 			this.#scroller.scrollTop = this.#scroller.scrollHeight;
 			const last = this.#body.rows[this.#body.rows.length - 1];

@@ -177,7 +177,8 @@ export class Timeline extends Piece {
 		this.#keep(seen, 'stale', staleBandsOf(timeline), (one) => `stale ${one.seq}`, (one) => staleShape(one, () => this.#stopAt(one)));
 		this.#keep(seen, 'ticks', timeline.ticks, (one) => `tick ${one.lane} ${one.seq}`, tickShape);
 		this.#keep(seen, 'drops', timeline.drops, (one) => `drop ${one.seq}`, dropShape);
-		this.#keep(seen, 'marks', timeline.marks, (one) => `mark ${one.kind} ${one.lane} ${one.seq}`, markShape);
+		this.#keep(seen, 'marks', timeline.marks, (one) => `mark ${one.kind} ${one.lane} ${one.seq}`,
+			(one) => markShape(one, () => this.state?.timeline ?? timeline));
 		this.#keep(seen, 'overlaps', timeline.overlaps, (one) => `overlap ${one.from} ${one.tokens.join(' ')}`, overlapShape);
 		for (const [key, { shape }] of this.#shapes) {
 			if (!seen.has(key)) {

@@ -222,9 +222,23 @@ const notes = {
 	mark: { dx: 0, dy: 22, anchor: 'middle' },
 };
 
-/** Something that happened at one moment on one lane. @param {Mark} mark @returns {Shape} */
-export function markShape(mark) {
-	const y = lanes.middle[mark.lane];
+/**
+ * When the next label begins on the line of a mark's words, or Infinity.
+ * @param {Mark} mark @param {import('../types.js').Timeline} timeline
+ */
+function nextLabel(mark, { marks, bands }) {
+	const note = marks.find((one) => one.seq > mark.seq && one.lane === mark.lane && notes[one.kind]?.dy === notes[mark.kind].dy);
+	const band = notes[mark.kind].anchor === 'start' ? bands.find((one) => one.seq > mark.seq && one.worker === mark.lane) : undefined;
+	return Math.min(note?.at ?? Infinity, band?.from ?? Infinity);
+}
+
+/**
+ * Something that happened at one moment on one lane. Its words give way to the next ones.
+ * @param {Mark} mark @param {() => import('../types.js').Timeline} timeline as it is by then @returns {Shape}
+ */
+export function markShape(mark, timeline) {
+	// A server dies while the service's band goes on, so its mark stands above the band.
+	const y = lanes.middle[mark.lane] - (mark.lane === 'service' ? lanes.serviceBand : 0);
 	const el = groupOf(mark.at, 'mark');
 	put(el, 'data-kind', mark.kind);
 	const inner = s('g', { transform: `translate(0 ${mark.kind === 'corrupted' ? y + 18 : y})` });
@@ -253,7 +267,8 @@ export function markShape(mark) {
 				const anchor = note.anchor === 'end' && at < reach ? 'start' : note.anchor;
 				put(words, 'text-anchor', anchor);
 				put(words, 'x', anchor === note.anchor ? note.dx : -note.dx);
-				put(words, 'visibility', note.anchor === 'start' && at + reach > width ? 'hidden' : null);
+				const end = Math.min(x(nextLabel(mark, timeline())), note.anchor === 'start' ? width : Infinity);
+				put(words, 'visibility', at + reach > end ? 'hidden' : null);
 			}
 		},
 	};

@@ -4,6 +4,7 @@
  * on it stands still, its clock and its view of its lease too.
  */
 
+import { maxValue } from '../link.js';
 import { h, Piece, put, say, seconds } from './dom.js';
 import { Clock } from './clock.js';
 import { LeaseBar, ownView } from './lease.js';
@@ -15,7 +16,7 @@ import { fly, ticket } from './ticket.js';
 /** @typedef {import('../types.js').Do} Do */
 
 /** @type {Do[]} */
-const buttons = ['acquire', 'write', 'pause', 'wake', 'release', 'kill'];
+const buttons = ['acquire', 'write', 'release', 'pause', 'wake', 'kill'];
 
 /** What a worker's state is called. @param {Worker} worker */
 export function stateWords(worker) {
@@ -59,7 +60,8 @@ export class WorkerCard extends Piece {
 	#caption = h('span', { class: 'caption' });
 	#viewText = h('span', { class: 'lease-figure figures' });
 	#why = h('p', { class: 'worker-why', 'aria-hidden': 'true' });
-	#input = h('input', { type: 'text', maxlength: 160, autocomplete: 'off', spellcheck: 'false' });
+	#input = h('input', { type: 'text', autocomplete: 'off', spellcheck: 'false' });
+	#job = h('div', { class: 'worker-job' });
 	/** @type {Clock|undefined} */
 	#clock;
 	/** @type {LeaseBar|undefined} */
@@ -72,6 +74,8 @@ export class WorkerCard extends Piece {
 		this.#clock = new Clock(`${name}'s own clock`);
 		this.#bar = new LeaseBar('client', `${name}'s view of its lease`);
 		this.#input.id = `value-${name}`;
+		this.#job.append(h('label', { for: this.#input.id }, 'job'), this.#input);
+		this.#input.addEventListener('input', () => this.#limit());
 		this.#input.addEventListener('change', () => this.#changed());
 		this.#hand.append(h('div', { class: 'hand-slot' }, this.#ticket), this.#caption);
 		this.append(
@@ -79,7 +83,7 @@ export class WorkerCard extends Piece {
 				h('div', { class: 'worker-who' }, h('h2', {}, `worker ${name}`), this.#pid), this.#clock.el),
 			this.#says, this.#hand,
 			h('div', { class: 'worker-view' }, this.#bar.el, this.#viewText, h('span', { class: 'caption' }, `lease, as ${name} sees it`)),
-			h('div', { class: 'worker-job' }, h('label', { for: `value-${name}` }, 'job'), this.#input),
+			this.#job,
 			h('div', { class: 'worker-buttons', role: 'group', 'aria-label': `what worker ${name} does` },
 				...buttons.map((one) => this.#button(one))),
 			this.#why);
@@ -118,6 +122,22 @@ export class WorkerCard extends Piece {
 		this.ctx?.act({ do: button.dataset.do ?? '', worker: this.#name });
 	}
 
+	/** Drops what was entered beyond the limit. The attribute maxlength would count an emoji as two characters. */
+	#limit() {
+		const { value, selectionEnd } = this.#input;
+		const excess = [...value].length - maxValue;
+		if (excess > 0) {
+			const caret = selectionEnd ?? value.length;
+			const kept = [...value.slice(0, caret)].slice(0, -excess).join('');
+			this.#input.setRangeText('', kept.length, caret, 'end');
+		}
+	}
+
+	/** @param {Do} what */
+	#hides(what) {
+		return this.ctx?.tour.offers({ do: what, worker: this.#name }) === false;
+	}
+
 	#changed() {
 		const value = this.#input.value.trim();
 		const known = this.state?.workers[this.#name].value ?? '';
@@ -141,6 +161,7 @@ export class WorkerCard extends Piece {
 		say(this.#pid, !state.signals ? 'simulated' : worker.pid ? `pid ${worker.pid}` : '');
 		say(this.#caption, state.fenced ? 'fencing token' : state.engine === 'redlock' ? 'random value, not a token' : 'lock file, no token');
 		put(this.#input, 'readonly', state.engine === 'redlock');
+		put(this.#job, 'hidden', this.#hides('write'));
 		this.#drawTicket(worker, was);
 		if (document.activeElement !== this.#input || !before) {
 			if (this.#input.value !== worker.value) {
@@ -171,6 +192,7 @@ export class WorkerCard extends Piece {
 			put(button, 'data-do', what);
 			say(button, what);
 		}
+		put(/** @type {Element} */ (button.parentElement), 'hidden', this.#hides(/** @type {Do} */ (button.dataset.do)));
 		const reason = this.#reason(button);
 		put(button, 'aria-disabled', reason ? 'true' : null);
 		put(button, 'title', reason || null);

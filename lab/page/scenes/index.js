@@ -45,6 +45,7 @@ import { redlock } from './redlock.js';
  * @property {(state: State) => string} off why this step cannot be finished from here, or ''
  * @property {(state: State) => string} proved one sentence, with the numbers of this run
  * @property {boolean} [fresh] it begins with a reset and needs nothing of the steps before it
+ * @property {boolean} [overtakes] the guide comes here as soon as it is done, even from an unfinished step
  */
 /** @typedef {object} Scene
  * @property {string} name as in a link
@@ -54,6 +55,7 @@ import { redlock } from './redlock.js';
  * @property {Step[]} steps
  * @property {(state: State, step: number) => number} [stepAfterReset] the step that a new round belongs to; such a
  *   scene otherwise advances only by “Next step”
+ * @property {boolean} [gradual] each control appears when the story first needs it
  * @property {Closing} closing
  */
 /** @typedef {object} Closing what the guide shows after the last step

@@ -40,7 +40,7 @@ const happy = {
 		act.renewA, act.writeA, releaseA,
 	].map(ofFirstRun),
 	done: hasRun,
-	off: (state) => fencedAlready(state) || (state.workers.A.stopped ? 'A is paused, but this step needs a running holder.' : ''),
+	off: (state) => spoiled(state) || (state.workers.A.stopped ? 'A is paused, but this step needs a running holder.' : ''),
 	proved: (state) => {
 		const grant = completedRun(state);
 		return `A got token ${grant?.token} in ${span(grant?.tookMs ?? 0)}, wrote safely and released the lock. `
@@ -54,7 +54,7 @@ const pause = {
 	story: 'A runs its job again. Real programs freeze without warning: a long garbage collection, a suspended VM. Here, SIGSTOP does the same to A.',
 	actions: [acquireAgain, act.pauseA, act.waitForExpiry],
 	done: fact((f) => f.expired),
-	off: fencedAlready,
+	off: spoiled,
 	proved: (state) => {
 		const { a, look, stop, expired } = factsOf(state);
 		return `A saw ${span(look?.leftMs ?? 0)} of its lease left, and was paused ${between(look, stop)} later; `
@@ -68,7 +68,7 @@ const next = {
 	story: 'To the service, a paused worker looks like a dead one. The lock is free, so B can write its correction.',
 	actions: [act.acquireB, act.writeB],
 	done: fact((f) => f.bWrote),
-	off: (state) => fencedAlready(state) || aNotPaused(state) || wokeTooEarly(state),
+	off: (state) => spoiled(state) || aNotPaused(state) || wokeTooEarly(state),
 	proved: (state) => {
 		const { a, b } = factsOf(state);
 		return `B wrote with token ${b?.token} while A still has ${a?.token}: two workers think they hold the lock, and the service did nothing wrong.`;
@@ -77,11 +77,11 @@ const next = {
 
 /** @type {Step} */
 const zombie = {
-	id: 'zombie', title: 'The late write',
+	id: 'zombie', title: 'The late write', overtakes: true,
 	story: 'The garbage collection ends. A does not know that any time has passed, and its next instruction is the write.',
 	actions: [act.wakeA],
-	done: (state) => factsOf(state).late?.kind === 'wrote' && state.ledger.corrupted.length > 0,
-	off: (state) => fencedAlready(state) || (factsOf(state).late ? '' : aNotPaused(state) || bHasNotWritten(state)),
+	done: (state) => factsOf(state).bWrote !== null && factsOf(state).late?.kind === 'wrote' && state.ledger.corrupted.length > 0,
+	off: (state) => spoiled(state) || wokeTooEarly(state) || (factsOf(state).late ? '' : aNotPaused(state) || bHasNotWritten(state)),
 	proved: (state) => {
 		const { late, woken, bWrote } = factsOf(state);
 		return `${between(woken, late)} after it woke, A replaced B’s “${bWrote?.value}” with “${late?.value}”. `
@@ -120,8 +120,12 @@ const fenced = {
 	},
 };
 
-/** @param {State} state @returns {string} */
-function fencedAlready(state) {
+/** Says why none of the steps without fencing can be finished in this round, or ''. @param {State} state @returns {string} */
+function spoiled(state) {
+	const late = state.ledger.rows.find((row) => row.bad);
+	if (late) {
+		return `The ledger is red because ${late.worker} wrote with token ${late.token} after its lease had expired. This step needs a clean one.`;
+	}
 	return state.gate.compare ? 'Fencing is on, but this step shows what happens without it.' : '';
 }
 
@@ -141,6 +145,7 @@ export const pausedHolder = {
 	title: 'Two holders, one ledger',
 	lead: 'A real lock service and two real workers. One pause is enough to corrupt an invoice.',
 	settings: { setup: 'lease', compare: false },
+	gradual: true,
 	steps: [happy, pause, next, zombie, fenced],
 	closing: {
 		title: 'At no point could A have known',

@@ -180,7 +180,7 @@ export const act = {
 		label: 'B writes',
 		text: 'Press “write” on B.',
 		watch: 'B’s write becomes the last row of the ledger.',
-		sights: ['timeline', 'ledger'],
+		sights: ['ledger', 'timeline'],
 		target: { do: 'write', worker: 'B' }, done: fact((f) => f.bWrote),
 	},
 	wakeA: {
