@@ -161,7 +161,7 @@ export class WorkerCard extends Piece {
 		say(this.#pid, !state.signals ? 'simulated' : worker.pid ? `pid ${worker.pid}` : '');
 		say(this.#caption, state.fenced ? 'fencing token' : state.engine === 'redlock' ? 'random value, not a token' : 'lock file, no token');
 		put(this.#input, 'readonly', state.engine === 'redlock');
-		put(this.#job, 'hidden', this.#hides('write'));
+		put(this.#job, 'data-later', this.#hides('write'));
 		this.#drawTicket(worker, was);
 		if (document.activeElement !== this.#input || !before) {
 			if (this.#input.value !== worker.value) {
