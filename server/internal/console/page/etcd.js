@@ -4,7 +4,7 @@
 /** @import {KeyLock, Lease, LeasedKey, Query, View} from "./types.js" */
 import { call, idParam } from "./api.js";
 import { h } from "./dom.js";
-import { base64, bytesText, count, duration, leaseID, printable } from "./format.js";
+import { base64, bytesText, count, duration, leaseID, printable, printableLines } from "./format.js";
 import { leaseLeft } from "./sessions.js";
 import { badge, card, href, identityLink, leaseLink, pages, portion, shortList, stack, table } from "./widgets.js";
 
@@ -97,5 +97,5 @@ function keyOwner({ key, session }) {
 function value({ value = "", valueSize = 0 }, maxBytes = Infinity) {
   const shown = atob(value).slice(0, maxBytes);
   const cut = shown.length < valueSize;
-  return value && stack(h("code", {}, bytesText(btoa(shown), cut), cut && "…"), cut && `${count(valueSize)} bytes`);
+  return value && stack(h("code", {}, bytesText(btoa(shown), cut, printableLines), cut && "…"), cut && `${count(valueSize)} bytes`);
 }

@@ -43,6 +43,11 @@ export function printable(text = "") {
   return text.replace(/[\p{Cc}\p{Bidi_Control}]/gu, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
+/** Is like printable, but keeps lines and tabs. @param {string} [text] */
+export function printableLines(text = "") {
+  return text.replaceAll("\r\n", "\n").replace(/[^\n\t]+/g, (part) => printable(part));
+}
+
 /** Returns a session's label, or else its host or its ID. @param {Owner} owner */
 export function ownerName(owner) {
   return printable(owner.label) || (owner.host ? `a client on ${printable(owner.host)}` : `session ${owner.sessionId}`);
@@ -58,20 +63,19 @@ export function base64(text) {
  * @param {string} encoded base64
  * @param {boolean} [cut] the last character may be incomplete
  */
-export function bytesText(encoded, cut = false) {
+export function bytesText(encoded, cut = false, escape = printable) {
   const bytes = atob(encoded);
   try {
-    return printable(new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(Uint8Array.from(bytes, (c) => c.charCodeAt(0)), { stream: cut }));
+    return escape(new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(Uint8Array.from(bytes, (c) => c.charCodeAt(0)), { stream: cut }));
   } catch {
     return bytes.replace(/[^ -~]/g, (c) => `\\x${c.charCodeAt(0).toString(16).padStart(2, "0")}`);
   }
 }
 
-/** Shows a value as text, with its lines and tabs, if it is UTF-8. @param {string} encoded base64 */
+/** Shows a value as text if it is UTF-8. @param {string} encoded base64 */
 export function value(encoded) {
   try {
-    const text = new TextDecoder("utf-8", { fatal: true }).decode(Uint8Array.from(atob(encoded), (c) => c.charCodeAt(0)));
-    return text.replaceAll("\r\n", "\n").replace(/[^\n\t]+/g, (part) => printable(part));
+    return printableLines(new TextDecoder("utf-8", { fatal: true }).decode(Uint8Array.from(atob(encoded), (c) => c.charCodeAt(0))));
   } catch {
     return `base64: ${encoded}`;
   }
