@@ -98,7 +98,7 @@ func recipeBucket(t *testing.T) (client *minio.Client, env []string) {
 	fake := s3test.Proxy{Addr: addr}
 	var puts atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodPut && strings.Contains(r.UserAgent(), "Boto3") {
+		if r.Method == http.MethodPut && strings.Contains(r.UserAgent(), "Boto3") && !strings.Contains(r.URL.Path, ".holdfast-intent-") {
 			if r.Header.Get("If-Match") == "" || r.Header.Get("Content-Type") != "application/json" {
 				t.Errorf("Python's put lacks its condition or the object's type: %v", r.Header)
 			}
@@ -314,11 +314,13 @@ func TestGatesInPython(t *testing.T) {
 			dir, guard := shortDir(t), fence.Guard{Lock: "invoices", Slots: 1}
 			site := newSite(t, dir)
 			g, python := site.open(0, guard), startPython(t, dir, site.env)
+			python(site.offer(guard, gateToken(guard.Lock, 1).String(), ""))
 			if got := python(site.offer(guard, gateToken(guard.Lock, 1).String(), "first")); got != fence.KindNone || !strings.Contains(g.read(), site.example) {
 				t.Fatalf("the first write got %s and left %s", got, g.read())
 			}
 
 			// On one resource, each side fences the other.
+			noError(t, g.Arm(t.Context(), gateToken(guard.Lock, 2)))
 			err := g.write(gateToken(guard.Lock, 2), "late", func() {
 				if got := python(site.offer(guard, gateToken(guard.Lock, 1).String(), "late")); got != fence.KindStale {
 					t.Errorf("after Go has armed, Python got %s", got)
@@ -340,9 +342,10 @@ func TestS3ReadersInPython(t *testing.T) {
 	t.Parallel()
 	client, env := recipeBucket(t)
 	site, guard := s3SiteOn(t, client, env), fence.Guard{Lock: "invoices", Slots: 1}
-	site.open(0, guard)
+	noError(t, site.open(0, guard).Arm(t.Context(), gateToken(guard.Lock, 1)))
 	prefix, err := s3gate.NewPrefix(t.Context(), s3gate.Config{Store: miniostore.New(client, "shop"), Key: "reports", Lock: "reports", Bound: time.Minute})
 	noError(t, err)
+	noError(t, prefix.Arm(t.Context(), gateToken("reports", 1)))
 	noError(t, prefix.Do(t.Context(), gateToken("reports", 1), func(ctx context.Context, b *s3gate.Batch) error {
 		return b.Put(ctx, "2026/march.csv", []byte("a,b"))
 	}))

@@ -166,7 +166,7 @@ func TestRunFailsIfItsCommandWritesPastTheGate(t *testing.T) {
 	for _, script := range []string{"echo created >f", "echo appended >>f", "sed -i s/a/b/ f", "touch -d 2001-01-01 g; mv g f"} {
 		r.sh("holdfast run l --arm file=f -- sh -c '" + script + "'").expect(exit.Failure).says("file f was changed without passing its gate")
 	}
-	r.sh("holdfast run l --arm file=f -- sh -c 'echo failed >f; exit 7'").expect(7)
+	r.sh("holdfast run l --arm file=f -- sh -c 'touch -d 2002-01-01 f; exit 7'").expect(7)
 	r.sh("holdfast run l --arm file=f -- cat f").expect(0).quiet()
 	python, err := venv.Python()
 	noError(t, err)

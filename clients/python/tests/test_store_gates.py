@@ -59,10 +59,12 @@ def test_an_unarmed_write_to_a_file_makes_lower_tokens_stale() -> None:
 
 def test_an_unarmed_write_to_s3_is_refused(key: str) -> None:
     gate = s3_gate(key)
-    assert refusal(gate.write, token(1), "unarmed") == "unarmed"
+    gate.arm(token(33))
+    assert refusal(gate.write, token(34), "unarmed") == "unarmed"
+    assert refusal(gate.write, token(33), "late") == "stale"
     assert gate.read() is None
-    gate.arm(token(1))
-    gate.write(token(1), "armed")
+    gate.arm(token(34))
+    gate.write(token(34), "armed")
     assert gate.read() == b"armed"
 
 

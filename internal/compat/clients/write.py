@@ -3,23 +3,28 @@
 Usage: write.py file|sqlite|redis|s3 LOCATION LOCK TOKEN CONTENT
 """
 
+import contextlib
 import sys
+from typing import Any
 
 from holdfast import Refused, gates
 
 
 def write(kind: str, location: str, lock: str, token: str, content: str) -> None:
     """Replace the content of the resource at `location`."""
+    gate: Any
+    payload: Any = content
     if kind == "file":
-        gates.FileGate(location).write(token, content)
+        gate = gates.FileGate(location)
     elif kind == "sqlite":
-        statement = ("UPDATE ledger SET content = ?", [content])
-        gates.SQLiteGate(location, lock).write(token, statement)
+        gate = gates.SQLiteGate(location, lock)
+        payload = ("UPDATE ledger SET content = ?", [content])
     elif kind == "redis":
         import redis
 
         cache = redis.Redis.from_url(f"redis://{location}")
-        gates.RedisGate(cache, lock).write(token, ["SET", "ledger", content])
+        gate = gates.RedisGate(cache, lock)
+        payload = ["SET", "ledger", content]
     else:
         import boto3  # type: ignore
         from botocore.config import Config
@@ -32,7 +37,10 @@ def write(kind: str, location: str, lock: str, token: str, content: str) -> None
             aws_secret_access_key="test",
             config=Config(proxies={}, defaults_mode="legacy"),
         )
-        gates.S3Gate(s3, "bucket", "ledger").write(token, content)
+        gate = gates.S3Gate(s3, "bucket", "ledger")
+    with contextlib.suppress(Refused):  # the write must be refused too
+        gate.arm(token)
+    gate.write(token, payload)
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
 import ast
 
 from ..errors import Refused
-from ._fence import Policy, Token, parse_mark, raised_at, raised_by
+from ._fence import Policy, Token, parse, parse_mark, raised_at, raised_by
 
 
 def values(lines: list[str], name: str) -> list[str]:
@@ -34,3 +34,19 @@ def advance(
         marks[token.domain, token.slot] = mark
     mark_lines = [f"mark {marks[key]}" for key in sorted(marks)]
     return raised, [*lines[:2], f"active {token.domain}", *mark_lines]
+
+
+def check_intent(intent: bytes, token: Token) -> None:
+    """Refuse the token if its slot's intent announces a higher one."""
+    try:
+        newer = parse(intent.decode(errors="replace"))
+    except Refused:
+        return  # an intent may be torn, because it is not synced
+    same_lock = (newer.domain, newer.lock) == (token.domain, token.lock)
+    if same_lock and newer.number > token.number:
+        raise Refused(
+            "stale",
+            f"offered {token.number} of lock {token.lock!r}, seen {newer.number} of "
+            f"lock {newer.lock!r}: a newer holder exists; "
+            "stop, and acquire the lock again",
+        )

@@ -1,5 +1,6 @@
 """The gate for an S3 object."""
 
+import contextlib
 import secrets
 import time
 from typing import Any, NamedTuple
@@ -74,6 +75,7 @@ class S3Gate:
         self._object = {"Bucket": bucket, "Key": key}
         self._name = f"s3://{bucket}/{key}"
         self._policy = Policy(slots, shared)
+        self._saw_unarmed = False
 
     def arm(self, grant: Holder) -> None:
         """Refuse older tokens from now on."""
@@ -156,7 +158,7 @@ class S3Gate:
     ) -> bytes | None:
         """Return the object's next version, or None if nothing has to change."""
         writing = payload is not None
-        raised, lines = _record.advance(envelope.lines, self._policy, token, writing)
+        raised, lines = self._judge(envelope, token, writing)
         if not raised and not writing:
             return None
         lines += [f"write {w}" for w in [name, *envelope.writes][:_REMEMBERED_WRITES]]
@@ -169,6 +171,30 @@ class S3Gate:
         if writing:
             self._check_size(len(header) + len(payload))
         return header + payload
+
+    def _judge(
+        self, envelope: _Envelope, token: Token, writing: bool
+    ) -> tuple[bool, list[str]]:
+        """Do `_record.advance`. An unarmed write also makes lower tokens stale."""
+        intent = {**self._object}
+        intent["Key"] += f".holdfast-intent-{token.slot}"
+        try:
+            result = _record.advance(envelope.lines, self._policy, token, writing)
+        except Refused as refusal:
+            if refusal.kind == "unarmed":
+                self._saw_unarmed = True
+                self._check_intent(intent, token)
+                with contextlib.suppress(BotoCoreError, ClientError):
+                    self._client.put_object(Body=token.text.encode(), **intent)
+            raise
+        if self._saw_unarmed:  # until then, this would cost healthy writes a request
+            self._check_intent(intent, token)
+        return result
+
+    def _check_intent(self, intent: dict[str, str], token: Token) -> None:
+        with contextlib.suppress(BotoCoreError, ClientError):  # the mark keeps it safe
+            body = self._client.get_object(**intent)["Body"].read()
+            _record.check_intent(body, token)
 
     def _check_size(self, size: int) -> None:
         if size > _MAX_OBJECT_BYTES:
