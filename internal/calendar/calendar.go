@@ -86,7 +86,7 @@ func parseEntry(fields []string) (entry, error) {
 	text := strings.Join(fields, " ")
 	named := len(fields) == 1 && fields[0][0] == '@'
 	if !named && len(fields) != 5 {
-		return entry{}, fmt.Errorf("schedule %s: want five fields (minute, hour, day, month, weekday) or a name such as @daily", input.Quote(text))
+		return entry{}, fmt.Errorf("schedule %s: want five fields (minute, hour, day, month, weekday) or a name such as @daily%s", input.Quote(text), suggestFiveFields(fields))
 	}
 	expanded := cmp.Or(names[text], text)
 	parsed, err := parser.Parse("TZ=UTC " + expanded)

@@ -21,13 +21,26 @@ type Occurrence struct{ At, Next time.Time }
 // be taken for a repetition of the day before.
 func (c *Calendar) Occurrence(now time.Time) Occurrence {
 	now = now.Add(Skew).Truncate(time.Second)
-	firstAfter := func(secondsAgo int) time.Time { return c.next(now.Add(-time.Duration(secondsAgo)*time.Second), true) }
+	firstAfter := func(secondsAgo int) time.Time {
+		return c.nextAtAnyDistance(now.Add(-time.Duration(secondsAgo)*time.Second), now)
+	}
 	passed := func(secondsAgo int) bool { return !firstAfter(secondsAgo).After(now) }
 	limit := 1
 	for !passed(limit) {
 		limit *= 2
 	}
 	return Occurrence{At: firstAfter(sort.Search(limit, passed)), Next: firstAfter(0)}
+}
+
+// nextAtAnyDistance repeats the search for an occurrence after t until it has started one at now.
+// A date that must also be a certain weekday can be further away than one search reaches.
+func (c *Calendar) nextAtAnyDistance(t, now time.Time) time.Time {
+	for ; t.Before(now); t = t.AddDate(searchYears-1, 0, 0) {
+		if next := c.next(t, true); !next.IsZero() {
+			return next
+		}
+	}
+	return c.next(now, true)
 }
 
 // IsDueAt reports whether a start that belongs to o is in its minute, as a scheduler's would be.
