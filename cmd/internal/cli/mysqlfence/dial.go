@@ -33,18 +33,37 @@ func dial(ctx context.Context, address string) (*greetedConn, error) {
 	}
 	_ = conn.SetReadDeadline(time.Now().Add(relay.LoginTimeout)) // fails only if conn is closed
 	c := &greetedConn{Conn: conn, in: bufio.NewReader(conn)}
-	const headerSize, protocolVersion = 4, 10
-	packet, err := c.in.Peek(headerSize + 1)
-	if err == nil && packet[headerSize] == protocolVersion {
-		packet, err = c.in.Peek(headerSize + int(binary.LittleEndian.Uint16(packet)))
-		if _, rest, _ := bytes.Cut(packet[headerSize:], []byte{0}); len(rest) >= 4 { // after the server's version
-			c.id = binary.LittleEndian.Uint32(rest)
-		}
-	}
+	c.id, err = peekConnectionID(c.in)
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	return c, conn.SetReadDeadline(time.Time{})
+}
+
+var errNoGreeting = errors.New("the server has not sent a MySQL greeting with a connection ID; check the host and the port")
+
+// peekConnectionID returns the ID in the first packet, or 0 if that is the server's refusal. Anything
+// else is an error, because the relay cannot record a connection without an ID.
+func peekConnectionID(in *bufio.Reader) (uint32, error) {
+	const headerSize, protocolVersion, refusal = 4, 10, 0xff
+	packet, err := in.Peek(headerSize + 1)
+	switch {
+	case err != nil:
+		return 0, err
+	case packet[headerSize] == refusal:
+		return 0, nil
+	case packet[headerSize] != protocolVersion:
+		return 0, errNoGreeting
+	}
+	packet, err = in.Peek(headerSize + int(binary.LittleEndian.Uint16(packet)))
+	if err != nil {
+		return 0, err
+	}
+	_, rest, _ := bytes.Cut(packet[headerSize:], []byte{0}) // after the server's version
+	if len(rest) < 4 || binary.LittleEndian.Uint32(rest) == 0 {
+		return 0, errNoGreeting
+	}
+	return binary.LittleEndian.Uint32(rest), nil
 }
 
 // connect logs in to no database. It refuses a proxy that invents IDs, which KILL would apply to other clients.
