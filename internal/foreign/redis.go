@@ -46,7 +46,7 @@ func parseRedis(text string, secure func() *tls.Config) (*System, error) {
 // options returns the settings of a client that starts at seed.
 func (r redisServers) options(seed string) *redis.UniversalOptions {
 	return &redis.UniversalOptions{
-		Addrs: []string{seed}, Username: r.user, Password: r.password, DB: r.db, Protocol: r.protocol,
+		Addrs: []string{seed}, Username: r.user, Password: r.password, DB: r.db, Protocol: r.protocol, ContextTimeoutEnabled: true,
 		Dialer: func(ctx context.Context, network, address string) (net.Conn, error) {
 			return r.dial.openFrom(ctx, network, address, seed)
 		},
@@ -59,7 +59,7 @@ func (r redisServers) clients() (clients []redis.UniversalClient) {
 		return append(clients, r.failoverClient())
 	case clusterLayout:
 		o := r.options(r.hosts[0]).Cluster()
-		o.Addrs, o.ContextTimeoutEnabled = slices.Clone(r.hosts), true
+		o.Addrs = slices.Clone(r.hosts)
 		return append(clients, redis.NewClusterClient(o))
 	}
 	for _, host := range r.hosts {

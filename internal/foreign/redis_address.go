@@ -54,6 +54,9 @@ type redisAddress struct {
 }
 
 func parseRedisAddress(text string) (a redisAddress, err error) {
+	if strings.HasPrefix(text, celeryScheme+"://") {
+		return a, explainCeleryList(text)
+	}
 	// The warning advises this suffix, and people append it to other parameters too.
 	text, a.noEviction = strings.CutSuffix(text, "?maxmemory-policy=noeviction")
 	text, query, _ := strings.Cut(text, "?")
@@ -74,6 +77,30 @@ func parseRedisAddress(text string) (a redisAddress, err error) {
 		}
 	}
 	return a, nil
+}
+
+// celeryScheme begins each Sentinel in Celery's list, which lacks the primary's name.
+const celeryScheme = "sentinel"
+
+// explainCeleryList returns an error with the address that the list means, without its password.
+func explainCeleryList(list string) error {
+	const format = "this is Celery's list of Sentinels: write redis+sentinel://%s%s/NAME%s, where NAME is the master_name of its transport options"
+	var login, database string
+	var hosts []string
+	for item := range strings.SplitSeq(strings.TrimSuffix(list, ";"), ";") {
+		a, err := split(strings.TrimSpace(item), "26379")
+		if err != nil || a.scheme != celeryScheme {
+			return fmt.Errorf(format, "", "HOST:26379,HOST:26379", "")
+		}
+		hosts = append(hosts, a.hosts...)
+		if a.password != "" {
+			login = a.user + ":PASSWORD@"
+		}
+		if a.path != "" {
+			database = "/" + a.path
+		}
+	}
+	return fmt.Errorf(format, login, strings.Join(hosts, ","), database)
 }
 
 // readLocation reads the part before the parameters.

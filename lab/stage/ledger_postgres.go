@@ -54,6 +54,7 @@ func connectPostgres(schema string) (*sql.DB, error) {
 	if err != nil {
 		return nil, err
 	}
+	delete(config.RuntimeParams, pgaddr.SchemaKeyword) // a drill makes its own schema
 	config.RuntimeParams["application_name"] = "holdfast drill"
 	if schema != "" {
 		config.RuntimeParams["search_path"] = schema

@@ -13,7 +13,7 @@ import (
 	"holdfast"
 	"holdfast/fence"
 	"holdfast/gate/redisgate"
-	"holdfast/internal/input/dsn"
+	"holdfast/internal/foreign"
 )
 
 const redisPlace = "redis:"
@@ -23,15 +23,22 @@ const redisPlace = "redis:"
 func RedisPlace(key string) string { return redisPlace + key }
 
 // IsRedis reports whether address is a Redis URL.
-func IsRedis(address string) bool { return dsn.IsRedis(address) }
+func IsRedis(address string) bool { return foreign.IsRedis(address) }
 
 // CheckRedis returns an error unless address is a valid Redis URL.
-func CheckRedis(address string) error { return dsn.CheckRedis(address) }
+func CheckRedis(address string) error {
+	_, err := foreign.ParseRedis(address)
+	return err
+}
 
 // ConnectRedis returns a client of the server at address, or of the cluster that it
 // belongs to.
 func ConnectRedis(ctx context.Context, address string) (redis.UniversalClient, error) {
-	return dsn.ConnectRedis(ctx, address)
+	server, err := foreign.ParseRedis(address)
+	if err != nil {
+		return nil, err
+	}
+	return server.Connect(ctx)
 }
 
 // redisBook is a ledger in a list of Redis, with a JSON object a line.

@@ -14,7 +14,7 @@ import (
 	"holdfast/internal/testkit/pgtest"
 )
 
-// Each form must work for --fence, --arm, --dsn and the engine.
+// Each form must work for --fence, --arm, --dsn, --marks and the engine.
 func TestAddressForms(t *testing.T) {
 	const url, login = "NAME:SECRET@localhost:PORT/NAME", "user=NAME&password=SECRET"
 	for name, form := range map[string]string{
@@ -43,8 +43,11 @@ func TestAddressForms(t *testing.T) {
 			t.Parallel()
 			s := newShop(t)
 			s.setenv("URL=" + strings.NewReplacer("NAME", s.name, "SECRET", encodedPassword, "PORT", fmt.Sprint(postgres.Port()), "CA", caFile).Replace(form))
-			s.sh(`unset HOLDFAST_SERVER; export HOLDFAST_ENGINE="$URL"
-holdfast run x --ttl 5m --fence URL --arm "postgres=$URL" -- sh -c 'holdfast gate show --kind postgres --lock x --dsn "$1" | grep -F "$HOLDFAST_TOKEN_NUMBER"' sh "$URL"`).expect(0)
+			s.sh(`unset HOLDFAST_SERVER; export HOLDFAST_ENGINE="$URL" DIRECT="$URL"
+holdfast run x --ttl 5m --fence URL --arm "postgres=$URL" -- sh -c 'holdfast gate show --kind postgres --lock x --dsn "$DIRECT" | grep -F "$HOLDFAST_TOKEN_NUMBER"'`).expect(0)
+			s.sh(`HOLDFAST_MARKS="$URL" holdfast gate http --standby --listen 127.0.0.1:0 --control "$SCRATCH/c" \
+--upstream http://127.0.0.1:1 --upstream-max-request 1ms --lock x &
+until holdfast gate show --kind http --path "$SCRATCH/c" --lock x; do kill -0 $!; sleep 0.1; done; kill $!`).expect(0)
 		})
 	}
 }

@@ -97,9 +97,11 @@ func TestMySQLFlywayNeedsTheGateApart(t *testing.T) {
 	})
 }
 
+// Each form must work for --fence, --arm and --dsn.
 func TestMySQLAddressForms(t *testing.T) {
 	onBoth(t, func(s *mysqlShop) {
 		s.install()
+		s.exec("ALTER USER " + s.name + " REQUIRE NONE") // only --fence uses TLS without being asked
 		login, place := s.name+":"+encodedPassword+"@", "/"+s.database
 		for _, form := range []string{
 			"mysql://" + login + "HOST" + place, "mysql2://" + login + "HOST" + place + "?pool=5&reconnect=true",
@@ -111,6 +113,7 @@ func TestMySQLAddressForms(t *testing.T) {
 			s.setenv("DATABASE_URL="+before+fmt.Sprint("localhost:", s.server.Port())+after, "BEFORE="+before, "AFTER="+after)
 			s.fenced(`at=${DATABASE_URL#"$BEFORE"}; at=${at%"$AFTER"}; MYSQL_HOST=${at%:*} MYSQL_TCP_PORT=${at#*:};`+
 				mysql+`-e 'SELECT "recorded" FROM holdfast_gate_connection WHERE conn = CONNECTION_ID()'`).expect(0, "recorded")
+			s.sh(`export HOLDFAST_DSN="$DATABASE_URL"; holdfast run "$MYSQL_USER" --ttl 5m --arm mysql -- holdfast gate show --kind mysql --lock "$MYSQL_USER"`).expect(0)
 		}
 		s.want("SELECT COUNT(*) FROM holdfast_gate_connection", "0")
 	})

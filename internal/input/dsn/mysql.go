@@ -1,3 +1,4 @@
+// Package dsn reads the addresses of MySQL and MariaDB.
 package dsn
 
 import (
@@ -18,8 +19,14 @@ var (
 	// Both forms have three groups: what precedes the server's address, the address, and the rest.
 	// SQLAlchemy puts the driver into the scheme, as in mysql+pymysql.
 	mysqlURL = lazyregexp.New(`(?is)^((?:jdbc:|r2dbc:)?(?:mysql(?:2|gis|-connector)?|pdo-mysql|mariadb|trilogy)(?:\+\w+)?:(?://)?(?:[^/?#]*@)?)([^/?#]*)(.*)$`)
-	// golang-migrate puts mysql:// before the form of Go's driver. The password must not be the rest of another URL.
-	mysqlGoForm = lazyregexp.New(`(?s)^((?:mysql://)?[^\s:=/]+(?::(?:[^/]*|[^/]*[^/:]/.*|/[^/].*))?@)((?:tcp[46]?|unix)\([^)]*\)|)(/.*)$`)
+	// As in Go's driver, the password reaches to the last server, whatever it contains.
+	// golang-migrate puts mysql:// before this form.
+	mysqlGoForm = lazyregexp.New(`(?s)^((?:mysql://)?[^\s:=/]+(?::.*)?@)((?:tcp[46]?|unix)?\([^)]*\)|)(/.*)$`)
+	// Such a URL is not in Go's form, even if its password contains what looks like a server.
+	otherMySQLURL = lazyregexp.New(`(?i)^((jdbc|r2dbc):\w+|(mariadb|trilogy|pdo-mysql|mysql[\w+-])[\w+-]*)://`)
+	// Without a server, a URL is in Go's form only if it is MySQL's, and its login has no slash.
+	anyURL         = lazyregexp.New(`^[\w+.:-]+://`)
+	urlWithoutHost = lazyregexp.New(`^mysql://[^/]*@/[^@]*$`)
 
 	// An unknown option with one of these words may be a driver's demand for TLS, or name another server.
 	transportOption = lazyregexp.New(`ssl|tls|cert|sock(et$|s)|factory|pipe(path)?$|^(host|port|protocol)$`)
@@ -39,37 +46,74 @@ var tlsBySSLMode = map[string]string{
 }
 
 // IsMySQL reports whether dsn is an address of MySQL or MariaDB.
-func IsMySQL(dsn string) bool { return mysqlURL().MatchString(dsn) || mysqlGoForm().MatchString(dsn) }
+func IsMySQL(dsn string) bool { return mysqlURL().MatchString(dsn) || splitGoForm(dsn) != nil }
+
+// splitGoForm returns the login with its @, the server and the rest, or nil if dsn has another form.
+func splitGoForm(dsn string) []string {
+	m := mysqlGoForm().FindStringSubmatch(dsn)
+	if m == nil || otherMySQLURL().MatchString(dsn) {
+		return nil
+	}
+	// The driver reads the last slash as the start of the database's name.
+	path, _, _ := strings.Cut(m[3], "?")
+	isURL := anyURL().MatchString(dsn) && !urlWithoutHost().MatchString(dsn)
+	if strings.Count(path, "/") > 1 || (isURL && m[2] == "") {
+		return nil
+	}
+	return m[1:]
+}
 
 // MayUseConnectorC reports whether the program that reads a MySQL address may use MariaDB Connector/C.
 func MayUseConnectorC(dsn string) bool {
-	return !ownDriver().MatchString(dsn) && !mysqlGoForm().MatchString(dsn)
+	return !ownDriver().MatchString(dsn) && splitGoForm(dsn) == nil
 }
 
 // MySQLAt returns a valid address with another host and port.
 func MySQLAt(dsn, hostPort string) string {
-	if mysqlGoForm().MatchString(dsn) {
-		return mysqlGoForm().ReplaceAllString(dsn, "${1}tcp("+hostPort+")${3}")
+	if parts := splitGoForm(dsn); parts != nil {
+		return parts[0] + "tcp(" + hostPort + ")" + parts[2]
 	}
 	return mysqlURL().ReplaceAllString(dsn, "${1}"+hostPort+"${3}")
 }
 
+// errMalformed quotes nothing, because any part of a malformed address may be a password.
+var errMalformed = errors.New("want mysql://user:password@host:port/database with one host, and percent-encode characters such as / ? # % in the password")
+
 // asURL converts the forms of Go's driver and of JDBC.
 func asURL(dsn string) (*url.URL, error) {
-	m := mysqlGoForm().FindStringSubmatch(dsn)
-	if m == nil {
-		return url.Parse(strings.TrimPrefix(strings.TrimPrefix(dsn, "jdbc:"), "r2dbc:"))
+	parts := splitGoForm(dsn)
+	if parts == nil {
+		u, err := url.Parse(strings.TrimPrefix(strings.TrimPrefix(dsn, "jdbc:"), "r2dbc:"))
+		if err != nil || hasCutPassword(dsn, u) {
+			return nil, errMalformed
+		}
+		return u, nil
 	}
-	login := m[1]
-	if !strings.HasPrefix(login, "mysql://") { // the password is not encoded
-		user, password, _ := strings.Cut(strings.TrimSuffix(login, "@"), ":")
-		login = "mysql://" + url.UserPassword(user, password).String() + "@"
+	login, isEncoded := strings.CutPrefix(strings.TrimSuffix(parts[0], "@"), "mysql://")
+	user, password, _ := strings.Cut(login, ":")
+	if isEncoded {
+		var errs [2]error
+		user, errs[0] = url.PathUnescape(user)
+		password, errs[1] = url.PathUnescape(password)
+		if errors.Join(errs[:]...) != nil {
+			return nil, errMalformed
+		}
 	}
-	network, address, _ := strings.Cut(strings.TrimSuffix(m[2], ")"), "(")
-	if path, query, _ := strings.Cut(m[3], "?"); network == "unix" {
-		return url.Parse(login + path + "?socket=" + url.QueryEscape(address) + "&" + query)
+	start := "mysql://" + url.UserPassword(user, password).String() + "@"
+	network, address, _ := strings.Cut(strings.TrimSuffix(parts[1], ")"), "(")
+	if path, query, _ := strings.Cut(parts[2], "?"); network == "unix" {
+		return url.Parse(start + path + "?socket=" + url.QueryEscape(address) + "&" + query)
 	}
-	return url.Parse(login + address + m[3])
+	return url.Parse(start + address + parts[2])
+}
+
+// hasCutPassword reports whether an unencoded / ? or # has ended the login of a URL too early,
+// so that a part of the password would be taken for the host. An option's value may contain @.
+func hasCutPassword(dsn string, u *url.URL) bool {
+	rest := mysqlURL().ReplaceAllString(dsn, "${3}")
+	path, _, _ := strings.Cut(rest, "?")
+	firstOption, _, _ := strings.Cut(u.RawQuery, "=")
+	return strings.Contains(path+firstOption+u.Fragment, "@")
 }
 
 // ParseMariaDB parses mysql://user:password@host:port/database, with ?tls=true (or skip-verify)
@@ -77,9 +121,8 @@ func asURL(dsn string) (*url.URL, error) {
 // If the address has no user, as is usual for JDBC, MYSQL_USER and MYSQL_PWD supply the login.
 func ParseMariaDB(dsn string) (*mysql.Config, error) {
 	u, err := asURL(dsn)
-	// The error quotes nothing, because any part of a malformed address may be a password.
-	if err != nil || !IsMySQL(dsn) || u.Opaque != "" || strings.Contains(u.Host, ",") || u.User == nil && strings.Contains(u.Path+u.Fragment, "@") {
-		return nil, errors.New("want mysql://user:password@host:port/database with one host, and percent-encode characters such as / ? # % in the password")
+	if err != nil || !IsMySQL(dsn) || u.Opaque != "" || strings.Contains(u.Host, ",") {
+		return nil, errMalformed
 	}
 	c := mysql.NewConfig()
 	c.User, c.Net, c.Addr, c.DBName = cmp.Or(u.User.Username(), u.Query().Get("user")), "tcp", u.Host, strings.TrimPrefix(u.Path, "/")
@@ -106,10 +149,26 @@ func ParseMariaDB(dsn string) (*mysql.Config, error) {
 	if c.AllowCleartextPasswords {
 		c.TLSConfig = cmp.Or(c.TLSConfig, "preferred") // as in the mysql client
 	}
-	// This adds the driver's own checks and its default port.
-	parsed, err := mysql.ParseDSN(c.FormatDSN())
+	return withDriverDefaults(c)
+}
+
+// withDriverDefaults adds the driver's own checks and its default port. The login and a socket's
+// path do not go through the driver's text, which cannot escape them.
+func withDriverDefaults(c *mysql.Config) (*mysql.Config, error) {
+	bare := c.Clone()
+	bare.User = ""
+	bare.Passwd = ""
+	if c.Net == "unix" {
+		bare.Addr = ""
+	}
+	parsed, err := mysql.ParseDSN(bare.FormatDSN())
 	if err != nil {
 		return nil, err
+	}
+	parsed.User = c.User
+	parsed.Passwd = c.Passwd
+	if c.Net == "unix" {
+		parsed.Addr = cmp.Or(c.Addr, parsed.Addr)
 	}
 	parsed.Logger = &mysql.NopLogger{} // its errors say the same
 	return parsed, nil

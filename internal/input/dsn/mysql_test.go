@@ -35,7 +35,13 @@ func TestApplicationURLs(t *testing.T) {
 		"mysql://app@db/shop?ssl_disabled=True&protocol=TCP":   plain + "?tls=false",
 		"mysqlgis://app@db/shop?sslmode=require":               plain + "?tls=skip-verify",
 		"r2dbc:mysql://app@db/shop?tlsVersion=TLSv1.3":         plain,
-		"app@tcp4(db)/shop": plain,
+		"app@tcp4(db)/shop":                  plain,
+		"app@(db)/shop":                      plain,
+		"u:@/@tcp(h:1)/db":                   "u:@/@tcp(h:1)/db",
+		"mysql://u:@/@tcp(h:1)/db":           "u:@/@tcp(h:1)/db",
+		"mysql://app@/shop":                  "app@tcp(127.0.0.1:3306)/shop",
+		"mysql://app@db/a%40b?x=me@/y":       "app@tcp(db:3306)/a@b",
+		"app@tcp(db)/shop?loc=Europe/Berlin": plain,
 
 		// The password of an IAM login is a signed URL.
 		"app:db:3306/?Action=connect&X=a%2Fb@tcp(db)/shop?allowCleartextPasswords=1": "app:db:3306/?Action=connect&X=a%2Fb" + cleartext[len("app"):],
@@ -67,7 +73,8 @@ func TestOtherAddressesAreNotMySQL(t *testing.T) {
 
 func TestErrorsHaveNoPassword(t *testing.T) {
 	t.Setenv("MYSQL_USER", "app")
-	for _, address := range []string{"mysql://app:hunter2/x@db/shop", "mysql://app:1/hunter2@db/shop", "mysql://app:1#hunter2@db/shop", "mysql://app:hunter2%@db/shop"} {
+	for _, address := range []string{"mysql://app:hunter2/x@db/shop", "mysql://app:1/hunter2@db/shop", "mysql://app:1#hunter2@db/shop", "mysql://app:hunter2%@db/shop",
+		"mysql://app:@/hunter2@db/shop", "mysql://app:a@hunter2/b@db/shop", "mysql://app:a@hunter2?b@db/shop", "mysql://app:a@hunter2#b@db/shop"} {
 		if _, err := ParseMariaDB(address); err == nil || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: got %v", address, err)
 		}

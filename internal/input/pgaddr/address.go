@@ -52,6 +52,14 @@ func Matches(text string) bool {
 	return errors.Is(err, errMalformed) || err == nil && len(a.Scheme)+len(a.parameters) > 0
 }
 
+// IsNoPath is [Matches] for a value that may also be the name of a file, such as env=prod.db.
+// Keywords count only if they name a host, a database or a service.
+func IsNoPath(text string) bool {
+	a, _ := split(text)
+	locates := func(p parameter) bool { return p.key == "host" || p.key == "dbname" || p.key == "service" }
+	return Matches(text) && (strings.Contains(text, "://") || slices.ContainsFunc(a.parameters, locates))
+}
+
 // Parse reads an address. An empty one leaves everything to libpq's variables.
 func Parse(text string) (Address, error) {
 	a, err := split(text)

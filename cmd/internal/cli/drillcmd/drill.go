@@ -126,7 +126,7 @@ func New() *cobra.Command {
 		Args: flags.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if drillDSN[o.gate] != "" && o.dsn == "" {
-				o.dsn = os.Getenv(stage.DSNVariable)
+				o.dsn = flags.ValueOrEnv(cmd, "dsn")
 			}
 			if o.gate == gateS3 && o.bucket == "" {
 				o.bucket = os.Getenv(stage.EndpointVariable)

@@ -13,6 +13,7 @@ import (
 
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/internal/input"
+	"holdfast/internal/input/pgaddr"
 )
 
 // A kind selects how the text of a flag is normalized.
@@ -24,6 +25,7 @@ const (
 	path
 	secretPath // of a file with a secret, which may be given in its place by mistake
 	place      // a path, a URL or a DSN
+	marksPlace // a place, or a PostgreSQL address in any form
 	gateSpec
 	prefix
 	address
@@ -46,7 +48,7 @@ var kindByPlaceholder = map[string]kind{
 var kindByName = map[string]kind{
 	"server": verbatim, // parsed by package remote, where https turns TLS on
 	"dsn":    word, "endpoint": word, "sequencer": word, "name": word,
-	"path": place, "marks": place, "sequencer-keys": place, "arm": gateSpec,
+	"path": place, "marks": marksPlace, "sequencer-keys": place, "arm": gateSpec,
 	"auth-token-file": secretPath, "operator-token-file": secretPath, "report-token-file": secretPath, "arm-header-file": secretPath,
 }
 
@@ -68,7 +70,9 @@ func IsList(f *pflag.Flag) bool {
 }
 
 // IsPath reports whether f names a file or a directory.
-func IsPath(f *pflag.Flag) bool { return slices.Contains([]kind{path, secretPath, place}, kindOf(f)) }
+func IsPath(f *pflag.Flag) bool {
+	return slices.Contains([]kind{path, secretPath, place, marksPlace}, kindOf(f))
+}
 
 // Quote formats a value of f for an error message.
 func Quote(f *pflag.Flag, text string) string {
@@ -92,6 +96,11 @@ func (k kind) normalize(text string, lookup input.Lookup) (_ string, transport i
 		items[0], err = input.Path(text, lookup)
 	case secretPath:
 		items[0], err = input.SecretPath(text, lookup)
+	case marksPlace:
+		items[0] = input.Clean(text)
+		if !pgaddr.IsNoPath(items[0]) {
+			items[0], err = normalizePlace(text, lookup)
+		}
 	case place:
 		items[0], err = normalizePlace(text, lookup)
 	case gateSpec:

@@ -9,7 +9,7 @@ import (
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/gate/redisgate"
-	"holdfast/internal/input/dsn"
+	"holdfast/internal/foreign"
 )
 
 func openRedis(ctx context.Context, p Config) (Gate, func(), error) {
@@ -17,10 +17,14 @@ func openRedis(ctx context.Context, p Config) (Gate, func(), error) {
 	if key == "" {
 		key = redisgate.DefaultKey(p.Lock)
 	}
-	if err := dsn.CheckRedis(at); err != nil {
+	server, err := foreign.ParseRedis(at)
+	if err != nil {
 		return nil, nil, exit.Usagef("--dsn: %w", err)
 	}
-	client, err := dsn.ConnectRedis(ctx, at)
+	client, err := server.Connect(ctx)
+	if errors.Is(err, foreign.ErrNoTLS) {
+		return nil, nil, exit.WithCode(exit.Usage, err)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
