@@ -90,8 +90,8 @@ func (p *page) disaster(compare bool) {
 func TestTheRightfulHolderIsNeverBlamed(t *testing.T) {
 	t.Parallel()
 	p := open(t).newPage(`{"ttlMs":5000}`)
-	p.hear()
-	from := p.goodDay(false)
+	p.holds(workerA)
+	from := p.act(doPause, workerA)
 	p.act(doAcquire, workerB)
 	p.await(from, kindAcquired, workerB)
 	p.act(doWake, workerA)
