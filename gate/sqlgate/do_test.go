@@ -36,7 +36,7 @@ func count(ctx context.Context, s *snap) (n int, err error) {
 func TestDoNoticesAChangeSinceTheSnapshot(t *testing.T) {
 	s := newShop(t)
 	between := func(read bool) error {
-		return s.gate.Do(t.Context(), token(5), func(ctx context.Context, snapshot *snap) (stmts, error) {
+		return s.gate.Do(t.Context(), armedAt(s.gate, token(5)), func(ctx context.Context, snapshot *snap) (stmts, error) {
 			if read {
 				if _, err := count(ctx, snapshot); err != nil {
 					return nil, err
@@ -67,7 +67,7 @@ func TestDoLosesNoUpdate(t *testing.T) {
 	for w := range workers {
 		all.Go(func() {
 			for i := 0; i < each && errs[w] == nil; {
-				err := s.gate.Do(t.Context(), token(5), func(ctx context.Context, snapshot *snap) (stmts, error) {
+				err := s.gate.Do(t.Context(), armedAt(s.gate, token(5)), func(ctx context.Context, snapshot *snap) (stmts, error) {
 					n, err := count(ctx, snapshot)
 					// Two that read the same n would make the same id.
 					return stmts{sqlgate.Exec(`INSERT OR REPLACE INTO ledger (id, token, value) VALUES (?, ?, 'x')`, n+1, token(5).String())}, err
@@ -171,7 +171,7 @@ func TestDoIsAllOrNothing(t *testing.T) {
 		"empty":            {},
 	} {
 		for _, plan := range []stmts{{insert(token(5), "a"), bad, insert(token(5), "b")}, {insert(token(5), "a"), bad}, {bad, insert(token(5), "b")}} {
-			err := s.gate.Do(t.Context(), token(5), func(context.Context, *snap) (stmts, error) { return plan, nil })
+			err := s.gate.Do(t.Context(), armedAt(s.gate, token(5)), func(context.Context, *snap) (stmts, error) { return plan, nil })
 			if err == nil || errors.Is(err, sqlgate.ErrOutcomeUnknown) {
 				t.Errorf("%s: Do got %v; want an error, and nothing written", name, err)
 			}
@@ -203,7 +203,7 @@ func TestDoWhenTheCommitFails(t *testing.T) {
 	}
 	s := &shop{t, path, &resource{path: path, db: db}, g}
 	for range 3 {
-		err = g.Do(t.Context(), token(5), func(context.Context, *snap) (stmts, error) {
+		err = g.Do(t.Context(), armedAt(g, token(5)), func(context.Context, *snap) (stmts, error) {
 			return stmts{insert(token(5), "a"), sqlgate.Exec(`INSERT INTO child VALUES (1)`)}, nil
 		})
 		if err == nil || errors.Is(err, sqlgate.ErrOutcomeUnknown) || !strings.Contains(err.Error(), "FOREIGN KEY") {
@@ -230,7 +230,7 @@ func TestDoWhenTheDiskIsFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	write := func(value string) error {
-		return g.Do(t.Context(), token(5), func(context.Context, *snap) (stmts, error) { return stmts{insert(token(5), value)}, nil })
+		return g.Do(t.Context(), armedAt(g, token(5)), func(context.Context, *snap) (stmts, error) { return stmts{insert(token(5), value)}, nil })
 	}
 	if err := write("before"); err != nil {
 		t.Fatal(err)
@@ -315,7 +315,7 @@ func TestDoGivesConnectionsBack(t *testing.T) {
 	for range 3 {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		if err := s.gate.Do(t.Context(), token(5), func(context.Context, *snap) (stmts, error) { return nil, mine }); err != mine {
+		if err := s.gate.Do(t.Context(), armedAt(s.gate, token(5)), func(context.Context, *snap) (stmts, error) { return nil, mine }); err != mine {
 			t.Fatalf("Do got %v, want the function's own error", err)
 		}
 		func() {
@@ -394,7 +394,7 @@ func TestArmWhenThePoolIsUsedUp(t *testing.T) {
 	var all sync.WaitGroup
 	for range 2 {
 		all.Go(func() {
-			_ = s.gate.Do(t.Context(), token(5), func(context.Context, *snap) (stmts, error) {
+			_ = s.gate.Do(t.Context(), armedAt(s.gate, token(5)), func(context.Context, *snap) (stmts, error) {
 				inside <- struct{}{}
 				<-release
 				return nil, nil
@@ -422,23 +422,20 @@ func TestArmWhenThePoolIsUsedUp(t *testing.T) {
 	}
 }
 
-// The mark is raised before the function reads, also without Arm.
-func TestDoArmsBeforeItReads(t *testing.T) {
+// Do armed the gate, so its caller could overwrite what an older holder wrote after the caller had read.
+func TestDoRefusesBeforeItReads(t *testing.T) {
 	s := newShop(t)
 	if err := s.write(token(5), "old"); err != nil {
 		t.Fatal(err)
 	}
-	err := s.gate.Do(t.Context(), token(6), func(ctx context.Context, snapshot *snap) (stmts, error) {
-		if err := s.write(token(5), "zombie"); fence.KindOf(err) != fence.KindStale {
-			t.Errorf("an older token wrote while a newer one was reading: %v", err)
-		}
-		return stmts{insert(token(6), "new")}, nil
+	err := s.gate.Do(t.Context(), token(6), func(context.Context, *snap) (stmts, error) {
+		t.Error("the function ran with an unarmed token")
+		return nil, nil
 	})
-	if err != nil {
-		t.Fatal(err)
+	if fence.KindOf(err) != fence.KindUnarmed {
+		t.Errorf("Do got %v; want unarmed", err)
 	}
-	s.wantValues("old", "new")
-	if err := s.gate.Do(t.Context(), token(6), nil); err == nil {
+	if err := s.gate.Do(t.Context(), token(5), nil); err == nil {
 		t.Error("Do without a function succeeded")
 	}
 }
@@ -450,12 +447,12 @@ func TestDoWhenTheRecordIsRestored(t *testing.T) {
 	if err := s.gate.Arm(t.Context(), token(5)); err != nil {
 		t.Fatal(err)
 	}
-	err := s.gate.Do(t.Context(), token(5), func(context.Context, *snap) (stmts, error) {
+	err := s.gate.Do(t.Context(), armedAt(s.gate, token(5)), func(context.Context, *snap) (stmts, error) {
 		_, err := s.resource.db.Exec(`DROP TRIGGER holdfast_gate_mark_delete; DELETE FROM holdfast_gate_mark`)
 		return stmts{insert(token(5), "must not land")}, err
 	})
-	if !errors.Is(err, fence.ErrRecord) {
-		t.Fatalf("Do got %v; want ErrRecord", err)
+	if fence.KindOf(err) != fence.KindUnarmed {
+		t.Fatalf("Do got %v; want unarmed", err)
 	}
 	s.wantValues()
 }
@@ -464,7 +461,7 @@ func TestDoWhenTheRecordIsRestored(t *testing.T) {
 func TestFunctionsRefusalIsNotCounted(t *testing.T) {
 	s := newShop(t)
 	theirs := &fence.StaleError{Gate: "another", Offered: token(1), Seen: token(2)}
-	err := s.gate.Do(t.Context(), token(5), func(context.Context, *snap) (stmts, error) { return nil, theirs })
+	err := s.gate.Do(t.Context(), armedAt(s.gate, token(5)), func(context.Context, *snap) (stmts, error) { return nil, theirs })
 	if err != error(theirs) || len(s.gate.Refusals()) != 0 {
 		t.Fatalf("Do got %v, and counts %v", err, s.gate.Refusals())
 	}

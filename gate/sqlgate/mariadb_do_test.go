@@ -47,7 +47,7 @@ func mariaConfig() sqlgate.Config {
 }
 
 func (s *mariaShop) write(n uint64, value string) error {
-	return mariaGate{s.gate, s.mariaResource}.Write(s.Context(), fencetest.Write{Token: token(n), Value: value})
+	return mariaGate{s.gate, s.mariaResource}.Write(s.Context(), fencetest.Write{Token: armedAt(s.gate, token(n)), Value: value})
 }
 
 // A checks and pauses, before it has written or after; B raises the mark,
@@ -65,7 +65,7 @@ func TestCasebookC47_CheckAndWriteAtEveryIsolationLevelOnMariaDB(t *testing.T) {
 			for _, wrote := range []bool{false, true} {
 				older += 2
 				newer := older + 1
-				err := a.Do(t.Context(), token(older), &sql.TxOptions{Isolation: level}, func(ctx context.Context, tx *sqlgate.MariaTx) error {
+				err := a.Do(t.Context(), armedAt(a, token(older)), &sql.TxOptions{Isolation: level}, func(ctx context.Context, tx *sqlgate.MariaTx) error {
 					var n int
 					if err := tx.QueryRowContext(ctx, `SELECT COUNT(*) FROM ledger`).Scan(&n); err != nil { // a snapshot
 						return err
@@ -79,7 +79,7 @@ func TestCasebookC47_CheckAndWriteAtEveryIsolationLevelOnMariaDB(t *testing.T) {
 						return fmt.Errorf("arming while A is inside: %w", err)
 					}
 					if level != sql.LevelSerializable { // there, A has locked what it has read
-						if err := b.Do(ctx, token(newer), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error { return put(ctx, tx, newer, "lawful") }); err != nil {
+						if err := b.Do(ctx, armedAt(b, token(newer)), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error { return put(ctx, tx, newer, "lawful") }); err != nil {
 							return fmt.Errorf("writing while A is inside: %w", err)
 						}
 					}
@@ -122,7 +122,7 @@ func TestMariaDBRefusesWhatCommitsByItself(t *testing.T) {
 	s := newMariaShop(t)
 	s.exec(`CREATE PROCEDURE ends() COMMIT`)
 	s.exec(`CREATE FUNCTION one() RETURNS int RETURN 1`)
-	err := s.gate.Do(t.Context(), token(33), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error {
+	err := s.gate.Do(t.Context(), armedAt(s.gate, token(33)), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error {
 		if err := put(ctx, tx, 33, "must not land"); err != nil {
 			return err
 		}
@@ -168,7 +168,7 @@ func TestMariaDBSwallowedDeadlock(t *testing.T) {
 	s := newMariaShop(t)
 	s.exec(`CREATE TABLE pairs (id int PRIMARY KEY, v int)`)
 	s.exec(`INSERT INTO pairs SELECT seq, 0 FROM seq_1_to_100`)
-	err := s.gate.Do(t.Context(), token(33), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error {
+	err := s.gate.Do(t.Context(), armedAt(s.gate, token(33)), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error {
 		if _, err := tx.ExecContext(ctx, `UPDATE pairs SET v = 1 WHERE id = 1`); err != nil {
 			return err
 		}
@@ -219,7 +219,7 @@ func TestMariaDBLimits(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, fail := range []error{nil, errors.New("mine")} {
-		err := g.Do(t.Context(), token(1), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error {
+		err := g.Do(t.Context(), armedAt(g, token(1)), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error {
 			return errors.Join(fail, tx.QueryRowContext(ctx, text).Scan(&inside))
 		})
 		if !errors.Is(err, fail) {
@@ -243,7 +243,7 @@ func TestMariaDBFunctionThatFails(t *testing.T) {
 	functionFails(t, s.shared())
 	var kept *sqlgate.MariaTx
 	var stmt *sql.Stmt
-	err := s.gate.Do(t.Context(), token(5), nil, func(ctx context.Context, tx *sqlgate.MariaTx) (err error) {
+	err := s.gate.Do(t.Context(), armedAt(s.gate, token(5)), nil, func(ctx context.Context, tx *sqlgate.MariaTx) (err error) {
 		kept = tx
 		if err := put(ctx, tx, 5, "lands"); err != nil {
 			return err

@@ -51,7 +51,7 @@ func TestNewMariaDBProbesTheDatabase(t *testing.T) {
 	s.exec(`CREATE USER plain@'127.0.0.1' IDENTIFIED BY 'secret'`)
 	s.exec(`GRANT SELECT, INSERT, UPDATE, DELETE, CREATE ON ` + name + `.* TO plain@'127.0.0.1'`)
 	g := s.another(openMaria(t, fmt.Sprintf("plain:secret@tcp(127.0.0.1:%d)/%s", mariatest.Shared(t).Port(), name)))
-	if err := g.Do(t.Context(), token(1), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error { return put(ctx, tx, 1, "plain") }); err != nil {
+	if err := g.Do(t.Context(), armedAt(g, token(1)), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error { return put(ctx, tx, 1, "plain") }); err != nil {
 		t.Error(err)
 	}
 }

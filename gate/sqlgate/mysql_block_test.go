@@ -38,6 +38,7 @@ func TestMySQLPageExample(t *testing.T) {
 	}
 	s.exec(createInvoices)
 	s.exec(insertInvoices)
+	s.must(s.openOn(s.admin, "invoices").Arm(t.Context(), token(1)))
 	testwait.Until(t, "a call within the default bound", func() bool {
 		err = payInvoice(t.Context(), s.admin, token(1), 7)
 		return !errors.Is(err, context.DeadlineExceeded)
@@ -209,5 +210,25 @@ func TestMySQLGuardKeepsNamesAsText(t *testing.T) {
 		latin1 := s.pool(s.name, loopback(s.server.Port()), "charset=latin1&sql_mode=ANSI_QUOTES")
 		s.must(s.do(s.openOn(latin1, byRow.Lock()), 2))
 		s.wantError("the token before", s.do(byRow, 1), fence.ErrRefused)
+	})
+}
+
+// The guard's error could not undo the write.
+func TestMySQLGuardNeedsATableThatRollsBack(t *testing.T) {
+	onBoth(t, func(s *mysqlShop) {
+		for _, engine := range []string{"MyISAM", "MEMORY"} {
+			s.exec(`CREATE TABLE Notes (id int) ENGINE=` + engine)
+			s.wantText(sqlgate.GuardMySQLTable(s.Context(), s.admin, "Notes", "invoices"), "ENGINE=InnoDB")
+			s.wantText(sqlgate.GuardMySQLGroups(s.Context(), s.admin, "Notes", "note/{id}"), "ENGINE=InnoDB")
+			script, err := sqlgate.GuardMySQLTableSQL("Notes", "invoices")
+			s.must(err)
+			s.wantText(s.client("root", script), "ENGINE=InnoDB")
+			s.exec(`INSERT INTO Notes VALUES (1)`)
+
+			s.exec(`ALTER TABLE Notes ENGINE=InnoDB`)
+			s.must(sqlgate.GuardMySQLTable(s.Context(), s.admin, "Notes", "invoices"))
+			s.wantText(execAll(s.Context(), s.admin, `INSERT INTO Notes VALUES (2)`), "ZHF10")
+			s.exec(`DROP TABLE Notes`)
+		}
 	})
 }

@@ -22,8 +22,11 @@ func (s *mysqlShop) wantCannotFence(err error, cause string) {
 	s.wantText(err, cause)
 }
 
-// tryBlock runs a block that must be refused before its callback.
+// tryBlock arms and runs a block, which must be refused before its callback.
 func (s *mysqlShop) tryBlock(g *sqlgate.MySQL, n uint64) error {
+	if err := g.Arm(s.Context(), token(n)); err != nil {
+		return err
+	}
 	return g.Do(s.Context(), token(n), nil, func(context.Context, *sql.Tx) error {
 		s.Error("the callback ran")
 		return nil
@@ -201,7 +204,7 @@ func TestMySQLBesideTheMariaDBGate(t *testing.T) {
 	mariaWrite := func(n uint64, inside func()) error {
 		g, err := sqlgate.NewMariaDB(t.Context(), s.admin, mariaConfig())
 		s.must(err)
-		return g.Do(t.Context(), token(n), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error {
+		return g.Do(t.Context(), armedAt(g, token(n)), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error {
 			inside()
 			return put(ctx, tx, n, "NewMariaDB")
 		})

@@ -88,7 +88,7 @@ func TestMySQLBlockOutlivesItsTransaction(t *testing.T) {
 		for i, ending := range []string{`DO 0`, `BEGIN`, `COMMIT`, `ROLLBACK`, `SET autocommit = 1`} {
 			g := s.open(fmt.Sprint("lock", i))
 			running.Go(func() {
-				err := g.Do(s.Context(), tokenOf(g.Lock(), 1), nil, func(ctx context.Context, tx *sql.Tx) error {
+				err := g.Do(s.Context(), armedAt(g, tokenOf(g.Lock(), 1)), nil, func(ctx context.Context, tx *sql.Tx) error {
 					s.wantError(ending, execAll(ctx, tx, ledgerInsert(1, "early"), ending), nil)
 					s.wantError("the takeover", s.do(g, 2), nil)
 					return execAll(ctx, tx, `INSERT INTO archive VALUES (1)`, ledgerInsert(1, "late"), `COMMIT`)

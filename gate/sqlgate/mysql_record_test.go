@@ -135,7 +135,7 @@ func TestMySQLGateInItsOwnDatabase(t *testing.T) {
 		s.wantText(s.session(`SET autocommit = 1`).run(ledgerInsert(1, "unfenced")), "ZHF10")
 		old := s.joined(s.gate, 1)
 		s.must(old.run(ledgerInsert(1, "joined")))
-		s.must(s.gate.Do(t.Context(), token(2), nil, func(ctx context.Context, tx *sql.Tx) error {
+		s.must(s.gate.Do(t.Context(), armedAt(s.gate, token(2)), nil, func(ctx context.Context, tx *sql.Tx) error {
 			return execAll(ctx, tx, ledgerInsert(2, "block"))
 		}))
 		s.wantText(old.run(ledgerInsert(1, "late")), "")

@@ -98,7 +98,7 @@ func (s *mysqlShop) openOn(db *sql.DB, lock string) *sqlgate.MySQL {
 
 // do runs statements in a fenced block.
 func (s *mysqlShop) do(g *sqlgate.MySQL, n uint64, statements ...string) error {
-	return g.Do(s.Context(), tokenOf(g.Lock(), n), nil, func(ctx context.Context, tx *sql.Tx) error {
+	return g.Do(s.Context(), armedAt(g, tokenOf(g.Lock(), n)), nil, func(ctx context.Context, tx *sql.Tx) error {
 		return execAll(ctx, tx, statements...)
 	})
 }

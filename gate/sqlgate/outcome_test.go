@@ -152,8 +152,6 @@ func TestPostgresCancelledReplicationWait(t *testing.T) {
 		s.must(s.writeWith(client, strings.Replace(s.dsn, "postgres@", "app@", 1), func(int) {}))
 	}
 	s.must(s.write(33, "replicated"))
-	s.must(replica.End())
-	s.gate.SetBound(2 * time.Second)
 	cancelling := func(call func() error) error {
 		done := make(chan error, 1)
 		go func() { done <- call() }()
@@ -163,6 +161,27 @@ func TestPostgresCancelledReplicationWait(t *testing.T) {
 		})
 		return <-done
 	}
+
+	// The standby stays connected, and the role cannot see that it confirms nothing.
+	s.exec(`ALTER SYSTEM SET synchronous_standby_names = 'another'`)
+	s.exec(`SELECT pg_reload_conf()`)
+	s.await(`SELECT sync_state = 'async' FROM pg_stat_replication`)
+	asApp := strings.Replace(s.dsn, "postgres@", "app@", 1)
+	native, err := pgxgate.New(t.Context(), newPool(t, asApp), s.config())
+	s.must(err)
+	defer native.Close()
+	standard := s.another(openPG(t, asApp))
+	native.Postgres.SetBound(2 * time.Second)
+	standard.SetBound(2 * time.Second)
+	for client, g := range map[string]pgGate{"pgx": {native: native}, "database/sql": {Postgres: standard}} {
+		write := func() error { return g.Write(t.Context(), fencetest.Write{Token: token(33), Value: "local"}) }
+		s.wantError(client+" without pg_read_all_stats", cancelling(write), sqlgate.ErrOutcomeUnknown)
+	}
+	s.exec(`ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (*)'`)
+	s.exec(`SELECT pg_reload_conf()`)
+
+	s.must(replica.End())
+	s.gate.SetBound(2 * time.Second)
 	s.wantError("Do", cancelling(func() error { return s.write(33, "local") }), sqlgate.ErrOutcomeUnknown)
 	arm := func() error { return s.gate.Arm(t.Context(), token(34)) }
 	s.wantError("Arm", cancelling(arm), fence.ErrUndrained)

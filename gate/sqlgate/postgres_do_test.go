@@ -72,7 +72,7 @@ func (s *pgShop) config() sqlgate.Config {
 }
 
 func (s *pgShop) write(n uint64, value string) error {
-	return pgGate{Postgres: s.gate, resource: s.pgResource}.Write(s.Context(), fencetest.Write{Token: token(n), Value: value})
+	return pgGate{Postgres: s.gate, resource: s.pgResource}.Write(s.Context(), fencetest.Write{Token: armedAt(s.gate, token(n)), Value: value})
 }
 
 var levels = []sql.IsolationLevel{sql.LevelDefault, sql.LevelReadCommitted, sql.LevelRepeatableRead, sql.LevelSerializable}
@@ -89,7 +89,7 @@ func TestCasebookC47_CheckAndWriteAtEveryIsolationLevel(t *testing.T) {
 					s.byPgx()
 				}
 				b := s.another(s.pools[1])
-				err := s.gate.Do(t.Context(), token(33), &sql.TxOptions{Isolation: level}, func(ctx context.Context, tx *sql.Tx) error {
+				err := s.gate.Do(t.Context(), armedAt(s.gate, token(33)), &sql.TxOptions{Isolation: level}, func(ctx context.Context, tx *sql.Tx) error {
 					if wrote {
 						if err := put(ctx, tx, 33, "early"); err != nil {
 							return err
@@ -98,7 +98,7 @@ func TestCasebookC47_CheckAndWriteAtEveryIsolationLevel(t *testing.T) {
 					if err := b.Arm(ctx, token(34)); err != nil {
 						return fmt.Errorf("arming while A is inside: %w", err)
 					}
-					if err := b.Do(ctx, token(34), nil, func(ctx context.Context, tx *sql.Tx) error { return put(ctx, tx, 34, "by 34") }); err != nil {
+					if err := b.Do(ctx, armedAt(b, token(34)), nil, func(ctx context.Context, tx *sql.Tx) error { return put(ctx, tx, 34, "by 34") }); err != nil {
 						return fmt.Errorf("writing while A is inside: %w", err)
 					}
 					// This fails if B had to wait until the server ended A.
@@ -159,7 +159,7 @@ func TestPostgresFunctionThatEndsTheTransaction(t *testing.T) {
 		for name, c := range cases {
 			for _, stale := range []bool{false, true} {
 				n += 2
-				err := s.gate.Do(t.Context(), token(n), nil, func(ctx context.Context, tx *sql.Tx) error {
+				err := s.gate.Do(t.Context(), armedAt(s.gate, token(n)), nil, func(ctx context.Context, tx *sql.Tx) error {
 					if err := put(ctx, tx, n, "before"); err != nil {
 						return err
 					}
@@ -193,7 +193,7 @@ func TestPostgresSilentClientIsEnded(t *testing.T) {
 	s := newPGShop(t, "")
 	silentClientIsEnded(t, s.shared())
 	// The same where no newer holder came.
-	err := s.gate.Do(t.Context(), token(34), nil, func(ctx context.Context, tx *sql.Tx) error {
+	err := s.gate.Do(t.Context(), armedAt(s.gate, token(34)), nil, func(ctx context.Context, tx *sql.Tx) error {
 		var pid int
 		s.must(tx.QueryRow(`SELECT pg_backend_pid()`).Scan(&pid))
 		s.await(`SELECT NOT EXISTS (SELECT FROM pg_stat_activity WHERE pid = $1)`, pid)
@@ -221,7 +221,7 @@ func TestPostgresLimits(t *testing.T) {
 	if got := limits(s.pools[0]); got != "1min 7s 70s" {
 		t.Fatalf("the limits are %q", got)
 	}
-	err := s.gate.Do(t.Context(), token(1), nil, func(_ context.Context, tx *sql.Tx) error {
+	err := s.gate.Do(t.Context(), armedAt(s.gate, token(1)), nil, func(_ context.Context, tx *sql.Tx) error {
 		if got := limits(tx); got != "10s 7s 70s" {
 			t.Errorf("inside, the limits are %q", got)
 		}
@@ -241,7 +241,7 @@ func TestPostgresLimitOfTheConnection(t *testing.T) {
 	_, dsn := s.proxy()
 	for own, want := range map[string]string{"0": "10000", "7000": "7000", "70000": "10000"} {
 		g := s.another(openPG(t, dsn+"&tcp_user_timeout="+own))
-		err := g.Do(t.Context(), token(1), nil, func(_ context.Context, tx *sql.Tx) error {
+		err := g.Do(t.Context(), armedAt(g, token(1)), nil, func(_ context.Context, tx *sql.Tx) error {
 			var got string
 			err := tx.QueryRow(`SELECT current_setting('tcp_user_timeout')`).Scan(&got)
 			if got != want {
@@ -288,7 +288,7 @@ func TestPostgresSerializationFailure(t *testing.T) {
 	s := newPGShop(t, "")
 	b := s.another(s.pools[1])
 	add := func(g *sqlgate.Postgres, between func()) error {
-		return g.Do(t.Context(), token(5), &sql.TxOptions{Isolation: sql.LevelSerializable}, func(ctx context.Context, tx *sql.Tx) error {
+		return g.Do(t.Context(), armedAt(g, token(5)), &sql.TxOptions{Isolation: sql.LevelSerializable}, func(ctx context.Context, tx *sql.Tx) error {
 			var n int
 			if err := tx.QueryRowContext(ctx, `SELECT count(*) FROM ledger`).Scan(&n); err != nil {
 				return err

@@ -39,8 +39,7 @@ func TestPostgresMarksSurviveAsynchronousCommits(t *testing.T) {
 			return asleep
 		})
 	}
-	exec(`CREATE TABLE orders (id int)`)
-	testutil.Check(t, sqlgate.GuardGroups(t.Context(), db, "", "orders", "order/{id}"))
+	testutil.Check(t, sqlgate.Install(t.Context(), db, sqlgate.Config{}))
 
 	exec(`CALL holdfast.holdfast_arm('%s')`, token(1))
 	survives("the first arming")
@@ -49,8 +48,7 @@ func TestPostgresMarksSurviveAsynchronousCommits(t *testing.T) {
 
 	order := token(3)
 	order.Lock = "order/1"
-	exec(`SELECT holdfast.holdfast_carry('%s')`, order)
-	survives("the commit of a lock from a template")
+	exec(`CALL holdfast.holdfast_arm('%s')`, order) // for the move of all locks
 
 	moved := token(4)
 	moved.Domain[0]++

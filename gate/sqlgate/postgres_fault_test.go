@@ -55,7 +55,7 @@ func TestPostgresServerCrashes(t *testing.T) {
 		t.Fatal(err)
 	}
 	write := func(n uint64) error {
-		return g.Do(t.Context(), token(n), nil, func(ctx context.Context, tx *sql.Tx) error { return put(ctx, tx, n, "v") })
+		return g.Do(t.Context(), armedAt(g, token(n)), nil, func(ctx context.Context, tx *sql.Tx) error { return put(ctx, tx, n, "v") })
 	}
 	if err := write(33); err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func TestPostgresServerCrashes(t *testing.T) {
 	if err := g.Arm(t.Context(), token(34)); err != nil {
 		t.Fatal(err)
 	}
-	err = g.Do(t.Context(), token(34), nil, func(ctx context.Context, tx *sql.Tx) error {
+	err = g.Do(t.Context(), armedAt(g, token(34)), nil, func(ctx context.Context, tx *sql.Tx) error {
 		if err := put(ctx, tx, 34, "lost"); err != nil {
 			return err
 		}

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"holdfast/fence"
@@ -55,9 +54,10 @@ func TestLockTableUnderAnOlderSnapshot(t *testing.T) {
 	for _, level := range []string{"REPEATABLE READ", "SERIALIZABLE"} {
 		begin := `BEGIN ISOLATION LEVEL ` + level
 		writer := a.connect(`BEGIN`, write)
-		s := a.connect(`SET holdfast.strict_snapshot = on`, begin, fenced)
+		s := a.connect(begin, fenced)
 		writer.run(`COMMIT`)
 		s.run(lock, increment).fails("25000", `COMMIT`)
+		s.run(begin, fenced, lock, increment).fails("READ COMMITTED.*25000", `COMMIT`) // even without another writer
 
 		for _, harmless := range [][2]string{
 			{`BEGIN; ` + fenced, lock},
@@ -72,30 +72,6 @@ func TestLockTableUnderAnOlderSnapshot(t *testing.T) {
 		}
 	}
 	a.wantCounter(0)
-}
-
-// Any commit on the server, even one that wrote nothing, used to fail these blocks.
-func TestLockTableOnlyWarnsByDefault(t *testing.T) {
-	a, warnings := newApp(t), 0
-	a.exec(`CREATE INDEX by_token ON ledger (token)`)
-	config := testutil.Must(pgx.ParseConfig(a.dsn))(t)
-	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
-		if n.Severity == "WARNING" && strings.Contains(n.Message, "LOCK TABLE") {
-			warnings++
-		}
-	}
-	s := session{a, testutil.Must(pgx.ConnectConfig(t.Context(), config))(t)}
-	defer s.conn.Close(t.Context())
-	for _, lock := range []string{`LOCK TABLE ledger`, `CREATE INDEX IF NOT EXISTS by_token ON ledger (token)`} {
-		s.run(`BEGIN ISOLATION LEVEL REPEATABLE READ`, a.fence(token(33)))
-		a.exec(`SELECT pg_current_xact_id()`)
-		s.run(lock, increment, `COMMIT`)
-		s.run(`SET holdfast.strict_snapshot = on`, `RESET holdfast.strict_snapshot`) // leaves an empty value
-	}
-	a.wantCounter(2)
-	if warnings != 2 {
-		t.Errorf("got %d warnings, want one for each block", warnings)
-	}
 }
 
 // The server then quotes the names of types, and the gate took its own tables for foreign ones.

@@ -25,7 +25,7 @@ func TestLockPerCustomer(t *testing.T) {
 			return err
 		}
 		defer g.Close()
-		return g.Do(t.Context(), tokenOf(c.Lock, 5), pgx.TxOptions{}, func(ctx context.Context, tx *pgxgate.Tx) error {
+		return g.Do(t.Context(), armedAt(g, tokenOf(c.Lock, 5)), pgx.TxOptions{}, func(ctx context.Context, tx *pgxgate.Tx) error {
 			_, err := tx.Exec(ctx, `INSERT INTO orders VALUES ($1), ($1)`, path.Base(c.Lock))
 			return err
 		})
@@ -43,6 +43,9 @@ func TestLockPerCustomer(t *testing.T) {
 		{5, `INSERT INTO orders VALUES (1)`, "ZHF15"},
 		{5, `INSERT INTO orders VALUES (1); ` + s.carry(tokenOf("customer/2", 5)), "ZHF15"},
 	} {
+		if c.state == "" {
+			s.exec(s.arm(tokenOf("customer/1", c.number)))
+		}
 		s.wantState(c.state, tokenOf("customer/1", c.number), c.text)
 	}
 	if _, err := s.db.Exec(`INSERT INTO orders VALUES (1)`); sqlgate.RefusalKind(err) != fence.KindMalformed {

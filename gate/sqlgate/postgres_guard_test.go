@@ -282,6 +282,9 @@ func TestGuardJudgesAsFence(t *testing.T) {
 				seen = fence.Token{} // the order says that it is refused before
 			}
 			verdict, want := fence.Judge(guard, mark.Domain, seen, offered, use)
+			if fence.KindOf(want) == fence.KindUnarmed {
+				want = nil // the function finds no equal mark, and its callers refuse that
+			}
 			var equal sql.NullString
 			err := s.db.QueryRow(`SELECT seen FROM `+s.schema+`.holdfast_guard_judge($1, $2, $3)`, lock, offered.String(), use == fence.ToArm).Scan(&equal)
 			kinds[fence.KindOf(want)]++

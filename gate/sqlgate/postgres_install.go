@@ -57,9 +57,9 @@ type Rows struct {
 }
 
 // GuardRows installs triggers that refuse a write to a row unless the transaction
-// carries a token for that row's lock that is at least the row's mark. A higher token
-// atomically becomes the mark. The commit rechecks the token and arms its lock,
-// whether or not a row was written. See docs/gates/postgresql.md.
+// carries a token for that row's lock that is at least the row's mark, which it then
+// becomes. The commit checks that the gate is armed with the token, whether or not
+// a row was written. See docs/gates/postgresql.md.
 //
 // The mark is stored in the row, so DELETE, TRUNCATE and changes to a row's lock name
 // are refused. GuardRows must run as the table's owner. [UnguardTable] removes the
@@ -101,8 +101,7 @@ func UnguardTableSQL(schema, table string) (string, error) {
 }
 
 // RefusalKind is like [fence.KindOf] for a server error from writing to a guarded
-// table or committing. It returns [fence.KindNone] for other errors, and for a valid
-// token that is not yet armed; in that case, arm it and restart the transaction.
+// table or committing. It returns [fence.KindNone] for other errors.
 func RefusalKind(err error) fence.Kind {
 	if kind := postgres.RefusalKind(err); kind != fence.KindNone {
 		return kind

@@ -28,6 +28,11 @@ func (a app) leave(t fence.Token) string {
 	return fmt.Sprintf(`CALL %s.holdfast_leave('%s')`, a.schema, t)
 }
 
+// raise returns the statement that raises a mark inside a transaction, as a test's arming does.
+func (a app) raise(t fence.Token) string {
+	return fmt.Sprintf(`SELECT %s.holdfast_guard_raise('%s')`, a.schema, t)
+}
+
 func (s session) pid() uint32 { return s.conn.PgConn().PID() }
 
 func (s session) wantGone() {
@@ -43,27 +48,19 @@ func (a app) guardByTemplate() {
 func TestEveryRaiseEvicts(t *testing.T) {
 	revocation, foreign := token(34), token(1)
 	revocation.Mode, foreign.Domain = fence.Revocation, fence.Domain{9}
-	byTemplate := func(begin string) func(app) {
-		return func(a app) {
-			a.guardByTemplate()
-			a.connect(begin, a.carry(token(34)), `COMMIT`)
-		}
-	}
 	for name, raise := range map[string]func(app){
 		"SQL":          func(a app) { a.connect(a.arm(token(34))) },
 		"replica role": func(a app) { a.connect(`SET session_replication_role = replica`, a.arm(token(34))) },
 		"revocation":   func(a app) { a.connect(a.arm(revocation)) },
 		"Arm":          func(a app) { a.must(a.gate.Arm(a.Context(), token(34))) },
-		"Do":           func(a app) { a.must(a.write(34, "new")) },
 		"Move": func(a app) {
 			a.must(a.gate.Move(a.Context(), fence.Move{From: token(33).Domain, To: foreign.Domain, Token: foreign, Expected: []fence.Token{token(33)}}))
 		},
 		"move all": func(a app) {
 			a.exec(`SELECT holdfast_guard_move($1, $2)`, token(33).Domain.String(), foreign.Domain.String())
 		},
-		"template":              byTemplate(`BEGIN`),
-		"serializable template": byTemplate(`BEGIN ISOLATION LEVEL SERIALIZABLE`),
-		"immediate template":    byTemplate(`BEGIN; SET CONSTRAINTS ALL IMMEDIATE`),
+		"serializable": func(a app) { a.connect(`BEGIN ISOLATION LEVEL SERIALIZABLE`, a.raise(token(34)), `COMMIT`) },
+		"immediate":    func(a app) { a.connect(`BEGIN; SET CONSTRAINTS ALL IMMEDIATE`, a.raise(token(34)), `COMMIT`) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -83,11 +80,10 @@ func TestEveryRaiseEvicts(t *testing.T) {
 
 func TestSnapshotHidesNoJoin(t *testing.T) {
 	a := newApp(t)
-	a.guardByTemplate()
 	for range 2 { // the lock's first join, and a later one
-		successor := a.connect(`BEGIN ISOLATION LEVEL REPEATABLE READ`, a.carry(token(34)))
+		successor := a.connect(`BEGIN ISOLATION LEVEL REPEATABLE READ`, `SELECT 1`)
 		old := a.connect(a.join(token(33)))
-		successor.fails("40001", `COMMIT`)
+		successor.fails("40001", a.raise(token(34)))
 		old.run(a.leave(token(33)))
 	}
 }
@@ -163,6 +159,17 @@ func TestEvictionAwaitsAPreparedTransaction(t *testing.T) {
 	a.await(`SELECT count(*) = 0 FROM pg_stat_activity WHERE pid = $1`, old.pid())
 	a.connect(a.join(token(33)), a.leave(token(33)), `SET lock_timeout = '50ms'`).
 		fails("prepared transaction.*55P03", a.arm(token(34))).run(`COMMIT PREPARED `+name, a.arm(token(34)))
+}
+
+// Leaving deleted the only record by which a successor could find the transaction.
+func TestArmingAwaitsAPreparedTransactionAfterALeave(t *testing.T) {
+	a := newApp(t)
+	name := "'" + a.schema + "'"
+	old := a.connect(a.join(token(33)), `BEGIN`, increment, `PREPARE TRANSACTION `+name, a.leave(token(33)))
+	next := a.connect(`SET lock_timeout = '300 ms'`).fails("prepared transaction.*55P03", a.arm(token(34)))
+	old.run(`COMMIT PREPARED ` + name) // it has left, so nobody has ended it
+	next.run(`RESET lock_timeout`, a.arm(token(34)))
+	a.wantValue("0", `SELECT count(*) FROM holdfast_join_session`)
 }
 
 // The drain only signalled the older session, which keeps its rows until it notices the signal.

@@ -18,7 +18,7 @@ func TestPostgresErrorAtTheCommitThatProvesNoRollback(t *testing.T) {
 	var want []string
 	for _, code := range []string{"08006", "40003", "53200", "57014", "57P01", "58030", "XX000"} {
 		for _, commit := range []bool{true, false} {
-			err := s.gate.Through(t.Context(), token(33), func(ctx context.Context, script sqlgate.Script) sqlgate.Ending {
+			err := s.gate.Through(t.Context(), armedAt(s.gate, token(33)), func(ctx context.Context, script sqlgate.Script) sqlgate.Ending {
 				end := sqlgate.Ending{At: sqlgate.Committing, Err: &pgconn.PgError{Severity: "FATAL", Code: code}}
 				tx, err := s.db.BeginTx(ctx, nil)
 				s.must(err)

@@ -72,7 +72,7 @@ func bothPgxGates(s *pgShop, native *pgxgate.Gate, first func(context.Context, e
 	blocks := map[string]func() error{}
 	for name, write := range sqlStatements {
 		blocks["database/sql, "+name] = func() error {
-			return s.gate.Do(s.Context(), token(5), nil, func(ctx context.Context, tx *sql.Tx) error {
+			return s.gate.Do(s.Context(), armedAt(s.gate, token(5)), nil, func(ctx context.Context, tx *sql.Tx) error {
 				first(ctx, func(ctx context.Context, text string, args ...any) error {
 					_, err := tx.ExecContext(ctx, text, args...)
 					return err
@@ -83,7 +83,7 @@ func bothPgxGates(s *pgShop, native *pgxgate.Gate, first func(context.Context, e
 	}
 	for name, write := range pgxStatements(token(5).String()) {
 		blocks["pgx, "+name] = func() error {
-			return native.Do(s.Context(), token(5), pgx.TxOptions{}, func(ctx context.Context, tx *pgxgate.Tx) error {
+			return native.Do(s.Context(), armedAt(native, token(5)), pgx.TxOptions{}, func(ctx context.Context, tx *pgxgate.Tx) error {
 				first(ctx, func(ctx context.Context, text string, args ...any) error {
 					_, err := tx.Exec(ctx, text, args...)
 					return err
@@ -239,7 +239,7 @@ func TestPgxBatchGivesOutNoOpenTransaction(t *testing.T) {
 			testutil.Check(t, s.gate.Arm(t.Context(), token(6)))
 		}
 		var inner pgx.Tx
-		_ = g.Do(t.Context(), token(5), pgx.TxOptions{}, func(ctx context.Context, tx *pgxgate.Tx) error {
+		_ = g.Do(t.Context(), armedAt(g, token(5)), pgx.TxOptions{}, func(ctx context.Context, tx *pgxgate.Tx) error {
 			b := &pgx.Batch{}
 			b.BeginTx(pgx.TxOptions{})
 			results := tx.SendBatch(ctx, b)

@@ -117,7 +117,7 @@ func TestPgxStatements(t *testing.T) {
 	statements := pgxStatements(token(5).String())
 	for name, first := range statements {
 		for next, second := range statements {
-			if err := g.Do(t.Context(), token(5), pgx.TxOptions{IsoLevel: pgx.Serializable}, func(ctx context.Context, tx *pgxgate.Tx) error {
+			if err := g.Do(t.Context(), armedAt(g, token(5)), pgx.TxOptions{IsoLevel: pgx.Serializable}, func(ctx context.Context, tx *pgxgate.Tx) error {
 				return errors.Join(first(ctx, tx), second(ctx, tx))
 			}); err != nil {
 				t.Errorf("%s, then %s: %v", name, next, err)
@@ -153,7 +153,7 @@ func TestPgxFunctionThatFails(t *testing.T) {
 	s, g := newPgxShop(t)
 	mine := errors.New("mine")
 	do := func(ctx context.Context, fn func(context.Context, *pgxgate.Tx) error) error {
-		return g.Do(ctx, token(5), pgx.TxOptions{}, fn)
+		return g.Do(ctx, armedAt(g, token(5)), pgx.TxOptions{}, fn)
 	}
 	write := func(ctx context.Context, tx *pgxgate.Tx, value string) error {
 		_, err := tx.Exec(ctx, `INSERT INTO ledger (token, value) VALUES ($1, $2)`, token(5).String(), value)
@@ -208,7 +208,7 @@ func TestPgxFunctionThatFails(t *testing.T) {
 func TestPgxChecksTheCommit(t *testing.T) {
 	s, g := newPgxShop(t)
 	late := func(between func()) error {
-		return g.Do(t.Context(), token(33), pgx.TxOptions{}, func(ctx context.Context, tx *pgxgate.Tx) error {
+		return g.Do(t.Context(), armedAt(g, token(33)), pgx.TxOptions{}, func(ctx context.Context, tx *pgxgate.Tx) error {
 			_, err := tx.Exec(ctx, `INSERT INTO ledger (token, value) VALUES ($1, 'v')`, token(33).String())
 			between()
 			return err

@@ -39,7 +39,7 @@ func TestPgxGateWaitsForItsPool(t *testing.T) {
 	g := testutil.Must(pgxgate.New(t.Context(), pool, c))(t)
 	defer g.Close()
 	write := func() error {
-		return g.Do(t.Context(), token(5), pgx.TxOptions{}, func(context.Context, *pgxgate.Tx) error { return nil })
+		return g.Do(t.Context(), armedAt(g, token(5)), pgx.TxOptions{}, func(context.Context, *pgxgate.Tx) error { return nil })
 	}
 	s.must(write())
 	first, second := testutil.Must(pool.Acquire(t.Context()))(t), testutil.Must(pool.Acquire(t.Context()))(t)

@@ -41,7 +41,7 @@ func TestPostgresStoppedReaderIsEnded(t *testing.T) {
 		if err := s.gate.Arm(ctx, token(34)); err != nil {
 			return fmt.Errorf("arming: %w", err)
 		}
-		return s.gate.Do(ctx, token(34), nil, func(ctx context.Context, tx *sql.Tx) error {
+		return s.gate.Do(ctx, armedAt(s.gate, token(34)), nil, func(ctx context.Context, tx *sql.Tx) error {
 			_, err := tx.ExecContext(ctx, `UPDATE ledger SET value = 'by 34'`)
 			return err
 		})
@@ -71,7 +71,7 @@ func TestGuardedTableStoppedReaderIsEnded(t *testing.T) {
 	}
 	resume := p.stallRows(t, tx)
 	defer resume()
-	err = s.gate.Do(t.Context(), token(34), nil, func(ctx context.Context, tx *sql.Tx) error {
+	err = s.gate.Do(t.Context(), armedAt(s.gate, token(34)), nil, func(ctx context.Context, tx *sql.Tx) error {
 		_, err := tx.ExecContext(ctx, `UPDATE ledger SET value = 'by 34'`)
 		return err
 	})
@@ -116,7 +116,7 @@ func TestNewPostgresProbesTheDatabase(t *testing.T) {
 	if err := (pgGate{Postgres: g, resource: s.pgResource}).Arm(t.Context(), token(5)); err != nil {
 		t.Error(err)
 	}
-	if err := g.Do(t.Context(), token(6), nil, func(ctx context.Context, tx *sql.Tx) error { return put(ctx, tx, 6, "v") }); err != nil {
+	if err := g.Do(t.Context(), armedAt(g, token(6)), nil, func(ctx context.Context, tx *sql.Tx) error { return put(ctx, tx, 6, "v") }); err != nil {
 		t.Error(err)
 	}
 }

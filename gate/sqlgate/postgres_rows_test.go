@@ -52,7 +52,7 @@ func (s *pgShop) as(t fence.Token, level sql.IsolationLevel, text string) error 
 }
 
 // Each row has a mark of its own: lower tokens are refused, equal ones pass,
-// higher ones pass and raise it; and tokens that are not this row's never do.
+// higher ones raise it once they are armed; and tokens that are not this row's never do.
 func TestGuardedRows(t *testing.T) {
 	s := newBank(t)
 	const one = `UPDATE account SET balance = balance + 1 WHERE branch = 'north' AND id = 1`
@@ -82,6 +82,9 @@ func TestGuardedRows(t *testing.T) {
 		{rowToken("south/8", 2), `INSERT INTO account VALUES ('south', 9, 70)`, fence.KindLock},
 		{rowToken("north/1", 41), `UPDATE account SET balance = 0`, fence.KindLock}, // all rows
 	} {
+		if c.kind == fence.KindNone {
+			s.exec(s.arm(c.token))
+		}
 		if err := s.as(c.token, levels[i%len(levels)], c.text); sqlgate.RefusalKind(err) != c.kind || (err == nil) != (c.kind == fence.KindNone) {
 			t.Errorf("%d: %s with %s got %v; want kind %s", i, c.text, c.token, err, c.kind)
 		}
@@ -114,6 +117,7 @@ func TestGuardedRowsRace(t *testing.T) {
 	for _, level := range levels {
 		s := newBank(t)
 		const pay = `UPDATE account SET balance = %d WHERE branch = 'south' AND id = 1`
+		s.exec(s.arm(rowToken("south/1", 34)))
 		late, err := s.db.BeginTx(t.Context(), &sql.TxOptions{Isolation: level})
 		if err != nil {
 			t.Fatal(err)

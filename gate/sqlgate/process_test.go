@@ -119,7 +119,22 @@ func newShop(t *testing.T) *shop {
 }
 
 func (s *shop) write(t fence.Token, value string) error {
-	return suiteGate{s.gate}.Write(s.Context(), fencetest.Write{Token: t, Value: value})
+	return suiteGate{s.gate}.Write(s.Context(), fencetest.Write{Token: armedAt(s.gate, t), Value: value})
+}
+
+type armable interface {
+	Show(context.Context) (fence.State, error)
+	Arm(context.Context, fence.Token) error
+}
+
+// armedAt returns t, after arming g with it if it is above the mark, as a new holder does.
+// If that fails, so does the write that follows.
+func armedAt(g armable, t fence.Token) fence.Token {
+	ctx := context.Background()
+	if state, err := g.Show(ctx); err == nil && state.Mark(t.Domain, t.Slot).Number < t.Number {
+		_ = g.Arm(ctx, t)
+	}
+	return t
 }
 
 func (s *shop) wantValues(want ...string) {

@@ -203,7 +203,7 @@ func TestSQLiteAnotherLanguage(t *testing.T) {
 	g, err := sqlgate.New(t.Context(), r.admin, config())
 	r.must(err)
 	for i, want := range []error{sqlgate.ErrChanged, fence.ErrRefused} {
-		err := g.Do(t.Context(), token(33), func(ctx context.Context, s *sqlgate.Snapshot) ([]sqlgate.Stmt, error) {
+		err := g.Do(t.Context(), armedAt(g, token(33)), func(ctx context.Context, s *sqlgate.Snapshot) ([]sqlgate.Stmt, error) {
 			r.must(s.QueryRow(ctx, `SELECT count(*) FROM invoice`).Scan(new(int)))
 			return []sqlgate.Stmt{sqlgate.Exec(undoPayment)}, r.run(token(33 + uint64(i)).String())
 		})

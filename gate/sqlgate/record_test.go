@@ -22,7 +22,7 @@ func TestTriggerCannotChangeTheRecord(t *testing.T) {
 		if _, err := s.resource.db.Exec(fmt.Sprintf(`CREATE TABLE t%[1]d (v); CREATE TRIGGER t%[1]d AFTER INSERT ON t%[1]d BEGIN %[2]s; END`, i, change)); err != nil {
 			t.Fatal(err)
 		}
-		err := s.gate.Do(t.Context(), token(5), func(context.Context, *snap) (stmts, error) {
+		err := s.gate.Do(t.Context(), armedAt(s.gate, token(5)), func(context.Context, *snap) (stmts, error) {
 			return stmts{insert(token(5), "refused"), sqlgate.Exec(fmt.Sprintf(`INSERT INTO t%d VALUES (1)`, i))}, nil
 		})
 		if !errors.Is(err, sqlgate.ErrStatement) {

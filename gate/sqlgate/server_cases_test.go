@@ -61,7 +61,7 @@ func silentClientIsEnded(t *testing.T, s serverShop) {
 		if err := change(ctx, tx); err != nil {
 			return err
 		}
-		if err := b.Do(ctx, token(34), nil, change); err != nil { // while this one is silent
+		if err := b.Do(ctx, armedAt(b, token(34)), nil, change); err != nil { // while this one is silent
 			return err
 		}
 		return put(ctx, tx, 33, "late")
@@ -123,7 +123,7 @@ func crowdOfSharers(ctx context.Context, t *testing.T, s serverShop, statement s
 			first := sync.OnceFunc(writing.Done)
 			defer first()
 			for errs[i] == nil {
-				errs[i] = g.Do(ctx, shared, nil, func(ctx context.Context, tx anyTx) error {
+				errs[i] = g.Do(ctx, armedAt(g, shared), nil, func(ctx context.Context, tx anyTx) error {
 					_, err := tx.ExecContext(ctx, statement)
 					return err
 				})
@@ -295,7 +295,7 @@ func functionFails(t *testing.T, s serverShop) {
 	mine, theirs := errors.New("mine"), &fence.StaleError{Gate: "another", Offered: token(1), Seen: token(2)}
 	for range 3 {
 		for _, want := range []error{mine, theirs} {
-			err := s.gate.Do(t.Context(), token(5), nil, func(ctx context.Context, tx anyTx) error {
+			err := s.gate.Do(t.Context(), armedAt(s.gate, token(5)), nil, func(ctx context.Context, tx anyTx) error {
 				return errors.Join(put(ctx, tx, 5, "must not land"), want)
 			})
 			if !errors.Is(err, want) {

@@ -148,7 +148,7 @@ func (s serverShop) another(db *sql.DB) anyGate {
 }
 
 func (s serverShop) write(n uint64, value string) error {
-	return s.gate.Write(s.Context(), fencetest.Write{Token: token(n), Value: value})
+	return s.gate.Write(s.Context(), fencetest.Write{Token: armedAt(s.gate, token(n)), Value: value})
 }
 
 // held starts a write of n that pauses in the server between the last check and
@@ -159,7 +159,7 @@ func (s serverShop) held(n uint64) (resume func() error) {
 	release := sync.OnceFunc(func() { close(released) })
 	s.Cleanup(release)
 	go func() {
-		done <- s.gate.Write(context.WithoutCancel(s.Context()), fencetest.Write{Token: token(n), Value: fmt.Sprint("held ", n), Final: func() {
+		done <- s.gate.Write(context.WithoutCancel(s.Context()), fencetest.Write{Token: armedAt(s.gate, token(n)), Value: fmt.Sprint("held ", n), Final: func() {
 			close(paused)
 			<-released
 		}})

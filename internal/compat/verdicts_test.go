@@ -24,8 +24,8 @@ var (
 	verdictSteps = flag.Int("verdict-steps", 1000, "its number of armings and transactions")
 )
 
-// What a transaction's fencing has left in its session, without the transaction's own ID.
-const fencedState = `SELECT (SELECT array_agg(regexp_replace(coalesce(current_setting(name, true), ''),
+// What a transaction's fencing has left in its session, without the transaction's own ID and the schema.
+const fencedState = `SELECT (SELECT array_agg(regexp_replace(replace(coalesce(current_setting(name, true), ''), ' "holdfast".', ''),
 	'(^| )' || coalesce(pg_current_xact_id_if_assigned()::text, 'none') || '(/\S+)?( |$)', ' own '))
 	FROM unnest('{holdfast.fenced,holdfast.token,holdfast.admitted,holdfast.deferred,client_min_messages,idle_in_transaction_session_timeout}'::text[]) AS name),
 	ARRAY(SELECT (classid, objid, mode) FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid() ORDER BY 1)`
@@ -36,13 +36,13 @@ const storedState = `SELECT ARRAY(SELECT (lock, domain, slot, number, token) FRO
 // The gate has short paths for usual tokens, which must decide as its general ones do.
 func TestSameVerdictsAsTheLastRelease(t *testing.T) {
 	c := &gateComparison{t: t, random: rand.New(rand.NewPCG(*verdictSeed, 0)), numbers: map[string]uint64{}, seen: map[string]int{}}
-	c.writes = maps.Clone(guardedWrites)
-	for _, lock := range []string{"a b", "a%20b", "é@.x0.", "large"} {
+	c.writes = map[string]string{}
+	for _, lock := range []string{"invoices", "a b", "a%20b", "é@.x0.", "large"} {
 		c.writes[lock] = guardedWrites["invoices"]
 	}
 	c.numbers["large"] = math.MaxInt64 - 30
 	for i, binary := range []string{lastRelease().binary(t), testbin.Holdfast(t)} {
-		dsn := newShop(t, binary, guardFlags).dsn
+		dsn := newShop(t, binary, map[string][]string{"invoices": guardFlags["invoices"]}).dsn // its templates accept unarmed tokens
 		for _, side := range []*connPair{&c.holder, &c.rival} {
 			side[i] = must(pgconn.Connect(t.Context(), dsn))(t)
 			defer side[i].Close(t.Context())

@@ -20,7 +20,7 @@ var refusals = []string{
 	"ZHF03", // a newer token is being armed
 	"ZHF12", // the gate has moved
 	"ZHF15", // the token is stale
-	"ZHF19", // its mark was pruned, and arming would say that it is stale
+	"ZHF19", // a snapshot hides the floor that has replaced its mark
 }
 
 // A checker watches one order.

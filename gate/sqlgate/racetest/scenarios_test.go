@@ -41,26 +41,24 @@ func families(prune script) []family {
 	writers := slices.Concat(blocks, []script{join})
 	lateWriter := arm(oldest).then(carry)
 	arms := []script{arm(newer), arm(newer).at(repeatableRead)}
-	raises := []script{raise(newer), raise(newer).at(repeatableRead)}
 	moves := []script{move, move.at(repeatableRead)}
 	few := []script{carry, carry.at(repeatableRead), join}
 
 	return []family{
 		{plain, oldest, slices.Concat(writers, []script{enter}), slices.Concat(arms, moves)},
 		{guarded, oldest, writers, arms[:1]},
-		{template, oldest, writers, slices.Concat(arms[:1], raises, moves[:1])},
+		{template, oldest, writers, slices.Concat(arms[:1], moves[:1])},
 
 		// The lock has no mark yet, so there is no row to lock.
 		{plain, 0, []script{lateWriter}, arms},
-		{template, 0, slices.Concat(blocks, []script{lateWriter}), slices.Concat(arms[:1], raises)},
+		{template, 0, []script{lateWriter}, arms[:1]},
 
 		// Two successors.
 		{plain, 0, arms, []script{arm(newest)}},
 		{plain, oldest, arms, []script{arm(newest), arm(newest).then(prune), move}},
-		{template, oldest, slices.Concat(arms, raises), []script{arm(newest), raise(newest), move}},
 
 		// Pruning removes the mark that would have refused the writer.
-		{template, 0, few[:2], []script{arm(newer).then(prune)}},
+		{template, 0, []script{lateWriter}, []script{arm(newer).then(prune)}},
 		{template, oldest, few, []script{arm(newer).then(prune), prune.then(arm(newest))}},
 		{template, newer, []script{carry, carry.at(repeatableRead), lateWriter}, []script{prune}},
 	}

@@ -12,7 +12,7 @@ import (
 const (
 	plain    = "plain"    // it has no guard
 	guarded  = "guarded"  // by one lock
-	template = "template" // by a lock for each row, which needs no arming
+	template = "template" // by a lock for each row
 )
 
 // The grants of a lock. The oldest is the only one that writes rows.
@@ -126,11 +126,6 @@ var (
 
 func arm(grant int) script {
 	return newScript("arm", grant, step{sql: "CALL holdfast_arm({token}, '0')", marks: grant, supersedes: grant > oldest})
-}
-
-// raise arms a lock from a template with the commit of a transaction.
-func raise(grant int) script {
-	return newScript("raise", grant, step{sql: carrying}, step{sql: "COMMIT", marks: grant, supersedes: true})
 }
 
 // move gives the lock to another domain, which supersedes every token of this one.

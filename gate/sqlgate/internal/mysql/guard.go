@@ -121,6 +121,13 @@ func (g Guard) triggers() (s Script, bodies map[string]string) {
 	return s, bodies
 }
 
+// checkEngine returns statements that fail if the table cannot roll back.
+func (g Guard) checkEngine() Script {
+	s := read("transactional")
+	s[0] = strings.ReplaceAll(s[0], "{{table}}", fmt.Sprintf("CONVERT(x'%x' USING utf8mb4)", g.table))
+	return s
+}
+
 // checkColumns returns statements that fail unless the template's columns can be part of a lock's name.
 func (g Guard) checkColumns() (s Script) {
 	for _, column := range g.columns {
@@ -140,7 +147,7 @@ func (g Guard) SQL() (string, error) {
 	if g.texts == nil {
 		return withSettings(changes).String(), nil
 	}
-	return slices.Concat(InstallScript(), withSettings(g.checkColumns(), changes)).String(), nil
+	return slices.Concat(g.checkEngine(), InstallScript(), withSettings(g.checkColumns(), changes)).String(), nil
 }
 
 // Apply changes the table's guard. It leaves out the steps that are already done, because
@@ -154,6 +161,9 @@ func (g Guard) Apply(ctx context.Context, db *sql.DB) error {
 			return err
 		}
 		if g.texts != nil {
+			if err := g.checkEngine().run(ctx, conn); err != nil {
+				return err
+			}
 			if err := g.prepareGate(ctx, conn); err != nil {
 				return err
 			}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"holdfast/gate/sqlgate/internal/core"
 )
@@ -35,20 +36,23 @@ const statusSQL = `SELECT CASE WHEN ` + serverStart + ` = $2::text
 
 // barrierSQL commits a WAL record that blocks nobody (a key-share lock), and so
 // waits until the synchronous standbys have every earlier commit.
-const barrierSQL = `SELECT ` + serverStart + `, pg_current_wal_flush_lsn()::text, ` + durably + `
+const barrierSQL = `SELECT ` + serverStart + `, pg_current_wal_flush_lsn()::text,
+	concat(` + durably + `, set_config('client_min_messages', 'warning', true))
 FROM @.holdfast_gate WHERE lock = $1 FOR KEY SHARE`
 
 // replicatedSQL checks that enough standbys have reached a WAL position, since the
 // barrier's wait can be cancelled too. A role without pg_read_all_stats sees only
-// that they are connected.
+// that they are connected, which the second column tells.
 const replicatedSQL = `SELECT ` + serverStart + ` = $1::text AND (NOT ` + hasSyncStandby + `
-	OR count(*) >= coalesce(substring(current_setting('synchronous_standby_names') FROM '^[^("]*?([0-9]+) *[(]')::int, 1))
+	OR count(*) >= coalesce(substring(current_setting('synchronous_standby_names') FROM '^[^("]*?([0-9]+) *[(]')::int, 1)),
+	count(state) < count(*)
 FROM pg_stat_replication WHERE state IS NULL
 	OR sync_priority > 0 AND CASE current_setting('synchronous_commit') WHEN 'remote_write' THEN write_lsn ELSE flush_lsn END >= $2::text::pg_lsn`
 
 var (
 	errServerChanged = errors.New("the server crashed, restarted or failed over")
 	errNotReplicated = errors.New("committed on the primary, but the synchronous standbys have not confirmed it")
+	errCancelled     = errors.New("the wait was cancelled")
 	errInProgress    = errors.New("the commit is still in progress")
 )
 
@@ -125,6 +129,9 @@ func (g *Gate) status(ctx context.Context, tx pgTransaction) (committed bool, er
 	return committed, err
 }
 
+// promptBarrier is the time within which healthy standbys confirm a commit, even from another region.
+const promptBarrier = 500 * time.Millisecond
+
 // awaitStandbys returns nil once the synchronous standbys have all that server
 // has committed. An empty server means the one that query reaches.
 func (g *Gate) awaitStandbys(ctx context.Context, query RowQuery, server string) error {
@@ -132,17 +139,25 @@ func (g *Gate) awaitStandbys(ctx context.Context, query RowQuery, server string)
 	defer cancel()
 	err := core.Retry(ctx, worthAskingAgain, false, func() error {
 		var reached, position, ignored string
-		if err := query(ctx, g.sql.barrier, []any{g.name}, &reached, &position, &ignored); err != nil {
+		var notices noticeWatch
+		began := time.Now()
+		watched := context.WithValue(ctx, noticeKey{}, &notices)
+		if err := query(watched, g.sql.barrier, []any{g.name}, &reached, &position, &ignored); err != nil {
 			return err
 		}
+		// If the driver hides the warning, only a prompt barrier counts, because it is a long wait that gets cancelled.
+		isDoubtful := notices.sawNotice || (!notices.isWatched && time.Since(began) > promptBarrier)
 		if server != "" && reached != server {
 			return errServerChanged
 		}
-		var replicated bool
-		if err := query(ctx, replicatedSQL, []any{reached, position}, &replicated); err != nil || replicated {
+		var replicated, isHidden bool
+		if err := query(ctx, replicatedSQL, []any{reached, position}, &replicated, &isHidden); err != nil {
 			return err
 		}
-		return errors.New("the wait was cancelled")
+		if !replicated || (isHidden && isDoubtful) {
+			return errCancelled
+		}
+		return nil
 	})
 	if err != nil {
 		return fmt.Errorf("%w: %w", errNotReplicated, err)
@@ -152,6 +167,9 @@ func (g *Gate) awaitStandbys(ctx context.Context, query RowQuery, server string)
 
 func rowQuery(q core.Queryer) RowQuery {
 	return func(ctx context.Context, text string, args []any, dest ...any) error {
+		if ctx.Value(noticeKey{}) != nil {
+			return queryWithNotices(ctx, q, text, args, dest)
+		}
 		return q.QueryRowContext(ctx, text, args...).Scan(dest...)
 	}
 }

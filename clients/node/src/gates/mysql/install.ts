@@ -1,7 +1,7 @@
 import { InvalidError, messageOf } from "../../errors.js";
 import type { MySQLConnection } from "./connections.js";
 import { needsPrivilege, signalOf } from "./driver-errors.js";
-import { type Send, currentDatabase, finds, hasGate, quote, suffix } from "./location.js";
+import { type Send, currentDatabase, finds, hasGate, queryText, quote, suffix } from "./location.js";
 import { refuseTwoGates } from "./safety.js";
 
 /** The text of sql/mysql.sql, which the build inserts. */
@@ -12,9 +12,15 @@ export async function install(connection: MySQLConnection): Promise<void> {
   const send: Send = (sql) => connection.query(sql);
   await refuseTwoGates(send);
   const current = await currentDatabase(send);
-  const isApart = current !== "" && !(await hasGate(send, current)) && (await finds(send, `USE ${quote(current + suffix)}`));
+  const isApart = current !== "" && !(await hasGate(send, current)) && !(await hasProcedures(send)) && (await finds(send, `USE ${quote(current + suffix)}`));
   await runScript(connection);
   if (isApart) await send(`USE ${quote(current)}`);
+}
+
+/** A fresh migration drops the tables of a gate and leaves its procedures, whose holder may still be running. */
+async function hasProcedures(send: Send): Promise<boolean> {
+  const sql = "SELECT routine_name FROM information_schema.ROUTINES WHERE routine_schema = DATABASE() AND routine_name = 'holdfast_arm'";
+  return (await queryText(send, sql)) !== "";
 }
 
 /** Runs the install script, whose statements need one connection. It leaves a newer release's gate as it is. */

@@ -4,6 +4,7 @@ import type { Silence } from "../obstacle.js";
 import type { PoolState } from "../sql/pool-wait.js";
 import { fullPool } from "../sql/waits.js";
 import type { Query } from "./database.js";
+import { isUnreplicatedNotice } from "./driver-errors.js";
 
 /** The part of a `pg.Pool` that the gate observes. */
 export interface ObservedPool {
@@ -24,6 +25,7 @@ const receivers = new Map<string, ObservedClient | undefined>();
 /** The number of the latest checkout of each client and pool, counted over all pools. */
 const checkoutNumbers = new WeakMap<object, number>();
 let checkouts = 0;
+let unreplicatedNotices = 0;
 const silentPools = new WeakSet<ObservedPool>();
 
 /**
@@ -34,7 +36,15 @@ export function observeClient(client: Pick<ObservedClient, "on">): void {
   if (observed.has(client)) return;
   observed.add(client);
   client.on("error", () => {});
-  client.on("notice", (notice) => noteReceiver(client, notice));
+  client.on("notice", (notice) => {
+    noteReceiver(client, notice);
+    if (isUnreplicatedNotice(notice)) unreplicatedNotices++;
+  });
+}
+
+/** Counts the commits of all observed clients that have stopped waiting for their standbys. */
+export function cancelledWaits(): number {
+  return unreplicatedNotices;
 }
 
 /** Records the client that received a notice, if {@link clientBehind} sent it. */

@@ -7,7 +7,7 @@ CREATE UNLOGGED TABLE IF NOT EXISTS "holdfast".holdfast_join_session (
 	domain text NOT NULL,
 	slot bigint NOT NULL,
 	number bigint NOT NULL,
-	pid int NOT NULL,
+	pid int NOT NULL, -- or 0: the connection has left, and may have prepared a transaction
 	started timestamptz NOT NULL, -- process IDs are reused
 	login oid NOT NULL,
 	joined_at timestamptz NOT NULL,
@@ -36,7 +36,8 @@ $body$;
 
 -- The token of a lock that this connection has joined, or null. Guards need no check at the commit then,
 -- because the mark cannot rise while the connection lives. A restored dump may have rows of older tokens.
-CREATE OR REPLACE FUNCTION "holdfast".holdfast_join_token(its_lock text) RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_join_token(its_lock text) RETURNS text
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $body$
 DECLARE
 	joined record;
 BEGIN
@@ -49,7 +50,7 @@ END
 $body$;
 
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_join_register(offered text, login_pid bigint) RETURNS void
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $body$
 DECLARE
 	part record := "holdfast".holdfast_guard_parse(offered);
 BEGIN
@@ -91,15 +92,23 @@ $body$;
 
 -- Undoes holdfast_join. After it has returned, no successor ends this connection.
 CREATE OR REPLACE PROCEDURE "holdfast".holdfast_leave(token text) LANGUAGE plpgsql AS $body$
+DECLARE
+	departed record;
 BEGIN
 	COMMIT;
 	SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE;
 	SET LOCAL synchronous_commit = off;
 	SET LOCAL search_path = pg_catalog, pg_temp;
 	DELETE FROM "holdfast".holdfast_join_session AS j USING "holdfast".holdfast_guard_parse(token) AS t, "holdfast".holdfast_join_activity(pg_backend_pid()) AS a
-	WHERE (j.lock, j.pid, j.started, j.domain, j.slot, j.number) = (t.lock, pg_backend_pid(), a.started, t.domain, t.slot, t.number);
+	WHERE (j.lock, j.pid, j.started, j.domain, j.slot, j.number) = (t.lock, pg_backend_pid(), a.started, t.domain, t.slot, t.number)
+	RETURNING j.* INTO departed;
 	IF NOT FOUND THEN
 		RAISE EXCEPTION 'holdfast: this connection has not joined the token: if the driver has reconnected, its statements since then were not fenced' USING ERRCODE = 'ZHF31';
+	END IF;
+	-- A transaction that this connection has prepared can still commit, so a successor must wait for it.
+	IF EXISTS (SELECT FROM pg_prepared_xact() AS p WHERE p.prepared >= departed.joined_at) THEN
+		INSERT INTO "holdfast".holdfast_join_session
+		VALUES (departed.lock, departed.domain, departed.slot, departed.number, 0, departed.joined_at, departed.login, departed.joined_at) ON CONFLICT DO NOTHING;
 	END IF;
 	COMMIT;
 END
