@@ -52,6 +52,7 @@ func Example() {
 			return []sqlgate.Stmt{sqlgate.Exec(`INSERT INTO invoice (id, total) VALUES (?, ?)`, id, total)}, nil
 		})
 	}
+	fmt.Println("33 arms:", gate.Arm(ctx, older))
 	fmt.Println("33 writes:", addInvoice(older, 100))
 	fmt.Println("34 arms:", gate.Arm(ctx, newer))
 	err = addInvoice(older, 200)
@@ -61,6 +62,7 @@ func Example() {
 	}
 	fmt.Println("34 writes:", addInvoice(newer, 300))
 	// Output:
+	// 33 arms: <nil>
 	// 33 writes: <nil>
 	// 34 arms: <nil>
 	// 33 writes late: offered 33 seen 34

@@ -101,9 +101,6 @@ type plainSQL struct {
 }
 
 func (g plainSQL) Arm(ctx context.Context, t fence.Token) error {
-	if g.first != "" { // a row is armed by writing it
-		return g.carrying(ctx, t, g.first)
-	}
 	_, err := g.db.ExecContext(ctx, fmt.Sprintf(`CALL %s.holdfast_arm('%s')`, g.schema, t))
 	return refusal(t, err)
 }

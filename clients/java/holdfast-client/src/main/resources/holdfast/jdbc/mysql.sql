@@ -252,8 +252,7 @@ BEGIN
   ELSEIF LEFT(kind, 1) = 's' THEN SIGNAL SQLSTATE 'ZHF17' SET MESSAGE_TEXT = 'ZHF17: the token is shared: acquire the lock exclusively';
   ELSEIF LEFT(kind, 1) = 'r' AND writing THEN SIGNAL SQLSTATE 'ZHF18' SET MESSAGE_TEXT = 'ZHF18: a revocation token cannot write';
   ELSEIF n > seen AND RIGHT(kind, 1) = 'e' THEN SIGNAL SQLSTATE 'ZHF21' SET MESSAGE_TEXT = 'ZHF21: an expired token cannot raise the mark';
-  ELSEIF n > seen AND writing THEN
-    SIGNAL SQLSTATE 'ZHF19' SET MESSAGE_TEXT = 'ZHF19: the token is not armed: call holdfast_arm when you acquire the lock, and read only after that';
+  ELSEIF n > seen AND writing THEN SIGNAL SQLSTATE 'ZHF19' SET MESSAGE_TEXT = 'ZHF19: the token is not armed';
   END IF;
 END//
 
