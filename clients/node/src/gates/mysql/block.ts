@@ -54,6 +54,14 @@ export class MySQLBlock<Connection extends MySQLConnection> extends JoinedBlock<
     return isDisconnect(error) && !(await this.#checkout.succeeds("DO 0"));
   }
 
+  protected announce(late: Cancellation): Promise<void> {
+    return this.#connections.use(late, async (checkout) => {
+      await checkout.begin(this.lock);
+      await this.calls.announce(checkout.send);
+      await checkout.finish("COMMIT");
+    });
+  }
+
   protected probe(late: Cancellation): Promise<void> {
     return this.#connections.use(late, async (checkout) => {
       await this.calls.requireUnwritten(checkout.send);

@@ -11,10 +11,15 @@ import { explainCall, isConflict, isDisconnect, signalOf } from "./driver-errors
 import type { Locations, Send } from "./location.js";
 import type { Safety } from "./safety.js";
 
-/** Calls a procedure with a token. Both are in hexadecimal, which no character set, SQL mode or placeholder syntax changes. */
+/** Returns a literal that no character set, SQL mode or placeholder syntax changes. */
+function hex(text: string): string {
+  return `x'${Buffer.from(text).toString("hex")}'`;
+}
+
+/** Calls a procedure with a token. */
 async function call(send: Send, procedure: string, text: string, ...more: string[]): Promise<void> {
   const { token, lock } = tokenOf(text);
-  const values = [lock, token].map((value) => `x'${Buffer.from(value).toString("hex")}'`);
+  const values = [lock, token].map(hex);
   try {
     await send(`CALL ${procedure}(${[...values, ...more].join(", ")})`);
   } catch (cause) {
@@ -115,6 +120,16 @@ export class BlockCalls {
   /** The statement that leaves the tokens of a failed block. It does nothing on another connection. */
   get release(): string {
     return `CALL ${this.#prefix}holdfast_release(${this.#id})`;
+  }
+
+  /** Makes every lower token stale. It needs a transaction of its own. */
+  async announce(send: Send): Promise<void> {
+    for (const text of this.tokens) {
+      const { token, lock } = tokenOf(text);
+      const [number, domain] = token.split(/[@.]/);
+      await send(`INSERT INTO ${this.#prefix}holdfast_gate_intent VALUES (${hex(lock)}, ${hex(domain!)}, 0, ${number}, ${hex(token)})
+        ON DUPLICATE KEY UPDATE token = IF(VALUES(number) > number, VALUES(token), token), number = GREATEST(number, VALUES(number))`);
+    }
   }
 
   /** Fails with ZHF04 if the failed block may have committed in part. No transaction may be open. */

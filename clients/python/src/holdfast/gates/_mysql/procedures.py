@@ -37,6 +37,10 @@ _OUTCOME = "holdfast_outcome(UNHEX($1), $2, $3)"
 # These two never end a transaction, so they can run inside that of a test.
 _RAISE = "holdfast_raise(UNHEX($1), $2)"
 _JUDGE = "holdfast_judge(UNHEX($1), $2, TRUE, @holdfast_number, @holdfast_domain)"
+# The placeholder is the prefix of the gate's database.
+_ANNOUNCE = """INSERT INTO {}holdfast_gate_intent VALUES (UNHEX($1), $2, 0, $3, $4)
+    ON DUPLICATE KEY UPDATE token = IF(VALUES(number) > number, VALUES(token), token),
+        number = GREATEST(number, VALUES(number))"""
 # ProxySQL and RDS Proxy keep one session for a client that they see calling GET_LOCK.
 _PIN = "SELECT GET_LOCK(CONCAT('holdfast pin ', CONNECTION_ID()), 0)"
 
@@ -198,6 +202,15 @@ class Procedures:
                 finally:
                     await adapter.query("ROLLBACK")
         return True
+
+    async def announce(self, adapter: Adapter, tokens: Tokens) -> None:
+        """Make every lower token stale. No transaction may be open."""
+        sql = _ANNOUNCE.format(f"{quote(self.schema)}." if self.schema else "")
+        async with adapter.autocommit():
+            await adapter.query("ROLLBACK")  # a refusal leaves a read-only transaction
+            for token in tokens:
+                lock, number = token.lock.encode().hex(), str(token.number)
+                await adapter.query(sql, lock, token.domain, number, token.text)
 
     async def _call_first(self, adapter: Adapter, sql: str, token: Token) -> None:
         await self.with_gate(adapter, lambda gate: gate._call(adapter, sql, token))

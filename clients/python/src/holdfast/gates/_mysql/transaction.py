@@ -115,6 +115,12 @@ class Transaction(Block):
         return OutcomeUnknown(f"the commit may have taken effect: {detail}")
 
     async def _explain(self, failure: BaseException) -> BaseException:
+        refusal = self._carry_failure or failure
+        is_unarmed = isinstance(refusal, Refused) and refusal.kind == "unarmed"
+        if is_unarmed and not self._adapter.in_test:
+            # The token still proves that the grants of lower ones have ended.
+            announce = functools.partial(self._procedures.announce, tokens=self._tokens)
+            await self._ask(announce)
         refused = isinstance(failure, Refused) and (self._id or _is_aborted(failure))
         conflict = errors.number(failure) in errors.CONFLICTS
         if self._adapter.in_test or not (refused or conflict):
