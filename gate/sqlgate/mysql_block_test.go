@@ -86,7 +86,7 @@ func TestMySQLCarry(t *testing.T) {
 		prices := s.open("prices")
 		s.must(prices.Arm(s.Context(), tokenOf("prices", 5)))
 		both := func(first string, n uint64, then func()) error {
-			return s.gate.Do(s.Context(), token(1), nil, func(ctx context.Context, tx *sql.Tx) error {
+			return s.gate.Do(s.Context(), armedAt(s.gate, token(1)), nil, func(ctx context.Context, tx *sql.Tx) error {
 				s.must(execAll(ctx, tx, first, ledgerInsert(1, "both")))
 				_ = prices.Carry(ctx, tx, tokenOf("prices", n)) // Do must not depend on this
 				then()
@@ -96,7 +96,6 @@ func TestMySQLCarry(t *testing.T) {
 		nothing := func() {}
 		s.must(both(`DO 0`, 5, nothing))
 		s.wantError("a stale token", both(`DO 0`, 4, nothing), fence.ErrRefused)
-		s.wantError("an unarmed token", both(`DO 0`, 6, nothing), sqlgate.ErrTransaction)
 		s.wantError("an ended transaction", both(`ROLLBACK`, 5, nothing), sqlgate.ErrTransaction)
 		s.wantError("a takeover", both(`DO 0`, 5, func() { s.must(s.do(prices, 6)) }), fence.ErrRefused)
 		tx, err := s.app.Begin()
@@ -110,6 +109,7 @@ func TestMySQLCarry(t *testing.T) {
 // However a block ends, the pool's next user has autocommit on and commits none of its writes.
 func TestMySQLFailedBlocks(t *testing.T) {
 	onBoth(t, func(s *mysqlShop) {
+		s.must(s.gate.Arm(s.Context(), token(1)))
 		s.app.SetMaxOpenConns(1)
 		own := errors.New("own")
 		for _, c := range []struct {

@@ -162,10 +162,6 @@ func TestPostgresCancelledReplicationWait(t *testing.T) {
 		return <-done
 	}
 
-	// The standby stays connected, and the role cannot see that it confirms nothing.
-	s.exec(`ALTER SYSTEM SET synchronous_standby_names = 'another'`)
-	s.exec(`SELECT pg_reload_conf()`)
-	s.await(`SELECT sync_state = 'async' FROM pg_stat_replication`)
 	asApp := strings.Replace(s.dsn, "postgres@", "app@", 1)
 	native, err := pgxgate.New(t.Context(), newPool(t, asApp), s.config())
 	s.must(err)
@@ -173,6 +169,10 @@ func TestPostgresCancelledReplicationWait(t *testing.T) {
 	standard := s.another(openPG(t, asApp))
 	native.Postgres.SetBound(2 * time.Second)
 	standard.SetBound(2 * time.Second)
+	// The standby stays connected, and the role cannot see that it confirms nothing.
+	s.exec(`ALTER SYSTEM SET synchronous_standby_names = 'another'`)
+	s.exec(`SELECT pg_reload_conf()`)
+	s.await(`SELECT sync_state = 'async' FROM pg_stat_replication`)
 	for client, g := range map[string]pgGate{"pgx": {native: native}, "database/sql": {Postgres: standard}} {
 		write := func() error { return g.Write(t.Context(), fencetest.Write{Token: token(33), Value: "local"}) }
 		s.wantError(client+" without pg_read_all_stats", cancelling(write), sqlgate.ErrOutcomeUnknown)

@@ -69,10 +69,11 @@ var sqlStatements = map[string]func(context.Context, *sql.Tx) error{
 
 // bothPgxGates returns blocks that call first, ignore its error, and then try each way to write.
 func bothPgxGates(s *pgShop, native *pgxgate.Gate, first func(context.Context, execFunc)) map[string]func() error {
+	s.must(s.gate.Arm(s.Context(), token(5)))
 	blocks := map[string]func() error{}
 	for name, write := range sqlStatements {
 		blocks["database/sql, "+name] = func() error {
-			return s.gate.Do(s.Context(), armedAt(s.gate, token(5)), nil, func(ctx context.Context, tx *sql.Tx) error {
+			return s.gate.Do(s.Context(), token(5), nil, func(ctx context.Context, tx *sql.Tx) error {
 				first(ctx, func(ctx context.Context, text string, args ...any) error {
 					_, err := tx.ExecContext(ctx, text, args...)
 					return err
@@ -83,7 +84,7 @@ func bothPgxGates(s *pgShop, native *pgxgate.Gate, first func(context.Context, e
 	}
 	for name, write := range pgxStatements(token(5).String()) {
 		blocks["pgx, "+name] = func() error {
-			return native.Do(s.Context(), armedAt(native, token(5)), pgx.TxOptions{}, func(ctx context.Context, tx *pgxgate.Tx) error {
+			return native.Do(s.Context(), token(5), pgx.TxOptions{}, func(ctx context.Context, tx *pgxgate.Tx) error {
 				first(ctx, func(ctx context.Context, text string, args ...any) error {
 					_, err := tx.Exec(ctx, text, args...)
 					return err

@@ -249,6 +249,7 @@ func TestPostgresCommitIsLimited(t *testing.T) {
 	if _, err := conn.ExecContext(t.Context(), `SELECT pg_advisory_lock($1)`, hold); err != nil {
 		t.Fatal(err)
 	}
+	s.must(s.gate.Arm(t.Context(), token(5)))
 	s.gate.SetBound(2 * time.Second)
 	native.SetBound(2 * time.Second)
 	for name, g := range map[string]pgGate{"database/sql": {Postgres: s.gate, resource: s.pgResource}, "pgx": {Postgres: native.Postgres, resource: s.pgResource, native: native}} {

@@ -211,8 +211,8 @@ func TestStoppedInTheFinalStep(t *testing.T) {
 			if !errors.As(err, &undrained) || !strings.Contains(undrained.By, "token 33") {
 				t.Fatalf("Arm got %v; want *fence.UndrainedError that names token 33", err)
 			}
-			if err := s.write(token(34), "must not land"); !errors.Is(err, fence.ErrUndrained) {
-				t.Fatalf("Write got %v; want ErrUndrained", err)
+			if err := s.write(token(34), "must not land"); fence.KindOf(err) != fence.KindUnarmed {
+				t.Fatalf("Write got %v; want unarmed", err)
 			}
 			a.Resume()
 			a.Line("done")
