@@ -45,7 +45,7 @@ var mysqlCases = []mysqlCase{
 		steps: []step{guarded("a"), plain("b")}, want: committed("a b"),
 	},
 	{
-		name: "not armed", prepare: (*mysqlTrial).acquireOnly, steps: []step{plain("a")},
+		name: "not armed", prepare: (*mysqlTrial).acquireOnly, steps: []step{plain("a")}, afterwards: (*mysqlTrial).wantAnnounced,
 		want: fails("arm", "unarmed", "usage"), wantIfArming: &outcome{rows: "a"},
 	},
 	{name: "application error", steps: []step{plain("a"), fail}, want: fails("", "application")},

@@ -26,6 +26,18 @@ func (t *mysqlTrial) armDirectly(token fence.Token) {
 func (t *mysqlTrial) acquireOnly() { t.acquire(t.lock) }
 func (t *mysqlTrial) supersede()   { t.armDirectly(t.successorToken(t.lock)) }
 
+// wantAnnounced checks that a refused token has made the lower ones stale. Spring begins the transaction itself.
+func (t *mysqlTrial) wantAnnounced() {
+	if t.row.runsRefusedBlock {
+		return
+	}
+	var announced int
+	query := "SELECT COUNT(*) FROM " + t.db.gatePrefix + "holdfast_gate_intent WHERE token = ?"
+	if err := t.db.admin.QueryRow(query, t.tokens[t.lock].String()).Scan(&announced); err != nil || announced != 1 {
+		t.Errorf("the unarmed token has %d intents: %v", announced, err)
+	}
+}
+
 func (t *mysqlTrial) supersedeSecond() { t.armDirectly(t.successorToken(t.row.secondLock)) }
 
 func (t *mysqlTrial) armWithoutRunner() {

@@ -79,6 +79,20 @@ public final class MySqlSession {
     send(connection, "CALL " + procedure + "(?, ?, " + id + ")", grant);
   }
 
+  /** Makes every token below the grant's stale. The prefix names the gate's database. */
+  public static void announce(Connection connection, String prefix, Grant grant)
+      throws SQLException {
+    String[] fields = grant.token().split("[@.]", 3); // the number, the domain and the rest
+    String sql =
+        """
+        INSERT INTO %sholdfast_gate_intent (lock_name, token, slot, number, domain)
+        VALUES (?, ?, 0, %s, '%s')
+        ON DUPLICATE KEY UPDATE token = IF(VALUES(number) > number, VALUES(token), token),
+          number = GREATEST(number, VALUES(number))"""
+            .formatted(prefix, fields[0], fields[1]);
+    send(connection, sql, grant);
+  }
+
   private static void send(Connection connection, String sql, Grant grant) throws SQLException {
     try (PreparedStatement call = connection.prepareStatement(sql)) {
       call.setBytes(1, grant.name().getBytes(UTF_8)); // whatever the connection's character set

@@ -128,6 +128,11 @@ public final class MySqlGate extends JdbcGate {
   }
 
   @Override
+  void announce(Connection connection, Grant grant) throws SQLException {
+    MySqlSession.announce(connection, MySqlGateLocation.prefix(connection), grant);
+  }
+
+  @Override
   HoldfastException armingFailure(SQLException error) {
     String summary = SqlErrors.summary(error);
     if (SqlErrors.has(error, UNDRAINED)) {

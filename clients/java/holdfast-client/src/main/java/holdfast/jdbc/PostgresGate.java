@@ -100,14 +100,8 @@ public final class PostgresGate extends JdbcGate implements Gate {
   }
 
   @Override
-  void announce(Held held, RefusedException refusal) {
-    try (BorrowedConnection borrowed = borrowForStatements()) {
-      for (Grant grant : grantsOf(held)) {
-        sql.announce(borrowed.connection(), grant.token());
-      }
-    } catch (SQLException | HoldfastException e) {
-      refusal.addSuppressed(e); // the token has written nothing, so safety does not depend on this
-    }
+  void announce(Connection connection, Grant grant) throws SQLException {
+    sql.announce(connection, grant.token());
   }
 
   @Override
