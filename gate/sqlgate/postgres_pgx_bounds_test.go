@@ -69,7 +69,7 @@ var sqlStatements = map[string]func(context.Context, *sql.Tx) error{
 
 // bothPgxGates returns blocks that call first, ignore its error, and then try each way to write.
 func bothPgxGates(s *pgShop, native *pgxgate.Gate, first func(context.Context, execFunc)) map[string]func() error {
-	s.must(s.gate.Arm(s.Context(), token(5)))
+	armedAt(s.gate, token(5)) // unless a newer token is the mark
 	blocks := map[string]func() error{}
 	for name, write := range sqlStatements {
 		blocks["database/sql, "+name] = func() error {
