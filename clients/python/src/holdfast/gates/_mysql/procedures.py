@@ -211,6 +211,7 @@ class Procedures:
             for token in tokens:
                 lock, number = token.lock.encode().hex(), str(token.number)
                 await adapter.query(sql, lock, token.domain, number, token.text)
+            await adapter.query("COMMIT")  # the driver may have autocommit off
 
     async def _call_first(self, adapter: Adapter, sql: str, token: Token) -> None:
         await self.with_gate(adapter, lambda gate: gate._call(adapter, sql, token))
