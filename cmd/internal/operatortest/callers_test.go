@@ -107,6 +107,25 @@ func TestTLSAloneServesNoOtherMachine(t *testing.T) {
 	other.expect(curl+"7433/readyz", 0, " 200$")
 }
 
+// A follower forwarded the stream of a client that could not reach the leader, and the leader served it.
+func TestNoFollowerLetsAnotherMachineIn(t *testing.T) {
+	t.Parallel()
+	server, other := newNetwork(t)
+	server.must(`holdfast cluster init --dir trio n1=127.0.0.1:7501 n2=127.0.0.1:7503 n3=127.0.0.1:7505 --san 192.0.2.1
+		sed -i -e '/^ca:/d' -e '/^operator-cert-name:/d' -e 's/^listen: "127.0.0.1/listen: "0.0.0.0/' trio/n?/holdfast.yaml`)
+	for _, name := range []string{"n1", "n2", "n3"} {
+		server.launch(`"$BINARY" serve --config trio/` + name + "/holdfast.yaml")
+	}
+	const run = `"$BINARY" run job --ca trio/client/ca.pem --wait 2s --server `
+	server.expect(run+"127.0.0.1:7501 -- echo granted", 0, "granted")
+	for _, port := range []string{"7501", "7503", "7505"} {
+		output, _ := other.run(other.in(run + "192.0.2.1:" + port + " -- echo granted"))
+		if strings.Contains(output, "granted\n") || !strings.Contains(output, "neither --ca nor an access policy") {
+			t.Errorf("port %s: %s", port, output)
+		}
+	}
+}
+
 // Every caller on loopback was an operator.
 func TestOnlyRootAndTheServersUserAreLocalOperators(t *testing.T) {
 	t.Parallel()

@@ -32,6 +32,8 @@ type Caller struct {
 	TokenSum [sha256.Size]byte
 	// Login is the token of a caller of the etcd API. It is not sent to the leader.
 	Login string
+	// ForwardedStranger is the result of [Caller.IsStranger] at the follower.
+	ForwardedStranger bool
 	// Forwarded reports that the call came through another member.
 	Forwarded bool
 	// Proxy describes what shows that the call came through a proxy, such as a
@@ -145,7 +147,7 @@ func (a *Authenticator) NeedsPolicy(c Caller) string {
 	switch {
 	case c.NoCertificate:
 		return "a client certificate is required while the cluster has no access policy"
-	case c.anyone && !c.onOwnMachine() && a.tokenName(c.TokenSum) == "":
+	case c.IsStranger() && a.tokenName(c.TokenSum) == "":
 		return OpenToAnyone
 	}
 	return ""

@@ -15,6 +15,11 @@ import (
 // overflowUID stands for every user that a user namespace does not map.
 const overflowUID = "65534"
 
+// IsStranger reports whether the caller has come from another machine, to a port that admits anyone.
+func (c Caller) IsStranger() bool {
+	return c.ForwardedStranger || (c.anyone && !c.onOwnMachine())
+}
+
 // onOwnMachine reports whether the caller uses loopback, or has the address that it called.
 func (c Caller) onOwnMachine() bool {
 	if isLoopback(c.Addr) {

@@ -42,6 +42,7 @@ func (a *API) clientCaller(r *http.Request) auth.Caller {
 func peerCaller(r *http.Request) auth.Caller {
 	v, _ := url.ParseQuery(r.Header.Get(callerHeader)) // malformed parts are left out
 	c := auth.Caller{Addr: cmp.Or(v.Get("addr"), r.RemoteAddr), CertNames: v["cert"], TokenName: v.Get("token"), NoCertificate: v.Has("nocert"), Forwarded: true}
+	c.ForwardedStranger = v.Has("stranger")
 	sum, _ := hex.DecodeString(v.Get("sum"))
 	copy(c.TokenSum[:], sum)
 	return c
@@ -54,6 +55,9 @@ func callerHeaders(c auth.Caller) http.Header {
 	}
 	if c.NoCertificate {
 		v.Set("nocert", "")
+	}
+	if c.IsStranger() {
+		v.Set("stranger", "")
 	}
 	for _, name := range c.CertNames {
 		if size += len("&cert=") + len(name); size <= maxNameBytes {

@@ -3,6 +3,7 @@ package argv
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"unsafe"
 )
@@ -45,13 +46,16 @@ func passwordStart(text string) int {
 	return len(text) - len(strings.TrimPrefix(rest, "//"))
 }
 
+// passwordNames are the ends of the names of parameters that hold a password.
+var passwordNames = []string{"password", "passwd", "pass", "pwd"}
+
 // passwordParameter returns where the value of the first parameter such as password= begins, or -1.
 func passwordParameter(arg string) int {
 	end := 0
 	for part := range strings.SplitAfterSeq(arg, "=") {
 		end += len(part)
 		name := strings.ToLower(strings.TrimRight(part, " \t="))
-		if strings.HasSuffix(name, "password") || strings.HasSuffix(name, "pwd") || strings.HasSuffix(name, "passwd") {
+		if slices.ContainsFunc(passwordNames, func(suffix string) bool { return strings.HasSuffix(name, suffix) }) {
 			return end
 		}
 	}

@@ -8,7 +8,7 @@ import (
 func TestMask(t *testing.T) {
 	for _, arg := range []string{
 		"postgres://app:S@db/shop", "--engine=postgresql+psycopg://app:S@S/:S@db:5432/shop?sslmode=require",
-		"redis://:S@cache", "redis://S@cache", "etcd://root:S@a,b", "zk://u:S@a/p", "mysql=app:S@/S@tcp(db:3306)/shop", "app:S://S@/shop",
+		"redis://:S@cache", "redis://S@cache", "redis://cache/0?pass=S", "etcd://root:S@a,b", "zk://u:S@a/p", "mysql=app:S@/S@tcp(db:3306)/shop", "app:S://S@/shop",
 		"jdbc:postgresql://db/shop?user=app&PAssWORD=S", "host=db password = 'S S' user=app", "postgres=postgres://db/shop?sslpassword=S",
 		"redis+sentinel://a/main?sentinel_password=S&password=S", "server=db;Pwd=S", "postgres://app:é@db?password=S@S",
 	} {
