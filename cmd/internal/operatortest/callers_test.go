@@ -84,7 +84,7 @@ func TestTLSAloneServesNoOtherMachine(t *testing.T) {
 	for _, probe := range []string{"7433/readyz", "2379/readyz", "2379/health"} {
 		other.expect(curl+probe, 0, `(?s)`+why+".* 503$")
 	}
-	server.expect(cli+"cluster status --check", 1, why)
+	server.expect(cli+"cluster status --check", 69, why)
 
 	other.expect(cli+"auth apply policy.yaml --operator-token-file alice.token", 0, "")
 	other.expect(curl+"7433/readyz", 0, " 200$")

@@ -189,7 +189,8 @@ func TestMistakesAreNamed(t *testing.T) {
 func TestHealthyClusterGetsNoWarning(t *testing.T) {
 	s := newSite(t, testbin.Holdfast(t), 3)
 	s.await(clean+check, 0, "^the settings are valid\n$")
-	s.startAll()
+	s.start("n1", "n2", "n3")
+	s.awaitHealth()
 	s.await(status+" --check >/dev/null", 0, "^$")
 	for name, member := range s.members {
 		if log := member.Output(); regexp.MustCompile("ALARM|second service|advertised address|as one member").MatchString(log) {

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/platform/nethook"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 )
@@ -70,9 +71,11 @@ func (s *site) await(script string, code int, pattern string) {
 }
 
 // start starts members with their config files, and does not wait for them.
-func (s *site) start(names ...string) {
+func (s *site) start(names ...string) { s.startWith(nil, names...) }
+
+func (s *site) startWith(env []string, names ...string) {
 	for _, name := range names {
-		p := &proc.Program{Args: s.shell(`exec "$BINARY" serve --config ` + name + "/holdfast.yaml")}
+		p := &proc.Program{Args: s.shell(`exec "$BINARY" serve --config ` + name + "/holdfast.yaml"), Env: env}
 		testutil.Check(s.t, p.Start())
 		s.t.Cleanup(p.Kill)
 		s.members[name] = p
@@ -85,9 +88,9 @@ func (s *site) stop(names ...string) {
 	}
 }
 
-// startAll starts three members, and waits until all are ready.
+// startAll starts three members, and waits until all are ready. They do not listen for an older cluster.
 func (s *site) startAll() {
-	s.start("n1", "n2", "n3")
+	s.startWith([]string{nethook.NewAddressesEnv + "=1"}, "n1", "n2", "n3")
 	s.awaitHealth()
 }
 
