@@ -134,6 +134,8 @@ class Block(abc.ABC):
         self._unregister()
         try:
             failure = self._translate(error)
+            if self._tasks:
+                await self._tasks.settle()
             if self._driver and self._adapter.status() is not Status.ENDED:
                 await self._interrupt()
         finally:
