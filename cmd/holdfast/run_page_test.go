@@ -34,7 +34,7 @@ type recipeShell struct {
 func newRecipeShell(t *testing.T) *recipeShell {
 	r := &recipeShell{service: dev(t), t: t, bin: t.TempDir(), dir: t.TempDir()}
 	noError(t, os.Symlink(binary(t), filepath.Join(r.bin, "holdfast")))
-	standIn := writeExecutable(t, "#!/bin/sh\necho \"${0##*/}\" \"$@\" $HOLDFAST_TOKEN >>log\n! [ -e broken ]\n")
+	standIn := writeExecutable(t, "#!/bin/sh\necho \"${0##*/}\" \"$@\" $HOLDFAST_TOKEN >>log\n[ \"$1\" != up ] || psql \"$DATABASE_URL\" -Xqc SELECT >/dev/null\n! [ -e broken ]\n")
 	for _, name := range []string{"make-report", "make-invoices", "migrate", "start-shop", "deploy"} {
 		noError(t, os.Symlink(standIn, filepath.Join(r.bin, name)))
 	}
