@@ -75,7 +75,8 @@ func TestOtherConnectionsAreLeftAlone(t *testing.T) {
 	s.setenv("OTHER_ROLE="+other.url("postgres"), "SAME_ROLE="+s.url("postgres")+"&dbname="+other.name)
 	const pause = " -Xc 'SELECT pg_sleep(2)'"
 	t.Log(s.fenced(`psql "$OTHER_ROLE"` + pause + ` & psql "$SAME_ROLE"` + pause + " &" + query + pause + "; wait").expect(0))
-	s.lacksWarning(s.fenced(`holdfast run inner --engine '` + s.url("postgres") + `' -- sleep 1`))
+	s.setenv("ENGINE=" + s.url("postgres"))
+	s.lacksWarning(s.fenced(`holdfast run inner --engine "$ENGINE" -- sleep 1`))
 }
 
 // A replication connection, as of pg_basebackup, has no database. Another client must not be blamed for it.
