@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"holdfast/fence"
@@ -27,7 +26,6 @@ type Gate struct {
 	report     fence.Reporter
 	tally      fence.Tally
 	log        *slog.Logger
-	sawUnarmed atomic.Bool // see judge
 }
 
 // New opens the gate for c.Key and creates the object if necessary. It first probes

@@ -284,8 +284,7 @@ func TestUnarmedWriteIsAnnounced(t *testing.T) {
 	g, other := open(t, s), open(t, s)
 	testutil.Check(t, g.Arm(t.Context(), token(33)))
 	requests.Store(0)
-	large := strings.Repeat("large", 1<<16) // its next writer always reads the intent
-	if err := putUnarmed(t.Context(), g, 33, large); err != nil || requests.Load() != 2 {
+	if err := putUnarmed(t.Context(), g, 33, "armed"); err != nil || requests.Load() != 2 {
 		t.Errorf("an armed write got %v after %d requests", err, requests.Load())
 	}
 	if err := putUnarmed(t.Context(), g, 34, "unarmed"); fence.KindOf(err) != fence.KindUnarmed {
@@ -293,5 +292,5 @@ func TestUnarmedWriteIsAnnounced(t *testing.T) {
 	}
 	wantStale(t, putUnarmed(t.Context(), g, 33, "late"), 33, 34)
 	wantStale(t, putUnarmed(t.Context(), other, 33, "late"), 33, 34)
-	wantPayload(t, s, large)
+	wantPayload(t, s, "armed")
 }

@@ -3,6 +3,7 @@ package s3gate
 import (
 	"context"
 	"strconv"
+	"strings"
 
 	"holdfast/fence"
 )
@@ -17,22 +18,35 @@ func (g *Gate) intentKey(slot uint32) string {
 	return g.key + ".holdfast-intent-" + strconv.FormatUint(uint64(slot), 10)
 }
 
-// judge is [fence.Judge]. Once this gate has refused an unarmed write, it also refuses t as stale if
-// a higher token has been announced. Until then that would cost every healthy write a request.
+// afterUnarmed ends the name of a version that an unarmed write has put, with the same marks and
+// payload. It sends the next writer to the intent, which healthy writes need not read.
+const afterUnarmed = "-announced"
+
+// judge is [fence.Judge]. After an unarmed write, it also refuses t as stale if a higher token has been announced.
 func (g *Gate) judge(ctx context.Context, e envelope, t fence.Token, use fence.Use) (fence.Verdict, error) {
 	verdict, err := fence.Judge(g.guard, e.Active, e.Mark(t.Domain, t.Slot), t, use)
-	if fence.KindOf(err) == fence.KindUnarmed {
-		g.sawUnarmed.Store(true)
-		g.announce(ctx, t) // the token proves that older grants have ended
-	} else if err != nil {
+	if err != nil && fence.KindOf(err) != fence.KindUnarmed {
 		return verdict, err
 	}
-	if g.sawUnarmed.Load() {
+	if strings.HasSuffix(e.writes[0], afterUnarmed) {
 		if stale := g.overtaken(ctx, t); stale != nil {
 			return fence.Refuse, stale
 		}
 	}
 	return verdict, err
+}
+
+// announceUnarmed makes the tokens below t stale, because t proves that their grants have ended.
+// If it fails, they pass until the gate is armed.
+func (g *Gate) announceUnarmed(ctx context.Context, was version, t fence.Token) {
+	g.announce(ctx, t)
+	_, _ = g.change(ctx, was, func(e envelope) (envelope, error) {
+		if !strings.HasSuffix(e.writes[0], afterUnarmed) && e.Mark(t.Domain, t.Slot).Number < t.Number {
+			e = e.next()
+			e.writes[0] += afterUnarmed
+		}
+		return e, nil
+	})
 }
 
 // announce leaves word that t exists. If it fails, it is left out.

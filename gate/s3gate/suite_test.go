@@ -145,9 +145,10 @@ const armBound = 20 * time.Second
 func harness(t *testing.T, rounds int) fencetest.Harness {
 	newBucket := newServer(t)
 	return fencetest.Harness{
-		New:      func(t fencetest.T) fencetest.Resource { return &resource{store: ofMinio(t, newBucket(t))} },
-		ArmBound: armBound,
-		Rounds:   rounds,
+		Announces: true,
+		New:       func(t fencetest.T) fencetest.Resource { return &resource{store: ofMinio(t, newBucket(t))} },
+		ArmBound:  armBound,
+		Rounds:    rounds,
 	}
 }
 

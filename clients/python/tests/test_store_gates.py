@@ -61,7 +61,7 @@ def test_an_unarmed_write_to_s3_is_refused(key: str) -> None:
     gate = s3_gate(key)
     gate.arm(token(33))
     assert refusal(gate.write, token(34), "unarmed") == "unarmed"
-    assert refusal(gate.write, token(33), "late") == "stale"
+    assert refusal(s3_gate(key).write, token(33), "late") == "stale"
     assert gate.read() is None
     gate.arm(token(34))
     gate.write(token(34), "armed")

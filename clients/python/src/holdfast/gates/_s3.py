@@ -23,6 +23,8 @@ from ._fence import (
 )
 
 _HEADER = "holdfast s3gate 1"
+# Ends the name of the version that an unarmed write puts, as in the Go gate.
+_AFTER_UNARMED = "-announced"
 _ATTEMPTS = 10
 _REMEMBERED_WRITES = 16
 _MAX_OBJECT_BYTES = 64 << 20
@@ -75,7 +77,6 @@ class S3Gate:
         self._object = {"Bucket": bucket, "Key": key}
         self._name = f"s3://{bucket}/{key}"
         self._policy = Policy(slots, shared)
-        self._saw_unarmed = False
 
     def arm(self, grant: Holder) -> None:
         """Refuse older tokens from now on."""
@@ -161,6 +162,13 @@ class S3Gate:
         raised, lines = self._judge(envelope, token, writing)
         if not raised and not writing:
             return None
+        return self._encode(envelope, lines, name, payload)
+
+    def _encode(
+        self, envelope: _Envelope, lines: list[str], name: str, payload: bytes | None
+    ) -> bytes:
+        """Return a version with the marks in `lines`, and a new payload or the old."""
+        writing = payload is not None
         lines += [f"write {w}" for w in [name, *envelope.writes][:_REMEMBERED_WRITES]]
         if payload is None:
             lines += [f"payload {p}" for p in _record.values(envelope.lines, "payload")]
@@ -176,24 +184,43 @@ class S3Gate:
         self, envelope: _Envelope, token: Token, writing: bool
     ) -> tuple[bool, list[str]]:
         """Do `_record.advance`. An unarmed write also makes lower tokens stale."""
-        intent = {**self._object}
-        intent["Key"] += f".holdfast-intent-{token.slot}"
         try:
             result = _record.advance(envelope.lines, self._policy, token, writing)
         except Refused as refusal:
             if refusal.kind == "unarmed":
-                self._saw_unarmed = True
-                self._check_intent(intent, token)
-                with contextlib.suppress(BotoCoreError, ClientError):
-                    self._client.put_object(Body=token.text.encode(), **intent)
+                self._check_intent(token)
+                with contextlib.suppress(BotoCoreError, ClientError, Refused):
+                    self._announce(token)
             raise
-        if self._saw_unarmed:  # until then, this would cost healthy writes a request
-            self._check_intent(intent, token)
+        if envelope.writes[0].endswith(_AFTER_UNARMED):
+            self._check_intent(token)
         return result
 
-    def _check_intent(self, intent: dict[str, str], token: Token) -> None:
+    def _announce(self, token: Token) -> None:
+        """Store the intent, and a version that sends the next writer to it."""
+        self._client.put_object(Body=token.text.encode(), **self._intent_of(token))
+        for _ in range(_ATTEMPTS):
+            envelope = self._get()
+            if envelope.writes[0].endswith(_AFTER_UNARMED):
+                return
+            own = ("write ", "payload ")
+            lines = [line for line in envelope.lines if not line.startswith(own)]
+            name = secrets.token_hex(16) + _AFTER_UNARMED
+            body = self._encode(envelope, lines, name, None)
+            try:
+                self._client.put_object(Body=body, **envelope.put_arguments)
+                return
+            except ClientError as error:
+                if not _was_refused(error, 409, 412):
+                    raise
+
+    def _intent_of(self, token: Token) -> dict[str, str]:
+        key = f"{self._object['Key']}.holdfast-intent-{token.slot}"
+        return {**self._object, "Key": key}
+
+    def _check_intent(self, token: Token) -> None:
         with contextlib.suppress(BotoCoreError, ClientError):  # the mark keeps it safe
-            body = self._client.get_object(**intent)["Body"].read()
+            body = self._client.get_object(**self._intent_of(token))["Body"].read()
             _record.check_intent(body, token)
 
     def _check_size(self, size: int) -> None:
