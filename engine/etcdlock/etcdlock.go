@@ -48,7 +48,7 @@ func newDriver(client *clientv3.Client, prefix string) (driver.Fenced, error) {
 	case client == nil:
 		return nil, fmt.Errorf("%w: etcdlock without a client: create one with clientv3.New", holdfast.ErrInvalid)
 	case len(prefix) < 2 || !strings.HasSuffix(prefix, "/"):
-		return nil, fmt.Errorf("%w: prefix %q: want a name that ends with a slash, such as \"holdfast/\"", holdfast.ErrInvalid, prefix)
+		return nil, fmt.Errorf("%w: invalid prefix: want a name that ends with a slash, such as \"holdfast/\"", holdfast.ErrInvalid)
 	}
 	return &engine{router: newRouter(client), prefix: prefix, watchLock: make(chan struct{}, 1)}, nil
 }

@@ -61,7 +61,7 @@ func PostgresMarks(ctx context.Context, db *sql.DB, o PostgresOptions) (*Marks, 
 		o.silence = silence
 	}
 	if !schemaName().MatchString(o.Schema) || strings.HasPrefix(o.Schema, "pg_") {
-		return nil, fmt.Errorf("%w: door: Schema is %.70q: want 1–63 characters from a-z, 0-9 and _, not starting with a digit or pg_", fence.ErrMalformed, o.Schema)
+		return nil, fmt.Errorf("%w: door: invalid Schema: want 1–63 characters from a-z, 0-9 and _, not starting with a digit or pg_", fence.ErrMalformed)
 	}
 	if db.Stats().MaxOpenConnections == 1 {
 		return nil, fmt.Errorf("%w: door: the pool has one connection, which the mark store reserves: allow two or more (SetMaxOpenConns)", fence.ErrMalformed)

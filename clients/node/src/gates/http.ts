@@ -134,8 +134,8 @@ export class HttpGate implements Gate {
 
   async #send(fenced: Fenced, url: URL, init: RequestInit): Promise<Response> {
     const { token, lock } = tokenOf(fenced);
-    const headers = new Headers(this.#options.headers);
-    new Headers(init.headers).forEach((value, name) => headers.set(name, value));
+    const headers = toHeaders(this.#options.headers);
+    toHeaders(init.headers).forEach((value, name) => headers.set(name, value));
     headers.set("Fencing-Token", (await this.#signature(fenced)) ?? token);
 
     let response;
@@ -167,5 +167,14 @@ export class HttpGate implements Gate {
     const signature = this.#signatures.get(fenced) ?? (await fenced.sign(audience));
     this.#signatures.set(fenced, signature);
     return signature;
+  }
+}
+
+/** The constructor's own error would quote a header, which may be a credential. */
+function toHeaders(given: RequestInit["headers"]): Headers {
+  try {
+    return new Headers(given);
+  } catch {
+    throw new InvalidError("a header has an invalid name or value, such as one with a line break");
   }
 }

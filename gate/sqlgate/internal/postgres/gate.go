@@ -61,7 +61,7 @@ func quotedSchema(name string) (string, error) {
 		name = core.DefaultSchema
 	}
 	if !schemaName().MatchString(name) || strings.HasPrefix(name, "pg_") {
-		return "", fmt.Errorf("%w: sqlgate: Schema is %q: want 1–63 characters from a-z, 0-9 and _, not starting with a digit or pg_", fence.ErrMalformed, core.Clip(name))
+		return "", fmt.Errorf("%w: sqlgate: invalid Schema: want 1–63 characters from a-z, 0-9 and _, not starting with a digit or pg_", fence.ErrMalformed)
 	}
 	return `"` + name + `"`, nil
 }
