@@ -12,7 +12,6 @@ import (
 
 	"holdfast/internal/browsertest/browser"
 	"holdfast/internal/harness/port"
-	"holdfast/internal/node/ending"
 	pb "holdfast/wire/holdfastv1"
 )
 
@@ -70,7 +69,7 @@ func (s scenario) oneOutcome() {
 	failing, healthy := s.session("failing"), s.session("healthy")
 	failingGrant, healthyGrant := c.acquire(failing, "failed"), c.acquire(healthy, "released")
 
-	s.revokeAsAnn("revoked", c.acquire(c.open("stopped", "", ending.LongHold), "revoked"))
+	s.revokeAsAnn("revoked", c.acquire(c.open("stopped", "", 10*time.Second), "revoked"))
 	c.acquire(c.open("crashed", "", 3*time.Second), "expired")
 
 	slow := s.session("slow")
