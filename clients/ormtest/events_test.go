@@ -125,6 +125,9 @@ func eventsOf(l language) (all []event) {
 		if l.commitsLikeDriver && !slices.ContainsFunc(e.steps, func(s step) bool { return s.Do == fail.Do }) {
 			e.current.mayReturn = true
 			e.stale.mayReturn = true
+			if later := e.current.alternative; later != nil && later.rows == "c" {
+				e.current = e.current.or(committed("c")) // the write after the lost transaction is a new one
+			}
 		}
 		all = append(all, e.withoutTakeover(), e.withTakeover())
 	}

@@ -47,6 +47,8 @@ type language struct {
 	commitsLikeDriver bool
 	// adapt changes the PostgreSQL cases for a row that has other rules than a fenced block.
 	adapt func([]testCase) []testCase
+	// adaptMySQL does the same for the MySQL cases.
+	adaptMySQL func([]mysqlCase) []mysqlCase
 }
 
 var languages = []language{
@@ -54,8 +56,8 @@ var languages = []language{
 	{rows: []string{"django", "sqlalchemy", "sqlalchemy-core", "sqlalchemy-async", "asyncpg", "psycopg", "psycopg-async"}, prepare: preparePython, usesOwnConnection: true},
 	{rows: []string{"pg", "postgres3", "postgres4", "drizzle", "drizzle-postgres3", "kysely", "knex", "sequelize", "typeorm", "prisma"}, prepare: prepareNode},
 	{rows: []string{"jdbc"}, prepare: prepareJava},
-	{rows: []string{"jdbctemplate", "jpa"}, prepare: prepareJava, usesOwnConnection: true},
-	{rows: []string{"starter"}, prepare: prepareJava, armsItself: true, usesOwnConnection: true, commitsLikeDriver: true, adapt: starterCases},
+	{rows: []string{"jdbctemplate"}, prepare: prepareJava, armsItself: true, usesOwnConnection: true, commitsLikeDriver: true, adapt: starterCases},
+	{rows: []string{"jpa"}, prepare: prepareJava, armsItself: true, usesOwnConnection: true, commitsLikeDriver: true, adapt: jpaCases},
 }
 
 func prepareGo() ([]string, error) {

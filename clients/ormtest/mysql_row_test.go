@@ -19,7 +19,7 @@ var mysqlLanguages = []language{
 	{rows: []string{"mysql-django", "mysql-sqlalchemy"}, prepare: preparePython, seesOuterTransaction: true, usesOwnConnection: true},
 	{rows: []string{"mysql2"}, prepare: prepareNode},
 	{rows: []string{"mysql-jdbc"}, prepare: prepareJava, seesOuterTransaction: true},
-	{rows: []string{"mysql-spring"}, prepare: prepareJava, seesOuterTransaction: true, runsRefusedBlock: true, usesOwnConnection: true},
+	{rows: []string{"mysql-spring"}, prepare: prepareJava, seesOuterTransaction: true, armsItself: true, runsRefusedBlock: true, usesOwnConnection: true, commitsLikeDriver: true, adaptMySQL: starterMySQLCases},
 }
 
 func TestMySQL(t *testing.T) {
@@ -60,6 +60,9 @@ func (r *mysqlRow) runAll(t *testing.T) {
 	all := slices.Concat(mysqlCases, endedTransactionCases, refusalCases)
 	if r.seesOuterTransaction {
 		all = append(all, lockInsideCase)
+	}
+	if r.adaptMySQL != nil {
+		all = r.adaptMySQL(all)
 	}
 	r.runCases(t, all)
 }

@@ -136,7 +136,7 @@
         </property>
       </activation>
       <properties>
-        <test>ScheduledJobTest</test>
+        <test>ScheduledJobTest,StartTest</test>
       </properties>
     </profile>
   </profiles>

@@ -9,6 +9,7 @@ import holdfast.testsupport.TestServer;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -48,6 +49,63 @@ class EndOfJobTest {
               server.resume();
             }
             node.assertNotes("next");
+          });
+    }
+  }
+
+  // The task lost its fence at the unlock, although only the release's answer reveals a takeover.
+  @ParameterizedTest
+  @ValueSource(booleans = {true, false})
+  void taskWaitsForTheAnswerToTheRelease(boolean takenOver) {
+    String url = Database.POSTGRES.create();
+    try (TestServer server = TestServer.start()) {
+      Node.run(
+          true,
+          url,
+          () -> Node.hikari(url, 10),
+          runner ->
+              runner
+                  .withPropertyValues("holdfast.server=" + server.address())
+                  .withBean(ThreadPoolTaskExecutor.class),
+          node -> {
+            var grant = new CompletableFuture<Grant>();
+            Runnable body =
+                () -> {
+                  submitWrite(node);
+                  if (takenOver) {
+                    server.cli(
+                        "lock",
+                        "revoke",
+                        node.lock,
+                        "--now",
+                        "--token",
+                        Grant.current(node.lock).token());
+                    node.nextRun();
+                  }
+                  server.pause();
+                  grant.complete(Grant.current(node.lock));
+                };
+            var job = CompletableFuture.runAsync(() -> node.job(body));
+            try {
+              TestServer.until(
+                  "the unlock", () -> job.isDone() || (grant.isDone() && !grant.join().isHeld()));
+              resume.complete("late");
+              var task = tasks.get(0).handle((result, error) -> true);
+              if (takenOver) {
+                task.completeOnTimeout(false, 1, TimeUnit.SECONDS)
+                    .join(); // time to write too early
+              }
+            } finally {
+              server.resume();
+            }
+            job.join();
+            if (takenOver) {
+              assertStale(this::finishWrite);
+              node.assertNotes();
+            } else {
+              finishWrite();
+              node.assertNotes("late");
+            }
           });
     }
   }

@@ -69,6 +69,7 @@ class PausedProcessTest {
             System.getProperty("java.class.path"),
             ShopApplication.class.getName(),
             "--holdfast.ttl=3s",
+            "--holdfast.shedlock.early-takeover=" + Shop.LOCK,
             "--shop.node=paused",
             "--shop.schedule=* * * * * *",
             "--spring.jpa.properties.hibernate.session_factory.statement_inspector="

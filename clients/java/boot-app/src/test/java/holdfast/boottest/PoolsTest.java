@@ -88,7 +88,7 @@ class PoolsTest {
     Node.onBoth(
         url,
         () -> pool.create(url, 1),
-        runner -> runner.withPropertyValues("holdfast.fencing.mode=required"),
+        runner -> runner,
         node -> {
           node.job(
               () -> {
@@ -298,7 +298,6 @@ class PoolsTest {
               Database.POSTGRES.url(),
               Database.MYSQL.url())) {
         StarterTest.withPool(url)
-            .withPropertyValues("holdfast.fencing.mode=required")
             .run(
                 context -> {
                   Runnable start =

@@ -2,6 +2,7 @@ package holdfast.boottest;
 
 import com.zaxxer.hikari.HikariDataSource;
 import holdfast.boottest.Node.Database;
+import holdfast.spring.Fencing;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Proxy;
 import java.sql.Connection;
@@ -150,7 +151,7 @@ class PreparedConnectionsTest {
               () -> {
                 node.transact(() -> node.write("job"));
                 Node.overrun();
-                Bank.onAnotherThread(request);
+                asRequest(request);
               });
           node.assertNotes("job", "request");
         });
@@ -173,7 +174,7 @@ class PreparedConnectionsTest {
                 node.write("job");
                 Node.overrun();
                 Bank.onAnotherThread(() -> other.job(node.lock, () -> {}));
-                Bank.onAnotherThread(() -> node.write("request"));
+                asRequest(() -> node.write("request"));
               });
           node.assertNotes("job", "request");
         });
@@ -247,5 +248,10 @@ class PreparedConnectionsTest {
     HikariDataSource pool = Node.hikari(url, 1);
     pool.setAutoCommit(false);
     return pool;
+  }
+
+  /** A thread that the job starts would otherwise count as one of its helpers. */
+  private static void asRequest(Runnable work) {
+    Fencing.runUnfenced(() -> Bank.onAnotherThread(work));
   }
 }

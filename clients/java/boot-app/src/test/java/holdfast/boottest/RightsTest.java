@@ -90,7 +90,7 @@ class RightsTest {
         true,
         url,
         () -> Node.hikari(first, 1),
-        runner -> runner.withPropertyValues("holdfast.fencing.mode=required"),
+        runner -> runner,
         node -> {
           node.job(
               () -> {

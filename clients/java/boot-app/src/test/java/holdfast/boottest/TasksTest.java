@@ -78,7 +78,6 @@ class TasksTest {
         database,
         runner ->
             withAsync(runner)
-                .withPropertyValues("holdfast.fencing.mode=required")
                 .withBean(ThreadPerTask.class)
                 .withBean(Executor.class, () -> Bank::onAnotherThread)
                 .withBean(ExecutorService.class, Executors::newCachedThreadPool),

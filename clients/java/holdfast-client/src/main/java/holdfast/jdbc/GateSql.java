@@ -77,23 +77,6 @@ final class GateSql {
 
   private static final String FENCE = "SELECT {info}, ticket FROM " + FENCE_CALL + " AS ticket";
 
-  private static final String CARRY =
-      """
-      SELECT {info}, NULL::text,
-        current_setting('holdfast.deferred', true)
-            IS NOT DISTINCT FROM current_setting('holdfast.token')
-          OR current_setting('transaction_read_only')::boolean
-      FROM {schema}.holdfast_carry(?::text, ?::text::interval)""";
-
-  private static final String QUEUE_CHECK =
-      """
-      INSERT INTO {schema}.holdfast_gate_step (lock, domain, slot, token)
-      SELECT g.lock, j.its_domain, j.its_slot, coalesce(j.seen, '')
-      FROM {schema}.holdfast_guard_parse(?::text) AS p
-        JOIN {schema}.holdfast_gate AS g ON g.lock = p.lock,
-        {schema}.holdfast_guard_judge(g.lock, ?::text, false) AS j
-      RETURNING ctid::text""";
-
   // A cancelled wait for the standbys is reported only by a warning, which must not be hidden.
   // The role comes first, because the work's role may have no access to the schema. The driver
   // sends both statements in one round trip.
@@ -270,18 +253,6 @@ final class GateSql {
   }
 
   /** Adds a token to a transaction that only its idle limit ends. */
-  TransactionInfo carry(Connection connection, String token, Duration idleLimit)
-      throws SQLException {
-    try (PreparedStatement query = prepare(connection, CARRY, token, interval(idleLimit));
-        ResultSet row = query.executeQuery()) {
-      row.next();
-      boolean checkQueued = row.getBoolean(7);
-      if (!checkQueued) {
-        queueCheck(connection, token);
-      }
-      return TransactionInfo.read(row);
-    }
-  }
 
   /** Without the process ID of the login, the server does not look for a pooler. */
   void join(Connection connection, String token, @Nullable String loginProcess)
@@ -320,19 +291,6 @@ final class GateSql {
   boolean lacksMark(Connection connection, String token) throws SQLException {
     return Boolean.parseBoolean(queryText(connection, CAN_READ_MARKS, schema))
         && queryText(connection, HAS_MARK, token) == null;
-  }
-
-  /** Makes the commit check a token. The oldest guards do so only after a write that they see. */
-  private void queueCheck(Connection connection, String token) throws SQLException {
-    String delete = "DELETE FROM {schema}.holdfast_gate_step WHERE ctid = ?::text::tid";
-    try (PreparedStatement insert = prepare(connection, QUEUE_CHECK, token, token);
-        ResultSet row = insert.executeQuery()) {
-      if (row.next()) {
-        try (PreparedStatement cleanup = prepare(connection, delete, row.getString(1))) {
-          cleanup.execute();
-        }
-      }
-    }
   }
 
   /**

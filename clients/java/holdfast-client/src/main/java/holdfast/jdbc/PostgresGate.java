@@ -1,7 +1,5 @@
 package holdfast.jdbc;
 
-import static java.util.Objects.requireNonNull;
-
 import holdfast.DeniedException;
 import holdfast.Gate;
 import holdfast.Grant;
@@ -115,25 +113,21 @@ public final class PostgresGate extends JdbcGate implements Gate {
    * Adds a grant's token, or those of a set, to the connection's open transaction. Statements write
    * under the token that was carried last, and the commit checks all of them.
    *
-   * <p>Use it inside a fenced transaction. In any other, the {@link #idleLimit} always applies, a
-   * rollback to an earlier savepoint undoes the call, and {@code commit} returns normally after a
-   * caught error: see {@link #fence}.
-   *
-   * @throws InvalidException if the connection is in autocommit mode
+   * @throws InvalidException if the transaction is not fenced
    */
   @Override
   public void carry(Connection connection, Held held) throws SQLException {
     requireTransaction(connection);
     // This precedes the checks, so that a failure that the work catches recurs at the commit.
-    boolean fenced = PostgresFence.remember(transactionKey(connection), this, grantsOf(held));
-    addTokens(connection, grantsOf(held), fenced);
+    PostgresFence.of(transactionKey(connection)).remember(this, grantsOf(held));
+    addTokens(connection, grantsOf(held));
     held.check();
   }
 
   @Override
   public TransactionFence fence(Connection connection, Held held) throws SQLException {
     requireTransaction(connection);
-    TransactionInfo transaction = addTokens(connection, grantsOf(held), /* fenced= */ true);
+    TransactionInfo transaction = addTokens(connection, grantsOf(held));
     held.check();
     return new TransactionFence(new PostgresFence(this, connection, transaction, grantsOf(held)));
   }
@@ -179,18 +173,10 @@ public final class PostgresGate extends JdbcGate implements Gate {
   }
 
   /** Only a transaction with a fence lets a successor end it, since the fence explains the loss. */
-  TransactionInfo addTokens(Connection connection, List<Grant> grants, boolean fenced)
-      throws SQLException {
+  TransactionInfo addTokens(Connection connection, List<Grant> grants) throws SQLException {
     try {
       sql.requireCurrent(connection);
-      if (fenced) {
-        return sql.fence(connection, grants.stream().map(Grant::token).toList(), idleLimit);
-      }
-      TransactionInfo transaction = null;
-      for (Grant grant : grants) {
-        transaction = sql.carry(connection, grant.token(), idleLimit());
-      }
-      return requireNonNull(transaction);
+      return sql.fence(connection, grants.stream().map(Grant::token).toList(), idleLimit);
     } catch (SQLException e) {
       sql.throwIfRefused(e);
       throw e;

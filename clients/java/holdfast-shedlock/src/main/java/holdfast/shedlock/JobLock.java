@@ -3,6 +3,7 @@ package holdfast.shedlock;
 import holdfast.Grant;
 import holdfast.LockLostException;
 import holdfast.internal.session.DefaultGrant;
+import holdfast.internal.web.WebRequests;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.Optional;
@@ -12,8 +13,6 @@ import org.jspecify.annotations.Nullable;
 
 /** A job's lock until it is unlocked or extended. Either may happen on another thread. */
 final class JobLock implements SimpleLock {
-  private static final boolean HAS_SPRING_WEB =
-      isPresent("org.springframework.web.context.request.RequestContextHolder");
 
   private final Grant grant;
   private final @Nullable PreviousLock previous;
@@ -41,9 +40,7 @@ final class JobLock implements SimpleLock {
     try {
       grant.expireAfter(limits.getLockAtMostFor());
       scope = grant.makeCurrent();
-      if (HAS_SPRING_WEB) {
-        WebRequests.closeAfterRequest(scope);
-      }
+      WebRequests.closeAfterRequest(scope);
       return Optional.of(
           new JobLock(grant, previous, scope, Instant.now().plus(limits.getLockAtLeastFor())));
     } catch (RuntimeException | Error e) {
@@ -113,15 +110,6 @@ final class JobLock implements SimpleLock {
   private void requireValid() {
     if (!valid) {
       throw new IllegalStateException("lock " + grant.name() + " was unlocked or extended");
-    }
-  }
-
-  private static boolean isPresent(String className) {
-    try {
-      Class.forName(className, false, JobLock.class.getClassLoader());
-      return true;
-    } catch (ClassNotFoundException e) {
-      return false;
     }
   }
 }

@@ -98,6 +98,9 @@ final class ExecutorAdvice implements MethodInterceptor {
   }
 
   private Object wrap(Object task, Object executor, List<Grant> grants) {
+    if (InheritedTask.mustStayUnwrapped(task, grants)) {
+      return task;
+    }
     Wrapping wrapping = Wrapping.ofTask(task, executor);
     if (wrapping == Wrapping.INTERFACES) {
       return InheritedTask.wrap(task, grants);

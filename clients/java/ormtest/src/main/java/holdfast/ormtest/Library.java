@@ -17,4 +17,9 @@ interface Library {
   void lockInside(
       HoldfastClient client, Function<DataSource, JdbcGate> gates, String lock, Session.Steps steps)
       throws SQLException, InterruptedException;
+
+  /** Returns the data source from which the application borrows when it has no lock. */
+  default DataSource withoutLock(JdbcGate gate) {
+    return gate.dataSource();
+  }
 }

@@ -106,7 +106,7 @@ public final class Runner {
               .lockInside(
                   client, pool -> gateOf(pool, idleLimit), command.path("lock").asText(), steps);
       case "unfenced" -> {
-        try (Connection connection = database.pool().getConnection()) {
+        try (Connection connection = database.library().withoutLock(gate).getConnection()) {
           steps.run(new JdbcSession(connection));
         }
       }
@@ -240,9 +240,8 @@ public final class Runner {
     Library library =
         switch (row) {
           case "jdbc", "mysql-jdbc" -> new PlainJdbc(pool);
-          case "jdbctemplate", "mysql-spring" -> new SpringJdbc(pool);
-          case "jpa" -> new SpringJpa(pool);
-          case "starter" -> new Starter(pool, client);
+          case "jdbctemplate", "mysql-spring" -> new Starter(pool, client, SpringJdbc::new);
+          case "jpa" -> new Starter(pool, client, SpringJpa::new);
           default -> throw new IllegalArgumentException("unknown row " + row);
         };
     return new Database(pool, library);

@@ -5,11 +5,9 @@ import holdfast.Grant;
 import holdfast.HoldfastClient;
 import holdfast.LockOptions;
 import holdfast.jdbc.JdbcGate;
-import holdfast.spring.FencedTransactions;
 import java.sql.Connection;
 import java.sql.SQLException;
-import java.util.List;
-import java.util.function.Function;
+import java.util.function.Consumer;
 import javax.sql.DataSource;
 import org.springframework.jdbc.UncategorizedSQLException;
 import org.springframework.jdbc.core.JdbcTemplate;
@@ -19,11 +17,12 @@ import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.support.AbstractPlatformTransactionManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
-/** The rows "jdbctemplate" and "mysql-spring". Spring binds the session to the thread. */
-class SpringJdbc implements Library, Session {
+/** JdbcTemplate under a transaction manager. Spring binds the session to the thread. */
+class SpringJdbc implements Session {
   private final DataSource pool;
   private final JdbcTemplate jdbc;
   private final AbstractPlatformTransactionManager manager;
+  private Consumer<Grant> binder = grant -> {};
 
   SpringJdbc(DataSource pool) {
     this(pool, new JdbcTransactionManager(pool));
@@ -33,23 +32,6 @@ class SpringJdbc implements Library, Session {
     this.pool = pool;
     this.jdbc = new JdbcTemplate(pool);
     this.manager = manager;
-  }
-
-  @Override
-  public void block(JdbcGate gate, List<Grant> grants, Steps steps) {
-    if (grants.isEmpty()) {
-      transact(TransactionDefinition.PROPAGATION_REQUIRED, steps);
-    } else {
-      listen(gate).run(grants.get(0), () -> block(gate, grants.subList(1, grants.size()), steps));
-    }
-  }
-
-  @Override
-  public void lockInside(
-      HoldfastClient client, Function<DataSource, JdbcGate> gates, String lock, Steps steps) {
-    JdbcGate gate = gates.apply(pool);
-    listen(gate);
-    lockInTransaction(client, gate, lock, steps);
   }
 
   final void lockInTransaction(HoldfastClient client, Gate gate, String lock, Steps steps) {
@@ -67,6 +49,16 @@ class SpringJdbc implements Library, Session {
             throw new IllegalStateException(e);
           }
         });
+  }
+
+  /** Sets how a further grant comes to fence the thread. */
+  final void carryWith(Consumer<Grant> binder) {
+    this.binder = binder;
+  }
+
+  @Override
+  public void carry(JdbcGate gate, Grant grant) {
+    binder.accept(grant);
   }
 
   @Override
@@ -89,12 +81,6 @@ class SpringJdbc implements Library, Session {
     transact(TransactionDefinition.PROPAGATION_NESTED, steps);
   }
 
-  private FencedTransactions listen(JdbcGate gate) {
-    FencedTransactions fencing = new FencedTransactions(gate);
-    manager.setTransactionExecutionListeners(List.of(fencing));
-    return fencing;
-  }
-
   final void transact(int propagation, Steps steps) {
     TransactionTemplate template = new TransactionTemplate(manager);
     template.setPropagationBehavior(propagation);
@@ -106,5 +92,9 @@ class SpringJdbc implements Library, Session {
             throw new UncategorizedSQLException("a step", null, e);
           }
         });
+  }
+
+  final DataSource dataSource() {
+    return pool;
   }
 }

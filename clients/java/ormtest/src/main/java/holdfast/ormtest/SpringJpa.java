@@ -15,7 +15,7 @@ import org.springframework.orm.jpa.SharedEntityManagerCreator;
 import org.springframework.orm.jpa.persistenceunit.PersistenceManagedTypes;
 import org.springframework.orm.jpa.vendor.HibernateJpaVendorAdapter;
 
-/** The row "jpa": Hibernate under Spring's transaction manager. */
+/** Hibernate under Spring's transaction manager. */
 final class SpringJpa extends SpringJdbc {
   private final EntityManager entities;
 

@@ -20,15 +20,17 @@ import org.springframework.core.env.MapPropertySource;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.util.ReflectionUtils;
 
-/** The row "starter": JdbcTemplate on a data source that the auto-configuration has wrapped. */
+/** The Spring rows: a library on a data source that the auto-configuration has wrapped. */
 final class Starter implements Library {
   private final DataSource pool;
   private final HoldfastClient client;
+  private final Function<DataSource, SpringJdbc> library;
   private final Map<Duration, Application> byIdleLimit = new HashMap<>();
 
-  Starter(DataSource pool, HoldfastClient client) {
+  Starter(DataSource pool, HoldfastClient client, Function<DataSource, SpringJdbc> library) {
     this.pool = pool;
     this.client = client;
+    this.library = library;
   }
 
   @Override
@@ -36,8 +38,8 @@ final class Starter implements Library {
     Application application = applicationFor(gate);
     CurrentGrants.runTask(
         () -> {
-          grants.forEach(grant -> application.carry(gate, grant));
-          application.transact(TransactionDefinition.PROPAGATION_REQUIRED, steps);
+          grants.forEach(grant -> bind(grant, application.gate()));
+          application.library().transact(TransactionDefinition.PROPAGATION_REQUIRED, steps);
         });
   }
 
@@ -48,15 +50,22 @@ final class Starter implements Library {
       String lock,
       Session.Steps steps) {
     Application application = applicationFor(gates.apply(pool));
-    application.lockInTransaction(client, application.gateBean, lock, steps);
+    application.library().lockInTransaction(client, application.gate(), lock, steps);
+  }
+
+  @Override
+  public DataSource withoutLock(JdbcGate gate) {
+    return applicationFor(gate).library().dataSource();
   }
 
   private Application applicationFor(JdbcGate gate) {
-    return byIdleLimit.computeIfAbsent(((PostgresGate) gate).idleLimit(), this::start);
+    Duration unset = new PostgresGate(pool).idleLimit();
+    Duration limit = gate instanceof PostgresGate postgres ? postgres.idleLimit() : unset;
+    return byIdleLimit.computeIfAbsent(limit, this::start);
   }
 
   private Application start(Duration idleLimit) {
-    Map<String, Object> properties = new HashMap<>(Map.of("holdfast.fencing.mode", "required"));
+    Map<String, Object> properties = new HashMap<>();
     if (!idleLimit.equals(new PostgresGate(pool).idleLimit())) {
       properties.put("holdfast.fencing.idle-limit", idleLimit);
     }
@@ -69,34 +78,28 @@ final class Starter implements Library {
     context.registerBean(HoldfastClient.class, () -> client);
     context.register(HoldfastAutoConfiguration.class);
     context.refresh();
-    return new Application(context.getBean(DataSource.class), context.getBean(Gate.class));
+    SpringJdbc session = library.apply(context.getBean(DataSource.class));
+    Gate gate = context.getBean(Gate.class);
+    session.carryWith(grant -> bind(grant, gate));
+    return new Application(session, gate);
   }
 
-  private static final class Application extends SpringJdbc {
-    private final Gate gateBean;
-
-    Application(DataSource wrapped, Gate gateBean) {
-      super(wrapped);
-      this.gateBean = gateBean;
-    }
-
-    /**
-     * The runner acquires a lock before it knows the database, so the grant names its gate only
-     * now.
-     */
-    @Override
-    public void carry(JdbcGate gate, Grant grant) {
-      InvocationHandler withGate =
-          (proxy, method, arguments) ->
-              switch (method.getName()) {
-                case "gates" -> List.of(gateBean);
-                case "equals" -> proxy == arguments[0];
-                default -> ReflectionUtils.invokeMethod(method, grant, arguments);
-              };
-      CurrentGrants.bind(
-          (Grant)
-              Proxy.newProxyInstance(
-                  Grant.class.getClassLoader(), new Class<?>[] {Grant.class}, withGate));
-    }
+  /**
+   * The runner acquires a lock before it knows the database, so the grant names its gate only now.
+   */
+  private static void bind(Grant grant, Gate gate) {
+    InvocationHandler withGate =
+        (proxy, method, arguments) ->
+            switch (method.getName()) {
+              case "gates" -> List.of(gate);
+              case "equals" -> proxy == arguments[0];
+              default -> ReflectionUtils.invokeMethod(method, grant, arguments);
+            };
+    CurrentGrants.bind(
+        (Grant)
+            Proxy.newProxyInstance(
+                Grant.class.getClassLoader(), new Class<?>[] {Grant.class}, withGate));
   }
+
+  private record Application(SpringJdbc library, Gate gate) {}
 }

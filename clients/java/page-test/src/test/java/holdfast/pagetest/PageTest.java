@@ -151,7 +151,8 @@ class PageTest {
         StandardOpenOption.APPEND);
     shell(tree, COMPILE_WITH_MAVEN);
     shell(tree, JAVAC + " -d examples -cp \"released:$LIBRARIES:$TOOLS\" Examples.java");
-    for (String classPath : List.of("examples:released:$LIBRARIES:$TOOLS", "examples:$LIBRARIES")) {
+    for (String classPath :
+        List.of("examples:released:$LIBRARIES:$TOOLS", "examples:$WITH_STARTER")) {
       try (TestServer server = TestServer.start();
           TestDatabase database = TestDatabase.create()) {
         use(server, database);
@@ -259,11 +260,6 @@ class PageTest {
         Files.createDirectories(sources).resolve("Examples.java"),
         template("Examples.java.txt")
             .replace("// CLASSES", classes)
-            .replace(
-                "/* FIRST */",
-                classes.contains("LockingConfiguration")
-                    ? "LockingConfiguration"
-                    : "SharedClientConfiguration")
             .replace("/* COMPONENTS */", components)
             .replace("// STATEMENTS", statements));
   }

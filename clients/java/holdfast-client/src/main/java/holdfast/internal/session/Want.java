@@ -157,4 +157,9 @@ public record Want(
       json.append(",\"").append(field).append("\":").append(value.toMillis());
     }
   }
+
+  /** Returns whether this is a run for a key, on a lock with one holder. */
+  public boolean isKeyedRun() {
+    return options.getOnceFor().isPresent() && options.getLimit() <= 1;
+  }
 }

@@ -49,11 +49,6 @@ public final class Grants {
 
   private Grants() {}
 
-  /** Returns a task with the same interfaces, which inherits this thread's locks and keeps none. */
-  public static Object inherit(Object task, DataSourceFencing fencing) {
-    return InheritedTask.wrap(task, toInherit(fencing));
-  }
-
   /** Returns the grants that a task inherits if this thread submits it now. */
   public static List<Grant> toInherit(DataSourceFencing fencing) {
     List<Binding> bindings = fencing.bindings();
@@ -101,9 +96,15 @@ public final class Grants {
     return loss(grant).isPresent() && hasSuccessor(grant).orElse(false);
   }
 
+  /** Returns whether the job has ended without a takeover. Only the release's answer can tell. */
   static boolean hasFinished(Grant grant) {
-    // A lost grant counts as released until the service has answered the release.
-    return !wasRefused(grant) && (isReleased(grant) || FINISHED_LATE.contains(grant));
+    if (wasRefused(grant)) {
+      return false;
+    }
+    if (isReleased(grant) && grant instanceof DefaultGrant own && !own.awaitReleaseAnswer()) {
+      return false; // the database decides
+    }
+    return isReleased(grant) || FINISHED_LATE.contains(grant);
   }
 
   static boolean isReleased(Grant grant) {

@@ -1,8 +1,5 @@
 -- What this connection can do with the gate. The parameter is the process ID that the driver got at login.
 SELECT joins,
-	-- Guards accept joined connections in a gate that has holdfast_join_token.
-	CASE WHEN joins AND to_regproc('"holdfast".holdfast_join_token') IS NOT NULL THEN false
-		ELSE EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgname = 'holdfast_guard') END AS guarded,
 	-- Whether every role that can arm the gate may end this session. Rotating roles do not exist yet, but will be like this one.
 	(pg_has_role(session_user, 'pg_read_all_stats', 'USAGE') OR NOT pg_has_role(session_user, 'pg_signal_backend', 'USAGE'))
 	AND NOT EXISTS (
@@ -18,5 +15,5 @@ SELECT joins,
 			WHEN pg_has_role(other.oid, session_user, 'USAGE') THEN false
 			ELSE NOT (pg_has_role(other.oid, 'pg_signal_backend', 'USAGE') AND pg_has_role(other.oid, 'pg_read_all_stats', 'USAGE'))
 		END) AS endable
-FROM (SELECT pg_backend_pid() = ?::int AND NOT pg_is_in_recovery() AND to_regproc('"holdfast".holdfast_join') IS NOT NULL,
+FROM (SELECT pg_backend_pid() = ?::int AND NOT pg_is_in_recovery() AND to_regproc('"holdfast".holdfast_join_token') IS NOT NULL,
 	to_regclass('"holdfast".holdfast_gate_mark')::oid) AS gate (joins, marks)

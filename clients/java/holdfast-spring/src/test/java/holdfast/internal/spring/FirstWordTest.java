@@ -33,4 +33,21 @@ class FirstWordTest {
   void lineCommentIsSkipped(String comment) {
     assertEquals(FirstWord.ROW_WRITE, FirstWord.of(comment + "\nDELETE FROM note"));
   }
+
+  @ParameterizedTest
+  @CsvSource(
+      delimiter = '|',
+      quoteCharacter = '"',
+      textBlock =
+          """
+          SELECT 1; DELETE FROM note                           | true
+          WITH gone AS (DELETE FROM note) SELECT 1             | true
+          CALL fill()                                          | true
+          WITH a AS (SELECT 'delete') SELECT 1 FOR UPDATE      | false
+          SET search_path = shop; SELECT '; DELETE FROM note'; | false
+          BEGIN                                                | false
+          """)
+  void everyStatementOfAScriptMayWrite(String sql, boolean expected) {
+    assertEquals(expected, FirstWord.looksLikeWrite(sql));
+  }
 }

@@ -1,19 +1,22 @@
-package holdfast.shedlock;
+package holdfast.internal.web;
 
 import holdfast.Grant;
 import java.util.UUID;
 import org.springframework.web.context.request.RequestAttributes;
 import org.springframework.web.context.request.RequestContextHolder;
 
-/**
- * Ends a grant's time on a web server's thread. It is loaded only if Spring's web support is
- * present.
- */
-final class WebRequests {
+/** Ends a grant's time on a web server's thread. Spring's web support is optional. */
+public final class WebRequests {
+  private static final boolean HAS_SPRING_WEB =
+      isPresent("org.springframework.web.context.request.RequestContextHolder");
+
   private WebRequests() {}
 
   /** Closes the scope when the request that this thread is serving ends, if there is one. */
-  static void closeAfterRequest(Grant.Scope scope) {
+  public static void closeAfterRequest(Grant.Scope scope) {
+    if (!HAS_SPRING_WEB) {
+      return;
+    }
     RequestAttributes request = RequestContextHolder.getRequestAttributes();
     if (request == null) {
       return;
@@ -28,5 +31,14 @@ final class WebRequests {
         };
     request.registerDestructionCallback(
         "holdfast." + UUID.randomUUID(), close, RequestAttributes.SCOPE_REQUEST);
+  }
+
+  private static boolean isPresent(String className) {
+    try {
+      Class.forName(className, false, WebRequests.class.getClassLoader());
+      return true;
+    } catch (ClassNotFoundException e) {
+      return false;
+    }
   }
 }
