@@ -11,6 +11,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.ForkJoinPool;
@@ -57,9 +58,9 @@ class HelperThreadsTest {
                 node.stale(
                     CompletableFuture.runAsync(() -> node.transact(() -> node.write("later")), pool)
                         ::join);
-                CompletableFuture.runAsync(
-                        () -> node.write("common pool"), ForkJoinPool.commonPool()::execute)
-                    .join();
+                // With few cores, a future replaces the common pool by a thread of the caller.
+                Executor common = task -> ForkJoinPool.commonPool().execute(task);
+                CompletableFuture.runAsync(() -> node.write("common pool"), common).join();
               });
           write.accept("unrelated");
           pool.shutdown();

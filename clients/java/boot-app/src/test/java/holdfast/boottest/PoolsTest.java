@@ -93,11 +93,11 @@ class PoolsTest {
           node.job(
               () -> {
                 node.write("a");
-                Bank.onAnotherThread(() -> node.write("b"));
+                Bank.asRequest(() -> node.write("b"));
                 node.transact(() -> node.write("c"));
                 node.takeOver();
                 node.stale(() -> node.write("late"));
-                Bank.onAnotherThread(() -> node.write("d"));
+                Bank.asRequest(() -> node.write("d"));
                 Fencing.runUnfenced(() -> node.write("e"));
               });
           node.assertNotesUnlessLate("a", "b", "c", "d", "e");
@@ -127,7 +127,7 @@ class PoolsTest {
                         node.write("a");
                         Node.overrun();
                         takeOver.run(); // ends the connection in its pool
-                        Bank.onAnotherThread(() -> node.write("b"));
+                        Bank.asRequest(() -> node.write("b"));
                       });
                   node.job(
                       () ->
@@ -305,7 +305,7 @@ class PoolsTest {
                           context.publishEvent(
                               new ApplicationReadyEvent(
                                   new SpringApplication(), new String[0], context, Duration.ZERO));
-                  if (url.equals(Database.POSTGRES.url()) || url.equals(Database.MYSQL.url())) {
+                  if (!url.equals(bare.jdbcUrl()) && !url.equals(mySql)) {
                     start.run();
                   } else {
                     LedgerFixture.assertInvalid("it has no gate", start);

@@ -2,7 +2,6 @@ package holdfast.boottest;
 
 import com.zaxxer.hikari.HikariDataSource;
 import holdfast.boottest.Node.Database;
-import holdfast.spring.Fencing;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Proxy;
 import java.sql.Connection;
@@ -151,7 +150,7 @@ class PreparedConnectionsTest {
               () -> {
                 node.transact(() -> node.write("job"));
                 Node.overrun();
-                asRequest(request);
+                Bank.asRequest(request);
               });
           node.assertNotes("job", "request");
         });
@@ -174,7 +173,7 @@ class PreparedConnectionsTest {
                 node.write("job");
                 Node.overrun();
                 Bank.onAnotherThread(() -> other.job(node.lock, () -> {}));
-                asRequest(() -> node.write("request"));
+                Bank.asRequest(() -> node.write("request"));
               });
           node.assertNotes("job", "request");
         });
@@ -248,10 +247,5 @@ class PreparedConnectionsTest {
     HikariDataSource pool = Node.hikari(url, 1);
     pool.setAutoCommit(false);
     return pool;
-  }
-
-  /** A thread that the job starts would otherwise count as one of its helpers. */
-  private static void asRequest(Runnable work) {
-    Fencing.runUnfenced(() -> Bank.onAnotherThread(work));
   }
 }

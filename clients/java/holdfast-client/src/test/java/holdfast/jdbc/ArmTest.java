@@ -94,7 +94,7 @@ class ArmTest extends GateFixture {
     try (Connection old = DriverManager.getConnection(database.jdbcUrl())) {
       try (Grant grant = acquire()) {
         old.setAutoCommit(false);
-        gate.withIdleLimit(Duration.ofMinutes(5)).fence(old, grant).close();
+        execute(old, "SELECT holdfast.holdfast_carry('" + grant.token() + "', '5 minutes')");
         execute(old, "SET CONSTRAINTS ALL IMMEDIATE"); // runs the check of the commit
       }
       assertRefused("undrained", this::acquire);
