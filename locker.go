@@ -172,6 +172,7 @@ func newClient(d driver.Driver, options *Options) (*locker.Client, error) {
 	cfg := locker.Config{
 		Settings: o.timing(), OpenTimeout: o.OpenTimeout, Label: o.Label, Host: o.Host,
 		Errors: publicErrors{}, Clock: o.Clock, Logger: o.Logger,
+		HasGivenTTL: options != nil && options.TTL != 0,
 	}
 	if cfg.Host == "" {
 		if host, err := os.Hostname(); err == nil {

@@ -3,6 +3,7 @@ package gocronlock_test
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -14,6 +15,7 @@ import (
 	"holdfast/adaptor/gocronlock"
 	"holdfast/engine/memlock"
 	"holdfast/fence"
+	"holdfast/schedule"
 )
 
 // A job that is scheduled in several places and runs in one of them, with a
@@ -56,12 +58,16 @@ func Example() {
 	// billing runs, with token 1
 }
 
-// scheduleBilling runs bill once a minute among all schedulers.
+// scheduleBilling runs bill once a night among all schedulers.
 func scheduleBilling(scheduler gocron.Scheduler, locker *holdfast.FencedLocker, bill func(context.Context, *holdfast.Grant) error) error {
-	_, err := scheduler.NewJob(gocron.CronJob("* * * * *", false), gocron.NewTask(func(ctx context.Context) error {
-		due := time.Now().UTC().Round(time.Minute) // the same on replicas whose clocks differ slightly
-		_, err := locker.RunOnceFor(ctx, "billing", due.Format(time.RFC3339), bill, holdfast.SkipRunning(), holdfast.WaitAtMost(time.Minute))
+	due, err := schedule.Parse("0 3 * * *", "Europe/Berlin")
+	if err != nil {
 		return err
+	}
+	_, err = scheduler.NewJob(gocron.CronJob(due.String(), false), gocron.NewTask(func(ctx context.Context) {
+		if _, err := locker.RunOnceForSchedule(ctx, "billing", due, bill, holdfast.SkipRunning()); err != nil {
+			slog.Error("billing failed", "error", err) // gocron would drop a returned error
+		}
 	}))
 	return err
 }
@@ -87,9 +93,9 @@ func TestEachOccurrenceRunsOnce(t *testing.T) {
 			}
 			scheduler.Start()
 		}
-		<-time.After(15*time.Minute + 30*time.Second)
-		if runs.Load() != 15 {
-			t.Errorf("15 occurrences ran %d times", runs.Load())
+		<-time.After(2 * 24 * time.Hour)
+		if runs.Load() != 2 {
+			t.Errorf("2 occurrences ran %d times", runs.Load())
 		}
 	})
 }

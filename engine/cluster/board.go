@@ -65,10 +65,11 @@ func (b *Board) Observe(ctx context.Context, lock string, see func(token fence.T
 	}
 }
 
-// An observedEngine is a driver whose locker can observe a lock.
+// An observedEngine is a driver whose locker can observe a lock, and declare a job.
 type observedEngine struct {
 	fencedDriver
 	*Board
+	declarations
 }
 
 // fencedDriver renames the embedded field, which would hide the method Fenced.

@@ -48,7 +48,7 @@ func Dial(ctx context.Context, endpoints string, o *Options) (*Client, error) {
 	}
 	engine := m.EngineFor(watchdog.Settings{TTL: o.TTL, Margin: o.Margin, Interval: o.KeepaliveInterval, CallTimeout: o.CallTimeout})
 	c := &Client{mux: m, ttl: cmp.Or(o.TTL, holdfast.DefaultTTL)}
-	c.locker, err = holdfast.NewFencedLocker(observedEngine{engine, c.Board()}, o.locker())
+	c.locker, err = holdfast.NewFencedLocker(observedEngine{engine, c.Board(), declarations{c}}, o.locker())
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,9 @@ func (c *Client) TTL() time.Duration { return c.ttl }
 // Engine returns a driver for creating additional lockers, for example with a
 // different TTL. Each has its own session on the client's connection. Close them
 // before closing the client.
-func (c *Client) Engine() driver.Fenced { return observedEngine{c.mux.Engine(), c.Board()} }
+func (c *Client) Engine() driver.Fenced {
+	return observedEngine{c.mux.Engine(), c.Board(), declarations{c}}
+}
 
 // Close ends the client's sessions, freeing its locks, and stops its connections and
 // goroutines. It ignores cancellation of ctx and returns in bounded time; if no

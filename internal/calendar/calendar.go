@@ -24,6 +24,9 @@ const Separator = "; "
 // searchYears is how far a calendar looks for an occurrence. It covers 29 February.
 const searchYears = 5
 
+// longestGapYears covers 29 February on one weekday. A start must find both of its occurrences.
+const longestGapYears = 41
+
 // parser reads what Kubernetes reads. Beside a day field such as */2 it follows cron, which
 // wants both day fields to match.
 var parser = cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.RobfigCompat | cron.StepWildcard)
@@ -175,7 +178,11 @@ func (c *Calendar) next(t time.Time, likeCron bool) (first time.Time) {
 func (e entry) next(t time.Time, likeCron bool) time.Time {
 	// Each round searches a span with one offset from UTC.
 	from := t.Truncate(time.Second).Add(time.Second)
-	for limit := t.AddDate(searchYears, 0, 0); from.Before(limit); {
+	years := searchYears
+	if likeCron {
+		years = longestGapYears
+	}
+	for limit := t.AddDate(years, 0, 0); from.Before(limit); {
 		start, end := from.ZoneBounds()
 		if !end.IsZero() && !end.After(from) {
 			end = from.Add(time.Hour) // ZoneBounds can omit the last day of a leap year
@@ -191,7 +198,11 @@ func (e entry) next(t time.Time, likeCron bool) time.Time {
 		}
 		local := e.fields.Next(search.UTC().Add(offset - time.Second))
 		if local.IsZero() {
-			break
+			if !likeCron {
+				break
+			}
+			from = from.AddDate(searchYears-1, 0, 0) // the parser's own search ends after searchYears
+			continue
 		}
 		next := local.Add(-offset).In(t.Location())
 		if next.Before(from) {

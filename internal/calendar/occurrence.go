@@ -68,6 +68,9 @@ func (c *Calendar) ShortestInterval(from time.Time) time.Duration {
 // Key returns the key of the occurrence's run, which is its time in UTC.
 func (o Occurrence) Key() string { return o.At.UTC().Format(time.RFC3339) }
 
+// Interval returns the time until the next occurrence, within the limit of a job's durations.
+func (o Occurrence) Interval() time.Duration { return min(o.Next.Sub(o.At), jobtime.MaxPeriod) }
+
 // keysKept is about how many keys a frequent job leaves in the service.
 const keysKept = 3000
 
@@ -75,7 +78,7 @@ const keysKept = 3000
 // default suits it. It outlasts the next occurrence, because every start before that one has the
 // same key.
 func (o Occurrence) Remember() time.Duration {
-	gap := min(o.Next.Sub(o.At), jobtime.MaxPeriod)
+	gap := o.Interval()
 	switch {
 	case gap < jobtime.DefaultRemember/keysKept:
 		return keysKept * gap
@@ -83,4 +86,18 @@ func (o Occurrence) Remember() time.Duration {
 		return min(gap+24*time.Hour, jobtime.MaxPeriod)
 	}
 	return 0
+}
+
+// maxSlack is the longest automatic grace.
+const maxSlack = time.Hour
+
+// AutomaticDeadline returns when the occurrence at due makes a job without a grace overdue. Nobody
+// has said how long that job takes, so a run in progress may last until the next one should start.
+func (c *Calendar) AutomaticDeadline(due time.Time, running bool) time.Time {
+	next := c.Next(due)
+	slack := min(next.Sub(due).Abs(), maxSlack)
+	if running && !next.IsZero() {
+		due = next
+	}
+	return due.Add(slack)
 }

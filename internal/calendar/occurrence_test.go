@@ -123,3 +123,15 @@ func TestHostZone(t *testing.T) {
 		}
 	}
 }
+
+// The search ended after five years, so a late start had the key of the year 1.
+func TestOccurrencesThatAreManyYearsApart(t *testing.T) {
+	c, err := Parse("0 0 29 2 */7", "UTC") // on a Sunday
+	if err != nil {
+		t.Fatal(err)
+	}
+	o := c.Occurrence(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
+	if o.Key() != "2004-02-29T00:00:00Z" || o.Next.Year() != 2032 {
+		t.Errorf("got %v", o)
+	}
+}

@@ -11,8 +11,6 @@ import (
 )
 
 const (
-	// maxSlack is the longest automatic grace.
-	maxSlack = time.Hour
 	// MissedFor is how long after its deadline an occurrence without a run is reported. The next
 	// run of a frequent job ends its being overdue too soon for an alert.
 	MissedFor = 10 * time.Minute
@@ -110,18 +108,12 @@ func (j *Health) firstDue(c *calendar.Calendar, t time.Time) time.Time {
 	return c.Next(time.UnixMilli(max(t.UnixMilli(), j.RestartedAt)))
 }
 
-// deadline returns when the occurrence at due makes the job overdue. Without a grace nobody has
-// said how long the job takes, so a run in progress may last until the next one should start.
+// deadline returns when the occurrence at due makes the job overdue.
 func (j *Health) deadline(c *calendar.Calendar, due time.Time, running bool) time.Time {
 	if j.Schedule.Grace > 0 {
 		return due.Add(j.Schedule.Grace)
 	}
-	next := c.Next(due)
-	slack := min(next.Sub(due).Abs(), maxSlack)
-	if running && !next.IsZero() {
-		due = next
-	}
-	return due.Add(slack)
+	return c.AutomaticDeadline(due, running)
 }
 
 // findMissed looks between the recent runs for an occurrence that none of them stands for.

@@ -9,6 +9,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/engine/cluster"
+	"holdfast/internal/client/runs"
 	"holdfast/internal/jobhealth"
 	"holdfast/internal/jobtime"
 	"holdfast/internal/pgruns"
@@ -132,11 +133,9 @@ func (c Client) prepareDeclaration(ctx context.Context, name string, s cluster.S
 }
 
 func (c Client) declare(ctx context.Context, cmd core.DeclareJob) error {
-	const statement = `SELECT @.holdfast_job_declare($1::text, $2::text, $3::text, $4::bigint, $5::bigint, $6::text, $7::boolean, CASE WHEN $8::boolean THEN now() END)
-FROM @.holdfast_job_enter($1::text)`
 	s := cmd.Schedule
-	return c.Store.Query(ctx, nil, statement, cmd.Lock, s.Cron, s.TimeZone, s.Every.Milliseconds(), s.Grace.Milliseconds(),
-		jobhealth.FailureRuleNames[cmd.Failures], cmd.IfNew, cmd.Restart)
+	d := runs.Declaration{Cron: s.Cron, TimeZone: s.TimeZone, Every: s.Every, Grace: s.Grace, Failures: jobhealth.FailureRuleNames[cmd.Failures]}
+	return c.Store.Declare(ctx, cmd.Lock, d, cmd.IfNew, cmd.Restart)
 }
 
 // RetireJob removes a job's schedule, and ends its alerts.

@@ -101,6 +101,9 @@ func (s Store) Queue(ctx context.Context, name string, limit uint32) (waiters []
 	return waiters, err
 }
 
+// RunsSearched is how many of a lock's newest runs the start of a scheduled job reads.
+const RunsSearched = 8
+
 // Newest returns the newest runs of a lock, at most limit.
 func (s Store) Newest(ctx context.Context, name string, limit int) ([]runs.Run, error) {
 	var l Lock
@@ -115,6 +118,12 @@ func (s Store) Newest(ctx context.Context, name string, limit int) ([]runs.Run, 
 		err = s.queryExisting(ctx, &l, a.describing("query/runs"), name, limit, false)
 	}
 	return l.Runs, err
+}
+
+// Declare stores a job's schedule. With ifNew, it leaves a declared or retired job as it is. With
+// restart, earlier occurrences are not expected.
+func (s Store) Declare(ctx context.Context, name string, d runs.Declaration, ifNew, restart bool) error {
+	return s.Query(ctx, nil, SQL("query/job_declare"), name, d.Cron, d.TimeZone, d.Every.Milliseconds(), d.Grace.Milliseconds(), d.Failures, ifNew, restart)
 }
 
 // Clear forgets a key unless it is running, and returns its run. That is nil if there is none.

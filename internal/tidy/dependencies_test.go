@@ -23,6 +23,7 @@ func TestImportClosure(t *testing.T) {
 	}{
 		{"holdfast", []string{"holdfast/server", "holdfast/engine", "holdfast/wire", "holdfast/gate", "go.etcd.io", "modernc.org", "github.com", "google.golang.org"}},
 		{"holdfast/engine/cluster", []string{"holdfast/server", "holdfast/engine/memlock", "holdfast/gate", "go.etcd.io", "modernc.org", "github.com/spf13"}},
+		{"holdfast/schedule", []string{"holdfast/server", "holdfast/engine", "holdfast/wire", "holdfast/gate", "google.golang.org"}},
 		{"holdfast/engine/zklock", []string{"holdfast/server", "holdfast/wire", "holdfast/gate", "github.com", "google.golang.org", "go.etcd.io"}},
 		{"holdfast/engine/redislock", []string{"holdfast/server", "holdfast/wire", "holdfast/engine/redlock", "holdfast/gate", "google.golang.org"}},
 		{"holdfast/engine/redlock", []string{"holdfast/server", "holdfast/wire", "holdfast/engine/redislock", "holdfast/gate", "google.golang.org"}},

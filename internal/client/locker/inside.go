@@ -11,12 +11,12 @@ type holdKey struct {
 // answers reports whether key asks for this handle.
 func (h *Handle) answers(key any) bool {
 	asked, ok := key.(holdKey)
-	return ok && asked.client == h.s.c && asked.lock == h.lock
+	return ok && asked.client == h.s.c.root() && asked.lock == h.lock
 }
 
 // enclosing returns the grant of a lock under which ctx was made, or nil. No session's mutex may be held.
 func (c *Client) enclosing(ctx context.Context, lock string) *Handle {
-	h, _ := ctx.Value(holdKey{c, lock}).(*Handle)
+	h, _ := ctx.Value(holdKey{c.root(), lock}).(*Handle)
 	return h
 }
 

@@ -36,7 +36,7 @@ type CheckedDriver interface{ CheckedService() }
 
 func (c *Client) hasReachedService() bool {
 	_, checked := c.driver.(CheckedDriver)
-	return checked || c.Stats().Sessions > 0
+	return checked || c.root().Stats().Sessions > 0
 }
 
 // obtainWithin is [Client.obtain] with the request's limit on the wait, if it has one.

@@ -43,6 +43,7 @@ type Request struct {
 	SeenRunning  bool          // the caller only awaits that outcome, and needs no place in the queue
 	SkipRunning  bool          // a running key is no error; only the locker reads it
 	Schedule     string        // as in [Run]
+	Occurrence   time.Time     // of the key, with Schedule; only the locker reads it
 	// TakeOver, if not nil, receives the session of the grant. The caller then confirms the run
 	// itself, because it has more to prepare than the gates of the acquire.
 	TakeOver func(Session)

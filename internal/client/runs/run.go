@@ -41,7 +41,7 @@ type Run struct {
 	Cause    string
 	Reason   string // why it did not start, if its client said so
 	Previous *Run   // the attempt before this one; a run keeps three
-	Schedule string // of "holdfast run --schedule", such as "TZ=UTC 0 2 * * *"
+	Schedule string // of a scheduled run, such as "TZ=UTC 0 2 * * *"
 }
 
 // Exit says how the process of a run ended.

@@ -23,7 +23,7 @@ var stages = []stage{
 	{"check", group{"internal/tidy", "internal/tools"}},
 	{"core", slices.Concat(stateMachines, group{"server/internal/progresstest"})},
 	{"server", group{"server", "internal/node"}},
-	{"go", group{"engine/cluster", "internal/client", "elect", "shard", "examples"}},
+	{"go", group{"engine/cluster", "internal/client", "internal/scheduled", "elect", "schedule", "shard", "examples"}},
 	{"python", group{"clients/python"}},
 	{"node", nil},
 	{"java", nil}, // spring includes it

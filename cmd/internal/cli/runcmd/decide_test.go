@@ -14,9 +14,9 @@ import (
 )
 
 var (
-	plain     = terms{conflictCode: exit.Conflict}
-	keyed     = terms{conflictCode: exit.Conflict, key: "k"}
-	scheduled = terms{conflictCode: exit.Conflict, key: "k", scheduled: true, bounded: true}
+	plain      = terms{conflictCode: exit.Conflict}
+	keyed      = terms{conflictCode: exit.Conflict, key: "k"}
+	bySchedule = terms{conflictCode: exit.Conflict, key: "k", scheduled: true, bounded: true}
 
 	running, succeeded = runThat(cluster.RunRunning), runThat(cluster.RunSucceeded)
 	failed, lost       = runThat(cluster.RunFailed), runThat(cluster.RunLost)
@@ -86,8 +86,8 @@ var decisions = map[string]struct {
 	"session lost":       {plain, facts{err: holdfast.ErrSessionLost}, queueAgain, 0, "new session"},
 	"unused grant lost":  {plain, facts{err: holdfast.ErrLost}, queueAgain, 0, "nothing was started"},
 	"outage":             {plain, facts{err: errDown}, fail, 69, "down"},
-	"outage within wait": {scheduled, facts{err: errDown}, awaitService, 0, "down"},
-	"outage beyond wait": {scheduled, facts{err: errDown, expired: true}, fail, 69, "down"},
+	"outage within wait": {bySchedule, facts{err: errDown}, awaitService, 0, "down"},
+	"outage beyond wait": {bySchedule, facts{err: errDown, expired: true}, fail, 69, "down"},
 
 	"key running":                    {keyed, facts{err: used(running)}, awaitOutcome, 0, ""},
 	"key running, --no-wait":         {keyed.noWait(), facts{err: used(running)}, skip, 75, "is running"},
@@ -102,32 +102,32 @@ var decisions = map[string]struct {
 	"busy with own key, --no-wait":   {keyed.noWait().zero(), facts{err: holdfast.ErrBusy, own: backend.Look{Run: running}}, skip, 0, ""},
 	"busy with another key":          {keyed.zero(), facts{err: holdfast.ErrBusy}, fail, 75, "was not run"},
 
-	"occurrence running":            {scheduled, facts{err: used(running)}, awaitOutcome, 0, ""},
-	"occurrence running, --no-wait": {scheduled.noWait(), facts{err: used(running)}, skip, 75, "is running"},
-	"occurrence running too long":   {scheduled, facts{err: used(running), expired: true}, skip, 75, "is running"},
-	"occurrence succeeded":          {scheduled, facts{err: used(succeeded)}, skip, 0, ""},
-	"occurrence succeeded, busy":    {scheduled, facts{err: holdfast.ErrBusy, own: backend.Look{Run: succeeded}}, skip, 0, ""},
-	"occurrence failed":             {scheduled, facts{err: used(failed)}, skip, 75, "failed at"},
-	"occurrence failed, code 0":     {scheduled.zero(), facts{err: used(failed)}, skip, 0, "failed at"},
-	"occurrence not run, code 0":    {scheduled.zero(), timedOut(holdfast.ErrBusy, "held by Ada", nil), fail, 75, "was not run"},
+	"occurrence running":            {bySchedule, facts{err: used(running)}, awaitOutcome, 0, ""},
+	"occurrence running, --no-wait": {bySchedule.noWait(), facts{err: used(running)}, skip, 75, "is running"},
+	"occurrence running too long":   {bySchedule, facts{err: used(running), expired: true}, skip, 75, "is running"},
+	"occurrence succeeded":          {bySchedule, facts{err: used(succeeded)}, skip, 0, ""},
+	"occurrence succeeded, busy":    {bySchedule, facts{err: holdfast.ErrBusy, own: backend.Look{Run: succeeded}}, skip, 0, ""},
+	"occurrence failed":             {bySchedule, facts{err: used(failed)}, skip, 75, "failed at"},
+	"occurrence failed, code 0":     {bySchedule.zero(), facts{err: used(failed)}, skip, 0, "failed at"},
+	"occurrence not run, code 0":    {bySchedule.zero(), timedOut(holdfast.ErrBusy, "held by Ada", nil), fail, 75, "was not run"},
 
 	"repeated at a terminal":      {terms{scheduled: true, atTerminal: true}, facts{err: used(succeeded)}, skip, 0, "clear-run"},
-	"repeated by its host":        {scheduled.lateOn("here", time.Hour), doneHere(time.Minute), skip, 0, "match the scheduler"},
-	"repeated on a new host":      {scheduled.lateOn("here", 5*time.Minute), doneHere(time.Minute), skip, 0, "clear-run"},
-	"two lines at once":           {scheduled.lateOn("here", time.Hour), doneHere(5 * time.Second), skip, 0, ""},
-	"another host catches up":     {scheduled.lateOn("there", time.Hour), doneHere(time.Hour), skip, 0, ""},
-	"its host catches up on boot": {scheduled.lateOn("here", time.Minute), doneHere(time.Hour), skip, 0, ""},
+	"repeated by its host":        {bySchedule.lateOn("here", time.Hour), doneHere(time.Minute), skip, 0, "match the scheduler"},
+	"repeated on a new host":      {bySchedule.lateOn("here", 5*time.Minute), doneHere(time.Minute), skip, 0, "clear-run"},
+	"two lines at once":           {bySchedule.lateOn("here", time.Hour), doneHere(5 * time.Second), skip, 0, ""},
+	"another host catches up":     {bySchedule.lateOn("there", time.Hour), doneHere(time.Hour), skip, 0, ""},
+	"its host catches up on boot": {bySchedule.lateOn("here", time.Minute), doneHere(time.Hour), skip, 0, ""},
 
-	"look: free":               {scheduled, looked(nil, nil, false), askForLock, 0, ""},
-	"look: running":            {scheduled, looked(running, nil, false), awaitOutcome, 0, ""},
-	"look: running too long":   {scheduled, looked(running, nil, true), skip, 75, "is running"},
-	"look: succeeded":          {scheduled.retrying(), looked(succeeded, nil, true), skip, 0, ""},
-	"look: failed":             {scheduled, looked(failed, nil, false), skip, 75, "failed at"},
-	"look: failed, retrying":   {scheduled.retrying(), looked(failed, nil, true), askForLock, 0, ""},
-	"look: lost":               {scheduled, looked(lost, nil, false), askForLock, 0, ""},
-	"look: outage":             {scheduled, looked(nil, errDown, false), awaitOutcome, 0, ""},
-	"look: outage beyond wait": {scheduled, looked(nil, errDown, true), fail, 69, "down"},
-	"look: denied":             {scheduled, looked(nil, holdfast.ErrDenied, false), askForLock, 0, ""},
+	"look: free":               {bySchedule, looked(nil, nil, false), askForLock, 0, ""},
+	"look: running":            {bySchedule, looked(running, nil, false), awaitOutcome, 0, ""},
+	"look: running too long":   {bySchedule, looked(running, nil, true), skip, 75, "is running"},
+	"look: succeeded":          {bySchedule.retrying(), looked(succeeded, nil, true), skip, 0, ""},
+	"look: failed":             {bySchedule, looked(failed, nil, false), skip, 75, "failed at"},
+	"look: failed, retrying":   {bySchedule.retrying(), looked(failed, nil, true), askForLock, 0, ""},
+	"look: lost":               {bySchedule, looked(lost, nil, false), askForLock, 0, ""},
+	"look: outage":             {bySchedule, looked(nil, errDown, false), awaitOutcome, 0, ""},
+	"look: outage beyond wait": {bySchedule, looked(nil, errDown, true), fail, 69, "down"},
+	"look: denied":             {bySchedule, looked(nil, holdfast.ErrDenied, false), askForLock, 0, ""},
 }
 
 func TestDecide(t *testing.T) {

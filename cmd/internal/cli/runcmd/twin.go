@@ -2,13 +2,12 @@ package runcmd
 
 import (
 	"context"
-	"slices"
-	"time"
 
 	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/engine/cluster"
 	"holdfast/internal/calendar"
+	"holdfast/internal/scheduled"
 )
 
 // followTwin looks for a run of this occurrence by a host with another time zone, or other rules for
@@ -17,7 +16,7 @@ import (
 // failure to start.
 func (a *acquisition) followTwin(ctx context.Context) {
 	if s := a.schedule; s != nil && !s.hasLooked {
-		if run, theirs := s.findTwin(a.newestRuns(ctx)); run != nil {
+		if run, theirs := s.FindTwin(a.newestRuns(ctx)); run != nil {
 			a.adoptKey(run, theirs)
 		}
 	}
@@ -29,8 +28,7 @@ func (a *acquisition) yieldsToTwin(ctx context.Context, lock heldLock) bool {
 	if s == nil || s.twin != nil {
 		return false
 	}
-	isThisGrant := func(r cluster.Run) bool { return r.Outcome == cluster.RunRunning && r.Attempts <= 1 }
-	run, theirs := s.findTwin(slices.DeleteFunc(a.newestRuns(ctx), isThisGrant))
+	run, theirs := s.FindTwin(scheduled.BeforeGrant(a.newestRuns(ctx)))
 	if run == nil {
 		return false
 	}
@@ -54,28 +52,9 @@ func (a *acquisition) adoptKey(run *cluster.Run, theirs *calendar.Calendar) {
 	s.awaitsGrant = false // the declaration stays that of the other host
 	a.acquire.OnceFor = run.Key
 	advice := "give all hosts the same --time-zone, or each region its own if the job must run in each"
-	if theirs.Zone() == s.calendar.Zone() {
+	if theirs.Zone() == s.Calendar.Zone() {
 		advice = "their rules for that zone differ, so give all hosts the same tzdata"
 	}
 	a.stderr.Printf("job %q is due here as %s, but %s has already started that occurrence as %s, with the key %s\n%s",
-		a.name, describeCalendar(s.calendar), output.Printable(run.Host), describeCalendar(theirs), run.Key, advice)
-}
-
-// findTwin returns the newest of the runs that is this occurrence under another key, and its schedule.
-func (s *schedule) findTwin(runs []cluster.Run) (*cluster.Run, *calendar.Calendar) {
-	if slices.ContainsFunc(runs, func(r cluster.Run) bool { return r.Key == s.occurrence.Key() }) {
-		return nil, nil
-	}
-	for _, r := range runs {
-		theirs, notScheduled := calendar.Parse(r.Schedule, "")
-		due, notTime := time.Parse(time.RFC3339, r.Key)
-		if notScheduled != nil || notTime != nil || theirs.Check(due) != nil {
-			continue
-		}
-		isOtherRegion := s.zoneGiven && !s.calendar.Is(r.Schedule, "", due)
-		if !isOtherRegion && s.calendar.IsTwin(s.occurrence.At, theirs, due) {
-			return &r, theirs
-		}
-	}
-	return nil, nil
+		a.name, describeCalendar(s.Calendar), output.Printable(run.Host), describeCalendar(theirs), run.Key, advice)
 }

@@ -48,7 +48,7 @@ func (f *waitFlags) check(cmd *cobra.Command) error {
 func (r *runRequest) startWait() time.Time {
 	start := r.host.now()
 	if r.schedule != nil && !r.acquire.Try {
-		r.wait = r.schedule.limitWait(r.wait, start)
+		r.wait = r.schedule.LimitWait(r.wait, start)
 	}
 	if r.wait > 0 || r.acquire.Try {
 		r.waitUntil = start.Add(r.wait)
@@ -102,7 +102,7 @@ func (a *acquisition) reportOutage(err error) {
 
 // waitsForNextOccurrence reports whether the schedule ends the wait, rather than --wait.
 func (r *runRequest) waitsForNextOccurrence() bool {
-	return r.schedule != nil && r.schedule.occurrence.Next.Sub(r.waitUntil) < time.Second
+	return r.schedule != nil && r.schedule.Occurrence.Next.Sub(r.waitUntil) < time.Second
 }
 
 // waitLimit completes "was not granted".

@@ -1,0 +1,63 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"holdfast/driver"
+	"holdfast/internal/client/runs"
+)
+
+// declarations lets a locker declare its scheduled jobs.
+type declarations struct{ client *Client }
+
+var _ runs.Jobs = observedEngine{}
+
+// NewestRuns implements [runs.Jobs].
+func (d declarations) NewestRuns(ctx context.Context, lock string) ([]Run, error) {
+	l, err := d.client.Get(ctx, lock, GetOptions{QueueLimit: 1})
+	if driver.KindOf(err) == driver.NotFound {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return l.Runs, nil
+}
+
+// EnsureJob implements [runs.Jobs].
+func (d declarations) EnsureJob(ctx context.Context, lock string, s runs.Declaration, by string) (runs.Job, error) {
+	// Reading comes first, because it needs fewer rights and writes nothing to the log.
+	for job, err := range d.client.Jobs(ctx, JobFilter{Name: lock}) {
+		if err != nil || job.Schedule != nil || job.Retired {
+			return declarationOf(job, err)
+		}
+	}
+	return declarationOf(d.client.EnsureJob(ctx, lock, Schedule(s), by))
+}
+
+func declarationOf(job *Job, err error) (runs.Job, error) {
+	if err != nil {
+		return runs.Job{}, err
+	}
+	return runs.Job{Schedule: (*runs.Declaration)(job.Schedule), Retired: job.Retired}, nil
+}
+
+// ReplaceJob implements [runs.Jobs].
+func (d declarations) ReplaceJob(ctx context.Context, lock string, s runs.Declaration, by string, _ bool) error {
+	_, _, err := d.client.SetJob(ctx, lock, Schedule(s), by)
+	return err
+}
+
+// MaxTTL implements [runs.Jobs].
+func (d declarations) MaxTTL(ctx context.Context) time.Duration {
+	who, err := d.client.WhoAmI(ctx)
+	if err != nil {
+		return 0 // the service still enforces the quota
+	}
+	for _, q := range who.Quotas {
+		if q.Name == "max-ttl-ms" {
+			return time.Duration(q.Limit) * time.Millisecond
+		}
+	}
+	return 0
+}

@@ -1,0 +1,188 @@
+//go:build integration
+
+package oncetest
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast"
+	"holdfast/engine/cluster"
+	"holdfast/engine/pglock"
+	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/testbin"
+	"holdfast/internal/testkit/testutil"
+	"holdfast/internal/testkit/testwait"
+	"holdfast/schedule"
+)
+
+// The schedules are yearly, so that no test meets a second occurrence.
+const yearly, edited, zone = "7 0 1 1 *", "8 0 1 1 *", "Asia/Tokyo"
+
+// A scheduledJob is one lock, with a program and the command to run it.
+type scheduledJob struct {
+	*testing.T
+	name   string
+	env    []string
+	locker *holdfast.FencedLocker
+}
+
+func (j scheduledJob) command(env []string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(j.Context(), testbin.Holdfast(j.T), args...)
+	cmd.Env = append(append(proc.Environ(), j.env...), env...)
+	return cmd
+}
+
+func (j scheduledJob) cli(args ...string) string {
+	j.Helper()
+	out, err := j.command(nil, args...).CombinedOutput()
+	if err != nil {
+		j.Fatalf("%v: %v\n%s", args, err, out)
+	}
+	return string(out)
+}
+
+func (j scheduledJob) line(wait string, env ...string) *exec.Cmd {
+	return j.command(env, "run", j.name, wait, "--schedule", yearly, "--time-zone", zone, "--", "echo", "working")
+}
+
+func (j scheduledJob) lineWorks(env ...string) bool {
+	return strings.Contains(string(testutil.Must(j.line("--no-wait", env...).Output())(j.T)), "working")
+}
+
+func (j scheduledJob) run(cron string, fn work, opts ...holdfast.AcquireOption) holdfast.RunResult {
+	j.Helper()
+	s := testutil.Must(schedule.Parse(cron, zone))(j.T)
+	result, err := j.locker.RunOnceForSchedule(j.Context(), j.name, s, fn, opts...)
+	if err != nil && !result.Ran {
+		j.Fatal(err)
+	}
+	return result
+}
+
+func (j scheduledJob) wantJob(texts ...string) {
+	j.Helper()
+	got := j.cli("job", "list", j.name, "-o", "json")
+	for _, text := range texts {
+		if !strings.Contains(got, text) {
+			j.Errorf("want %s in %s", text, got)
+		}
+	}
+}
+
+// otherRules makes the command a host whose tzdata puts Tokyo an hour behind.
+func otherRules(t *testing.T) string {
+	return "ZONEINFO=" + testutil.Must(filepath.Abs("../../../clients/conformance/testdata/other-rules"))(t)
+}
+
+var scheduledCases = map[string]func(j scheduledJob){
+	"before-the-command": func(j scheduledJob) {
+		if !j.run(yearly, succeed).Ran || j.lineWorks() {
+			j.Error("only the program should run")
+		}
+		j.wantJob(yearly, zone, `"declared":true`, `"overdue":false`)
+	},
+	"after-the-command": func(j scheduledJob) {
+		if !j.lineWorks() || j.run(yearly, succeed).Ran {
+			j.Error("only the command should run")
+		}
+	},
+	"edited": func(j scheduledJob) {
+		j.run(yearly, succeed)
+		j.run("*/10 * * * *", fail)
+		j.wantJob(`*/10 * * * *`, `"overdue":false`)
+	},
+	"an-operators": func(j scheduledJob) {
+		j.run(yearly, succeed)
+		j.cli("job", "set", j.name, "--schedule", "9 0 1 1 *", "--time-zone", zone, "--grace", "auto")
+		j.run(edited, succeed)
+		j.wantJob("9 0 1 1 *")
+	},
+	"retired": func(j scheduledJob) {
+		j.run(yearly, succeed)
+		j.cli("job", "retire", j.name)
+		j.run(edited, succeed)
+		j.wantJob(`"declared":false`, `"retired":true`)
+	},
+	"other-rules": func(j scheduledJob) {
+		if !j.lineWorks(otherRules(j.T)) || j.run(yearly, succeed).Ran {
+			j.Error("only the command should run")
+		}
+	},
+	"queued-behind-other-rules": func(j scheduledJob) {
+		blocker := testutil.Must(j.locker.Acquire(j.Context(), j.name))(j.T)
+		line := j.line("--wait=5m", otherRules(j.T))
+		testutil.Check(j.T, line.Start())
+		testwait.Until(j.T, "the command is queued", func() bool { return strings.Contains(j.cli("lock", "get", j.name, "-o", "json"), `"waiters":1`) })
+		queued := make(chan struct{}, 1)
+		go func() {
+			<-queued
+			_ = blocker.Release(context.Background())
+		}()
+		if j.run(yearly, succeed, holdfast.Queued(queued)).Skipped != holdfast.SkippedSucceeded {
+			j.Error("only the command should run")
+		}
+		testutil.Check(j.T, line.Wait())
+	},
+}
+
+func TestScheduledCalls(t *testing.T) {
+	for _, engine := range []string{"server", "pglock"} {
+		t.Run(engine, func(t *testing.T) {
+			t.Parallel()
+			address := engines[engine](t).address
+			j := scheduledJob{}
+			if engine == "server" {
+				j.env = []string{"HOLDFAST_SERVER=" + address}
+				j.locker = closeLater(t, testutil.Must(cluster.Dial(t.Context(), address, &cluster.Options{OpenTimeout: time.Minute}))(t)).Locker()
+			} else {
+				j.env = []string{"HOLDFAST_ENGINE=" + address}
+				j.locker = closeLater(t, testutil.Must(pglock.Connect(t.Context(), address, &pglock.Options{Options: holdfast.Options{OpenTimeout: time.Minute}}))(t))
+			}
+			for name, test := range scheduledCases {
+				t.Run(name, func(t *testing.T) {
+					j.T = t
+					j.name = name
+					test(j)
+				})
+			}
+		})
+	}
+}
+
+// The identity has only the lock right, and a quota below the TTL of the schedule.
+func TestScheduledCallWithinAQuota(t *testing.T) {
+	t.Parallel()
+	address, dir := startServer(t).address, t.TempDir()
+	j := scheduledJob{T: t, name: "job", env: []string{"HOLDFAST_SERVER=" + address}}
+	j.cli("auth", "apply", testutil.Must(filepath.Abs("../../../clients/conformance/testdata/ttl-quota.yaml"))(t))
+	testutil.Check(t, os.WriteFile(dir+"/token", []byte("ops-0123456789abcdef"), 0o600))
+	j.env = append(j.env, "HOLDFAST_AUTH_TOKEN_FILE="+dir+"/token")
+	j.locker = closeLater(t, testutil.Must(cluster.Dial(t.Context(), address, &cluster.Options{AuthToken: "cron-0123456789abcdef", OpenTimeout: time.Minute}))(t)).Locker()
+	j.run(yearly, succeed)
+	j.run(edited, succeed)
+	j.wantJob(edited)
+}
+
+// A server judges that itself.
+func TestEditDoesNotHideThatAJobIsOverdueOnPostgres(t *testing.T) {
+	t.Parallel()
+	s := startPostgres(t)
+	db, locker := testutil.OpenDB(t, "pgx", s.address), s.connect()
+	for cron, want := range map[string]bool{"@daily": false, yearly: true} {
+		j := scheduledJob{T: t, name: cron, locker: locker}
+		j.run(cron, succeed)
+		testutil.Must(db.Exec(`UPDATE holdfast.holdfast_job SET since = now() - interval '3 days', restarted = NULL WHERE lock = $1`, cron))(t)
+		j.run(edited, succeed)
+		var restarted bool
+		testutil.Check(t, db.QueryRow(`SELECT restarted IS NOT NULL FROM holdfast.holdfast_job WHERE lock = $1 AND cron = $2`, cron, edited).Scan(&restarted))
+		if restarted != want {
+			t.Errorf("after %s: restarted is %t", cron, restarted)
+		}
+	}
+}

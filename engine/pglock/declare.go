@@ -1,0 +1,38 @@
+package pglock
+
+import (
+	"context"
+	"time"
+
+	"holdfast/internal/client/runs"
+	"holdfast/internal/pgruns"
+)
+
+var _ runs.Jobs = (*engine)(nil)
+
+// NewestRuns implements [runs.Jobs].
+func (e *engine) NewestRuns(ctx context.Context, lock string) ([]Run, error) {
+	return e.store().Newest(ctx, lock, pgruns.RunsSearched)
+}
+
+// EnsureJob implements [runs.Jobs].
+func (e *engine) EnsureJob(ctx context.Context, lock string, d runs.Declaration, _ string) (job runs.Job, err error) {
+	store := e.store()
+	err = store.Query(ctx, &job, pgruns.SQL("query/job_declaration"), lock)
+	if err != nil || job.Schedule != nil || job.Retired {
+		return job, err
+	}
+	if err := store.Declare(ctx, lock, d, true, true); err != nil {
+		return job, err
+	}
+	err = store.Query(ctx, &job, pgruns.SQL("query/job_declaration"), lock)
+	return job, err
+}
+
+// ReplaceJob implements [runs.Jobs].
+func (e *engine) ReplaceJob(ctx context.Context, lock string, d runs.Declaration, _ string, restart bool) error {
+	return e.store().Declare(ctx, lock, d, false, restart)
+}
+
+// MaxTTL implements [runs.Jobs]. A database has no quotas.
+func (e *engine) MaxTTL(context.Context) time.Duration { return 0 }

@@ -1,0 +1,129 @@
+package locker
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"holdfast/internal/client/runs"
+	"holdfast/internal/client/terms"
+	"holdfast/internal/client/watchdog"
+)
+
+// AcquireOccurrence is [Client.AcquireOnce] with the key, the wait and the TTL of a schedule.
+func (c *Client) AcquireOccurrence(ctx context.Context, req Request, s runs.Schedule) (*Handle, *runs.Run, error) {
+	if _, err := c.withTTL(0); err != nil { // a closed client declares nothing
+		return nil, nil, c.cfg.Errors.CallFailed("run", req.Lock, err, nil)
+	}
+	start := s.Begin(ctx, c.describeCall(req))
+	owner, err := c.withTTL(start.Plan().TTL)
+	if err != nil {
+		return nil, nil, c.cfg.Errors.CallFailed("run", req.Lock, err, nil)
+	}
+	req.Gates = append(slices.Clip(req.Gates), start)
+	for {
+		plan := start.Plan()
+		h, run, err := owner.AcquireOnce(ctx, withPlan(req, plan))
+		if start.Plan().Key == plan.Key {
+			return h, run, err
+		}
+	}
+}
+
+func (c *Client) describeCall(req Request) runs.Call {
+	call := runs.Call{
+		Lock: req.Lock, RetryFailed: terms.Of(req.Extension).Run.RetryFailed, ChoosesTTL: !c.cfg.HasGivenTTL,
+		By: cmp.Or(c.cfg.Label, c.cfg.Host), Logger: cmp.Or(c.Logger(), slog.Default()),
+	}
+	call.Jobs, _ = c.driver.(runs.Jobs)
+	if req.wait != nil {
+		call.Wait = req.wait.limit
+	}
+	return call
+}
+
+// withPlan returns the request for an occurrence. A wait of 0 stays.
+func withPlan(req Request, plan runs.Plan) Request {
+	t := terms.Of(req.Extension)
+	run := *t.Run
+	run.Key = plan.Key
+	run.Schedule = plan.Schedule
+	run.Occurrence = plan.Occurrence
+	if run.Remember == 0 {
+		run.Remember = plan.Remember
+	} else {
+		run.Remember = max(run.Remember, plan.MinRemember)
+	}
+	t.Run = &run
+	req.Extension = &t
+	if !req.asksOnce() {
+		req.LimitWait(max(time.Until(plan.WaitUntil).Round(time.Millisecond), time.Millisecond))
+	}
+	return req
+}
+
+// Occurrence returns the time of the grant's key if that comes from a schedule, or else zero.
+func (h *Handle) Occurrence() time.Time {
+	if h.run == nil {
+		return time.Time{}
+	}
+	return h.run.Occurrence
+}
+
+// withTTL returns a client on the same driver whose sessions have a TTL. 0 selects that of c.
+// Closing c closes it.
+func (c *Client) withTTL(ttl time.Duration) (*Client, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case c.mu.closed:
+		return nil, ErrLockerClosed
+	case ttl == 0 || ttl == c.cfg.TTL:
+		return c, nil
+	case c.mu.children[ttl] != nil:
+		return c.mu.children[ttl], nil
+	}
+
+	// A long lease is renewed as often as the client's own, because a holder learns of a revoke
+	// and of its maximum hold from its renewals.
+	timing := watchdog.Settings{TTL: ttl}.WithDefaults()
+	timing.Interval = min(timing.Interval, c.cfg.Interval)
+	timing.CallTimeout = min(timing.CallTimeout, c.cfg.CallTimeout)
+
+	child := New(c.driver, c.cfg)
+	child.parent = c
+	child.cfg.Settings = timing
+	child.ownClock = c.ownClock
+	child.ownLogger = c.ownLogger
+	c.mu.children[ttl] = child
+	return child, nil
+}
+
+// root returns the client that the user has created.
+func (c *Client) root() *Client { return cmp.Or(c.parent, c) }
+
+// children returns the clients that [Client.withTTL] has made.
+func (c *Client) children() []*Client {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Collect(maps.Values(c.mu.children))
+}
+
+// closeChildren closes them all at the same time as c, so that their functions share one grace
+// period. The result waits for them, and returns their errors.
+func (c *Client) closeChildren(ctx context.Context) (wait func() []error) {
+	children := c.children()
+	results := make(chan error, len(children))
+	for _, child := range children {
+		go func() { results <- child.Close(ctx) }()
+	}
+	return func() (errs []error) {
+		for range children {
+			errs = append(errs, <-results)
+		}
+		return errs
+	}
+}

@@ -1,0 +1,79 @@
+package runs
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"holdfast/fence"
+)
+
+// A Schedule names the keys of a job. Package schedule implements it, so that a program without
+// schedules needs neither a cron parser nor time zones.
+type Schedule interface {
+	// String returns the expressions with their time zone, as in "TZ=UTC 0 2 * * *".
+	String() string
+	// Begin finds the occurrence of a call that starts now, and declares the job.
+	Begin(ctx context.Context, c Call) Start
+}
+
+// A Call is a run-once call with a schedule.
+type Call struct {
+	Lock        string
+	Wait        time.Duration // 0: the caller has set no limit
+	RetryFailed bool
+	ChoosesTTL  bool   // the client was given none
+	Jobs        Jobs   // nil if the engine has no declarations
+	By          string // names the client in the audit
+	Logger      *slog.Logger
+}
+
+// A Start is the effort of one [Call] to run its occurrence.
+type Start interface {
+	// Plan returns what to ask for.
+	Plan() Plan
+	// Arm makes the start a gate, which sees each grant before its key is used up. It fails only
+	// if the plan has changed to another key.
+	Arm(ctx context.Context, t fence.Token) error
+}
+
+// A Plan is the request of a [Start].
+type Plan struct {
+	Key, Schedule string
+	Occurrence    time.Time
+	Remember      time.Duration // 0 selects the default
+	MinRemember   time.Duration // of a caller's own choice, or the key could run again before the next occurrence
+	WaitUntil     time.Time
+	TTL           time.Duration // 0 selects the client's
+}
+
+// Jobs is the driver of an engine that keeps declarations.
+type Jobs interface {
+	// NewestRuns returns the last few runs of a lock, the newest first.
+	NewestRuns(ctx context.Context, lock string) ([]Run, error)
+	// EnsureJob declares a job that is neither declared nor retired, and returns the job.
+	EnsureJob(ctx context.Context, lock string, d Declaration, by string) (Job, error)
+	// ReplaceJob replaces a declaration. With restart, earlier occurrences are not expected.
+	// A server decides that itself.
+	ReplaceJob(ctx context.Context, lock string, d Declaration, by string, restart bool) error
+	// MaxTTL returns the longest TTL that this client may use, or 0 if no limit is known.
+	MaxTTL(ctx context.Context) time.Duration
+}
+
+// A Declaration says when a job must succeed. It converts to cluster.Schedule.
+type Declaration struct {
+	Cron           string
+	TimeZone       string
+	Every          time.Duration
+	Grace          time.Duration
+	AutomaticGrace bool
+	Failures       string
+}
+
+// A Job is what a start needs to know about its job.
+type Job struct {
+	Schedule *Declaration // nil unless it is declared
+	Retired  bool
+	// ExpectedAfterMs is the Unix time after which an occurrence still needs a run. A server leaves it 0.
+	ExpectedAfterMs int64
+}
