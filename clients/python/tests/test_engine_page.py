@@ -21,22 +21,32 @@ import holdfast
 TEXT = (REPOSITORY / "docs/clients/python-without-a-server.md").read_text()
 # The job is due every second, and the test decides which day it is.
 CHANGES = {
-    "crontab(hour=3, minute=0)": "1",
-    '"cron", hour=3': '"cron", second="*"',
+    "crontab.from_string(due.cron)": "1",
+    "CronTrigger.from_crontab(due.cron, due.zone)": 'CronTrigger(second="*")',
 }
+DAYS = {"friday": "2024-01-05", "monday": "2024-01-08", "tuesday": "2024-01-09"}
 BILLING_SUFFIX = """
-real_today, real_bill = today, bill
-client.acquire("before the fork").release()
+import types
+from datetime import datetime
 
-def today():
-    assert len(real_today()) == 10
-    return os.readlink("day")
+import holdfast._scheduled
 
-def bill(day, **options):
-    ran = real_bill(day, **options)
+if os.path.exists("hooks.py"):
+    client.acquire("before the fork").release()
+real_call = client.run_once_for
+
+def run_once_for(*args, **options):
+    day = os.getenv("DAY") or os.readlink("day")
+    noon = datetime.fromisoformat(day + "T12:00Z")
+    holdfast._scheduled.time = types.SimpleNamespace(time=noon.timestamp)
+    ran = real_call(*args, **options)
     with open("calls", "a") as calls:
         print(day, os.getpid(), ran, file=calls)
+    return ran
+
+client.run_once_for = run_once_for
 """
+SEND = "import tasks; print(tasks.run_billing.delay().get())"
 GUNICORN = "gunicorn -w3 -b unix:socket --no-control-socket"
 # Without a limit, Celery may give every task to the same child.
 WORKER = (
@@ -54,7 +64,7 @@ DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "beat.d
 INSTALLED_APPS = ["django_celery_beat"]
 TIME_ZONE = "Europe/Berlin"
 """
-RUNS = "SELECT key || ' ' || outcome FROM holdfast.holdfast_run ORDER BY 1"
+RUNS = "SELECT left(key, 10) || ' ' || outcome FROM holdfast.holdfast_run ORDER BY 1"
 FAIL_ONCE = """CREATE SEQUENCE attempt;
     ALTER TABLE invoice ADD CHECK (billed IS NULL OR nextval('attempt') > 1)"""
 
@@ -71,13 +81,13 @@ def running(command, env):
 
 
 def set_day(day):
-    os.symlink(day, "next")
+    os.symlink(DAYS[day], "next")
     os.replace("next", "day")
 
 
 def calls_of(day):
     lines = [line.split() for line in Path("calls").read_text().splitlines()]
-    return [line[1:] for line in lines if line[0] == day]
+    return [line[1:] for line in lines if line[0] == DAYS[day]]
 
 
 @pytest.fixture
@@ -104,7 +114,16 @@ def examples(checkout, lockdb, backend):  # noqa: F811
         "CELERY_RESULT_BACKEND": resource("REDIS") + "/9",
     }
     run_python("import install, tasks; tasks.app.control.purge()", env)
+    page.write("billing.py", Path("billing.py").read_text() + BILLING_SUFFIX)
+    set_day("monday")
     return env
+
+
+def retry_in_celery():
+    """Change the task as the page says for a job that is safe to repeat."""
+    (decorator,) = re.findall(r"`(@app\.task\(.*?)`", TEXT)
+    code = Path("tasks.py").read_text().replace("@app.task", decorator)
+    page.write("tasks.py", code.replace("skip_running", "retry_failed"))
 
 
 def run_python(code, env):
@@ -120,7 +139,6 @@ def module(command, env):
 @pytest.mark.parametrize("runner", REPLICAS)
 def test_a_job_runs_once_among_replicas(examples, lockdb, runner):
     env = examples
-    page.write("billing.py", Path("billing.py").read_text() + BILLING_SUFFIX)
     page.write("web.py", "import scheduler\napp = print")
     page.write("hooks.py", "def post_worker_init(worker):\n    import scheduler")
     page.write("calls", "")
@@ -129,7 +147,7 @@ def test_a_job_runs_once_among_replicas(examples, lockdb, runner):
         env["DJANGO_SETTINGS_MODULE"] = "settings"
         migrate = "django.core.management.execute_from_command_line(['', 'migrate'])"
         run_python(f"import django.core.management; {migrate}", env)
-    set_day("sunday")
+    set_day("friday")
     with contextlib.ExitStack() as cleanup:
         for command in REPLICAS[runner]:
             cleanup.enter_context(module(command, env))
@@ -139,39 +157,41 @@ def test_a_job_runs_once_among_replicas(examples, lockdb, runner):
             until(lambda: "True" in [ran for _, ran in calls_of(day)])
     for day in ("monday", "tuesday"):
         assert [ran for _, ran in calls_of(day)].count("True") == 1
-    assert lockdb.sql("SELECT billed FROM invoice") in (["sunday"], ["monday"])
+    (billed,) = lockdb.sql("SELECT billed FROM invoice")
+    assert billed in (DAYS["friday"], DAYS["monday"])
 
 
 @pytest.mark.parametrize("backend", ["psycopg"])
 def test_celerys_retry_finishes_the_job(examples, lockdb):
     lockdb.sql(FAIL_ONCE)
+    retry_in_celery()
     with module(WORKER, examples):
-        send = "import tasks; print(tasks.bill.delay('monday').get())"
-        assert [run_python(send, examples) for _ in range(2)] == ["True\n", "False\n"]
-    assert lockdb.sql("SELECT billed FROM invoice") == ["monday"]
-    assert lockdb.sql(RUNS) == ["monday failed", "monday succeeded"]
+        assert [run_python(SEND, examples) for _ in range(2)] == ["True\n", "False\n"]
+    assert lockdb.sql("SELECT billed FROM invoice") == ["2024-01-08"]
+    assert lockdb.sql(RUNS) == ["2024-01-08 failed", "2024-01-08 succeeded"]
 
 
 @pytest.mark.parametrize("backend", ["psycopg"])
 def test_jobs_survive_a_restart_of_a_minute(examples, lockdb, pool):
-    send = "import tasks; print(tasks.bill.delay('monday').get())"
-    start = "import billing; print(billing.bill('tuesday'))"
+    retry_in_celery()
+    start = "import tasks; print(tasks.run_billing())"
+    tuesday = examples | {"DAY": DAYS["tuesday"]}
     blocker = psycopg.connect(lockdb.direct)
     with module(WORKER, examples), contextlib.closing(blocker):
         blocker.execute("SELECT FROM invoice FOR UPDATE")
-        interrupted = pool.submit(run_python, send, examples)
+        interrupted = pool.submit(run_python, SEND, examples)
         blocked = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'transactionid'"
         until(lambda: lockdb.sql(blocked))
         lockdb.cluster.crash()
         try:
-            late = pool.submit(run_python, start, examples)
+            late = pool.submit(run_python, start, tuesday)
             time.sleep(60)
         finally:
             lockdb.cluster.start()
         assert interrupted.result(PATIENCE) == late.result(PATIENCE) == "True\n"
     assert lockdb.sql("SELECT billed FROM invoice") != [None]
     # A run that had not kept its lock would be recorded as lost.
-    expected = ["monday failed", "monday succeeded", "tuesday succeeded"]
+    expected = ["2024-01-08 failed", "2024-01-08 succeeded", "2024-01-09 succeeded"]
     assert lockdb.sql(RUNS) == expected
 
 

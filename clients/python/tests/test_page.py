@@ -27,6 +27,27 @@ while not (info := client.inspect("scheduler")).holder:
 print("elected", info.value)
 client.close()
 """
+# Checks that each scheduler fires when its schedule is due, and then fires it by hand.
+FIRE_THE_RECIPES = """
+import types
+from datetime import datetime, timedelta
+
+import holdfast._scheduled, install, scheduler, tasks
+
+sunday = datetime.fromisoformat("2024-01-07T02:00+01:00")
+monday = sunday + timedelta(hours=25)
+holdfast._scheduled.time = types.SimpleNamespace(time=monday.timestamp)
+
+scheduler.scheduler.pause()
+(job,) = scheduler.scheduler.get_jobs()
+assert job.trigger.get_next_fire_time(None, sunday) == monday
+job.func()
+
+(entry,) = tasks.app.conf.beat_schedule.values()
+entry["schedule"].nowfun = lambda: sunday
+assert entry["schedule"].remaining_estimate(sunday) == timedelta(hours=1)
+assert tasks.app.tasks[entry["task"]]() is False
+"""
 
 
 def install(source):
@@ -77,14 +98,15 @@ def test_a_clone_installs_and_runs_a_job_without_a_server(
 ):
     monkeypatch.setenv("DATABASE_URL", page.plain_url(database))
     text = (REPOSITORY / "docs/clients/python-without-a-server.md").read_text()
-    install(checkout / "clients/python")
+    install(f"{checkout}/clients/python[schedule]")
     for name, code in re.findall(r"```python\n# (\S+)\n(.*?)```", text, re.S):
         page.write(name, code)
+        assert name not in ("scheduler.py", "tasks.py") or code.count("\n") < 15
     with psycopg.connect(database, autocommit=True) as connection:
         connection.execute("ALTER TABLE invoice ADD billed text")
-        run("env/bin/python", "-c", "import billing, install; billing.bill('monday')")
+        run("env/bin/python", "-c", FIRE_THE_RECIPES)
         (billed,) = connection.execute("SELECT billed FROM invoice").fetchone()
-        assert billed == "monday"
+        assert billed == "2024-01-08"
         assert connection.execute("TABLE holdfast.holdfast_lock_domain").fetchall()
 
 

@@ -35,7 +35,7 @@ def check_examples(name: str, count: int) -> None:
 
 
 def test_locks_from_a_program():
-    check_examples("clients/README.md", 2)
+    check_examples("clients/README.md", 3)
 
 
 def test_the_smallest_client():

@@ -7,6 +7,7 @@ Only a second request awaits that run, so the call knows that it must not take o
 import contextlib
 import copy
 import math
+import os
 from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
 
@@ -17,6 +18,7 @@ from ._runtime.callbacks import warn
 from ._runtime.scope import Stack
 from ._runtime.time import now
 from ._session.lease import Hold
+from ._session.states import States
 from ._work import call, call_async, check_work
 from .errors import Busy, Closed, HeldByYou
 
@@ -29,7 +31,10 @@ _enclosing: ContextVar[tuple[Hold, ...]] = ContextVar("holdfast_jobs", default=(
 class OnceCall:
     """One call of `run_once_for`. Threads and tasks share its decisions."""
 
-    def __init__(self, block: Block[Grant], has_wait: bool, skip_running: bool) -> None:
+    def __init__(
+        self, block: Block[Grant], states: States, has_wait: bool, skip_running: bool
+    ) -> None:
+        self._states = states
         self._block = block
         self._want = block._wants[0]
         self._key: str = self._want.fields["onceFor"]
@@ -68,9 +73,15 @@ class OnceCall:
 
     def _check_nesting(self, blocks_thread: bool) -> None:
         """Raise `HeldByYou` inside the key's own work, which cannot end first."""
-        session = self._block._state().current
-        holds = session.holds_by_name.get(self._want.name, [])[:] if session else []
-        for hold in holds:
+        started_for = os.getenv("HOLDFAST_LOCK"), os.getenv("HOLDFAST_ONCE_FOR")
+        if started_for == (self._want.name, self._key):
+            error = HeldByYou(
+                f"'holdfast run' started this process for {self._subject()}, and "
+                "locks are not reentrant: remove one of the two calls"
+            )
+            error.lock = self._want.name
+            raise error
+        for hold in self._holds_of_lock():
             if hold.want.fields.get("onceFor") != self._key or not hold.is_in_use():
                 continue
             stack = Stack(blocks_thread)
@@ -81,6 +92,11 @@ class OnceCall:
                 )
                 error.lock = self._want.name
                 raise error
+
+    def _holds_of_lock(self) -> Iterator[Hold]:
+        for state in self._states.in_use():
+            if session := state.current:
+                yield from session.holds_by_name.get(self._want.name, [])[:]
 
     def _second_request(self, refusal: Refusal) -> Block[Grant] | None:
         """Return a request that learns more about the key, if that is needed."""

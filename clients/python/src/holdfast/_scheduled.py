@@ -1,0 +1,232 @@
+"""A run-once call with a schedule, which also declares its job."""
+
+import contextlib
+import copy
+import functools
+import math
+import time
+from collections.abc import Awaitable, Callable, Generator, Iterator
+from datetime import datetime
+from typing import TypeVar
+
+from ._block import Block
+from ._config.settings import DEFAULT_TTL, default_label
+from ._grant import Grant, Member
+from ._occurrence import Occurrence, describe, is_overdue, time_of
+from ._once import OnceCall
+from ._rpc.replies import Message
+from ._rpc.transport import members
+from ._runtime.callbacks import warn
+from ._runtime.signals import Signal, TaskSignal, blocking_signal, can_wait
+from ._runtime.time import now
+from ._schedule import Schedule
+from ._session.process import Query
+from ._session.states import States
+from ._work import check_work
+from .errors import Denied, HoldfastError, Unavailable
+
+S = TypeVar("S", bound=Signal)
+T = TypeVar("T")
+
+# For the calls before the acquire, and again for those after its grant. The job runs
+# without their answers.
+_LOOK_SECONDS = 5.0
+
+# Yields the method and the fields of each call, and is sent the response or thrown
+# the error. So threads and tasks share it.
+Dialogue = Generator[tuple[str, Message], Message, T]
+
+
+class _KeyChanged(Exception):
+    """Another host has started this occurrence under another key."""
+
+
+class ScheduledCall:
+    """One call of `run_once_for` with a schedule. `block` has its options.
+
+    It is also the call's last gate, and so sees each grant before its key is used up.
+    """
+
+    def __init__(
+        self,
+        schedule: Schedule,
+        block: Block[Grant],
+        states: States,
+        skip_running: bool,
+    ) -> None:
+        self._due = Occurrence(schedule, time.time())
+        self._want = block._wants[0]
+        self._states = states
+        self._skip_running = skip_running
+        self._asks_once = block._wait == 0
+        self._wait_until = now() + self._due.limit_wait(block._wait)
+        self._ttl: float | None = None  # the client's own
+        if not states.current().settings.has_given_ttl:
+            retries = "retryFailed" in self._want.fields
+            self._ttl = self._due.ttl(block._wait if retries else math.inf)
+        self._key = self._due.key
+        self._is_declared = False  # whether nothing is left to do about that
+
+    def run(self, work: Callable[[Grant], object]) -> bool:
+        """Return whether the work ran here."""
+        check_work(work, is_awaited=False)
+        if can_wait():
+            self._converse(self._before_acquire())
+        with contextlib.suppress(_KeyChanged):
+            return self._once().run(work)
+        return self._once().run(work)
+
+    async def run_async(self, work: Callable[[Grant], Awaitable[object]]) -> bool:
+        """Like `run`, for an async function."""
+        check_work(work, is_awaited=True)
+        await self._converse_async(self._before_acquire())
+        with contextlib.suppress(_KeyChanged):
+            return await self._once().run_async(work)
+        return await self._once().run_async(work)
+
+    def arm(self, grant: Member, /) -> None:
+        """Look at the other hosts' runs again, and bring the declaration up to date."""
+        self._converse(self._after_grant(grant))
+
+    async def arm_async(self, grant: Member, /) -> None:
+        """Like `arm`, without blocking the event loop."""
+        await self._converse_async(self._after_grant(grant))
+
+    def _once(self) -> OnceCall:
+        want = copy.copy(self._want)
+        want.gates = [*want.gates, self]
+        schedule = str(self._due.schedule)
+        want.fields = want.fields | {"onceFor": self._key, "schedule": schedule}
+        given_ms = want.fields.get("rememberMs")
+        if remember := self._due.remember(given_ms / 1000 if given_ms else None):
+            want.fields["rememberMs"] = round(1000 * remember)
+        wait = 0 if self._asks_once else max(self._wait_until - now(), 0.001)
+        state = functools.partial(self._states.current, self._ttl)
+        block = Block(state, Grant, [want], wait)
+        return OnceCall(block, self._states, True, self._skip_running)
+
+    def _before_acquire(self) -> Dialogue[None]:
+        """Look early, because a key that is given back counts as a failure to start.
+
+        The acquire reports an outage or a missing right itself.
+        """
+        with contextlib.suppress(HoldfastError):
+            if self._ttl and self._ttl > DEFAULT_TTL:
+                identity = yield "WhoAmI", {}
+                for quota in identity.get("quotas", ()):
+                    if quota["name"] == "max-ttl-ms":
+                        self._ttl = min(self._ttl, int(quota["limit"]) / 1000)
+        with contextlib.suppress(HoldfastError):
+            self._follow_twin((yield from self._newest_runs()))
+        with contextlib.suppress(HoldfastError):
+            yield from self._declare()
+
+    def _after_grant(self, grant: Member) -> Dialogue[None]:
+        at = time_of(self._key) or self._due.at
+        grant._occurrence = datetime.fromtimestamp(at, self._due.schedule._zone)
+        if self._key != self._due.key:
+            return  # the declaration stays that of the other host
+        try:
+            runs = yield from self._newest_runs()
+            if self._follow_twin([run for run in runs if not _is_this_grant(run)]):
+                raise _KeyChanged
+            if not self._is_declared:
+                yield from self._reconcile((yield from self._declare()), runs)
+        except (Denied, Unavailable):
+            pass
+        except HoldfastError as error:
+            self._warn(f"could not be declared, and may stop without an alert: {error}")
+
+    def _newest_runs(self) -> Dialogue[list[Message]]:
+        try:
+            response = yield "GetLock", {"lock": self._want.name, "queueLimit": 1}
+        except HoldfastError as error:
+            if error.kind != "not-found":
+                raise
+            return []
+        return list(response.get("lock", {}).get("runs", ()))
+
+    def _follow_twin(self, runs: list[Message]) -> bool:
+        """Ask for the key under which another host has run this occurrence, if any."""
+        twin = self._due.find_twin(runs)
+        if twin:
+            self._key = twin["key"]
+            self._warn(
+                f"is due as {self._due.key}, but {twin.get('host')!r} has started that "
+                f"occurrence as {self._key}: give all hosts the same tzdata"
+            )
+        return twin is not None
+
+    def _declare(self) -> Dialogue[Message]:
+        """Declare the job unless it is declared or retired, and return it."""
+        # Reading comes first, because it needs fewer rights and writes nothing.
+        listed = yield "ListJobs", {"lock": self._want.name}
+        job: Message = next(iter(listed.get("jobs", ())), {})
+        if not job.get("schedule") and not job.get("retired"):
+            response = yield "EnsureJob", self._declaration()
+            job = response.get("job", {})
+        if declaration := job.get("schedule"):
+            self._is_declared = self._due.is_declared_as(declaration)
+        return job
+
+    def _reconcile(self, job: Message, runs: list[Message]) -> Dialogue[None]:
+        """Make a declaration follow an edited schedule, or report that it differs."""
+        declaration = job.get("schedule")
+        remedy = self._due.remedy(declaration, runs) if declaration else "keep"
+        if remedy == "keep":
+            return
+        declared = describe(job["schedule"])
+        difference = f"was declared as {declared}, but runs as {self._due.schedule}"
+        if remedy == "replace":
+            request = self._declaration()
+            # A job that is overdue stays so, or each deployment could hide that it has
+            # stopped. A server decides that itself.
+            if "expectedAfterMs" in job:
+                request["restart"] = not is_overdue(job, time.time())
+            with contextlib.suppress(Denied):
+                yield "SetJob", request
+                self._warn(f"{difference}, which has replaced that declaration")
+                return
+        self._warn(
+            f"{difference}: give every replica the same schedule, or correct the "
+            "declaration with 'holdfast job set'"
+        )
+
+    def _declaration(self) -> Message:
+        own = self._due.schedule
+        schedule = {"cron": own.cron, "timeZone": own.zone, "automaticGrace": True}
+        by = self._states.current().settings.label or default_label()
+        return {"lock": self._want.name, "schedule": schedule, "by": by}
+
+    def _warn(self, text: str) -> None:
+        warn(f"job {self._want.name!r} {text}")
+
+    def _converse(self, dialogue: Dialogue[None]) -> None:
+        for signal in self._signals(dialogue, blocking_signal):
+            signal.wait()
+
+    async def _converse_async(self, dialogue: Dialogue[None]) -> None:
+        for signal in self._signals(dialogue, TaskSignal):
+            await signal.future
+
+    def _signals(
+        self, dialogue: Dialogue[None], new_signal: Callable[[], S]
+    ) -> Iterator[S]:
+        """Make the dialogue's calls, and yield a signal to wait for after each."""
+        state = self._states.current()
+        until = now() + _LOOK_SECONDS
+        with contextlib.suppress(StopIteration):
+            method, fields = next(dialogue)
+            while now() < until and not state.closed:
+                signal = new_signal()
+                query = Query(method, members(**fields), None, signal)
+                state.worker.post(state.query, query, until - now())
+                yield signal
+                if isinstance(query.result, HoldfastError):
+                    method, fields = dialogue.throw(query.result)
+                else:
+                    method, fields = dialogue.send(query.result)
+
+
+def _is_this_grant(run: Message) -> bool:
+    return bool(run["outcome"] == "running" and run.get("attempts", 0) <= 1)
