@@ -12,7 +12,7 @@ export function noticesOf(inputs) {
     if (!permittedLicences.includes(license)) throw new Error(`${name} has the licence ${license}: want ${permittedLicences.join(" or ")}`);
     return `==== ${name} ${version} (${license}) ====\n\n${licenceText(directory)}\n`;
   });
-  return ["This package embeds a PostgreSQL driver and a text decoder, which consist of the packages below.\n", ...notices].join("\n");
+  return ["This package embeds a PostgreSQL driver, a text decoder and a cron parser, which consist of the packages below.\n", ...notices].join("\n");
 }
 
 /** Some packages have their licence only at the end of their README. */

@@ -130,6 +130,12 @@ export class Grant extends HeldLock implements AsyncDisposable {
     this.#holding = holding;
   }
 
+  /** When the work was due, if `runOnceFor` was given a schedule. */
+  get occurrence(): Date | undefined {
+    const { schedule, onceFor } = this.#holding.terms;
+    return schedule && onceFor ? new Date(onceFor) : undefined;
+  }
+
   /**
    * Releases the lock. If the service does not confirm that in time, it resolves anyway
    * and the release continues in the background.

@@ -23,4 +23,5 @@ export * from "./gates/index.js";
 export type { Grant, HeldLock, ReleaseOptions } from "./grant.js";
 export type { CurrentHolder, LockState } from "./inspection.js";
 export type { LockSet } from "./lock-set.js";
+export { Schedule } from "./schedule/schedule.js";
 export type { AcquireOptions, LeadOptions, LockEntry, LockOptions, LockSetOptions, RunOnceForOptions } from "./options.js";

@@ -26,16 +26,16 @@ export async function runOnce(plan: OncePlan, ask: Ask): Promise<boolean> {
 
 /** Returns a request that learns more about the key, if that is needed. */
 function secondRequest(plan: OncePlan, refusal: Refusal, leftMs: number): Plan | undefined {
-  const { signal } = plan;
+  const { signal, ttlMs } = plan;
   const { terms, gates } = plan.wants[0]!;
   if (refusal instanceof BusyError) {
     // With retryFailed, this refusal says nothing about the key. Without it, any run of the key refuses a try.
-    return terms.retryFailed && { wants: [{ terms: { ...terms, retryFailed: undefined }, gates }], waitMs: 0, signal };
+    return terms.retryFailed && { wants: [{ terms: { ...terms, retryFailed: undefined }, gates }], waitMs: 0, signal, ttlMs };
   }
   const { run } = refusal;
   if (run?.outcome !== "running" || plan.whileRunning !== "await" || leftMs <= 0) return undefined;
   warn(`waiting for the outcome of ${describeKey(terms)}, which ${runnerOf(run)} is running; a scheduler should pass skipRunning: true`);
-  return { wants: [{ terms: { ...terms, awaitOutcome: true }, gates: [] }], waitMs: leftMs, signal, awaitedRun: run };
+  return { wants: [{ terms: { ...terms, awaitOutcome: true }, gates: [] }], waitMs: leftMs, signal, ttlMs, awaitedRun: run };
 }
 
 function throwUnlessSkipped(plan: OncePlan, first: Refusal, last: Refusal): void {

@@ -43,6 +43,7 @@ export interface RunOnceForOptions extends Omit<LockOptions, "oncePerMs" | "once
   /**
    * How long to wait for other keys, and for the outcome of this one. With 0, a running key is skipped. Without it, the call waits
    * for other keys without a limit, and a running key throws `BusyError` at once, unless the call has `retryFailed`.
+   * A call with a schedule always has a wait, which ends at the next occurrence at the latest.
    */
   waitMs?: number | undefined;
   /** Resolves to false for a key that is running elsewhere, as a scheduler should. That run may still fail. */
@@ -77,6 +78,8 @@ export interface Plan {
   readonly signal: AbortSignal | undefined;
   /** Set if it only waits for the end of this run, and must never start the work. */
   readonly awaitedRun?: Run;
+  /** The TTL of its session, if that is not the client's. */
+  readonly ttlMs?: number | undefined;
 }
 
 /** A validated call of `runOnceFor`. */
@@ -125,18 +128,22 @@ export function planLead(name: string, options: LeadOptions): Plan {
 /** Validates the arguments of `runOnceFor`. */
 export function planOnceFor(name: string, key: string, options: RunOnceForOptions): OncePlan {
   checkKeys("options", options, ["waitMs", "signal", "arm", "value", "lockDelayMs", "maxHoldMs", "rememberMs", "retryFailed", "skipRunning"]);
-  if (typeof key !== "string") throw invalid("the key", key, "a string");
-  // That command's run cannot end before this process does.
-  if (process.env.HOLDFAST_LOCK === name && process.env.HOLDFAST_ONCE_FOR === key) {
-    const run = `key ${JSON.stringify(key)} of lock ${JSON.stringify(name)}`;
-    throw new HeldByYouError(`'holdfast run' started this process for ${run}, and locks are not reentrant: remove one of the two calls`, { lock: name });
-  }
+  if (typeof key !== "string") throw invalid("the key", key, "a string or a Schedule");
+  refuseOwnCommand(name, key);
   const { skipRunning, ...lockOptions } = options;
   const result = planLock(name, { ...lockOptions, onceFor: key });
   checkFlag("skipRunning", skipRunning);
   if (skipRunning && options.retryFailed) throw new InvalidError("skipRunning excludes retryFailed, which waits to take over");
   if (skipRunning || result.waitMs === 0) return { ...result, whileRunning: "skip" };
   return { ...result, whileRunning: options.waitMs === undefined ? "fail" : "await" };
+}
+
+/** Throws if `holdfast run` has started this process for the key. That run cannot end before this process does. */
+export function refuseOwnCommand(name: string, key: string): void {
+  if (process.env.HOLDFAST_LOCK === name && process.env.HOLDFAST_ONCE_FOR === key) {
+    const run = `key ${JSON.stringify(key)} of lock ${JSON.stringify(name)}`;
+    throw new HeldByYouError(`'holdfast run' started this process for ${run}, and locks are not reentrant: remove one of the two calls`, { lock: name });
+  }
 }
 
 /** Validates a lock set, merges its duplicates, and sorts it in the order that all clients share. */

@@ -21,6 +21,8 @@ export interface LockTerms {
   readonly lockDelayMs?: number | undefined;
   readonly oncePerMs?: number | undefined;
   readonly onceFor?: string | undefined;
+  /** Set if the key is an occurrence of it. */
+  readonly schedule?: string | undefined;
   readonly rememberMs?: number | undefined;
   readonly retryFailed?: true | undefined;
   /** Waits while the key is running, and is refused with its outcome. */
@@ -46,6 +48,29 @@ export interface RunMessage {
   readonly attempts: number;
   readonly label?: string;
   readonly host?: string;
+  readonly schedule?: string;
+}
+
+export interface Declaration {
+  readonly cron?: string;
+  readonly timeZone?: string;
+  readonly automaticGrace?: boolean;
+  readonly failures?: string;
+}
+
+export interface JobMessage {
+  readonly schedule?: Declaration | null;
+  readonly retired?: boolean;
+  /** Only the engine has it: the time after which an occurrence still needs a run. */
+  readonly expectedAfterMs?: number;
+}
+
+export interface JobRequest {
+  readonly lock: string;
+  readonly schedule: Declaration;
+  readonly by: string;
+  /** Only for the engine: whether the job expects no earlier occurrence. */
+  readonly restart?: boolean | undefined;
 }
 
 export interface Revocation {
@@ -108,6 +133,10 @@ export interface Methods {
   RefundPeriod: [{ session: SessionRef; token: string }, object];
   SignToken: [{ session: SessionRef; token: string; audience: string }, { sequencer: string }];
   GetLock: [{ lock: string; queueLimit: number }, { lock?: LockMessage }];
+  ListJobs: [{ lock: string }, { jobs?: JobMessage[] }];
+  EnsureJob: [JobRequest, { job?: JobMessage }];
+  SetJob: [JobRequest, object];
+  WhoAmI: [object, { quotas?: { name: string; limit: string }[] }];
   GetStatus: [object, Status];
   ClusterStatus: [object, { members?: { clientAddress?: string }[] }];
 }
@@ -125,7 +154,14 @@ export const requiredFields: Partial<Record<Method, string>> = {
   GetStatus: "role",
 };
 
-const services: Partial<Record<Method, string>> = { RefundPeriod: "PeriodService", ConfirmRun: "RunService" };
+const services: Partial<Record<Method, string>> = {
+  RefundPeriod: "PeriodService",
+  ConfirmRun: "RunService",
+  EnsureJob: "RunService",
+  ListJobs: "ScheduleService",
+  SetJob: "ScheduleService",
+  WhoAmI: "AccessService",
+};
 
 /** Returns the URL path of a method. */
 export function pathOf(method: Method): string {

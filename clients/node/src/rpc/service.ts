@@ -16,6 +16,7 @@ const openPatienceMs = 5000;
 const maxConcurrentCalls = 64;
 /** How many of the latest failures the final error names. */
 const reportedFailures = 3;
+const reads = new Set<Method>(["GetLock", "ClusterStatus", "ListJobs", "WhoAmI"]);
 
 interface RetryOptions {
   readonly cancellation: Cancellation;
@@ -68,7 +69,7 @@ export class Service {
   /** Makes one attempt of a call, and leaves the server if it fails. */
   async callOnce<M extends Method>(method: M, request: RequestOf<M>, cancellation: Cancellation): Promise<ResponseOf<M>> {
     const endpoint = await this.servers.find(cancellation);
-    const timeout = method === "GetLock" || method === "ClusterStatus" ? this.#readTimeout : this.#timeout;
+    const timeout = reads.has(method) ? this.#readTimeout : this.#timeout;
     try {
       const response = await timeout.apply((timeoutMs) => this.http.call(method, request, this.servers.attempt(endpoint, timeoutMs, cancellation)));
       this.servers.served();

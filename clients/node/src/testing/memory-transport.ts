@@ -45,6 +45,10 @@ export class MemoryTransport implements Transport {
         this.#sessions.get(id)?.end("ended");
         this.#sessions.delete(id);
         return Promise.resolve({});
+      case "WhoAmI":
+      case "ListJobs":
+      case "EnsureJob":
+        return Promise.resolve({}); // It has no quotas, and nobody could read a declaration.
       default:
         return Promise.reject(new CallError("unsupported", `TestService does not support ${method}: use a real server`));
     }

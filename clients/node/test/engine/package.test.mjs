@@ -60,7 +60,7 @@ async function runExamples(t, project, examples) {
   assert.equal(await project.run("pay.mjs", examples.get("pay"), env), paid);
 
   // Each replica fires every second, and reports when a call has ended.
-  const billing = examples.get("billing").replace("0 3 * * *", "* * * * * *").replace(/\} catch|\}, \{ timezone/, 'console.log("ended");$&');
+  const billing = examples.get("billing").replace(/cron\.schedule\([^,]+/, 'cron.schedule("* * * * * *"').replace(/\} catch|\}, \{ timezone/, 'console.log("ended");$&');
   project.write("billing.mjs", billing);
   const replicas = await Promise.all([1, 2, 3].map(() => start(process.execPath, ["billing.mjs"], /^.*ended/s, { cwd: project.dir, env })));
   t.after(() => Promise.all(replicas.map(({ stop }) => stop())));
@@ -91,6 +91,7 @@ function testPage() {
   test("the page's examples run, as a role that cannot create tables", async (t) => {
     assert.deepEqual([...examples.keys()], ["locks", "report", "billing", "migrate", "pay"]);
     assert.equal(outputOf(page, examples.get("pay")), paid);
+    assert.ok(examples.get("billing").trim().split("\n").length <= 15);
     await runExamples(t, application, examples);
   });
 
@@ -107,7 +108,7 @@ function testPage() {
 /** The page's job under each scheduler, whose clock starts just before a midnight of British summer time. */
 function testSchedulers() {
   const billing = examplesByName(page).get("billing");
-  const london = billing.replace('"UTC"', '"Europe/London"').replace("0 3 * * *", "* * 0 * * *");
+  const london = billing.replace("Europe/Berlin", "Europe/London").replace("0 3 * * *", "0 0 * * *").replace("due.cron", '"* * 0 * * *"');
   const programs = {
     "node-cron": london,
     "node-cron-3": london.replace('"node-cron"', '"node-cron-3"'),
@@ -122,14 +123,14 @@ function testSchedulers() {
     };`;
   application.link(join(packageDir, "test/runtimes"), ["node-cron-3", "croner"]);
   for (const [name, program] of Object.entries(programs)) {
-    test(`the page's job has the local date, and survives close: ${name}`, async (t) => {
+    test(`the page's job has the local midnight, and survives close: ${name}`, async (t) => {
       const engine = await cluster.engine();
-      const closing = program.replace(/import \{ client \}.*/, "").replace('console.log("billing", day);', "$& void client.close();");
+      const closing = program.replace(/import \{ client \}.*/, "").replace(/console\.log\("billing".*?\)/, '{ console.log("billing", grant.occurrence.toISOString()); void client.close(); }');
       const client = `import { Client } from "holdfast-client"; const client = new Client({ engine: "${engine.direct}", ttlMs: 120_000 });`;
       application.write(`${name}.mjs`, `console.error = console.log; ${clock}\n${client}\n${closing}`);
       const { match, stop } = await start(process.execPath, [`${name}.mjs`], /billing (\d\S+).*(billing failed.*){2}/s, { cwd: application.dir });
       t.after(() => stop());
-      assert.equal(match[1], "2027-03-29");
+      assert.equal(match[1], "2027-03-28T23:00:00.000Z");
     });
   }
 }
@@ -153,6 +154,6 @@ describe("the installed package", { concurrency: true }, () => {
     // The bundle names each file that it contains.
     const embedded = read(bare.dir, "node_modules/holdfast-client/dist/library.js").matchAll(/node_modules\/((?:@[\w.-]+\/)?[\w.-]+)\//g);
     assert.deepEqual(new Set(Array.from(embedded, ([, name]) => name)), listed);
-    assert.ok(listed.has("pg"));
+    assert.ok(listed.has("pg") && listed.has("croner"));
   });
 });

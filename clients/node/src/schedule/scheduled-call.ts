@@ -1,0 +1,168 @@
+// A run-once call with a schedule, which also declares its job.
+import { Cancellation } from "../cancellation.js";
+import { monotonicMs } from "../clock.js";
+import { defaultTtlMs } from "../config/settings.js";
+import { messageOf } from "../errors.js";
+import type { Gate } from "../gates/gate.js";
+import { type OncePlan, refuseOwnCommand } from "../options.js";
+import { CallError, failedAs } from "../rpc/call-error.js";
+import type { JobMessage, JobRequest, RunMessage } from "../rpc/messages.js";
+import type { Sessions } from "../session/sessions.js";
+import { processHold, startTimeout } from "../timers.js";
+import { warn } from "../warning.js";
+import { Calendar } from "./calendar.js";
+import { Occurrence, describe, isOverdue } from "./occurrence.js";
+import type { Schedule } from "./schedule.js";
+
+/** For the calls before the acquire, and again for those after its grant. The job runs without their answers. */
+const lookMs = 5000;
+
+/** Another host has started this occurrence under another key. */
+class KeyChanged extends Error {}
+
+/** One call of `runOnceFor`, whose options are in `plan`. It is also the call's last gate, and so sees each grant before its key is used up. */
+export class ScheduledCall implements Gate {
+  readonly #due: Occurrence;
+  readonly #lock: string;
+  readonly #waitEndsAt: number;
+  #key: string;
+  #ttlMs: number | undefined;
+  /** Whether nothing is left to do about the declaration. */
+  #isDeclared = false;
+
+  constructor(
+    schedule: Schedule,
+    private readonly plan: OncePlan,
+    private readonly sessions: Sessions,
+    private readonly closed: Cancellation,
+  ) {
+    const { terms } = plan.wants[0]!;
+    sessions.transport.checkTerms?.(terms);
+    this.#due = new Occurrence(new Calendar(schedule.cron, schedule.zone), Date.now() / 1000);
+    this.#lock = terms.lock;
+    this.#key = this.#due.key;
+    this.#waitEndsAt = monotonicMs() + this.#due.limitWaitMs(plan.waitMs);
+    if (!sessions.settings.hasGivenTtl) this.#ttlMs = this.#due.ttlMs(terms.retryFailed && plan.waitMs > 0 ? plan.waitMs : Infinity);
+  }
+
+  /** Returns whether the work ran here. */
+  async run(runOnce: (plan: OncePlan) => Promise<boolean>): Promise<boolean> {
+    await this.#look((cancellation) => this.#beforeAcquire(cancellation));
+    try {
+      return await runOnce(this.#request());
+    } catch (error) {
+      if (!(error instanceof KeyChanged)) throw error;
+      return await runOnce(this.#request());
+    }
+  }
+
+  async arm(): Promise<void> {
+    if (this.#key !== this.#due.key) return; // The declaration stays that of the other host.
+    await this.#look((cancellation) => this.#afterGrant(cancellation));
+    if (this.#key !== this.#due.key) throw new KeyChanged();
+  }
+
+  #request(): OncePlan {
+    refuseOwnCommand(this.#lock, this.#key);
+    const { waitMs, whileRunning } = this.plan;
+    const { terms, gates } = this.plan.wants[0]!;
+    const own = { onceFor: this.#key, schedule: this.#due.calendar.toString(), rememberMs: this.#due.rememberMs(terms.rememberMs) };
+    return {
+      ...this.plan,
+      wants: [{ terms: { ...terms, ...own }, gates: [...gates, this] }],
+      waitMs: waitMs === 0 ? 0 : Math.max(Math.ceil(this.#waitEndsAt - monotonicMs()), 1),
+      whileRunning: whileRunning === "skip" ? "skip" : "await",
+      ttlMs: this.#ttlMs,
+    };
+  }
+
+  /** Looks early, because a key that is given back counts as a failure to start. The acquire reports an outage or a missing right itself. */
+  async #beforeAcquire(cancellation: Cancellation): Promise<void> {
+    await Promise.allSettled([
+      this.#obeyQuota(cancellation),
+      this.#newestRuns(cancellation).then((runs) => this.#followTwin(runs)),
+      this.#declare(cancellation),
+    ]);
+  }
+
+  async #afterGrant(cancellation: Cancellation): Promise<void> {
+    try {
+      const runs = await this.#newestRuns(cancellation);
+      const hasTwin = this.#followTwin(runs.filter(({ outcome, attempts }) => outcome !== "running" || attempts > 1));
+      if (!hasTwin && !this.#isDeclared) await this.#reconcile(await this.#declare(cancellation), runs, cancellation);
+    } catch (error) {
+      const isOutage = cancellation.cancelled || (error instanceof CallError && error.retryable);
+      if (!isOutage && !failedAs(error, "denied")) this.#warn(`could not be declared, and may stop without an alert: ${messageOf(error)}`);
+    }
+  }
+
+  async #obeyQuota(cancellation: Cancellation): Promise<void> {
+    if (this.#ttlMs === undefined || this.#ttlMs <= defaultTtlMs) return;
+    const { quotas } = await this.sessions.transport.call("WhoAmI", {}, cancellation);
+    const quota = quotas?.find(({ name }) => name === "max-ttl-ms");
+    if (quota) this.#ttlMs = Math.min(this.#ttlMs, Number(quota.limit));
+  }
+
+  async #newestRuns(cancellation: Cancellation): Promise<readonly RunMessage[]> {
+    return (await this.sessions.read(this.#lock, cancellation)).runs ?? [];
+  }
+
+  /** Asks for the key under which another host has run this occurrence, and reports whether there is one. */
+  #followTwin(runs: readonly RunMessage[]): boolean {
+    const twin = this.#due.findTwin(runs);
+    if (!twin) return false;
+    this.#key = twin.key;
+    this.#warn(`is due as ${this.#due.key}, but ${JSON.stringify(twin.host ?? "")} has started that occurrence as ${twin.key}: give all hosts the same tzdata`);
+    return true;
+  }
+
+  /** Declares the job unless it is declared or retired, and returns it. */
+  async #declare(cancellation: Cancellation): Promise<JobMessage> {
+    const { transport } = this.sessions;
+    // Reading comes first, because it needs fewer rights and writes nothing.
+    let job = (await transport.call("ListJobs", { lock: this.#lock }, cancellation)).jobs?.[0];
+    if (!job?.schedule && !job?.retired) job = (await transport.call("EnsureJob", this.#declaration(), cancellation)).job;
+    if (job?.schedule) this.#isDeclared = this.#due.isDeclaredAs(job.schedule);
+    return job ?? {};
+  }
+
+  /** Makes a declaration follow an edited schedule, or reports that it differs. */
+  async #reconcile({ schedule: declared, expectedAfterMs }: JobMessage, runs: readonly RunMessage[], cancellation: Cancellation): Promise<void> {
+    if (!declared) return;
+    const remedy = this.#due.remedy(declared, runs);
+    if (remedy === "keep") return;
+    const difference = `was declared as ${describe(declared)}, but runs as ${this.#due.calendar.toString()}`;
+    if (remedy === "replace") {
+      // A job that is overdue stays so, or each deployment could hide that it has stopped. A server decides that itself.
+      const restart = expectedAfterMs === undefined ? undefined : !isOverdue(declared, expectedAfterMs);
+      try {
+        await this.sessions.transport.call("SetJob", { ...this.#declaration(), restart }, cancellation);
+        return this.#warn(`${difference}, which has replaced that declaration`);
+      } catch (error) {
+        if (!failedAs(error, "denied")) throw error;
+      }
+    }
+    this.#warn(`${difference}: give every replica the same schedule, or correct the declaration with 'holdfast job set'`);
+  }
+
+  #declaration(): JobRequest {
+    const { cron, zone } = this.#due.calendar;
+    return { lock: this.#lock, schedule: { cron, timeZone: zone.name, automaticGrace: true }, by: this.sessions.settings.label };
+  }
+
+  async #look(calls: (cancellation: Cancellation) => Promise<void>): Promise<void> {
+    const cancellation = new Cancellation();
+    const { signal } = this.plan;
+    const cleanups = [this.closed, ...(signal ? [Cancellation.of(signal)] : [])].map((cause) => cancellation.follow(cause));
+    cleanups.push(startTimeout(lookMs, () => cancellation.cancel()));
+    try {
+      await processHold.during(calls(cancellation));
+    } finally {
+      for (const cleanup of cleanups) cleanup();
+    }
+  }
+
+  #warn(text: string): void {
+    warn(`job ${JSON.stringify(this.#lock)} ${text}`);
+  }
+}

@@ -1,0 +1,65 @@
+// Holds the client's rules for schedules to the command's, with the table that Go generates.
+import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
+import { test } from "node:test";
+import { InvalidError, Schedule } from "holdfast-client";
+import { importSource, sharedCases } from "./support/shared-cases.mjs";
+
+const { Calendar, Occurrence, isOverdue } = await importSource("../test/support/schedule-rules.mjs");
+const cases = (section) => sharedCases("schedules", section).map(Object.values);
+
+for (const section of ["usual", "unusual"]) {
+  test(`occurrences are the command's: ${section}`, () => {
+    const wrong = cases(section).filter(([cron, zone, now, ...expected]) => {
+      try {
+        const due = new Occurrence(new Calendar(cron, zone), now);
+        return String([due.at, due.next, (due.rememberMs() ?? 0) / 1000, due.ttlMs() / 1000]) !== String(expected);
+      } catch (error) {
+        return section === "usual" || error.name !== "InvalidError";
+      }
+    });
+    assert.deepEqual(wrong, []);
+  });
+}
+
+test("wrong schedules are refused", () => {
+  for (const [cron, zone] of [...cases("refused"), [undefined, "UTC"], ["@daily"]]) {
+    assert.throws(() => new Schedule(cron, zone), InvalidError, `${cron} in ${zone}`);
+  }
+});
+
+test("each hour of a year has the command's key", () => {
+  for (const [timeZone, first, last, count, digest] of cases("hourly")) {
+    const calendar = new Calendar("0 * * * *", timeZone);
+    const minute = new Intl.DateTimeFormat("en-US", { timeZone, minute: "numeric" });
+    const keys = [];
+    for (let now = first; now <= last; now += 1800) {
+      if (Number(minute.format(now * 1000)) === 0) keys.push(`${new Occurrence(calendar, now).key}\n`);
+    }
+    assert.equal(new Set(keys).size, count);
+    assert.equal(createHash("sha256").update(keys.join("")).digest("hex"), digest);
+  }
+});
+
+test("twins are the command's", () => {
+  for (const [cron, zone, now, key, schedule, isTwin] of cases("twins")) {
+    assert.equal(new Occurrence(new Calendar(cron, zone), now).findTwin([{ key, schedule }]) !== undefined, isTwin, `${cron}, ${key}, ${schedule}`);
+  }
+});
+
+test("remedies are the command's", () => {
+  for (const [own, cron, timeZone, earlier, action] of cases("declarations")) {
+    const due = new Occurrence(new Calendar(own, "UTC"), Date.now() / 1000);
+    const runs = [{ schedule: String(due.calendar), outcome: "running" }, ...earlier.map((schedule) => ({ schedule, outcome: "failed" }))];
+    const declared = { cron, timeZone, automaticGrace: true };
+    assert.equal(due.remedy(declared, runs), action, `${cron} in ${timeZone} after ${earlier}`);
+    for (const operators of [{ automaticGrace: false }, { failures: "per-key" }]) assert.notEqual(due.remedy({ ...declared, ...operators }, runs), "replace");
+  }
+});
+
+test("a running job is overdue after two occurrences and an hour", (t) => {
+  for (const [now, expected] of [["1970-01-03T01:00:00Z", false], ["1970-01-03T01:00:01Z", true]]) {
+    t.mock.method(Date, "now", () => Date.parse(now));
+    assert.equal(isOverdue({ cron: "@daily", timeZone: "UTC" }, 5000), expected);
+  }
+});
