@@ -32,7 +32,7 @@ write = bill
 
 def bill(grant):
     write(grant)
-    print("billing", time.strftime("%FT%T", time.gmtime(grant.occurrence.timestamp())), flush=True)
+    print(time.strftime("billing %FT%T", time.gmtime(grant.occurrence.timestamp())), flush=True)
 `
 
 const gocronMain = `package main
