@@ -90,6 +90,32 @@ def test_a_sibling_of_a_failed_block_writes_nothing(library, plain, client, name
 
 
 @pytest.mark.parametrize("library", LIBRARIES)
+def test_a_task_writes_nothing_after_a_failed_commit(library, plain, client, name):
+    async def main():
+        async def straggler():
+            await taken_over.wait()
+            await execute(NOTE.format("late"))
+            await commit()
+
+        taken_over = asyncio.Event()
+        async with connected(library, plain) as (link, execute, commit):
+            with pytest.raises(Exception, match="duplicate key"):
+                async with client.lock(name, arm=[gate]) as grant:
+                    async with gate.fenced(link, grant):
+                        await execute("INSERT INTO seat VALUES (1), (1)")
+                        task = asyncio.create_task(straggler())
+            async with client.lock(name, arm=[gate]):
+                taken_over.set()
+                await asyncio.gather(task, return_exceptions=True)
+
+    with psycopg.connect(plain) as connection:
+        connection.execute("CREATE TABLE seat (n int UNIQUE INITIALLY DEFERRED)")
+    gate = PostgresGate(lambda: psycopg.connect(plain))
+    asyncio.run(main())
+    assert note(plain) == ""
+
+
+@pytest.mark.parametrize("library", LIBRARIES)
 def test_other_tasks_cost_a_failed_block_no_connection(library, plain, client, name):
     async def main():
         async def start_another():
