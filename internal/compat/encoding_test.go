@@ -79,6 +79,13 @@ except holdfast.Busy:
 
 // With only the right form, a finished job would run again, and both releases could hold the lock.
 func TestInstallRenamesWrongForms(t *testing.T) {
+	t.Run("in the address", func(t *testing.T) {
+		current, dsn := testbin.Holdfast(t), pgtest.Shared(t).Database(t)+"&client_encoding=LATIN1"
+		expectOnEngine(t, lastRelease().binary(t), dsn, "run billing --once-for März -- true", 0, "")
+		expectOnEngine(t, current, dsn, "run billing --once-for März -- true", 64, anotherForm)
+		installEngine(t, current, dsn)
+		expectOnEngine(t, current, dsn, "run billing --once-for März -- true", 75, "succeeded")
+	})
 	eachEncoding(t, func(t *testing.T, dsn string) {
 		current, released := testbin.Holdfast(t), lastRelease().binary(t)
 		expectOnEngine(t, released, dsn, "run Ábüro --once-for März --label Ángel -- true", 0, "")
@@ -97,7 +104,8 @@ func TestInstallRenamesWrongForms(t *testing.T) {
 		expectOnEngine(t, current, dsn, "run billing --once-for März --retry-failed -- true", 75, "succeeded")
 		expectOnEngine(t, current, dsn, "run Ábüro --once-for April -- true", 0, "")
 		expectOnEngine(t, current, dsn, "job list -o json", 0, "Ábüro(?s:.*)86400")
-		expectOnEngine(t, released, dsn, "run Ábüro -- true", 1, anotherForm)
+		expectOnEngine(t, released, dsn, "run Ábüro --schedule @daily -- true", 1, anotherForm)
+		expectOnEngine(t, current, dsn, "run Ábüro -- true", 0, "")
 		expectOnEngine(t, released, dsn, "run billing --once-for März -- true", 1, anotherForm)
 	})
 }

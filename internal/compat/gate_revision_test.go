@@ -97,3 +97,23 @@ func TestLastReleaseCannotLowerTheGatesRevision(t *testing.T) {
 		}
 	})
 }
+
+// A guard that doubts the Go gate's check calls the gate's functions, which the block's own role may not use.
+func TestBlockSwitchesItsRoleAcrossRevisions(t *testing.T) {
+	s := newRevision1Shop(t)
+	var role string
+	check(t, s.db.QueryRow(`SELECT current_database()`).Scan(&role))
+	s.exec(`CREATE ROLE ` + role + `; GRANT INSERT ON guarded TO ` + role)
+	statement := `SET LOCAL ROLE ` + role + `; INSERT INTO guarded VALUES (1)`
+
+	g := must(sqlgate.NewPostgres(t.Context(), s.db, sqlgate.Config{Lock: installerLock, Bound: time.Minute, Logger: quiet}))(t)
+	check(t, g.Arm(t.Context(), tokenOf(installerLock, 1)))
+	check(t, g.Do(t.Context(), tokenOf(installerLock, 1), nil, func(ctx context.Context, tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, statement)
+		return err
+	}))
+
+	check(t, sqlgate.Install(t.Context(), s.db, sqlgate.Config{}))
+	written := run(t, nil, lastRelease().programs(t).gateWriter, s.dsn, tokenOf(installerLock, 2).String(), statement)
+	wantText(t, string(written), "written\nwritten\n")
+}

@@ -24,8 +24,9 @@ func IncludeForms(block string) string {
 }
 
 // UseUTF8 makes the server read and write Go's strings correctly until the transaction ends. It
-// leaves the session alone, because the application's own text depends on that.
-const UseUTF8 = "SET LOCAL client_encoding = 'UTF8'"
+// leaves the session alone, because the application's own text depends on that, and notes its encoding for
+// [MisreadEncoding].
+const UseUTF8 = `SELECT set_config('holdfast.client_encoding', pg_client_encoding(), true), set_config('client_encoding', 'UTF8', true)`
 
 // IsUntranslatable reports whether the database's encoding lacks a character of a statement.
 func IsUntranslatable(err error) bool { return SQLState(err) == "22P05" }

@@ -3,8 +3,8 @@
 -- The setting holdfast.token has the transaction's ID and its token. Without the ID, a trigger could
 -- not tell it from a value that another client left in a pooled session. The first guarded write
 -- judges the token, queues the commit check, and records that in holdfast.admitted. A rollback to a
--- savepoint undoes the settings and the check together. Each schema has its own marks, so every
--- setting that records a check also names the schema.
+-- savepoint undoes the settings and the check together. Each schema has its own marks, so
+-- holdfast.admitted_by names the one that has checked. The last release's Go gate leaves it empty.
 
 -- Reports whether the last token is of another lock, and holdfast_fence has queued the commit check
 -- of a token of this lock. Its caller fixes the search path.
@@ -42,7 +42,9 @@ BEGIN
 			RETURN NEW;
 		END IF;
 	END IF;
-	IF (split_part(carried, ' ', 1) <> own OR admitted <> TG_ARGV[0] || ' ' || carried || ' "holdfast".')
+	IF (split_part(carried, ' ', 1) <> own
+			OR admitted <> TG_ARGV[0] || ' ' || carried
+			OR coalesce(current_setting('holdfast.admitted_by', true), '') NOT IN ('', '"holdfast".'))
 		AND current_setting('holdfast.joined', true) IS DISTINCT FROM own || ' ' || TG_ARGV[0] || ' "holdfast".'
 	THEN
 		BEGIN
@@ -59,7 +61,7 @@ BEGIN
 		-- admitted, or the commit would skip the check of the last token.
 		ELSIF NOT "holdfast".holdfast_guard_fenced_earlier(TG_ARGV[0], substr(carried, length(own) + 2)) THEN
 			PERFORM "holdfast".holdfast_guard_admit(TG_ARGV[0], substr(carried, length(own) + 2));
-			PERFORM set_config('holdfast.admitted', TG_ARGV[0] || ' ' || carried || ' "holdfast".', true);
+			PERFORM set_config('holdfast.admitted', TG_ARGV[0] || ' ' || carried, true), set_config('holdfast.admitted_by', '"holdfast".', true);
 		END IF;
 	END IF;
 	IF TG_OP = 'DELETE' THEN
