@@ -84,7 +84,7 @@ func TestGateArmByURL(t *testing.T) {
 	checkInitAndArm(t, place...)
 	wantGate(t, exit.Missing, "no http gate", place, "init", "--lock", "prices")
 	wantGate(t, exit.Usage, "arming only", place, "show", "--lock", initLock)
-	wantGate(t, exit.Failure, `"signed-form"`, place, "arm", next, "--sequencer", "signed-form")
+	wantGate(t, exit.Failure, "is not a fencing token", place, "arm", next, "--sequencer", "signed-form")
 
 	running, err := d.Enter(t.Context(), gateToken(initLock, 5))
 	if err != nil {

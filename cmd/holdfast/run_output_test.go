@@ -114,9 +114,12 @@ func TestRunOutputFailsOnAFullDisk(t *testing.T) {
 func TestPausedJobNeverOverwritesItsSuccessor(t *testing.T) {
 	t.Parallel()
 	s := dev(t)
-	for lock, c := range map[string]struct{ flag, redirect, want string }{
-		"fenced":  {"--output=", "", "successor\n"},
-		"control": {"--arm=file=", ` >"$0"`, "stale\n"},
+	for lock, c := range map[string]struct {
+		flag, redirect, want string
+		code                 int
+	}{
+		"fenced":  {"--output=", "", "successor\n", 0},
+		"control": {"--arm=file=", ` >"$0"`, "stale\n", exit.Failure},
 	} {
 		path := oldFile(t)
 		job := func(script string) []string {
@@ -126,7 +129,7 @@ func TestPausedJobNeverOverwritesItsSuccessor(t *testing.T) {
 		command := pidFrom(t, path+".pid")
 		p.signal(syscall.SIGSTOP)
 		run(t, 0, s.on(), "lock", "revoke", lock, "--token", s.holds(t, lock).Grant, "--now")
-		run(t, 0, s.on(), job("echo successor")...)
+		run(t, c.code, s.on(), job("echo successor")...)
 		noError(t, os.WriteFile(path+".go", nil, 0o600))
 		gone(t, command)
 		p.signal(syscall.SIGCONT)
