@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -151,6 +153,9 @@ func TestOnlyTheScheduledCallHasAnotherTTL(t *testing.T) {
 				if _, err := l.RunOnceFor(ctx, given.String(), "2024-01-01T00:00:00Z", succeed); !errors.Is(err, holdfast.ErrHeldByYou) {
 					t.Errorf("inside its own work: got %v", err)
 				}
+				if _, err := l.TryAcquire(ctx, given.String()); !errors.Is(err, holdfast.ErrHeldByYou) || errors.Is(err, holdfast.ErrBusy) {
+					t.Errorf("a try of its own lock: got %v", err)
+				}
 				return l.Run(ctx, "other", succeed)
 			}))(t)
 			if fmt.Sprint(r.ttls) != want {
@@ -158,6 +163,45 @@ func TestOnlyTheScheduledCallHasAnotherTTL(t *testing.T) {
 			}
 		}
 	})
+}
+
+// open returns a locker with a service of its own, in virtual time.
+func open(t *testing.T, options holdfast.Options) *holdfast.FencedLocker {
+	service := memlock.New(nil)
+	t.Cleanup(service.Close)
+	l := testutil.Must(holdfast.NewFencedLocker(service.Driver(), &options))(t)
+	t.Cleanup(func() { _ = l.Close(context.Background()) })
+	return l
+}
+
+func TestMarginKeepsItsShareOfTheTTL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := testutil.Must(schedule.Parse("@daily", "UTC"))(t)
+		for margin, want := range map[time.Duration]time.Duration{0: 270 * time.Second, 5 * time.Second: 200 * time.Second} {
+			l := open(t, holdfast.Options{Margin: margin})
+			testutil.Must(l.RunOnceForSchedule(t.Context(), "job", s, func(_ context.Context, g *holdfast.Grant) error {
+				if got := g.Deadline(); got != want {
+					t.Errorf("with a margin of %v: %v remain, want %v", margin, got, want)
+				}
+				return nil
+			}))(t)
+		}
+	})
+}
+
+func TestStartThatDoesNotFitIsLogged(t *testing.T) {
+	for offset, want := range map[time.Duration]bool{-6 * time.Second: true, -5 * time.Second: false, 59 * time.Second: false} {
+		at(t, newYear.Add(offset), func(t *testing.T, _ connector) {
+			var log strings.Builder
+			l := open(t, holdfast.Options{Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
+			s := testutil.Must(schedule.Parse("@daily", "UTC"))(t)
+			testutil.Must(l.RunOnceForSchedule(t.Context(), "job", s, succeed))(t)
+			got := log.String()
+			if (got != "") != want || strings.Contains(got, "occurrence=2023-12-31T00:00:00Z") != want {
+				t.Errorf("at %v: logged %q", time.Now(), got)
+			}
+		})
+	}
 }
 
 func TestShortRememberOutlastsTheOccurrence(t *testing.T) {

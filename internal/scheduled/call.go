@@ -42,6 +42,10 @@ func (s Schedule) Begin(ctx context.Context, request runs.Call) runs.Start {
 		Key: o.Key(), Schedule: s.String(), Occurrence: o.At.In(s.Calendar.Location()),
 		Remember: o.Remember(), MinRemember: o.Interval(), WaitUntil: now.Add(c.start.LimitWait(c.Wait, now)),
 	}
+	if !o.IsDueAt(now) {
+		c.Logger.Warn("this start does not fit the schedule, and counts as the earlier occurrence; if the job is due, check the scheduler's schedule, zone and clock",
+			"lock", c.Lock, "schedule", c.plan.Schedule, "occurrence", c.plan.Key)
+	}
 	if c.ChoosesTTL {
 		// Each TTL has a session of its own, so there must be few.
 		c.plan.TTL = TTL(o.Interval(), c.Wait, c.RetryFailed).Truncate(time.Second)
@@ -54,6 +58,21 @@ func (s Schedule) Begin(ctx context.Context, request runs.Call) runs.Start {
 
 // Plan implements [runs.Start].
 func (c *call) Plan() runs.Plan { return c.plan }
+
+// ShortenTTL implements [runs.Start]. An outage may have kept look from reading the quota.
+func (c *call) ShortenTTL(ctx context.Context) bool {
+	if c.plan.TTL == 0 || c.Jobs == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	defer cancel()
+	limit := c.Jobs.MaxTTL(ctx) // 0 selects the client's own TTL
+	if limit >= c.plan.TTL {
+		return false
+	}
+	c.plan.TTL = limit
+	return true
+}
 
 // look precedes the acquire, because a key that is given back counts as a failure to start.
 func (c *call) look(ctx context.Context) {

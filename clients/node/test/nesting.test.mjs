@@ -12,6 +12,7 @@ timers.setTimeout = (callback, delayMs, ...args) =>
   delayMs === sweepIntervalMs ? setTimeout(() => callback(sweeps++), 1) : setTimeout(callback, delayMs, ...args);
 const { TestService } = await import("holdfast-client/testing");
 timers.setTimeout = setTimeout;
+const { Schedule } = await import("holdfast-client");
 
 function newClient(t) {
   const client = new TestService().client({ ttlMs: 120_000 });
@@ -46,6 +47,15 @@ for (const [lock, nest] of Object.entries(nestings)) {
   test(`a nested request is logged: ${lock}`, (t) =>
     expectWarning(new RegExp(`"${lock}" waits for its own nested request`), (options) => nest(newClient(t), lock, options)));
 }
+
+// A scheduled call has a session of its own.
+test("a nested request is logged across sessions", async (t) => {
+  const client = new TestService().client();
+  t.after(() => client.close({ graceMs: 0 }));
+  const due = new Schedule("@yearly", "UTC");
+  await expectWarning(/"job" waits for its own/, (options) => client.runOnceFor("job", due, () => client.withLock("job", options, assert.fail)));
+  await expectWarning(/"outer" waits for its own/, (options) => client.withLock("outer", () => client.runOnceFor("outer", due, options, assert.fail)));
+});
 
 test("a request beside a grant from acquire is logged after a minute", async (t) => {
   const client = newClient(t);

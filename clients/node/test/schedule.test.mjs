@@ -2,11 +2,13 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { BusyError, HeldByYouError, LockLostError, Schedule } from "holdfast-client";
 import { TestService } from "holdfast-client/testing";
 import { onServer, serverTest, startBackend } from "./support/backend.mjs";
 import { packageDir, run, until } from "./support/processes.mjs";
 import { Server, binary } from "./support/server.mjs";
+import { warning } from "./support/warnings.mjs";
 
 const server = await startBackend();
 after(() => server.stop());
@@ -103,10 +105,28 @@ serverTest("the lock right and a short TTL quota are enough", async (t) => {
   t.after(() => own.stop());
   own.cli("auth", "apply", join(testdata, "ttl-quota.yaml"));
   const client = own.client(t, { ttlMs: undefined, authToken: "cron-0123456789abcdef" });
-  const warned = new Promise((resolve) => process.once("warning", resolve));
+  const warned = warning(/has replaced that declaration/);
   assert.ok((await client.runOnceFor("job", yearly, succeed)) && (await client.runOnceFor("job", edited, succeed)));
-  assert.match((await warned).message, /has replaced that declaration/);
+  await warned;
+
+  // An outage at the tick hid the quota, and every replica's session was refused.
+  own.child.kill("SIGSTOP");
+  const ran = client.runOnceFor("outage", yearly, succeed);
+  await sleep(5500); // The call gives up its look after 5 s.
+  own.child.kill("SIGCONT");
+  assert.equal(await ran, true);
   await client.close();
+});
+
+serverTest("a start that does not fit is logged", async (t) => {
+  const emitWarning = t.mock.method(process, "emitWarning", () => {});
+  let now;
+  t.mock.method(Date, "now", () => Date.parse(now));
+  for (now of ["2024-01-01T14:59:54Z", "2024-01-01T14:59:55Z", "2024-01-01T15:00:59Z"]) {
+    await new TestService().client().runOnceFor("job", new Schedule("@daily", zone), succeed);
+  }
+  const named = emitWarning.mock.calls.map(({ arguments: [text] }) => /earlier occurrence (\S+):/.exec(text)?.[1]);
+  assert.deepEqual(named, ["2023-12-31T15:00:00Z"]);
 });
 
 serverTest("the test double runs each occurrence once", async (t) => {

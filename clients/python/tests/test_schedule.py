@@ -178,6 +178,25 @@ def test_only_the_scheduled_call_has_another_ttl(client, name, is_async):
         assert call(given, name, EDITED, work_with_given_ttl, is_async)
 
 
+def test_the_work_cannot_take_its_own_lock(client, name):
+    def work(grant):
+        with pytest.raises(holdfast.HeldByYou), client.lock(name):
+            pass
+
+    assert call(client, name, YEARLY, work)
+
+
+@pytest.mark.parametrize(
+    "now, count", [("01 14:59:54", 1), ("01 14:59:55", 0), ("01 15:00:59", 0)]
+)
+def test_a_start_that_does_not_fit_is_logged(caplog, now, count):
+    with holdfast.testing.Service().client() as client, freeze_time("2024-01-" + now):
+        assert call(client, "job", "@daily")
+    await_callbacks(PATIENCE)
+    named = ["occurrence 2023-12-31T15:00:00Z" in text for text in caplog.messages]
+    assert named == count * [True]
+
+
 def test_close_waits_for_a_scheduled_job(client, name, pool):
     steps = []
 
@@ -211,7 +230,7 @@ def test_the_first_use_of_a_database_declares_the_job(lockdb, client, caplog):
     assert call(client, "job", YEARLY)
     assert YEARLY in job("job")
     await_callbacks(PATIENCE)
-    assert caplog.messages == []
+    assert [text for text in caplog.messages if "does not fit" not in text] == []
 
 
 @on_services
@@ -255,7 +274,7 @@ def test_that_host_runs_it_while_the_call_is_queued(
     assert line.result(PATIENCE) and not program.result(PATIENCE)
 
 
-def test_the_lock_right_and_a_short_ttl_quota_are_enough(tmp_path, monkeypatch):
+def test_the_lock_right_and_a_short_ttl_quota_are_enough(tmp_path, monkeypatch, pool):
     for identity in ("ops", "cron"):
         (tmp_path / identity).write_text(f"{identity}-0123456789abcdef")
     with Server(tmp_path) as server:
@@ -265,3 +284,15 @@ def test_the_lock_right_and_a_short_ttl_quota_are_enough(tmp_path, monkeypatch):
         with holdfast.Client(auth_token_file="cron") as client:
             assert call(client, "job", YEARLY) and call(client, "job", EDITED)
         assert EDITED in job("job")
+
+        # An outage at the tick hid the quota, and every replica's session was refused.
+        monkeypatch.setattr("holdfast._scheduled._LOOK_SECONDS", 0.5)
+        for is_async in (False, True):
+            with holdfast.Client(auth_token_file="cron") as client:
+                server.pause()
+                try:
+                    ran = pool.submit(call, client, f"{is_async}", YEARLY, id, is_async)
+                    until(lambda: len(client._states.in_use()) > 1)
+                finally:
+                    server.resume()
+                assert ran.result(PATIENCE)

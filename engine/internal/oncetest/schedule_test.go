@@ -3,6 +3,7 @@
 package oncetest
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"os/exec"
@@ -14,6 +15,7 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/engine/pglock"
+	"holdfast/internal/client/runs"
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testutil"
@@ -167,6 +169,38 @@ func TestScheduledCallWithinAQuota(t *testing.T) {
 	j.run(yearly, succeed)
 	j.run(edited, succeed)
 	j.wantJob(edited)
+
+	// An outage at the tick left the quota unknown, and every replica's session was refused.
+	for outage, want := range map[int]time.Duration{1: time.Minute, 2: 15 * time.Second} {
+		s := &unreadQuota{Schedule: testutil.Must(schedule.Parse(yearly, zone))(t), failures: outage}
+		result := testutil.Must(j.locker.RunOnceForSchedule(t.Context(), want.String(), s, succeed))(t)
+		if got := s.start.Plan().TTL; !result.Ran || cmp.Or(got, 15*time.Second) != want {
+			t.Errorf("after %d failed reads: got %v with a TTL of %v, want %v", outage, result, got, want)
+		}
+	}
+}
+
+// unreadQuota is a schedule whose first reads of the quota fail.
+type unreadQuota struct {
+	runs.Schedule
+	runs.Jobs
+	failures int
+	start    runs.Start
+}
+
+func (u *unreadQuota) Begin(ctx context.Context, c runs.Call) runs.Start {
+	u.Jobs = c.Jobs
+	c.Jobs = u
+	u.start = u.Schedule.Begin(ctx, c)
+	return u.start
+}
+
+func (u *unreadQuota) MaxTTL(ctx context.Context) time.Duration {
+	if u.failures > 0 {
+		u.failures--
+		return 0
+	}
+	return u.Jobs.MaxTTL(ctx)
 }
 
 // A server judges that itself.

@@ -129,7 +129,12 @@ func (c *Client) acquire(ctx context.Context, req *Request) (*Handle, error) {
 			restarts++
 			continue
 		}
-		if w.kind == ErrBusy && s.holds(name) {
+		isHeldElsewhere := w.kind == ErrBusy && c.holdsWithOtherTTL(name)
+		if isHeldElsewhere && req.Try {
+			// The service knows only of sessions.
+			return nil, c.cfg.Errors.CallFailed(op, name, ErrHeldByYou, err)
+		}
+		if isHeldElsewhere || (w.kind == ErrBusy && s.holds(name)) {
 			err = WaitedForItself{err}
 		}
 		return nil, c.cfg.Errors.CallFailed(op, name, w.kind, err)

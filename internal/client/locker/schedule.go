@@ -5,9 +5,11 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
+	"holdfast/driver"
 	"holdfast/internal/client/runs"
 	"holdfast/internal/client/terms"
 	"holdfast/internal/client/watchdog"
@@ -19,14 +21,17 @@ func (c *Client) AcquireOccurrence(ctx context.Context, req Request, s runs.Sche
 		return nil, nil, c.cfg.Errors.CallFailed("run", req.Lock, err, nil)
 	}
 	start := s.Begin(ctx, c.describeCall(req))
-	owner, err := c.withTTL(start.Plan().TTL)
-	if err != nil {
-		return nil, nil, c.cfg.Errors.CallFailed("run", req.Lock, err, nil)
-	}
 	req.Gates = append(slices.Clip(req.Gates), start)
 	for {
 		plan := start.Plan()
+		owner, err := c.withTTL(plan.TTL)
+		if err != nil {
+			return nil, nil, c.cfg.Errors.CallFailed("run", req.Lock, err, nil)
+		}
 		h, run, err := owner.AcquireOnce(ctx, withPlan(req, plan))
+		if driver.KindOf(err) == driver.Limit && start.ShortenTTL(ctx) {
+			continue
+		}
 		if start.Plan().Key == plan.Key {
 			return h, run, err
 		}
@@ -87,19 +92,29 @@ func (c *Client) withTTL(ttl time.Duration) (*Client, error) {
 		return c.mu.children[ttl], nil
 	}
 
-	// A long lease is renewed as often as the client's own, because a holder learns of a revoke
-	// and of its maximum hold from its renewals.
-	timing := watchdog.Settings{TTL: ttl}.WithDefaults()
-	timing.Interval = min(timing.Interval, c.cfg.Interval)
-	timing.CallTimeout = min(timing.CallTimeout, c.cfg.CallTimeout)
-
 	child := New(c.driver, c.cfg)
 	child.parent = c
-	child.cfg.Settings = timing
+	child.cfg.Settings = scaleTiming(c.cfg.Settings, ttl)
 	child.ownClock = c.ownClock
 	child.ownLogger = c.ownLogger
 	c.mu.children[ttl] = child
 	return child, nil
+}
+
+// scaleTiming returns a client's settings for another TTL.
+func scaleTiming(own watchdog.Settings, ttl time.Duration) watchdog.Settings {
+	scale := func(d time.Duration) time.Duration {
+		return time.Duration(math.Round(float64(d) * float64(ttl) / float64(own.TTL)))
+	}
+	return watchdog.Settings{
+		TTL: ttl,
+		// The margin's share of the TTL is the difference of clock rates that it covers.
+		Margin: scale(own.Margin),
+		// A long lease is renewed as often as the client's own, because a holder learns of a revoke
+		// and of its maximum hold from its renewals.
+		Interval:    min(scale(own.Interval), own.Interval),
+		CallTimeout: min(scale(own.CallTimeout), own.CallTimeout),
+	}
 }
 
 // root returns the client that the user has created.
@@ -110,6 +125,20 @@ func (c *Client) children() []*Client {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Collect(maps.Values(c.mu.children))
+}
+
+// holdsWithOtherTTL reports whether the user's client has a grant of the lock outside c.
+func (c *Client) holdsWithOtherTTL(lock string) bool {
+	root := c.root()
+	for _, other := range append(root.children(), root) {
+		other.mu.Lock()
+		s := other.mu.current
+		other.mu.Unlock()
+		if other != c && s != nil && s.holds(lock) {
+			return true
+		}
+	}
+	return false
 }
 
 // closeChildren closes them all at the same time as c, so that their functions share one grace

@@ -32,6 +32,8 @@ type Call struct {
 type Start interface {
 	// Plan returns what to ask for.
 	Plan() Plan
+	// ShortenTTL follows a refusal for a limit. It reports whether the plan has another TTL.
+	ShortenTTL(ctx context.Context) bool
 	// Arm makes the start a gate, which sees each grant before its key is used up. It fails only
 	// if the plan has changed to another key.
 	Arm(ctx context.Context, t fence.Token) error

@@ -16,6 +16,8 @@ export class Occurrence {
   readonly at: number;
   readonly next: number;
   readonly key: string;
+  /** A scheduler starts its job in the minute of the occurrence. */
+  readonly isLate: boolean;
   readonly #interval: number;
 
   constructor(
@@ -26,6 +28,7 @@ export class Occurrence {
     this.at = at;
     this.next = next;
     this.key = new Date(at * 1000).toISOString().replace(".000", "");
+    this.isLate = now - at >= 60;
     this.#interval = Math.min(next - at, maxRemember);
   }
 

@@ -2,7 +2,7 @@
 import { Cancellation } from "../cancellation.js";
 import { monotonicMs } from "../clock.js";
 import { defaultTtlMs } from "../config/settings.js";
-import { messageOf } from "../errors.js";
+import { LimitError, messageOf } from "../errors.js";
 import type { Gate } from "../gates/gate.js";
 import { type OncePlan, refuseOwnCommand } from "../options.js";
 import { CallError, failedAs } from "../rpc/call-error.js";
@@ -29,6 +29,7 @@ export class ScheduledCall implements Gate {
   #ttlMs: number | undefined;
   /** Whether nothing is left to do about the declaration. */
   #isDeclared = false;
+  #wasGranted = false;
 
   constructor(
     schedule: Schedule,
@@ -47,16 +48,28 @@ export class ScheduledCall implements Gate {
 
   /** Returns whether the work ran here. */
   async run(runOnce: (plan: OncePlan) => Promise<boolean>): Promise<boolean> {
+    if (this.#due.isLate) {
+      this.#warn(
+        `was started at a time that does not fit ${this.#due.calendar.toString()}, which counts as the earlier occurrence ${this.#due.key}: ` +
+          "if the job is due, check the scheduler's schedule, zone and clock",
+      );
+    }
     await this.#look((cancellation) => this.#beforeAcquire(cancellation));
-    try {
-      return await runOnce(this.#request());
-    } catch (error) {
-      if (!(error instanceof KeyChanged)) throw error;
-      return await runOnce(this.#request());
+    for (;;) {
+      try {
+        return await runOnce(this.#request());
+      } catch (error) {
+        if (error instanceof KeyChanged) continue;
+        if (!(error instanceof LimitError) || this.#wasGranted) throw error;
+        const refusedTtlMs = this.#ttlMs;
+        await this.#look((cancellation) => this.#afterLimit(cancellation));
+        if (this.#ttlMs === refusedTtlMs) throw error;
+      }
     }
   }
 
   async arm(): Promise<void> {
+    this.#wasGranted = true;
     if (this.#key !== this.#due.key) return; // The declaration stays that of the other host.
     await this.#look((cancellation) => this.#afterGrant(cancellation));
     if (this.#key !== this.#due.key) throw new KeyChanged();
@@ -83,6 +96,15 @@ export class ScheduledCall implements Gate {
       this.#newestRuns(cancellation).then((runs) => this.#followTwin(runs)),
       this.#declare(cancellation),
     ]);
+  }
+
+  /** Shortens the TTL, because an outage may have hidden the quota. */
+  async #afterLimit(cancellation: Cancellation): Promise<void> {
+    try {
+      await this.#obeyQuota(cancellation);
+    } catch {
+      this.#ttlMs = undefined; // The client's own.
+    }
   }
 
   async #afterGrant(cancellation: Cancellation): Promise<void> {

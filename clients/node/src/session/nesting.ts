@@ -15,13 +15,13 @@ const suspiciousMs = 60_000;
  */
 export class NestingWatch {
   readonly #attempts: ReadonlySet<Attempt>;
-  readonly #holdings: ReadonlyMap<string, Holding>;
+  readonly #holdings: () => Iterable<Holding>;
   /** How many sweeps have found a request waiting for its own client, or a grant being waited for. */
   readonly #sweeps = new WeakMap<Attempt | Holding, number>();
   #scheduled = false;
 
-  /** The arguments are the session's own collections. */
-  constructor(attempts: ReadonlySet<Attempt>, holdings: ReadonlyMap<string, Holding>) {
+  /** The attempts are the session's own collection. The holdings are those of its client's sessions of any TTL. */
+  constructor(attempts: ReadonlySet<Attempt>, holdings: () => Iterable<Holding>) {
     this.#attempts = attempts;
     this.#holdings = holdings;
   }
@@ -54,10 +54,10 @@ export class NestingWatch {
     }
   }
 
-  /** Returns the locks that the session both holds and waits for. A holder may wait for another permit of a semaphore. */
+  /** Returns the locks that the client holds and the session waits for. A holder may wait for another permit of a semaphore. */
   #contendedLocks(): [string, { holdings: Holding[]; attempts: Attempt[] }][] {
     const locks = new Map<string, { holdings: Holding[]; attempts: Attempt[] }>();
-    for (const holding of this.#holdings.values()) {
+    for (const holding of this.#holdings()) {
       const { lock, limit } = holding.terms;
       if (limit !== undefined || holding.ended.cancelled) continue;
       if (!locks.has(lock)) locks.set(lock, { holdings: [], attempts: [] });

@@ -40,6 +40,8 @@ export class Sessions {
   constructor(
     readonly transport: Transport,
     readonly settings: Settings,
+    /** All of the client's, by their TTL. */
+    private readonly peers: ReadonlyMap<number, Sessions>,
   ) {}
 
   /** Returns a session that is being opened, or whose lease is valid. */
@@ -47,7 +49,7 @@ export class Sessions {
     // If this ends the session, its waiting callers open the next one.
     this.#current?.remainingMs();
     if (this.#current && !this.#current.ended.cancelled) return this.#current;
-    const session = new Session(this.transport, this.settings.timing);
+    const session = new Session(this.transport, this.settings.timing, () => this.#clientHoldings());
     this.#unfinished.add(session);
     if (endAtExit.size === 0) process.on("beforeExit", onBeforeExit);
     endAtExit.add(session);
@@ -56,6 +58,10 @@ export class Sessions {
       forgetAtExit(session);
     });
     return (this.#current = session);
+  }
+
+  *#clientHoldings(): Iterable<Holding> {
+    for (const peer of this.peers.values()) yield* peer.#current?.holdings ?? [];
   }
 
   /** Reads a lock. That needs no session. */

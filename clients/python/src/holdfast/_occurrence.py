@@ -30,6 +30,8 @@ class Occurrence:
         self.now = now
         self.at, self.next = schedule._occurrence(now)
         self.key = datetime.fromtimestamp(self.at, UTC).strftime(_KEY_FORMAT)
+        # A scheduler starts its job in the minute of the occurrence.
+        self.is_late = now - self.at >= 60
         self._interval = min(self.next - self.at, _MAX_REMEMBER)
 
     def limit_wait(self, wait: float) -> float:

@@ -23,7 +23,7 @@ from ._schedule import Schedule
 from ._session.process import Query
 from ._session.states import States
 from ._work import check_work
-from .errors import Denied, HoldfastError, Unavailable
+from .errors import Denied, HoldfastError, Limit, Unavailable
 
 S = TypeVar("S", bound=Signal)
 T = TypeVar("T")
@@ -66,23 +66,38 @@ class ScheduledCall:
             self._ttl = self._due.ttl(block._wait if retries else math.inf)
         self._key = self._due.key
         self._is_declared = False  # whether nothing is left to do about that
+        self._was_granted = False
 
     def run(self, work: Callable[[Grant], object]) -> bool:
         """Return whether the work ran here."""
         check_work(work, is_awaited=False)
         if can_wait():
             self._converse(self._before_acquire())
-        with contextlib.suppress(_KeyChanged):
-            return self._once().run(work)
-        return self._once().run(work)
+        while True:
+            try:
+                return self._once().run(work)
+            except _KeyChanged:
+                pass
+            except Limit:
+                refused_ttl = self._ttl
+                self._converse(self._after_limit())
+                if self._ttl == refused_ttl:
+                    raise
 
     async def run_async(self, work: Callable[[Grant], Awaitable[object]]) -> bool:
         """Like `run`, for an async function."""
         check_work(work, is_awaited=True)
         await self._converse_async(self._before_acquire())
-        with contextlib.suppress(_KeyChanged):
-            return await self._once().run_async(work)
-        return await self._once().run_async(work)
+        while True:
+            try:
+                return await self._once().run_async(work)
+            except _KeyChanged:
+                pass
+            except Limit:
+                refused_ttl = self._ttl
+                await self._converse_async(self._after_limit())
+                if self._ttl == refused_ttl:
+                    raise
 
     def arm(self, grant: Member, /) -> None:
         """Look at the other hosts' runs again, and bring the declaration up to date."""
@@ -110,18 +125,31 @@ class ScheduledCall:
 
         The acquire reports an outage or a missing right itself.
         """
+        if self._due.is_late:
+            self._warn(
+                f"was started at a time that does not fit {self._due.schedule}, which "
+                f"counts as the earlier occurrence {self._due.key}: if the job is due, "
+                "check the scheduler's schedule, zone and clock"
+            )
         with contextlib.suppress(HoldfastError):
             if self._ttl and self._ttl > DEFAULT_TTL:
-                identity = yield "WhoAmI", {}
-                for quota in identity.get("quotas", ()):
-                    if quota["name"] == "max-ttl-ms":
-                        self._ttl = min(self._ttl, int(quota["limit"]) / 1000)
+                self._ttl = min(self._ttl, (yield from _max_ttl()))
         with contextlib.suppress(HoldfastError):
             self._follow_twin((yield from self._newest_runs()))
         with contextlib.suppress(HoldfastError):
             yield from self._declare()
 
+    def _after_limit(self) -> Dialogue[None]:
+        """Shorten the TTL, because an outage may have hidden the quota."""
+        refused_ttl = self._ttl
+        if refused_ttl is None or self._was_granted:  # the work has raised the error
+            return
+        self._ttl = None  # if the quota stays unknown
+        with contextlib.suppress(HoldfastError):
+            self._ttl = min(refused_ttl, (yield from _max_ttl()))
+
     def _after_grant(self, grant: Member) -> Dialogue[None]:
+        self._was_granted = True
         at = time_of(self._key) or self._due.at
         grant._occurrence = datetime.fromtimestamp(at, self._due.schedule._zone)
         if self._key != self._due.key:
@@ -226,6 +254,14 @@ class ScheduledCall:
                     method, fields = dialogue.throw(query.result)
                 else:
                     method, fields = dialogue.send(query.result)
+
+
+def _max_ttl() -> Dialogue[float]:
+    identity = yield "WhoAmI", {}
+    for quota in identity.get("quotas", ()):
+        if quota["name"] == "max-ttl-ms":
+            return int(quota["limit"]) / 1000
+    return math.inf
 
 
 def _is_this_grant(run: Message) -> bool:
