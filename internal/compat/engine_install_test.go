@@ -120,7 +120,7 @@ GRANT USAGE ON SCHEMA holdfast TO %[1]s; GRANT SELECT, INSERT, UPDATE, DELETE ON
 	guard := func(binary string) {
 		run(t, nil, binary, "gate", "sql", "install", "--table", "guarded", "--lock", "a", "--dsn", strings.Replace(dsn, "postgres@", role+"@", 1))
 	}
-	guard(current)
+	guard(r.binary(t))
 	installEngine(t, current, dsn)
 	guard(r.binary(t))
 	guard(current)
@@ -163,7 +163,7 @@ func TestReleasedDumpRestoresOverAnUpgrade(t *testing.T) {
 			released, dump := definitions(t, dsn), run(t, nil, "pg_dump", "--format=custom", dsn)
 			installEngine(t, current, dsn, "--read-role", "pg_monitor")
 			upgraded := definitions(t, dsn)
-			run(t, dump, "pg_restore", "--clean", "--single-transaction", "--dbname", dsn)
+			run(t, dump, "pg_restore", "--clean", "--if-exists", "--single-transaction", "--dbname", dsn)
 			wantDefinitions(t, dsn, released)
 			expectOnEngine(t, current, dsn, "run nightly --once-for done -- true", 75, "succeeded")
 			installEngine(t, current, dsn)
