@@ -161,6 +161,22 @@ func TestOnlyTheScheduledCallHasAnotherTTL(t *testing.T) {
 			if fmt.Sprint(r.ttls) != want {
 				t.Errorf("given %v: the sessions have %v, want %s", given, r.ttls, want)
 			}
+			if got := l.Stats().Sessions; got != uint64(len(r.ttls)) {
+				t.Errorf("given %v: Stats counts %d of the sessions %v", given, got, r.ttls)
+			}
+		}
+	})
+}
+
+func TestAnotherHostCanTakeOverWithinItsWait(t *testing.T) {
+	at(t, newYear, func(t *testing.T, connect connector) {
+		l, r := connect(0)
+		s := testutil.Must(schedule.Parse("@daily", "UTC"))(t)
+		wait := holdfast.WaitAtMost(4 * time.Minute)
+		testutil.Must(l.RunOnceForSchedule(t.Context(), "retried", s, succeed, wait, holdfast.RetryFailed()))(t)
+		testutil.Must(l.RunOnceForSchedule(t.Context(), "other", s, succeed, wait))(t)
+		if got := fmt.Sprint(r.ttls); got != "[1m0s 5m0s]" {
+			t.Errorf("the sessions have %s", got)
 		}
 	})
 }

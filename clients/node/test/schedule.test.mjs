@@ -8,6 +8,7 @@ import { TestService } from "holdfast-client/testing";
 import { onServer, serverTest, startBackend } from "./support/backend.mjs";
 import { packageDir, run, until } from "./support/processes.mjs";
 import { Server, binary } from "./support/server.mjs";
+import { importSource } from "./support/shared-cases.mjs";
 import { warning } from "./support/warnings.mjs";
 
 const server = await startBackend();
@@ -86,6 +87,13 @@ test("only the scheduled call has another TTL", async (t) => {
     await client.withLock("ttl/other", (other) => assert.ok(other.remainingMs() <= 15_000 && other.occurrence === undefined));
   });
   assert.ok(await server.client(t, { ttlMs: 100_000 }).runOnceFor("given", yearly, (grant) => assert.ok(grant.remainingMs() <= 100_000)));
+});
+
+// A holder learns of a revoke from its renewals.
+test("a long lease is renewed as often as the client's own", async () => {
+  const { resolveSettings, withTtl } = await importSource("config/settings.ts");
+  const own = resolveSettings({});
+  assert.equal(withTtl(own, 300_000).timing.intervalMs, own.timing.intervalMs);
 });
 
 test("close waits for a scheduled job, and ends its session", async (t) => {

@@ -197,6 +197,17 @@ def test_a_start_that_does_not_fit_is_logged(caplog, now, count):
     assert named == count * [True]
 
 
+def test_a_short_remember_outlasts_the_occurrence():
+    due = Occurrence(Schedule("@hourly", "UTC"), time.time())
+    assert [due.remember(given) for given in (60, 7200)] == [3600, 7200]
+
+
+def test_a_closed_client_opens_no_session_for_a_schedule(client, name):
+    client.close()
+    with pytest.raises(holdfast.Invalid, match="closed"):
+        call(client, name, YEARLY)
+
+
 def test_close_waits_for_a_scheduled_job(client, name, pool):
     steps = []
 
