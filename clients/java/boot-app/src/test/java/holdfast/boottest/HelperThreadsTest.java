@@ -31,6 +31,13 @@ class HelperThreadsTest {
     public void run() {}
   }
 
+  record Named(String name, Runnable body) implements Runnable {
+    @Override
+    public void run() {
+      body.run();
+    }
+  }
+
   @Test
   void executorServiceBeanIsFenced() {
     Node.onBoth(
@@ -67,6 +74,81 @@ class HelperThreadsTest {
           assertEquals(
               node.holdfast ? 0 : 1, node.outside.update("DELETE FROM note WHERE body = 'later'"));
           node.assertNotesUnlessLate("a", "b", "common pool", "unrelated");
+        });
+  }
+
+  // The first refusal ends a job that waits for its tasks. Only a bean's tasks stay fenced then.
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void taskThatIsLeftAfterTheFirstRefusalNeedsAnExecutorBean(boolean bean) {
+    String url = Database.POSTGRES.url();
+    Node.run(
+        true,
+        url,
+        () -> Node.hikari(url, 4),
+        runner -> runner.withBean(ExecutorService.class, Executors::newSingleThreadExecutor),
+        node -> {
+          ExecutorService pool =
+              bean
+                  ? node.context.getBean(ExecutorService.class)
+                  : Executors.newSingleThreadExecutor();
+          var ended = new CompletableFuture<Boolean>();
+          List<CompletableFuture<Void>> tasks = new ArrayList<>();
+          Runnable remaining =
+              () -> {
+                ended.join();
+                node.write("remaining");
+              };
+          Runnable job =
+              () -> {
+                Node.overrun();
+                node.nextRun();
+                tasks.add(CompletableFuture.runAsync(() -> node.write("late"), pool));
+                tasks.add(CompletableFuture.runAsync(remaining, pool));
+                tasks.forEach(CompletableFuture::join);
+              };
+          node.stale(() -> node.job(job));
+          ended.complete(true);
+          if (bean) {
+            node.stale(tasks.get(1)::join);
+            node.assertNotes();
+          } else {
+            tasks.get(1).join();
+            node.assertNotes("remaining");
+          }
+          pool.shutdown();
+        });
+  }
+
+  // Its executor may read the record's fields, so it gets no wrapper. Only a warning was logged.
+  @Test
+  @SuppressWarnings("UnnecessaryMethodReference") // it hides the class
+  void taskThatCannotBeWrappedMayOnlyRead() {
+    String url = Database.POSTGRES.url();
+    Executor executor = Bank::asRequest;
+    Node.run(
+        true,
+        url,
+        () -> Node.hikari(url, 4),
+        runner ->
+            runner
+                .withBean(Executor.class, () -> executor)
+                .withPropertyValues("holdfast.fencing.optional=mail-*"),
+        node -> {
+          Executor bean = node.context.getBean(Executor.class);
+          node.job(
+              () -> {
+                bean.execute(new Named("read", node::count));
+                LedgerFixture.assertInvalid(
+                    "task::run; or, to accept late writes, add holdfast.fencing.optional="
+                        + node.lock,
+                    () -> bean.execute(new Named("write", () -> node.write("unfenced"))));
+                bean.execute(new Named("write", () -> node.write("a"))::run);
+              });
+          node.job(
+              "mail-" + node.lock, () -> bean.execute(new Named("write", () -> node.write("b"))));
+          bean.execute(new Named("write", () -> node.write("c")));
+          node.assertNotes("a", "b", "c");
         });
   }
 

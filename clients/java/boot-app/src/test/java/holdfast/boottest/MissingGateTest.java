@@ -45,7 +45,16 @@ class MissingGateTest {
                 assertInvalid(remedy, () -> node.transact(() -> node.write("in a transaction")));
                 assertInvalid(remedy, () -> node.jdbc.execute("SELECT 1; " + insert("script")));
                 assertInvalid(remedy, () -> node.jdbc.execute("SELECT writes()"));
+                assertInvalid(remedy, () -> node.jdbc.execute("BEGIN pay(1); END;"));
                 if (postgres) {
+                  assertInvalid(remedy, () -> UnwrappedConnectionTest.copyIn(node, "copy"));
+                  assertInvalid(
+                      remedy,
+                      () -> node.transact(() -> UnwrappedConnectionTest.copyIn(node, "copy")));
+                  assertInvalid(
+                      remedy,
+                      () -> node.transact(() -> UnwrappedConnectionTest.write(node, "unwrapped")));
+                  assertEquals(0, UnwrappedConnectionTest.copyOut(node));
                   assertInvalid(
                       remedy, () -> node.transact(() -> node.jdbc.execute("SELECT writes()")));
                 }

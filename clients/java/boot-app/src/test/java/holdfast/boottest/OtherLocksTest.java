@@ -1,6 +1,7 @@
 package holdfast.boottest;
 
 import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
+import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import holdfast.Gate;
@@ -12,10 +13,13 @@ import holdfast.LockOptions;
 import holdfast.boottest.Node.Database;
 import holdfast.testsupport.TestServer;
 import java.util.List;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.ThrowingConsumer;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Locks from the client, whose writes were unfenced in silence. */
 class OtherLocksTest {
@@ -83,6 +87,63 @@ class OtherLocksTest {
           grant.release();
           node.assertNotes("a", "unrelated");
         });
+  }
+
+  // The second run ended the caller's session. All rolled back, and the first key stayed done.
+  @Test
+  void runForAKeyInsideATransactionIsRefusedBeforeItsKeyIsUsed() {
+    onNode(
+        node -> {
+          LedgerFixture.assertInvalid(
+              "take it outside; or, to accept late writes, add holdfast.fencing.optional="
+                  + node.lock,
+              () -> node.transact(() -> writeOnce(node, "a")));
+          writeOnce(node, "a");
+          node.assertNotes("a");
+        });
+  }
+
+  @Test
+  void optionalRunsLeaveTheirCallersTransactionAlone() {
+    String url = Database.POSTGRES.url();
+    Node.run(
+        true,
+        url,
+        () -> Node.hikari(url, 4),
+        runner -> runner.withPropertyValues("holdfast.fencing.optional=*"),
+        node -> {
+          node.transact(() -> List.of("a", "b", "c").forEach(key -> writeOnce(node, key)));
+          node.assertNotes("a", "b", "c");
+        });
+  }
+
+  @Test
+  void listenerOfAFinishedTransactionMayStartARun() {
+    onNode(
+        node -> {
+          var runs = new AtomicInteger();
+          var listener =
+              new TransactionSynchronization() {
+                @Override
+                public void afterCompletion(int status) {
+                  runOnce(node, "mail", runs::incrementAndGet);
+                }
+              };
+          node.transact(() -> TransactionSynchronizationManager.registerSynchronization(listener));
+          assertEquals(1, runs.get());
+        });
+  }
+
+  private static void writeOnce(Node node, String key) {
+    runOnce(node, key, () -> node.write(key));
+  }
+
+  private static void runOnce(Node node, String key, Runnable work) {
+    try {
+      node.context.getBean(HoldfastClient.class).runOnceFor(node.lock, key, grant -> work.run());
+    } catch (InterruptedException e) {
+      throw new AssertionError(e);
+    }
   }
 
   private static LockOptions armed(Node node) {

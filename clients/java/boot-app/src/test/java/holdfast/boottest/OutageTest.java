@@ -209,7 +209,10 @@ class OutageTest {
   private AnnotationConfigApplicationContext start(String provider) {
     var context = new AnnotationConfigApplicationContext();
     replicas.add(context);
-    TestPropertyValues.of("holdfast.server=" + toService.address(), "holdfast.label=replica", "holdfast.shedlock.prefix=")
+    TestPropertyValues.of(
+            "holdfast.server=" + toService.address(),
+            "holdfast.label=replica",
+            "holdfast.shedlock.prefix=")
         .applyTo(context);
     context.registerBean(HikariDataSource.class, this::newPool);
     context.registerBean(ThreadPoolTaskScheduler.class, () -> new ThreadPoolTaskScheduler());

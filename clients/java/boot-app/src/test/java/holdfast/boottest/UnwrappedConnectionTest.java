@@ -2,8 +2,11 @@ package holdfast.boottest;
 
 import static holdfast.boottest.ComparisonTest.assertStale;
 import static holdfast.boottest.LedgerFixture.insert;
+import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import holdfast.boottest.Node.Database;
+import java.io.StringReader;
+import java.io.StringWriter;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
@@ -13,9 +16,12 @@ import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
+import org.postgresql.PGConnection;
+import org.postgresql.copy.CopyManager;
 import org.springframework.jdbc.core.ConnectionCallback;
 import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
+import org.springframework.util.function.ThrowingFunction;
 
 /** Hikari answers {@code unwrap(Connection.class)} with the driver's own connection. */
 class UnwrappedConnectionTest {
@@ -61,7 +67,41 @@ class UnwrappedConnectionTest {
         });
   }
 
-  private static void write(Node node, String note) {
+  // Only a warning was logged, although no token went with the rows.
+  @Test
+  void copyBehindAPoolerNeedsATransaction() {
+    String url = Database.POSTGRES.url();
+    Node.run(
+        true,
+        url,
+        () -> Node.hikari(OwnTransactionsTest.behindPooler(url), 2),
+        runner -> runner.withPropertyValues("holdfast.fencing.optional=mail-*"),
+        node -> {
+          node.job(
+              () -> {
+                LedgerFixture.assertInvalid("inside a transaction", () -> copyIn(node, "unfenced"));
+                node.transact(() -> copyIn(node, "a"));
+                assertEquals(1, copyOut(node));
+              });
+          node.job("mail-" + node.lock, () -> copyIn(node, "optional"));
+          node.assertNotes("a", "optional");
+        });
+  }
+
+  static void copyIn(Node node, String note) {
+    copy(node, api -> api.copyIn("COPY note FROM STDIN", new StringReader(note + "\n")));
+  }
+
+  static long copyOut(Node node) {
+    return copy(node, api -> api.copyOut("COPY note TO STDOUT", new StringWriter()));
+  }
+
+  private static long copy(Node node, ThrowingFunction<CopyManager, Long> work) {
+    return node.jdbc.execute(
+        (Connection own) -> work.apply(own.unwrap(PGConnection.class).getCopyAPI()));
+  }
+
+  static void write(Node node, String note) {
     withUnwrapped(
         node,
         driver -> {

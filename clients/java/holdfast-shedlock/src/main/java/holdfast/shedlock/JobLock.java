@@ -13,7 +13,6 @@ import org.jspecify.annotations.Nullable;
 
 /** A job's lock until it is unlocked or extended. Either may happen on another thread. */
 final class JobLock implements SimpleLock {
-
   private final Grant grant;
   private final @Nullable PreviousLock previous;
   private final Instant periodEnd;

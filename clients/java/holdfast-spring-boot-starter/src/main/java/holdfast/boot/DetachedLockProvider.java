@@ -16,13 +16,7 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * provider would otherwise commit the caller's transaction, or fail to unlock on its closed
  * connection.
  */
-final class DetachedLockProvider implements LockProvider {
-  private final LockProvider provider;
-
-  DetachedLockProvider(LockProvider provider) {
-    this.provider = provider;
-  }
-
+record DetachedLockProvider(LockProvider provider) implements LockProvider {
   @Override
   public Optional<SimpleLock> lock(LockConfiguration configuration) {
     return detached(() -> provider.lock(configuration));

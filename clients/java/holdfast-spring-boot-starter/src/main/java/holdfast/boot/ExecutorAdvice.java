@@ -103,15 +103,17 @@ final class ExecutorAdvice implements MethodInterceptor {
     }
     Wrapping wrapping = Wrapping.ofTask(task, executor);
     if (wrapping == Wrapping.INTERFACES) {
-      return InheritedTask.wrap(task, grants);
+      return InheritedTask.wrap(task, grants, /* firstRunOnly= */ false);
     }
     if (wrapping == Wrapping.SUBCLASS) {
       return InheritedTask.wrapKeepingClass(task, grants);
     }
-    if (!grants.isEmpty()) {
-      fencing.warn(
-          "cannot fence tasks of %s in the executor %s: it may need their class; if not, submit task::run"
-              .formatted(task.getClass(), name));
+    String what = "tasks of " + task.getClass() + " in the executor " + name;
+    String reason = "it may need their class; if not, submit task::run";
+    for (Grant grant : grants) {
+      fencing.warn("cannot fence " + what + ": " + reason);
+      fencing.jobThreads.beforeWrites(
+          grant, task, () -> fencing.reportUnfenced(grant, what, reason));
     }
     return task;
   }

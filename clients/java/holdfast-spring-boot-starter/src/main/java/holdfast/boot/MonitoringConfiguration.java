@@ -6,7 +6,6 @@ import holdfast.HoldfastClient;
 import holdfast.internal.DefaultClient;
 import holdfast.internal.Statistics;
 import holdfast.internal.session.Sessions;
-import holdfast.internal.spring.Refusals;
 import io.micrometer.core.instrument.FunctionCounter;
 import io.micrometer.core.instrument.FunctionTimer;
 import io.micrometer.core.instrument.Gauge;
@@ -86,8 +85,8 @@ final class MonitoringConfiguration {
             processor ->
                 FunctionCounter.builder(
                         "holdfast.gate.refusals",
-                        processor.gate().fencing().refusals(),
-                        Refusals::count)
+                        processor.gate.fencing.refusals.count,
+                        LongAdder::doubleValue)
                     .description("Statements and commits that were refused")
                     .register(registry));
       };

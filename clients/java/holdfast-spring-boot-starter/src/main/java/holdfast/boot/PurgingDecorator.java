@@ -9,20 +9,9 @@ import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
  * Removes cancelled tasks from a scheduler's queue if its policy asks for that. With any decorator,
  * Spring queues a wrapper of each future, so a cancelled future cannot remove itself.
  */
-final class PurgingDecorator implements TaskDecorator {
-  private final ThreadPoolTaskScheduler scheduler;
-  private final TaskDecorator next;
-  private final AtomicInteger tasksUntilPurge = new AtomicInteger();
-
-  PurgingDecorator(ThreadPoolTaskScheduler scheduler, TaskDecorator next) {
-    this.scheduler = scheduler;
-    this.next = next;
-  }
-
-  TaskDecorator next() {
-    return next;
-  }
-
+record PurgingDecorator(
+    ThreadPoolTaskScheduler scheduler, TaskDecorator next, AtomicInteger tasksUntilPurge)
+    implements TaskDecorator {
   @Override
   public Runnable decorate(Runnable task) {
     if (scheduler.getScheduledExecutor() instanceof ScheduledThreadPoolExecutor pool

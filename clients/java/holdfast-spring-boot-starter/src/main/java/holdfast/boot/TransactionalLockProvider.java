@@ -55,7 +55,6 @@ final class TransactionalLockProvider implements ExtensibleLockProvider {
   /** Unlocks when both the job and the transaction have ended. */
   private final class KeptLock implements SimpleLock, TransactionSynchronization {
     private final LockConfiguration configuration;
-
     private final Thread thread = Thread.currentThread();
     private final List<Grant> grants;
     private SimpleLock lock;

@@ -46,6 +46,11 @@ class FirstWordTest {
           WITH a AS (SELECT 'delete') SELECT 1 FOR UPDATE      | false
           SET search_path = shop; SELECT '; DELETE FROM note'; | false
           BEGIN                                                | false
+          BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY     | false
+          start transaction; SELECT 1; commit and no chain;    | false
+          BEGIN pay(?); END;                                   | true
+          BEGIN work_off; END;                                 | true
+          BEGIN TRAN UPDATE note SET body = 1 COMMIT           | true
           """)
   void everyStatementOfAScriptMayWrite(String sql, boolean expected) {
     assertEquals(expected, FirstWord.looksLikeWrite(sql));
