@@ -208,7 +208,8 @@ def test_a_fenced_command_can_lock(lockdb, monkeypatch, locks, writes):
     named = lockdb.direct + "?application_name=holdfast%20engine"
     monkeypatch.setenv("NAMED_AS_THE_ENGINE", named)
     monkeypatch.setenv("DIRECT", lockdb.direct)
-    monkeypatch.setenv("RELAYED", lockdb.direct)
+    # The script in the arguments has the direct address, which `run` would refuse.
+    monkeypatch.setenv("RELAYED", lockdb.direct + "?connect_timeout=60")
     monkeypatch.setenv("PYTHONPATH", str(PACKAGE / "src"))
     is_fenced = writes == "RELAYED"
     child = ["-c", imports() + CHILD, locks, writes, 1 if is_fenced else PATIENCE]
