@@ -22,7 +22,8 @@ func chooseRelayHost(config *mysql.Config, address string) (string, error) {
 	verifiesAuthority := config.TLS != nil && config.TLS.VerifyConnection != nil
 	switch {
 	case verifiesName && config.TLS.ServerName != relay.Loopback:
-		return "", errors.New("the address verifies the server's host name, but the command will connect to a local relay; verify only the authority, with ssl-mode=VERIFY_CA and ssl-ca or the driver's equivalent")
+		return "", errors.New("the address verifies the server's host name, but the command will connect to a local relay; " +
+			"verify only the authority, with ssl-mode=VERIFY_CA and ssl-ca or the driver's equivalent")
 	case verifiesName || !dsn.MayUseConnectorC(address):
 		return relay.Loopback, nil
 	case host == relay.Loopback || host == "::1" || (host == "localhost" && !verifiesAuthority):
@@ -30,7 +31,8 @@ func chooseRelayHost(config *mysql.Config, address string) (string, error) {
 	case runtime.GOOS == "linux":
 		return otherLoopback, nil
 	case verifiesAuthority:
-		return "", errors.New("the address verifies the server, but MariaDB Connector/C would skip that behind the relay; run the command on Linux, or name another driver in the address, as in mysql+pymysql://")
+		return "", errors.New("the address verifies the server, but MariaDB Connector/C would skip that behind the relay; " +
+			"run the command on Linux, or name another driver in the address, as in mysql+pymysql://")
 	}
 	return relay.Loopback, nil
 }

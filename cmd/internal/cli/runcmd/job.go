@@ -87,7 +87,8 @@ func (f *jobFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.audience, "audience", "", "with --arm: sign the token for the gate with this `name`")
 	cmd.Flags().StringArrayVar(&f.fence, "fence", nil, "fence the command's connections to the PostgreSQL or MySQL database whose URL is in this environment `VARIABLE`; may be repeated")
 	flags.AddBool(cmd.Flags(), &f.trustProxy, "trust-proxy", "with --fence on PostgreSQL: accept a proxy that gives each client a database session of its own")
-	flags.AddBool(cmd.Flags(), new(bool), unusedFenceFlag, "with --fence: succeed even if the command does not connect to the database (default: $"+flags.EnvName(unusedFenceFlag)+")")
+	flags.AddBool(cmd.Flags(), new(bool), unusedFenceFlag,
+		"with --fence: succeed even if the command does not connect to the database (default: $"+flags.EnvName(unusedFenceFlag)+")")
 	remote.AddEngineFlag(cmd)
 	remote.AddServerFlags(cmd)
 }
