@@ -11,6 +11,7 @@
 /** @typedef {import('./scenes/index.js').Target} Target */
 
 /** @typedef {object} Progress
+ * @property {number} round the one that it was made in, or 0; a reset can happen while the page is away
  * @property {number} step the present one, from 1
  * @property {boolean} finished it has been done since it began
  * @property {string} proved what it proved, with the numbers of that moment
@@ -22,12 +23,17 @@
 
 /** Where a visitor begins. @returns {Progress} */
 export function beginning() {
-	return { step: 1, finished: false, proved: '', closing: '', moment: null, done: 0, free: false };
+	return { round: 0, step: 1, finished: false, proved: '', closing: '', moment: null, done: 0, free: false };
 }
 
 /** At the beginning of a step. @param {Progress} progress @param {number} step @returns {Progress} */
 export function atStep(progress, step) {
 	return { ...progress, step, finished: false, proved: '', closing: '', moment: null };
+}
+
+/** The same progress, as that of a round. @param {Progress} progress @param {number} round @returns {Progress} */
+export function inRound(progress, round) {
+	return progress.round === round ? progress : { ...progress, round };
 }
 
 /**
@@ -41,6 +47,7 @@ export function restored(text, scene, world) {
 			Number.isInteger(n) && Number(n) >= least && Number(n) <= scene.steps.length);
 		if (kept.scene === scene.name && kept.world === world && fits(kept.step, 1) && fits(kept.done, 0)) {
 			return {
+				round: Number.isInteger(kept.round) ? kept.round : 0,
 				step: kept.step, done: kept.done, finished: kept.finished === true, free: kept.free === true,
 				proved: String(kept.proved ?? ''), closing: String(kept.closing ?? ''), moment: Number.isInteger(kept.moment) ? kept.moment : null,
 			};
@@ -56,8 +63,8 @@ export function restored(text, scene, world) {
  * @param {Scene} scene @param {Progress} progress @param {State} before @param {State} after @returns {Progress}
  */
 export function follow(scene, progress, before, after) {
-	let now = progress;
-	if (before.round !== 0 && before.round !== after.round) {
+	let now = inRound(progress, after.round);
+	if (progress.round !== 0 && progress.round !== after.round) {
 		now = scene.stepAfterReset ? atStep(now, scene.stepAfterReset(after, now.step)) : onReset(scene, now);
 	}
 	const reached = scene.steps.findLastIndex((step) => step.overtakes && step.done(after)) + 1;

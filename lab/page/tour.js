@@ -3,7 +3,7 @@
 
 import { keep, recall } from './kept.js';
 import { Player } from './player.js';
-import { atStep, before, beginning, follow, offers, placeOf, restored } from './progress.js';
+import { atStep, before, beginning, follow, inRound, offers, placeOf, restored } from './progress.js';
 
 /** @typedef {import('./types.js').State} State */
 /** @typedef {import('./progress.js').Progress} Progress */
@@ -49,10 +49,8 @@ export class Tour {
 
 	/** @param {State} earlier @param {State} state */
 	follow(earlier, state) {
-		if (this.player.arranging) {
-			return;
-		}
-		const now = follow(this.scene, this.progress, earlier, state);
+		// The round that is being arranged for a step is no reset by the visitor.
+		const now = this.player.arranging ? inRound(this.progress, state.round) : follow(this.scene, this.progress, earlier, state);
 		if (now !== this.progress) {
 			this.progress = now;
 			this.#keep();

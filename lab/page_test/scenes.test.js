@@ -123,6 +123,20 @@ test('a reset goes back to step 1, from the end of step 4 on to step 5, and with
 	assert.equal(walk([{ ...fresh, seq: 950, round: 10 }], five).progress.step, 5);
 });
 
+test('a reset is noticed although the page was away', () => {
+	const { state, progress } = walk(cut((e) => e.kind === 'released'));
+	const kept = restored(JSON.stringify({ ...progress, scene: pausedHolder.name, world: 'w' }), pausedHolder, 'w');
+	const replayed = cut((e) => e.kind === 'round', [], 2).reduce(reduce, live);
+	assert.equal(follow(pausedHolder, kept, state, state).finished, true);
+	assert.equal(follow(pausedHolder, kept, replayed, replayed).finished, false);
+});
+
+test('who acquires before switching fencing on is asked to switch it on', () => {
+	const { state, progress } = walk(cut((e) => e.kind === 'acquired'));
+	const { action, off } = placeOf(pausedHolder, atStep(progress, 5), state);
+	assert.deepEqual([action.target, off], ['compare', '']);
+});
+
 test('who leaves the path is told, and only then', () => {
 	const off = (events, step) => {
 		const { state, progress } = walk(events);
@@ -176,7 +190,7 @@ test('the stage for a step is set by all that the steps before it need', () => {
 
 test('progress survives a reload of the same world only', () => {
 	const kept = JSON.stringify({ scene: 'paused-holder', world: 'w', step: 3, done: 2, finished: true, free: false, proved: 'x' });
-	assert.deepEqual(restored(kept, pausedHolder, 'w'), { step: 3, done: 2, finished: true, free: false, proved: 'x', closing: '', moment: null });
+	assert.deepEqual(restored(kept, pausedHolder, 'w'), { round: 0, step: 3, done: 2, finished: true, free: false, proved: 'x', closing: '', moment: null });
 	for (const text of ['', '{', '[]', 'null', '{"scene":"paused-holder","world":"w","step":9,"done":0}',
 		'{"scene":"paused-holder","world":"w","step":"1","done":0}']) {
 		assert.deepEqual(restored(text, pausedHolder, 'w'), beginning());

@@ -52,6 +52,7 @@ var pageTests = []struct {
 	{"a reload at every step", reloadAtEveryStep},
 	{"the rightful holder", rightfulHolder},
 	{"an early disaster", earlyDisaster},
+	{"detours", detours},
 	{"controls appear when needed", controlsAppear},
 	{"the job has a limit", jobLimit},
 	{"the focus follows the guide", focusFollowsGuide},

@@ -137,6 +137,32 @@ func earlyDisaster(t *testing.T, v *venue) {
 	}
 }
 
+// detours resets the world while the page is away, and then acquires in step 5 before fencing is on.
+func detours(t *testing.T, v *venue) {
+	lab := startLab(t)
+	p := v.visit(t, lab, "#ttl=5", browser.Look{Still: true})
+	p.follow(byClick, button("A", "acquire"), button("A", "write"), button("A", "release"))
+	p.proved(1)
+	// A page that has left before the new round began keeps the progress of the old one.
+	eval[bool](p, `{
+		const kept = sessionStorage.getItem("holdfast-lab-progress");
+		addEventListener("pagehide", () => sessionStorage.setItem("holdfast-lab-progress", kept));
+	}; true`)
+	p.click("#reset")
+	p.cued("A", "acquire")
+	p.ok(p.tab.Reload())
+	p.settled()
+	p.atTheBeginning()
+
+	p.click(`[data-goto="5"]`)
+	p.await(`document.querySelector("#compare[data-cue]")`)
+	p.do("A", "acquire")
+	p.shows("A", "32")
+	p.await(`document.querySelector("#guide-off").hidden`)
+	p.follow(byClick, "#compare", button("A", "wake"))
+	p.isShown("#guide-proved", "the gate refused")
+}
+
 // showsControls waits until the stage shows exactly these buttons.
 func (p *visitor) showsControls(want ...string) {
 	p.t.Helper()

@@ -111,8 +111,7 @@ const fenced = {
 		{ ...act.wakeA, watch: 'The gate’s barrier, and the sign on it.', sights: ['gate', 'ledger'] },
 	],
 	done: (state) => factsOf(state).late?.kind === 'refused',
-	off: (state) => (factsOf(state).a && !state.gate.compare && !factsOf(state).late && state.ledger.corrupted.length === 0
-		? 'Fencing is off: switch it on before A wakes.' : wokeTooEarly(state)),
+	off: wokeTooEarly,
 	proved: (state) => {
 		const { late } = factsOf(state);
 		return `${late?.token} < ${late?.mark}, so the gate refused A’s late write. A knew no more than before; the resource made the difference. `
