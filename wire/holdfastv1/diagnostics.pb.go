@@ -751,15 +751,15 @@ func (x *LockPast) GetOmissions() bool {
 }
 
 type EndedGrant struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Event   *Event                 `protobuf:"bytes,1,opt,name=event,proto3" json:"event,omitempty"` // of kind released
-	AgoMs   uint64                 `protobuf:"varint,2,opt,name=ago_ms,json=agoMs,proto3" json:"ago_ms,omitempty"`
-	HeldMs  *uint64                `protobuf:"varint,3,opt,name=held_ms,json=heldMs,proto3,oneof" json:"held_ms,omitempty"` // absent if the start is no longer kept
-	Revoked bool                   `protobuf:"varint,4,opt,name=revoked,proto3" json:"revoked,omitempty"`                   // it was revoked before it ended
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Event       *Event                 `protobuf:"bytes,1,opt,name=event,proto3" json:"event,omitempty"` // of kind released
+	AgoMs       uint64                 `protobuf:"varint,2,opt,name=ago_ms,json=agoMs,proto3" json:"ago_ms,omitempty"`
+	HeldMs      *uint64                `protobuf:"varint,3,opt,name=held_ms,json=heldMs,proto3,oneof" json:"held_ms,omitempty"`         // absent if the start is no longer kept
+	Revoked     bool                   `protobuf:"varint,4,opt,name=revoked,proto3" json:"revoked,omitempty"`                           // it was revoked before it ended
+	RevokeCause string                 `protobuf:"bytes,5,opt,name=revoke_cause,json=revokeCause,proto3" json:"revoke_cause,omitempty"` // if revoked: operator or max-hold
+	StoppingMs  uint64                 `protobuf:"varint,6,opt,name=stopping_ms,json=stoppingMs,proto3" json:"stopping_ms,omitempty"`   // if revoked: the time from then until it ended
 	// The remaining fields are set only in a LockPast.
-	RevokeCause string `protobuf:"bytes,5,opt,name=revoke_cause,json=revokeCause,proto3" json:"revoke_cause,omitempty"` // if revoked: operator or max-hold
-	StoppingMs  uint64 `protobuf:"varint,6,opt,name=stopping_ms,json=stoppingMs,proto3" json:"stopping_ms,omitempty"`   // if revoked: the time from then until it ended
-	SilentMs    uint64 `protobuf:"varint,7,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"`         // if expired: the time without a renewal
+	SilentMs uint64 `protobuf:"varint,7,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"` // if expired: the time without a renewal
 	// The run did not start. The event may then have no cause, and it has no grant or session if
 	// the run failed before it had the lock.
 	NotStarted    bool   `protobuf:"varint,8,opt,name=not_started,json=notStarted,proto3" json:"not_started,omitempty"`

@@ -244,9 +244,9 @@ func startCluster(t *testing.T, electionTimeout time.Duration) (members []member
 		m := member{Name: name, Dir: t.TempDir(), Addr: port.For(t), Peer: port.For(t), ElectionTimeout: electionTimeout}
 		members, founders = append(members, m), append(founders, name+"="+m.Peer)
 	}
-	for _, m := range members {
-		m.Founders = strings.Join(founders, ",")
-		processes = append(processes, m.start(t))
+	for i := range members {
+		members[i].Founders = strings.Join(founders, ",")
+		processes = append(processes, members[i].start(t))
 	}
 	for i, m := range members {
 		m.awaitReady(t, processes[i])

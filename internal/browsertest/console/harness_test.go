@@ -39,6 +39,8 @@ type member struct {
 	Name, Dir, Addr, Etcd, Peer, Founders string
 	MaxSessions                           int
 	ElectionTimeout                       time.Duration
+	SnapshotEntries                       uint64
+	Certificate                           string // a file with a certificate and its key, for the client port
 }
 
 func TestMain(m *testing.M) {
@@ -48,6 +50,9 @@ func TestMain(m *testing.M) {
 	}
 	cfg := server.Config{Dir: c.Dir, Listen: c.Addr, EtcdListen: c.Etcd, Version: "v1.2.3", Console: true, Logger: slog.New(slog.DiscardHandler)}
 	cfg.MaxSessions = c.MaxSessions
+	cfg.SnapshotEntries = c.SnapshotEntries
+	cfg.TLS.Cert = c.Certificate
+	cfg.TLS.Key = c.Certificate
 	if cfg.Cluster.Name, cfg.Cluster.PeerListen = c.Name, c.Peer; c.Founders != "" {
 		cfg.Cluster.Founders, _ = server.ParseFounders(c.Founders)
 		cfg.ElectionTimeout = c.ElectionTimeout

@@ -19,7 +19,7 @@ const losses = `[data-key="Losses and long holds"]`
 
 // TestConsoleSaysWhatHappened shares one server and one browser among its rows.
 func TestConsoleSaysWhatHappened(t *testing.T) {
-	m := member{Name: "n1", Dir: t.TempDir(), Addr: port.For(t)}
+	m := member{Name: "n1", Dir: t.TempDir(), Addr: port.For(t), SnapshotEntries: 20}
 	process := m.start(t)
 	m.awaitReady(t, process)
 	tab := openPage(t, m).Tab
@@ -28,6 +28,7 @@ func TestConsoleSaysWhatHappened(t *testing.T) {
 		run  func(scenario)
 	}{
 		{"one outcome", scenario.oneOutcome},
+		{"revoked run", scenario.revokedRun},
 		{"pending revocation", scenario.pendingRevocation},
 		{"dialog after Back", scenario.dialogAfterBack},
 		{"slow clock", scenario.slowClock},
@@ -94,6 +95,20 @@ func (s scenario) oneOutcome() {
 	c.release(healthy, healthyGrant)
 	outcome("failed", "Failed")
 	outcome("released", "Released")
+}
+
+// The tables of runs had their own words for a run's cause.
+func (s scenario) revokedRun() {
+	session := s.session("cron")
+	request := s.clients.request(session, 1, "revoked-run")
+	request.GetAcquire().OnceFor = new("monday")
+	grant := s.clients.send(request).GetAcquire().GetGrant()
+	s.revokeAsAnn("revoked-run", grant)
+	s.clients.release(session, grant)
+	s.visit("lock", "revoked-run")
+	s.shows(losses, "Revoked", "By ann")
+	s.shows(runs, "Lost", "Revoked. By ann")
+	s.shows(`[data-key="Failed keys"]`, "Lost", "Revoked. By ann")
 }
 
 // The badge of a revoked holder took the place of its countdown.
@@ -221,4 +236,16 @@ func (s scenario) deadServer() {
 	s.process.Kill()
 	s.shows(timeline, "Last seen held")
 	s.await(`scrollY > 300 && document.elementFromPoint(100, 10).closest("#stale")`)
+	s.restartFromSnapshot()
+}
+
+// Only the member's record, which is not stored, said why and by whom a grant of oneOutcome was revoked.
+func (s scenario) restartFromSnapshot() {
+	s.server.start(s.t)
+	for lock, want := range map[string]string{"max-hold": "Max hold reached", "revoked": "by ann"} {
+		s.visit("lock", lock)
+		s.shows("h1", lock)
+		s.shows(losses, "No loss")
+		s.shows(timeline, want)
+	}
 }

@@ -1,6 +1,7 @@
 package v1rpc
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -61,7 +62,13 @@ func inspectLock(ctx context.Context, c *call, m *pb.InspectLockRequest) (*pb.In
 }
 
 func endedMessage(now service.Moment, g *core.EndedGrant) *pb.EndedGrant {
-	out := &pb.EndedGrant{Event: eventMessage(now, &g.Event), AgoMs: wire.Millis(now.Since(g.Clock)), Revoked: g.Revoked}
+	out := &pb.EndedGrant{Event: eventMessage(now, &g.Event), AgoMs: wire.Millis(now.Since(g.Clock))}
+	if g.Revoked != nil {
+		out.Revoked = true
+		out.RevokeCause = service.CauseNames[g.Revoked.Cause]
+		out.StoppingMs = clockMillis(g.Clock - g.Revoked.Clock)
+		out.Event.By = cmp.Or(g.By, g.Revoked.By)
+	}
 	if g.HasBegan {
 		out.HeldMs = new(clockMillis(g.Clock - g.Began))
 	}

@@ -5,7 +5,7 @@
 import { signIn } from "./actions.js";
 import { call, CallError, savedToken, saveToken } from "./api.js";
 import { loadAudit } from "./audit.js";
-import { serverTime } from "./clock.js";
+import { serverTime, sleep } from "./clock.js";
 import { dismiss } from "./dialog.js";
 import { byId, h, update } from "./dom.js";
 import { loadKeyLocks, loadLeases } from "./etcd.js";
@@ -102,11 +102,6 @@ function render() {
   update(byId("view"), [...view.render(!problem, !silent), source]);
 }
 
-/** @param {number} ms */
-function sleep(ms) {
-  return new Promise((resolve) => setTimeout(resolve, ms));
-}
-
 /** Keeps the view current until the next call, or until the tab is hidden. */
 async function follow() {
   updates.abort();
@@ -119,8 +114,17 @@ async function follow() {
     render();
     if (state.view) enterPlace();
     if (state.view?.final) return;
-    await Promise.all([sleep(minRefreshMs), state.problem || state.view?.timed || changed(signal)]);
+    await Promise.all([sleep(minRefreshMs), state.problem || outdated(signal)]);
   }
+}
+
+/** Waits for an event, or for what the view itself watches, and then ends the other wait. @param {AbortSignal} parent */
+async function outdated(parent) {
+  const done = new AbortController();
+  const signal = AbortSignal.any([parent, done.signal]);
+  const watch = state.view?.watch;
+  await Promise.race([changed(signal), ...(watch ? [watch(signal)] : [])]);
+  done.abort();
 }
 
 /** @param {AbortSignal} signal */

@@ -20,3 +20,8 @@ export function hearTime(header) {
 export function serverTime() {
   return answeredAt;
 }
+
+/** Resolves after a time. @param {number} ms */
+export function sleep(ms) {
+  return new Promise((resolve) => setTimeout(resolve, ms));
+}

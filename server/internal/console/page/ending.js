@@ -1,7 +1,7 @@
 // How a grant ended. The cluster's events and the member's record each know a part of
 // that, so every table asks here and gets the same answer.
 
-/** @import {EndedGrant, Inspection} from "./types.js" */
+/** @import {EndedGrant, Inspection, Run} from "./types.js" */
 import { printable } from "./format.js";
 
 /** @typedef {[tone: string, text: string]} Outcome */
@@ -15,6 +15,7 @@ const causes = {
   operator: ["warn", "Ended by operator"],
   "max-hold": ["warn", "Max hold reached"],
   epoch: ["warn", "Ended by a restore"],
+  restored: ["warn", "Ended by a restore"], // a run's name for epoch
 };
 
 /** Says why a holder was told to stop. @param {string} [cause] @returns {Outcome} */
@@ -28,6 +29,19 @@ export function ending({ ended = [], past }, grant) {
   const accounts = id ? [...(past.ended ?? []), ...ended].filter(({ event }) => event.grant === id) : [grant];
   const [tone, text] = outcome(accounts);
   return { tone, text, by: printable(accounts.find(({ event }) => event.by)?.event.by) };
+}
+
+/**
+ * Says why a run was lost, if it was. A run's own cause does not tell a revoked grant from one that was ended at once.
+ * @param {Run} run @param {Inspection} [inspection]
+ */
+export function loss({ cause, grant }, inspection) {
+  if (!cause) return "";
+  const accounts = [...(inspection?.past.ended ?? []), ...(inspection?.ended ?? [])];
+  const account = accounts.find(({ event }) => event.grant === grant);
+  if (!inspection || !account) return causes[cause]?.[1] ?? cause;
+  const { text, by } = ending(inspection, account);
+  return by ? `${text}. By ${by}` : text;
 }
 
 /** @param {EndedGrant[]} accounts of one grant, the fullest first @returns {Outcome} */

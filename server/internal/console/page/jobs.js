@@ -1,4 +1,4 @@
-/** @import {Diagnosis, Job, Query, Run, View} from "./types.js" */
+/** @import {Diagnosis, Inspection, Job, Query, Run, View} from "./types.js" */
 import { call } from "./api.js";
 import { serverTime } from "./clock.js";
 import { h } from "./dom.js";
@@ -152,8 +152,9 @@ export async function loadJobs({ allowStale, signal }) {
   };
 }
 
-/** Shows the schedule and the failed keys of one job. @param {Job} [job] */
-export function jobCards(job) {
+/** Shows the schedule and the failed keys of one job. @param {Inspection} inspection */
+export function jobCards(inspection) {
+  const { job } = inspection;
   if (!job || job.retired) return [];
   const { failedKeys = [] } = job;
   return [
@@ -166,7 +167,7 @@ export function jobCards(job) {
         h("code", {}, "holdfast job set NAME --schedule CRON"))),
     failedKeys.length > 0 && card("Failed keys", portion(failedKeys, job.failedKeyCount),
       table("Failed keys", ["Key", "Outcome", "Client", "Ended"], failedKeys.map((run) => [
-        run.key, keyCell(run.key), outcomeCell(run), (run.label ?? run.sessionId) && owner(run), timeCell(run.ended, `${duration(run.endedAgoMs)} ago`),
+        run.key, keyCell(run.key), outcomeCell(run, inspection), (run.label ?? run.sessionId) && owner(run), timeCell(run.ended, `${duration(run.endedAgoMs)} ago`),
       ]))),
   ];
 }

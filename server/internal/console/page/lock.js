@@ -32,7 +32,7 @@ export async function loadLock({ params, allowStale, signal }) {
       h("div", { class: "title" }, h("h1", { class: "name" }, name), lockState(lock), ...(badges.length > 0 ? badges : [lastRunBadge(lock)])),
       live && allowed && !leads && leaderNotice(cluster),
       lock.closedCause && closedNotice(inspection, live, live && allowed && leads),
-      ...jobCards(job),
+      ...jobCards(inspection),
       holders(lock, live, live && allowed && leads),
       lock.value !== undefined && card("Value", "", h("pre", {}, value(lock.value))),
       runsCard(inspection),

@@ -23,14 +23,6 @@ export function unreachable(cluster, member) {
   return member.known && !member.reached && member.id !== cluster.nodeId;
 }
 
-/**
- * Reports whether a member gave no report although others did. The leader needs an election timeout to notice that.
- * @param {Cluster[]} reports @param {Member} member
- */
-export function silent(reports, member) {
-  return reports.length > 1 && !reports.some((report) => report.nodeId === member.id);
-}
-
 /** @param {Member} member */
 function nameOf({ name, id }) {
   return name ?? BigInt(id).toString(16).padStart(16, "0");
@@ -56,7 +48,7 @@ export function memberCard(cluster, reports, freshness) {
       m.id,
       stack(nameOf(m), m.id === self && "serves this page"),
       m.id === cluster.leaderId ? "Leader" : m.learner ? "Learner" : known || own ? "Follower" : "Voter",
-      known ? state(cluster, m, reports) : freshness !== "local" ? badge("plain", "Unknown") : own ? badge("warn", "Answers") : badge("bad", "No answer"),
+      known ? state(cluster, m, own) : freshness !== "local" ? badge("plain", "Unknown") : own ? badge("warn", "Answers") : badge("bad", "No answer"),
       known && count(behind > 0 ? behind : 0),
       stack(own ? printable(own.version) : "Unknown", supports !== undefined && supports !== cluster.clusterVersion && `supports cluster version ${supports}`),
       h("code", {}, m.clientAddress ?? (m.id === self && location.host)),
@@ -64,11 +56,9 @@ export function memberCard(cluster, reports, freshness) {
   })));
 }
 
-/** @param {Cluster} cluster @param {Member} member @param {Cluster[]} reports */
-function state(cluster, member, reports) {
-  const own = reports.find((report) => report.nodeId === member.id);
+/** @param {Cluster} cluster @param {Member} member @param {Cluster | undefined} own is also missing for harmless reasons */
+function state(cluster, member, own) {
   if (unreachable(cluster, member)) return badge("bad", "Unreachable");
-  if (silent(reports, member)) return badge("bad", "No answer");
   if (member.receivesSnapshot) return badge("warn", "Receiving a snapshot");
   return own && !own.ready ? badge("warn", "Not ready") : badge("good", "Reachable");
 }

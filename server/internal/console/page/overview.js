@@ -1,12 +1,14 @@
 /** @import {Capacity, Cluster, Deadlock, Diagnosis, Identity, Query, View} from "./types.js" */
 import { call } from "./api.js";
+import { sleep } from "./clock.js";
 import { h } from "./dom.js";
 import { count, duration, size } from "./format.js";
 import { jobsSummary } from "./jobs.js";
-import { memberCard, silent, unreachable, warnings } from "./members.js";
+import { memberCard, unreachable, warnings } from "./members.js";
 import { card, href, identityLink, lockLink, owner, portion, table } from "./widgets.js";
 
 const silentLeaderMs = 1000;
+const surveyMs = 1000;
 
 /** Loads the cluster's health and queues. @param {Query} query @returns {Promise<View>} */
 export async function loadOverview({ allowStale, signal, who }) {
@@ -17,7 +19,7 @@ export async function loadOverview({ allowStale, signal, who }) {
   const report = await call("DiagnosticsService/Diagnose", { allowStale }, patience);
   const { cluster, queues = [], deadlocks = [] } = report;
   const nodes = [cluster, ...reports.filter((node) => node.nodeId !== cluster.nodeId)];
-  const degraded = nodes.some((node) => !node.ready) || cluster.members?.some((m) => unreachable(cluster, m) || silent(reports, m));
+  const degraded = nodes.some((node) => !node.ready) || cluster.members?.some((m) => unreachable(cluster, m));
   const scarce = (report.capacities ?? []).filter((capacity) => percent(capacity) >= 80);
   const health = degraded ? "Degraded" : scarce.length > 0 ? "Near a limit" : "Healthy";
   /** @param {boolean} live @param {boolean} answering */
@@ -25,7 +27,7 @@ export async function loadOverview({ allowStale, signal, who }) {
   return {
     title: "Overview",
     poll: { afterRevision: report.read.revision },
-    timed: true, // the death of a member is no event
+    watch: Number(cluster.members?.length) > 1 ? (watching) => membersChanged(reports, watching) : undefined,
     render: (live, answering) => [
       h("h1", {}, "Overview"),
       h("dl", { class: "stats" },
@@ -49,6 +51,22 @@ export async function loadOverview({ allowStale, signal, who }) {
       live && !degraded && members(live, answering),
     ],
   };
+}
+
+/** Waits until the members report something else. The death of one is no event. @param {Cluster[]} reports @param {AbortSignal} signal */
+async function membersChanged(reports, signal) {
+  const shown = summary(reports);
+  for (;;) {
+    await sleep(surveyMs);
+    // The next read shows whether a failure matters.
+    const survey = await call("InventoryService/SurveyMembers", {}, signal).catch(() => undefined);
+    if (!survey || summary(survey.members) !== shown) return;
+  }
+}
+
+/** Returns the part of the reports that decides the cluster's health, as text to compare. @param {Cluster[]} reports */
+function summary(reports) {
+  return reports.map(({ nodeId, leaderId, ready, members = [] }) => [nodeId, leaderId, ready, ...members.map((m) => m.reached)].join()).sort().join(" ");
 }
 
 /** Says why no quorum has confirmed a read. @param {Cluster} cluster @param {Cluster[]} reports */

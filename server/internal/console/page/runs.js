@@ -1,5 +1,6 @@
 /** @import {Inspection, Lock, Run} from "./types.js" */
 import { h } from "./dom.js";
+import { loss } from "./ending.js";
 import { count, duration, printable, time } from "./format.js";
 import { badge, card, owner, stack, table } from "./widgets.js";
 
@@ -10,15 +11,6 @@ const outcomes = {
   failed: ["bad", "Failed"],
   lost: ["bad", "Lost"],
   "not-started": ["bad", "Not started"],
-};
-
-/** @type {Record<string, string>} */
-const causes = {
-  expired: "Lease expired",
-  ended: "Session closed",
-  operator: "Ended by operator",
-  "max-hold": "Max hold reached",
-  restored: "Ended by a restore",
 };
 
 /** @param {Run} run @returns {[tone: string, text: string]} */
@@ -33,12 +25,11 @@ export function lastRunBadge({ runs: [run] = [] }) {
   return badge(tone, `Last run ${text.toLowerCase()} ${duration(run.endedAgoMs)} ago`);
 }
 
-/** Shows an outcome with its cause and exit status. @param {Run} run @param {string} [operator] */
-export function outcomeCell(run, operator) {
-  const { cause, exitCode, signal } = run;
-  const loss = cause && `${causes[cause] ?? cause} ${printable(operator)}`.trim();
+/** Shows an outcome with its cause and exit status. @param {Run} run @param {Inspection} [inspection] */
+export function outcomeCell(run, inspection) {
+  const { exitCode, signal } = run;
   const exit = (exitCode || signal) && `Exit code ${exitCode ?? 0}${signal ? ` after ${printable(signal)}` : ""}`;
-  return stack(badge(...outcomeOf(run)), [loss, exit, printable(run.reason)].filter(Boolean).join(". "));
+  return stack(badge(...outcomeOf(run)), [loss(run, inspection), exit, printable(run.reason)].filter(Boolean).join(". "));
 }
 
 /** Shows the key of a run or a waiter. @param {string} [key] */
@@ -54,8 +45,8 @@ function earlierAttempts(run) {
 }
 
 /** Lists the remembered runs of a job, if there are any. @param {Inspection} inspection */
-export function runsCard({ lock: { runs = [], runCount = 0, lastSuccess, forgottenEarly = 0 }, ended = [] }) {
-  const operators = new Map(ended.map(({ event }) => [event.grant, event.by]));
+export function runsCard(inspection) {
+  const { runs = [], runCount = 0, lastSuccess, forgottenEarly = 0 } = inspection.lock;
   const total = runs.length < runCount ? `Latest ${count(runs.length)} of ${count(runCount)}` : `${count(runCount)} in total`;
   const success = lastSuccess ? `Last success ${duration(lastSuccess.endedAgoMs)} ago` : "No success is remembered";
   return runCount > 0 && card("Runs", `${total} · ${success}`,
@@ -63,7 +54,7 @@ export function runsCard({ lock: { runs = [], runCount = 0, lastSuccess, forgott
     table("Runs", ["Key", "Outcome", "Client", "Token", "Started", "Took", "Attempt"], runs.map((run) => [
       run.key,
       keyCell(run.key),
-      outcomeCell(run, operators.get(run.grant)),
+      outcomeCell(run, inspection),
       owner(run),
       h("code", {}, run.grant),
       stack(`${duration(run.startedAgoMs)} ago`, time(run.started)),

@@ -75,7 +75,7 @@
  * @property {string} title
  * @property {(live: boolean, answering: boolean) => Child[]} render A view is not live without a quorum, even if its member still answers.
  * @property {{afterRevision?: string, lock?: string, prefix?: string}} [poll] The request that waits for its next change, if there is one.
- * @property {boolean} [timed] It is reloaded as often as any view may be, without waiting for a change.
+ * @property {(signal: AbortSignal) => Promise<void>} [watch] Waits for a change that is no event.
  * @property {boolean} [message] It shows no data.
  * @property {boolean} [final] Loading it again cannot change it.
  */
