@@ -214,6 +214,12 @@ test('the button that the guide names is always shown', () => {
 	} });
 });
 
+test('a worker that free play has left paused can be woken', () => {
+	const { state } = walk(cut((e) => e.kind === 'acquired', [{ kind: 'paused', who: 'A', token: 32, poised: true }]));
+	assert.equal(offers(pausedHolder, beginning(), state, { do: 'wake', worker: 'A' }), true);
+	assert.equal(offers(pausedHolder, beginning(), state, { do: 'wake', worker: 'B' }), false);
+});
+
 test('each scene is complete', () => {
 	assert.equal(sceneOf('nonsense'), scenes[0]);
 	for (const scene of scenes) {

@@ -39,6 +39,7 @@ type member struct {
 	Name, Dir, Addr, Etcd, Peer, Founders string
 	MaxSessions                           int
 	ElectionTimeout                       time.Duration
+	Operators                             string // a file of operator tokens
 	SnapshotEntries                       uint64
 	Certificate                           string // a file with a certificate and its key, for the client port
 }
@@ -51,6 +52,7 @@ func TestMain(m *testing.M) {
 	cfg := server.Config{Dir: c.Dir, Listen: c.Addr, EtcdListen: c.Etcd, Version: "v1.2.3", Console: true, Logger: slog.New(slog.DiscardHandler)}
 	cfg.MaxSessions = c.MaxSessions
 	cfg.SnapshotEntries = c.SnapshotEntries
+	cfg.OperatorTokenFile = c.Operators
 	cfg.TLS.Cert = c.Certificate
 	cfg.TLS.Key = c.Certificate
 	if cfg.Cluster.Name, cfg.Cluster.PeerListen = c.Name, c.Peer; c.Founders != "" {

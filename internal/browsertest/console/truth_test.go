@@ -4,6 +4,8 @@ package console_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -32,6 +34,8 @@ func TestConsoleSaysWhatHappened(t *testing.T) {
 		{"pending revocation", scenario.pendingRevocation},
 		{"dialog after Back", scenario.dialogAfterBack},
 		{"slow clock", scenario.slowClock},
+		{"clock set forward", scenario.clockSetForward},
+		{"token with a colon", scenario.tokenWithColon},
 		{"value of several lines", scenario.multilineValue},
 		{"place in the list", scenario.placeInList},
 		{"long names", scenario.longNames},
@@ -157,6 +161,33 @@ func (s scenario) slowClock() {
 	s.await(`/^in 5\dm/.test(` + cell("Next due") + `)`)
 	s.visit("lock", "clock")
 	s.await(`Math.abs(Date.parse(document.querySelector('[data-label="Held for"] small').textContent.replace(/since|at/g, "")) - realNow()) < 300_000`)
+}
+
+func (s scenario) clockSetForward() {
+	s.server.post(s.t, "ScheduleService/SetJob", `{"lock":"forward","schedule":{"everyMs":3600000}}`)
+	s.visit("lock", "forward")
+	s.shows(`[data-label="Next due"]`, "in ")
+	s.run(`const now = Date.now; Date.now = () => now() + 1_800_000`)
+	s.visit("view", "jobs")
+	s.await(`/^in (1h|5\dm)/.test(document.querySelector('tr[data-key=forward] [data-label="Next due"]').textContent)`)
+}
+
+// tokenWithColon needs a server of its own, because with a token file a local caller is no operator.
+func (s scenario) tokenWithColon() {
+	const token = "vault:secret-0123456789-0123456789"
+	m := member{Name: "n1", Dir: s.t.TempDir(), Addr: port.For(s.t), Operators: filepath.Join(s.t.TempDir(), "operators")}
+	check(s.t, os.WriteFile(m.Operators, []byte("ann:"+token+"\n"), 0o600))
+	m.awaitReady(s.t, m.start(s.t))
+	check(s.t, s.Go("http://"+m.Addr+"/console"))
+	defer func() { check(s.t, s.Go("http://"+s.server.Addr+"/console")) }()
+	for _, entered := range []string{token, "ann:" + token} {
+		s.shows("#account", "Sign in")
+		s.click("#account button")
+		check(s.t, s.Type(entered))
+		check(s.t, s.Press(kb.Enter))
+		s.shows("#account", "Sign out")
+		s.click("#account button")
+	}
 }
 
 func (s scenario) multilineValue() {
