@@ -83,7 +83,7 @@ function counts({ totals, waiters, longestQueue, queues: [oldest] = [] }, who) {
   return [
     stat("Sessions", count(totals.sessions), who.readsKeys ? `etcd leases: ${count(totals.leases)}` : ""),
     ...(who.readsLocks ? [
-      stat("Known locks", count(totals.locks), who.readsKeys ? "Held or free, without etcd locks" : "Held or free"),
+      stat("Known locks", count(totals.locks), who.readsKeys ? "Held or free, except etcd" : "Held or free"),
       stat("Waiters", count(waiters), `Longest queue: ${count(longestQueue)}`),
       stat("Oldest waiter", oldest ? duration(oldest.oldest.waitedMs) : "None", oldest?.lock),
     ] : []),
