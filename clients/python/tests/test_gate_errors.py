@@ -59,6 +59,7 @@ def test_statements_of_postgresql(driver, database, client, name):
         database,
         """CREATE SCHEMA holdfast;
         CREATE FUNCTION holdfast.holdfast_fence() RETURNS int RETURN 1;
+        CREATE TABLE holdfast.holdfast_gate_mark (lock text);
         CREATE TABLE failure AS SELECT '' AS state, '' AS text;
         CREATE PROCEDURE holdfast.holdfast_arm(text, interval) LANGUAGE plpgsql AS
         'BEGIN RAISE USING ERRCODE = (SELECT state FROM failure),
