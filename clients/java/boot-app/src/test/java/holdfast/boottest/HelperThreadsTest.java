@@ -77,6 +77,50 @@ class HelperThreadsTest {
         });
   }
 
+  @Test
+  void helpersTransactionIsCheckedAgainAtItsCommit() {
+    OtherLocksTest.onNode(
+        node -> {
+          var written = new CompletableFuture<Boolean>();
+          var replaced = new CompletableFuture<Boolean>();
+          Runnable work =
+              () -> {
+                node.write("late");
+                written.complete(true);
+                replaced.join();
+              };
+          node.job(
+              () -> {
+                var helper =
+                    CompletableFuture.runAsync(
+                        () -> node.transact(work), task -> new Thread(task).start());
+                CompletableFuture.anyOf(written, helper).join();
+                Node.overrun();
+                node.nextRun();
+                replaced.complete(true);
+                node.stale(helper::join);
+              });
+          node.assertNotes();
+        });
+  }
+
+  @Test
+  void threadThatAHelperStartsStopsWithTheJob() {
+    OtherLocksTest.onNode(
+        node -> {
+          Consumer<String> write =
+              note -> Bank.onAnotherThread(() -> Bank.onAnotherThread(() -> node.write(note)));
+          node.job(
+              () -> {
+                write.accept("a");
+                Node.overrun();
+                node.nextRun();
+                node.stale(() -> write.accept("late"));
+              });
+          node.assertNotes("a");
+        });
+  }
+
   // The first refusal ends a job that waits for its tasks. Only a bean's tasks stay fenced then.
   @ParameterizedTest
   @ValueSource(booleans = {false, true})

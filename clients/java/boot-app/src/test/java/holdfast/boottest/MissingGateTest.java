@@ -9,6 +9,9 @@ import holdfast.testsupport.TestDatabase;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
+import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.support.TransactionTemplate;
 
 /** A job wrote to a database that could not fence it, and the starter only logged a warning. */
 class MissingGateTest {
@@ -63,6 +66,26 @@ class MissingGateTest {
           node.job("mail-" + node.lock, () -> node.write("optional"));
           node.write("without a lock");
           node.assertNotes("optional", "without a lock");
+        });
+  }
+
+  @Test
+  void queryInASnapshotFromBeforeTheLockIsRefused() {
+    OtherLocksTest.onNode(
+        node -> {
+          Runnable job = () -> node.job(() -> assertEquals(0, node.count()));
+          var transactions =
+              new TransactionTemplate(new JdbcTransactionManager(node.jdbc.getDataSource()));
+          transactions.setIsolationLevel(TransactionDefinition.ISOLATION_REPEATABLE_READ);
+          transactions.executeWithoutResult(status -> job.run());
+          assertInvalid(
+              "take the lock first",
+              () ->
+                  transactions.executeWithoutResult(
+                      status -> {
+                        node.count();
+                        job.run();
+                      }));
         });
   }
 
