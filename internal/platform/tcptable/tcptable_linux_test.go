@@ -36,8 +36,11 @@ func TestPeerIsKnownUntilItCloses(t *testing.T) {
 	if peer.UID != strconv.Itoa(os.Geteuid()) || peer.Local.String() != client.LocalAddr().String() {
 		t.Errorf("the peer is %v", peer)
 	}
-	listed := func() bool { return slices.Contains(slices.Collect(Established()), peer) }
-	if !listed() && !listed() && !listed() {
+	var listed []Socket
+	for range 3 { // one reading can miss a row while other sockets come and go
+		listed = slices.AppendSeq(listed, Established())
+	}
+	if !slices.Contains(listed, peer) {
 		t.Errorf("the table does not have %v", peer)
 	}
 	testutil.Check(t, client.Close())
