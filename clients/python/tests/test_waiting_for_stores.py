@@ -110,7 +110,7 @@ def test_a_long_queue_is_waited_out(kind, plain, client, name):
 
     async def main():
         async def request():
-            while True:
+            while not is_over.is_set():  # the pool's wait can swallow a cancellation
                 async with hold():
                     await asyncio.sleep(0.1)
                 await asyncio.sleep(0.01)

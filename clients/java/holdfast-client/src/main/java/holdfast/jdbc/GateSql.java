@@ -210,7 +210,10 @@ final class GateSql {
   /** Throws if arming would miss the mark of an earlier Go client. */
   private void refuseWrongForm(Connection connection, String lock) throws SQLException {
     boolean isAscii = lock.chars().allMatch(c -> c < 0x80);
-    if (!isAscii && queryText(connection, HAS_WRONG_FORM, lock, lock) != null) {
+    if (isAscii || !mayHaveOldTemplates) {
+      return; // an install has renamed such marks
+    }
+    if (queryText(connection, HAS_WRONG_FORM, lock, lock) != null) {
       throw UnsafeGate.refusal(
           "lock \""
               + lock

@@ -40,6 +40,10 @@ class ArmTest extends GateFixture {
     try (TestDatabase latin = TestDatabase.create("TEMPLATE template0 ENCODING LATIN1 LOCALE 'C'");
         Connection connection = DriverManager.getConnection(latin.jdbcUrl())) {
       latin.install();
+      // Clients know an earlier release's gate by this function.
+      latin.execute(
+          "CREATE FUNCTION holdfast.holdfast_guard_unpinned() RETURNS int LANGUAGE sql"
+              + " AS 'SELECT 1'");
       latin.execute(
           "INSERT INTO holdfast.holdfast_gate_mark VALUES ('bÃ¼ro', '', 0, 1, '', now(), '')");
       LockOptions options = LockOptions.waitForever().arm(new PostgresGate(lend(connection)));
