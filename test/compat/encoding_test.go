@@ -262,9 +262,10 @@ except holdfast.HoldfastError as error:
 		check(t, db.QueryRow(`SELECT getdatabaseencoding()`).Scan(&serverEncoding))
 		must(db.Exec("CREATE TABLE guarded (id int)"))(t)
 		expectOnEngine(t, released, dsn, "gate sql install --table guarded --lock "+lock+" --dsn "+dsn, 0, "")
+		// The last release could arm the other form afterwards, which would not stop this holder.
+		expectOnEngine(t, current, dsn, arm(33), 1, anotherForm)
 		expectOnEngine(t, released, dsn, arm(34), 0, "")
 
-		expectOnEngine(t, current, dsn, arm(35), 1, anotherForm)
 		if err := writeOnOwnPool(t, dsn, tokenOf(lock, 35)); !strings.Contains(fmt.Sprint(err), "another form") {
 			t.Errorf("before the install: %v", err)
 		}
@@ -292,15 +293,39 @@ except holdfast.HoldfastError as error:
 	})
 }
 
+// The installer did not know the pools' encodings, so it left their marks, and a stale write committed.
+func TestGateRenamesTheMarksOfOtherPools(t *testing.T) {
+	const lock = "Größe"
+	current, released, dsn := testbin.Holdfast(t), lastRelease().binary(t), pgtest.Shared(t).Database(t)
+	db := openDB(t, "pgx", dsn)
+	must(db.Exec("CREATE TABLE guarded (id int)"))(t)
+	for encoding, number := range map[string]uint64{"LATIN1": 34, "WIN1252": 32} {
+		pool := dsn + "&client_encoding=" + encoding
+		expectOnEngine(t, released, pool, "gate sql install --dsn "+pool, 0, "")
+		expectOnEngine(t, released, pool, "gate arm --kind postgres --dsn "+pool+" --token "+tokenOf(lock, number).String(), 0, "")
+	}
+
+	expectOnEngine(t, current, dsn, "gate sql install --dsn "+dsn, 0, "")
+	var names string
+	check(t, db.QueryRow(`SELECT string_agg(lock, ' ') FROM holdfast.holdfast_gate_mark`).Scan(&names))
+	wantText(t, names, lock)
+	if err := writeOnOwnPool(t, dsn, tokenOf(lock, 33)); fence.KindOf(err) != fence.KindStale {
+		t.Errorf("got %v, want a stale token", err)
+	}
+	check(t, writeOnOwnPool(t, dsn, tokenOf(lock, 35)))
+}
+
 // Without the pool's encoding, nothing shows that another form exists, so these keys ran again.
 func TestForeignLettersOfAPoolOutliveItsEncoding(t *testing.T) {
 	current, dsn := testbin.Holdfast(t), pgtest.Shared(t).Database(t)
 	pool := dsn + "&client_encoding=LATIN1"
 	renamed := []string{"run счёт --once-for k -- true", "run billing --once-for płace -- true"}
 	const ambiguous = "run płace-1 --once-for k -- true"
+	renamed = append(renamed, "run płace-2 --once-for k -- true")
 	for _, job := range append(renamed, ambiguous) {
 		expectOnEngine(t, lastRelease().binary(t), pool, job, 0, "")
 	}
+	expectOnEngine(t, lastRelease().binary(t), dsn, "run płace-2 -- true", 0, "") // both of its forms are in use
 	installEngine(t, current, pool)
 	for _, job := range renamed {
 		expectOnEngine(t, current, dsn, job, 75, "succeeded")

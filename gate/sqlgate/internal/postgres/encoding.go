@@ -3,7 +3,6 @@ package postgres
 import (
 	"context"
 	"database/sql"
-	_ "embed"
 	"fmt"
 	"strings"
 	"unicode"
@@ -12,8 +11,8 @@ import (
 	"holdfast/internal/base/pgsetup"
 )
 
-//go:embed wrong_form.sql
-var wrongFormSQL string
+// mayHaveWrongForms tells whether the gate is below revision 2, which lets a client arm a misread name.
+var mayHaveWrongForms = "SELECT to_regproc('@.holdfast_guard_unpinned') IS NOT NULL AND " + pgsetup.MisreadEncoding + " IS NOT NULL"
 
 func isASCII(text string) bool {
 	return !strings.ContainsFunc(text, func(r rune) bool { return r > unicode.MaxASCII })
@@ -45,21 +44,21 @@ func encodeName(ctx context.Context, conn *sql.Conn, name string) (string, error
 	return string(encoded), err
 }
 
-// refuseWrongForm fails if an earlier release has stored the lock's mark under a misread name. Arming
-// would not stop the holder of that mark.
+// refuseWrongForm fails if an earlier release can store the lock's mark under a misread name, whether
+// or not it has done so yet. The holders of the two marks would not stop each other.
 func (g *Gate) refuseWrongForm(ctx context.Context, conn *sql.Conn) error {
 	if isASCII(g.Guard.Lock) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, g.Bound)
 	defer cancel()
-	var isStored bool
-	if err := conn.QueryRowContext(ctx, inSchema(pgsetup.IncludeForms(wrongFormSQL), g.schema), g.name).Scan(&isStored); err != nil {
-		return fmt.Errorf("gate %s: cannot read the marks: %w", g.Guard.Gate, err)
+	var isUnsafe bool
+	if err := conn.QueryRowContext(ctx, inSchema(mayHaveWrongForms, g.schema)).Scan(&isUnsafe); err != nil {
+		return fmt.Errorf("gate %s: cannot read its revision: %w", g.Guard.Gate, err)
 	}
-	if isStored {
-		return fmt.Errorf("gate %s: %w", g.Guard.Gate, core.CannotFence("lock %q is also stored in another form, because a Go client or command of "+
-			"0.13.0 or earlier has misread this database's encoding: upgrade those clients, and then run 'holdfast gate sql install'", core.Clip(g.Guard.Lock)))
+	if isUnsafe {
+		return fmt.Errorf("gate %s: %w", g.Guard.Gate, core.CannotFence("lock %q may also be stored in another form, because a Go client or command of "+
+			"0.13.0 or earlier misreads this database's encoding: upgrade those clients, and then run 'holdfast gate sql install'", core.Clip(g.Guard.Lock)))
 	}
 	return nil
 }
