@@ -3,11 +3,13 @@ package holdfast_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"holdfast"
+	"holdfast/internal/testkit/logtest"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -101,4 +103,25 @@ func TestCloseCancelsRequestsBeforeItWaits(t *testing.T) {
 			t.Errorf("got %v after %v", err, time.Since(began))
 		}
 	})
+}
+
+// Without a logger, Close waited in silence, and an ignored error hid that Release had done nothing.
+func TestUnheededCallsWarnWithoutALogger(t *testing.T) {
+	log := logtest.CaptureDefault(t)
+	synctest.Test(t, func(t *testing.T) {
+		f := newOnceFixture(t)
+		go f.holder.RunOnceFor(t.Context(), "billing", "k", func(ctx context.Context, g *holdfast.Grant) error {
+			_ = g.Release(ctx)
+			time.Sleep(time.Minute)
+			return nil
+		})
+		synctest.Wait()
+		testutil.Check(t, f.holder.Close(t.Context()))
+		time.Sleep(time.Minute)
+	})
+	for _, want := range []string{"the lock stays held: a job succeeds by returning nil", "closing frees a lock"} {
+		if !strings.Contains(log.String(), want) {
+			t.Errorf("the log lacks %q:\n%s", want, log)
+		}
+	}
 }

@@ -24,6 +24,7 @@ func TestJobCommands(t *testing.T) {
 	run(t, exit.Usage, on, "job", "set", "billing", "--schedule", "0 0 31 4 *").says("never occurs")
 	run(t, exit.Missing, on, "job", "retire", "billing")
 	shows("job set billing --schedule @monthly --time-zone Asia/Tokyo", "grace 1h", "-01 00:00:00 +09:00")
+	run(t, 0, on, "job", "set", "billing", "--schedule", "@monthly").says("keeps its time zone Asia/Tokyo")
 	run(t, 127, on, "run", "billing", "--once-for", "mon", "--", missing)
 	run(t, exit.Failure, on, "run", "billing", "--once-for", "tue", "--arm", "sqlite="+missing, "--", "true")
 	run(t, exit.Failure, on, "run", "billing", "--once-for", "wed", "--output", missing, "--", "true")

@@ -64,7 +64,7 @@ func (r contractRun) check(c contractCase) {
 	}
 	call := r.start("key", append(args, "--", "echo", "ran")...)
 	if c.Then != "" {
-		eventually(r.t, "the wait", func() bool { return strings.Contains(call.stderr.String(), "waiting for lock") })
+		eventually(r.t, "the wait", func() bool { return strings.Contains(call.stderr.String(), "waiting for ") })
 		r.finish(other, c.Then)
 	}
 	call.expect(map[string]int{"ran": 0, "skipped": skipCode, "closed": exit.Conflict, "busy": exit.Conflict}[c.Result])

@@ -128,7 +128,7 @@ var keyCases = map[string]func(t *testing.T, k runKeeper){
 			flags := []string{"--once-for", key, "--conflict-exit-code", "9"}
 			k.start(with(flags, "--no-wait", "--", "true")...).expect(9)
 			k.start(with(flags, "--wait", "300ms", "--", "true")...).expect(exit.Conflict)
-			waiter := k.start(with(flags, "--", "true")...).says("waiting for lock")
+			waiter := k.start(with(flags, "--", "true")...).says("waiting for ")
 			end().expect(c.first)
 			waiter.expect(c.second)
 		}

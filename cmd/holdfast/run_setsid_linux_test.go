@@ -30,6 +30,7 @@ func TestRunAwaitsTheProgramOfSetsid(t *testing.T) {
 	p := start(t, s.on(), onceFor("stopped", "--", "setsid", "sh", "-c", `echo $$ >"$0"; exec sleep 1000`, pidFile)...)
 	pid := pidFrom(t, pidFile)
 	s.holds(t, "job")
+	p.says("waiting for the process that setsid has started")
 	p.signal(syscall.SIGTERM)
 	p.expect(128 + int(syscall.SIGTERM))
 	gone(t, pid)

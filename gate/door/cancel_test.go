@@ -11,6 +11,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/door"
+	"holdfast/internal/testkit/logtest"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -96,5 +97,22 @@ func TestAfterCancelOutlastsARestart(t *testing.T) {
 	c.Marks = mustOpen(t, path)
 	if err := newDoor(t, c).Arm(t.Context(), token(2)); !errors.Is(err, fence.ErrUndrained) {
 		t.Errorf("Arm got %v", err)
+	}
+}
+
+// The next holder waited for MaxRequest, and neither side said why.
+func TestWaitForACancelledRequestIsLogged(t *testing.T) {
+	for ending, want := range map[string]int{"completed": 0, "cancelled": 1} {
+		synctest.Test(t, func(t *testing.T) {
+			logger, log := logtest.New()
+			config := door.Config{Lock: "invoices", Marks: door.MemoryMarks(), MaxRequest: time.Minute, Bound: time.Hour, Logger: logger}
+			d := testutil.Must(door.New(t.Context(), config))(t)
+			serveOnce(t, d, ending)
+			testutil.Check(t, d.Arm(t.Context(), token(2)))
+			time.Sleep(time.Minute)
+			if got := strings.Count(log.String(), "a newer token waits"); got != want {
+				t.Errorf("%s: got %d warnings, want %d:\n%s", ending, got, want, log)
+			}
+		})
 	}
 }

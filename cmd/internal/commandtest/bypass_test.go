@@ -142,6 +142,8 @@ func TestCommandThatUsesNoRelayFails(t *testing.T) {
 	s.setenv(allowUnused, "DIRECT="+routes["NAT"](s), "SECOND="+s.url("postgres"))
 	s.fenced(`psql "$DIRECT" -Xc 'INSERT INTO item VALUES (1)'`).expect(1, unusedRelay, "only a guard", "--allow-unused-fence")
 	s.fenced(`pg_isready -d "$DATABASE_URL"`).expect(1, unusedRelay)
+	s.fenced(psql+`-c '\c postgres' -c SELECT`).expect(1, unusedRelay)
+	s.sh(`holdfast elect "$NAME" --ttl 5m --stop-on-success --fence DATABASE_URL -- true`).expect(1, unusedRelay) // it repeated the command for ever
 	s.fenced("exit 7").lacks(7, unusedRelay)
 	s.fenced("true", "--allow-unused-fence").lacks(0, unusedRelay)
 	s.fenced(psql+"-c SELECT", "--fence", "SECOND").lacks(0, unusedRelay)

@@ -1,11 +1,9 @@
 package locker
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"time"
 
@@ -25,8 +23,11 @@ func (c *Client) AcquireOnce(ctx context.Context, req Request) (*Handle, *driver
 	}
 	h, err := c.acquireArmed(ctx, req, true)
 	run := driver.RunOf(err)
-	if run == nil || isBusy(err) {
-		return h, run, err
+	if isBusy(err) {
+		return nil, run, fmt.Errorf("%w; the work is not done", err)
+	}
+	if run == nil {
+		return h, nil, err
 	}
 	skipsRunning := own.SkipRunning || req.asksOnce()
 	hasTimeLeft := req.wait != nil && time.Now().Before(req.wait.end())
@@ -108,7 +109,7 @@ func withoutRetry(req Request) Request {
 
 // reportWait also logs without any set-up, because a scheduler that fills with such calls shows no other sign.
 func (c *Client) reportWait(lock string, run *driver.Run, advice string) {
-	cmp.Or(c.Logger(), slog.Default()).Warn("waiting for the outcome of a running key; "+advice, "lock", lock, "key", run.Key, "label", run.Label, "host", run.Host)
+	c.loudLogger().Warn("waiting for the outcome of a running key; "+advice, "lock", lock, "key", run.Key, "label", run.Label, "host", run.Host)
 }
 
 // stillRunning explains why a call gives up on a running key.

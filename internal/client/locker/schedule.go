@@ -3,7 +3,6 @@ package locker
 import (
 	"cmp"
 	"context"
-	"log/slog"
 	"maps"
 	"math"
 	"slices"
@@ -39,7 +38,7 @@ func (c *Client) AcquireOccurrence(ctx context.Context, req Request, s driver.Sc
 func (c *Client) describeCall(req Request) driver.ScheduledCall {
 	call := driver.ScheduledCall{
 		Lock: req.Lock, RetryFailed: req.Terms.Run.RetryFailed, ChoosesTTL: !c.cfg.HasGivenTTL,
-		By: cmp.Or(c.cfg.Label, c.cfg.Host), Logger: cmp.Or(c.Logger(), slog.Default()),
+		By: cmp.Or(c.cfg.Label, c.cfg.Host), Logger: c.loudLogger(),
 	}
 	call.Jobs, _ = c.driver.(driver.Jobs)
 	if req.wait != nil {

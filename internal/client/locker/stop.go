@@ -43,7 +43,7 @@ func (c *Client) stopWork(ctx context.Context, sessions []*session) {
 		case <-h.stopped:
 		case <-h.s.finished: // it has no lock to keep
 		case <-limit.C:
-			c.cfg.Logger.Warn("closing frees a lock whose function has not returned", "lock", h.lock, "waited", closeGrace)
+			c.loudLogger().Warn("closing frees a lock whose function has not returned", "lock", h.lock, "waited", closeGrace)
 			return
 		}
 	}

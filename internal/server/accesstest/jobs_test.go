@@ -39,6 +39,7 @@ func TestFailedJobsAreNamedOnlyToReaders(t *testing.T) {
 		m.do("b", "EndSession", `{"session":%s}`, session)
 		for name, want := range map[string]bool{"a": false, "b": true} {
 			wantEqual(t, name+" sees the job", strings.Contains(m.do(name, "Diagnose", `{}`), "hidden"), want)
+			wantEqual(t, name+" sees it as unhealthy", strings.Contains(m.do(name, "Diagnose", `{}`), `"unhealthyJobs"`), want)
 			wantEqual(t, name+" lists the job", strings.Contains(m.do(name, "ListJobs", `{}`), "hidden"), want)
 		}
 		res := must(virtual.HTTPClient(t).Get("http://" + m.Addr() + "/metrics"))(t)

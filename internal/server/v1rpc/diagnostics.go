@@ -23,10 +23,19 @@ func diagnose(ctx context.Context, c *call, m *pb.DiagnoseRequest) (*pb.Diagnose
 		Waiters: uint32(r.Waiters), QueueCount: uint32(r.QueueCount), LongestQueue: uint32(r.LongestQueue), Queues: messages(info, r.Queues, queueMessage),
 		DeadlockCount: uint32(r.DeadlockCount), Deadlocks: messages(info, r.Deadlocks, deadlockMessage),
 		Incomplete: r.Incomplete, Cluster: cluster, Read: readInfo(info),
-		JobCount: uint32(r.JobCount), UnhealthyJobCount: uint32(r.UnhealthyJobCount), Jobs: jobs,
+		JobCount: uint32(r.JobCount), UnhealthyJobCount: uint32(r.UnhealthyJobCount), UnhealthyJobs: unhealthyJobs(jobs), Jobs: jobs,
 		Capacities: messages(info, r.Capacities, capacityMessage),
 		Totals:     &pb.Totals{Locks: uint64(r.Totals.Locks), Sessions: uint64(r.Totals.Sessions), Leases: uint64(r.Totals.Leases), WholeCluster: r.Totals.WholeCluster},
 	}, err
+}
+
+func unhealthyJobs(jobs []*pb.Job) (out []*pb.UnhealthyJob) {
+	for _, j := range jobs {
+		if j.LastRun != nil && (j.Overdue || j.FailedKeyCount > 0) {
+			out = append(out, &pb.UnhealthyJob{Lock: j.Lock, LastRun: j.LastRun, LastSuccess: j.LastSuccess, Overdue: j.Overdue})
+		}
+	}
+	return out
 }
 
 func capacityMessage(_ service.ReadInfo, c *service.Capacity) *pb.Capacity {

@@ -81,8 +81,9 @@ type DiagnoseResponse struct {
 	Totals            *Totals                `protobuf:"bytes,10,opt,name=totals,proto3" json:"totals,omitempty"`
 	JobCount          uint32                 `protobuf:"varint,11,opt,name=job_count,json=jobCount,proto3" json:"job_count,omitempty"` // locks that have runs
 	UnhealthyJobCount uint32                 `protobuf:"varint,12,opt,name=unhealthy_job_count,json=unhealthyJobCount,proto3" json:"unhealthy_job_count,omitempty"`
-	Jobs              []*Job                 `protobuf:"bytes,14,rep,name=jobs,proto3" json:"jobs,omitempty"`             // at most 100 that are unhealthy or declared, unhealthy ones first
-	Capacities        []*Capacity            `protobuf:"bytes,15,rep,name=capacities,proto3" json:"capacities,omitempty"` // only for a caller that may read every lock
+	UnhealthyJobs     []*UnhealthyJob        `protobuf:"bytes,13,rep,name=unhealthy_jobs,json=unhealthyJobs,proto3" json:"unhealthy_jobs,omitempty"` // at most 100, by name
+	Jobs              []*Job                 `protobuf:"bytes,14,rep,name=jobs,proto3" json:"jobs,omitempty"`                                        // at most 100 that are unhealthy or declared, unhealthy ones first
+	Capacities        []*Capacity            `protobuf:"bytes,15,rep,name=capacities,proto3" json:"capacities,omitempty"`                            // only for a caller that may read every lock
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -201,6 +202,13 @@ func (x *DiagnoseResponse) GetUnhealthyJobCount() uint32 {
 	return 0
 }
 
+func (x *DiagnoseResponse) GetUnhealthyJobs() []*UnhealthyJob {
+	if x != nil {
+		return x.UnhealthyJobs
+	}
+	return nil
+}
+
 func (x *DiagnoseResponse) GetJobs() []*Job {
 	if x != nil {
 		return x.Jobs
@@ -276,6 +284,75 @@ func (x *Capacity) GetLimit() uint64 {
 	return 0
 }
 
+// UnhealthyJob is a lock with an ended run that has failed keys or is overdue.
+type UnhealthyJob struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lock          string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	LastRun       *Run                   `protobuf:"bytes,2,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"` // the newest that has ended
+	LastSuccess   *Run                   `protobuf:"bytes,3,opt,name=last_success,json=lastSuccess,proto3" json:"last_success,omitempty"`
+	Overdue       bool                   `protobuf:"varint,4,opt,name=overdue,proto3" json:"overdue,omitempty"` // as in Job
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnhealthyJob) Reset() {
+	*x = UnhealthyJob{}
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnhealthyJob) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnhealthyJob) ProtoMessage() {}
+
+func (x *UnhealthyJob) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnhealthyJob.ProtoReflect.Descriptor instead.
+func (*UnhealthyJob) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *UnhealthyJob) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
+func (x *UnhealthyJob) GetLastRun() *Run {
+	if x != nil {
+		return x.LastRun
+	}
+	return nil
+}
+
+func (x *UnhealthyJob) GetLastSuccess() *Run {
+	if x != nil {
+		return x.LastSuccess
+	}
+	return nil
+}
+
+func (x *UnhealthyJob) GetOverdue() bool {
+	if x != nil {
+		return x.Overdue
+	}
+	return false
+}
+
 // Totals counts what the caller can list.
 type Totals struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -289,7 +366,7 @@ type Totals struct {
 
 func (x *Totals) Reset() {
 	*x = Totals{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[3]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -301,7 +378,7 @@ func (x *Totals) String() string {
 func (*Totals) ProtoMessage() {}
 
 func (x *Totals) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[3]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -314,7 +391,7 @@ func (x *Totals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Totals.ProtoReflect.Descriptor instead.
 func (*Totals) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Totals) GetLocks() uint64 {
@@ -357,7 +434,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[4]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -369,7 +446,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[4]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -382,7 +459,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Queue) GetLock() string {
@@ -417,7 +494,7 @@ type Deadlock struct {
 
 func (x *Deadlock) Reset() {
 	*x = Deadlock{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[5]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -429,7 +506,7 @@ func (x *Deadlock) String() string {
 func (*Deadlock) ProtoMessage() {}
 
 func (x *Deadlock) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[5]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -442,7 +519,7 @@ func (x *Deadlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deadlock.ProtoReflect.Descriptor instead.
 func (*Deadlock) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{5}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Deadlock) GetSteps() []*DeadlockStep {
@@ -470,7 +547,7 @@ type DeadlockStep struct {
 
 func (x *DeadlockStep) Reset() {
 	*x = DeadlockStep{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[6]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -482,7 +559,7 @@ func (x *DeadlockStep) String() string {
 func (*DeadlockStep) ProtoMessage() {}
 
 func (x *DeadlockStep) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[6]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -495,7 +572,7 @@ func (x *DeadlockStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadlockStep.ProtoReflect.Descriptor instead.
 func (*DeadlockStep) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DeadlockStep) GetWaiter() *Waiter {
@@ -529,7 +606,7 @@ type InspectLockRequest struct {
 
 func (x *InspectLockRequest) Reset() {
 	*x = InspectLockRequest{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[7]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -541,7 +618,7 @@ func (x *InspectLockRequest) String() string {
 func (*InspectLockRequest) ProtoMessage() {}
 
 func (x *InspectLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[7]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -554,7 +631,7 @@ func (x *InspectLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectLockRequest.ProtoReflect.Descriptor instead.
 func (*InspectLockRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *InspectLockRequest) GetLock() string {
@@ -587,7 +664,7 @@ type InspectLockResponse struct {
 
 func (x *InspectLockResponse) Reset() {
 	*x = InspectLockResponse{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[8]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -599,7 +676,7 @@ func (x *InspectLockResponse) String() string {
 func (*InspectLockResponse) ProtoMessage() {}
 
 func (x *InspectLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[8]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -612,7 +689,7 @@ func (x *InspectLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectLockResponse.ProtoReflect.Descriptor instead.
 func (*InspectLockResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *InspectLockResponse) GetLock() *Lock {
@@ -687,7 +764,7 @@ type LockPast struct {
 
 func (x *LockPast) Reset() {
 	*x = LockPast{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[9]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -699,7 +776,7 @@ func (x *LockPast) String() string {
 func (*LockPast) ProtoMessage() {}
 
 func (x *LockPast) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[9]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -712,7 +789,7 @@ func (x *LockPast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockPast.ProtoReflect.Descriptor instead.
 func (*LockPast) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LockPast) GetEnded() []*EndedGrant {
@@ -772,7 +849,7 @@ type EndedGrant struct {
 
 func (x *EndedGrant) Reset() {
 	*x = EndedGrant{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[10]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -784,7 +861,7 @@ func (x *EndedGrant) String() string {
 func (*EndedGrant) ProtoMessage() {}
 
 func (x *EndedGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[10]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -797,7 +874,7 @@ func (x *EndedGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedGrant.ProtoReflect.Descriptor instead.
 func (*EndedGrant) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *EndedGrant) GetEvent() *Event {
@@ -884,7 +961,7 @@ const file_holdfast_v1_diagnostics_proto_rawDesc = "" +
 	"\x1dholdfast/v1/diagnostics.proto\x12\vholdfast.v1\x1a\x1aholdfast/v1/holdfast.proto\x1a\x1bholdfast/v1/schedules.proto\"2\n" +
 	"\x0fDiagnoseRequest\x12\x1f\n" +
 	"\vallow_stale\x18\x01 \x01(\bR\n" +
-	"allowStale\"\xf0\x04\n" +
+	"allowStale\"\x9c\x05\n" +
 	"\x10DiagnoseResponse\x12\x18\n" +
 	"\awaiters\x18\x01 \x01(\rR\awaiters\x12\x1f\n" +
 	"\vqueue_count\x18\x02 \x01(\rR\n" +
@@ -901,15 +978,21 @@ const file_holdfast_v1_diagnostics_proto_rawDesc = "" +
 	"\x06totals\x18\n" +
 	" \x01(\v2\x13.holdfast.v1.TotalsR\x06totals\x12\x1b\n" +
 	"\tjob_count\x18\v \x01(\rR\bjobCount\x12.\n" +
-	"\x13unhealthy_job_count\x18\f \x01(\rR\x11unhealthyJobCount\x12$\n" +
+	"\x13unhealthy_job_count\x18\f \x01(\rR\x11unhealthyJobCount\x12@\n" +
+	"\x0eunhealthy_jobs\x18\r \x03(\v2\x19.holdfast.v1.UnhealthyJobR\runhealthyJobs\x12$\n" +
 	"\x04jobs\x18\x0e \x03(\v2\x10.holdfast.v1.JobR\x04jobs\x125\n" +
 	"\n" +
 	"capacities\x18\x0f \x03(\v2\x15.holdfast.v1.CapacityR\n" +
-	"capacitiesJ\x04\b\r\x10\x0eR\x0eunhealthy_jobs\"H\n" +
+	"capacities\"H\n" +
 	"\bCapacity\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04used\x18\x02 \x01(\x04R\x04used\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\x04R\x05limit\"w\n" +
+	"\x05limit\x18\x03 \x01(\x04R\x05limit\"\x9e\x01\n" +
+	"\fUnhealthyJob\x12\x12\n" +
+	"\x04lock\x18\x01 \x01(\tR\x04lock\x12+\n" +
+	"\blast_run\x18\x02 \x01(\v2\x10.holdfast.v1.RunR\alastRun\x123\n" +
+	"\flast_success\x18\x03 \x01(\v2\x10.holdfast.v1.RunR\vlastSuccess\x12\x18\n" +
+	"\aoverdue\x18\x04 \x01(\bR\aoverdue\"w\n" +
 	"\x06Totals\x12\x14\n" +
 	"\x05locks\x18\x01 \x01(\x04R\x05locks\x12\x1a\n" +
 	"\bsessions\x18\x02 \x01(\x04R\bsessions\x12\x16\n" +
@@ -982,55 +1065,60 @@ func file_holdfast_v1_diagnostics_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_diagnostics_proto_rawDescData
 }
 
-var file_holdfast_v1_diagnostics_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_holdfast_v1_diagnostics_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_holdfast_v1_diagnostics_proto_goTypes = []any{
 	(*DiagnoseRequest)(nil),       // 0: holdfast.v1.DiagnoseRequest
 	(*DiagnoseResponse)(nil),      // 1: holdfast.v1.DiagnoseResponse
 	(*Capacity)(nil),              // 2: holdfast.v1.Capacity
-	(*Totals)(nil),                // 3: holdfast.v1.Totals
-	(*Queue)(nil),                 // 4: holdfast.v1.Queue
-	(*Deadlock)(nil),              // 5: holdfast.v1.Deadlock
-	(*DeadlockStep)(nil),          // 6: holdfast.v1.DeadlockStep
-	(*InspectLockRequest)(nil),    // 7: holdfast.v1.InspectLockRequest
-	(*InspectLockResponse)(nil),   // 8: holdfast.v1.InspectLockResponse
-	(*LockPast)(nil),              // 9: holdfast.v1.LockPast
-	(*EndedGrant)(nil),            // 10: holdfast.v1.EndedGrant
-	(*ClusterStatusResponse)(nil), // 11: holdfast.v1.ClusterStatusResponse
-	(*ReadInfo)(nil),              // 12: holdfast.v1.ReadInfo
-	(*Job)(nil),                   // 13: holdfast.v1.Job
-	(*Waiter)(nil),                // 14: holdfast.v1.Waiter
-	(*Lock)(nil),                  // 15: holdfast.v1.Lock
-	(*RefusedToken)(nil),          // 16: holdfast.v1.RefusedToken
-	(*Event)(nil),                 // 17: holdfast.v1.Event
+	(*UnhealthyJob)(nil),          // 3: holdfast.v1.UnhealthyJob
+	(*Totals)(nil),                // 4: holdfast.v1.Totals
+	(*Queue)(nil),                 // 5: holdfast.v1.Queue
+	(*Deadlock)(nil),              // 6: holdfast.v1.Deadlock
+	(*DeadlockStep)(nil),          // 7: holdfast.v1.DeadlockStep
+	(*InspectLockRequest)(nil),    // 8: holdfast.v1.InspectLockRequest
+	(*InspectLockResponse)(nil),   // 9: holdfast.v1.InspectLockResponse
+	(*LockPast)(nil),              // 10: holdfast.v1.LockPast
+	(*EndedGrant)(nil),            // 11: holdfast.v1.EndedGrant
+	(*ClusterStatusResponse)(nil), // 12: holdfast.v1.ClusterStatusResponse
+	(*ReadInfo)(nil),              // 13: holdfast.v1.ReadInfo
+	(*Job)(nil),                   // 14: holdfast.v1.Job
+	(*Run)(nil),                   // 15: holdfast.v1.Run
+	(*Waiter)(nil),                // 16: holdfast.v1.Waiter
+	(*Lock)(nil),                  // 17: holdfast.v1.Lock
+	(*RefusedToken)(nil),          // 18: holdfast.v1.RefusedToken
+	(*Event)(nil),                 // 19: holdfast.v1.Event
 }
 var file_holdfast_v1_diagnostics_proto_depIdxs = []int32{
-	4,  // 0: holdfast.v1.DiagnoseResponse.queues:type_name -> holdfast.v1.Queue
-	5,  // 1: holdfast.v1.DiagnoseResponse.deadlocks:type_name -> holdfast.v1.Deadlock
-	11, // 2: holdfast.v1.DiagnoseResponse.cluster:type_name -> holdfast.v1.ClusterStatusResponse
-	12, // 3: holdfast.v1.DiagnoseResponse.read:type_name -> holdfast.v1.ReadInfo
-	3,  // 4: holdfast.v1.DiagnoseResponse.totals:type_name -> holdfast.v1.Totals
-	13, // 5: holdfast.v1.DiagnoseResponse.jobs:type_name -> holdfast.v1.Job
-	2,  // 6: holdfast.v1.DiagnoseResponse.capacities:type_name -> holdfast.v1.Capacity
-	14, // 7: holdfast.v1.Queue.oldest:type_name -> holdfast.v1.Waiter
-	6,  // 8: holdfast.v1.Deadlock.steps:type_name -> holdfast.v1.DeadlockStep
-	14, // 9: holdfast.v1.DeadlockStep.waiter:type_name -> holdfast.v1.Waiter
-	15, // 10: holdfast.v1.InspectLockResponse.lock:type_name -> holdfast.v1.Lock
-	10, // 11: holdfast.v1.InspectLockResponse.ended:type_name -> holdfast.v1.EndedGrant
-	16, // 12: holdfast.v1.InspectLockResponse.refusals:type_name -> holdfast.v1.RefusedToken
-	12, // 13: holdfast.v1.InspectLockResponse.read:type_name -> holdfast.v1.ReadInfo
-	13, // 14: holdfast.v1.InspectLockResponse.job:type_name -> holdfast.v1.Job
-	9,  // 15: holdfast.v1.InspectLockResponse.past:type_name -> holdfast.v1.LockPast
-	10, // 16: holdfast.v1.LockPast.ended:type_name -> holdfast.v1.EndedGrant
-	17, // 17: holdfast.v1.EndedGrant.event:type_name -> holdfast.v1.Event
-	0,  // 18: holdfast.v1.DiagnosticsService.Diagnose:input_type -> holdfast.v1.DiagnoseRequest
-	7,  // 19: holdfast.v1.DiagnosticsService.InspectLock:input_type -> holdfast.v1.InspectLockRequest
-	1,  // 20: holdfast.v1.DiagnosticsService.Diagnose:output_type -> holdfast.v1.DiagnoseResponse
-	8,  // 21: holdfast.v1.DiagnosticsService.InspectLock:output_type -> holdfast.v1.InspectLockResponse
-	20, // [20:22] is the sub-list for method output_type
-	18, // [18:20] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	5,  // 0: holdfast.v1.DiagnoseResponse.queues:type_name -> holdfast.v1.Queue
+	6,  // 1: holdfast.v1.DiagnoseResponse.deadlocks:type_name -> holdfast.v1.Deadlock
+	12, // 2: holdfast.v1.DiagnoseResponse.cluster:type_name -> holdfast.v1.ClusterStatusResponse
+	13, // 3: holdfast.v1.DiagnoseResponse.read:type_name -> holdfast.v1.ReadInfo
+	4,  // 4: holdfast.v1.DiagnoseResponse.totals:type_name -> holdfast.v1.Totals
+	3,  // 5: holdfast.v1.DiagnoseResponse.unhealthy_jobs:type_name -> holdfast.v1.UnhealthyJob
+	14, // 6: holdfast.v1.DiagnoseResponse.jobs:type_name -> holdfast.v1.Job
+	2,  // 7: holdfast.v1.DiagnoseResponse.capacities:type_name -> holdfast.v1.Capacity
+	15, // 8: holdfast.v1.UnhealthyJob.last_run:type_name -> holdfast.v1.Run
+	15, // 9: holdfast.v1.UnhealthyJob.last_success:type_name -> holdfast.v1.Run
+	16, // 10: holdfast.v1.Queue.oldest:type_name -> holdfast.v1.Waiter
+	7,  // 11: holdfast.v1.Deadlock.steps:type_name -> holdfast.v1.DeadlockStep
+	16, // 12: holdfast.v1.DeadlockStep.waiter:type_name -> holdfast.v1.Waiter
+	17, // 13: holdfast.v1.InspectLockResponse.lock:type_name -> holdfast.v1.Lock
+	11, // 14: holdfast.v1.InspectLockResponse.ended:type_name -> holdfast.v1.EndedGrant
+	18, // 15: holdfast.v1.InspectLockResponse.refusals:type_name -> holdfast.v1.RefusedToken
+	13, // 16: holdfast.v1.InspectLockResponse.read:type_name -> holdfast.v1.ReadInfo
+	14, // 17: holdfast.v1.InspectLockResponse.job:type_name -> holdfast.v1.Job
+	10, // 18: holdfast.v1.InspectLockResponse.past:type_name -> holdfast.v1.LockPast
+	11, // 19: holdfast.v1.LockPast.ended:type_name -> holdfast.v1.EndedGrant
+	19, // 20: holdfast.v1.EndedGrant.event:type_name -> holdfast.v1.Event
+	0,  // 21: holdfast.v1.DiagnosticsService.Diagnose:input_type -> holdfast.v1.DiagnoseRequest
+	8,  // 22: holdfast.v1.DiagnosticsService.InspectLock:input_type -> holdfast.v1.InspectLockRequest
+	1,  // 23: holdfast.v1.DiagnosticsService.Diagnose:output_type -> holdfast.v1.DiagnoseResponse
+	9,  // 24: holdfast.v1.DiagnosticsService.InspectLock:output_type -> holdfast.v1.InspectLockResponse
+	23, // [23:25] is the sub-list for method output_type
+	21, // [21:23] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_diagnostics_proto_init() }
@@ -1040,14 +1128,14 @@ func file_holdfast_v1_diagnostics_proto_init() {
 	}
 	file_holdfast_v1_holdfast_proto_init()
 	file_holdfast_v1_schedules_proto_init()
-	file_holdfast_v1_diagnostics_proto_msgTypes[10].OneofWrappers = []any{}
+	file_holdfast_v1_diagnostics_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_diagnostics_proto_rawDesc), len(file_holdfast_v1_diagnostics_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

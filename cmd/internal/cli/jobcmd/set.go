@@ -2,6 +2,7 @@ package jobcmd
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -96,6 +97,9 @@ func setCmd() *cobra.Command {
 			zone, err := declaredZone(cmd.Context(), c, args[0])
 			if err != nil {
 				return "", nil, err
+			}
+			if zone != "" && zone != "UTC" {
+				fmt.Fprintf(cmd.ErrOrStderr(), "holdfast: warning: job %q keeps its time zone %s; to change it, pass --time-zone\n", args[0], output.Printable(zone))
 			}
 			s.TimeZone = zone
 		}

@@ -300,6 +300,10 @@ func (r *campaign) runTerm(ctx context.Context, lock heldLock) error {
 		r.stderr.Printf("no longer primary; campaigning again")
 		// The lease may have been renewed after all, but the command is gone.
 		return fmt.Errorf("%w: %w", holdfast.ErrLost, end.Lost)
+	case end.Code != 0 && r.commandSucceeded && r.flags.stopOnSuccess:
+		// A check of the fencing has failed the term. Another term would repeat finished work.
+		r.abort(exit.WithCode(end.Code, exit.ErrSilent))
+		return exit.WithCode(end.Code, exit.ErrSilent)
 	case end.Code != 0:
 		r.stderr.Printf("the command ended with exit code %d", end.Code)
 		return exit.WithCode(end.Code, exit.ErrSilent)

@@ -45,6 +45,7 @@ type world struct {
 	maxTTL     time.Duration
 	job        *cluster.Job // nil: the start declares it
 	look       func() (backend.Look, error)
+	holders    []cluster.Holder
 	newest     []cluster.Run
 	newestErr  error
 
@@ -197,7 +198,9 @@ func (w *world) Acquire(ctx context.Context, r backend.Request) (backend.Lock, e
 	return w.locker.Acquire(ctx, r.Name)
 }
 
-func (*world) Inspect(context.Context, string) (*cluster.Lock, error) { return &cluster.Lock{}, nil }
+func (w *world) Inspect(context.Context, string) (*cluster.Lock, error) {
+	return &cluster.Lock{Holders: w.holders}, nil
+}
 
 func (w *world) MaxTTL(context.Context) time.Duration { return w.maxTTL }
 

@@ -49,6 +49,7 @@ type job struct {
 	givenUntil   time.Time // the same, but zero if only a schedule limits the wait
 
 	allowsUnusedFence bool
+	commandSucceeded  bool // the last command has exited with 0, whatever the checks then made of it
 
 	serviceOutage, gateOutage outage
 	gateWaits                 []*gateWait // of fenced and gates; nil after a success

@@ -12,6 +12,8 @@ import (
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/render"
+	"holdfast/engine/cluster"
 )
 
 const (
@@ -129,12 +131,39 @@ func (r *runRequest) announcesWait() bool { return r.conflictCode != exit.OK && 
 
 // announceWait tells the user what a queued request waits for, if it stays queued for long.
 func (a *acquisition) announceWait(ctx context.Context) {
-	if !a.announcesWait() || !a.host.sleep(ctx, announceAfter) {
+	if !a.host.sleep(ctx, announceAfter) {
+		return
+	}
+	if a.onlyAwaitsOutcome() {
+		if own, _ := a.look(ctx); ctx.Err() == nil && own.Run != nil && own.Run.Outcome == cluster.RunRunning {
+			a.announceRun(own.Run)
+			return
+		}
+	}
+	if !a.announcesWait() {
 		return
 	}
 	if obstacle := a.obstacle(ctx); ctx.Err() == nil {
 		a.stderr.Printf("waiting for lock %q: %s", a.name, obstacle)
 	}
+}
+
+// onlyAwaitsOutcome reports whether a running --once-for key can only keep this start waiting.
+func (r *runRequest) onlyAwaitsOutcome() bool {
+	return r.acquire.OnceFor != "" && r.schedule == nil && !r.acquire.RetryFailed && !r.acquire.Try
+}
+
+// announceRun says once that this start waits for the run of its key. With --once-for it does so even
+// before a quiet skip, because that wait has no limit, and a scheduler's starts would pile up unseen.
+func (a *acquisition) announceRun(run *cluster.Run) {
+	switch {
+	case a.watch.announced:
+	case a.onlyAwaitsOutcome():
+		a.stderr.Printf("waiting for the outcome of a key of lock %q: %s; a scheduler should pass --no-wait", a.name, render.RunText(*run))
+	case a.announcesWait():
+		a.stderr.Printf("waiting for lock %q: %s", a.name, render.RunText(*run))
+	}
+	a.watch.announced = true
 }
 
 // obstacle describes what keeps a queued request waiting, as far as the service tells.

@@ -53,7 +53,7 @@ func TestWhatAWaiterFinds(t *testing.T) {
 		"failover before a start":  {nightly, starting, backend.Look{Timeline: "2"}, exit.OK, "", ranOnce},
 		"clean failover":           {nightly, confirmedRun, backend.Look{Run: succeeded, Timeline: "2"}, exit.OK, "", ""},
 		"refund":                   {nightly, confirmedRun, backend.Look{Timeline: "1"}, exit.OK, "", ranOnce},
-		"a key succeeds":           {"--once-for=k --conflict-exit-code=0", confirmedRun, backend.Look{Run: succeeded}, exit.OK, "", ""},
+		"a key succeeds":           {"--once-for=k --conflict-exit-code=0", confirmedRun, backend.Look{Run: succeeded}, exit.OK, "waiting for the outcome", ""},
 		"a key fails":              {"--once-for=k --conflict-exit-code=0", confirmedRun, backend.Look{Run: failed}, exit.Conflict, "failed at", ""},
 		"a failover erases a key":  {"--once-for=k --conflict-exit-code=0", confirmedRun, backend.Look{Timeline: "2"}, exit.Conflict, "lost in a failover", ""},
 		"failed key":               {"--once-for=k --retry-failed", confirmedRun, backend.Look{Run: failed}, exit.OK, "waiting for lock", ranOnce},
