@@ -13,6 +13,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/base/mysqlsetup"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -55,6 +56,34 @@ func TestMySQLUpgradeUnderTraffic(t *testing.T) {
 				s.wantText(joined.run(ledgerInsert(n+1, "late")), "")
 			})
 		}
+	})
+}
+
+// On MariaDB, the refusal was null in one SQL mode, and could not be compared in another collation.
+func TestMySQLRefusalInEverySession(t *testing.T) {
+	eachFlavour(t, func(t *testing.T, f flavour) {
+		s := emptyShop(t, f.shared(t))
+		conn, err := s.admin.Conn(t.Context())
+		s.must(err)
+		defer conn.Close()
+		wantState := func(want string) {
+			t.Helper()
+			for _, setting := range []string{
+				"SET NAMES utf8mb4 COLLATE utf8mb4_unicode_ci", "SET NAMES latin1", "SET @unused = 0 /*M! , sql_mode = 'EMPTY_STRING_IS_NULL' */",
+			} {
+				_, err := conn.ExecContext(t.Context(), setting)
+				s.must(err)
+				var state string
+				s.must(conn.QueryRowContext(t.Context(), "SELECT LEFT(refusal, 5) FROM ("+mysqlsetup.RefusalSQL+") AS r WHERE LOCATE('ZHF30', refusal) = 0").Scan(&state))
+				if state != want {
+					t.Errorf("after %s: got %q, want %q", setting, state, want)
+				}
+			}
+		}
+		s.installReleased()
+		wantState("ZHF32")
+		s.must(s.client("root", sqlgate.MySQLInstallSQL()))
+		wantState("")
 	})
 }
 
