@@ -8,8 +8,9 @@ import psycopg
 import pytest
 from sqlalchemy import text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
-from support import PATIENCE
+from support import PATIENCE, until
 
+from holdfast import Invalid
 from holdfast.gates import PostgresGate
 
 NOTE = "UPDATE invoice SET note = note || '{}'"
@@ -58,8 +59,11 @@ async def fail():
     raise KeyError
 
 
+@pytest.mark.parametrize("start", [asyncio.create_task, asyncio.Task])
 @pytest.mark.parametrize("library", LIBRARIES)
-def test_a_sibling_of_a_failed_block_writes_nothing(library, plain, client, name):
+def test_a_sibling_of_a_failed_block_writes_nothing(
+    library, start, plain, client, name, caplog
+):
     """`gather` left it running, and its write committed after the takeover."""
 
     async def main():
@@ -74,19 +78,42 @@ def test_a_sibling_of_a_failed_block_writes_nothing(library, plain, client, name
                 async with client.lock(name, arm=[gate]) as grant:
                     async with gate.fenced(link, grant):
                         await execute(NOTE.format("undone"))
-                        task = asyncio.create_task(sibling())
+                        task = start(sibling())
                         await asyncio.gather(task, fail())
             async with client.lock(name, arm=[gate]):
                 taken_over.set()
                 (outcome,) = await asyncio.gather(task, return_exceptions=True)
             assert isinstance(outcome, Exception)
-            if "+" in library:  # SQLAlchemy opens another connection for its owner
+            if "session" in library:  # each of its transactions asks the pool
                 await execute("SELECT 1")
                 await commit()
 
     gate = PostgresGate(lambda: psycopg.connect(plain))
     asyncio.run(main())
     assert note(plain) == ""
+    until(lambda: "its connection was closed" in caplog.text)
+
+
+@pytest.mark.parametrize("in_session", [False, True])
+@pytest.mark.parametrize("driver", ["asyncpg", "psycopg"])
+def test_a_closed_connection_is_not_replaced(driver, in_session, plain, client, name):
+    """SQLAlchemy reconnected in silence, without settings such as search_path."""
+
+    async def main():
+        async with connected(f"connection+{driver}", plain) as (connection, _, _):
+            link = AsyncSession(connection) if in_session else connection
+            async with client.lock(name, arm=[gate]) as grant:
+                with pytest.raises(KeyError):
+                    async with gate.fenced(link, grant):
+                        await asyncio.gather(asyncio.Event().wait(), fail())
+                with pytest.raises(Invalid, match="its connection was closed"):
+                    async with gate.fenced(link, grant):
+                        await link.execute(text("SELECT 1"))
+                with pytest.raises(Invalid, match="its connection was closed"):
+                    await link.execute(text("SELECT 1"))
+
+    gate = PostgresGate(lambda: psycopg.connect(plain))
+    asyncio.run(main())
 
 
 @pytest.mark.parametrize("library", LIBRARIES)
@@ -117,6 +144,8 @@ def test_a_task_writes_nothing_after_a_failed_commit(library, plain, client, nam
 
 @pytest.mark.parametrize("library", LIBRARIES)
 def test_other_tasks_cost_a_failed_block_no_connection(library, plain, client, name):
+    """On Python 3.11, any new task counted while a timer had the block's context."""
+
     async def main():
         async def start_another():
             await began.wait()
@@ -124,10 +153,13 @@ def test_other_tasks_cost_a_failed_block_no_connection(library, plain, client, n
 
         began = asyncio.Event()
         outsider = asyncio.create_task(start_another())
-        async with connected(library, plain) as (link, execute, _):
+        async with connected(library, plain) as (link, execute, commit):
+            await execute("CREATE TEMPORARY TABLE of_this_connection ()")
+            await commit()
             async with client.lock(name, arm=[gate]) as grant:
                 with pytest.raises(KeyError):
                     async with gate.fenced(link, grant):
+                        asyncio.get_running_loop().call_later(PATIENCE, id, None)
                         began.set()
                         await outsider
                         await asyncio.create_task(execute(NOTE.format("undone")))
@@ -137,8 +169,31 @@ def test_other_tasks_cost_a_failed_block_no_connection(library, plain, client, n
                         async with gate.fenced(link, grant):
                             await link.execute("SELECT pg_sleep(5)", timeout=0.1)
                 async with gate.fenced(link, grant):
+                    await execute("SELECT FROM of_this_connection")
                     await execute(NOTE.format("next"))
 
     gate = PostgresGate(lambda: psycopg.connect(plain))
     asyncio.run(main())
     assert note(plain) == "next"
+
+
+def test_the_programs_task_factory_stays_in_use(plain, client, name):
+    async def main():
+        def factory(loop, coroutine, **options):
+            made.append(asyncio.Task(coroutine, loop=loop, **options))
+            return made[-1]
+
+        async def block(grant):
+            async with connected("psycopg", plain) as (link, _, _):
+                async with gate.fenced(link, grant):
+                    await both_inside.wait()
+                    assert asyncio.create_task(asyncio.sleep(0)) in made
+
+        made, loop, both_inside = [], asyncio.get_running_loop(), asyncio.Barrier(2)
+        loop.set_task_factory(factory)
+        async with client.lock(name, arm=[gate]) as grant:
+            await asyncio.gather(block(grant), block(grant))
+        assert loop.get_task_factory() is factory
+
+    gate = PostgresGate(lambda: psycopg.connect(plain))
+    asyncio.run(main())

@@ -6,11 +6,12 @@ import contextlib
 from typing import Any, NoReturn, TypeVar
 
 from ..._grant import LockSet, Member
+from ..._runtime.callbacks import warn
 from ...errors import HoldfastError, Invalid, LockLost, Refused
 from .._fence import Holder, note_refusal
 from .adapter import Adapter, Status
 from .connections import Source, Work, already_in_transaction
-from .tasks import StartedTasks
+from .tasks import SHUT_OUT, StartedTasks
 
 T = TypeVar("T")
 
@@ -119,10 +120,14 @@ class Block(abc.ABC):
         """Commit, or roll back after the block's error and raise any better one."""
         if self._tasks:
             self._tasks.close()
-        if error is None:
-            await self._commit()
-        elif (failure := await self._abort(error)) is not error:
-            raise failure from error
+        try:
+            if error is None:
+                await self._commit()
+            elif (failure := await self._abort(error)) is not error:
+                raise failure from error
+        finally:
+            if self._tasks:
+                self._tasks.stop_recording()
 
     def _unregister(self) -> None:
         # After a stray commit, a pool may have passed the connection on.
@@ -134,8 +139,6 @@ class Block(abc.ABC):
         self._unregister()
         try:
             failure = self._translate(error)
-            if self._tasks:
-                await self._tasks.settle()
             if self._driver and self._adapter.status() is not Status.ENDED:
                 await self._interrupt()
         finally:
@@ -149,6 +152,8 @@ class Block(abc.ABC):
         if self._tasks and self._tasks.are_running():
             with contextlib.suppress(Exception):  # the first error says more
                 await self._adapter.shut_out(self._tasks.include_caller)
+                if self._adapter.status() is Status.LOST:
+                    warn(SHUT_OUT)
 
     async def _verdict(self, failure: BaseException) -> BaseException:
         verdict = await self._explain(failure)

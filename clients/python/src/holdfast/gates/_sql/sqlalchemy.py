@@ -11,6 +11,7 @@ from typing import Any, TypeVar, cast
 from ...errors import Invalid
 from . import blocking, sessions
 from .adapter import Adapter, Row, Status, plain_row, pyformat
+from .tasks import SHUT_OUT
 
 T = TypeVar("T")
 _MAX_FLUSHES = 100  # as in Session.commit
@@ -193,6 +194,9 @@ class SQLAlchemy(Adapter):
                     "tasks inside the block, as asyncio.TaskGroup does"
                 )
 
+        def refuse_all(*_: object) -> None:
+            raise Invalid(SHUT_OUT)
+
         # SQLAlchemy would replace the closed connection for their next statement.
         event = importlib.import_module("sqlalchemy.event")
         for name in _SESSION_EVENTS if self.is_session else _CONNECTION_EVENTS:
@@ -201,6 +205,9 @@ class SQLAlchemy(Adapter):
         if self.status() is not Status.ENDED:
             direct = self._adapt(self._driver)
             assert direct
+            # The program's own connection may have settings that a new one lacks.
+            if self._bind is not self._bind.engine:
+                event.listen(self._bind, "before_cursor_execute", refuse_all)
             await direct.shut_out(is_stray)
 
     async def commit_after(self, check: Callable[[], Awaitable[None]]) -> None:
