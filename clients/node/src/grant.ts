@@ -8,6 +8,7 @@ import { queueMicrotask } from "./runtime.js";
 import { type Holding, releaseHoldings } from "./session/holding.js";
 import { within } from "./timers.js";
 import { checkDuration, checkFlag, checkFunction, checkKeys, checkText, invalid } from "./validate.js";
+import { warn } from "./warning.js";
 
 /** The options of a release. */
 export interface ReleaseOptions {
@@ -178,7 +179,9 @@ export async function releaseAll(holdings: readonly Holding[], options: ReleaseO
   const job = options.failed === undefined && holdings.find((holding) => holding.isJob && !holding.releasing);
   if (job) {
     const { lock } = job.terms;
-    throw new InvalidError(`lock ${JSON.stringify(lock)} records the outcome of its work: remove this release, or pass failed: true or false`, { lock });
+    const message = `lock ${JSON.stringify(lock)} records the outcome of its work: remove this release, or pass failed: true or false`;
+    warn(message); // Programs often ignore the errors of a release.
+    throw new InvalidError(message, { lock });
   }
   const loss = await releaseHoldings(holdings, outcome);
   if (loss) throw loss;

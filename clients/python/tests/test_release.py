@@ -7,7 +7,7 @@ import types
 
 import psycopg
 import pytest
-from support import PATIENCE, cli
+from support import PATIENCE, cli, until
 
 import holdfast
 import holdfast.testing
@@ -104,3 +104,19 @@ def test_an_outcome_that_comes_too_late_is_reported(double, client, failed):
     double._core.revoke("a", None)
     with pytest.raises(holdfast.LockLost, match="may not be recorded"):
         grant.release(failed=failed)
+
+
+def test_a_release_without_an_outcome_is_logged(client, caplog):
+    """Only its error told of the failed run, and `gather` or an executor hid that."""
+    with pytest.raises(holdfast.Invalid, match="counts as failed") as caught:
+        client.acquire("a", once_for="monday").release()
+    until(lambda: str(caught.value) in caplog.messages)
+
+
+def test_a_release_after_close_raises_only_for_an_outcome(client):
+    """The program's own `close` counted as a loss that it had not seen."""
+    plain, job = client.acquire("a"), client.acquire("b", once_for="monday")
+    client.close(grace=0)
+    plain.release()
+    with pytest.raises(holdfast.LockLost, match="the client was closed"):
+        job.release(failed=False)
