@@ -1,7 +1,7 @@
 // A run-once call returns only if its key's work has succeeded. Its first request waits behind other keys, and is refused once its
 // own key is running. Only a second request awaits that run, so the call knows that it must not take over.
 import { monotonicMs } from "./clock.js";
-import { BusyError, ClosedError, type Run } from "./errors.js";
+import { BusyError, ClosedError, HeldByYouError, type Run } from "./errors.js";
 import type { OncePlan, Plan } from "./options.js";
 import { describeKey } from "./rpc/call-error.js";
 import { warn } from "./warning.js";
@@ -42,7 +42,7 @@ function throwUnlessSkipped(plan: OncePlan, first: Refusal, last: Refusal): void
   const { terms } = plan.wants[0]!;
   const { lock } = terms;
   const run = last.run ?? first.run;
-  if (!run) throw first;
+  if (!run) throw first instanceof BusyError ? notDone(first) : first;
   if (run.outcome === "succeeded") return;
   if (run.outcome === "running") {
     if (plan.whileRunning === "skip") return;
@@ -50,8 +50,13 @@ function throwUnlessSkipped(plan: OncePlan, first: Refusal, last: Refusal): void
     throw new BusyError(`${describeKey(terms)} is being run by ${runnerOf(run)}: ${advice}`, { lock, holder: { label: run.label, host: run.host }, run });
   }
   // It would have retried, if it had got the lock.
-  if (first instanceof BusyError) throw new BusyError(first.message, { lock, holder: first.holder, run });
+  if (first instanceof BusyError) throw notDone(first, run);
   throw new ClosedError(`${last.message}; the work is not done: retryFailed: true would run it again`, { lock, run });
+}
+
+function notDone(busy: BusyError, run?: Run): BusyError {
+  const Kind = busy instanceof HeldByYouError ? HeldByYouError : BusyError;
+  return new Kind(`${busy.message}; the work is not done`, { lock: busy.lock, holder: busy.holder, run });
 }
 
 function runnerOf({ label, host }: Run): string {

@@ -59,6 +59,8 @@ async function check(t, backend, lock, { key, then, wait, option, result, run, s
     await called;
   }
   assert.deepEqual([outcome.code, outcome.run?.outcome, runs], [result, run, result === "ran" ? 1 : 0], outcome.stack);
+  // Only the error for a failed key said so, and not that of a busy lock.
+  if (outcome instanceof Error && key !== "own" && run !== "running") assert.match(outcome.stack, /the work is not done/);
   if (says) assert.match(outcome.message, /waitMs.*skipRunning/);
 }
 
@@ -79,6 +81,21 @@ for (const [where, backend] of Object.entries(backends)) {
       fail(new RangeError());
       await failed;
       assert.equal(await ran, true);
+    });
+
+    test("a retry that cannot get the lock says that the work is not done", async (t) => {
+      await (await startRun(t, backend, "retry", "monday"))("fails");
+      const end = await startRun(t, backend, "retry", "sunday");
+      const retry = backend.connect(t).runOnceFor("retry", "monday", { retryFailed: true, waitMs: 0 }, assert.fail);
+      await assert.rejects(retry, { code: "busy", message: /the work is not done/ }).finally(() => end("succeeds"));
+    });
+
+    test("a refused release is logged", async (t) => {
+      // Only its error told that the lock was still held, and a catch hid that.
+      const lock = `${where}/hidden`;
+      const logged = warning(new RegExp(`lock "${lock}" records the outcome of its work`));
+      await backend.connect(t).runOnceFor(lock, "monday", (grant) => grant.release().catch(() => {}));
+      await logged;
     });
 
     test("a release inside a job's work must know the outcome", async (t) => {

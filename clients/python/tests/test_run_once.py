@@ -75,6 +75,9 @@ def check(case, result, worked):
     error = pickle.loads(pickle.dumps(result))
     assert error.kind == case["result"]
     assert (error.run and error.run.outcome) == case.get("run")
+    # The advice was a note, which str() leaves out, and a busy lock had none.
+    if case["key"] != "own" and case.get("run") != "running":
+        assert "the work is not done" in str(error)
     if case.get("says"):
         assert "wait" in str(error) and "skip_running" in str(error)
 
@@ -170,7 +173,7 @@ def test_a_holder_that_cannot_arm_leaves_the_key_to_a_waiter(client, other, name
 def test_a_retry_that_cannot_get_the_lock_is_busy(client, other, name, end):
     end(other.acquire(name, once_for=KEY), "failed")
     with other.lock(name, once_for="b"):
-        with pytest.raises(holdfast.Busy) as caught:
+        with pytest.raises(holdfast.Busy, match="the work is not done") as caught:
             call(client, False, name, pytest.fail, wait=0, retry_failed=True)
     assert caught.value.run.outcome == "failed"
     with other.lock(name, once_for=KEY, retry_failed=True):

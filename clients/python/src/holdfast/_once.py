@@ -128,7 +128,7 @@ class OnceCall:
         run = last.run
         if run is None:
             if first.run is None:
-                raise first
+                raise _not_done(first)
             last.run = first.run
             raise last
         if run.outcome == "succeeded":
@@ -138,10 +138,9 @@ class OnceCall:
                 raise self._still_running(run)
         elif isinstance(first, Busy):  # it would have retried, if it had got the lock
             first.run = run
-            raise first
+            raise _not_done(first)
         else:
-            last.add_note("the work is not done: retry_failed=True would run it again")
-            raise last
+            raise _not_done(last, ": retry_failed=True would run it again")
 
     def _still_running(self, run: Run) -> Busy:
         wait = self._block._wait
@@ -156,6 +155,11 @@ class OnceCall:
 
     def _subject(self) -> str:
         return f"key {self._key!r} of lock {self._want.name!r}"
+
+
+def _not_done(refusal: Refusal, advice: str = "") -> Refusal:
+    refusal.args = (f"{refusal}; the work is not done{advice}", *refusal.args[1:])
+    return refusal
 
 
 def _runner(run: Run) -> str:
