@@ -121,6 +121,14 @@ var keyCases = map[string]func(t *testing.T, k runKeeper){
 		k.start("--once-for", "k", "--conflict-exit-code", "0", "--", "false").expect(exit.Conflict).says("lost its lock")
 		k.start("--once-for", "k", "--retry-failed", "--", "echo", "again").expect(0).prints("again")
 	},
+	// Under the schedule's long TTL, the occurrence was skipped in silence.
+	"a skip names a silent holder": func(t *testing.T, k runKeeper) {
+		schedule, _ := farSchedule("--no-wait", "--conflict-exit-code", "0")
+		line := with(with([]string{"run", k.lock}, schedule...), "--", "sleep", "1000")
+		start(t, k.env, line...).runs("sleep").signal(syscall.SIGKILL)
+		eventually(t, "a long silence", func() bool { return *k.get().Holders[0].LastRenewalMS > 15_000 })
+		run(t, 0, k.env, line...).says("its holder has not renewed the lock")
+	},
 	// It was refused at once, and with code 0 a script went on although the run then failed.
 	"a second call awaits the outcome": func(t *testing.T, k runKeeper) {
 		for key, c := range map[string]struct{ first, second int }{"succeeds": {0, 9}, "fails": {3, exit.Conflict}} {

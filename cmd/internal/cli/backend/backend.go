@@ -32,7 +32,7 @@ type Traits struct {
 	Name   string // for people, such as "etcd"
 	Fenced bool   // its grants have fencing tokens
 	Signs  bool   // it signs tokens
-	// Inspects is true if [Locks.Inspect] works.
+	// Inspects is true if [Locks.Inspect] works, and needs no rights beyond those for the lock.
 	Inspects bool
 	// InDatabase is true if the locks are in a PostgreSQL database, which an application may share.
 	InDatabase bool
@@ -65,8 +65,8 @@ type Conn struct {
 type Locks interface {
 	// Acquire asks for a lock. If the wait expires, the error may be a [*Timeout].
 	Acquire(ctx context.Context, r Request) (Lock, error)
-	// Inspect describes a lock with its holders. Only a server does that for a waiter; elsewhere
-	// the error has the kind [driver.Unsupported].
+	// Inspect describes a lock with its holders. Only a server and PostgreSQL do that for a
+	// waiter; elsewhere the error has the kind [driver.Unsupported].
 	Inspect(ctx context.Context, name string) (*cluster.Lock, error)
 	// MaxTTL returns the longest TTL that this client may use, or 0 if no limit is known.
 	MaxTTL(ctx context.Context) time.Duration

@@ -60,7 +60,7 @@ func TestQueuedWaitForAnOutcomeIsAnnounced(t *testing.T) {
 
 // Under a schedule's long TTL, a retry after a host's death was skipped in silence.
 func TestSkipOfADeadHoldersOccurrenceIsExplained(t *testing.T) {
-	const stopped = "has stopped renewing for 22s"
+	const stopped = "has not renewed the lock for"
 	for name, c := range map[string]struct {
 		flags   string
 		silence time.Duration
@@ -69,14 +69,15 @@ func TestSkipOfADeadHoldersOccurrenceIsExplained(t *testing.T) {
 	}{
 		"alive":        {"--no-wait --retry-failed", 6 * time.Second, exit.OK, ""},
 		"dead":         {"--no-wait", 22 * time.Second, exit.OK, stopped},
-		"retry":        {"--no-wait --retry-failed", 22 * time.Second, exit.Conflict, stopped},
+		"perhaps dead": {"--no-wait --retry-failed", 50 * time.Second, exit.OK, stopped},
+		"retry":        {"--no-wait --retry-failed", 101 * time.Second, exit.Conflict, stopped},
 		"after a wait": {"--wait=25s", 22 * time.Second, exit.OK, stopped},
 		"a chosen TTL": {"--no-wait --ttl=5m", 22 * time.Second, exit.OK, ""},
 	} {
 		inWorld(t, name, func(w *world) {
 			w.changesAt(0, confirmedRun, confirmedRun)
 			w.refusals = []error{used(running)}
-			w.holders = []cluster.Holder{{LastHeard: &c.silence}}
+			w.holders = []cluster.Holder{{LastHeard: &c.silence, TTLLeft: 5*time.Minute - c.silence}}
 			w.run(nightly+"--conflict-exit-code=0 "+c.flags, c.code, c.says)
 		})
 	}
