@@ -73,6 +73,21 @@ class RunOnceForTest extends ClientFixture {
     assertFalse(call.result());
   }
 
+  // The service's refusal was passed on as it was, and said nothing about the key's work.
+  @Test
+  void aCallBehindAnotherKeySaysThatItsWorkIsNotDone() throws Exception {
+    try (RunningJob monday = new RunningJob(other, name, "monday")) {
+      for (LockOptions options :
+          List.of(LockOptions.noWait(), LockOptions.noWait().retryFailed())) {
+        var busy =
+            assertThrows(
+                BusyException.class,
+                () -> client.runOnceFor(name, "tuesday", options, Grant::check));
+        assertTrue(busy.getMessage().endsWith("; the work is not done"), busy.getMessage());
+      }
+    }
+  }
+
   @Test
   void aRetryThatGetsNoLockCarriesTheFailedRun() throws Exception {
     new RunningJob(other, name, "sunday").fail();

@@ -54,9 +54,9 @@ final class OnceCall {
     } catch (BusyException busy) {
       // These refusals say nothing about the key.
       if (options.isRetryFailed() || busy instanceof HeldByYouException) {
-        return findRun(busy);
+        return findRun(notDone(busy));
       }
-      throw busy;
+      throw notDone(busy);
     } catch (ClosedException closed) {
       Run run = closed.run().orElseThrow(() -> closed);
       if (isRunning(run) && mayAwait()) {
@@ -162,6 +162,14 @@ final class OnceCall {
 
   private String subject() {
     return "key " + Checks.quote(key) + " of lock " + Checks.quote(want.name());
+  }
+
+  private static BusyException notDone(BusyException busy) {
+    String message = busy.getMessage() + "; the work is not done";
+    Holder holder = busy.holder().orElse(null);
+    return busy instanceof HeldByYouException
+        ? new HeldByYouException(message, busy.lock(), holder)
+        : new BusyException(message, busy.lock(), holder);
   }
 
   private static BusyException withRun(BusyException busy, Run run) {
