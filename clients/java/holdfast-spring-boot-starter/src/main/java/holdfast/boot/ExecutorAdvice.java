@@ -6,6 +6,7 @@ import holdfast.Grant;
 import holdfast.internal.spring.DataSourceFencing;
 import holdfast.internal.spring.Grants;
 import holdfast.internal.spring.InheritedTask;
+import java.lang.reflect.Method;
 import java.time.Instant;
 import java.util.Collection;
 import java.util.Date;
@@ -14,21 +15,24 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.FutureTask;
 import java.util.stream.Stream;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
 import org.jspecify.annotations.Nullable;
 import org.springframework.aop.framework.Advised;
+import org.springframework.aop.support.AopUtils;
 import org.springframework.core.ResolvableType;
 import org.springframework.scheduling.TaskScheduler;
+import org.springframework.util.ClassUtils;
 
 /** Passes a thread's locks to the tasks that it submits to an executor without a decorator. */
-final class ExecutorAdvice implements MethodInterceptor {
+class ExecutorAdvice implements MethodInterceptor {
   private static final Set<String> POOL_GETTERS =
       Set.of("getThreadPoolExecutor", "getScheduledExecutor", "getScheduledThreadPoolExecutor");
 
-  private final DataSourceFencing fencing;
-  private final String name;
+  final DataSourceFencing fencing;
+  final String name;
 
   // In place of a decorator, it also covers due tasks and the inner pool, and cleans each thread.
   private final boolean replacesDecorator;
@@ -51,6 +55,9 @@ final class ExecutorAdvice implements MethodInterceptor {
   @Override
   public @Nullable Object invoke(MethodInvocation invocation) throws Throwable {
     String method = invocation.getMethod().getName();
+    if (method.equals("newTaskFor")) {
+      return newTaskFor(invocation);
+    }
     if (method.equals("execute") || method.startsWith("submit") || method.startsWith("invoke")) {
       wrapTasks(invocation, Grants.toInherit(fencing));
     } else if (replacesDecorator && method.startsWith("schedule")) {
@@ -63,6 +70,19 @@ final class ExecutorAdvice implements MethodInterceptor {
       return pools.computeIfAbsent(result, pool -> Wrapping.of(pool, true).apply(pool, this));
     }
     return result;
+  }
+
+  /** A completion service calls this protected method, which the JDK closes to a proxy. */
+  private static @Nullable Object newTaskFor(MethodInvocation invocation) throws Throwable {
+    Object executor = requireNonNull(invocation.getThis());
+    Object[] arguments = invocation.getArguments();
+    Method own = ClassUtils.getMostSpecificMethod(invocation.getMethod(), executor.getClass());
+    if (!own.getDeclaringClass().getName().startsWith("java.")) {
+      return AopUtils.invokeJoinpointUsingReflection(executor, own, arguments);
+    }
+    return arguments.length == 1
+        ? new FutureTask<>((Callable<?>) arguments[0])
+        : new FutureTask<>((Runnable) arguments[0], arguments[1]);
   }
 
   private static boolean isDue(MethodInvocation schedule) {
@@ -108,7 +128,7 @@ final class ExecutorAdvice implements MethodInterceptor {
     if (wrapping == Wrapping.SUBCLASS) {
       return InheritedTask.wrapKeepingClass(task, grants);
     }
-    String what = "tasks of " + task.getClass() + " in the executor " + name;
+    String what = tasksLike(task);
     String reason = "it may need their class; if not, submit task::run";
     for (Grant grant : grants) {
       fencing.warn("cannot fence " + what + ": " + reason);
@@ -116,5 +136,9 @@ final class ExecutorAdvice implements MethodInterceptor {
           grant, task, () -> fencing.reportUnfenced(grant, what, reason));
     }
     return task;
+  }
+
+  String tasksLike(Object task) {
+    return "tasks of " + task.getClass() + " in the executor " + name;
   }
 }
