@@ -1,6 +1,7 @@
 package holdfast.boottest;
 
 import static holdfast.boottest.ComparisonTest.assertStale;
+import static org.assertj.core.api.Assertions.assertThat;
 
 import holdfast.Grant;
 import holdfast.boottest.Node.Database;
@@ -11,8 +12,11 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
 
 /** A job's tasks lose their fence only if the job ends before a takeover. */
@@ -106,6 +110,49 @@ class EndOfJobTest {
               finishWrite();
               node.assertNotes("late");
             }
+          });
+    }
+  }
+
+  // Every look at a task's locks waited for the answer, and nothing was logged.
+  @Test
+  @ExtendWith(OutputCaptureExtension.class)
+  void onlyAWriteWaitsForTheAnswerAndSaysSo(CapturedOutput log) {
+    String url = Database.POSTGRES.create();
+    String warning = "the service has not answered the release";
+    try (TestServer server = TestServer.start()) {
+      Node.run(
+          true,
+          url,
+          () -> Node.hikari(url, 10),
+          runner ->
+              runner
+                  .withPropertyValues("holdfast.server=" + server.address())
+                  .withBean(ThreadPoolTaskExecutor.class),
+          node -> {
+            Runnable task =
+                () -> {
+                  String note = resume.join();
+                  node.count();
+                  assertThat(log).doesNotContain(warning);
+                  node.write(note);
+                };
+            var executor = node.context.getBean(ThreadPoolTaskExecutor.class);
+            try {
+              node.job(
+                  () -> {
+                    tasks.add(CompletableFuture.runAsync(task, executor));
+                    server.pause();
+                  });
+              resume.complete("late");
+              TestServer.until(
+                  "the warning", () -> tasks.get(0).isDone() || log.getAll().contains(warning));
+            } finally {
+              server.resume();
+            }
+            finishWrite();
+            assertThat(log).contains(warning);
+            node.assertNotes("late");
           });
     }
   }

@@ -10,14 +10,20 @@ import holdfast.Held;
 import holdfast.HoldfastClient;
 import holdfast.LockLostException;
 import holdfast.LockOptions;
+import holdfast.LockSet;
 import holdfast.boottest.Node.Database;
+import holdfast.testing.TestService;
+import holdfast.testsupport.TestDatabase;
 import holdfast.testsupport.TestServer;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.ThrowingConsumer;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
@@ -131,6 +137,89 @@ class OtherLocksTest {
               };
           node.transact(() -> TransactionSynchronizationManager.registerSynchronization(listener));
           assertEquals(1, runs.get());
+        });
+  }
+
+  // A lock that fences by default counted as the task's own, and displaced the job's.
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void taskOfAReplacedJobStaysFencedUnderAnotherLock(boolean keyed) {
+    String url = Database.POSTGRES.url();
+    Node.run(
+        true,
+        url,
+        () -> Node.hikari(url, 4),
+        runner -> runner.withBean(ThreadPoolTaskExecutor.class),
+        node -> {
+          HoldfastClient client = node.context.getBean(HoldfastClient.class);
+          String item = node.lock + "/item";
+          Executor locking =
+              task ->
+                  assertDoesNotThrow(
+                      () -> {
+                        if (keyed) {
+                          client.runOnceFor(item, TestServer.uniqueName(), grant -> task.run());
+                        } else {
+                          try (Grant grant =
+                              client.acquire(
+                                  item,
+                                  LockOptions.waitForever()
+                                      .arm(node.context.getBean(Gate.class)))) {
+                            task.run();
+                          }
+                        }
+                      });
+          Executor pool = node.context.getBean(ThreadPoolTaskExecutor.class);
+          ExecutorFencingTest.assertFenced(
+              node, task -> CompletableFuture.runAsync(() -> locking.execute(task), pool).join());
+        });
+  }
+
+  // The set's tokens were carried once, in order, and a row's guard sees only the last one.
+  @Test
+  void currentGrantOfASetWritesItsRowBehindAPooler() {
+    try (TestDatabase database = TestDatabase.create()) {
+      database.execute("CREATE TABLE note (body text); INSERT INTO invoice VALUES (9, false, '')");
+      database.install("--table", "invoice", "--lock-template", "transfer/{id}");
+      String url = OwnTransactionsTest.behindPooler(database.jdbcUrl());
+      Node.run(
+          true,
+          url,
+          () -> Node.hikari(url, 4),
+          runner -> runner,
+          node -> {
+            HoldfastClient client = node.context.getBean(HoldfastClient.class);
+            try (LockSet set =
+                client.acquireAll(List.of("transfer/7", "transfer/9"), armed(node))) {
+              Runnable transfer =
+                  () -> {
+                    for (int id : List.of(7, 9, 7)) {
+                      try (Grant.Scope scope = set.get("transfer/" + id).makeCurrent()) {
+                        node.jdbc.update("UPDATE invoice SET note = note || 'x' WHERE id = ?", id);
+                      }
+                    }
+                  };
+              transfer.run();
+              node.transact(transfer);
+            }
+          });
+      assertEquals(List.of("xxxx", "xx"), database.execute("SELECT note FROM invoice ORDER BY id"));
+    }
+  }
+
+  // Every run for a key armed the gate, which then served only the test's random domain.
+  @Test
+  void runOfATestsOwnClientLeavesTheGateUnarmed() {
+    String url = Database.POSTGRES.create();
+    Node.run(
+        true,
+        url,
+        () -> Node.hikari(url, 4),
+        runner -> runner.withBean(HoldfastClient.class, () -> new TestService().client()),
+        node -> {
+          writeOnce(node, "a");
+          node.assertNotes("a");
+          assertEquals(List.of(), node.outside.queryForList("TABLE holdfast.holdfast_gate_mark"));
         });
   }
 

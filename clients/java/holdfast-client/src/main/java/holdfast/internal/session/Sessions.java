@@ -30,6 +30,9 @@ import org.jspecify.annotations.Nullable;
  * The sessions of one client: the current one for each TTL, and earlier ones that are still ending.
  */
 public final class Sessions {
+  /** Whether the locks are in this process. */
+  public final boolean inMemory;
+
   private static final int MAX_TTLS = 64;
   private static final int MAX_TERMS = 32;
   private static final long MAX_TTL = Clock.nanos(Duration.ofDays(1));
@@ -67,6 +70,7 @@ public final class Sessions {
   /** Loads the credentials, and starts nothing. */
   public Sessions(Settings settings, @Nullable LocalService local) {
     this.settings = settings;
+    inMemory = local != null;
     rpc = new Rpc(settings, workers, local);
   }
 

@@ -13,6 +13,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.WeakHashMap;
+import java.util.function.BooleanSupplier;
 
 /** How long a grant covers work that has not ended with its job. */
 public final class Grants {
@@ -76,9 +77,11 @@ public final class Grants {
   /** Remembers the grant if the error is a gate's refusal of its token as stale. */
   static void noteIfStale(Grant grant, Exception error) {
     boolean stale = RefusedException.find(error).filter(e -> e.kind().equals("stale")).isPresent();
-    // The next run of a job that has finished is no takeover.
-    if (stale && !hasFinished(grant)) {
-      REFUSED.add(grant);
+    if (stale) {
+      awaitRelease(grant);
+      if (!hasFinished(grant)) { // the next run of a job that has finished is no takeover
+        REFUSED.add(grant);
+      }
     }
   }
 
@@ -98,13 +101,29 @@ public final class Grants {
 
   /** Returns whether the job has ended without a takeover. Only the release's answer can tell. */
   static boolean hasFinished(Grant grant) {
-    if (wasRefused(grant)) {
-      return false;
-    }
-    if (isReleased(grant) && grant instanceof DefaultGrant own && !own.awaitReleaseAnswer()) {
+    if (wasRefused(grant) || lacksAnswer(grant)) {
       return false; // the database decides
     }
     return isReleased(grant) || FINISHED_LATE.contains(grant);
+  }
+
+  /** Lets a task's write wait for that answer, or the job's next run could pass for a takeover. */
+  static void awaitReleases(DataSourceFencing fencing, BooleanSupplier writes) {
+    for (Binding binding : fencing.bindings()) {
+      if (binding.role() == INHERITED && lacksAnswer(binding.grant()) && writes.getAsBoolean()) {
+        awaitRelease(binding.grant());
+      }
+    }
+  }
+
+  private static void awaitRelease(Grant grant) {
+    if (!wasRefused(grant) && lacksAnswer(grant)) {
+      ((DefaultGrant) grant).awaitReleaseAnswer();
+    }
+  }
+
+  private static boolean lacksAnswer(Grant grant) {
+    return isReleased(grant) && grant instanceof DefaultGrant own && !own.isReleaseAnswered();
   }
 
   static boolean isReleased(Grant grant) {
