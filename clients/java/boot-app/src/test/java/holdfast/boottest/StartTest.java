@@ -15,6 +15,7 @@ import holdfast.bank.BankJobs;
 import holdfast.boot.HoldfastAutoConfiguration;
 import holdfast.boottest.Node.Database;
 import holdfast.jdbc.PostgresGate;
+import holdfast.shedlock.HoldfastLockProvider;
 import holdfast.testsupport.TestDatabase;
 import holdfast.testsupport.TestServer;
 import java.time.Duration;
@@ -34,6 +35,7 @@ import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.core.NestedExceptionUtils;
 import org.springframework.core.env.MapPropertySource;
+import org.springframework.core.env.SystemEnvironmentPropertySource;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.datasource.SingleConnectionDataSource;
@@ -66,6 +68,38 @@ class StartTest {
     assertStarts(runner.withPropertyValues(PREFIX, remedy));
     assertStarts(runner.withPropertyValues("holdfast.in-memory=true"));
     assertStarts(runner.withPropertyValues("holdfast.fencing.optional=*"));
+  }
+
+  // The starter took the lock, then the bean found it held, and so every run was skipped.
+  @Test
+  void holdfastsProviderIsRefusedAsTheOldOne() {
+    var runner = WITH_JOBS.withPropertyValues(PREFIX, "holdfast.shedlock.keep-old-provider=true");
+    try (var client = HoldfastClient.builder().servers(TestServer.shared().address()).build()) {
+      var own = new HoldfastLockProvider(client);
+      assertThat(failureOf(runner.withBean(LockProvider.class, () -> own)))
+          .contains("take its lock twice: remove the bean");
+      runner
+          .withBean(HoldfastClient.class, () -> client)
+          .withBean(LockProvider.class, () -> limits -> own.lock(limits))
+          .run(
+              context ->
+                  LedgerFixture.assertInvalid(
+                      "take its lock twice", () -> context.getBean(BankJobs.class).fees(() -> {})));
+    }
+  }
+
+  // Boot ignores unknown properties among the variables and the system properties.
+  @ParameterizedTest
+  @ValueSource(strings = {"systemEnvironment", "systemProperties", "file"})
+  void legacyIsRefusedInEverySource(String name) {
+    MapPropertySource source =
+        name.equals("systemEnvironment")
+            ? new SystemEnvironmentPropertySource(name, Map.of("HOLDFAST_LEGACY", "overrun"))
+            : new MapPropertySource(name, Map.of("holdfast.legacy", "overrun"));
+    var runner =
+        WITHOUT_JOBS.withInitializer(
+            context -> context.getEnvironment().getPropertySources().addFirst(source));
+    assertThat(failureOf(runner)).contains("holdfast.legacy is no longer supported");
   }
 
   @Test
