@@ -164,7 +164,7 @@ func TestInheritedChildrenAreSpared(t *testing.T) {
 		return p.start()
 	})
 	inherited := pidFrom(t, file)
-	defer kill(inherited, unix.SIGKILL)
+	killAtEnd(t, inherited)
 	kill(guardOf(t, p.cmd.Process.Pid), unix.SIGKILL)
 	if p.expect(137); !alive(inherited) || slices.ContainsFunc(pids, alive) {
 		t.Error("want the command's processes killed, and no others")
@@ -214,7 +214,7 @@ func TestSurvivorsAreReported(t *testing.T) {
 	pidFile := filepath.Join(t.TempDir(), "pid")
 	p := fake(t, "sh", "-c", `setsid sh -c 'echo $$ >"$1"; exec sleep 1003' x "$1" & while ! grep -qsx sleep "/proc/$(cat "$1" 2>/dev/null)/comm"; do sleep 0.01; done; sleep 0.3`, "x", pidFile)
 	pid := pidFrom(t, pidFile)
-	t.Cleanup(func() { unix.Kill(pid, unix.SIGKILL) })
+	killAtEnd(t, pid)
 	p.expect(0).says(fmt.Sprintf("survivors: %d (sleep 1003)", pid))
 	if !alive(pid) {
 		t.Error("the process that left the group was killed")

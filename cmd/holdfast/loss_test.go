@@ -85,8 +85,8 @@ func TestNightOfFaultsOnPostgreSQL(t *testing.T) {
 	grant := func(name string, h watchedHolder) string { return `"lock":"` + name + `","token":"` + h.token + `"` }
 	run(t, 0, on, "engine", "install")
 
-	// Each fault follows its holder's start at once. A holder that is starved while others start
-	// gives up its lock before the session expires, and so leaves no record.
+	// A holder that gives up its lock before the session expires leaves no record. It does so if it is
+	// starved before its fault, which therefore follows at once, or if a stray signal kills its guardian.
 	paused := startHolder(t, on, "run", "paused")
 	paused.signal(syscall.SIGSTOP)
 	killed := startHolder(t, on, "run", "killed")

@@ -43,7 +43,7 @@ func TestRunAwaitsTheProgramOfSetsid(t *testing.T) {
 		pidFile = filepath.Join(dir, name)
 		run(t, 0, s.on(), slices.Concat([]string{"run", "job", "--"}, prefix, []string{"sh", "-c", script, pidFile})...)
 		daemon := pidFrom(t, pidFile)
-		defer kill(daemon, syscall.SIGKILL)
+		killAtEnd(t, daemon)
 		if !alive(daemon) {
 			t.Errorf("%s: the daemon was ended", name)
 		}

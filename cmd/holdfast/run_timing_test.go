@@ -36,7 +36,7 @@ func TestCasebookC55_WholeGroupEnds(t *testing.T) {
 	proxy := faultproxy.For(t, faultproxy.Config{Target: s.addr})
 	p := start(t, []string{remote.EnvServer + "=" + proxy.Addr()}, "run", "c55", "--ttl", "15s", "--grace", grace.String(), "--", "sh", "-c", script, "x", files[0], files[1], files[2], files[3])
 	shell, worker, left := pidFrom(t, files[0]), pidFrom(t, files[1]), pidFrom(t, files[2])
-	t.Cleanup(func() { kill(left, unix.SIGKILL) })
+	killAtEnd(t, left)
 	h := s.holds(t, "c55")
 	// The wrapper learns of the loss from its next keepalive. The proxy holds that back, so
 	// the grace period begins just after began, and no delay can make it seem shorter.
@@ -276,7 +276,7 @@ func TestScheduleIsKeptByEither(t *testing.T) {
 			switch stopped {
 			case "guardian":
 				unix.Kill(guard, unix.SIGSTOP)
-				t.Cleanup(func() { unix.Kill(guard, unix.SIGKILL) })
+				killAtEnd(t, guard)
 			case "wrapper":
 				unix.Kill(p.cmd.Process.Pid, unix.SIGSTOP)
 			}
@@ -378,7 +378,7 @@ func TestLossReportsProcessesThatCannotBeKilled(t *testing.T) {
 	p.cmd.Path, p.cmd.Args = "/usr/bin/env", append([]string{"env", "setpriv", "--reuid", "65533", "--inh-caps", caps, "--ambient-caps", caps}, p.cmd.Args...)
 	p.start()
 	eventually(t, "the daemon", func() bool { return len(groupOf(t, p.cmd.Process.Pid, "sleep")) == 1 })
-	defer kill(groupOf(t, p.cmd.Process.Pid, "sleep")[0].PID, unix.SIGKILL)
+	killAtEnd(t, groupOf(t, p.cmd.Process.Pid, "sleep")[0].PID)
 	run(t, 0, s.on(), "lock", "revoke", "l", "--token", s.holds(t, "l").Grant)
 	p.expect(exit.Lost).says("no permission", "without the lock", "sleep 90", "some of its processes could not be killed")
 }

@@ -108,6 +108,13 @@ func TestWrapperExitCodes(t *testing.T) {
 	fake(t, "sh", "-c", "kill -TERM $$").expect(143)
 }
 
+// killAtEnd kills a process when the test ends. By then its ID may belong to another test's process.
+func killAtEnd(t *testing.T, pid int) {
+	if p, ok := proctable.Get(pid); ok {
+		t.Cleanup(func() { _ = p.Signal(os.Kill) })
+	}
+}
+
 // guardOf finds the guardian of a wrapper.
 func guardOf(t *testing.T, wrapper int) int {
 	t.Helper()
@@ -163,7 +170,7 @@ func TestGroupDiesWithWrapperOrGuardian(t *testing.T) {
 			t.Parallel()
 			p, pids := family(t, func(argv ...string) *program { return fake(t, argv...) })
 			guard := guardOf(t, p.cmd.Process.Pid)
-			t.Cleanup(func() { unix.Kill(guard, unix.SIGKILL) })
+			killAtEnd(t, guard)
 			kill(p.cmd.Process.Pid, guard)
 			gone(t, pids...)
 			if name == "guardian" {
