@@ -112,12 +112,12 @@ func TestUnheededCallsWarnWithoutALogger(t *testing.T) {
 		f := newOnceFixture(t)
 		go f.holder.RunOnceFor(t.Context(), "billing", "k", func(ctx context.Context, g *holdfast.Grant) error {
 			_ = g.Release(ctx)
-			time.Sleep(time.Minute)
+			<-time.After(time.Minute)
 			return nil
 		})
 		synctest.Wait()
 		testutil.Check(t, f.holder.Close(t.Context()))
-		time.Sleep(time.Minute)
+		<-time.After(time.Minute)
 	})
 	for _, want := range []string{"the lock stays held: a job succeeds by returning nil", "closing frees a lock"} {
 		if !strings.Contains(log.String(), want) {

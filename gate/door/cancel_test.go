@@ -109,7 +109,7 @@ func TestWaitForACancelledRequestIsLogged(t *testing.T) {
 			d := testutil.Must(door.New(t.Context(), config))(t)
 			serveOnce(t, d, ending)
 			testutil.Check(t, d.Arm(t.Context(), token(2)))
-			time.Sleep(time.Minute)
+			<-time.After(time.Minute)
 			if got := strings.Count(log.String(), "a newer token waits"); got != want {
 				t.Errorf("%s: got %d warnings, want %d:\n%s", ending, got, want, log)
 			}
