@@ -7,6 +7,8 @@ import holdfast.Grant;
 import holdfast.boottest.Node.Database;
 import holdfast.spring.Fencing;
 import holdfast.testsupport.TestServer;
+import java.sql.Connection;
+import java.sql.DriverManager;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -21,6 +23,9 @@ import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
 
 /** A job's tasks lose their fence only if the job ends before a takeover. */
 class EndOfJobTest {
+  private static final String WRITING_FUNCTION =
+      "CREATE FUNCTION write_note(text) RETURNS void LANGUAGE sql AS 'INSERT INTO note VALUES ($1)'";
+
   private final CompletableFuture<String> resume = new CompletableFuture<>();
   private final List<CompletableFuture<Void>> tasks = new ArrayList<>();
 
@@ -115,10 +120,13 @@ class EndOfJobTest {
   }
 
   // Every look at a task's locks waited for the answer, and nothing was logged.
-  @Test
+  // Later only SQL that looked like a write waited, so a query offered a finished job's token.
+  @ParameterizedTest
+  @ValueSource(strings = {"INSERT INTO note VALUES ('late')", "SELECT write_note('late')"})
   @ExtendWith(OutputCaptureExtension.class)
-  void onlyAWriteWaitsForTheAnswerAndSaysSo(CapturedOutput log) {
+  void onlyAWriteWaitsForTheAnswerAndSaysSo(String write, CapturedOutput log) {
     String url = Database.POSTGRES.create();
+    Node.direct(url).execute(WRITING_FUNCTION);
     String warning = "the service has not answered the release";
     try (TestServer server = TestServer.start()) {
       Node.run(
@@ -132,10 +140,10 @@ class EndOfJobTest {
           node -> {
             Runnable task =
                 () -> {
-                  String note = resume.join();
+                  resume.join();
                   node.count();
                   assertThat(log).doesNotContain(warning);
-                  node.write(note);
+                  node.jdbc.execute(write);
                 };
             var executor = node.context.getBean(ThreadPoolTaskExecutor.class);
             try {
@@ -155,6 +163,37 @@ class EndOfJobTest {
             node.assertNotes("late");
           });
     }
+  }
+
+  // The commit offered the tokens from the statement's start, although the job had since finished.
+  @Test
+  void writingQueryOutlastsItsJobAndTheNextRun() {
+    String url = Database.POSTGRES.create();
+    Node.direct(url).execute(WRITING_FUNCTION);
+    String blocked =
+        "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
+    Node.run(
+        true,
+        url,
+        () -> Node.hikari(url, 10),
+        runner -> runner.withBean(ThreadPoolTaskExecutor.class),
+        node -> {
+          var executor = node.context.getBean(ThreadPoolTaskExecutor.class);
+          Runnable query = () -> node.jdbc.execute("SELECT write_note('late')");
+          try (Connection blocker = DriverManager.getConnection(url)) {
+            blocker.setAutoCommit(false);
+            blocker.createStatement().execute("LOCK TABLE note");
+            node.job(
+                () -> {
+                  tasks.add(CompletableFuture.runAsync(query, executor));
+                  TestServer.until(
+                      "the query", () -> !node.outside.queryForList(blocked).isEmpty());
+                });
+            node.nextRun();
+          }
+          finishWrite();
+          node.assertNotes("late");
+        });
   }
 
   // The end of a task with Holdfast's decorator was taken for the end of its job.

@@ -17,6 +17,7 @@ import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutorCompletionService;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.RejectedExecutionHandler;
 import java.util.concurrent.ThreadPoolExecutor;
@@ -29,17 +30,28 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.boot.test.system.OutputCaptureExtension;
 
 /** Beans that are the JDK's own pools. They get a proxy, and a job's tasks get wrappers. */
 @ExtendWith(OutputCaptureExtension.class)
 class JdkPoolsTest {
+  private static final String WARNING = "queues a job's tasks in wrappers";
+
   private final CompletableFuture<Boolean> resume = new CompletableFuture<>();
 
   record Mail(String address) implements Runnable {
     @Override
     public void run() {}
+  }
+
+  /** Two of these are equal if they have the same work. */
+  record OwnTask(Runnable work) implements Runnable {
+    @Override
+    public void run() {
+      work.run();
+    }
   }
 
   @SuppressWarnings("serial")
@@ -105,7 +117,7 @@ class JdkPoolsTest {
 
   // The queue held wrappers, so a removed task still ran, and unsent mail was not recognized.
   @Test
-  void queuedTasksAreFoundAndReturned(CapturedOutput log) {
+  void queuedTasksAreFoundAndReturned() {
     onPool(
         busyPool(new LinkedBlockingQueue<>(), new ThreadPoolExecutor.AbortPolicy()),
         (node, bean) -> {
@@ -122,8 +134,129 @@ class JdkPoolsTest {
           assertEquals(mails("a"), drained);
           assertEquals(new Mail("e"), queue.poll());
           assertEquals(mails("f"), pool.shutdownNow());
-          assertThat(log).contains("queues a job's tasks in wrappers");
         });
+  }
+
+  // The pool unwrapped every task that it handed out, so another thread ran it without a token.
+  @ParameterizedTest
+  @ValueSource(strings = {"handler", "poll", "drainTo", "shutdownNow"})
+  void futureThatLeavesThePoolStaysFenced(String exit) {
+    List<Runnable> left = new ArrayList<>();
+    onPool(
+        busyPool(new ArrayBlockingQueue<>(1), (task, pool) -> left.add(task)),
+        (node, bean) ->
+            node.job(
+                () -> {
+                  var pool = (ThreadPoolExecutor) bean;
+                  var late = CompletableFuture.runAsync(() -> node.write("late"), pool);
+                  switch (exit) {
+                    case "poll" -> left.add(pool.getQueue().poll());
+                    case "drainTo" -> pool.getQueue().drainTo(left);
+                    case "shutdownNow" -> left.addAll(pool.shutdownNow());
+                    default -> late = CompletableFuture.runAsync(() -> node.write("late"), pool);
+                  }
+                  node.takeOver();
+                  Bank.asRequest(left.get(0));
+                  node.stale(late::join);
+                }));
+  }
+
+  // Only the submitting thread's locks were passed on, and a timer that retries has none.
+  @ParameterizedTest
+  @ValueSource(strings = {"execute", "submit", "put"})
+  void rejectedTaskIsFencedWhenAnotherThreadSubmitsItAgain(String entrance) {
+    List<Runnable> rejected = new ArrayList<>();
+    onPool(
+        busyPool(new ArrayBlockingQueue<>(1), (task, pool) -> rejected.add(task)),
+        (node, bean) -> {
+          var pool = (ThreadPoolExecutor) bean;
+          Runnable work = () -> node.write("unrelated");
+          node.job(
+              () -> {
+                pool.execute(new Mail("queued"));
+                pool.execute(new OwnTask(work));
+                pool.getQueue().clear();
+                node.takeOver();
+              });
+          pool.execute(new OwnTask(work)); // it is equal, but it is not the job's
+          pool.getQueue().remove().run();
+          node.assertNotes("unrelated");
+          node.outside.update("DELETE FROM note");
+
+          Runnable task = rejected.get(0);
+          switch (entrance) {
+            case "execute" -> pool.execute(task);
+            case "submit" -> assertThat(pool.submit(task)).isNotDone();
+            default -> assertDoesNotThrow(() -> pool.getQueue().put(task));
+          }
+          var done = new FutureTask<>(() -> true);
+          resume.complete(true);
+          assertDoesNotThrow(() -> pool.getQueue().put(done));
+          assertDoesNotThrow(() -> done.get());
+          node.assertNotes();
+        });
+  }
+
+  // A lambda stays in its wrapper, which does not equal it.
+  @Test
+  void queuedLambdaIsFound() {
+    onPool(
+        busyPool(new LinkedBlockingQueue<>(), new ThreadPoolExecutor.AbortPolicy()),
+        (node, bean) -> {
+          var pool = (ThreadPoolExecutor) bean;
+          Runnable task = () -> {};
+          node.job(() -> pool.execute(task));
+          assertTrue(pool.getQueue().contains(task));
+          assertTrue(pool.remove(task));
+        });
+  }
+
+  // The view emptied the queue into a list of its own before the target refused a task.
+  @Test
+  void tasksThatDoNotFitTheTargetStayQueued() {
+    onPool(
+        busyPool(new LinkedBlockingQueue<>(), new ThreadPoolExecutor.AbortPolicy()),
+        (node, bean) -> {
+          node.job(() -> mails("a", "b", "c").forEach(bean::execute));
+          BlockingQueue<Runnable> queue = ((ThreadPoolExecutor) bean).getQueue();
+          assertThrows(
+              IllegalStateException.class, () -> queue.drainTo(new ArrayBlockingQueue<>(1)));
+          assertEquals(mails("b", "c"), List.copyOf(queue));
+          queue.clear();
+          assertEquals(0, queue.size());
+        });
+  }
+
+  // Until a job had called execute, getQueue returned the pool's own queue.
+  @Test
+  void jobThatOnlyUsesTheQueueIsFenced() {
+    var pool = new ThreadPoolExecutor(1, 1, 0, TimeUnit.SECONDS, new LinkedBlockingQueue<>());
+    pool.prestartCoreThread();
+    onPool(
+        pool,
+        (node, bean) ->
+            ExecutorFencingTest.assertFenced(
+                node, task -> ((ThreadPoolExecutor) bean).getQueue().add(task)));
+  }
+
+  // Every task of the application's class caused the warning, even if nothing could see the queue.
+  @ParameterizedTest
+  @ValueSource(booleans = {true, false})
+  void warningAboutWrappersNeedsEvidence(boolean ownHandler, CapturedOutput log) {
+    for (boolean evidence : List.of(false, true)) {
+      onPool(
+          Executors.newFixedThreadPool(1),
+          (node, bean) -> {
+            var pool = (ThreadPoolExecutor) bean;
+            if (evidence && ownHandler) {
+              pool.setRejectedExecutionHandler((task, full) -> {});
+            } else if (evidence) {
+              assertThat(pool.getQueue()).isInstanceOf(LinkedBlockingQueue.class);
+            }
+            node.job(() -> pool.execute(new Mail("a")));
+            assertEquals(evidence, log.getAll().contains(WARNING));
+          });
+    }
   }
 
   static Stream<ExecutorService> poolsWithUnknownReaders() {

@@ -151,27 +151,44 @@ class OtherLocksTest {
         () -> Node.hikari(url, 4),
         runner -> runner.withBean(ThreadPoolTaskExecutor.class),
         node -> {
-          HoldfastClient client = node.context.getBean(HoldfastClient.class);
-          String item = node.lock + "/item";
-          Executor locking =
-              task ->
-                  assertDoesNotThrow(
-                      () -> {
-                        if (keyed) {
-                          client.runOnceFor(item, TestServer.uniqueName(), grant -> task.run());
-                        } else {
-                          try (Grant grant =
-                              client.acquire(
-                                  item,
-                                  LockOptions.waitForever()
-                                      .arm(node.context.getBean(Gate.class)))) {
-                            task.run();
-                          }
-                        }
-                      });
           Executor pool = node.context.getBean(ThreadPoolTaskExecutor.class);
           ExecutorFencingTest.assertFenced(
-              node, task -> CompletableFuture.runAsync(() -> locking.execute(task), pool).join());
+              node,
+              task -> CompletableFuture.runAsync(() -> runLocked(node, keyed, task), pool).join());
+        });
+  }
+
+  // Any lock on the thread switched off the search for the job that had started it.
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void threadOfAReplacedJobIsRefusedUnderAnotherLock(boolean keyed) {
+    onNode(
+        node -> {
+          node.job(
+              () -> {
+                Bank.onAnotherThread(() -> runLocked(node, keyed, () -> node.write("healthy")));
+                Node.overrun();
+                node.nextRun();
+                Runnable late = () -> node.stale(() -> node.write("late"));
+                Bank.onAnotherThread(() -> runLocked(node, keyed, late));
+              });
+          node.assertNotes("healthy");
+        });
+  }
+
+  private static void runLocked(Node node, boolean keyed, Runnable task) {
+    HoldfastClient client = node.context.getBean(HoldfastClient.class);
+    String item = node.lock + "/item";
+    var options = LockOptions.waitForever().arm(node.context.getBean(Gate.class));
+    assertDoesNotThrow(
+        () -> {
+          if (keyed) {
+            client.runOnceFor(item, TestServer.uniqueName(), grant -> task.run());
+          } else {
+            try (Grant grant = client.acquire(item, options)) {
+              task.run();
+            }
+          }
         });
   }
 

@@ -77,7 +77,9 @@ class StartTest {
     try (var client = HoldfastClient.builder().servers(TestServer.shared().address()).build()) {
       var own = new HoldfastLockProvider(client);
       assertThat(failureOf(runner.withBean(LockProvider.class, () -> own)))
-          .contains("take its lock twice: remove the bean");
+          .contains("take its lock twice: remove the bean")
+          // That bean ignored the prefix, so its removal alone renamed the locks.
+          .contains("holdfast.shedlock.previous-prefix=");
       runner
           .withBean(HoldfastClient.class, () -> client)
           .withBean(LockProvider.class, () -> limits -> own.lock(limits))

@@ -4,8 +4,8 @@ import holdfast.Grant;
 import holdfast.internal.spring.DataSourceFencing;
 import holdfast.internal.spring.Grants;
 import holdfast.internal.spring.InheritedTask;
+import java.util.AbstractCollection;
 import java.util.AbstractQueue;
-import java.util.ArrayList;
 import java.util.Collection;
 import java.util.Iterator;
 import java.util.List;
@@ -15,30 +15,31 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.TimeUnit;
 import org.jspecify.annotations.Nullable;
 
-/** A view of a pool's queue, which wraps the tasks that go in and unwraps those that come out. */
+/** A view of a pool's queue, which wraps the tasks that go in and hands out {@link BareTasks}. */
 final class UnwrappedQueue extends AbstractQueue<Runnable> implements BlockingQueue<Runnable> {
   private final BlockingQueue<Runnable> queue;
   private final DataSourceFencing fencing;
+  private final BareTasks bare;
 
-  UnwrappedQueue(BlockingQueue<Runnable> queue, DataSourceFencing fencing) {
+  UnwrappedQueue(BlockingQueue<Runnable> queue, DataSourceFencing fencing, BareTasks bare) {
     this.queue = queue;
     this.fencing = fencing;
-  }
-
-  static Runnable unwrap(Runnable task) {
-    return (Runnable) InheritedTask.unwrap(task);
+    this.bare = bare;
   }
 
   /** Returns the element that stands for a task. */
   static Optional<Runnable> find(BlockingQueue<Runnable> queue, Object task) {
-    return queue.stream().filter(each -> unwrap(each).equals(task)).findFirst();
+    return queue.stream()
+        .filter(each -> each.equals(task) || InheritedTask.unwrap(each).equals(task))
+        .findFirst();
   }
 
-  private static @Nullable Runnable unwrapIfPresent(@Nullable Runnable task) {
-    return task == null ? null : unwrap(task);
+  private @Nullable Runnable unwrapIfPresent(@Nullable Runnable task) {
+    return task == null ? null : bare.handOut(task);
   }
 
-  private Runnable wrap(Runnable task) {
+  private Runnable wrap(Runnable offered) {
+    Runnable task = bare.takeBack(offered);
     List<Grant> grants = Grants.toInherit(fencing);
     return grants.isEmpty()
         ? task
@@ -77,7 +78,17 @@ final class UnwrappedQueue extends AbstractQueue<Runnable> implements BlockingQu
 
   @Override
   public Runnable take() throws InterruptedException {
-    return unwrap(queue.take());
+    return bare.handOut(queue.take());
+  }
+
+  @Override
+  public boolean contains(Object task) {
+    return find(queue, task).isPresent();
+  }
+
+  @Override
+  public void clear() {
+    queue.clear();
   }
 
   @Override
@@ -92,10 +103,25 @@ final class UnwrappedQueue extends AbstractQueue<Runnable> implements BlockingQu
 
   @Override
   public int drainTo(Collection<? super Runnable> target, int most) {
-    List<Runnable> drained = new ArrayList<>();
-    queue.drainTo(drained, most);
-    drained.forEach(task -> target.add(unwrap(task)));
-    return drained.size();
+    // The queue itself must see the target's refusal, so that it keeps the remaining tasks.
+    Collection<Runnable> unwrapping =
+        new AbstractCollection<>() {
+          @Override
+          public boolean add(Runnable task) {
+            return target.add(bare.handOut(task));
+          }
+
+          @Override
+          public int size() {
+            return target.size();
+          }
+
+          @Override
+          public Iterator<Runnable> iterator() {
+            throw new UnsupportedOperationException();
+          }
+        };
+    return queue.drainTo(unwrapping, most);
   }
 
   @Override
@@ -110,7 +136,7 @@ final class UnwrappedQueue extends AbstractQueue<Runnable> implements BlockingQu
 
   @Override
   public Spliterator<Runnable> spliterator() {
-    return queue.stream().map(UnwrappedQueue::unwrap).spliterator();
+    return queue.stream().map(bare::handOut).spliterator();
   }
 
   @Override
@@ -124,7 +150,7 @@ final class UnwrappedQueue extends AbstractQueue<Runnable> implements BlockingQu
 
       @Override
       public Runnable next() {
-        return unwrap(tasks.next());
+        return bare.handOut(tasks.next());
       }
 
       @Override

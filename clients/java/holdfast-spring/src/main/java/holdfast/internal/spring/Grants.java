@@ -116,6 +116,15 @@ public final class Grants {
     }
   }
 
+  /** Waits for that answer, and returns whether a task's write no longer needs this token. */
+  static boolean outlivesJob(Binding binding) {
+    if (binding.role() != INHERITED) {
+      return false;
+    }
+    awaitRelease(binding.grant());
+    return hasFinished(binding.grant());
+  }
+
   private static void awaitRelease(Grant grant) {
     if (!wasRefused(grant) && lacksAnswer(grant)) {
       ((DefaultGrant) grant).awaitReleaseAnswer();
