@@ -41,6 +41,10 @@ def interrupt_at_next(tried, only_record=False):
         if not frame.f_code.co_filename.startswith(SOURCE):
             return None
         frame.f_trace_opcodes = True
+        # This may be the finalizer of a generator that `all` has left unfinished.
+        # Python runs no signal handler there, and would ignore the exception.
+        if event == "call" and frame.f_code.co_name == "<genexpr>":
+            return trace
         if event == "opcode":
             operation = dis.opname[frame.f_code.co_code[frame.f_lasti]]
             if after_call.get(id(frame)) and operation.startswith("STORE_"):
