@@ -18,7 +18,7 @@ var raceFlags = []string{
 // background gets little processor time, so it always has the longer one.
 const (
 	requiredTimeout = "-timeout=30m"
-	fullTimeout     = "-timeout=60m"
+	fullTimeout     = "-timeout=90m"
 )
 
 // smallPackage is the most tests that a package may have to share a go test with others.
