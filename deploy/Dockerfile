@@ -3,7 +3,7 @@
 ARG BINARY=source
 ARG BASE=gcr.io/distroless/static-debian12:nonroot
 
-FROM golang:1.26 AS source
+FROM golang:1.27 AS source
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

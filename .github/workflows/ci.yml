@@ -21,7 +21,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 180
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       # Tests trace processes and mount file systems, and need an init that reaps orphans.
       options: --init --privileged
     strategy:

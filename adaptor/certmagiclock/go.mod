@@ -1,6 +1,6 @@
 module holdfast/adaptor/certmagiclock
 
-go 1.26.0
+go 1.27.0
 
 replace holdfast => ../..
 

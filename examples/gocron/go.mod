@@ -1,13 +1,13 @@
 module holdfast/examples/gocron
 
-go 1.26.0
+go 1.27.0
 
 replace holdfast => ../..
 
 replace holdfast/adaptor/gocronlock => ../../adaptor/gocronlock
 
 require (
-	github.com/go-co-op/gocron/v2 v2.21.2
+	github.com/go-co-op/gocron/v2 v2.23.2
 	github.com/jackc/pgx/v5 v5.14.1
 	holdfast v0.0.0-00010101000000-000000000000
 	holdfast/adaptor/gocronlock v0.0.0-00010101000000-000000000000
@@ -21,7 +21,6 @@ require (
 	github.com/jackc/puddle/v2 v2.2.4 // indirect
 	github.com/jonboulle/clockwork v0.5.0 // indirect
 	github.com/robfig/cron/v3 v3.0.1 // indirect
-	github.com/stretchr/testify v1.12.1 // indirect
 	golang.org/x/sync v0.25.0 // indirect
 	golang.org/x/sys v0.51.0 // indirect
 	golang.org/x/text v0.45.0 // indirect

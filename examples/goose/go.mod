@@ -1,6 +1,6 @@
 module holdfast/examples/goose
 
-go 1.26.0
+go 1.27.0
 
 replace holdfast => ../..
 
@@ -8,7 +8,7 @@ replace holdfast/adaptor/gooselock => ../../adaptor/gooselock
 
 require (
 	github.com/jackc/pgx/v5 v5.14.1
-	github.com/pressly/goose/v3 v3.30.1
+	github.com/pressly/goose/v3 v3.30.2
 	holdfast v0.0.0-00010101000000-000000000000
 	holdfast/adaptor/gooselock v0.0.0-00010101000000-000000000000
 )
@@ -19,7 +19,6 @@ require (
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
 	github.com/jackc/puddle/v2 v2.2.4 // indirect
 	github.com/mfridman/interpolate v0.2.0 // indirect
-	github.com/sethvargo/go-retry v0.5.0 // indirect
 	go.uber.org/multierr v1.11.0 // indirect
 	golang.org/x/sync v0.25.0 // indirect
 	golang.org/x/sys v0.51.0 // indirect

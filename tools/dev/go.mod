@@ -1,6 +1,6 @@
 module holdfast/tools/dev
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	connectrpc.com/connect/cmd/protoc-gen-connect-go
@@ -11,8 +11,8 @@ tool (
 )
 
 require (
-	github.com/johannesboyne/gofakes3 v1.2.0
-	golang.org/x/tools v0.53.0
+	github.com/johannesboyne/gofakes3 v1.4.0
+	golang.org/x/tools v0.54.0
 	honnef.co/go/tools v0.8.2
 )
 
@@ -73,7 +73,7 @@ require (
 	go.yaml.in/yaml/v3 v3.0.5 // indirect
 	golang.org/x/crypto v0.61.0 // indirect
 	golang.org/x/exp/typeparams v0.0.0-20231108232855-2478ac86f678 // indirect
-	golang.org/x/mod v0.43.0 // indirect
+	golang.org/x/mod v0.44.0 // indirect
 	golang.org/x/net v0.65.0 // indirect
 	golang.org/x/sync v0.25.0 // indirect
 	golang.org/x/sys v0.51.0 // indirect
