@@ -2,7 +2,7 @@
 
 .PHONY: required-deps test-required
 deps: required-deps ## check for the programs that test-all needs; as root on Debian, install them
-	@tools/dev/require 'make test-all' dpkg-deb=dpkg ip=iproute2 mydumper=mydumper mkfs.xfs=xfsprogs uwsgi_python3=uwsgi-plugin-python3 $(PATRONI_NEEDS)
+	@tools/dev/require 'make test-all' dpkg-deb=dpkg ip=iproute2 mydumper=mydumper mkfs.xfs=xfsprogs $(PATRONI_NEEDS)
 	@tools/dev/require-conda traefik=traefik docker-compose=docker-compose kube-apiserver=kubernetes-server kubectl=kubernetes-client
 	@$(REQUIRE_MYSQL) mongod=mongodb=8
 	@tools/dev/require-conda --prefix redis8 redis-server=redis-server=8

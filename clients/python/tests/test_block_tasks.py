@@ -144,8 +144,6 @@ def test_a_task_writes_nothing_after_a_failed_commit(library, plain, client, nam
 
 @pytest.mark.parametrize("library", LIBRARIES)
 def test_other_tasks_cost_a_failed_block_no_connection(library, plain, client, name):
-    """On Python 3.11, any new task counted while a timer had the block's context."""
-
     async def main():
         async def start_another():
             await began.wait()
@@ -175,25 +173,3 @@ def test_other_tasks_cost_a_failed_block_no_connection(library, plain, client, n
     gate = PostgresGate(lambda: psycopg.connect(plain))
     asyncio.run(main())
     assert note(plain) == "next"
-
-
-def test_the_programs_task_factory_stays_in_use(plain, client, name):
-    async def main():
-        def factory(loop, coroutine, **options):
-            made.append(asyncio.Task(coroutine, loop=loop, **options))
-            return made[-1]
-
-        async def block(grant):
-            async with connected("psycopg", plain) as (link, _, _):
-                async with gate.fenced(link, grant):
-                    await both_inside.wait()
-                    assert asyncio.create_task(asyncio.sleep(0)) in made
-
-        made, loop, both_inside = [], asyncio.get_running_loop(), asyncio.Barrier(2)
-        loop.set_task_factory(factory)
-        async with client.lock(name, arm=[gate]) as grant:
-            await asyncio.gather(block(grant), block(grant))
-        assert loop.get_task_factory() is factory
-
-    gate = PostgresGate(lambda: psycopg.connect(plain))
-    asyncio.run(main())

@@ -86,7 +86,7 @@ def test_django_runs_its_tests(project):
 @pytest.mark.full
 def test_the_oldest_django(project, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(OLDEST_LIBRARIES), prepend=os.pathsep)
-    assert manage("--version").strip() == "4.2"
+    assert manage("--version").strip() == "5.2"
     assert "Ran 21 tests" in manage("test", "--noinput")
     assert "Ran 15 tests" in manage("test", "--noinput", "shop.job_checks")
 

@@ -45,7 +45,6 @@ DRIVERS = {
     "psycopg2 without ctypes": ("psycopg2.connect", {"NO_CTYPES": "1"}),
     "oldest psycopg": ("psycopg.connect", OLDEST),
     "oldest async psycopg": ("psycopg.AsyncConnection.connect", OLDEST),
-    "oldest pure psycopg": ("psycopg.connect", {**OLDEST, "PSYCOPG_IMPL": "python"}),
     "async psycopg": ("psycopg.AsyncConnection.connect", {}),
     "asyncpg": ("asyncpg.connect", {}),
 }

@@ -4,10 +4,10 @@ import os
 import re
 import signal
 import subprocess
+import sys
 import urllib.request
 from pathlib import Path
 
-import h11
 import pytest
 from support import PACKAGE, PATIENCE, until
 
@@ -21,12 +21,12 @@ def test_every_request_gets_the_lock(name, pool, tmp_path, processes, preloads):
     """
     log = tmp_path / "uwsgi.log"
     command = [
-        *"uwsgi_python3 --master --threads 2 --need-app".split(),
+        Path(sys.executable).with_name("pyuwsgi"),
+        *"--master --threads 2 --need-app".split(),
         *("--processes", processes),
         *("--http-socket", "127.0.0.1:0"),
         *("--wsgi-file", PACKAGE / "tests/uwsgi_app.py"),
         *("--pythonpath", PACKAGE / "src"),
-        *("--pythonpath", Path(h11.__file__).parents[1]),
     ]
     env = {**os.environ, "NAME": name, "LOCK_WHILE_LOADING": str(preloads)}
     with log.open("w") as output:

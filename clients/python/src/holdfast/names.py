@@ -10,11 +10,10 @@ from .errors import Invalid
 __all__ = ["idempotency_key", "order", "validate"]
 
 _MAX_BYTES = 512
-# Fillers and variation selectors, which have no general category of their own,
-# and format characters that are newer than the tables of Python 3.11.
+# Fillers and variation selectors, which have no general category of their own.
 _INVISIBLE = re.compile(
     "[\u034f\u115f\u1160\u17b4\u17b5\u180b-\u180f\u2065\u3164\ufe00-\ufe0f\uffa0"
-    "\ufff0-\ufff8\U00013439-\U0001343f\U000e0000-\U000e0fff]"
+    "\ufff0-\ufff8\U000e0000-\U000e0fff]"
 )
 
 

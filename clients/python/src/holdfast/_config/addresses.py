@@ -37,7 +37,7 @@ class Address(NamedTuple):
             ip = ipaddress.ip_address(self.host)
         except ValueError:
             return self.host.lower() == "localhost"
-        return (getattr(ip, "ipv4_mapped", None) or ip).is_loopback
+        return ip.is_loopback
 
 
 def parse(

@@ -56,9 +56,8 @@ class CredentialFiles:
             context = ssl.create_default_context(cadata=contents.ca or None)
         except ssl.SSLError as error:
             raise Invalid(f"{self.ca} has no usable certificate: {error}") from None
-        # Python 3.13 would refuse certificates that the CLI accepts.
+        # The strict default would refuse certificates that the CLI accepts.
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         if contents.cert_and_key:
             try:
                 with _private_file(contents.cert_and_key) as path:

@@ -120,14 +120,10 @@ class Block(abc.ABC):
         """Commit, or roll back after the block's error and raise any better one."""
         if self._tasks:
             self._tasks.close()
-        try:
-            if error is None:
-                await self._commit()
-            elif (failure := await self._abort(error)) is not error:
-                raise failure from error
-        finally:
-            if self._tasks:
-                self._tasks.stop_recording()
+        if error is None:
+            await self._commit()
+        elif (failure := await self._abort(error)) is not error:
+            raise failure from error
 
     def _unregister(self) -> None:
         # After a stray commit, a pool may have passed the connection on.
