@@ -5,7 +5,9 @@ import concurrent.futures
 import contextlib
 import gc
 import queue
+import threading
 
+import anyio.to_thread
 import pytest
 from support import PATIENCE, finish, start_python, until
 
@@ -39,6 +41,47 @@ def test_a_dependency_moves_between_pooled_threads(client, name):
 
     asyncio.run(main())
     assert total == 40
+
+
+def test_waiters_leave_a_thread_of_each_loops_pool(client, name):
+    """AnyIO 4.17 shares its threads between loops, and no longer shows their loop."""
+
+    def acquire():
+        return client.acquire(name, wait=PATIENCE)
+
+    async def request():
+        grant = await anyio.to_thread.run_sync(acquire)
+        await anyio.to_thread.run_sync(grant.release)
+
+    async def main():
+        anyio.to_thread.current_default_thread_limiter().total_tokens = 1
+        await asyncio.gather(request(), request())
+
+    for _ in range(2):
+        asyncio.run(main())
+
+
+def test_a_pooled_holder_does_not_wait_for_its_loop(client, other, name):
+    """The loop may be blocked on the lock that the thread holds."""
+    holding, blocked = threading.Event(), threading.Event()
+
+    def job():
+        with client.lock(name):
+            holding.set()
+            assert blocked.wait(PATIENCE)
+            with pytest.raises(holdfast.Busy):
+                client.acquire(f"{name}/inner", wait=0.3)
+
+    async def main():
+        running = asyncio.create_task(anyio.to_thread.run_sync(job))
+        assert await asyncio.to_thread(holding.wait, PATIENCE)
+        blocked.set()
+        with client.lock(name, wait=PATIENCE):
+            pass
+        await running
+
+    with other.lock(f"{name}/inner"):
+        asyncio.run(main())
 
 
 def test_a_thread_may_wait_for_a_handle_that_it_acquired(client, server, name):
