@@ -5,8 +5,8 @@ result until it is over. `ExitMethod` makes that a new object each time. It tell
 apart the statements that share a block, and its disappearance reveals a statement
 whose `__exit__` was cut short by an exception before it could release anything.
 
-An exit stack also looks up `__exit__` first, but on the class. It gets a new object
-too, so it ends its own grant wherever it is closed.
+An exit stack also looks up `__exit__` first, so it ends its own grant wherever it is
+closed.
 """
 
 import functools
@@ -15,12 +15,9 @@ from collections.abc import Callable
 from types import FrameType
 from typing import Any, TypeVar, cast
 
-from .scope import calling_frame, is_contextlib
+from .scope import calling_frame
 
 F = TypeVar("F", bound=Callable[..., Any])
-
-# The lookups of exit stacks, which do not say what block they are about to enter.
-_stack_lookups: "dict[int, Statement]" = {}
 
 
 class Statement:
@@ -83,8 +80,6 @@ def take_statement(
     if frame is None:
         return None
     statement = starting.pop(id(frame), None)
-    if statement is None and is_contextlib(frame):
-        statement = _stack_lookups.pop(id(frame), None)
     return statement if statement and statement.precedes(frame) else None
 
 
@@ -96,15 +91,18 @@ class ExitMethod:
         self._leave = leave
 
     def __get__(self, block: Any, owner: object = None) -> Callable[..., Any]:
+        if block is None:
+            return self.__func__
         frame = calling_frame()
-        if block is not None:
-            return Statement(block._starting, frame).bind(getattr(block, self._leave))
-        if is_contextlib(frame):
-            return Statement(_stack_lookups, frame).bind(self._leave_from_stack)
-        return self.__func__
+        while frame and _is_lookup_helper(frame):
+            frame = frame.f_back
+        return Statement(block._starting, frame).bind(getattr(block, self._leave))
 
-    def _leave_from_stack(self, statement: Statement, block: Any, *error: Any) -> Any:
-        return getattr(block, self._leave)(statement, *error)
+
+def _is_lookup_helper(frame: FrameType) -> bool:
+    """Report whether a frame may be looking up a method on behalf of an exit stack."""
+    module = frame.f_globals.get("__name__")
+    return module in ("contextlib", "inspect") and frame.f_code.co_name.startswith("_")
 
 
 def per_statement(leave: str) -> Callable[[F], F]:
