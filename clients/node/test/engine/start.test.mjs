@@ -150,6 +150,15 @@ function testReadOnlyCases() {
       await Promise.all([checkRead(), checkLock()]);
     });
   }
+
+  // The read began again after each refusal, and failed if a waiting call's retries kept getting ahead of it.
+  test("a refused write does not fail the read behind it", async (t) => {
+    const forwarder = await startForwarder(addresses.primary);
+    forwarder.delayMs = 100;
+    const client = engine.client(t, { engine: engine.url({ login: "read-only", address: forwarder.address }) });
+    await Promise.all([client.inspect("read"), assert.rejects(client.acquire("refused"), /default_transaction_read_only/)]);
+    assert.equal(forwarder.queries(/The holder of lock/).length, 1);
+  });
 }
 
 describe("a start", { concurrency: true }, () => {
