@@ -62,18 +62,18 @@ describe("independence of the application", { concurrency: true }, () => {
       await sleep(1100);
       await assert.rejects(secure.inspect("a"), { message: /does not use TLS/ })`));
 
-  // An AsyncLocalStorage turned on the hooks that give each promise an ID, at a cost to the whole process.
-  test("a high rate of callbacks runs without promise hooks", () =>
+  // The hooks that give each promise an ID would slow down the whole process.
+  test("a high rate of callbacks is tracked without promise hooks", () =>
     check(`
       const { executionAsyncId } = await import("node:async_hooks");
       const { TestService } = await import("holdfast-client/testing");
       const fast = new TestService().client({ ttlMs: 120_000 });
       const idOfPromise = () => Promise.resolve().then(executionAsyncId);
-      do {
-        await Promise.all(Array.from({ length: 1000 }, (_, i) => fast.withLock("hooks/" + i, () => {})));
-        await new Promise(setImmediate);
-      } while (await fast.withLock("hooks", async () => (await idOfPromise()) !== (await idOfPromise())));
-      await fast.runOnceFor("job", "monday", () => fast.close({ graceMs: Infinity }))`));
+      await Promise.all(Array.from({ length: 1000 }, (_, i) => fast.withLock("hooks/" + i, () => {})));
+      await fast.withLock("hooks", async () => {
+        assert.equal(await idOfPromise(), await idOfPromise());
+        await fast.close({ graceMs: Infinity });
+      })`));
 
   test("the timers of node:test can be mocked", () =>
     check(`
