@@ -42,7 +42,7 @@ test("both entry points have types in a CommonJS project", async () => {
     import { TestService } from "holdfast-client/testing";
     export const client: Client = new TestService().client();`;
   project.write("typed.ts", source);
-  const tsc = join(packageDir, "node_modules/typescript/bin/tsc");
+  const tsc = join(packageDir, "node_modules/.bin/tsc");
   const options = ["--strict", "--noEmit", "--skipLibCheck", "--module", "commonjs", "--target", "es2022", "--types", "node"];
   assert.equal(await run(process.execPath, [tsc, ...options, "typed.ts"], { cwd: project.dir, timeout: 0 }).catch((error) => error.stdout || error), "");
 });

@@ -72,7 +72,7 @@ test("the examples have correct types, in both module systems", async () => {
   }
   for (const [name, text] of Object.entries(files)) project.write(name, text);
   const options = ["--strict", "--noEmit", "--skipLibCheck", "--module", "node16", "--target", "es2022", "--lib", "es2022"];
-  const tsc = join(packageDir, "node_modules/typescript/bin/tsc");
+  const tsc = join(packageDir, "node_modules/.bin/tsc");
   const errors = await run(process.execPath, [tsc, ...options, ...Object.keys(files)], { cwd: project.dir, timeout: 0 }).catch((error) => error.stdout || error);
   assert.equal(errors, "");
 });

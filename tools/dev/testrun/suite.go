@@ -31,6 +31,7 @@ var suites = map[string]suite{
 			c.args = append(c.args, "-mvn=verify -Dsurefire.failIfNoSpecifiedTests=false -Dtest="+strings.Join(parts, ","))
 		},
 	},
+	// npm test asks for TAP unless it writes to a terminal. The default reporter names no file until all tests have ended.
 	"test-node": {
 		failure:  regexp.MustCompile(`^\s*location: '(?:.*/clients/node/(test/[\w/-]+\.test\.mjs))?`),
 		testFile: regexp.MustCompile(`^clients/node/(test/[\w/-]+\.test\.mjs)$`),

@@ -54,11 +54,9 @@ let lastAuthorities = "";
 export function systemAuthorities(): string {
   const read = (path: string | undefined): string[] => (path && existsSync(path) ? [readFileSync(path, "utf8")] : []);
   const bundle = read(process.env.SSL_CERT_FILE || systemBundles.find((path) => existsSync(path)));
-  // Added in Node.js 22.15; it also reads the stores of macOS and Windows.
-  const { getCACertificates } = tls as { getCACertificates?: (type: string) => string[] };
   const authorities = [
     ...(bundle.length > 0 ? bundle : tls.rootCertificates),
-    ...(getCACertificates?.("system") ?? []),
+    ...tls.getCACertificates("system"), // includes the stores of macOS and Windows
     ...read(process.env.NODE_EXTRA_CA_CERTS),
   ].join("\n");
   if (authorities !== lastAuthorities) lastAuthorities = authorities;

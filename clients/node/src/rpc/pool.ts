@@ -20,11 +20,6 @@ export interface Greeting {
   socket?: Socket;
 }
 
-interface Waiter<Reply> {
-  resolve(reply: Reply): void;
-  reject(reason: unknown): void;
-}
-
 /**
  * The connections to one endpoint, and the limits on new ones (rule C7 of the protocol). A connection is charged
  * to the budget when it fails or is replaced. Those that work cost nothing, because each concurrent call needs one.
@@ -35,7 +30,7 @@ export class Pool<Reply> {
   readonly #ttlMs: number;
   readonly #refillMs: number;
   readonly #greetings = new Set<Greeting>();
-  readonly #waiters = new Set<Waiter<Reply>>();
+  readonly #waiters = new Set<PromiseWithResolvers<Reply>>();
   /** When the budget is full again. */
   #refilledAt = 0;
   #responsiveUntil = 0;
@@ -75,12 +70,12 @@ export class Pool<Reply> {
   /** Returns the next result of a greeting. A slow one goes on without its callers, and leaves its connection to later calls. */
   async greet(timeoutMs: number, cancellation: Cancellation): Promise<Reply> {
     cancellation.throwIfCancelled();
-    let waiter!: Waiter<Reply>;
-    const result = new Promise<Reply>((resolve, reject) => this.#waiters.add((waiter = { resolve, reject })));
+    const waiter = Promise.withResolvers<Reply>();
+    this.#waiters.add(waiter);
     const stopTimeout = startTimeout(timeoutMs, () => waiter.reject(noAnswer(this.name, timeoutMs)));
     try {
       this.#greetWhenDue();
-      return await cancellation.race(result);
+      return await cancellation.race(waiter.promise);
     } finally {
       stopTimeout();
       this.#waiters.delete(waiter);

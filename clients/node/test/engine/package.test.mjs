@@ -100,7 +100,7 @@ function testPage() {
     const files = Array.from(examples.keys(), (name) => `${name}.mts`);
     for (const [name, code] of examples) application.write(`${name}.mts`, code);
     const options = ["--strict", "--noEmit", "--skipLibCheck", "--module", "node16", "--target", "es2022", "--lib", "es2022"];
-    const tsc = join(packageDir, "node_modules/typescript/bin/tsc");
+    const tsc = join(packageDir, "node_modules/.bin/tsc");
     assert.equal(await run(process.execPath, [tsc, ...options, ...files], { cwd: application.dir, timeout: 0 }).catch((error) => error.stdout || error), "");
   });
 

@@ -40,7 +40,7 @@ export function continuedProgram(examples) {
   return [...new Set(continuations.flatMap((code) => code.match(imports) ?? [])), setup, ...blocks, ending].join("");
 }
 
-export const compiled = (code) => transformSync(code, { loader: "ts", target: "node20" }).code;
+export const compiled = (code) => transformSync(code, { loader: "ts", target: "node26" }).code;
 
 /** A user's project, outside the checkout. */
 export class Project {

@@ -35,7 +35,7 @@ export function restrict<T extends object>(original: T, owner: Owner, takesCallb
       result.catch(onFailure);
       return key === "prepare" ? result.then((statement) => guard.wrap(restrict(statement as object, owner))) : result;
     }
-    if (!hasCallback && result instanceof EventEmitter) forwardLoss(broken, result as EventEmitter, guard);
+    if (!hasCallback && result instanceof EventEmitter) forwardLoss(broken, result, guard);
     return result;
   };
   return new Proxy(original, {

@@ -28,8 +28,7 @@ export class Turns {
   /** Waits for the end of earlier operations. */
   async wait(earlier: Promise<unknown> | undefined): Promise<void> {
     if (this.#overlap) return;
-    let wake!: () => void;
-    const woken = new Promise<void>((resolve) => (wake = resolve));
+    const { promise: woken, resolve: wake } = Promise.withResolvers<void>();
     this.#waiters.add(wake);
     await Promise.race([earlier, woken]);
     this.#waiters.delete(wake);
