@@ -15,7 +15,7 @@ import (
 	"honnef.co/go/tools/unused"
 )
 
-// laterThanGo reports whether x/tools has an analyzer that go vet of Go 1.26 lacks.
+// laterThanGo reports whether x/tools has an analyzer that go vet of Go 1.27 lacks.
 func laterThanGo(a *analysis.Analyzer) bool { return a.Name == "scannererr" || a.Name == "sqlrowserr" }
 
 func main() {
