@@ -5,6 +5,7 @@ import contextlib
 import json
 import math
 import pickle
+import types
 
 import pytest
 from engine import VARIANTS
@@ -265,7 +266,21 @@ def test_work_that_releases_itself_as_failed_is_not_done(client, name):
 
 
 def test_async_work_that_handles_its_last_error_has_succeeded(client, name):
-    """The pure-Python task of nest_asyncio resumes work inside an except clause."""
+    """A task that is written in Python resumes work inside an except clause."""
+
+    @types.coroutine
+    def drive(coroutine):
+        try:
+            awaited = coroutine.send(None)
+            while True:
+                try:
+                    yield awaited
+                except OSError as error:
+                    awaited = coroutine.throw(error)
+                else:
+                    awaited = coroutine.send(None)
+        except StopIteration as end:
+            return end.value
 
     async def work(grant):
         loop = asyncio.get_running_loop()
@@ -275,7 +290,7 @@ def test_async_work_that_handles_its_last_error_has_succeeded(client, name):
             await future
 
     async def main():
-        return await asyncio.tasks._PyTask(client.run_once_for_async(name, KEY, work))
+        return await drive(client.run_once_for_async(name, KEY, work))
 
     assert asyncio.run(main())
     assert not client.run_once_for(name, KEY, pytest.fail)
