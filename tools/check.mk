@@ -16,7 +16,7 @@ lint-go:
 	$(GO) mod verify
 
 check-sources:
-	@tools/dev/require 'make check' jq=jq gcc=gcc git=git protoc=protobuf-compiler node=nodejs npm=npm
+	@tools/dev/require 'make check' jq=jq gcc=gcc git=git protoc=protobuf-compiler
 	@tools/dev/require-venv
 	@$(NODE_CLIENT_DEPS)
 	@bad=$$(git ls-files '*.go' | xargs gofmt -l); [ -z "$$bad" ] || { echo "run make fmt; not formatted: $$bad"; exit 1; }

@@ -32,7 +32,6 @@ deps-python: venv
 	@'$(VENV)/python' -m compileall -q clients/python/src
 
 deps-node:
-	@tools/dev/require 'make test-all' node=nodejs npm=npm
 	$(NODE_CLIENT_DEPS)
 	tools/dev/web/install
 	tools/dev/web/install $(ETCD_CLIENTS)

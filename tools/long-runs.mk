@@ -22,7 +22,7 @@ chaos-engine: ## inject CHAOSFAULTS (100) faults into the PostgreSQL engine (13 
 
 .PHONY: soak-postgres
 soak-postgres: venv ## take 100,000 order locks with each client on the PostgreSQL engine; PGSOAKFLAGS has the flags (40 minutes)
-	@tools/dev/require 'make soak-postgres' initdb=postgresql pgbouncer=pgbouncer node=nodejs npm=npm
+	@tools/dev/require 'make soak-postgres' initdb=postgresql pgbouncer=pgbouncer
 	@$(NODE_CLIENT_DEPS)
 	$(GO) run ./bench/soak $(PGSOAKFLAGS)
 
