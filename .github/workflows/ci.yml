@@ -61,7 +61,7 @@ jobs:
           - language: Go
             command: for module in . adaptor/*/ examples/gocron examples/goose; do go run golang.org/x/vuln/cmd/govulncheck@latest -C "$module" ./...; done
           - language: Python
-            command: pipx run pip-audit clients/python
+            command: pipx run --python python3.15 pip-audit clients/python
           - language: TypeScript
             # The build embeds pg and its dependencies, which are development packages to npm.
             command: npm audit --prefix clients/node --include=dev
@@ -75,4 +75,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: stable
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
       - run: ${{ matrix.command }}
