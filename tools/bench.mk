@@ -25,7 +25,7 @@ bench-overload: bench-runner ## measure holders under read floods, and expiry wi
 bench-fleet: bench-programs ## measure changes of leader with 3,300 clients, beside etcd (15 minutes; FLEETFLAGS=-help)
 	@$(if $(findstring python,$(FLEETFLAGS)),tools/dev/require-venv)
 	@$(if $(findstring node,$(FLEETFLAGS)),$(NODE_CLIENT_DEPS) && npm --prefix clients/node run --silent build -- --no-types)
-	@$(if $(findstring java,$(FLEETFLAGS)),tools/dev/require 'make bench-fleet' $(JAVA_NEEDS) && $(MAVEN) -Pbench -Dmaven.test.skip=true --projects bench --also-make package)
+	@$(if $(findstring java,$(FLEETFLAGS)),tools/dev/require-java && $(MAVEN) -Pbench -Dmaven.test.skip=true --projects bench --also-make package)
 	$(GO) build -o bin/fleet-worker ./bench/fleet/goworker
 	$(GO) run ./bench/fleet $(FLEETFLAGS)
 
@@ -59,7 +59,8 @@ bench-gates: ## measure writes with and without each gate (30 seconds)
 
 bench-clients: bench-programs ## compare each client's lock, and a whole fenced job, with its language's usual locks (9 minutes; CLIENTFLAGS=-help)
 	@$(REQUIRE_MYSQL)
-	@tools/dev/require 'make bench-clients' git=git initdb=postgresql redis-server=redis-server /usr/share/java/zookeeper.jar=libzookeeper-java $(JAVA_NEEDS)
+	@tools/dev/require 'make bench-clients' git=git initdb=postgresql redis-server=redis-server /usr/share/java/zookeeper.jar=libzookeeper-java
+	@tools/dev/require-java
 	@tools/dev/require-venv
 	@$(NODE_CLIENT_DEPS) && tools/dev/web/install $(ETCD_CLIENTS) && tools/dev/web/install bench/clients
 	npm --prefix clients/node run --silent build -- --no-types
@@ -73,7 +74,7 @@ bench-busy: ## count what a lock reads on a busy PostgreSQL engine, beside ShedL
 	$(GO) run ./bench/busy $(BUSYFLAGS)
 
 bench-spring: ## compare the Spring starter's CPU time with that of ShedLock's JDBC provider
-	$(INTEGRATION) -count 1 ./clients/java -skip /recent -mvn '-pl boot-app/boot4 -am test -Dtest=StarterBenchmark -Dsurefire.failIfNoSpecifiedTests=false'
+	$(INTEGRATION) -count 1 ./clients/java -mvn '-pl boot-app/boot4 -am test -Dtest=StarterBenchmark -Dsurefire.failIfNoSpecifiedTests=false'
 	@grep '^CPU' clients/java/boot-app/boot4/target/surefire-reports/*StarterBenchmark-output.txt
 
 bench-gap: bench-programs ## measure failover time only: kill the leaders of Holdfast and etcd 20 times each

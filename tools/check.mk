@@ -38,7 +38,7 @@ check-sources:
 	tools/dev/generate --check
 
 lint-java:
-	@tools/dev/require 'make check (Java)' $(JAVA_NEEDS)
+	@tools/dev/require-java
 	$(MAVEN) -Pcheck,bench test-compile
 
 # The runs of mypy that have the same settings share their analysis of the libraries.

@@ -24,7 +24,7 @@ deps-debian:
 		prometheus=prometheus promtool=prometheus systemd-analyze=systemd etcdctl=etcd-client
 
 deps-conda:
-	@tools/dev/require-conda jnativescan=openjdk=25 helm=kubernetes-helm
+	@tools/dev/require-conda helm=kubernetes-helm
 	@$(REQUIRE_MYSQL)
 
 deps-python: venv
@@ -39,5 +39,5 @@ deps-node:
 	clients/ormtest/node/install
 
 deps-java:
-	@tools/dev/require 'the Java client' $(JAVA_NEEDS)
+	@tools/dev/require-java
 	clients/java/build

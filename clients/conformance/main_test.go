@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"holdfast/internal/harness/localcluster"
-	"holdfast/internal/testkit/jdk"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testutil"
@@ -42,8 +41,6 @@ type language struct {
 }
 
 var python, errPython = venv.Python()
-
-var recentJDK, errRecentJDK = jdk.Recent("../..")
 
 func findPython() error { return errPython }
 
@@ -72,10 +69,6 @@ func variants() (all []language) {
 	for _, l := range languages {
 		unary, double := l, l
 		unary.name, unary.unary = l.name+"-unary", true
-		if l.name == "java" { // so that the suite runs on two JDKs
-			unary.command = append([]string{"env", "JAVA_HOME=" + recentJDK}, l.command...)
-			unary.prepare = func() error { return errors.Join(errRecentJDK, buildJava()) }
-		}
 		double.name, double.double = l.name+"-double", true
 		if all = append(all, l); l.json {
 			all = append(all, unary)

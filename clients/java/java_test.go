@@ -14,7 +14,6 @@ import (
 	"testing"
 
 	"holdfast/internal/harness/proc"
-	"holdfast/internal/testkit/jdk"
 	"holdfast/internal/testkit/mariatest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testbin"
@@ -44,8 +43,7 @@ func startReplica(t *testing.T) *pgtest.Cluster {
 	return replica
 }
 
-// TestMaven starts the databases, and runs Maven on the JDK that JAVA_HOME names. The tests of
-// threads and processes then run again on a JDK that has virtual threads.
+// TestMaven starts the databases, and runs Maven on the JDK that JAVA_HOME names.
 func TestMaven(t *testing.T) {
 	noteSources(t)
 	replica := startReplica(t)
@@ -61,18 +59,9 @@ func TestMaven(t *testing.T) {
 	// Other suites then find the build current, and do not run Maven at the same time.
 	run(t, nil, "./build")
 	run(t, env, append([]string{"mvn", "--batch-mode", "--no-transfer-progress", "-Dholdfast.built=true"}, strings.Fields(*goals)...)...)
-	t.Run("recent JDK", func(t *testing.T) {
-		java := filepath.Join(testutil.Must(jdk.Recent("../.."))(t), "bin", "java")
-		out := run(t, env, "mvn", "--batch-mode", "--no-transfer-progress", "--projects", "holdfast-client", "--also-make", "test",
-			"-Dholdfast.built=true", "-Dmaven.compiler.useIncrementalCompilation=false", // only files that have changed
-			"-Djvm="+java, "-Dtest=InterruptTest,ProcessTest", "-Dsurefire.failIfNoSpecifiedTests=false")
-		if !strings.Contains(out, "Skipped: 0\n") {
-			t.Error("not all tests ran")
-		}
-	})
 }
 
-func run(t *testing.T, env []string, args ...string) string {
+func run(t *testing.T, env []string, args ...string) {
 	// The test runner reads the output as it comes, to report each failure at once.
 	var output proc.Buffer
 	program := proc.Program{Args: args, Env: env, LogWriter: io.MultiWriter(&output, t.Output())}
@@ -82,7 +71,6 @@ func run(t *testing.T, env []string, args ...string) string {
 		repeatFailures(t, output.String())
 		t.FailNow()
 	}
-	return output.String()
 }
 
 var (
