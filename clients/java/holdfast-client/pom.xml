@@ -15,8 +15,9 @@
 
   <dependencies>
     <dependency>
-      <groupId>com.fasterxml.jackson.core</groupId>
+      <groupId>tools.jackson.core</groupId>
       <artifactId>jackson-core</artifactId>
+      <version>3.3.1</version>
     </dependency>
     <dependency>
       <groupId>holdfast</groupId>
@@ -60,18 +61,18 @@
               <dependencyReducedPomLocation>${project.basedir}/.reduced-pom.xml</dependencyReducedPomLocation>
               <relocations>
                 <relocation>
-                  <pattern>com.fasterxml.jackson.core</pattern>
+                  <pattern>tools.jackson.core</pattern>
                   <shadedPattern>holdfast.internal.shaded.jackson</shadedPattern>
                 </relocation>
               </relocations>
               <filters>
                 <filter>
-                  <artifact>com.fasterxml.jackson.core:jackson-core</artifact>
+                  <artifact>tools.jackson.core:jackson-core</artifact>
                   <excludes>
                     <exclude>META-INF/LICENSE</exclude>
                     <exclude>META-INF/MANIFEST.MF</exclude>
                     <exclude>META-INF/services/**</exclude>
-                    <exclude>META-INF/versions/**</exclude>
+                    <exclude>module-info.class</exclude>
                   </excludes>
                 </filter>
               </filters>

@@ -21,7 +21,7 @@
     <dependency>
       <groupId>net.javacrumbs.shedlock</groupId>
       <artifactId>shedlock-core</artifactId>
-      <version>6.9.2</version>
+      <version>6.10.0</version>
       <scope>provided</scope>
     </dependency>
     <dependency>

@@ -29,10 +29,11 @@
       <artifactId>postgresql</artifactId>
       <scope>test</scope>
     </dependency>
-    <!-- For compiling the released libraries. -->
+    <!-- The last release uses Jackson 2, and the test runs its classes unshaded. -->
     <dependency>
       <groupId>com.fasterxml.jackson.core</groupId>
       <artifactId>jackson-core</artifactId>
+      <version>2.23.1</version>
       <scope>test</scope>
     </dependency>
   </dependencies>

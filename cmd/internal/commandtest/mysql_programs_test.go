@@ -32,7 +32,7 @@ func (s *mysqlShop) useDriver(driver string) {
 	}
 }
 
-const flywayMigrate = `mvn -q -f flyway flyway:migrate`
+const flywayMigrate = `mvn -q --ignore-transitive-repositories -f flyway flyway:migrate`
 
 func (s *mysqlShop) useFlyway() {
 	s.setenv(fmt.Sprintf("FLYWAY_URL=jdbc:mysql://localhost:%d/%s?sslMode=REQUIRED&rewriteBatchedStatements=true", s.server.Port(), s.database),

@@ -16,7 +16,7 @@ import (
 // nobody, and etcd3gw's watch went silent.
 func TestClientsAcrossAPause(t *testing.T) {
 	classPath := filepath.Join(t.TempDir(), "classpath")
-	check(t, program("mvn", "--batch-mode", "--quiet", "--file", "testdata/jetcd/pom.xml", "dependency:build-classpath", "-Dmdep.outputFile="+classPath).Run())
+	check(t, program("mvn", "--batch-mode", "--quiet", "--ignore-transitive-repositories", "--file", "testdata/jetcd/pom.xml", "dependency:build-classpath", "-Dmdep.outputFile="+classPath).Run())
 	scenarios := map[string]scenario{
 		"jetcd":   scriptScenario("jetcd", "java", "-cp", string(must(os.ReadFile(classPath))(t)), "testdata/jetcd/Waiters.java"),
 		"etcd3gw": scriptScenario("etcd3gw", must(venv.Python())(t), "testdata/client.py", "etcd3gw"),

@@ -42,7 +42,7 @@
     <dependency>
       <groupId>net.javacrumbs.shedlock</groupId>
       <artifactId>shedlock-spring</artifactId>
-      <version>6.9.2</version>
+      <version>6.10.0</version>
     </dependency>
     <dependency>
       <groupId>org.hibernate.orm</groupId>
@@ -73,7 +73,7 @@
     <dependency>
       <groupId>net.javacrumbs.shedlock</groupId>
       <artifactId>shedlock-provider-jdbc-template</artifactId>
-      <version>6.9.2</version>
+      <version>6.10.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>

@@ -9,7 +9,7 @@
       <plugin>
         <groupId>org.flywaydb</groupId>
         <artifactId>flyway-maven-plugin</artifactId>
-        <version>12.11.0</version>
+        <version>13.15.0</version>
         <configuration>
           <locations>
             <location>filesystem:${project.basedir}/migrations</location>
@@ -19,12 +19,12 @@
           <dependency>
             <groupId>org.flywaydb</groupId>
             <artifactId>flyway-mysql</artifactId>
-            <version>12.11.0</version>
+            <version>13.15.0</version>
           </dependency>
           <dependency>
             <groupId>com.mysql</groupId>
             <artifactId>mysql-connector-j</artifactId>
-            <version>9.7.0</version>
+            <version>26.10.0</version>
           </dependency>
         </dependencies>
       </plugin>

@@ -289,7 +289,7 @@ public final class HttpGate implements Gate {
     }
   }
 
-  /** Is created on first use, and shared, because Java 17 cannot close an HTTP client. */
+  /** Is created on first use, and shared, because nobody closes a gate. */
   private static final class DefaultHttp {
     static final HttpClient CLIENT =
         HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();

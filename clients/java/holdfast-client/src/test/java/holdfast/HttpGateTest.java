@@ -35,9 +35,6 @@ class HttpGateTest extends ClientFixture {
     api.createContext(
         "/",
         exchange -> {
-          // Java 17's server closes the connection, unannounced, unless the request was read.
-          // The next request could be sent on that connection, and fail.
-          exchange.getRequestBody().readAllBytes();
           exchange.sendResponseHeaders(200, -1);
           exchange.close();
         });

@@ -16,8 +16,6 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.condition.EnabledForJreRange;
-import org.junit.jupiter.api.condition.JRE;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
 
@@ -61,11 +59,8 @@ class InterruptTest extends ClientFixture {
   }
 
   @Test
-  @EnabledForJreRange(min = JRE.JAVA_21)
   void randomInterruptsOfVirtualThreadsLeaveNothing() throws Exception {
-    Object builder = Thread.class.getMethod("ofVirtual").invoke(null);
-    Object factory = Class.forName("java.lang.Thread$Builder").getMethod("factory").invoke(builder);
-    interruptAtRandom(client, (ThreadFactory) factory);
+    interruptAtRandom(client, Thread.ofVirtual().factory());
   }
 
   private void interruptAtRandom(HoldfastClient target, ThreadFactory factory) throws Exception {

@@ -206,10 +206,7 @@ final class Programs {
     for (int i = 0; i < ForkJoinPool.getCommonPoolParallelism(); i++) {
       ForkJoinPool.commonPool().execute(Programs::block);
     }
-    if (Runtime.version().feature() >= 21) {
-      Runnable pin = () -> ballast = new Pin();
-      Thread.class.getMethod("startVirtualThread", Runnable.class).invoke(null, pin);
-    }
+    Thread.startVirtualThread(() -> ballast = new Pin());
     Renewals.awaitNext(grant); // this one may have begun while the pools were free
     System.out.println("held: " + Renewals.awaitNext(grant));
   }

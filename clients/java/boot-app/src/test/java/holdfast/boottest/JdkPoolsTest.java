@@ -66,7 +66,8 @@ class JdkPoolsTest {
     return Stream.of(
         Executors.newFixedThreadPool(2),
         Executors.newScheduledThreadPool(1),
-        Executors.newWorkStealingPool(2));
+        Executors.newWorkStealingPool(2),
+        Executors.newVirtualThreadPerTaskExecutor());
   }
 
   // The proxy passed the protected newTaskFor on by reflection, which the JDK forbids.

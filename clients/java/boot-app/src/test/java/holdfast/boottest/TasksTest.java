@@ -232,7 +232,7 @@ class TasksTest {
           for (TaskScheduler scheduler :
               node.context.getBeansOfType(TaskScheduler.class).values()) {
             var ran = new CompletableFuture<Boolean>();
-            var unused = scheduler.schedule(() -> ran.complete(true), Instant.now());
+            var _ = scheduler.schedule(() -> ran.complete(true), Instant.now());
             assertTrue(ran.get());
             node.job(
                 () -> {

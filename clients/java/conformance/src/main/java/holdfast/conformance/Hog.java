@@ -1,9 +1,8 @@
 package holdfast.conformance;
 
-import java.lang.reflect.Method;
 import java.util.concurrent.ForkJoinPool;
 
-/** Occupies the common pool, and on newer JDKs the carriers of virtual threads. */
+/** Occupies the common pool and the carriers of virtual threads. */
 final class Hog {
   private static volatile long millis;
 
@@ -14,16 +13,8 @@ final class Hog {
     for (int i = 0; i < ForkJoinPool.getCommonPoolParallelism(); i++) {
       ForkJoinPool.commonPool().execute(Hog::sleep);
     }
-    if (Runtime.version().feature() < 21) {
-      return;
-    }
-    try {
-      Method start = Thread.class.getMethod("startVirtualThread", Runnable.class);
-      for (int i = 0; i < Runtime.getRuntime().availableProcessors(); i++) {
-        start.invoke(null, (Runnable) () -> Pin.touch());
-      }
-    } catch (ReflectiveOperationException e) {
-      throw new LinkageError("this JDK should have virtual threads", e);
+    for (int i = 0; i < Runtime.getRuntime().availableProcessors(); i++) {
+      Thread.startVirtualThread(() -> Pin.touch());
     }
   }
 

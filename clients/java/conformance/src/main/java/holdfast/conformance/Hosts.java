@@ -69,6 +69,7 @@ final class Hosts {
       pool.setDriverClassName("org.mariadb.jdbc.Driver");
       pool.setJdbcUrl(
           "jdbc:mariadb://" + address.getHost() + ":" + address.getPort() + address.getRawPath());
+      pool.addDataSourceProperty("sslMode", "disable"); // the tests' MariaDB has no TLS
       pool.setUsername(login[0]);
       pool.setPassword(login[1]);
     } else {

@@ -18,13 +18,12 @@ public final class Checks {
   private static final int MAX_LABEL_BYTES = 256;
   private static final int MAX_QUOTED_CHARS = 80;
 
-  // The ranges are fillers and variation selectors, which have no general category of their own,
-  // and format characters that are newer than the tables of Java 17.
+  // The ranges are fillers and variation selectors, which have no general category of their own.
   private static final Pattern INVISIBLE =
       Pattern.compile(
-          "[\\p{Cc}\\p{Cf}\\p{Zl}\\p{Zp}\\x{34f}\\x{890}\\x{891}\\x{115f}\\x{1160}\\x{17b4}"
-              + "\\x{17b5}\\x{180b}-\\x{180f}\\x{2065}\\x{3164}\\x{fe00}-\\x{fe0f}\\x{ffa0}"
-              + "\\x{fff0}-\\x{fff8}\\x{13439}-\\x{1343f}\\x{e0000}-\\x{e0fff}]");
+          "[\\p{Cc}\\p{Cf}\\p{Zl}\\p{Zp}\\x{34f}\\x{115f}\\x{1160}\\x{17b4}\\x{17b5}"
+              + "\\x{180b}-\\x{180f}\\x{2065}\\x{3164}\\x{fe00}-\\x{fe0f}\\x{ffa0}"
+              + "\\x{fff0}-\\x{fff8}\\x{e0000}-\\x{e0fff}]");
 
   private Checks() {}
 

@@ -49,7 +49,7 @@ public final class PoolActivity {
     for (Reference<?> gone = COLLECTED.poll(); gone != null; gone = COLLECTED.poll()) {
       ALL.remove((Key) gone);
     }
-    return ALL.computeIfAbsent(new Key(pool), unused -> new PoolActivity());
+    return ALL.computeIfAbsent(new Key(pool), _ -> new PoolActivity());
   }
 
   /** Records that the pool has just given a connection. */

@@ -74,6 +74,7 @@ final class RestrictedConnection implements InvocationHandler {
   }
 
   @Override
+  @SuppressWarnings("ReferenceEquality")
   public @Nullable Object invoke(Object proxy, Method method, Object @Nullable [] nullableArguments)
       throws Throwable {
     Object[] arguments = nullableArguments == null ? new Object[0] : nullableArguments;

@@ -218,6 +218,7 @@ class ArmTest extends GateFixture {
   }
 
   /** Returns a source of this one connection, as frameworks have for the current transaction. */
+  @SuppressWarnings("ReferenceEquality")
   private static DataSource lend(Connection connection) {
     Connection unclosable =
         proxy(

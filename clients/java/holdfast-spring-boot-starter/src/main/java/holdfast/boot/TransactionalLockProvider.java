@@ -84,7 +84,7 @@ final class TransactionalLockProvider implements ExtensibleLockProvider {
     public synchronized Optional<SimpleLock> extend(Duration atMost, Duration atLeast) {
       Optional<SimpleLock> extended = lock.extend(atMost, atLeast);
       lock = extended.orElse(lock);
-      return extended.map(unused -> this);
+      return extended.map(_ -> this);
     }
 
     @Override

@@ -234,6 +234,9 @@ public final class Runner {
       pool.setPassword(credentials[1]);
     }
     pool.setMaximumPoolSize(2);
+    if (driverOf(name).equals("mariadb")) {
+      pool.addDataSourceProperty("sslMode", "disable"); // the tests' MariaDB has no TLS
+    }
     if (name.equals("pooler")) {
       pool.addDataSourceProperty("prepareThreshold", "0");
     }

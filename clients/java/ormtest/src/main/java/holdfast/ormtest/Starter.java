@@ -87,6 +87,7 @@ final class Starter implements Library {
   /**
    * The runner acquires a lock before it knows the database, so the grant names its gate only now.
    */
+  @SuppressWarnings("ReferenceEquality")
   private static void bind(Grant grant, Gate gate) {
     InvocationHandler withGate =
         (proxy, method, arguments) ->

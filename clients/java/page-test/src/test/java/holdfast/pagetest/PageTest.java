@@ -83,7 +83,7 @@ class PageTest {
     Files.writeString(
         project.resolve("pom.xml"),
         template("project.xml").replace("<!-- DEPENDENCIES -->", dependencies));
-    shell(project, "mvn -B -q compile dependency:build-classpath -Dmdep.outputFile=classpath");
+    shell(project, "mvn -B -q -itr compile dependency:build-classpath -Dmdep.outputFile=classpath");
     String libraries = Files.readString(project.resolve("classpath"));
     environment.put("WITH_STARTER", libraries);
     environment.put(

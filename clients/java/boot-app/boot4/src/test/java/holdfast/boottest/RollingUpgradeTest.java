@@ -49,7 +49,7 @@ class RollingUpgradeTest {
   @Test
   @Timeout(value = 10, unit = TimeUnit.MINUTES)
   void eachReleaseExcludesAndFencesTheOther(@TempDir Path tree) throws Exception {
-    String released = compileLastRelease(tree);
+    String released = buildLastRelease(tree);
     String current = System.getProperty("java.class.path");
     String database = LedgerFixture.createDatabase();
     try (TestServer server = TestServer.start()) {
@@ -71,12 +71,19 @@ class RollingUpgradeTest {
   }
 
   /** Returns this class path, with the released modules in place of the current ones. */
-  private static String compileLastRelease(Path tree) throws Exception {
+  private static String buildLastRelease(Path tree) throws Exception {
     Releases.unpackLast(tree);
-    String maven = "mvn -B -q -f clients/java -pl holdfast-spring-boot-starter -am compile";
+    String maven =
+        "mvn -B -q -f clients/java -Dmaven.test.skip -pl holdfast-spring-boot-starter -am package";
     run(tree, Map.of(), List.of(maven.split(" ")));
     List<String> path = new ArrayList<>();
-    MODULES.forEach(module -> path.add(tree + "/clients/java/" + module + "/target/classes"));
+    // Unlike its classes folder, the client's jar includes Jackson.
+    for (String module : MODULES) {
+      Path target = tree.resolve("clients", "java", module, "target");
+      try (var jars = Files.newDirectoryStream(target, module + "-*.jar")) {
+        jars.forEach(jar -> path.add(jar.toString()));
+      }
+    }
     Stream.of(System.getProperty("java.class.path").split(File.pathSeparator))
         .filter(
             entry ->

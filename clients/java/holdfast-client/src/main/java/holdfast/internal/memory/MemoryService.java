@@ -109,7 +109,7 @@ public final class MemoryService implements LocalService {
   }
 
   private MemoryLock lock(String name) {
-    return locks.computeIfAbsent(name, unused -> new MemoryLock(this));
+    return locks.computeIfAbsent(name, _ -> new MemoryLock(this));
   }
 
   private MemorySession session(Json request) throws RpcException {

@@ -72,6 +72,7 @@ public final class Call {
   }
 
   /** Returns whether the carrier should still send the call. */
+  @SuppressWarnings("ReferenceEquality")
   boolean isPendingOn(Carrier sender) {
     return !reply.isSet() && carrier.get() == sender;
   }

@@ -192,6 +192,7 @@ public final class Channel {
   }
 
   /** Hands a call to the current carrier, once, although the carrier may change meanwhile. */
+  @SuppressWarnings("ReferenceEquality")
   private void assign(Call call) {
     while (true) {
       Carrier previous = call.carrier.get();

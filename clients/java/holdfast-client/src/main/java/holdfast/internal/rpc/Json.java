@@ -3,16 +3,17 @@ package holdfast.internal.rpc;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.Objects.requireNonNull;
 
-import com.fasterxml.jackson.core.JsonFactory;
-import com.fasterxml.jackson.core.JsonParser;
-import com.fasterxml.jackson.core.JsonToken;
-import com.fasterxml.jackson.core.io.JsonStringEncoder;
-import java.io.IOException;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import org.jspecify.annotations.Nullable;
+import tools.jackson.core.JacksonException;
+import tools.jackson.core.JsonParser;
+import tools.jackson.core.JsonToken;
+import tools.jackson.core.ObjectReadContext;
+import tools.jackson.core.io.JsonStringEncoder;
+import tools.jackson.core.json.JsonFactory;
 
 /** A JSON object of the API. As in Protocol Buffers, a missing field has its type's zero value. */
 public final class Json {
@@ -34,9 +35,10 @@ public final class Json {
   }
 
   static @Nullable Json parse(byte[] data, int offset, int length) {
-    try (JsonParser parser = FACTORY.createParser(data, offset, length)) {
+    try (JsonParser parser =
+        FACTORY.createParser(ObjectReadContext.empty(), data, offset, length)) {
       return parser.nextToken() == JsonToken.START_OBJECT ? readObject(parser) : null;
-    } catch (IOException e) {
+    } catch (JacksonException e) {
       return null;
     }
   }
@@ -106,9 +108,9 @@ public final class Json {
     return List.of();
   }
 
-  private static Json readObject(JsonParser parser) throws IOException {
+  private static Json readObject(JsonParser parser) {
     Map<String, Object> fields = new HashMap<>(8);
-    while (parser.nextToken() == JsonToken.FIELD_NAME) {
+    while (parser.nextToken() == JsonToken.PROPERTY_NAME) {
       String name = parser.currentName();
       if (parser.nextToken() != JsonToken.VALUE_NULL) {
         fields.put(name, readValue(parser));
@@ -117,12 +119,12 @@ public final class Json {
     return new Json(fields);
   }
 
-  private static Object readValue(JsonParser parser) throws IOException {
+  private static Object readValue(JsonParser parser) {
     if (parser.currentToken() == JsonToken.START_OBJECT) {
       return readObject(parser);
     }
     if (parser.currentToken() != JsonToken.START_ARRAY) {
-      return parser.getText();
+      return parser.getString();
     }
     List<Object> elements = new ArrayList<>();
     while (parser.nextToken() != JsonToken.END_ARRAY) {

@@ -170,7 +170,7 @@ final class Acquisition {
     Position position = new Position(grant.name(), index);
     boolean candidate = wants.get(0).candidate();
     GateRetry retry =
-        retries.computeIfAbsent(position, unused -> new GateRetry(wait, Clock.now(), candidate));
+        retries.computeIfAbsent(position, _ -> new GateRetry(wait, Clock.now(), candidate));
     long silence = retry.longestSilence(holds.get(holds.size() - 1).session.ttl);
     while (true) {
       grant.check();

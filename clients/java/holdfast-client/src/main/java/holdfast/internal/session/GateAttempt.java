@@ -62,6 +62,7 @@ public final class GateAttempt {
    * Returns the attempt, or null if the application has called the gate. Its wrapper may have a
    * fallback, and so must get an error at once.
    */
+  @SuppressWarnings("ReferenceEquality")
   public static @Nullable GateAttempt find(Grant grant, Gate gate) {
     GateAttempt attempt = onThisThread(grant);
     return attempt != null && attempt.gate == gate ? attempt : null;
@@ -131,6 +132,7 @@ public final class GateAttempt {
     return decision;
   }
 
+  @SuppressWarnings("ReferenceEquality")
   private void classifyApplicationsError(HoldfastException error) {
     WrappedFailure failure = wrapped;
     if (failure != null && failure.error() == error) {

@@ -92,7 +92,7 @@ final class GateRetry {
 
   /** Notes the obstacle of an attempt, and returns when to give up. */
   long deadline(Obstacle obstacle, long began) {
-    long first = since.computeIfAbsent(obstacle, unused -> began);
+    long first = since.computeIfAbsent(obstacle, _ -> began);
     long explicit = wait.isExplicit() ? wait.end() : NEVER_RETRY;
     boolean hasTimeout = timeout != Clock.FOREVER;
     return switch (obstacle) {

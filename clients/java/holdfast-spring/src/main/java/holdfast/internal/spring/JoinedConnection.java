@@ -11,7 +11,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicInteger;
-import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Predicate;
 import org.jspecify.annotations.Nullable;
 
@@ -28,8 +27,7 @@ final class JoinedConnection {
   private final Dialect dialect;
   private final Map<Grant, Membership> memberships = new ConcurrentHashMap<>();
 
-  // Keeps a borrower waiting while the connection leaves. A monitor would pin virtual threads.
-  private final ReentrantLock lock = new ReentrantLock();
+  // This object's monitor keeps a borrower waiting while the connection leaves.
   private @Nullable Object borrower;
   private Thread thread = Thread.currentThread();
   private final AtomicInteger idleTicks = new AtomicInteger();
@@ -69,7 +67,9 @@ final class JoinedConnection {
   /** Joins outside a transaction, after leaving the same token in another database. */
   void join(Binding binding, String location) throws SQLException {
     Grant grant = binding.grant();
-    locked(() -> setRunning(true));
+    synchronized (this) {
+      setRunning(true);
+    }
     keepOnly(other -> !other.grant().equals(grant));
     withAutoCommit(
         driver,
@@ -80,13 +80,10 @@ final class JoinedConnection {
   }
 
   /** Records who has borrowed the connection, after any leaving that is under way. */
-  void claim(Object next) {
-    locked(
-        () -> {
-          borrower = next;
-          thread = Thread.currentThread();
-          idleTicks.set(0);
-        });
+  synchronized void claim(Object next) {
+    borrower = next;
+    thread = Thread.currentThread();
+    idleTicks.set(0);
   }
 
   /** Returns whether it has left a token in its pool since a time of the client's clock. */
@@ -101,8 +98,7 @@ final class JoinedConnection {
   }
 
   /** Leaves the other tokens, and returns false if an open transaction prevents that. */
-  boolean keepOnly(Predicate<Binding> wanted) {
-    lock.lock();
+  synchronized boolean keepOnly(Predicate<Binding> wanted) {
     try {
       for (Membership each : List.copyOf(memberships.values())) {
         if (wanted.test(each.binding())) {
@@ -119,8 +115,6 @@ final class JoinedConnection {
       }
     } catch (SQLException e) {
       abort(e); // other work must not get a connection that a successor may end
-    } finally {
-      lock.unlock();
     }
     return true;
   }
@@ -158,19 +152,17 @@ final class JoinedConnection {
   }
 
   /** Ends a borrowing, unless the next one has begun. */
-  void release(Object returning) {
-    locked(
-        () -> {
-          if (borrower != returning) {
-            return;
-          }
-          borrower = null;
-          if (memberships.isEmpty() || isClosed()) {
-            JoinedConnections.remove(driver, this);
-          } else {
-            keepOnlyOrClose(Binding::isFencing);
-          }
-        });
+  @SuppressWarnings("ReferenceEquality")
+  synchronized void release(Object returning) {
+    if (borrower != returning) {
+      return;
+    }
+    borrower = null;
+    if (memberships.isEmpty() || isClosed()) {
+      JoinedConnections.remove(driver, this);
+    } else {
+      keepOnlyOrClose(Binding::isFencing);
+    }
   }
 
   /** Leaves the tokens of ended jobs, unless another thread is using the connection. */
@@ -178,14 +170,13 @@ final class JoinedConnection {
     if (memberships.values().stream().allMatch(each -> each.binding().isFencing())) {
       return; // one job's end must not wait for another job's database
     }
-    locked(
-        () -> {
-          if (borrower == null) {
-            keepOnlyOrClose(Binding::isFencing);
-          } else if (thread.equals(Thread.currentThread())) {
-            keepOnly(Binding::isFencing);
-          }
-        });
+    synchronized (this) {
+      if (borrower == null) {
+        keepOnlyOrClose(Binding::isFencing);
+      } else if (thread.equals(Thread.currentThread())) {
+        keepOnly(Binding::isFencing);
+      }
+    }
   }
 
   /** Keeps a hung job from blocking a successor whose database user may not end this session. */
@@ -196,23 +187,20 @@ final class JoinedConnection {
     // Asking the service takes time, so it happens outside the lock.
     List<Grant> replaced =
         isClosed() ? List.of() : grants().stream().filter(Grants::isReplaced).toList();
-    locked(
-        () -> {
-          int ticks = idleTicks.get();
-          if (memberships.isEmpty() || isClosed()) {
-            // A wrapper may be about to lend it, and that borrower needs the record.
-            if (ticks >= TICKS_UNTIL_FORGOTTEN) {
-              JoinedConnections.remove(driver, this);
-            }
-          } else if (ticks >= TICKS_UNTIL_IDLE
-              && replaced.stream().anyMatch(memberships::containsKey)) {
-            close(new SQLException("the lock has a newer holder"));
-          } else if (ticks == TICKS_UNTIL_IDLE
-              && borrower == null
-              && dialect instanceof MySqlDialect) {
-            leaveIfHarmless(); // MySQL does not show the rights of other users
-          }
-        });
+    synchronized (this) {
+      int ticks = idleTicks.get();
+      if (memberships.isEmpty() || isClosed()) {
+        // A wrapper may be about to lend it, and that borrower needs the record.
+        if (ticks >= TICKS_UNTIL_FORGOTTEN) {
+          JoinedConnections.remove(driver, this);
+        }
+      } else if (ticks >= TICKS_UNTIL_IDLE
+          && replaced.stream().anyMatch(memberships::containsKey)) {
+        close(new SQLException("the lock has a newer holder"));
+      } else if (ticks == TICKS_UNTIL_IDLE && borrower == null && dialect instanceof MySqlDialect) {
+        leaveIfHarmless(); // MySQL does not show the rights of other users
+      }
+    }
   }
 
   boolean isClosed() {
@@ -247,14 +235,5 @@ final class JoinedConnection {
       cause.addSuppressed(e);
     }
     System.getLogger("holdfast").log(DEBUG, "closed a joined connection", cause);
-  }
-
-  private void locked(Runnable action) {
-    lock.lock();
-    try {
-      action.run();
-    } finally {
-      lock.unlock();
-    }
   }
 }

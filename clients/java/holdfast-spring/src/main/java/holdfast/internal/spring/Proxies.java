@@ -28,6 +28,7 @@ public final class Proxies {
   private Proxies() {}
 
   /** Returns a proxy that is equal only to itself. The handler's arguments are never null. */
+  @SuppressWarnings("ReferenceEquality")
   static <T> T of(Class<T> type, T target, InvocationHandler handler) {
     Class<?> actual = target.getClass();
     InvocationHandler withIdentity =
