@@ -123,7 +123,7 @@ func TestDist(t *testing.T) {
 		contains(t, sh(t, dir, `tar -xf holdfast-maven-*.tar.gz --strip-components 2 -C "$1"; cd "$1"; echo *`, files), "holdfast-client holdfast-parent holdfast-shedlock holdfast-spring holdfast-spring-boot-starter")
 		sh(t, files, `for module in holdfast-client holdfast-s*; do ls "$module"/*/*-sources.jar "$module"/*/*-javadoc.jar || exit; done`)
 		classes := sh(t, files, "jar --list --file holdfast-client/*/*[0-9].jar")
-		if contains(t, classes, "holdfast/HoldfastClient.class", "META-INF/LICENSE"); strings.Contains(classes, "\ntools/jackson/") {
+		if contains(t, classes, "holdfast/HoldfastClient.class", "META-INF/LICENSE"); strings.Contains(classes, "tools/jackson/") {
 			t.Error("the client's copy of Jackson is not relocated")
 		}
 	})
