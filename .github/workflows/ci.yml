@@ -38,6 +38,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - uses: stCarolas/setup-maven@v5 # neither Debian nor conda-forge has this version
+        with:
+          maven-version: 3.10.3
       # A change runs the required tier, and each night runs everything.
       - run: .ci/run ${{ github.event_name == 'schedule' && 'full' || 'required' }} ${{ matrix.stage }}
 
