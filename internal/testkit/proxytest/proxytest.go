@@ -131,6 +131,9 @@ func (u *upstream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h["Content-Type"], h["Set-Cookie"] = r.Header["Content-Type"], []string{"a=1", "b=2"}
 	if style == "progress" {
 		_ = control.EnableFullDuplex()
+		if r.Header.Get("Expect") != "" {
+			w.WriteHeader(http.StatusContinue) // a final status would decline the body
+		}
 		fmt.Fprintln(w, "reading")
 		_ = control.Flush()
 	}
