@@ -20,6 +20,9 @@ func syntaxError(data []byte) error {
 		return nil
 	}
 	at := max(int(bad.Offset)-1, 0)
+	for at > 0 && !utf8.RuneStart(data[at]) { // the offset follows the whole character
+		at--
+	}
 	before, cause := data[:at], bad.Error()
 	switch r, _ := utf8.DecodeRune(data[at:]); {
 	case !strings.HasPrefix(cause, "invalid character") || strings.Contains(cause, " in string "):
