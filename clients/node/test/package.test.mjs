@@ -35,15 +35,16 @@ async function assertShipsScript(installed) {
 // page.test.mjs runs the page's examples from the tarball.
 test("the tarball has the install script", () => assertShipsScript(project));
 
-// With "module": "commonjs", TypeScript ignores the package's exports.
+// With the resolution "node10", which TypeScript 6 still has, it ignores the package's exports.
 test("both entry points have types in a CommonJS project", async () => {
   const source = `
     import { Client } from "holdfast-client";
     import { TestService } from "holdfast-client/testing";
     export const client: Client = new TestService().client();`;
   project.write("typed.ts", source);
-  const tsc = join(packageDir, "node_modules/.bin/tsc");
+  const tsc = join(packageDir, "node_modules/.bin/tsc6");
   const options = ["--strict", "--noEmit", "--skipLibCheck", "--module", "commonjs", "--target", "es2022", "--types", "node"];
+  options.push("--moduleResolution", "node10", "--ignoreDeprecations", "6.0");
   assert.equal(await run(process.execPath, [tsc, ...options, "typed.ts"], { cwd: project.dir, timeout: 0 }).catch((error) => error.stdout || error), "");
 });
 

@@ -50,7 +50,7 @@ class PageTest {
       "\"$JAVA_HOME/bin/javac\" -J-XX:TieredStopAtLevel=1 -proc:none -encoding UTF-8";
 
   private static final String COMPILE_WITH_MAVEN =
-      "mvn -B -q -f clients/java -pl holdfast-spring-boot-starter -am compile;"
+      "mvn -B -q -itr -f clients/java -pl holdfast-spring-boot-starter -am compile;"
           + " mkdir released; cp -R clients/java/holdfast-*/target/classes/* released";
 
   private final Map<String, String> environment = new HashMap<>();

@@ -74,7 +74,8 @@ class RollingUpgradeTest {
   private static String buildLastRelease(Path tree) throws Exception {
     Releases.unpackLast(tree);
     String maven =
-        "mvn -B -q -f clients/java -Dmaven.test.skip -pl holdfast-spring-boot-starter -am package";
+        "mvn -B -q -itr -f clients/java -Dmaven.test.skip"
+            + " -pl holdfast-spring-boot-starter -am package";
     run(tree, Map.of(), List.of(maven.split(" ")));
     List<String> path = new ArrayList<>();
     // Unlike its classes folder, the client's jar includes Jackson.
