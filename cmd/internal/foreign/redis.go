@@ -60,6 +60,9 @@ func (r redisServers) clients() (clients []redis.UniversalClient) {
 	case clusterLayout:
 		o := r.options(r.hosts[0]).Cluster()
 		o.Addrs = slices.Clone(r.hosts)
+		if r.dial.secure != nil {
+			o.TLSConfig = new(tls.Config) // selects the nodes' TLS ports; the dialer does the handshake
+		}
 		return append(clients, redis.NewClusterClient(o))
 	}
 	for _, host := range r.hosts {
