@@ -45,12 +45,16 @@ func parseRedis(text string, secure func() *tls.Config) (*System, error) {
 
 // options returns the settings of a client that starts at seed.
 func (r redisServers) options(seed string) *redis.UniversalOptions {
-	return &redis.UniversalOptions{
+	o := &redis.UniversalOptions{
 		Addrs: []string{seed}, Username: r.user, Password: r.password, DB: r.db, Protocol: r.protocol, ContextTimeoutEnabled: true,
 		Dialer: func(ctx context.Context, network, address string) (net.Conn, error) {
 			return r.dial.openFrom(ctx, network, address, seed)
 		},
 	}
+	if r.dial.secure != nil {
+		o.TLSConfig = new(tls.Config) // selects the TLS ports of a cluster's nodes; the dialer does the handshake
+	}
+	return o
 }
 
 func (r redisServers) clients() (clients []redis.UniversalClient) {
@@ -60,9 +64,6 @@ func (r redisServers) clients() (clients []redis.UniversalClient) {
 	case clusterLayout:
 		o := r.options(r.hosts[0]).Cluster()
 		o.Addrs = slices.Clone(r.hosts)
-		if r.dial.secure != nil {
-			o.TLSConfig = new(tls.Config) // selects the nodes' TLS ports; the dialer does the handshake
-		}
 		return append(clients, redis.NewClusterClient(o))
 	}
 	for _, host := range r.hosts {

@@ -55,6 +55,7 @@ func (n *node) loadSlots(ctx context.Context, seed string) error {
 	cluster := redis.NewClusterClient(&redis.ClusterOptions{
 		Addrs:                  []string{seed},
 		NewClient:              func(o *redis.Options) *redis.Client { return n.memberClient(o.Addr) },
+		TLSConfig:              n.given.Options().TLSConfig, // selects the nodes' TLS ports
 		ContextTimeoutEnabled:  true,
 		DisableRoutingPolicies: true,
 	})
