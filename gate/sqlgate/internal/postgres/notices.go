@@ -45,7 +45,12 @@ func WatchNotices(ctx context.Context, conn any) (stop func()) {
 	options.FieldByName("SuppressTimestamps").SetBool(true)
 	trace.Call([]reflect.Value{reflect.ValueOf(watch), options})
 	watch.isWatched = true
-	return untracer.Untrace
+	return func() {
+		// After a timeout, pgx still uses the frontend, to close it.
+		if c, ok := pgConn.(interface{ IsClosed() bool }); !ok || !c.IsClosed() {
+			untracer.Untrace()
+		}
+	}
 }
 
 // queryWithNotices is a [RowQuery] that calls [WatchNotices] for its connection.
