@@ -97,6 +97,7 @@ func post(ctx context.Context, addr, target string, token fence.Token) error {
 	if err := errors.Join(gateErr, err); err != nil {
 		return err
 	}
+	req.Close = true // uvicorn hangs up unannounced after an exception, which would fail the next request
 	resp, err := gate.Do(token, req)
 	if err != nil {
 		return err
