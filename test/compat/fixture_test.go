@@ -77,6 +77,11 @@ const lastFullRecord release = "974a51a5"
 var newFormats = map[release][]string{
 	"005628b4": {"TestFixturePglockJobs"}, // the engine's revision 3
 	"beb20e7f": {"TestFixturePglockJobs"}, // revision 4
+	"7575598a": { // cluster version 11, the engine's revision 5 and the SQL gates' revision 2
+		"TestFixtureServer", "TestFixtureVersion8", "TestFixtureVersion10", "TestFixturePglockJobs",
+		"TestFixturePostgresGates", "TestFixturePostgresGuards", "TestFixtureInstaller",
+		"TestFixtureMariaDB", "TestFixtureMySQLGuards",
+	},
 }
 
 // lacksFixture reports whether t is a fixture test for which the release has recorded no data.
