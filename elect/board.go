@@ -16,8 +16,8 @@ type Board interface {
 	// Value returns an option that publishes a value for the lifetime of a grant. It
 	// rejects values that the engine cannot store.
 	Value(value []byte) (holdfast.AcquireOption, error)
-	// Put updates the value published with the token's grant. It fails if the token is
-	// not current.
+	// Put publishes a value until the token's grant ends. It fails if the token is not
+	// current. A put that has failed must not take effect after a later one.
 	Put(ctx context.Context, lock string, token fence.Token, value []byte) error
 	// Observe calls see with the lock's holder and value, immediately and after each
 	// change. A zero Token means that there is no holder. It survives reconnects without

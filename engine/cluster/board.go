@@ -10,6 +10,7 @@ import (
 	"holdfast/internal/base/sleep"
 	"holdfast/internal/client/locker"
 	"holdfast/internal/driver"
+	"holdfast/internal/wire/holdfastv1"
 )
 
 // A Board reports a lock's holder and published value. It implements elect.Board.
@@ -29,15 +30,25 @@ func (b *Board) Value(value []byte) (holdfast.AcquireOption, error) {
 	return locker.WithTerms(t), nil
 }
 
-// Put updates the value published with the token's grant. If the token is not
-// current, nothing changes and the error matches [holdfast.ErrNotHeld]. A zero token is
-// rejected, because the value would outlive the grant.
+// Put publishes a value until the token's grant ends. If the token is not current, nothing
+// changes and the error matches [holdfast.ErrNotHeld]. A put that has failed may still take
+// effect, but never after a later one.
 func (b *Board) Put(ctx context.Context, lock string, token fence.Token, value []byte) error {
 	if token.IsZero() {
 		return invalid(lock, "put without a token: pass the holder's token")
 	}
-	_, err := b.c.Put(ctx, lock, value, PutOptions{Token: token})
-	return err
+	// Each attempt names the revision that it replaces, so a late copy of it finds another one.
+	// A conflict tells the revision, which a read could not without the right to read.
+	var revision uint64
+	for {
+		req := &holdfastv1.PutRequest{Lock: lock, Value: value, Token: token.String(), Publish: true}
+		req.IfRevision = new(revision)
+		_, err := b.c.put(ctx, req)
+		if driver.KindOf(err) != driver.Conflict || ConflictRevision(err) == revision {
+			return err
+		}
+		revision = ConflictRevision(err)
+	}
 }
 
 // observePause spaces the tries of an observer that gets no answer.

@@ -38,10 +38,14 @@ type DeleteOptions struct {
 // Put and Delete use a session separate from the locker's, so losing a lock's lease
 // does not remove bound values. Closing the client ends both sessions.
 func (c *Client) Put(ctx context.Context, name string, value []byte, o PutOptions) (revision uint64, err error) {
-	if len(value) > driver.MaxValue {
-		return 0, invalid(name, "value of %d bytes: at most %d are allowed", len(value), driver.MaxValue)
-	}
 	req := &holdfastv1.PutRequest{Lock: name, Value: value, IfRevision: o.IfRevision, Bind: o.Bind, Token: tokenText(o.Token)}
+	return c.put(ctx, req)
+}
+
+func (c *Client) put(ctx context.Context, req *holdfastv1.PutRequest) (revision uint64, err error) {
+	if len(req.Value) > driver.MaxValue {
+		return 0, invalid(req.Lock, "value of %d bytes: at most %d are allowed", len(req.Value), driver.MaxValue)
+	}
 	res, err := write(ctx, c, clients.Put, req,
 		func(s *mux.Session, id driver.RequestID) { req.Session, req.Request = s.Ref(), requestID(id) })
 	return res.GetRevision(), err

@@ -144,15 +144,29 @@ type ValueChange struct {
 	Request *core.Request
 }
 
-// Put sets a lock's value. With bind, the value is removed when the session ends.
-func (c *Call) Put(ctx context.Context, v ValueChange, value []byte, bind bool) (core.Revision, error) {
-	if err := cmp.Or(checkValue(value), require(!bind || v.Secret != nil, "bind needs session: the value is removed when that session ends")); err != nil {
+// ValueLifetime has the fields of a put that remove its value later. At most one may be set.
+type ValueLifetime struct {
+	Bind    bool // when the session ends
+	Publish bool // when the token's grant ends
+}
+
+// Put sets a lock's value.
+func (c *Call) Put(ctx context.Context, v ValueChange, value []byte, life ValueLifetime) (core.Revision, error) {
+	err := cmp.Or(
+		checkValue(value),
+		require(!life.Bind || v.Secret != nil, "bind needs session: the value is removed when that session ends"),
+		require(!life.Publish || v.Token != "", "publish needs token: the value is removed when that grant ends"),
+		require(!life.Publish || !life.Bind, "publish and bind exclude each other"),
+	)
+	if err != nil {
 		return 0, err
 	}
+	// During a rolling upgrade, a primary must still be able to update the value of its acquire.
+	publish := life.Publish && c.s.node.Status().Version >= core.RenewalVersion
 	return c.changeValue(ctx, v, func(d core.Delete) core.Command {
 		return core.Put{
 			Session: d.Session, Request: d.Request, Lock: d.Lock, Conditional: d.Conditional, IfRevision: d.IfRevision, Token: d.Token,
-			Value: append([]byte{}, value...), Bind: bind,
+			Value: append([]byte{}, value...), Bind: life.Bind, Publish: publish,
 		}
 	})
 }

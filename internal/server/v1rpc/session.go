@@ -126,7 +126,8 @@ func valueChange(ref *pb.SessionRef, request *pb.RequestID, lock, token string, 
 }
 
 func putValue(ctx context.Context, c *call, m *pb.PutRequest) (*pb.PutResponse, error) {
-	revision, err := c.Put(ctx, valueChange(m.Session, m.Request, m.Lock, m.Token, m.IfRevision), m.Value, m.Bind)
+	lifetime := service.ValueLifetime{Bind: m.Bind, Publish: m.Publish}
+	revision, err := c.Put(ctx, valueChange(m.Session, m.Request, m.Lock, m.Token, m.IfRevision), m.Value, lifetime)
 	return &pb.PutResponse{Revision: uint64(revision)}, err
 }
 

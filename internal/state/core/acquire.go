@@ -29,6 +29,7 @@ func (t *step) acquire(c Acquire) Result {
 	}
 	t.setOccurrence(&a, c)
 	if r := t.usedKey(l, a.occurrence, c.Try); r != nil {
+		t.renewKey(l, a.occurrence)
 		return t.settleRefused(c.Session, c.Request, wanted, r)
 	}
 	next := *l

@@ -177,6 +177,8 @@ func VersionOf(c Command) uint32 {
 		return ConfirmVersion
 	case kindStartEpoch:
 		return StartVersion
+	case kindPublishingPut:
+		return RenewalVersion
 	}
 	return 1
 }

@@ -35,6 +35,7 @@ type archivedRun struct {
 	lock, key                string
 	grant                    uint64
 	started, ended, forgetAt Clock
+	renewed                  Clock
 	startedUnixMilli         int64
 	attempts                 uint32
 	outcome                  RunOutcome
@@ -49,12 +50,13 @@ func (a *archivedRun) run() *Run {
 	}
 	return &Run{
 		Key: a.key, Outcome: a.outcome, Attempts: a.attempts, Grant: a.grant, Started: a.started, Ended: a.ended,
-		StartedUnixMilli: a.startedUnixMilli, Remember: time.Duration(a.forgetAt - a.ended), dismissed: a.dismissed, pausedMillis: a.pausedMillis,
+		StartedUnixMilli: a.startedUnixMilli, dismissed: a.dismissed, pausedMillis: a.pausedMillis,
+		Remember: time.Duration(a.forgetAt - max(a.ended, a.renewed)), renewed: a.renewed,
 	}
 }
 
 func (a *archivedRun) usage() Usage {
-	return Usage{Snapshot: int64(68+len(a.key)) + a.details.storedBytes("")}
+	return Usage{Snapshot: int64(78+len(a.key)) + a.details.storedBytes("")}
 }
 
 // archive holds the archived runs of all locks.
@@ -142,6 +144,7 @@ func (t *step) archiveRun(j *job, r *Run) {
 	a := &archivedRun{
 		lock: j.lock, key: r.Key, grant: r.Grant, started: r.Started, ended: r.Ended, forgetAt: r.ForgetAt(),
 		startedUnixMilli: r.StartedUnixMilli, attempts: r.Attempts, outcome: r.Outcome, dismissed: r.dismissed, pausedMillis: r.pausedMillis,
+		renewed: r.renewed,
 	}
 	if t.version >= SchedulesVersion && r.Failing() && j.archivedFailures < MaxRuns {
 		a.details = r.withPrevious(0)
@@ -209,7 +212,7 @@ func (s *State) checkArchive(j *job, listed map[string]bool) {
 	for a := range s.archive.of(j.lock) {
 		n++
 		must(keyFits(a.key) && a.outcome > RunRunning && a.attempts > 0 && a.grant > 0 && a.grant <= s.LastNumber() &&
-			a.started <= a.ended && a.ended <= a.forgetAt && a.forgetAt > 0, "lock %q: bad archived run of grant %d", j.lock, a.grant)
+			a.started <= a.ended && max(a.ended, a.renewed) <= a.forgetAt && a.forgetAt > 0, "lock %q: bad archived run of grant %d", j.lock, a.grant)
 		must(a.details == nil || a.details.Key == a.key && a.details.Grant == a.grant && a.details.Outcome == a.outcome, "lock %q: wrong details of grant %d", j.lock, a.grant)
 		must(!listed[a.key] && s.archive.find(j, a.key) == a, "invariant 10: lock %q: the key of grant %d has two runs", j.lock, a.grant)
 	}

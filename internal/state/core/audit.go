@@ -119,7 +119,12 @@ func (x *codec) auditCall(c *AuditCall, most int, codes uint8) {
 // stateFormatOf is the format in which a state is written. It follows from the
 // replicated version, so that equal states have equal bytes whatever binary
 // writes them (invariant 8).
-func stateFormatOf(version uint32) uint8 { return uint8(min(max(version, 1), stateFormat)) }
+func stateFormatOf(version uint32) uint8 {
+	if version == LargeArchiveVersion {
+		return ConfirmVersion // that version has changed only rules
+	}
+	return uint8(min(max(version, 1), stateFormat))
+}
 
 // lastEventKind is the highest kind of event in a format.
 func lastEventKind(format uint8) EventKind {

@@ -68,8 +68,9 @@ const (
 	kindConfirmRun
 	kindDeclareJob
 	kindStartEpoch
+	kindPublishingPut
 
-	lastKind = kindStartEpoch
+	lastKind = kindPublishingPut
 )
 
 // kindOf returns the kind of a command; 0 for one that this code does not

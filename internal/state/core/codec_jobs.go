@@ -117,6 +117,9 @@ func (x *codec) run(stored *Run, previous int) *Run {
 		x.flag(&r.rememberGiven, "run's retention is given")
 		x.text(&r.Schedule, MaxLabel, "run's schedule")
 	}
+	if x.format >= RenewalVersion {
+		x.clock(&r.renewed, "run's renewal")
+	}
 	if x.writing {
 		return stored
 	}
@@ -196,6 +199,9 @@ func (x *codec) archivedRun(a archivedRun) archivedRun {
 		x.signed(&a.pausedMillis)
 		x.flag(&a.dismissed, "run is dismissed")
 		a.details = x.optionalRun(a.details, 0)
+	}
+	if x.format >= RenewalVersion {
+		x.clock(&a.renewed, "run's renewal")
 	}
 	return a
 }

@@ -25,12 +25,15 @@ func (x *codec) policyCommand(kind uint64, c *Command) bool {
 			x.open(c)
 			x.owner(&c.Owner)
 		})
-	case kindGuardedPut:
+	case kindGuardedPut, kindPublishingPut:
 		pass(x, c, func(x *codec, c *Put) {
 			x.put(c)
 			x.flag(&c.Guarded, "guarded")
 			x.flag(&c.Operator, "operator")
 			x.owner(&c.Owner)
+			if kind == kindPublishingPut {
+				x.flag(&c.Publish, "publish")
+			}
 		})
 	default:
 		if !x.credentialCommand(kind, c) && !x.jobCommand(kind, c) {
@@ -93,6 +96,9 @@ func policyKind(c Command) uint64 {
 		}
 		return kindOpen
 	case Put:
+		if c.Publish {
+			return kindPublishingPut
+		}
 		if c.Guarded || c.Operator || c.Owner != 0 {
 			return kindGuardedPut
 		}

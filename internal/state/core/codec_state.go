@@ -20,11 +20,12 @@ import (
 // Format 8 adds the exit and cause of each run, each lock's archive, and the totals of runs.
 // Format 9 adds times of day, earlier attempts, dismissals, schedules and failures to start.
 // Format 10 adds the terms of runs and waiters, the rules for failures, and retired jobs.
+// Format 12 adds the renewal of each run. There is no format 11.
 // Everything stands in the order of its tree. What can
 // be derived (indexes, counts) is not in it.
 const (
 	stateMagic  = "HS"
-	stateFormat = 10 // the newest; see stateFormatOf
+	stateFormat = 12 // the newest; see stateFormatOf
 )
 
 // Encode writes the canonical encoding of the state, D8's contents with the

@@ -164,6 +164,9 @@ type Put struct {
 	Bind bool
 	// Token, if not 0, must be the number of the lock's current token (A6).
 	Token uint64
+	// Publish removes the value when the grant with Token ends. It excludes Bind, and
+	// needs [RenewalVersion].
+	Publish bool
 	// Guarded refuses to replace a value that was published with a grant, unless the
 	// caller is its holder or an Operator. These and Owner need [PolicyVersion].
 	Guarded, Operator bool

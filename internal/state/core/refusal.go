@@ -96,6 +96,7 @@ const (
 	ruleConfirmVersion
 	ruleNotRunning
 	ruleArchiveFull
+	rulePublish
 	ruleEnd // one above the last
 )
 
@@ -188,6 +189,7 @@ var rules = [ruleEnd]struct {
 	ruleConfirmVersion: {TooNew, fmt.Sprintf("this kind of run or schedule needs cluster version %d", ConfirmVersion)},
 	ruleNotRunning:     {NotHeld, "the grant has ended or is revoked, or it has no run: do not start the work"},
 
+	rulePublish: {Malformed, "a published value needs a token, and cannot be bound to a session"},
 	ruleArchiveFull: {TooMany, "the cluster has no room to remember another key of this lock: set remember, which defaults to 45 days, " +
 		"to a shorter time, and free old keys with holdfast job clear"},
 }

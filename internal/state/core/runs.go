@@ -61,6 +61,7 @@ type Run struct {
 
 	owner                      uint64 // the identity that is charged for it, or 0
 	pausedMillis               int64  // for how long the log's clock stopped during the run
+	renewed                    Clock  // when a refusal last restarted Remember, or 0
 	dismissed                  bool   // its failure needs no more attention
 	unconfirmed, rememberGiven bool   // see [RunTerms]
 }
@@ -81,7 +82,7 @@ type RunTotals struct{ Succeeded, Failed, Lost, ForgottenEarly uint64 }
 func (s *State) RunTotals() RunTotals { return s.runTotals }
 
 // ForgetAt returns when an ended run is due to be forgotten.
-func (r *Run) ForgetAt() Clock { return later(r.Ended, r.Remember) }
+func (r *Run) ForgetAt() Clock { return later(max(r.Ended, r.renewed), r.Remember) }
 
 // runBytes is what a run counts against the quotas.
 func runBytes(lock, key string) int64 {

@@ -43,6 +43,8 @@ func (t *step) put(c Put) Result {
 	switch {
 	case c.Bind:
 		t.setValue(&next, value, 0, c.Session)
+	case c.Publish && !foreign:
+		t.setValue(&next, value, t.bearer(c.Lock, c.Token, 0).Number, 0)
 	case c.Token != 0 && l.valueGrant != 0 || foreign:
 		// The holder or an operator updates a published value: it still ends with the grant.
 		t.setValue(&next, value, l.valueGrant, 0)
@@ -62,6 +64,8 @@ func checkPut(c Put) rule {
 		return ruleValue
 	case c.Bind && c.Session == 0:
 		return ruleBind
+	case c.Publish && (c.Token == 0 || c.Bind):
+		return rulePublish
 	}
 	return 0
 }
@@ -137,7 +141,14 @@ func (s *State) isCurrent(name string, token uint64) (current bool) {
 // Bearer returns the holder of a lock whose token has the number; with a session,
 // that session's. Of shared holders, who have one token, it is one.
 func (s *State) Bearer(lock string, token uint64, id SessionID) (HolderView, bool) {
-	var found *grant
+	found := s.bearer(lock, token, id)
+	if found == nil {
+		return HolderView{}, false
+	}
+	return s.holderView(found), true
+}
+
+func (s *State) bearer(lock string, token uint64, id SessionID) (found *grant) {
 	look := func(g *grant) bool {
 		if g.Lock == lock && g.Generation == token {
 			found = g
@@ -149,10 +160,7 @@ func (s *State) Bearer(lock string, token uint64, id SessionID) (HolderView, boo
 	} else {
 		s.eachHolder(lock, look)
 	}
-	if found == nil {
-		return HolderView{}, false
-	}
-	return s.holderView(found), true
+	return found
 }
 
 // setValue gives the lock a value that ends with a grant, with a session, or

@@ -576,8 +576,8 @@ type AcquireRequest struct {
 	// GetStatus reports a cluster_version of at least 10 before it opens a session.
 	OnceFor *string `protobuf:"bytes,13,opt,name=once_for,json=onceFor,proto3,oneof" json:"once_for,omitempty"`
 	// With once_for: how long the run is remembered after its end, from 1000 ms to 400
-	// days; 0 is the default, 45 days. A lock remembers 10,064 keys.
-	// A key that has been forgotten runs again.
+	// days; 0 is the default, 45 days. A key with the default is renewed by the
+	// requests that it refuses. A key that has been forgotten runs again.
 	RememberMs uint64 `protobuf:"varint,14,opt,name=remember_ms,json=rememberMs,proto3" json:"remember_ms,omitempty"`
 	// The next three fields need once_for.
 	//
@@ -1341,9 +1341,12 @@ type PutRequest struct {
 	Lock    string                 `protobuf:"bytes,3,opt,name=lock,proto3" json:"lock,omitempty"`
 	Value   []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
 	// If set, the lock's modify revision must be this; "0": no value yet.
-	IfRevision    *uint64 `protobuf:"varint,5,opt,name=if_revision,json=ifRevision,proto3,oneof" json:"if_revision,omitempty"`
-	Bind          bool    `protobuf:"varint,6,opt,name=bind,proto3" json:"bind,omitempty"`  // remove the value when the session ends
-	Token         string  `protobuf:"bytes,7,opt,name=token,proto3" json:"token,omitempty"` // if set, must be the lock's current token
+	IfRevision *uint64 `protobuf:"varint,5,opt,name=if_revision,json=ifRevision,proto3,oneof" json:"if_revision,omitempty"`
+	Bind       bool    `protobuf:"varint,6,opt,name=bind,proto3" json:"bind,omitempty"`  // remove the value when the session ends
+	Token      string  `protobuf:"bytes,7,opt,name=token,proto3" json:"token,omitempty"` // if set, must be the lock's current token
+	// Remove the value when the token's grant ends, like one that was given with the acquire.
+	// It needs token, and excludes bind. Below cluster version 12 it is ignored.
+	Publish       bool `protobuf:"varint,8,opt,name=publish,proto3" json:"publish,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1425,6 +1428,13 @@ func (x *PutRequest) GetToken() string {
 		return x.Token
 	}
 	return ""
+}
+
+func (x *PutRequest) GetPublish() bool {
+	if x != nil {
+		return x.Publish
+	}
+	return false
 }
 
 type PutResponse struct {
@@ -7107,7 +7117,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\n" +
 	"_exit_code\"'\n" +
 	"\x0fReleaseResponse\x12\x14\n" +
-	"\x05ended\x18\x01 \x01(\bR\x05ended\"\xfb\x01\n" +
+	"\x05ended\x18\x01 \x01(\bR\x05ended\"\x95\x02\n" +
 	"\n" +
 	"PutRequest\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\x120\n" +
@@ -7117,7 +7127,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\vif_revision\x18\x05 \x01(\x04H\x00R\n" +
 	"ifRevision\x88\x01\x01\x12\x12\n" +
 	"\x04bind\x18\x06 \x01(\bR\x04bind\x12\x14\n" +
-	"\x05token\x18\a \x01(\tR\x05tokenB\x0e\n" +
+	"\x05token\x18\a \x01(\tR\x05token\x12\x18\n" +
+	"\apublish\x18\b \x01(\bR\apublishB\x0e\n" +
 	"\f_if_revision\")\n" +
 	"\vPutResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"\xd4\x01\n" +
