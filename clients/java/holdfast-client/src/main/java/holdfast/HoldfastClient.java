@@ -181,9 +181,14 @@ public interface HoldfastClient extends AutoCloseable {
   Lock asLock(String name, Gate... gates);
 
   /**
-   * Waits a bounded time for running work, reports the remaining grants as lost, and ends the
-   * session. Primaries and callers of {@link Held#awaitLoss} lose their locks at once. Calls that
-   * are waiting throw {@link InvalidException}. The client's threads end.
+   * Waits a bounded time for running work, and reports the remaining grants as lost. Primaries and
+   * callers of {@link Held#awaitLoss} are told at once. Calls that are waiting throw {@link
+   * InvalidException}.
+   *
+   * <p>Work that goes on keeps others out until it returns, or the process ends. So do an open
+   * {@link LockSet} and a locked {@link #asLock}. A grant from {@link #acquire} or {@link
+   * #tryAcquire} is freed. The client's threads end with the last lock, and never keep the process
+   * alive.
    *
    * <p>Inside the work of {@link #withLock} and its variants it returns at once, and the session
    * ends after that work.
@@ -226,7 +231,10 @@ public interface HoldfastClient extends AutoCloseable {
       return this;
     }
 
-    /** Sets how long {@code close} waits for the release of held locks. The default is 10 s. */
+    /**
+     * Sets how long {@code close} waits for the release of held locks. The default is 10 s. With
+     * zero, it frees even the locks of running work.
+     */
     public Builder closeTimeout(Duration closeTimeout) {
       this.closeTimeout = requireNonNull(closeTimeout, "closeTimeout");
       return this;

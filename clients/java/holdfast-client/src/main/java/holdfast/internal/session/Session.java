@@ -231,7 +231,28 @@ final class Session {
 
   /** Returns whether the work under some hold may still be running. */
   boolean hasRunningWork() {
-    return lease.holds().stream().anyMatch(hold -> !hold.finished && !hold.release.isStarted());
+    return lease.holds().stream().anyMatch(Hold::isInUse);
+  }
+
+  /** Returns whether the lease must outlast the client's closing, because work has not returned. */
+  boolean awaitsWork() {
+    return !lease.ended.isSet()
+        && lease.holds().stream().anyMatch(hold -> hold.endsWithWork && hold.isInUse());
+  }
+
+  /** Frees the holds that no work will release, no sooner than the end of the session would. */
+  void releaseHandles() {
+    for (Hold hold : lease.holds()) {
+      if (hold.endsWithWork || !hold.isInUse()) {
+        continue;
+      }
+      if (ttl > settings.ttl() || hold.want.hasLockDelay()) {
+        long lockDelay = Clock.nanos(hold.want.options().getLockDelay());
+        workers.runLater(ttl + lockDelay, () -> hold.release.start(true));
+      } else {
+        hold.release.start(true);
+      }
+    }
   }
 
   /** Sends the releases that were to be delayed, so that their runs do not count as lost. */
@@ -401,7 +422,8 @@ final class Session {
   private void reportDropped() {
     for (Reference<?> next = dropped.poll(); next != null; next = dropped.poll()) {
       Hold hold = ((HandleReference) next).hold;
-      if (!hold.finished && !hold.release.isStarted()) {
+      if (hold.isInUse()) {
+        hold.endsWithWork = false;
         workers.warn(
             "the grant of lock \""
                 + hold.want.name()
@@ -416,6 +438,7 @@ final class Session {
       Thread owner = hold.owner;
       if (owner != null && !owner.isAlive() && !hold.finished) {
         hold.owner = null;
+        hold.endsWithWork = false;
         workers.warn(
             "thread "
                 + Checks.quote(owner.getName())

@@ -23,7 +23,6 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentSkipListMap;
 import java.util.function.BooleanSupplier;
-import java.util.function.Predicate;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -38,10 +37,6 @@ public final class Sessions {
   private static final long MAX_TTL = Clock.nanos(Duration.ofDays(1));
   private static final int REFUND_VERSION = 4;
   private static final long MAX_LINGER = 30 * Clock.SECOND;
-  private static final long POLL = 2 * Clock.MILLISECOND;
-  // How long work that has outlasted the grace keeps its locks after it was told.
-  private static final long STOP_TIME = Clock.SECOND;
-  private static final long THREAD_PATIENCE = 2 * Clock.SECOND;
   private static final Call.Reply NO_MEMORY =
       new Call.Reply(Json.EMPTY, RpcException.unavailable("the process is out of memory", null));
 
@@ -135,21 +130,17 @@ public final class Sessions {
         .message();
   }
 
-  /** Lets running work finish, ends the session and stops all threads. */
+  /** Lets running work finish. The sessions and all threads end when it has. */
   public void close() {
     boolean first = closing.set(true);
     if (settings.closeTimeout() > 0 && isCalledByWork()) {
       if (first) {
-        // Not one of the workers, because closing waits for those.
-        Thread closer = new Thread(this::drain, "holdfast-close");
-        closer.setDaemon(true);
-        closer.start();
+        Shutdown.inBackground(this::drain);
       }
     } else if (first) {
       drain();
     } else {
-      closed.awaitUninterruptibly(
-          settings.closeTimeout() + settings.ttl() + 2 * settings.patience() + THREAD_PATIENCE);
+      closed.awaitUninterruptibly(Shutdown.longestWait(settings));
     }
   }
 
@@ -160,21 +151,7 @@ public final class Sessions {
 
   private void drain() {
     try {
-      List<Session> sessions = List.copyOf(unfinished);
-      sessions.forEach(Session::beginClose);
-      awaitAll(sessions, session -> !session.hasRunningWork(), settings.closeTimeout());
-      sessions.forEach(session -> session.lease.loseAll(Loss.CLOSED));
-      long stopTime = Math.min(settings.closeTimeout(), STOP_TIME);
-      awaitAll(sessions, session -> !session.hasRunningWork(), stopTime);
-      sessions.forEach(Session::releaseFinished);
-      // Ending a session before its releases would turn a successful run into a lost one.
-      awaitAll(sessions, Session::isSettled, settings.patience());
-      awaitAll(sessions, session -> !session.owesOutcome(), settings.ttl());
-      sessions.forEach(session -> session.lease.end(Loss.CLOSED));
-      awaitAll(sessions, session -> session.finished.isSet(), settings.patience());
-      sessions.forEach(Session::abort);
-      rpc.close();
-      workers.close(THREAD_PATIENCE);
+      new Shutdown(this, List.copyOf(unfinished)).run();
     } finally {
       closed.set(true);
     }
@@ -309,12 +286,5 @@ public final class Sessions {
 
   private boolean hasNoSession() {
     return current.values().stream().allMatch(session -> session.lease.remaining() == 0);
-  }
-
-  private void awaitAll(List<Session> sessions, Predicate<Session> condition, long timeout) {
-    long deadline = Clock.now() + timeout;
-    while (!sessions.stream().allMatch(condition) && Clock.now() < deadline) {
-      closed.awaitUninterruptibly(POLL);
-    }
   }
 }
