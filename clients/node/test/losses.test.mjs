@@ -73,11 +73,11 @@ describe("close", { concurrency: true }, () => {
     await client.withLock("plain", () => client.inspect("plain").then(() => client.close({ graceMs: Infinity })));
   });
 
-  serverTest("a callback that does not end keeps its lock-delay, and the other locks are freed", async (t) => {
+  serverTest("under a grace of 0, a running callback keeps its lock-delay, and the other locks are freed", async (t) => {
     const client = server.client(t, { ttlMs: 8000 });
     await new Promise((resolve) => client.withLock("stuck", { lockDelayMs: 3_600_000 }, () => new Promise(() => resolve())));
     const other = await client.acquire("beside");
-    await client.close({ graceMs: 10 });
+    await client.close({ graceMs: 0 });
     await assert.rejects(other.release(), { reason: "closed" });
     await server.untilFree("beside", "stuck");
     assert.equal((await server.lock("stuck")).closedCause, "lock-delay");

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import { serverTest, startBackend } from "./support/backend.mjs";
-import { runScript } from "./support/processes.mjs";
+import { inFullTier, runScript } from "./support/processes.mjs";
 import { Server, binary } from "./support/server.mjs";
 
 const server = await startBackend();
@@ -73,6 +73,17 @@ function testBlockedLoop() {
 
 describe("renewal", { concurrency: true }, () => {
   testBlockedLoop();
+
+  // Renewal used to stop after a minute, so a long execSync gave two holders.
+  if (inFullTier) {
+    test("by default, a loop that is blocked for over a minute keeps its lock", () =>
+      check(`
+        await new Client(options).withLock("long", (grant) => {
+          block(65_000 + options.ttlMs);
+          grant.check();
+          assert.match(cli("lock", "get", "long"), new RegExp("pid " + process.pid));
+        })`));
+  }
 
   test("a worker that dies is replaced", () =>
     check(`

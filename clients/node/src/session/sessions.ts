@@ -18,6 +18,8 @@ const endAtExit = new Set<Session>();
 function onBeforeExit(): void {
   for (const session of endAtExit) {
     forgetAtExit(session);
+    // Work that has ignored close() could go on while the session is being ended, so its locks must expire.
+    if (session.draining && session.hasRunningCallback) continue;
     session.remainingMs(); // A lease that has run out is a loss, and is logged. The end of the program is none.
     for (const holding of session.holdings) holding.reported = true;
     void session.close(exitWaitMs);
@@ -109,6 +111,15 @@ export class Sessions {
     for (const holding of this.#current?.holdings ?? []) {
       if (holding.lost) holding.notify();
     }
+  }
+
+  get hasRunningCallback(): boolean {
+    return this.#current?.hasRunningCallback ?? false;
+  }
+
+  /** Frees the grants from `acquire`, and leaves the session open for the callbacks. */
+  async releaseHandles(): Promise<void> {
+    await this.#current?.releaseHandles(this.settings.timing.releaseWaitMs);
   }
 
   async close(): Promise<void> {

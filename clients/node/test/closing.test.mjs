@@ -1,0 +1,89 @@
+// close() used to free a lock after the grace, so that the successor started beside the running callback.
+import assert from "node:assert/strict";
+import { after, describe, test } from "node:test";
+import { Schedule } from "holdfast-client";
+import { startBackend } from "./support/backend.mjs";
+import { runScript } from "./support/processes.mjs";
+
+const server = await startBackend();
+after(() => server.stop());
+
+const calls = {
+  callback: (client, lock, work) => client.withLock(lock, work),
+  key: (client, lock, work) => client.runOnceFor(lock, "monday", work),
+  schedule: (client, lock, work) => client.runOnceFor(lock, new Schedule("@yearly", "UTC"), work),
+  set: (client, lock, work) => client.withLocks([lock, `${lock}/other`], work),
+  election: (client, lock, work) => client.lead(lock, work),
+};
+
+/** Starts work that goes on until `finish` is called. */
+async function startWork(call, client, lock) {
+  const [started, finished] = [Promise.withResolvers(), Promise.withResolvers()];
+  const work = (held) => {
+    started.resolve(held);
+    return finished.promise;
+  };
+  const ending = call(client, lock, work).catch((error) => error.reason);
+  return { held: await started.promise, finish: finished.resolve, ending };
+}
+
+function assertHeld(t, lock) {
+  return assert.rejects(server.client(t).acquire(lock, { waitMs: 0 }), { code: "busy" });
+}
+
+describe("work that ignores close", { concurrency: true }, () => {
+  for (const [kind, call] of Object.entries(calls)) {
+    test(`is told, and keeps its lock until it returns: ${kind}`, async (t) => {
+      const client = server.client(t, { ttlMs: kind === "schedule" ? undefined : 120_000 });
+      const { held, finish, ending } = await startWork(call, client, kind);
+      const handle = await client.acquire(`${kind}/handle`);
+      await client.close({ graceMs: 10 });
+      assert.equal(held.signal.reason.reason, "closed");
+      await server.untilFree(`${kind}/handle`);
+      await assert.rejects(handle.release(), { reason: "closed" });
+      await assertHeld(t, kind);
+      finish();
+      assert.equal(await ending, kind === "election" ? undefined : "closed");
+      await server.untilFree(kind);
+    });
+
+    test(`does not keep the process alive: ${kind}`, async (t) => {
+      const output = await runScript(`
+        const { Schedule } = holdfast;
+        const client = new Client(${JSON.stringify({ ...server.options, ttlMs: 3_600_000 })});
+        await new Promise((started) => (${call})(client, "exit/${kind}", () => new Promise(() => started())));
+        await client.close({ graceMs: 10 });
+        console.log("closed");`);
+      assert.equal(output, "closed\n");
+      await assertHeld(t, `exit/${kind}`);
+    });
+  }
+
+  test("is renewed for longer than a TTL", async (t) => {
+    const client = server.client(t, { ttlMs: 10_000 });
+    const { finish } = await startWork(calls.callback, client, "renewed");
+    await client.close({ graceMs: 10 });
+    await assert.rejects(server.client(t).acquire("renewed", { waitMs: 12_000 }), { code: "busy" });
+    finish();
+    await server.untilFree("renewed");
+  });
+
+  test("does not hold back the lock of work that returns", async (t) => {
+    const client = server.client(t);
+    await startWork(calls.callback, client, "slow");
+    const { finish } = await startWork(calls.callback, client, "quick");
+    await client.close({ graceMs: 10 });
+    finish();
+    await server.untilFree("quick");
+    await assertHeld(t, "slow");
+  });
+
+  for (const graces of [[0], [10, 0]]) {
+    test(`loses its lock under a grace of ${graces.join(" and then ")}`, async (t) => {
+      const client = server.client(t, { ttlMs: 3_600_000 });
+      await startWork(calls.callback, client, `grace/${graces}`);
+      for (const graceMs of graces) await client.close({ graceMs });
+      await server.untilFree(`grace/${graces}`);
+    });
+  }
+});
