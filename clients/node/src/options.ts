@@ -32,7 +32,7 @@ export interface LockOptions extends WaitOptions, HoldOptions {
   oncePerMs?: number | undefined;
   /** Grants the lock once for this key, such as a date. A key that has run is refused with `ClosedError`. */
   onceFor?: string | undefined;
-  /** With `onceFor`, how long the service remembers the key after its run, from 1 s to 400 days. Default: 45 days. */
+  /** With `onceFor`, how long the service remembers the key after its run, from 1 s to 400 days. Default: 45 days, which later requests for the key renew. */
   rememberMs?: number | undefined;
   /** With `oncePerMs` or `onceFor`, lets the work run again if it failed. */
   retryFailed?: boolean | undefined;

@@ -56,6 +56,34 @@ test("waits, periods, keys, delays and maximum holds follow fake timers, and lea
   await held.release();
 });
 
+// A yearly key that was asked for daily used to run again every 45 days.
+test("a refused request renews its key, only with the default remember", async (t) => {
+  t.mock.timers.enable({ apis: ["Date"] });
+  const dayMs = 86_400_000;
+  const daily = Array.from({ length: 100 }, (_, day) => day + 1);
+  for (const [first, later, askedOn, ranOn] of [
+    [undefined, undefined, daily, []],
+    [45 * dayMs, undefined, daily, []],
+    [undefined, undefined, [22.5, 67], []],
+    [undefined, undefined, [22, 45], [45]],
+    [undefined, undefined, [30, 31, 75], [75]],
+    [44 * dayMs, undefined, [30, 44], [44]],
+    [undefined, 46 * dayMs, [30, 45], [45]],
+  ]) {
+    const client = new TestService().client({ ttlMs: 86_400_000 });
+    const ask = async (rememberMs) => client.runOnceFor("report", "2027", { rememberMs }, () => {});
+    const start = Date.now();
+    assert.equal(await ask(first), true);
+    const ran = [];
+    for (const day of askedOn) {
+      t.mock.timers.setTime(start + day * dayMs);
+      if (await ask(later)) ran.push(day);
+    }
+    assert.deepEqual(ran, ranOn, `remember ${first} and ${later}, asked on ${askedOn}`);
+    await client.close();
+  }
+});
+
 // Each look at the lease listed the contended locks among all that the session held.
 test("a look at the lease reads none of the session's locks", async () => {
   const { MemoryService } = await importSource("testing/memory-service.ts");

@@ -48,6 +48,8 @@ interface Hold {
 interface Run {
   readonly message: RunMessage;
   readonly until: number;
+  /** How long it is remembered, once it has ended. */
+  readonly rememberMs?: number;
   /** While it is running, the attempt that a refund brings back. */
   readonly earlier?: Run | undefined;
 }
@@ -83,7 +85,7 @@ export class MemoryLock {
     if (this.holds.size + this.#queue.size === 0) this.#limit = claim.terms.limit ?? 1;
     const free = this.#queue.size === 0 && this.#hasRoom(claim);
     const refusal = this.#refusal(claim) ?? (free || claim.waits ? undefined : this.#busy(claim));
-    if (refusal) claim.refused(refusal);
+    if (refusal) this.#refuse(claim, refusal);
     else if (free) this.#grant(claim);
     else this.#queue.add(claim);
     return !refusal && !free;
@@ -147,6 +149,17 @@ export class MemoryLock {
     return undefined;
   }
 
+  /** A key that is still asked for is not forgotten. A `rememberMs` other than the default is a window, and stays one. */
+  #refuse(claim: Claim, refusal: CallError): void {
+    const { onceFor, rememberMs = defaultRememberMs } = claim.terms;
+    const run = refusal.info.run && this.#lastRun(onceFor);
+    const isRenewable = run?.rememberMs === defaultRememberMs && rememberMs === defaultRememberMs;
+    if (isRenewable && run.until - Date.now() <= defaultRememberMs / 2) {
+      this.#runs.set(onceFor!, { ...run, until: Date.now() + defaultRememberMs });
+    }
+    claim.refused(refusal);
+  }
+
   #busy({ owner }: Claim): CallError {
     const owners = Array.from(this.holds.keys(), (claim) => claim.owner);
     const { label, host } = owners.includes(owner) ? owner : (owners[0] ?? owner);
@@ -205,9 +218,14 @@ export class MemoryLock {
 
   #endRun(key: string, ending: Ending, rememberMs: number): void {
     const { message, earlier } = this.#runs.get(key)!;
-    if (ending !== "unused") this.#runs.set(key, { message: { ...message, outcome: ending === "ended" ? "lost" : ending }, until: Date.now() + rememberMs });
-    else if (earlier) this.#runs.set(key, earlier);
-    else this.#runs.delete(key);
+    if (ending !== "unused") {
+      const outcome = ending === "ended" ? "lost" : ending;
+      this.#runs.set(key, { message: { ...message, outcome }, until: Date.now() + rememberMs, rememberMs });
+    } else if (earlier) {
+      this.#runs.set(key, earlier);
+    } else {
+      this.#runs.delete(key);
+    }
   }
 
   #close(cause: "period" | "delay", durationMs: number): void {
@@ -228,7 +246,7 @@ export class MemoryLock {
   #refuseRuledOut(): void {
     for (const claim of this.#queue.toArray()) {
       const refusal = this.#refusal(claim);
-      if (refusal && this.#queue.delete(claim)) claim.refused(refusal);
+      if (refusal && this.#queue.delete(claim)) this.#refuse(claim, refusal);
     }
   }
 
