@@ -180,7 +180,7 @@ export class Call {
     return step;
   }
 
-  /** Releases the locks for the pause. It throws if the key or period may stay used, because the next request would take that for a skip. */
+  /** Releases the locks for the pause. It throws if the period may stay used, because the next request would take that for a skip. */
   async #giveBack(holdings: readonly Holding[], interruption: Interruption): Promise<Interruption> {
     const first = holdings[0]!;
     if (first.needsRefund && !(await processHold.during(this.#stopped.race(first.refund())))) throw interruption.error;

@@ -1,6 +1,7 @@
 import { InvalidError } from "./errors.js";
 import { HeldLock, type ReleaseOptions, noteSignalUse, releaseAll, signalOf } from "./grant.js";
 import type { Holding } from "./session/holding.js";
+import { quote } from "./validate.js";
 
 /** Several locks that are held and released together. It iterates in the order of acquisition. */
 export class LockSet implements Iterable<HeldLock>, AsyncDisposable {
@@ -20,7 +21,7 @@ export class LockSet implements Iterable<HeldLock>, AsyncDisposable {
    */
   get(name: string): HeldLock {
     const member = this.#members.get(name);
-    if (!member) throw new InvalidError(`lock ${JSON.stringify(name)} is not in the set`, { lock: name });
+    if (!member) throw new InvalidError(`lock ${quote(name)} is not in the set`, { lock: name });
     return member;
   }
 

@@ -2,7 +2,7 @@ import { isUint8Array } from "node:util/types";
 import { HeldByYouError, InvalidError, type Run } from "./errors.js";
 import type { Gate } from "./gates/gate.js";
 import type { LockTerms } from "./rpc/messages.js";
-import { checkCount, checkDuration, checkFlag, checkKeys, checkLockName, invalid } from "./validate.js";
+import { checkCount, checkDuration, checkFlag, checkKeys, checkLockName, checkSize, invalid } from "./validate.js";
 
 interface WaitOptions {
   /** How long to wait in the queue before failing as busy; 0 tries once. Default: no limit. */
@@ -32,7 +32,10 @@ export interface LockOptions extends WaitOptions, HoldOptions {
   oncePerMs?: number | undefined;
   /** Grants the lock once for this key, such as a date. A key that has run is refused with `ClosedError`. */
   onceFor?: string | undefined;
-  /** With `onceFor`, how long the service remembers the key after its run, from 1 s to 400 days. Default: 45 days, which later requests for the key renew. */
+  /**
+   * With `onceFor`, how long the service remembers the key after its run, from 1 s to 400 days.
+   * Default: 45 days, which later requests for the key renew.
+   */
   rememberMs?: number | undefined;
   /** With `oncePerMs` or `onceFor`, lets the work run again if it failed. */
   retryFailed?: boolean | undefined;
@@ -129,6 +132,7 @@ export function planLead(name: string, options: LeadOptions): Plan {
 export function planOnceFor(name: string, key: string, options: RunOnceForOptions): OncePlan {
   checkKeys("options", options, ["waitMs", "signal", "arm", "value", "lockDelayMs", "maxHoldMs", "rememberMs", "retryFailed", "skipRunning"]);
   if (typeof key !== "string") throw invalid("the key", key, "a string or a Schedule");
+  checkSize("the key", key, maxKeyBytes);
   refuseOwnCommand(name, key);
   const { skipRunning, ...lockOptions } = options;
   const result = planLock(name, { ...lockOptions, onceFor: key });
@@ -208,7 +212,8 @@ function parseWant(name: string, options: LockOptions): Want {
 
 function parseKey(key: unknown): string | undefined {
   if (key === undefined) return undefined;
-  if (typeof key !== "string" || key === "" || Buffer.byteLength(key) > maxKeyBytes) throw invalid("onceFor", key, `a string of 1 to ${maxKeyBytes} bytes`);
+  if (typeof key !== "string" || key === "") throw invalid("onceFor", key, `a string of 1 to ${maxKeyBytes} bytes`);
+  checkSize("onceFor", key, maxKeyBytes);
   try {
     return checkLockName(key);
   } catch (error) {

@@ -8,6 +8,7 @@ import { Client } from "holdfast-client";
 import { createCertificate } from "./support/certificates.mjs";
 import { blockUntil, run, runScript, temporaryDirectory, until } from "./support/processes.mjs";
 import { Server } from "./support/server.mjs";
+import { importSource } from "./support/shared-cases.mjs";
 
 const dir = temporaryDirectory();
 function write(name, content) {
@@ -47,6 +48,17 @@ test("token files may have any encoding, line ending, name or comment", async (t
   }
   assert.throws(() => new Client({ authTokenFile: write("two.token", "a\nb\n") }), { message: /two.token: .*several tokens/ });
   assert.throws(() => new Client({ authTokenFile: write("none.token", "\n") }), { message: /no token/ });
+});
+
+// docker --env-file keeps quotes, and a token with them never matched.
+test("the quotes around a token are removed", async () => {
+  const { resolveNetworkSettings } = await importSource("config/settings.ts");
+  const tokenOf = (options) => resolveNetworkSettings(options).credentials.credentials.token;
+  for (const content of [`"${oldToken}"\n`, `'app:${oldToken}'`, `app: "${oldToken}"`, `"app":"${oldToken}"`]) {
+    assert.equal(tokenOf({ authTokenFile: write("quoted.token", content) }), oldToken);
+  }
+  assert.equal(tokenOf({ authToken: `"${oldToken}"` }), oldToken);
+  assert.equal(tokenOf({ authToken: 'a"b"' }), 'a"b"');
 });
 
 test("a token may come from a pipe, which is read only once", async () => {

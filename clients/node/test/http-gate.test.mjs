@@ -20,6 +20,14 @@ after(() => server.stop());
 const post = { method: "POST" };
 const echo = (request, response) => response.end(`${request.url} ${request.headers.authorization}`);
 
+test("the quotes of an env file are removed from the URL and a token's text", async (t) => {
+  const { url } = await startHttpGate(t, "quoted", echo);
+  const gate = new HttpGate(`"${url}"`);
+  await server.client(t).withLock("quoted", { arm: [gate] }, async ({ token }) => {
+    assert.equal((await gate.fetch(`"${token}"`, "/", post)).status, 200);
+  });
+});
+
 test("the gate passes the holder's requests and refuses its predecessor's", async (t) => {
   const lock = "grün & a+b";
   const { url } = await startHttpGate(t, lock, echo);

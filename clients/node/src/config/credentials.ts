@@ -3,7 +3,7 @@ import { statSync } from "node:fs";
 import { monotonicMs } from "../clock.js";
 import { InvalidError, messageOf } from "../errors.js";
 import { parseCertificates, parseKey } from "./pem.js";
-import { decodeText, readBytes, trim } from "./text.js";
+import { clean, decodeText, readBytes, trim } from "./text.js";
 
 /** What a client presents and trusts. TLS is on if `ca` is set. */
 export interface Credentials {
@@ -52,7 +52,8 @@ function parseTokenFile(data: Buffer): string {
     .filter((text) => text !== "" && !text.startsWith("#"));
   if (line === undefined) throw new Error("the file contains no token: want a line TOKEN or NAME:TOKEN");
   if (others.length > 0) throw new Error("the file contains several tokens: want a file with only your own");
-  return checkToken(trim(line.slice(line.indexOf(":") + 1)));
+  const entry = clean(line); // Quotes may enclose the line, or only its token.
+  return checkToken(clean(entry.slice(entry.indexOf(":") + 1)));
 }
 
 /** Reads the files for the first time. Pipes are not followed, because they can be read only once. */

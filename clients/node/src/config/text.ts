@@ -8,7 +8,8 @@ const quotes = ['""', "''", "“”", "‘’"];
 
 /** Removes white space and invisible characters from both ends. */
 export function trim(text: string): string {
-  return text.replace(/^[\s\p{Cf}]+|[\s\p{Cf}]+$/gu, "");
+  // Without the lookbehind, a long run of spaces inside the text would take quadratic time.
+  return text.replace(/^[\s\p{Cf}]+|(?<![\s\p{Cf}])[\s\p{Cf}]+$/gu, "");
 }
 
 /** Like {@link trim}, and also removes the enclosing quotes that env files leave. */

@@ -91,7 +91,7 @@ export class Connection {
       database,
       options,
       application_name: applicationName,
-      password: () => address.password || this.#storedPassword({ ...host, user, database }),
+      password: () => address.password || this.#storedPassword(address, host),
       ssl: tls ? tlsOptions(tls, host) : false,
       sslnegotiation: tls?.isDirect ? ("direct" as const) : ("postgres" as const),
       enableChannelBinding: requiresChannelBinding,
@@ -121,13 +121,14 @@ export class Connection {
     });
   }
 
-  async #storedPassword(login: Host & { user: string; database: string }): Promise<string> {
-    const { default: pgpass } = await import("pgpass");
+  async #storedPassword({ user, database, passwordFile }: EngineAddress, { host, port }: Host): Promise<string> {
     // As in libpq, the entry for localhost also serves a Unix socket.
-    const host = login.host.startsWith("/") ? "localhost" : login.host;
-    const password = await new Promise<string | undefined>((resolve) => pgpass({ ...login, host }, resolve));
-    if (!password) throw new CallError("login-denied", `${this.name} wants a password: put it in the URL, the option password, PGPASSWORD or ~/.pgpass`);
-    return password;
+    const login = { host: host.startsWith("/") ? "localhost" : host, port, user, database };
+    const password = await findPassword(login, passwordFile);
+    if (password) return password;
+    const file = passwordFile ? "the file of passfile or PGPASSFILE" : "~/.pgpass";
+    const places = `the URL, the option password, PGPASSWORD or ${file}, which needs the mode 0600`;
+    throw new CallError("login-denied", `${this.name} wants a password: put it in ${places}`);
   }
 
   #limit<T>(timeoutMs: number, work: Promise<T>): Promise<T> {
@@ -141,6 +142,18 @@ export class Connection {
     this.#closed = true;
     this.#socket.destroy();
   }
+}
+
+/** pgpass takes its file only from PGPASSFILE, which it reads before it returns. */
+async function findPassword(login: object, file: string): Promise<string | undefined> {
+  const { default: pgpass } = await import("pgpass");
+  const { PGPASSFILE } = process.env;
+  const { promise, resolve } = Promise.withResolvers<string | undefined>();
+  process.env.PGPASSFILE = file;
+  pgpass(login, resolve);
+  if (PGPASSFILE === undefined) delete process.env.PGPASSFILE;
+  else process.env.PGPASSFILE = PGPASSFILE;
+  return promise;
 }
 
 function tlsOptions({ mode, pem }: TlsSettings, { host }: Host): ConnectionOptions {

@@ -1,6 +1,6 @@
 // Fills in the choices of the installer that all clients share.
 import { postgresInstallSql } from "../gates/postgres/install.js";
-import { checkKeys, invalid } from "../validate.js";
+import { checkKeys, checkSize, invalid, invalidText } from "../validate.js";
 
 /** The text of sql/engine-install.sql. The build embeds it, because bundlers lose data files. */
 declare const ENGINE_INSTALLER: string;
@@ -47,8 +47,10 @@ function literals(option: string, roles: unknown = []): string {
 
 /** Quotes a name, so that it ends no dollar quote and looks like no parameter. */
 function literal(option: string, role: unknown): string {
-  if (typeof role !== "string" || !/^[^\0\p{Cs}]+$/u.test(role) || Buffer.byteLength(role) > maxRoleBytes) {
-    throw invalid(`a role in ${option}`, role, `a name of 1 to ${maxRoleBytes} bytes`);
+  const name = `a role in ${option}`;
+  checkSize(name, role, maxRoleBytes);
+  if (typeof role !== "string" || !/^[^\0\p{Cs}]+$/u.test(role)) {
+    throw invalidText(name, role, "contains U+0000 or an incomplete character", `a name of 1 to ${maxRoleBytes} bytes`);
   }
   return `E'${role.replace(/[^\w\P{ASCII}-]/gu, (character) => `\\x${Buffer.from(character).toString("hex")}`)}'`;
 }

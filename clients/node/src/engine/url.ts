@@ -47,7 +47,7 @@ function splitQuery(query: string): [string, string][] {
 function addParameters(keywords: Map<string, string>, parameters: [string, string][], namesDriver: boolean): void {
   for (const [key, value] of parameters) {
     // After a missing separator, errors would show the password.
-    const hidesPassword = !key.endsWith("password") && /password=/i.test(value);
+    const hidesPassword = !key.endsWith("password") && /(password|client_secret)=/i.test(value);
     if (!/^[\w.[\]-]+$/.test(key) || hidesPassword) throw malformed();
     keywords.set(aliases.get(key) ?? key, value);
   }

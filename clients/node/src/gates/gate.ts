@@ -1,5 +1,6 @@
 import { unescape } from "node:querystring";
 import { Cancellation } from "../cancellation.js";
+import { clean } from "../config/text.js";
 import { monotonicMs } from "../clock.js";
 import { InvalidError, RefusedError, UnavailableError } from "../errors.js";
 import { type HeldLock, subscribeToEnd } from "../grant.js";
@@ -29,7 +30,7 @@ export function tokenOf(fenced: Fenced): { token: string; lock: string } {
     if (typeof fenced?.check !== "function") throw invalid("the grant", fenced, "a grant or the text of a token");
     fenced.check();
   }
-  const token = typeof fenced === "string" ? fenced.trim() : fenced.token;
+  const token = typeof fenced === "string" ? clean(fenced) : fenced.token;
   const escaped = tokenFormat.exec(token)?.[1];
   if (escaped === undefined) {
     throw new RefusedError("malformed", "the text is not a fencing token: pass it as the lock service issued it");

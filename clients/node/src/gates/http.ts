@@ -1,4 +1,5 @@
 import { Cancellation } from "../cancellation.js";
+import { clean } from "../config/text.js";
 import { InvalidError, LockLostError, OutcomeUnknownError, RefusedError, UnavailableError, messageOf, stringProperty } from "../errors.js";
 import { subscribeToEnd } from "../grant.js";
 import type { HeldLock } from "../grant.js";
@@ -53,7 +54,7 @@ export class HttpGate implements Gate {
     checkKeys("options", options, ["audience", "headers", "fetch"]);
     if (options.audience !== undefined) checkText("audience", options.audience);
     if (options.fetch !== undefined) checkFunction("fetch", options.fetch);
-    const base = URL.canParse(String(url)) ? new URL(url) : undefined;
+    const base = URL.parse(clean(String(url)));
     if (!base || !/^https?:$/.test(base.protocol) || base.search || base.hash || base.username || base.password) {
       throw new InvalidError("the gate's URL is invalid: want http://HOST or https://HOST with an optional path, and no query or credentials");
     }

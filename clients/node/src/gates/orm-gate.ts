@@ -1,5 +1,5 @@
 import { InvalidError } from "../errors.js";
-import { checkFunction, checkKeys, invalid } from "../validate.js";
+import { checkFunction, checkKeys, invalid, invalidText } from "../validate.js";
 import type { Fenced, Gate } from "./gate.js";
 import { isSyntaxError } from "./mysql/driver-errors.js";
 import { JoinedBlock } from "./mysql/joined-block.js";
@@ -43,7 +43,9 @@ export class OrmGate<Tx, Options = never> implements Gate {
     checkKeys("options", options, ["query", "pool", "dialect", "schema", "idleTimeoutMs"]);
     const { query, pool, dialect = "postgres" } = options;
     checkFunction("query", query);
-    if (dialect !== "postgres" && dialect !== "mysql") throw invalid("dialect", dialect, '"postgres" or "mysql"');
+    if (dialect !== "postgres" && dialect !== "mysql") {
+      throw invalidText("dialect", dialect, "is not supported", '"postgres" or "mysql"');
+    }
     if (dialect === "mysql" && (pool !== null || options.schema !== undefined || options.idleTimeoutMs !== undefined)) {
       throw new InvalidError("on MySQL, the gate needs pool: null, and has no schema or idleTimeoutMs");
     }

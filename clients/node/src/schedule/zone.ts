@@ -1,4 +1,5 @@
 import { InvalidError } from "../errors.js";
+import { quote } from "../validate.js";
 
 export const day = 86_400;
 
@@ -12,7 +13,7 @@ export class Zone {
 
   constructor(name: string) {
     const format = zoneName.test(name) ? formatOf(name) : undefined;
-    if (!format) throw new InvalidError(`unknown time zone ${JSON.stringify(name)}: want a name such as Europe/Berlin or UTC`);
+    if (!format) throw new InvalidError(`unknown time zone ${quote(name)}: want a name such as Europe/Berlin or UTC`);
     // Intl corrects the case, but it also replaces some names with older ones.
     const { timeZone } = format.resolvedOptions();
     this.name = timeZone.toLowerCase() === name.toLowerCase() ? timeZone : name;

@@ -90,15 +90,15 @@ export class Holding {
     return this.terms.onceFor !== undefined || this.terms.retryFailed === true;
   }
 
-  /** Whether the grant has used up a period or a key. */
+  /** Whether the grant has used up a period. A key is used only by its confirmation. */
   get needsRefund(): boolean {
-    return this.terms.oncePerMs !== undefined || (this.terms.onceFor !== undefined && !this.unconfirmed);
+    return this.terms.oncePerMs !== undefined;
   }
 
   /** Gives back the period or the key, and reports whether the service has confirmed that. The work must not start afterwards. */
   refund(): Promise<boolean> {
     const { transport, ref, ended } = this.session;
-    // A refusal is final: the grant may have been revoked, or the cluster may be too old for refunds.
+    // A refusal is final: the grant may have been revoked.
     this.#refund ??= transport.call("RefundPeriod", { session: ref, token: this.token }, ended).then(() => true, () => false);
     return this.#refund;
   }

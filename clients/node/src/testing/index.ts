@@ -5,7 +5,7 @@ import type { ClientOptions } from "../config/settings.js";
 import { InvalidError } from "../errors.js";
 import type { HeldLock } from "../grant.js";
 import { customTransports } from "../transport.js";
-import { checkLockName, invalid } from "../validate.js";
+import { checkLockName, invalid, quote } from "../validate.js";
 import { MemoryService } from "./memory-service.js";
 import { MemoryTransport } from "./memory-transport.js";
 
@@ -42,7 +42,7 @@ export class TestService {
   lose(lock: string | HeldLock): void {
     const name = checkLockName(typeof lock === "string" ? lock : lock?.lock);
     if (!this.#service.revoke(name, typeof lock === "string" ? undefined : lock.token)) {
-      throw new InvalidError(`lock ${JSON.stringify(name)} cannot be lost, because it is not held`, { lock: name });
+      throw new InvalidError(`lock ${quote(name)} cannot be lost, because it is not held`, { lock: name });
     }
   }
 }

@@ -59,6 +59,23 @@ describe("passwords", { concurrency: true }, () => {
     await lock(t, { query: `host=${cluster.postgres.options.cwd}&sslmode=require` });
   });
 
+  test("each address uses its own passfile, which outranks PGPASSFILE", async (t) => {
+    const [right, wrong, open] = [["hunter2", 0o600], ["hunter3", 0o600], ["hunter2", 0o640]].map(([password, mode]) => {
+      const path = join(temporaryDirectory(), "pgpass");
+      writeFileSync(path, `*:*:*:app:${password}\n`, { mode });
+      return path;
+    });
+    const lockWith = (file) => lock(t, { login: "app", query: `passfile=${file}` });
+    await Promise.all([
+      lockWith(right),
+      assert.rejects(lockWith(wrong), fails("denied", /password authentication failed/)),
+      assert.rejects(lockWith(open), fails("denied", /passfile.*0600/)),
+      assert.rejects(lockWith(`${right}.missing`), fails("denied", /wants a password/)),
+    ]);
+    const options = { engine: engine.url({ login: "app", query: `passfile=${right}` }), ttlMs: 120_000 };
+    await runScript(`await new Client(${JSON.stringify(options)}).acquire("passfile");`, { PGPASSFILE: wrong });
+  });
+
   test("a function is asked at each login, and outranks the URL", async (t) => {
     let current = "hunter2";
     const client = engine.client(t, { engine: engine.url({ login: "rotated:old" }), password: async () => current });

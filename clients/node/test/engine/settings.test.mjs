@@ -69,6 +69,14 @@ test("addresses mean what they mean to pg", (t) => {
   assert.equal(parseEngineAddress("postgres://db?options=-c%20timezone=UTC+1").options, "-c timezone=UTC+1");
 });
 
+test("the quotes of an env file are removed, except from a password", (t) => {
+  const variables = { PGHOST: '"db"', PGPORT: "'7'", PGUSER: '"ann"', PGDATABASE: '"shop"', PGPASSWORD: '"secret"' };
+  Object.assign(process.env, variables);
+  t.after(() => Object.keys(variables).forEach((name) => delete process.env[name]));
+  const { hosts, user, database, password } = parseEngineAddress('"postgres://"');
+  assert.deepEqual([hosts, user, database, password], [[{ host: "db", port: 7 }], "ann", "shop", '"secret"']);
+});
+
 test("libpq's variables fill the gaps of a URL", (t) => {
   const variables = { PGHOST: "db", PGPORT: "7", PGUSER: "ann", PGDATABASE: "shop", PGPASSWORD: "secret", PGSSLMODE: "require", PGAPPNAME: "web" };
   Object.assign(process.env, variables);

@@ -1,4 +1,4 @@
-import { checkKeys, invalid } from "../../validate.js";
+import { checkKeys, checkSize, invalidText } from "../../validate.js";
 
 /** The text of sql/postgresql.sql. The build embeds it, because bundlers lose data files. */
 declare const POSTGRESQL_SCRIPT: string;
@@ -12,7 +12,10 @@ declare const POSTGRESQL_SCRIPT: string;
 export function postgresInstallSql(options: { schema?: string | undefined } = {}): string {
   checkKeys("options", options, ["schema"]);
   const { schema = "holdfast" } = options;
-  if (typeof schema !== "string" || !/^[a-z0-9_]{1,63}$/.test(schema)) throw invalid("schema", schema, "1 to 63 characters from a-z, 0-9 and _");
+  checkSize("schema", schema, 63);
+  if (typeof schema !== "string" || !/^[a-z0-9_]+$/.test(schema)) {
+    throw invalidText("schema", schema, "has a character that is not allowed", "1 to 63 characters from a-z, 0-9 and _");
+  }
   return POSTGRESQL_SCRIPT.replaceAll('"holdfast"', `"${schema}"`);
 }
 

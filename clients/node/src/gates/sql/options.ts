@@ -1,4 +1,4 @@
-import { checkKeys, invalid } from "../../validate.js";
+import { checkKeys, invalidText } from "../../validate.js";
 
 /** The options of a transaction. */
 export interface TransactionOptions {
@@ -12,6 +12,8 @@ const isolationLevels = ["read committed", "repeatable read", "serializable"];
 export function isolationOf(options: TransactionOptions): string | undefined {
   checkKeys("options", options, ["isolation"]);
   const { isolation } = options;
-  if (isolation !== undefined && !isolationLevels.includes(isolation)) throw invalid("isolation", isolation, `one of: ${isolationLevels.join(", ")}`);
+  if (isolation !== undefined && !isolationLevels.includes(isolation)) {
+    throw invalidText("isolation", isolation, "is an unknown level", `one of: ${isolationLevels.join(", ")}`);
+  }
   return isolation;
 }
