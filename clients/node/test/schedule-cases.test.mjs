@@ -28,6 +28,18 @@ test("wrong schedules are refused", () => {
   }
 });
 
+// 0-sun was every day here, and Sunday for the command.
+test("a range from Sunday to sun is refused, and other ranges with Sunday are not", () => {
+  for (const weekday of ["0-sun", "sun-sun", "SUN-Sun", "00-sun", "0-sun/2", "3,0-sun", "sun-sun,3"]) {
+    assert.throws(() => new Schedule(`0 0 * * ${weekday}`, "UTC"), /from Sunday to Sunday/, weekday);
+  }
+  const monday = Date.parse("2024-01-01T12:00:00Z") / 1000;
+  const nextDays = { "0-0": 7, "sun-0": 7, "7-sun": 7, "sat-sun": 6, "mon-sun": 2, "0-7": 2, "sun-7": 2 };
+  for (const [weekday, day] of Object.entries(nextDays)) {
+    assert.equal(new Date(1000 * new Calendar(`0 0 * * ${weekday}`, "UTC").next(monday)).getUTCDate(), day, weekday);
+  }
+});
+
 test("each hour of a year has the command's key", () => {
   for (const [timeZone, first, last, count, digest] of cases("hourly")) {
     const calendar = new Calendar("0 * * * *", timeZone);

@@ -17,6 +17,8 @@ const names = new Map([
 const value = "(\\d+|[a-z]{3})";
 const item = `${value}(-${value}(/\\d+)?)?`;
 const fieldFormat = new RegExp(`^(\\*(/\\d+)?|${item}(,${item})*)$`);
+// At the end of a range, croner can read sun as 7, and so as the whole week. For the command, this is one day.
+const sundayToSunday = /(^|,)(0+|sun)-sun/;
 
 /** One cron expression. Times are Unix seconds, and so is a reading of the wall clock. */
 export class Expression {
@@ -33,6 +35,9 @@ export class Expression {
     const fields = (names.get(text) ?? text).toLowerCase().split(" ");
     if (fields.length !== 5 || !fields.every((field) => fieldFormat.test(field))) {
       throw this.#error("want five fields (minute, hour, day, month, weekday) like 5, 1,15, mon-fri, */10 or 5-59/10, or a name like @daily");
+    }
+    if (sundayToSunday.test(fields[4]!)) {
+      throw this.#error("schedulers disagree about a range from Sunday to Sunday: write sun, or * for every day");
     }
     const [anyMinute = false, anyHour = false, anyDay, , anyWeekday] = fields.map((field) => field.startsWith("*"));
     this.#anyMinute = anyMinute;
