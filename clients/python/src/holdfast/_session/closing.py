@@ -1,17 +1,29 @@
-"""The graceful end of a session, on the worker thread."""
+"""The graceful end of a session, on the worker thread.
 
+Python cannot interrupt a thread, so work may ignore that its client is closing. Its
+successor must not start beside it, so the session then lasts until that work returns.
+"""
+
+import enum
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from .._runtime.scope import Stack
+from .._runtime.signals import Signal
 from .._runtime.worker import Timer
 from .lease import CLOSED, Hold
 
 if TYPE_CHECKING:
     from .session import Session
 
-# How long work that has outlasted the grace keeps its locks after it was told.
+# How long `close` waits for work that has outlasted the grace, after it was told.
 _STOP_SECONDS = 1.0
+
+
+class _Phase(enum.Enum):
+    WAITING = enum.auto()  # the callers of `close` wait for the work
+    KEEPING = enum.auto()  # they have returned, and running work keeps its locks
+    ENDED = enum.auto()
 
 
 class Closing:
@@ -22,50 +34,81 @@ class Closing:
     ) -> None:
         self._session = session
         self._free_locks = free_locks
+        self._phase = _Phase.WAITING
         holds = session.holds.all()
-        self._awaited = {h for h in holds if h.scope or h.want.has_outcome}
-        self._stopped: set[Hold] = set()
+        # The current phase ends when these have been released.
+        self._awaited = {h for h in holds if h.has_work() or h.want.has_outcome}
+        self._callers: list[Signal] = []
         self._timers: list[Timer] = []
-        self._done = False
 
-    def join(self, stack: Stack, grace: float) -> bool:
+    def join(self, stack: Stack, grace: float, may_return: Signal) -> bool:
         """Handle one call of `close`. Return whether its caller can wait for the end.
 
-        A job that closes its own client, as from a signal handler, goes on. A primary
-        is told to stop, but keeps its lock until it has finished its step.
+        It sets `may_return` if work keeps the session open. A job that closes its own
+        client, as from a signal handler, goes on. A primary or an ordinary block is
+        told to stop, but keeps its lock until it has.
         """
+        own = {hold for hold in self._awaited if _is_own(hold, stack)}
         holds = self._session.holds.all()
-        own = {
-            hold
-            for hold in self._awaited
-            if stack.encloses(hold.scope)
-            or (hold.scope is None and stack.requester.may_be(hold.requester))
-        }
-        goes_on = grace > 0 and any(h.want.has_outcome or h.loss_waiters for h in own)
+        if grace == 0:
+            self._end({hold for hold in own if hold.scope})
+            return True
+        self._callers.append(may_return)
+        if self._phase is not _Phase.WAITING:
+            self._stop_waiting()  # a repeated call gives no further grace
+            return True
         self._session.lose([hold for hold in holds if hold.loss_waiters], CLOSED)
         self._later(grace, lambda: self._end_grace(grace))
-        if not goes_on:
-            self._stopped |= {hold for hold in own if hold.scope}
-            self.forget(list(own))
-        return not goes_on
+        if any(hold.want.has_outcome or hold.loss_waiters for hold in own):
+            return False
+        self.forget(list(own))
+        return True
 
     def forget(self, holds: list[Hold]) -> None:
         """Stop waiting for these holds."""
         self._awaited.difference_update(holds)
         if not self._awaited:
-            self._finish()
+            self._stop_waiting()
 
     def _later(self, delay: float, function: Callable[[], None]) -> None:
         self._timers.append(self._session.worker.call_later(delay, function))
 
+    def _cancel_timers(self) -> None:
+        while self._timers:
+            self._timers.pop().cancel()
+
     def _end_grace(self, grace: float) -> None:
         self._session.lose(self._session.holds.all(), CLOSED)
-        self._later(min(grace, _STOP_SECONDS), self._finish)
+        self._later(min(grace, _STOP_SECONDS), self._stop_waiting)
 
-    def _finish(self) -> None:
-        for timer in self._timers:
-            timer.cancel()
-        if not self._done:
-            self._done = True
+    def _stop_waiting(self) -> None:
+        """Free all locks but those of running work."""
+        session = self._session
+        holds = session.holds.all()
+        self._awaited = {hold for hold in holds if hold.has_work()}
+        if not self._awaited or self._phase is _Phase.ENDED:
+            return self._end(set())
+        self._phase = _Phase.KEEPING
+        self._cancel_timers()
+        session.lose(holds, CLOSED)
+        session.free([hold for hold in holds if hold not in self._awaited])
+        session.when_settled(self._let_callers_return)
+        self._later(session.settings.patience, self._let_callers_return)
+
+    def _let_callers_return(self) -> None:
+        while self._callers and self._phase is _Phase.KEEPING:
+            self._session.worker.notify(self._callers.pop())
+
+    def _end(self, stopped: set[Hold]) -> None:
+        self._cancel_timers()
+        if self._phase is not _Phase.ENDED:
+            self._phase = _Phase.ENDED
             self._session.lose(self._session.holds.all(), CLOSED)
-            self._free_locks(self._stopped)
+            self._free_locks(stopped)
+
+
+def _is_own(hold: Hold, stack: Stack) -> bool:
+    """Report whether the hold's work cannot go on while this caller waits."""
+    if stack.encloses(hold.scope):
+        return True
+    return hold.scope is None and stack.requester.may_be(hold.requester)

@@ -238,13 +238,19 @@ class Session:
         else:
             function()
 
-    def close(self, stack: Stack, grace: float) -> bool:
+    def close(self, stack: Stack, grace: float, may_return: Signal) -> bool:
         """End the session after its work. Return whether the caller can wait."""
         if self.has_ended:
             self.worker.call_later(self.settings.patience, self._finish)
             return True
         self._closing = self._closing or Closing(self, self._free_locks)
-        return self._closing.join(stack, grace)
+        return self._closing.join(stack, grace, may_return)
+
+    def free(self, holds: list[Hold]) -> None:
+        """Release holds for `close`, unless their work may need its lock-delay."""
+        for hold in holds:
+            if "lockDelayMs" not in hold.want.fields:
+                self._release(hold, True, True)
 
     def lost(self) -> None:
         """Handle the service's answer that the session is unknown."""
