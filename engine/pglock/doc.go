@@ -12,5 +12,8 @@
 // that is not possible, a locker polls each lock about ten times a second, and more often
 // while it changes hands quickly.
 //
+// Permits and shared locks are asked for as on the server, with Limit and Shared of
+// cluster.AcquireOptions. A lock has at most 1,000 permits.
+//
 // The runs of [holdfast.FencedLocker.RunOnceFor] and [OnceFor] are kept in a fifth table.
 package pglock

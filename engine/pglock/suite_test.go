@@ -70,7 +70,7 @@ func (w world) Driver(t testing.TB) driver.Fenced {
 
 func (w world) Waiters(t testing.TB, lock string) (n int) {
 	t.Helper()
-	err := w.db.QueryRow(`SELECT count(*) FROM holdfast.holdfast_lock_request AS r JOIN holdfast.holdfast_lock_session AS s ON s.id = r.session WHERE r.lock = $1 AND r.state = 'waiting'`, lock).Scan(&n)
+	err := w.db.QueryRow(`SELECT count(*) FROM holdfast.holdfast_lock_request AS r JOIN holdfast.holdfast_lock_session AS s ON s.id = r.session WHERE r.lock = $1 AND r.state = 'waiting' AND r.number IS NULL`, lock).Scan(&n)
 	if err != nil {
 		t.Error(err)
 	}

@@ -115,14 +115,13 @@ func TestClientsUpgradeOrRefuseEveryRecordedEngine(t *testing.T) {
 			owner, jobRole := s.address("postgres"), s.address(s.name)
 			_, finish := s.hold(owner)
 			defer finish()
-			if isLast := strings.Contains(dump, string(lastRelease())); s.isSafe() != isLast {
-				t.Fatalf("the dump is safe: %t", !isLast)
-			} else if !isLast {
-				refusal := "role " + s.name + " cannot install it.*as postgres, run: holdfast engine install"
-				expectOnEngine(t, s.current, jobRole, "run new -- true", 1, refusal)
-				if _, err := s.connect(jobRole); !errors.Is(err, holdfast.ErrDenied) || !strings.Contains(err.Error(), "holdfast engine install") {
-					t.Errorf("the job role's locker: %v", err)
-				}
+			if s.isSafe() {
+				t.Fatal("the dump is safe")
+			}
+			refusal := "role " + s.name + " cannot install it.*as postgres, run: holdfast engine install"
+			expectOnEngine(t, s.current, jobRole, "run new -- true", 1, refusal)
+			if _, err := s.connect(jobRole); !errors.Is(err, holdfast.ErrDenied) || !strings.Contains(err.Error(), "holdfast engine install") {
+				t.Errorf("the job role's locker: %v", err)
 			}
 			if i%4 < 2 {
 				expectOnEngine(t, s.current, owner, "run new --wait 5m -- true", 0, "^$")
@@ -141,7 +140,7 @@ func TestALockerChecksTheSQLForEachSession(t *testing.T) {
 	for name, dump := range map[string]string{"older": "testdata/005628b4/pglock-jobs.pgdump", "partial": "testdata/974a51a5/pglock.pgdump"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newEngineSite(t, string(lastRelease().path("pglock-jobs.pgdump")))
+			s := newEngineSite(t, engineRevisionFile(pgruns.SafeRevision))
 			owner, unused := must(s.connect(s.address("postgres")))(t), must(s.connect(s.address(s.name)))(t)
 			work := func(l *holdfast.FencedLocker, key string) error {
 				return l.Run(t.Context(), "new", func(context.Context, *holdfast.Grant) error { return nil }, pglock.OnceFor(key, nil))
@@ -162,7 +161,7 @@ func TestALockerChecksTheSQLForEachSession(t *testing.T) {
 
 // A session that opens during a restore must judge the restored SQL, and not what it replaces.
 func TestASessionThatWaitsForARestoreChecksItsSQL(t *testing.T) {
-	s := newEngineSite(t, string(lastRelease().path("pglock-jobs.pgdump")))
+	s := newEngineSite(t, engineRevisionFile(pgruns.SafeRevision))
 	locker := must(s.connect(s.address("postgres")))(t)
 	restore := must(s.db.Begin())(t)
 	defer restore.Rollback()

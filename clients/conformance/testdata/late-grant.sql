@@ -15,7 +15,7 @@ INSERT INTO public.late_grant DEFAULT VALUES;
 ALTER FUNCTION holdfast.holdfast_lock_acquire RENAME TO real_acquire;
 CREATE FUNCTION holdfast.holdfast_lock_acquire(of_session text, of_lane bigint, of_n bigint, of_lock text, only_try boolean)
 RETURNS json LANGUAGE plpgsql AS $$
--- Holdfast engine revision 4: without this mark, a client would replace the function.
+-- Holdfast engine revision 1000: without this mark, a client would replace the function.
 DECLARE
 	asking text := concat_ws('.', of_session, of_lane, of_n);
 	late public.late_grant;

@@ -55,7 +55,7 @@ def test_a_waiter_polls_early_while_grants_are_quick(lockdb, connect, monkeypatc
 
 
 @pytest.mark.parametrize("backend", ["psycopg"])
-def test_a_release_keeps_no_plan_that_scans_a_table(lockdb, client):
+def test_a_run_keeps_no_plan_that_scans_a_table(lockdb, client):
     """A plan from the time of an empty table read the rows of all other locks."""
     with client.lock("a"):
         lockdb.sql("VACUUM ANALYZE")
@@ -65,9 +65,10 @@ def test_a_release_keeps_no_plan_that_scans_a_table(lockdb, client):
         connection.wait(deadline)
         connection.backend = "direct"
         connection.configure({}, "channel", deadline)
-        connection.start("locks", [], PATIENCE)
+        refund = {"action": "confirm", "lock": "a", "number": 0, "used": False}
+        connection.start("runs", [refund], PATIENCE)
         connection.advance()
         connection.wait(deadline)
-        explain = """EXPLAIN (FORMAT JSON) EXECUTE "holdfast locks" ('[]')"""
+        explain = """EXPLAIN (FORMAT JSON) EXECUTE "holdfast runs" ('[]')"""
         plan = connection.execute(explain, deadline)
     assert "holdfast_lock_request_pkey" in plan and "Seq Scan" not in plan

@@ -26,7 +26,7 @@ func refuse(kind driver.Kind, format string, args ...any) error {
 const defaultQueueLimit = 100
 
 // Get reads a lock that has a holder, a waiter or a run. Of a waiter, the engine knows only the
-// label, the host and the place.
+// label, the host, the mode and the place.
 func (c Client) Get(ctx context.Context, name string, o cluster.GetOptions) (*cluster.Lock, error) {
 	a, err := c.Store.Access(ctx)
 	if err != nil {
@@ -45,26 +45,36 @@ func (c Client) Get(ctx context.Context, name string, o cluster.GetOptions) (*cl
 		return nil, err
 	}
 	for i, w := range queue {
-		l.Queue = append(l.Queue, cluster.Waiter{Label: w.Label, Host: w.Host, Place: i + 1})
+		l.Queue = append(l.Queue, cluster.Waiter{Label: w.Label, Host: w.Host, Shared: w.Shared, Place: i + 1})
 	}
 	l.Waiters = max(l.Waiters, len(l.Queue)) // more may have arrived between the two reads
 	return l, nil
 }
 
-func describeLock(name string, found pgruns.Lock) (_ *cluster.Lock, err error) {
-	if found.Holder == nil && found.Waiters+found.RunCount == 0 {
+func describeLock(name string, found pgruns.Lock) (*cluster.Lock, error) {
+	if len(found.Holders)+found.Waiters+found.RunCount == 0 {
 		return nil, refuse(driver.NotFound, "no lock %q: it has no holder, waiter or run", name)
 	}
-	l := &cluster.Lock{Name: name, Waiters: found.Waiters, Runs: found.Runs, RunCount: found.RunCount, LastSuccess: found.LastSuccess}
-	if h := found.Holder; h != nil {
-		holder := cluster.Holder{
-			Grant: h.Number, Label: h.Label, Host: h.Host, Held: h.Held, LastHeard: &h.LastHeard, TTLLeft: h.TTL - h.LastHeard,
-			Revoked: h.RevokeCause != "", RevokeWhy: h.RevokeCause, RevokeBy: h.RevokedBy,
-		}
-		holder.Token, err = pgruns.Token(name, h.Number, h.Domain, h.Incarnation)
-		l.Holders = append(l.Holders, holder)
+	l := &cluster.Lock{
+		Name: name, Sealed: found.Sealed, Waiters: found.Waiters,
+		Runs: found.Runs, RunCount: found.RunCount, LastSuccess: found.LastSuccess,
 	}
-	return l, err
+	if found.Limit > 1 {
+		l.Limit = found.Limit
+	}
+	for _, h := range found.Holders {
+		token, err := pgruns.Token(name, h.TokenPrefix)
+		if err != nil {
+			return nil, err
+		}
+		revocation, isRevoked := found.Revocations[h.Number]
+		l.Holders = append(l.Holders, cluster.Holder{
+			Grant: h.Number, Token: token, Shared: token.Mode == fence.Shared, Label: h.Label, Host: h.Host,
+			Held: h.Held, LastHeard: &h.LastHeard, TTLLeft: h.TTL - h.LastHeard,
+			Revoked: isRevoked, RevokeWhy: revocation.Cause, RevokeBy: revocation.By,
+		})
+	}
+	return l, nil
 }
 
 // pageSize is the number of locks that one query reads.
@@ -111,6 +121,7 @@ func (c Client) List(ctx context.Context, prefix string, _ cluster.ListOptions) 
 func (c Client) Revoke(ctx context.Context, name string, grant uint64, o cluster.RevokeOptions) (*cluster.Revoked, error) {
 	var found *struct {
 		Number              uint64
+		Slot                uint32
 		Domain, Incarnation string
 	}
 	err := c.change(ctx, &found, `SELECT @.holdfast_job_revoke($1::text, $2::bigint, $3::text, $4::boolean)`, name, grant, o.By, o.Now)
@@ -120,8 +131,7 @@ func (c Client) Revoke(ctx context.Context, name string, grant uint64, o cluster
 	if found == nil {
 		return nil, refuse(driver.NotHeld, "grant %d does not hold lock %q", grant, name)
 	}
-	token, err := pgruns.Token(name, found.Number, found.Domain, found.Incarnation)
-	token.Mode = fence.Revocation
+	token, err := pgruns.Token(name, fmt.Sprintf("%d@%s.%s.%s%d.", found.Number, found.Domain, found.Incarnation, fence.Revocation, found.Slot))
 	return &cluster.Revoked{Token: token}, err
 }
 

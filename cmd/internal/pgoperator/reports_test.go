@@ -45,6 +45,7 @@ func TestReportsOfUnfinishedRuns(t *testing.T) {
 	} {
 		d.exec(`TRUNCATE @.holdfast_lock, @.holdfast_lock_session, @.holdfast_lock_request, @.holdfast_run,
 	@.holdfast_job, @.holdfast_job_note, @.holdfast_job_unstarted, @.holdfast_job_revocation;
+UPDATE @.holdfast_lock_domain SET base = 0, home = @.holdfast_lock_home(); -- so that the first grant is 1
 SELECT @.holdfast_lock_open('s', 1000000, 'c', '', '')`)
 		d.exec(strings.Join(c.steps, ";"))
 		got := ""

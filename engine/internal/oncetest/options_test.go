@@ -83,7 +83,7 @@ func TestOnlyAJobsFunctionDecidesItsOutcome(t *testing.T) {
 	})
 }
 
-var unsupported = map[string][]string{"pglock": {"Shared", "Limit", "Value", "LockDelay", "OncePer"}, "memlock": {"Value"}}
+var unsupported = map[string][]string{"pglock": {"Value", "LockDelay", "OncePer"}, "memlock": {"Value"}}
 
 func TestEachFieldIsHonouredOrRefusedByName(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, s service) {

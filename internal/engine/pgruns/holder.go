@@ -11,8 +11,8 @@ import (
 	"holdfast/internal/driver"
 )
 
-// ReadHolder reads the holder of a lock, and finds none where the engine has not been used. Its
-// errors are not classified. It refuses a standby, whose copy may be of any age, and closes the
+// ReadHolder reads the first holder of a lock, and finds none where the engine has not been used.
+// Its errors are not classified. It refuses a standby, whose copy may be of any age, and closes the
 // connection to it, so that the pool looks for the primary again.
 func ReadHolder(ctx context.Context, conn *pgconn.PgConn, schema, lock string) (driver.ObservedHolder, error) {
 	query := `SELECT pg_is_in_recovery(), (` + InSchema(SQL("query/lock"), schema) + `)`
@@ -26,11 +26,11 @@ func ReadHolder(ctx context.Context, conn *pgconn.PgConn, schema, lock string) (
 		return driver.ObservedHolder{}, pgsetup.ErrStandby
 	}
 	var found Lock
-	if err := json.Unmarshal(text, &found); err != nil || found.Holder == nil {
+	if err := json.Unmarshal(text, &found); err != nil || len(found.Holders) == 0 {
 		return driver.ObservedHolder{}, err
 	}
-	h := found.Holder
-	token, err := Token(lock, h.Number, h.Domain, h.Incarnation)
+	h := found.Holders[0]
+	token, err := Token(lock, h.TokenPrefix)
 	return driver.ObservedHolder{Token: token, Label: h.Label, Host: h.Host}, err
 }
 

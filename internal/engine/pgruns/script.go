@@ -97,7 +97,7 @@ func assemble(template string) string {
 		"{{own tables}}", pgsetup.OwnTables,
 		"{{keep readers}}", strings.TrimSpace(pgsetup.KeepReaders),
 		"{{safe}}", SafeSQL("schema_name"),
-		"{{safe revision}}", safeRevisionSQL,
+		"{{safe revision}}", strconv.Itoa(SafeRevision),
 		"{{objects}}", objectsSQL("schema_name"),
 		"{{part sizes}}", fmt.Sprintf("('lock', %d), ('run', %d), ('job', %d)", lockObjects, runObjects, jobObjects),
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -83,6 +84,7 @@ func (s Store) query(ctx context.Context, result any, settings []string, query s
 		return classify(err)
 	}
 	defer conn.Close()
+	settings = append(s.awaitRewrites(query), settings...)
 	query = InSchema(query, s.Schema)
 	var row [][]byte
 	wrapped, role := false, ""
@@ -99,7 +101,7 @@ func (s Store) query(ctx context.Context, result any, settings []string, query s
 	})
 	if wrapped { // pglock.Runs only reads, and accepts a driver that wraps pgx
 		row = make([][]byte, 1)
-		row[0], err = queryWrapped(ctx, conn, query, args)
+		row[0], err = queryWrapped(ctx, conn, settings, query, args)
 	}
 	if LacksSetup(err) {
 		return &driver.Error{Kind: driver.Denied, Err: err, Msg: serverMessage(err) + "; " + eitherAdvice(err, s.Schema, role)}
@@ -110,14 +112,29 @@ func (s Store) query(ctx context.Context, result any, settings []string, query s
 	return json.Unmarshal(row[0], result)
 }
 
-func queryWrapped(ctx context.Context, conn *sql.Conn, query string, args []any) (text []byte, err error) {
+// awaitRewrites returns the statements that must precede a query. See rule 6 in runs_tables.sql.
+func (s Store) awaitRewrites(query string) []string {
+	calls := func(function string) bool { return strings.Contains(query, "@.holdfast_"+function+"(") }
+	runs := InSchema(SQL("schema/await_runs"), s.Schema)
+	switch {
+	case calls("job_status"), calls("job_describe"):
+		return []string{runs, InSchema(SQL("schema/await_jobs"), s.Schema)}
+	case calls("run_describe"):
+		return []string{runs}
+	}
+	return nil
+}
+
+func queryWrapped(ctx context.Context, conn *sql.Conn, settings []string, query string, args []any) (text []byte, err error) {
 	tx, err := conn.BeginTx(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
 	defer tx.Rollback() // the query only reads
-	if _, err := tx.ExecContext(ctx, pgsetup.UseUTF8); err != nil {
-		return nil, err
+	for _, setting := range append([]string{pgsetup.UseUTF8}, settings...) {
+		if _, err := tx.ExecContext(ctx, setting); err != nil {
+			return nil, err
+		}
 	}
 	err = tx.QueryRowContext(ctx, query, append([]any{pgx.QueryExecModeExec}, args...)...).Scan(&text)
 	return text, err

@@ -31,33 +31,41 @@ type Store struct {
 
 // Lock describes a lock with its runs.
 type Lock struct {
-	Holder      *Holder // nil if it is free
+	Holders     []Holder              // by slot
+	Revocations map[uint64]Revocation // by the number of the grant, which may have ended
+	Limit       uint32                // 0 without a holder or a waiter
+	Sealed      bool                  // no reader may join the holders
 	Waiters     int
 	Runs        []driver.Run // the newest first
 	RunCount    int
 	LastSuccess *driver.Run
 }
 
-// Holder is the holder of a [Lock].
+// Holder is a holder of a [Lock].
 type Holder struct {
-	Label, Host            string
-	Domain, Incarnation    string
-	Number                 uint64
-	Held, LastHeard, TTL   time.Duration
-	RevokeCause, RevokedBy string // empty unless it is revoked
+	Label, Host          string
+	Number               uint64 // of the grant; readers share the token of the first
+	TokenPrefix          string // see [Token]
+	Held, LastHeard, TTL time.Duration
 }
 
-// A Waiter is a client in the queue of a lock.
-type Waiter struct{ Label, Host string }
+// A Revocation says why a holder must stop.
+type Revocation struct{ Cause, By string }
 
-// Token returns the token of a grant, from the engine's columns.
-func Token(lock string, number uint64, domain, incarnation string) (fence.Token, error) {
-	d, err := fence.ParseDomain(domain)
+// A Waiter is a client in the queue of a lock.
+type Waiter struct {
+	Label, Host string
+	Shared      bool
+}
+
+// Token returns the token of a grant. prefix is its text up to the lock's name, as the SQL gives it.
+func Token(lock, prefix string) (fence.Token, error) {
+	t, err := fence.ParseToken(prefix + "lock") // any name that needs no escapes
 	if err != nil {
 		return fence.Token{}, err
 	}
-	i, err := strconv.ParseUint(incarnation, 16, 64)
-	return fence.Token{Domain: d, Incarnation: fence.Incarnation(i), Lock: lock, Mode: fence.Exclusive, Number: number}, err
+	t.Lock = lock
+	return t, nil
 }
 
 // Locks reads the named locks in one query, each with at most limit runs. It counts all their keys,

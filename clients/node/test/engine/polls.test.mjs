@@ -45,7 +45,7 @@ test("only a client's first waiter for a lock polls early", async (t) => {
     const done = client.withLock("a", () => {});
     await engine.untilWaiters("a", place);
     const { rows: [{ lane, n }] } = await operator.query(`SELECT lane, n FROM ${requests} ORDER BY place DESC LIMIT 1`);
-    return { done, asks: () => forwarder.queries(new RegExp(`"lane":"${lane}","n":"${n}"`)).length };
+    return { done, asks: () => forwarder.queries(new RegExp(`'${lane}', E?'${n}', `)).length };
   };
   const first = await queue(1);
   const grantQuickly = (polls) => {

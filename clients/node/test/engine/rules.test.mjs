@@ -41,7 +41,7 @@ rules.set("a grant counts only after a write", async (t, engine) => {
   await engine.sql(`
     ALTER FUNCTION holdfast.holdfast_lock_answer RENAME TO answer;
     CREATE FUNCTION holdfast.holdfast_lock_answer(text, bigint, bigint, text) RETURNS json LANGUAGE plpgsql SET lock_timeout = 0
-    AS $$ -- Holdfast engine revision 4: without this mark, a client would replace the function.
+    AS $$ -- Holdfast engine revision 1000: without this mark, a client would replace the function.
     BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN holdfast.answer($1, $2, $3, $4); END $$`);
   const waiter = engine.client(t).acquire("a");
   await engine.untilWaiters("a", 1);
@@ -131,7 +131,7 @@ rules.set("a batch locks names in byte order, and a failing call fails alone", a
   forwarder.delayMs = 0;
   await busy;
   assert.deepEqual(results.map(({ reason }) => reason?.code), [undefined, "invalid", undefined]);
-  assert.ok(forwarder.queries(/"bad".*\uFF5E.*\u{1F600}/u).length > 0);
+  assert.ok(forwarder.queries(/'bad'.*\uFF5E.*\u{1F600}/u).length > 0);
 });
 
 rules.set("a stuck row costs no lease, and its acquires keep their order", async (t, engine) => {
@@ -141,7 +141,7 @@ rules.set("a stuck row costs no lease, and its acquires keep their order", async
   const bystander = await client.acquire("bystander");
   const waiters = range(5).map((i) => client.withLock("stuck", () => order.push(i)));
   const logins = forwarder.logins;
-  await until("four attempts", () => forwarder.queries(/"stuck"/).length >= 4);
+  await until("four attempts", () => forwarder.queries(/'stuck'/).length >= 4);
   const keepalives = forwarder.queries(/_keepalive/).length;
   await until("two keepalives", () => forwarder.queries(/_keepalive/).length >= keepalives + 2);
   await unstick();

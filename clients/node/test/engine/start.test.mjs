@@ -157,7 +157,7 @@ function testReadOnlyCases() {
     forwarder.delayMs = 100;
     const client = engine.client(t, { engine: engine.url({ login: "read-only", address: forwarder.address }) });
     await Promise.all([client.inspect("read"), assert.rejects(client.acquire("refused"), /default_transaction_read_only/)]);
-    assert.equal(forwarder.queries(/The holder of lock/).length, 1);
+    assert.equal(forwarder.queries(/The holders of lock/).length, 1);
   });
 }
 

@@ -70,6 +70,20 @@ IF 'run' = ANY (incomplete_parts) THEN
 {{missing schema/runs_tables}}
 END IF;
 {{functions schema/runs}}
+-- If most locks have one run, the planner expects one row for any lock, and may search a key by reading all
+-- of its lock's runs. These statements block no client, and wait for no dump.
+IF writes
+	AND (SELECT attoptions IS NULL FROM pg_attribute WHERE attrelid = to_regclass('@.holdfast_run') AND attname = 'lock')
+THEN
+	BEGIN
+		ALTER TABLE @.holdfast_run ALTER lock SET (n_distinct = 10);
+		IF EXISTS (SELECT FROM pg_stats WHERE schemaname = schema_name AND tablename = 'holdfast_run') THEN
+			ANALYZE @.holdfast_run (lock); -- or the earlier estimate would stay
+		END IF;
+	EXCEPTION WHEN lock_not_available THEN
+		NULL; -- a long VACUUM must not stop the upgrade, and the next install tries again
+	END;
+END IF;
 
 IF 'job' = ANY (incomplete_parts) THEN
 {{missing schema/jobs_tables}}

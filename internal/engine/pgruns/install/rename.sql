@@ -75,7 +75,7 @@ BEGIN
 			FOR UPDATE
 		LOOP
 			PERFORM @.holdfast_lock_advance(affected, ''); -- it ends the requests of dead sessions
-			IF EXISTS (SELECT FROM @.holdfast_lock_request WHERE lock = affected AND state = 'held') THEN
+			IF EXISTS (SELECT FROM @.holdfast_lock_request WHERE lock = affected AND state IN ('waiting', 'held') AND number IS NOT NULL) THEN
 				RAISE lock_not_available USING MESSAGE = format(
 					'nothing was changed, because lock "%s" is held, and its name or keys are stored in a wrong encoding; stop its holders, and install again',
 					coalesce(renames ->> affected, affected));

@@ -26,6 +26,15 @@ var situations = []struct {
 	{"a keepalive finds its lock contended", regexp.MustCompile(`and contended`)},
 	{"a lost session acquires", regexp.MustCompile(`^acquire.*\n.*=> lost`)},
 
+	{"three permits are held", regexp.MustCompile(`3 of 3 permits`)},
+	{"a release passes its slot on", regexp.MustCompile(`(?s)^release.*waiter \S+ => held, slot`)},
+	{"another limit is refused", regexp.MustCompile(`in use with limit [23]`)},
+	{"a permit of a plain lock is refused", regexp.MustCompile(`in use with limit 1`)},
+	{"a permit is revoked", regexp.MustCompile(`slot \d, revoked by operator`)},
+	{"a reader joins others", regexp.MustCompile(`^acquire.*\n.*=> held, shared, token of`)},
+	{"readers are granted together", regexp.MustCompile(`waiter \S+ => held, shared, token of`)},
+	{"a reader is revoked", regexp.MustCompile(`shared.*revoked by operator`)},
+
 	{"a held request is repeated", regexp.MustCompile(`^repeat.*\n.*=> held, attempt`)},
 	{"a waiting request is repeated", regexp.MustCompile(`^repeat.*\n.*=> waiting`)},
 	{"an ended request is repeated", regexp.MustCompile(`^repeat.*\n.*=> ended`)},

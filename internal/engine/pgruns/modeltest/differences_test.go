@@ -14,8 +14,8 @@ import (
 //
 // What only one side has:
 //
-//   - The engine has no lock-delay, once-per period, shared mode, permits or values, so no history
-//     asks for them. An expired holder's lock passes on at once, as on a server without a lock-delay.
+//   - The engine has no lock-delay, once-per period or values, so no history asks for them.
+//     An expired holder's lock passes on at once, as on a server without a lock-delay.
 //   - The server numbers the grants of all locks with one counter, and the engine has one for each
 //     lock. Grants are compared by their requests, and [engine.noteToken] checks that tokens rise.
 //
@@ -29,6 +29,16 @@ import (
 // because the server refuses those whose key is used before the first one begins its next attempt.
 func (e *engine) pollWaiters(s step) map[requestID]answer {
 	woken := map[requestID]answer{}
+	// Several permits or readers can be granted at once, and their tokens rise in the queue's order.
+	for _, r := range e.clients.calls {
+		isPrompted := s.action == passTime || e.db.notified[r.id.String()]
+		isAnswered := r.id == s.id && (s.action == acquire || s.action == cancel)
+		if (r.shared || r.limit > 0) && r.phase == waiting && isPrompted && !isAnswered && e.reference.alive(r.id.owner) {
+			if a := e.acquire(r.request); a.state != "waiting" {
+				woken[r.id] = a
+			}
+		}
+	}
 	for changed := true; changed; {
 		changed = false
 		for _, r := range slices.Backward(e.clients.calls) {

@@ -3,10 +3,13 @@
 package modeltest
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
+	"holdfast/fence"
 	"holdfast/internal/driver"
+	"holdfast/internal/engine/pgruns"
 	"holdfast/internal/state/jobhealth"
 )
 
@@ -19,11 +22,15 @@ type engine struct {
 	names   map[string]grantNames // by lock
 	highest map[string]uint64     // each lock's highest token so far
 	fences  map[requestID]uint64  // the revocation tokens
+	slots   map[requestID]uint32
 }
 
 func newEngine(db *database, c *clients, reference *server) *engine {
 	db.reset()
-	e := &engine{db: db, clients: c, reference: reference, names: map[string]grantNames{}, highest: map[string]uint64{}, fences: map[requestID]uint64{}}
+	e := &engine{
+		db: db, clients: c, reference: reference, names: map[string]grantNames{},
+		highest: map[string]uint64{}, fences: map[requestID]uint64{}, slots: map[requestID]uint32{},
+	}
 	for _, lock := range locks {
 		e.names[lock] = grantNames{}
 	}
@@ -34,6 +41,9 @@ func newEngine(db *database, c *clients, reference *server) *engine {
 type reply struct {
 	State            string
 	Number           uint64
+	TokenPrefix      string `json:"token_prefix"`
+	LimitInUse       uint32 `json:"limit_in_use"`
+	Slot             uint32 // of a revocation token
 	Waiters, Attempt int
 	Run              *driver.Run
 	Holder           struct{ Number uint64 }
@@ -91,6 +101,10 @@ func (e *engine) acquire(r request) answer {
 	if r.key != "" {
 		function, args = "run_acquire", append(args, r.key, r.retryFailed, r.awaitOutcome, r.willConfirm, r.remember.Milliseconds(), r.schedule)
 	}
+	if r.shared || r.limit > 0 {
+		e.db.exec(`SELECT set_config('holdfast.terms', $1, false)`, cmp.Or(when(r.shared, "shared"), fmt.Sprint(r.limit)))
+		defer e.db.exec(`RESET holdfast.terms`)
+	}
 	got, names := e.call(function, args...), e.names[r.lock]
 	switch got.State {
 	case "held":
@@ -101,13 +115,24 @@ func (e *engine) acquire(r request) answer {
 		if r.maxHold > 0 {
 			e.call("job_limit_hold", r.lock, got.Number, r.maxHold.Milliseconds())
 		}
-		return answer{got.State, when(got.Attempt > 0, fmt.Sprint("attempt ", got.Attempt))}
+		token := e.token(r.lock, got.TokenPrefix)
+		e.slots[r.id] = token.Slot
+		return answer{got.State, join(when(got.Attempt > 0, fmt.Sprint("attempt ", got.Attempt)),
+			names.describeToken(got.Number, token.Number, token.Slot, token.Mode == fence.Shared))}
 	case "used":
 		return answer{got.State, names.brief(got.Run)}
 	case "refused":
-		return answer{got.State, fmt.Sprintf("held by %s, %d waiters", names.of(got.Holder.Number), got.Waiters)}
+		return answer{got.State, names.describeRefusal(got.Holder.Number, got.Waiters, got.LimitInUse)}
 	}
 	return answer{state: got.State}
+}
+
+func (e *engine) token(lock, prefix string) fence.Token {
+	token, err := pgruns.Token(lock, prefix)
+	if err != nil {
+		e.db.fail("%v", err)
+	}
+	return token
 }
 
 // noteToken checks that a new token, of a grant or a revocation, is above all earlier ones of its lock.
@@ -139,7 +164,11 @@ func (e *engine) keepalive(session int) answer {
 func (e *engine) operate(s step) answer {
 	switch s.action {
 	case revoke:
-		token := e.call("job_revoke", s.lock, e.names[s.lock].numberOf(s.id), operator, s.atOnce).Number
+		got := e.call("job_revoke", s.lock, e.names[s.lock].numberOf(s.id), operator, s.atOnce)
+		token := got.Number
+		if token != 0 && got.Slot != e.slots[s.id] {
+			e.db.fail("the revocation token has slot %d, but the grant had %d", got.Slot, e.slots[s.id])
+		}
 		if first := e.fences[s.id]; token != 0 && first == 0 {
 			e.fences[s.id] = token
 			e.noteToken(s.lock, token)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"holdfast/fence"
 	"holdfast/internal/driver"
 	"holdfast/internal/engine/pgruns"
 	"holdfast/internal/state/core"
@@ -15,12 +16,12 @@ import (
 // viewQuery reads a lock with the operator's queries. These only count the waiters, so it adds the queue.
 var viewQuery = `SELECT (` + pgruns.SQL("query/lock") + `)::jsonb
 || (` + strings.ReplaceAll(pgruns.SQL("query/runs"), "holdfast_run_describe", "holdfast_job_describe") + `)::jsonb
+|| (` + pgruns.SQL("query/revocation") + `)::jsonb
 || jsonb_build_object(
 	'Status', @.holdfast_job_status($1::text, $2::int),
-	'Revocations', (SELECT json_object_agg(number, cause) FROM @.holdfast_job_revocation WHERE lock = $1::text AND due <= now()),
 	'Queue', (SELECT json_agg(concat_ws('.', session, lane, n) ORDER BY place)
 		FROM @.holdfast_lock_request JOIN @.holdfast_lock_session ON id = session
-		WHERE lock = $1::text AND state = 'waiting' AND now() - heard <= ttl))`
+		WHERE lock = $1::text AND state = 'waiting' AND number IS NULL AND now() - heard <= ttl))`
 
 // jobStatus is the result of holdfast_job_status.
 type jobStatus struct {
@@ -42,14 +43,15 @@ type jobStatus struct {
 func (e *engine) view(lock string) lockView {
 	var found struct {
 		pgruns.Lock
-		Status      *jobStatus
-		Revocations map[uint64]string
-		Queue       []string
+		Status *jobStatus
+		Queue  []string
 	}
 	e.db.query(&found, viewQuery, lock, len(keys), true)
 	v := lockView{runs: found.Runs, keyCount: found.RunCount, lastSuccess: found.LastSuccess}
-	if h := found.Holder; h != nil {
-		v.holder, v.heldFor, v.revokeCause = h.Number, h.Held, found.Revocations[h.Number]
+	v.limit = found.Limit
+	for _, h := range found.Holders {
+		t := e.token(lock, h.TokenPrefix)
+		v.holders = append(v.holders, holderView{h.Number, t.Number, t.Slot, t.Mode == fence.Shared, h.Held, found.Revocations[h.Number].Cause})
 	}
 	for _, name := range found.Queue {
 		i := slices.IndexFunc(e.clients.calls, func(r *call) bool { return r.id.String() == name })

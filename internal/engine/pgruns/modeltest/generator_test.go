@@ -35,8 +35,9 @@ type generator struct {
 	sent    uint64
 
 	locks, keys                            []string
-	keyed, retrying, scheduled, holdLimits float64 // shares of the requests
-	failing                                float64 // the share of the releases
+	keyed, retrying, scheduled, holdLimits float64   // shares of the requests
+	modes                                  []request // the shared and limit of the requests without a key
+	failing                                float64   // the share of the releases
 }
 
 // generate runs the history of a seed, up to its first failure.
@@ -48,6 +49,12 @@ func generate(db *database, seed uint64) *history {
 	g.retrying, g.failing = pick(g, 0.2, 0.5, 0.9), pick(g, 0.3, 0.6, 0.9)
 	if g.chance(0.1) { // one key that keeps failing
 		g.locks, g.keys, g.keyed, g.retrying, g.failing = locks[:1], keys[:1], 1, 1, 1
+	}
+	g.modes = []request{{}}
+	if (seed-1)%defaultHistories >= exclusiveHistories {
+		plain, reader, two, three := request{}, request{shared: true}, request{limit: 2}, request{limit: 3}
+		g.modes = pick(g, []request{reader, reader, plain}, []request{three}, []request{two, two, two, three, reader, plain})
+		g.locks, g.keyed = locks[:1], pick(g, 0, 0.15)
 	}
 	for _, f := range frequencies {
 		g.actions = append(g.actions, slices.Repeat([]action{f.action}, f.weight*pick(g, 1, 1, 4))...)
@@ -154,6 +161,9 @@ func (g *generator) newRequest(session int) request {
 		r.key, r.remember = pick(g, g.keys...), pick(g, remembers...)
 		r.retryFailed, r.awaitOutcome, r.willConfirm = g.chance(g.retrying), g.chance(0.4), g.chance(0.7)
 		r.schedule = when(g.chance(g.scheduled), runSchedule)
+	} else if len(g.modes) > 1 || g.modes[0] != (request{}) {
+		mode := pick(g, g.modes...)
+		r.shared, r.limit = mode.shared, mode.limit
 	}
 	return r
 }

@@ -10,7 +10,10 @@ import (
 	"holdfast/internal/testkit/pgtest"
 )
 
-const defaultHistories = 60
+const (
+	defaultHistories   = 90
+	exclusiveHistories = 60 // the others also ask for permits and shared locks
+)
 
 var (
 	histories = flag.Uint64("histories", defaultHistories, "the number of histories")

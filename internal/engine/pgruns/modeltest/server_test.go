@@ -120,7 +120,8 @@ func (id requestID) onServer() (core.SessionID, core.Request) {
 
 func acquireCommand(r request) core.Acquire {
 	c := core.Acquire{
-		Lock: r.lock, Try: r.try, MaxHold: r.maxHold, OnceFor: r.key, RetryFailed: r.retryFailed, Remember: r.remember,
+		Lock: r.lock, Try: r.try, Shared: r.shared, Limit: r.limit, MaxHold: r.maxHold,
+		OnceFor: r.key, RetryFailed: r.retryFailed, Remember: r.remember,
 		Run: core.RunTerms{Confirm: r.willConfirm, AwaitOutcome: r.awaitOutcome, Schedule: r.schedule},
 	}
 	c.Session, c.Request = r.id.onServer()
@@ -134,7 +135,8 @@ func (s *server) acquired(id requestID, r core.Result) answer {
 		return answer{state: "waiting"}
 	case r.Status == core.Granted && !r.Ended:
 		s.names[r.Grant.Number] = id
-		return answer{"held", when(r.Attempt > 0, fmt.Sprint("attempt ", r.Attempt))}
+		return answer{"held", join(when(r.Attempt > 0, fmt.Sprint("attempt ", r.Attempt)),
+			s.names.describeToken(r.Grant.Number, r.Grant.Generation, r.Grant.Slot, r.Grant.Shared))}
 	case r.Status == core.Settled:
 		return answer{state: "settled"}
 	case r.Status != core.Refused:
@@ -144,7 +146,12 @@ func (s *server) acquired(id requestID, r core.Result) answer {
 	case r.Refusal.Reason == core.SessionLost:
 		return answer{state: "lost"}
 	case r.Refusal.Holder != nil:
-		return answer{"refused", fmt.Sprintf("held by %s, %d waiters", s.names.of(r.Refusal.Holder.Number), r.Refusal.Waiters)}
+		var limitInUse uint32
+		if r.Refusal.Reason == core.LimitMismatch {
+			l, _ := s.state.Lock(s.clients.call(id).lock, 0)
+			limitInUse = l.Limit
+		}
+		return answer{"refused", s.names.describeRefusal(r.Refusal.Holder.Number, r.Refusal.Waiters, limitInUse)}
 	}
 	return answer{"error", r.Refusal.Msg}
 }

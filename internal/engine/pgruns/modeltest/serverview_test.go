@@ -44,9 +44,9 @@ func (s *server) runs(list []*core.Run) (translated []driver.Run) {
 
 func (s *server) view(lock string) lockView {
 	l, _ := s.state.Lock(lock, len(s.clients.calls))
-	v := lockView{runs: s.runs(l.Runs), keyCount: l.RunCount, lastSuccess: s.run(l.LastSuccess)}
+	v := lockView{limit: l.Limit, runs: s.runs(l.Runs), keyCount: l.RunCount, lastSuccess: s.run(l.LastSuccess)}
 	for _, h := range l.Holders {
-		v.holder, v.heldFor, v.revokeCause = h.Number, time.Duration(s.now-h.Since), revokeCauses[h.Cause]
+		v.holders = append(v.holders, holderView{h.Number, h.Generation, h.Slot, h.Shared, time.Duration(s.now - h.Since), revokeCauses[h.Cause]})
 	}
 	for _, w := range l.Queue {
 		v.queue = append(v.queue, requestID{int(w.Session), w.Request.Lane, w.Request.N})

@@ -18,14 +18,21 @@ func (a answer) String() string { return join(a.state, a.detail) }
 
 // A lockView is the state of a lock and its job on either side.
 type lockView struct {
-	holder      uint64 // the number of its grant, or 0
-	heldFor     time.Duration
-	revokeCause string
+	holders     []holderView // by slot
+	limit       uint32
 	queue       []requestID
 	runs        []driver.Run // the latest attempt at each key
 	keyCount    int
 	lastSuccess *driver.Run
 	job         *jobView // nil if the lock is no job
+}
+
+type holderView struct {
+	number, token uint64
+	slot          uint32
+	shared        bool
+	heldFor       time.Duration
+	revokeCause   string
 }
 
 type jobView struct {
@@ -59,6 +66,15 @@ func (n grantNames) numberOf(id requestID) uint64 {
 	return 0
 }
 
+// describeToken says how a grant's token differs from that of a plain lock.
+func (n grantNames) describeToken(grant, token uint64, slot uint32, shared bool) string {
+	return join(when(shared, "shared"), when(slot > 0, fmt.Sprint("slot ", slot)), when(token != grant, "token of "+n.of(token)))
+}
+
+func (n grantNames) describeRefusal(holder uint64, waiters int, limitInUse uint32) string {
+	return join(fmt.Sprintf("held by %s, %d waiters", n.of(holder), waiters), when(limitInUse > 0, fmt.Sprint("in use with limit ", limitInUse)))
+}
+
 func hours(d time.Duration) string { return fmt.Sprintf("%dh", d/tick) }
 
 // brief names a run and its outcome.
@@ -90,8 +106,12 @@ func (n grantNames) detailed(r *driver.Run) string {
 
 // lines describes a view. Two views agree if their lines are equal.
 func (n grantNames) lines(v lockView) (lines []string) {
-	if v.holder != 0 {
-		lines = append(lines, join("held by "+n.of(v.holder)+" for "+hours(v.heldFor), when(v.revokeCause != "", "revoked by "+v.revokeCause)))
+	for _, h := range v.holders {
+		lines = append(lines, join("held by "+n.of(h.number)+" for "+hours(h.heldFor),
+			n.describeToken(h.number, h.token, h.slot, h.shared), when(h.revokeCause != "", "revoked by "+h.revokeCause)))
+	}
+	if v.limit > 1 {
+		lines = append(lines, fmt.Sprint(len(v.holders), " of ", v.limit, " permits"))
 	}
 	if len(v.queue) > 0 {
 		lines = append(lines, fmt.Sprint("queue ", v.queue))

@@ -45,6 +45,8 @@ func TestInterleavedLocksMatchASerialOrder(t *testing.T) {
 	t.Run("held lock", func(t *testing.T) { searchAll(t, heldLock(), sampleEvery) })
 	// These scenarios are few, and a sample would miss a deadlock of the keepalive.
 	t.Run("revoked grant", func(t *testing.T) { searchAll(t, revokedGrant(), 1) })
+	t.Run("permits", func(t *testing.T) { searchAll(t, permits(), sampleEvery) })
+	t.Run("readers", func(t *testing.T) { searchAll(t, readers(), sampleEvery) })
 	t.Run("two locks", func(t *testing.T) { searchAll(t, twoLocks(), sampleEvery) })
 }
 
@@ -183,11 +185,13 @@ func (e *engine) summary(reply interleave.Reply) string {
 		return "null"
 	}
 	var answer struct {
-		State   string
-		Outcome string // of a cleared key
-		Number  int    // of a grant or a revocation token
-		Attempt int
-		Held    []struct{ Grant string }
+		State      string
+		Outcome    string // of a cleared key
+		Number     int    // of a grant or a revocation token
+		Token      string `json:"token_prefix"`
+		LimitInUse int    `json:"limit_in_use"`
+		Attempt    int
+		Held       []struct{ Grant string }
 	}
 	testutil.Check(e.t, json.Unmarshal([]byte(reply.Value), &answer))
 
@@ -197,6 +201,12 @@ func (e *engine) summary(reply interleave.Reply) string {
 	}
 	if text == "held" || text == "revoked" {
 		text += fmt.Sprintf(" %d", answer.Number)
+	}
+	if answer.State == "held" {
+		text += " as " + answer.Token
+	}
+	if answer.LimitInUse > 0 {
+		text += fmt.Sprintf(" for limit %d", answer.LimitInUse)
 	}
 	if answer.Attempt > 0 {
 		text += fmt.Sprintf(" attempt %d", answer.Attempt)

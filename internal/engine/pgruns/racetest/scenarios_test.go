@@ -15,6 +15,11 @@ func acquire(session string, n int, lock string) call {
 	return fmt.Sprintf("holdfast_lock_acquire('%s', 0, %d, '%s', false)", session, n, lock)
 }
 
+// acquireWith asks for a permit of lock a, or with the terms "shared" for a shared lock.
+func acquireWith(terms, session string, n int) call {
+	return fmt.Sprintf("CASE WHEN set_config('holdfast.terms', '%s', true) IS NOT NULL THEN %s END", terms, acquire(session, n, "a"))
+}
+
 func try(session string, n int) call {
 	return fmt.Sprintf("holdfast_lock_acquire('%s', 0, %d, 'a', true)", session, n)
 }
@@ -177,6 +182,40 @@ func revokedGrant() []situation {
 			setup:   slices.Concat([]call{hold, wait, revoke(false)}, phase),
 			calls:   []call{hold, wait, keepalive("holder"), drop("holder", 1), drop("waiter", 1), end("holder"), revoke(true)},
 			sequels: [][]call{{drop("holder", 1), wait, acquire("holder", 2, "a")}},
+		})
+	}
+	return situations
+}
+
+// permits has a semaphore of two that has room, is full, has a waiter, and has an expired holder.
+func permits() []situation {
+	first, second, wait := acquireWith("2", "holder", 1), acquireWith("2", "third", 1), acquireWith("2", "waiter", 1)
+	var situations []situation
+	for _, setup := range [][]call{nil, {first}, {first, second, wait}, {first, second, wait, expire("holder")}} {
+		situations = append(situations, situation{
+			setup: setup,
+			calls: []call{
+				first, second, wait, acquireWith("3", "waiter", 2), acquire("third", 2, "a"), drop("holder", 1), drop("waiter", 1),
+				keepalive("holder"), end("holder"), revoke(true),
+			},
+			sequels: [][]call{{second, wait}, {drop("holder", 1), wait, drop("third", 1)}, {openAnother, wait}},
+		})
+	}
+	return situations
+}
+
+// readers has a reader alone, a reader before a writer and another reader, and a writer before two readers.
+func readers() []situation {
+	read, join := acquireWith("shared", "holder", 1), acquireWith("shared", "third", 1)
+	write := acquire("waiter", 1, "a")
+	var situations []situation
+	for _, setup := range [][]call{{read}, {read, write, join}, {read, write, join, expire("waiter")}, {write, read, join}} {
+		situations = append(situations, situation{
+			setup: setup,
+			calls: []call{
+				read, join, write, drop("holder", 1), drop("waiter", 1), keepalive("holder"), end("holder"), revoke(false), revoke(true),
+			},
+			sequels: [][]call{{revoke(false), join}, {drop("holder", 1), write, drop("waiter", 1)}, {openAnother, join}},
 		})
 	}
 	return situations

@@ -11,6 +11,7 @@ BEGIN
 	PERFORM FROM @.holdfast_lock WHERE name = of_lock FOR UPDATE;
 	{{schema/one_form}}
 	PERFORM @.holdfast_lock_advance(of_lock, ''); -- this deletes an expired holder
+	{{schema/await_runs}}
 
 	SELECT * INTO newest_run
 	FROM @.holdfast_run
@@ -166,6 +167,9 @@ RETURNS bigint LANGUAGE plpgsql AS $body$
 DECLARE
 	key_count bigint;
 BEGIN
+	{{schema/await_runs}}
+	{{schema/await_jobs}}
+
 	-- This comes first, so that a mistyped name leaves no row.
 	IF @.holdfast_job_status(of_lock, 0) IS NULL THEN
 		RETURN NULL;

@@ -4,7 +4,7 @@
 --     release, then stops the work and releases the grant.
 --  2. If the holder keeps its session and never releases the grant, it ends one TTL after the first
 --     such keepalive.
---  3. A revocation token takes the lock's next number, so it is between the holder's and the successor's.
+--  3. A revocation token takes a new number of the lock, so it is between the holder's and the successor's.
 --  4. A release leaves its maximum hold behind, because locks work without these tables. Later
 --     maximum holds and the session's keepalives delete it.
 --
@@ -23,7 +23,7 @@ BEGIN
 	SELECT lock, number, session, lane, n, new_due, new_cause, new_by
 	FROM @.holdfast_lock_request
 	WHERE lock = of_lock
-		AND state = 'held'
+		AND state IN ('waiting', 'held')
 		AND number = of_number
 	ON CONFLICT (lock, number) DO UPDATE
 	SET due = excluded.due,
@@ -47,9 +47,9 @@ BEGIN
 				-- The grant has ended before its maximum hold.
 				OR (r.fence IS NULL
 					AND r.due > clock_timestamp()
-					AND 'held' IS DISTINCT FROM (
-						SELECT state FROM @.holdfast_lock_request
-						WHERE (session, lane, n) = (r.session, r.lane, r.n)))
+					AND (
+						SELECT state IN ('waiting', 'held') FROM @.holdfast_lock_request
+						WHERE (session, lane, n) = (r.session, r.lane, r.n)) IS NOT TRUE)
 			LIMIT 20000 -- more than are added between two searches
 			FOR UPDATE SKIP LOCKED))
 	$delete$;
@@ -66,7 +66,7 @@ BEGIN
 	PERFORM @.holdfast_job_mark(lock, number, since + max_hold_ms * interval '1 ms', 'max-hold', '')
 	FROM @.holdfast_lock_request
 	WHERE lock = of_lock
-		AND state = 'held'
+		AND state IN ('waiting', 'held')
 		AND number = of_number;
 	RETURN json_build_object('state', 'recorded');
 END
@@ -77,6 +77,7 @@ CREATE OR REPLACE FUNCTION @.holdfast_job_revoke(of_lock text, of_number bigint,
 RETURNS json LANGUAGE plpgsql AS $body$
 DECLARE
 	revocation @.holdfast_job_revocation;
+	slot int;
 	log_records json[];
 BEGIN
 	-- A mistyped name leaves no row.
@@ -84,10 +85,11 @@ BEGIN
 	PERFORM @.holdfast_job_mark(of_lock, of_number, now(), 'operator', new_by);
 
 	SELECT * INTO revocation
-	FROM @.holdfast_job_revocation
+	FROM @.holdfast_job_revocation AS r
 	WHERE lock = of_lock
 		AND number = of_number
-		AND (@.holdfast_run_held(lock, number, false)
+		AND (((SELECT state IN ('waiting', 'held') FROM @.holdfast_lock_request WHERE (session, lane, n) = (r.session, r.lane, r.n))
+				AND (SELECT true FROM @.holdfast_lock_session WHERE id = r.session))
 			-- The call can be repeated until the holder has learned of the grant's end.
 			OR (fence IS NOT NULL
 				AND told IS NULL));
@@ -97,21 +99,27 @@ BEGIN
 
 	-- The token is made once, while the grant is held, so that it is below the successor's.
 	IF revocation.fence IS NULL THEN
+		SELECT CASE WHEN state = 'waiting' THEN (incarnation::json->>'slot')::int ELSE 0 END INTO STRICT slot
+		FROM @.holdfast_lock_request
+		WHERE (session, lane, n) = (revocation.session, revocation.lane, revocation.n);
+		-- A repeated call needs the slot after the request has gone, and no column has room for it. So the
+		-- token skips numbers until its distance from the grant, modulo the highest limit, tells the slot.
 		UPDATE @.holdfast_lock
-		SET number = number + 1
+		SET number = number + 1 + ((of_number + slot - number) % 1000 + 1000) % 1000
 		WHERE name = of_lock
 		RETURNING number INTO STRICT revocation.fence;
 		UPDATE @.holdfast_job_revocation
 		SET fence = revocation.fence
 		WHERE lock = of_lock
 			AND number = of_number;
+		{{schema/seal}}
 
 		log_records := ARRAY(
 			SELECT json_build_object(
 				'event', 'revoked',
 				'time', clock_timestamp(),
 				'lock', of_lock,
-				'token', of_number::text,
+				'token', CASE WHEN r.state = 'waiting' THEN r.incarnation::json->>'token' ELSE of_number::text END,
 				'label', s.label,
 				'host', s.host,
 				'since', r.since,
@@ -129,7 +137,7 @@ BEGIN
 		PERFORM @.holdfast_lock_drop(revocation.session, revocation.lane, revocation.n);
 	END IF;
 	RETURN (
-		SELECT json_build_object('Number', revocation.fence, 'Domain', domain, 'Incarnation', incarnation)
+		SELECT json_build_object('Number', revocation.fence, 'Slot', (revocation.fence - of_number - 1) % 1000, 'Domain', domain, 'Incarnation', incarnation)
 		FROM @.holdfast_lock_domain);
 END
 $body$;
@@ -155,9 +163,9 @@ BEGIN
 			SELECT ctid FROM @.holdfast_job_revocation AS r
 			WHERE r.session = %L
 				AND r.fence IS NULL -- the holder has yet to learn of an operator's revocation
-				AND 'held' IS DISTINCT FROM (
-					SELECT state FROM @.holdfast_lock_request
-					WHERE (session, lane, n) = (r.session, r.lane, r.n))
+				AND (
+					SELECT state IN ('waiting', 'held') FROM @.holdfast_lock_request
+					WHERE (session, lane, n) = (r.session, r.lane, r.n)) IS NOT TRUE
 				-- One that is due is the cause of its run's loss, until that loss is recorded.
 				AND (r.due > clock_timestamp()
 					OR (SELECT ended IS NULL FROM @.holdfast_run
@@ -195,12 +203,13 @@ BEGIN
 
 			-- A maximum hold takes effect now. An operator's revocation was logged when it was made.
 			IF revocation.cause = 'max-hold' THEN
+				{{schema/seal}}
 				log_records := array_append(log_records, CASE WHEN cardinality(log_records) < 10 THEN (
 					SELECT json_build_object(
 						'event', 'maximum hold reached',
 						'time', revocation.due,
 						'lock', revocation.lock,
-						'token', revocation.number::text,
+						'token', coalesce(max(CASE WHEN state = 'waiting' THEN incarnation::json->>'token' END), revocation.number::text),
 						'label', revocation.label,
 						'host', revocation.host,
 						'since', max(since),

@@ -22,6 +22,8 @@ BEGIN
 	WHEN 'run ending' THEN
 		-- A lost run has ended with its lease, which may be long before a call notices.
 		IF NEW.outcome = 'lost' THEN
+			{{schema/await_runs}}
+			{{schema/await_jobs}}
 			NEW.ended := greatest(NEW.started, @.holdfast_job_lost_at(NEW.lock, NEW.number));
 		END IF;
 		-- A revoked run is lost even if it is released, because its holder releases it whatever became of the work.

@@ -32,11 +32,13 @@ BEGIN
 		RETURNING *, (
 			SELECT count(*) FROM @.holdfast_lock_request
 			WHERE session = id
-				AND state || '' = 'held') AS lock_count
+				AND state || '' IN ('waiting', 'held')
+				AND number IS NOT NULL) AS lock_count
 	), ranked AS (
 		-- Holders come first, because a call may have to omit records.
 		SELECT *, row_number() OVER (ORDER BY lock_count > 0 DESC, heard) AS place
 		FROM deleted
+		WHERE channel <> 'holdfast_placeholder' -- such a session keeps a lock for a minimum time, and is meant to expire
 	)
 	SELECT array_agg(CASE WHEN place <= 10 THEN json_build_object(
 		'event', 'session expired',
@@ -48,13 +50,15 @@ BEGIN
 		'locks', (
 			SELECT json_agg(json_build_object(
 				'lock', lock,
-				'token', number::text,
+				'token', token,
 				'since', since,
 				'held_seconds', round(greatest(extract(epoch FROM heard + ttl - since), 0)::numeric, 3)) ORDER BY since)
 			FROM (
-				SELECT lock, number, since FROM @.holdfast_lock_request
+				SELECT lock, since, CASE WHEN state = 'held' THEN number::text ELSE incarnation::json->>'token' END AS token
+				FROM @.holdfast_lock_request
 				WHERE session = ranked.id
-					AND state || '' = 'held'
+					AND state || '' IN ('waiting', 'held')
+					AND number IS NOT NULL
 				ORDER BY since
 				LIMIT 16
 			) AS oldest)
@@ -135,10 +139,12 @@ BEGIN
 					SELECT true FROM @.holdfast_lock_request
 					WHERE lock = holder.lock
 						AND state = 'waiting'
+						AND number IS NULL
 					LIMIT 1) IS TRUE))
 			FROM @.holdfast_lock_request AS holder
 			WHERE holder.session = of_session
-				AND holder.state || '' = 'held'
+				AND holder.state || '' IN ('waiting', 'held')
+				AND holder.number IS NOT NULL
 				-- Leaving a grant out stops its work in the clients of every release.
 				AND revoked->concat_ws('.', holder.lane, holder.n) IS NULL));
 END

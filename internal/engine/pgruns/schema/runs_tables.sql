@@ -12,6 +12,8 @@
 --     forgotten ones. Only the newest run of a lock can be without an end.
 --  5. A search for a key orders its rows by attempt, which only the primary key can do without a sort.
 --     On a small table, the planner would otherwise cache a plan that reads all runs of the lock.
+--  6. The functions that read are STABLE, so that they see a run and its grant at the same moment. Their
+--     callers first wait for any rewrite of the tables, with await_runs.sql and await_jobs.sql.
 CREATE TABLE @.holdfast_run (
 	lock text COLLATE "C" NOT NULL,
 	key text COLLATE "C" NOT NULL,

@@ -5,4 +5,7 @@ SELECT r.tableoid, now(), pg_advisory_lock_shared(1752132708, r.tableoid::int)::
 	WHERE database = (SELECT oid FROM pg_database WHERE datname = current_database())
 		AND locktype = 'advisory' AND objsubid = 2 AND classid = 1752132708 AND objid <> r.tableoid)
 FROM holdfast.holdfast_lock_request AS r
-WHERE lock = $1 AND number = $2 AND state = 'held'
+WHERE lock = $1
+	AND state IN ('waiting', 'held')
+	AND CASE WHEN state = 'held' THEN number ELSE (incarnation::json->>'token')::bigint END = $2 -- a permit or a reader has it there
+LIMIT 1

@@ -40,7 +40,7 @@ BEGIN
 		IF has_table_privilege(to_regclass('"holdfast".holdfast_lock_request'), 'SELECT') THEN
 			SELECT names.right_name INTO given
 			FROM unnest(wrong_forms, right_forms) AS names (wrong_name, right_name)
-			JOIN "holdfast".holdfast_lock_request AS r ON r.lock IN (wrong_name, right_name) AND r.state = 'held'
+			JOIN "holdfast".holdfast_lock_request AS r ON r.lock IN (wrong_name, right_name) AND r.state IN ('waiting', 'held') AND r.number IS NOT NULL
 			JOIN "holdfast".holdfast_lock_session AS s ON s.id = r.session AND clock_timestamp() - s.heard <= s.ttl;
 			IF FOUND THEN
 				RAISE lock_not_available USING MESSAGE = format(

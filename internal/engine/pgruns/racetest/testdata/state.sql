@@ -2,7 +2,7 @@
 -- grant has ended is lost, whether or not a call has recorded that.
 SELECT
 	(SELECT string_agg(id, ' ' ORDER BY id) FROM holdfast_lock_session WHERE label <> 'another'),
-	(SELECT string_agg(concat_ws(' ', lock, session, n, state, number), ', ' ORDER BY lock, place)
+	(SELECT string_agg(concat_ws(' ', lock, session, n, state, number, incarnation), ', ' ORDER BY lock, place)
 	FROM holdfast_lock_request
 	WHERE state IN ('held', 'waiting')
 		AND session IN (SELECT id FROM holdfast_lock_session)),

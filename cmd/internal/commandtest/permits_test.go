@@ -1,0 +1,68 @@
+//go:build integration
+
+package commandtest
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestPermitsOnTheEngine(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.withoutServer()
+	write := `echo "holding $HOLDFAST_TOKEN";` + awaitFile("end") + psql + `-c "INSERT INTO item VALUES ('written')"`
+	var holders []command
+	for _, slot := range []string{".x0.", ".x1.", ".x2."} {
+		holder := s.fenced(write, "--limit", "3", "--ttl", "30s")
+		holder.awaitText(slot)
+		holders = append(holders, holder)
+	}
+	s.run("true", "--limit", "3", "--no-wait").expect(75)
+	s.run("true", "--limit", "2").expect(75, "in use with limit 3")
+	s.run("true").expect(75, "in use with limit 3")
+	s.run("true", "--limit", "1001").expect(64, "at most 1000 permits")
+	s.start(binary, "lock", "list").expect(0, "3/3")
+	if shown := s.start(binary, "lock", "get", s.name).expect(0, "3 of 3 in use"); strings.Count(shown, "held by") != 3 {
+		t.Errorf("want three holders:\n%s", shown)
+	}
+
+	s.start(binary, "lock", "revoke", s.name, "--token", "2").expect(0, ".r1.")
+	holders[1].expect(79, "revoked")
+	s.run(`echo "$HOLDFAST_TOKEN"; sleep 600`, "--limit", "3", "--max-hold", "1s", "--ttl", "20s").expect(79, ".x1.", "maximum hold")
+	s.signal("end")
+	holders[0].expect(0)
+	holders[2].expect(0)
+	s.want("SELECT count(*) FROM item", "2")
+}
+
+func TestSharedLocksOnTheEngine(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.withoutServer()
+	var readers []command
+	for range 2 {
+		reader := s.run(`echo "holding $HOLDFAST_TOKEN_NUMBER.";`+awaitFile("end"), "--shared", "--ttl", "1m")
+		reader.awaitText("holding 1.")
+		readers = append(readers, reader)
+	}
+	s.start(binary, "lock", "list").expect(0, "shared")
+	s.start(binary, "lock", "get", s.name).expect(0, ", shared", ".s0.")
+	s.run("true", "--no-wait").expect(75)
+	writer := s.run("true")
+	s.signal("end")
+	for _, c := range append(readers, writer) {
+		c.expect(0)
+	}
+}
+
+// The command learned from a read that the key was used, and so never renewed it.
+func TestRunRenewsAKeyOnTheEngine(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.withoutServer()
+	s.run("true", "--once-for", "2027").expect(0)
+	s.exec(`UPDATE holdfast.holdfast_run SET forget = now() + interval '1 day'`)
+	s.run("true", "--once-for", "2027").expect(75, "succeeded")
+	s.want(`SELECT forget > now() + interval '44 days' FROM holdfast.holdfast_run`, "true")
+}

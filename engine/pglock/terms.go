@@ -1,0 +1,46 @@
+package pglock
+
+import (
+	"fmt"
+	"strconv"
+
+	"holdfast/fence"
+	"holdfast/internal/base/jobtime"
+	"holdfast/internal/driver"
+	"holdfast/internal/engine/pgruns"
+)
+
+// checkTerms refuses the options that the engine lacks, and values beyond its limits.
+func checkTerms(req driver.AcquireRequest) error {
+	err := req.Check("pglock", driver.OptionOnceFor, driver.OptionMaxHold, driver.OptionLimit, driver.OptionShared)
+	if err != nil {
+		return err
+	}
+	invalid := &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Lock: req.Lock}
+	switch t := req.Terms; {
+	case t.MaxHold > jobtime.MaxPeriod:
+		invalid.Msg = fmt.Sprintf("option MaxHold %v: want at most 400 days", t.MaxHold)
+	case t.Limit > pgruns.MaxPermits:
+		invalid.Msg = fmt.Sprintf("limit %d is too high: PostgreSQL keeps at most %d permits of a lock", t.Limit, pgruns.MaxPermits)
+	default:
+		return nil
+	}
+	return invalid
+}
+
+// hasCompany reports whether a request may hold its lock together with others.
+func hasCompany(t driver.Terms) bool { return t.Shared || t.Limit > 1 }
+
+// termsOf tells holdfast_lock_acquire that a request is for a permit or a shared lock.
+func termsOf(t driver.Terms) setting {
+	if t.Shared {
+		return setting{"holdfast.terms", "shared"}
+	}
+	return setting{"holdfast.terms", strconv.FormatUint(uint64(t.Limit), 10)}
+}
+
+// isShared reports whether a token is a reader's.
+func isShared(lock, tokenPrefix string) bool {
+	token, err := pgruns.Token(lock, tokenPrefix)
+	return err == nil && token.Mode == fence.Shared
+}

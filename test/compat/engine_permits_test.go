@@ -1,0 +1,61 @@
+//go:build integration
+
+package compat
+
+import (
+	"fmt"
+	"testing"
+
+	"holdfast"
+	"holdfast/engine/cluster"
+	"holdfast/internal/testkit/testwait"
+)
+
+// A new column or state would make the upgrade wait for the dump, and stop all renewals behind it.
+func TestTheUpgradeToPermitsRunsBesideAHolderAndADump(t *testing.T) {
+	t.Parallel()
+	s := newEngineSite(t, engineRevisionFile(5))
+	renewed, finish := s.hold(s.address("postgres"))
+	defer finish()
+	dump := must(s.db.Begin())(t)
+	defer dump.Rollback()
+	var tables string
+	check(t, dump.QueryRow(`SELECT string_agg('holdfast.' || tablename, ', ') FROM pg_tables WHERE schemaname = 'holdfast'`).Scan(&tables))
+	must(dump.Exec(`LOCK TABLE ` + tables + ` IN ACCESS SHARE MODE`))(t)
+
+	// Revision 5 would ignore the limit.
+	expectOnEngine(t, s.current, s.address(s.name), "run partner --limit 2 -- true", 1, "run: holdfast engine install")
+	installEngine(t, s.current, s.dsn)
+	expectOnEngine(t, s.current, s.address(s.name), "run partner --limit 2 -- true", 0, "^$")
+	expectOnEngine(t, s.current, s.dsn, "run kept --shared --no-wait -- true", 75, "")
+	renewed()
+}
+
+func TestReleasedClientsNeverHoldBesideAPermitOrAReader(t *testing.T) {
+	for name, options := range map[string]cluster.AcquireOptions{"permits": {Limit: 3}, "readers": {Shared: true}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, released := newEngineSite(t, ""), lastRelease().binary(t)
+			locker := must(s.connect(s.address("postgres")))(t)
+			var grants []*holdfast.Grant
+			for range 2 {
+				grants = append(grants, must(locker.Acquire(t.Context(), name, must(options.Option())(t), holdfast.UntilClose()))(t))
+			}
+			for _, number := range []int{1, 2} {
+				expectOnEngine(t, s.current, s.dsn, fmt.Sprint("lock revoke ", name, " --token ", number), 0, "revoked")
+			}
+			expectOnEngine(t, released, s.dsn, "lock list", 0, name)
+			expectOnEngine(t, released, s.dsn, "lock get "+name, 0, name)
+			for _, g := range grants {
+				expectOnEngine(t, released, s.dsn, "run "+name+" --wait 1s -- true", 75, "")
+				expectOnEngine(t, released, s.dsn, "run "+name+" --once-for k --no-wait -- true", 75, "")
+				_ = g.Release(t.Context()) // it may have learned of its revocation
+			}
+			testwait.Until(t, "the releases", func() (isFree bool) {
+				const free = `SELECT count(*) = 0 FROM holdfast.holdfast_lock_request WHERE state IN ('waiting', 'held')`
+				return s.db.QueryRow(free).Scan(&isFree) == nil && isFree
+			})
+			expectOnEngine(t, released, s.dsn, "run "+name+" --once-for k --wait 5m -- true", 0, "^$")
+		})
+	}
+}
