@@ -60,7 +60,8 @@ func TestNameIsOneLockInEveryEncoding(t *testing.T) {
 		must(locker.TryAcquire(t.Context(), "Ábüro"))(t)
 		expectOnEngine(t, current, dsn, "run Ábüro --no-wait -- true", 75, "")
 		expectOnEngine(t, current, dsn, "lock list", 0, "Ábüro")
-		expectOnEngine(t, lastRelease().binary(t), dsn, "run Ábüro --no-wait -- echo ran", 1, anotherForm)
+		expectOnEngine(t, lastRelease().binary(t), dsn, "run Ábüro --no-wait -- true", 75, "")
+		newMisreader(t, dsn).wantRefusal("Ábüro", "k")
 		const script = `import holdfast, sys
 try:
     holdfast.Client(engine=sys.argv[1]).acquire("Ábüro", wait=0)
@@ -86,7 +87,7 @@ except holdfast.Busy:
 func TestInstallRenamesWrongForms(t *testing.T) {
 	t.Run("in the address", func(t *testing.T) {
 		current, dsn := testbin.Holdfast(t), pgtest.Shared(t).Database(t)+"&client_encoding=LATIN1"
-		expectOnEngine(t, lastRelease().binary(t), dsn, "run billing --once-for März -- true", 0, "")
+		newMisreader(t, dsn).withEngine(dsn).succeed("billing", "März")
 		expectOnEngine(t, current, dsn, "run billing --once-for März -- true", 64, anotherForm)
 		installEngine(t, current, dsn)
 		expectOnEngine(t, current, dsn, "run billing --once-for März -- true", 75, "succeeded")
@@ -96,32 +97,34 @@ func TestInstallRenamesWrongForms(t *testing.T) {
 		must(openDB(t, "pgx", dsn).Exec(`DO $$ BEGIN
 			EXECUTE format('CREATE ROLE %1$s_app SUPERUSER; ALTER ROLE %1$s_app IN DATABASE %1$s SET client_encoding = LATIN1', current_database());
 		END $$`))(t)
-		expectOnEngine(t, lastRelease().binary(t), dsn+"&client_encoding=LATIN1", "run büro --once-for März -- true", 0, "")
+		newMisreader(t, dsn+"&client_encoding=LATIN1").withEngine(dsn).succeed("büro", "März")
 		installEngine(t, current, dsn)
 		installEngine(t, current, dsn)
 		expectOnEngine(t, current, dsn, "run büro --once-for März -- true", 75, "succeeded")
 	})
 	eachEncoding(t, func(t *testing.T, dsn string) {
-		current, released := testbin.Holdfast(t), lastRelease().binary(t)
-		expectOnEngine(t, released, dsn, "run Ábüro --once-for März --label Ángel -- true", 0, "")
-		expectOnEngine(t, released, dsn, "job set Ábüro --every 24h", 0, "")
-		expectOnEngine(t, released, dsn, "run billing --once-for März -- true", 0, "")
-		expectOnEngine(t, released, dsn, "run あ --once-for k -- true", 0, "")
-		expectOnEngine(t, released, dsn+"&client_encoding=UTF8", "run billing --once-for März -- false", 1, "")
+		current, old := testbin.Holdfast(t), newMisreader(t, dsn).withEngine(dsn)
+		old.succeed("Ábüro", "März")
+		old.declareDaily("Ábüro")
+		old.succeed("billing", "März")
+		old.succeed("あ", "k")
+		must(newMisreader(t, dsn+"&client_encoding=UTF8").start("billing", "März"))(t)(true)
 
 		expectOnEngine(t, current, dsn, "run plain --once-for k -- true", 0, "")
 		expectOnEngine(t, current, dsn, "run Ábüro -- true", 64, anotherForm)
 		expectOnEngine(t, current, dsn, "run billing --once-for März --retry-failed -- true", 64, anotherForm)
-		expectOnEngine(t, released, dsn, "run Ábüro -- "+current+" engine install", 75, `lock "Ábüro" is held`)
+		end := must(old.start("Ábüro", "held"))(t)
+		expectOnEngine(t, current, dsn, "engine install", 75, `lock "Ábüro" is held`)
+		end(false)
 
 		installEngine(t, current, dsn)
 		expectOnEngine(t, current, dsn, "run Ábüro --once-for März -- true", 75, "succeeded")
 		expectOnEngine(t, current, dsn, "run billing --once-for März --retry-failed -- true", 75, "succeeded")
 		expectOnEngine(t, current, dsn, "run Ábüro --once-for April -- true", 0, "")
 		expectOnEngine(t, current, dsn, "job list -o json", 0, "Ábüro(?s:.*)86400")
-		expectOnEngine(t, released, dsn, "run Ábüro --schedule @daily -- true", 1, anotherForm)
+		old.wantRefusal("Ábüro", "Mai")
 		expectOnEngine(t, current, dsn, "run Ábüro -- true", 0, "")
-		expectOnEngine(t, released, dsn, "run billing --once-for März -- true", 1, anotherForm)
+		old.wantRefusal("billing", "März")
 	})
 }
 
@@ -172,35 +175,42 @@ func TestInstallKeepsCorrectNames(t *testing.T) {
 }
 
 // WIN1252 lacks the second byte of the Cyrillic с, so the install gives these names octal escapes.
-func TestEscapedNamesRefuseTheLastRelease(t *testing.T) {
-	current, released := testbin.Holdfast(t), lastRelease().binary(t)
+func TestEscapedNamesRefuseTheirMisreadForms(t *testing.T) {
+	current := testbin.Holdfast(t)
 	dsn := encodedDatabase(t, `CREATE DATABASE %s TEMPLATE template0 ENCODING 'WIN1252' LOCALE 'C'`)
-	jobs := []string{"run счёт --once-for k -- true", "run billing --once-for счёт -- true"}
-	for _, job := range jobs {
-		expectOnEngine(t, released, dsn, job, 0, "")
+	old := newMisreader(t, dsn).withEngine(dsn)
+	keys := map[string]string{"счёт": "k", "billing": "счёт"}
+	for lock, key := range keys {
+		old.succeed(lock, key)
 	}
 	installEngine(t, current, dsn)
-	for _, job := range jobs {
-		expectOnEngine(t, released, dsn, job, 1, anotherForm)
+	for lock, key := range keys {
+		old.wantRefusal(lock, key)
 	}
 	expectOnEngine(t, current, dsn, "lock get billing", 0, "succeeded")
 }
 
 // A call that waits for the installer's row lock goes on in the function in which it began.
 func TestAcquireDuringRename(t *testing.T) {
-	current, released := testbin.Holdfast(t), lastRelease().binary(t)
+	current := testbin.Holdfast(t)
 	install := string(run(t, nil, current, "engine", "install", "--print"))
-	for name, test := range map[string]struct{ installed, lock, key, want string }{
-		"name, revision 4": {released, "büro", "k", "out of range"},
-		"name":             {current, "büro", "k", "another form"},
-		"key, revision 4":  {released, "billing", "März", `"used"`},
-		"key":              {current, "billing", "März", "another form"},
+	for name, test := range map[string]struct {
+		isCurrent       bool
+		lock, key, want string
+	}{
+		"name, revision 4": {false, "büro", "k", "out of range"},
+		"name":             {true, "büro", "k", "another form"},
+		"key, revision 4":  {false, "billing", "März", `"used"`},
+		"key":              {true, "billing", "März", "another form"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dsn := encodedDatabase(t, `CREATE DATABASE %s TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C'`)
-			installEngine(t, test.installed, dsn)
-			expectOnEngine(t, released, dsn, "run "+test.lock+" --once-for "+test.key+" -- true", 0, "")
+			old := newMisreader(t, dsn).withEngine(dsn)
+			if test.isCurrent {
+				installEngine(t, current, dsn)
+			}
+			old.succeed(test.lock, test.key)
 			db := openDB(t, "pgx", dsn)
 			must(db.Exec(`INSERT INTO holdfast.holdfast_lock_session VALUES ('s', '1 hour', now(), 'c', '', '')`))(t)
 			tx := must(db.Begin())(t)
@@ -246,7 +256,7 @@ func writeOnOwnPool(t *testing.T, dsn string, token fence.Token) error {
 func TestGateHasOneMarkInEveryEncoding(t *testing.T) {
 	eachEncoding(t, func(t *testing.T, dsn string) {
 		const lock = "Ábüro"
-		current, released, db := testbin.Holdfast(t), lastRelease().binary(t), openDB(t, "pgx", dsn)
+		current, old, db := testbin.Holdfast(t), newMisreader(t, dsn).withGate(dsn), openDB(t, "pgx", dsn)
 		arm := func(number uint64) string {
 			return "gate arm --kind postgres --dsn " + dsn + " --token " + tokenOf(lock, number).String()
 		}
@@ -260,11 +270,10 @@ except holdfast.HoldfastError as error:
 		}
 		var serverEncoding string
 		check(t, db.QueryRow(`SELECT getdatabaseencoding()`).Scan(&serverEncoding))
-		must(db.Exec("CREATE TABLE guarded (id int)"))(t)
-		expectOnEngine(t, released, dsn, "gate sql install --table guarded --lock "+lock+" --dsn "+dsn, 0, "")
-		// The last release could arm the other form afterwards, which would not stop this holder.
+		must(old.db.Exec(`SELECT holdfast.holdfast_guard_install('guarded', $1)`, lock))(t)
+		// A misreading client could arm the other form afterwards, which would not stop this holder.
 		expectOnEngine(t, current, dsn, arm(33), 1, anotherForm)
-		expectOnEngine(t, released, dsn, arm(34), 0, "")
+		check(t, old.arm(lock, 34))
 
 		if err := writeOnOwnPool(t, dsn, tokenOf(lock, 35)); !strings.Contains(fmt.Sprint(err), "another form") {
 			t.Errorf("before the install: %v", err)
@@ -283,7 +292,9 @@ except holdfast.HoldfastError as error:
 		if err := writeOnOwnPool(t, dsn, tokenOf(lock, 35)); fence.KindOf(err) != fence.KindStale {
 			t.Errorf("after Python's arming: %v", err)
 		}
-		expectOnEngine(t, released, dsn, arm(37), 1, "another form")
+		if err := old.arm(lock, 37); !strings.Contains(fmt.Sprint(err), "another form") {
+			t.Errorf("arming the misread name: %v", err)
+		}
 
 		check(t, sqlgate.GuardTable(t.Context(), db, sqlgate.Config{Lock: "März"}, "guarded"))
 		check(t, writeOnOwnPool(t, dsn, tokenOf("März", 1)))
@@ -296,13 +307,10 @@ except holdfast.HoldfastError as error:
 // The installer did not know the pools' encodings, so it left their marks, and a stale write committed.
 func TestGateRenamesTheMarksOfOtherPools(t *testing.T) {
 	const lock = "Größe"
-	current, released, dsn := testbin.Holdfast(t), lastRelease().binary(t), pgtest.Shared(t).Database(t)
-	db := openDB(t, "pgx", dsn)
-	must(db.Exec("CREATE TABLE guarded (id int)"))(t)
+	current, dsn := testbin.Holdfast(t), pgtest.Shared(t).Database(t)
+	db := newMisreader(t, dsn).withGate(dsn).db
 	for encoding, number := range map[string]uint64{"LATIN1": 34, "WIN1252": 32} {
-		pool := dsn + "&client_encoding=" + encoding
-		expectOnEngine(t, released, pool, "gate sql install --dsn "+pool, 0, "")
-		expectOnEngine(t, released, pool, "gate arm --kind postgres --dsn "+pool+" --token "+tokenOf(lock, number).String(), 0, "")
+		check(t, newMisreader(t, dsn+"&client_encoding="+encoding).arm(lock, number))
 	}
 
 	expectOnEngine(t, current, dsn, "gate sql install --dsn "+dsn, 0, "")
@@ -319,16 +327,16 @@ func TestGateRenamesTheMarksOfOtherPools(t *testing.T) {
 func TestForeignLettersOfAPoolOutliveItsEncoding(t *testing.T) {
 	current, dsn := testbin.Holdfast(t), pgtest.Shared(t).Database(t)
 	pool := dsn + "&client_encoding=LATIN1"
-	renamed := []string{"run счёт --once-for k -- true", "run billing --once-for płace -- true"}
-	const ambiguous = "run płace-1 --once-for k -- true"
-	renamed = append(renamed, "run płace-2 --once-for k -- true")
-	for _, job := range append(renamed, ambiguous) {
-		expectOnEngine(t, lastRelease().binary(t), pool, job, 0, "")
+	old := newMisreader(t, pool).withEngine(dsn)
+	renamed := map[string]string{"счёт": "k", "billing": "płace", "płace-2": "k"}
+	for lock, key := range renamed {
+		old.succeed(lock, key)
 	}
-	expectOnEngine(t, lastRelease().binary(t), dsn, "run płace-2 -- true", 0, "") // both of its forms are in use
+	old.succeed("płace-1", "k")
+	newMisreader(t, dsn).succeed("płace-2", "other") // both of its forms are in use
 	installEngine(t, current, pool)
-	for _, job := range renamed {
-		expectOnEngine(t, current, dsn, job, 75, "succeeded")
+	for lock, key := range renamed {
+		expectOnEngine(t, current, dsn, "run "+lock+" --once-for "+key+" -- true", 75, "succeeded")
 	}
-	expectOnEngine(t, current, dsn, ambiguous, 64, anotherForm)
+	expectOnEngine(t, current, dsn, "run płace-1 --once-for k -- true", 64, anotherForm)
 }

@@ -50,15 +50,6 @@ func wantInvoiceRow(t *testing.T, file string) {
 
 var exampleFile = regexp.MustCompile(`^(README\.md|docs/clients/go\.md|examples/guide.*_test\.go|(.*/)?example[^/]*_test\.go)$`)
 
-// changelogSteps changes the release's examples as the changelog says.
-var changelogSteps = strings.NewReplacer(
-	// The gates' examples did not arm for their first holder.
-	"newer.Number = 34\n", "newer.Number = 34\nif err := gate.Arm(ctx, older); err != nil { panic(err) }\n",
-	"idempotency.Options{}", "idempotency.Options{Owner: idempotency.OneOwner}",
-	// A program starts holdfast dev instead. This module's path lets it keep the server in its process.
-	`"holdfast/server"`, `"holdfast/internal/server"`,
-)
-
 // examplesModule returns a module that has only the release's examples, and depends on this tree.
 func (r release) examplesModule(t *testing.T) string {
 	dir := t.TempDir()
@@ -70,7 +61,7 @@ func (r release) examplesModule(t *testing.T) string {
 		}
 		if exampleFile.MatchString(path) {
 			check(t, os.MkdirAll(filepath.Join(dir, filepath.Dir(path)), 0o700))
-			writeFiles(t, dir, map[string]string{path: changelogSteps.Replace(readFile(t, tree, path))})
+			writeFiles(t, dir, map[string]string{path: readFile(t, tree, path)})
 		}
 		return err
 	}))

@@ -26,7 +26,7 @@ func newOlderMySQLGate(t *testing.T) olderMySQLGate {
 	dsn := server.Database(t)
 	g := olderMySQLGate{server: server, db: openDB(t, "mysql", dsn+"?multiStatements=true"), name: path.Base(dsn)}
 	g.servers = startMembers(t, testbin.Holdfast(t), false).Endpoints()
-	check(t, g.job(lastRelease().binary(t), "root").Run())
+	run(t, nil, lastRelease().binary(t), "gate", "sql", "install", "--dsn", server.URL(g.name))
 	return g
 }
 

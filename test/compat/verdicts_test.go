@@ -42,7 +42,7 @@ func TestSameVerdictsAsTheLastRelease(t *testing.T) {
 	}
 	c.numbers["large"] = math.MaxInt64 - 30
 	for i, binary := range []string{lastRelease().binary(t), testbin.Holdfast(t)} {
-		dsn := newShop(t, binary, map[string][]string{"invoices": guardFlags["invoices"]}).dsn // its templates accept unarmed tokens
+		dsn := newShop(t, binary, map[string][]string{"invoices": guardFlags["invoices"]}).dsn
 		for _, side := range []*connPair{&c.holder, &c.rival} {
 			side[i] = must(pgconn.Connect(t.Context(), dsn))(t)
 			defer side[i].Close(t.Context())

@@ -8,9 +8,9 @@ import pg from "pg";
 import { startHttpGate } from "./support/http-gate.mjs";
 import { installOrms, ormDir } from "./support/orms.mjs";
 import { startPostgres } from "./support/postgres.mjs";
-import { packageDir, run } from "./support/processes.mjs";
+import { packageDir } from "./support/processes.mjs";
 import { Project, compiled, continuedProgram, createExampleTables, examplesOf } from "./support/project.mjs";
-import { buildReleasedClient, nameOf, recorded, releasedBinary, releasedTree } from "./support/releases.mjs";
+import { buildReleasedClient, nameOf, recorded, releasedTree } from "./support/releases.mjs";
 import { Server } from "./support/server.mjs";
 
 const [server, postgres] = await Promise.all([Server.start(), startPostgres(), installOrms()]);
@@ -132,8 +132,10 @@ async function requireRefusals(gates, pool, grant) {
 // Its commit raised the mark, so an unarmed holder could overwrite a late write.
 test("a lock template needs a current gate, and arming", async (t) => {
   await postgres.pool.query("CREATE TABLE wallet (id int PRIMARY KEY, n int); INSERT INTO wallet VALUES (7, 0)");
-  const guard = ["--schema", "older", "--table", "wallet", "--lock-template", "wallet/{id}"];
-  await run(await releasedBinary(), ["gate", "sql", "install", "--dsn", postgres.url, ...guard]);
+  const installer = (await recorded(/^installer\.sql$/)).find((path) => nameOf(path).startsWith("974a51a5/"));
+  await postgres.pool.query("CREATE TABLE guarded (id int)");
+  await postgres.pool.query(readFileSync(installer, "utf8").replaceAll('"holdfast"', '"older"'));
+  await postgres.pool.query("SELECT older.holdfast_guard_rows('wallet', NULL, 'wallet/%s', 'id')");
   const client = server.client(t);
   const gate = new PostgresGate(postgres.pool, { schema: "older" });
   const pay = (fenced) => gate.transaction(fenced, (tx) => tx.query("UPDATE wallet SET n = n + 1"));

@@ -1,7 +1,5 @@
 """The PostgreSQL gate on the SQL that each release has installed."""
 
-import subprocess
-
 import psycopg
 import pytest
 import releases
@@ -13,6 +11,7 @@ from holdfast.gates import PostgresGate
 
 INSTALLERS = releases.recorded("installer.sql")
 REFUSED, ACCEPTED = INSTALLERS[:4], INSTALLERS[4:]  # the fifth release is 0.5.0
+(WITH_UNARMED_TEMPLATES,) = (i for i in INSTALLERS if i.parent.name == "974a51a5")
 LOCK = "placeholder-lock"  # guards the table guarded
 WRITE = "INSERT INTO guarded VALUES (1)"
 FUNCTIONS = """SELECT xmin::text FROM pg_proc
@@ -81,9 +80,10 @@ def test_a_template_needs_a_current_gate_and_arming(database, client):
             pay(token)
         return caught.value.kind
 
-    guard = ("--table", "account", "--lock-template", "account/{id}")
-    command = [releases.binary(), "gate", "sql", "install", "--dsn", database, *guard]
-    subprocess.run(command, check=True, capture_output=True)
+    install(database, WITH_UNARMED_TEMPLATES)
+    guard = "SELECT holdfast.holdfast_guard_rows('account', NULL, 'account/%s', 'id')"
+    with psycopg.connect(database) as connection:
+        connection.execute(guard)
     gate = PostgresGate(new_engine(database))
     with client.lock("plain", arm=[gate]) as grant, gate.transaction(grant):
         pass

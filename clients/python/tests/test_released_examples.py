@@ -54,9 +54,6 @@ def test_django_and_fastapi(pages, monkeypatch):
             with path.open("a") as migration:
                 migration.write(textwrap.indent(block, "    "))
     monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
-    # This one takes a lock inside atomic() on purpose, to see the release's warning.
-    tests = Path("shop/tests.py")
-    tests.write_text(tests.read_text().replace("def test_a_release_before", "def _"))
     assert "Ran 8 tests" in manage("test", "--noinput", "shop.tests.InTransaction")
     with serving_api() as post:
         assert post("/accounts/7/deposit", 3) == [101, 102, 103]
@@ -64,7 +61,7 @@ def test_django_and_fastapi(pages, monkeypatch):
 
 @pytest.mark.parametrize("backend", ["psycopg"])
 def test_the_page_without_a_server(lockdb, monkeypatch):
-    text = (releases.tree() / "docs/clients/python-without-a-server.md").read_text()
+    text = (releases.tree() / "docs/clients/python.md").read_text()
     files = dict(re.findall(r"```python\n# (\S+)\n(.*?)```", text, re.S))
     for name, code in files.items():
         page.write(name, page.patient(code))
@@ -73,6 +70,6 @@ def test_the_page_without_a_server(lockdb, monkeypatch):
     lockdb.sql("CREATE TABLE invoice (billed text); INSERT INTO invoice VALUES (NULL)")
     shown = page.output_of(text, "# example.py\n" + files["example.py"])
     assert page.run(sys.executable, "example.py") == shown
-    job = "import install, rotating, scheduler, tasks; print(tasks.bill('monday'))"
+    job = "import install, scheduler, tasks; print(tasks.bill('monday'))"
     assert [page.run(sys.executable, "-c", job) for _ in "12"] == ["True\n", "False\n"]
     assert lockdb.sql("SELECT billed FROM invoice") == ["monday"]

@@ -48,7 +48,6 @@ function testFormats() {
 }
 
 const page = "docs/clients/typescript.md";
-const releasedPage = "docs/clients/typescript-without-a-server.md";
 const fileName = /^\/\/ (\w+)\.mjs/;
 
 function examplesByName(path) {
@@ -119,9 +118,7 @@ function testPage() {
   test("the page's examples run, as the last release had them", async (t) => {
     const project = await bareProject();
     project.link(packageDir, ["pg", "node-cron"]);
-    const released = examplesByName(join(await releasedTree(), releasedPage));
-    // The changelog's step for schedulers.
-    released.set("billing", released.get("billing").replace("{ waitMs", "{ skipRunning: true, waitMs"));
+    const released = examplesByName(join(await releasedTree(), page));
     await runExamples(t, project, released);
   });
 }

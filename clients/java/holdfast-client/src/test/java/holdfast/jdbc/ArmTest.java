@@ -186,13 +186,12 @@ class ArmTest extends GateFixture {
   @Test
   void lockTemplateNeedsACurrentGateAndArming() throws Exception {
     database.execute("CREATE TABLE wallet (id text PRIMARY KEY)");
-    String template = TestServer.uniqueName() + "/{id}";
-    String wallet = template.replace("{id}", "7");
-    ProcessBuilder install = new ProcessBuilder(Releases.lastBinary(), "gate", "sql", "install");
-    install.command().addAll(List.of("--dsn", database.dsn(), "--schema", "older"));
-    install.command().addAll(List.of("--table", "wallet", "--lock-template", template));
-    install.redirectErrorStream(true).redirectOutput(ProcessBuilder.Redirect.DISCARD);
-    assertEquals(0, install.start().waitFor());
+    database.execute("CREATE TABLE guarded (id int)");
+    String prefix = TestServer.uniqueName();
+    String wallet = prefix + "/7";
+    String installer = Releases.fixture("974a51a5", "installer.sql");
+    database.execute(installer.replace("\"holdfast\"", "\"older\""));
+    database.execute("SELECT older.holdfast_guard_rows('wallet', NULL, '" + prefix + "/%s', 'id')");
     PostgresGate older = new PostgresGate(pool, "older").withPoolWait(TestServer.PATIENCE);
     acquire(older).close();
     try (Grant grant = client.acquire(wallet)) {

@@ -38,8 +38,7 @@ class PageTest {
   private static final String PAGES = "clients/java.md clients/spring.md guides/whole-job.md";
 
   private static final String RELEASED_PAGES =
-      "docs/clients/java.md docs/clients/spring.md docs/guides/whole-job.md"
-          + " docs/reference/older-interfaces.md";
+      "docs/clients/java.md docs/clients/spring.md docs/guides/whole-job.md";
 
   private static final Pattern DATE_OR_TOKEN =
       Pattern.compile("\\d{4}-\\d\\d-\\d\\d|(?<=token |offered |seen )\\d+");

@@ -24,11 +24,6 @@ public final class Releases {
     return Files.readString(script().resolveSibling("testdata").resolve(commit).resolve(name));
   }
 
-  /** Returns the path of the last release's command. */
-  public static String lastBinary() throws IOException, InterruptedException {
-    return ask("binary", ask("last"));
-  }
-
   private static String ask(String... arguments) throws IOException, InterruptedException {
     List<String> command = new ArrayList<>(List.of(arguments));
     command.add(0, script().toString());
