@@ -55,24 +55,22 @@ func TestTooOldServerIsRefused(t *testing.T) {
 	}
 }
 
-// A new cluster of release 0.13.0 is ready before it has raised its version.
-func TestClusterThatIsAboutToRaiseItsVersionIsAwaited(t *testing.T) {
+func TestClusterThatIsStillElectingIsAwaited(t *testing.T) {
 	t.Parallel()
-	for name, readyAt := range map[string]time.Duration{"ready": 0, "still electing": 6 * time.Second} {
-		virtual.Run(t, name, func(t *testing.T) {
-			raisedAt := readyAt + 2*time.Second
-			f := serverAt(t, func(age time.Duration) (uint32, bool) {
-				if age < raisedAt {
-					return 1, age >= readyAt
-				}
-				return wire.LowestVersion, true
-			})
-			began := time.Now()
-			g := must[*holdfast.Grant](t)(newClient(t, f.Addr, &Options{OpenTimeout: time.Minute}).Acquire(t.Context(), "job", AcquireOptions{}))
-			if took := time.Since(began); took < raisedAt {
-				t.Errorf("granted after %v, below the lowest version", took)
+	virtual.Test(t, func(t *testing.T) {
+		const readyAt = 6 * time.Second
+		f := serverAt(t, func(age time.Duration) (uint32, bool) {
+			if age < readyAt {
+				return 1, false
 			}
-			testutil.Check(t, g.Release(t.Context()))
+			return wire.LowestVersion, true
 		})
-	}
+		began := time.Now()
+		c := newClient(t, f.Addr, &Options{OpenTimeout: time.Minute})
+		g := must[*holdfast.Grant](t)(c.Acquire(t.Context(), "job", AcquireOptions{}))
+		if took := time.Since(began); took < readyAt {
+			t.Errorf("granted after %v, below the lowest version", took)
+		}
+		testutil.Check(t, g.Release(t.Context()))
+	})
 }

@@ -18,7 +18,7 @@ import (
 
 const (
 	tooOld       = core.LowestVersion - 1
-	tooOldRemedy = "upgrade all members to 0.13.0 first, or stop all members and start them all on this release"
+	tooOldRemedy = "upgrade all members to 0.14.0 first, or stop all members and start them all on this release"
 )
 
 func pretendTooOld(c *node.Config) { c.Hooks.Supports = tooOld }
@@ -45,8 +45,8 @@ func TestTooOldPeersAreRefused(t *testing.T) {
 
 		first.upgrade()
 		r.start(first)
-		first.says("the caller supports cluster versions up to 9, but this release needs 10: " + tooOldRemedy)
-		first.says(":7434 supports cluster versions up to 9, but this release needs 10: " + tooOldRemedy)
+		first.says("the caller supports cluster versions up to 9, but this release needs 11: " + tooOldRemedy)
+		first.says(":7434 supports cluster versions up to 9, but this release needs 11: " + tooOldRemedy)
 		second.says(tooOldRemedy)
 		r.leaderAmong(second, last)
 		before := r.acquire(session, 1, "a")

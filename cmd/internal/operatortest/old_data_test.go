@@ -2,11 +2,7 @@
 
 package operatortest
 
-import (
-	"testing"
-
-	"holdfast/internal/testkit/testbin"
-)
+import "testing"
 
 // atVersion9 is release 0.6.0. Its recorded cluster has a held lock, and a job whose key
 // "monday" has finished.
@@ -37,24 +33,4 @@ func TestOldMembersStartWithoutTheThird(t *testing.T) {
 	s.wantRecordedState()
 	s.start("n3")
 	s.awaitHealth()
-}
-
-// Release 0.13.0 raises no version while a member is down. The command refuses such a
-// cluster, and one upgraded member is enough to raise it, even if it does not lead.
-func TestUpgradeOfAClusterBelowTheLowestVersion(t *testing.T) {
-	t.Parallel()
-	released := testbin.Released(t, testbin.LastRelease(t))
-	s := recordedSite(t, atVersion9, "init")
-	current := s.binary
-	s.binary = released
-	s.start("n1", "n2")
-	s.binary = current
-	s.await("holdfast cluster status", 0, `cluster version 9;`)
-	s.await("holdfast run other -- touch served || exit 1", 1, "upgrade the servers first")
-	s.must("test ! -e served")
-
-	s.await("holdfast cluster transfer n1", 0, "")
-	s.stop("n2")
-	s.start("n2")
-	s.wantRecordedState()
 }

@@ -175,8 +175,8 @@ func askFounders(ctx context.Context, cfg Config, q peer.Question) []heard {
 func (f *founding) round(ctx context.Context) (plan *peer.Plan, waits string, err error) {
 	all := askFounders(ctx, f.cfg, peer.Question{})
 	for _, h := range all {
-		if h.err == nil && h.answer.Supports < f.cfg.lowestVersion() {
-			return nil, peer.TooOld(h.founder.Name, h.answer.Supports, f.cfg.lowestVersion()), nil
+		if h.err == nil && h.answer.Supports < f.cfg.lowestPeerVersion() {
+			return nil, peer.TooOld(h.founder.Name, h.answer.Supports, f.cfg.lowestPeerVersion()), nil
 		}
 	}
 	for _, h := range all {

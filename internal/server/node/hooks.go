@@ -54,9 +54,12 @@ type Hooks struct {
 // newestVersion returns the newest cluster version that the node can apply.
 func (c *Config) newestVersion() uint32 { return cmp.Or(c.Hooks.Supports, core.NewestVersion()) }
 
-// lowestVersion returns the cluster version that the node needs of its state and its peers.
+// lowestVersion returns the cluster version that the node needs of its state.
 // It is below [core.LowestVersion] only where a test pretends to be an old release.
 func (c *Config) lowestVersion() uint32 { return min(core.LowestVersion, c.newestVersion()) }
+
+// lowestPeerVersion returns the cluster version that the node's peers must support: that of the last release.
+func (c *Config) lowestPeerVersion() uint32 { return min(core.LargeArchiveVersion, c.newestVersion()) }
 
 // Queued returns the number of requests that the loop has not taken yet.
 func (n *Node) Queued() int {

@@ -54,8 +54,8 @@ func (j *joining) round(ctx context.Context) (plan *peer.Plan, waits string, err
 		case a.State != peer.IsMember:
 			reasons = append(reasons, fmt.Sprintf("the node at %s does not belong to a cluster", addr))
 			continue
-		case a.Supports < j.cfg.lowestVersion():
-			reasons = append(reasons, peer.TooOld("the member at "+addr, a.Supports, j.cfg.lowestVersion()))
+		case a.Supports < j.cfg.lowestPeerVersion():
+			reasons = append(reasons, peer.TooOld("the member at "+addr, a.Supports, j.cfg.lowestPeerVersion()))
 			continue
 		case slices.Contains(a.Removed, j.me.facts.ID):
 			return nil, "", fmt.Errorf("%w (according to %s): %s", nodeloop.ErrRemoved, addr, nodeloop.RemovedAdvice)

@@ -136,7 +136,7 @@ func (t *transport) connect(meta store.Meta) {
 		n.port.Join(peer.Self{
 			Incarnation: meta.Incarnation, ID: meta.NodeID, Group: meta.Group, Addr: n.cfg.Peers.PeerAddr,
 			Name: cmp.Or(n.loop.Member(meta.NodeID).Name, n.cfg.Peers.Name), Supports: n.loop.State().Supports(),
-			Version: func() uint32 { return n.status.Load().Version }, Lowest: n.cfg.lowestVersion(), Checker: n.checker,
+			Version: func() uint32 { return n.status.Load().Version }, Lowest: n.cfg.lowestPeerVersion(), Checker: n.checker,
 		}, peer.Events{Receive: t.onMessage, Unreachable: t.onUnreachable, SnapshotSent: t.onSnapshotSent, Refused: t.onRefused, Told: t.onAnnounced, Down: t.onDown})
 	}
 	t.setMembers(n.loop.State().Members())

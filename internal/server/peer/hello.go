@@ -120,8 +120,6 @@ type Hello struct {
 type Welcome struct {
 	Version  uint32 `json:"version"`
 	Supports uint32 `json:"supports"`
-	// Progress is always set. Without it, a member of 0.13.0 would not expect progress frames.
-	Progress bool `json:"progress,omitempty"`
 }
 
 // Self says who this member is.
@@ -189,7 +187,7 @@ func (s Self) check(h Hello, removed []uint64) *Refusal {
 // and what to do.
 func TooOld(who string, supports, lowest uint32) string {
 	return fmt.Sprintf("%s supports cluster versions up to %d, but this release needs %d: "+
-		"upgrade all members to 0.13.0 first, or stop all members and start them all on this release", who, supports, lowest)
+		"upgrade all members to 0.14.0 first, or stop all members and start them all on this release", who, supports, lowest)
 }
 
 // encode gives the JSON of a control message, which is one of ours and can be

@@ -103,7 +103,7 @@ func (p *Port) greet(in *input, r *bufio.Reader, body []byte) {
 		p.reject(c, h, why)
 		return
 	}
-	if _, err := c.Write(appendFrame(nil, kindWelcome, encode(Welcome{Version: self.version(), Supports: self.Supports, Progress: true}))); err != nil {
+	if _, err := c.Write(appendFrame(nil, kindWelcome, encode(Welcome{Version: self.version(), Supports: self.Supports}))); err != nil {
 		return
 	}
 	p.learn(h.From, h.Supports)

@@ -24,30 +24,16 @@ func TestBusyLinkStaysOpen(t *testing.T) {
 	})
 }
 
-// The leader sends pings only after it has read one. When a large request overtook the
-// first ping on a slow link, the client heard nothing and closed the connection.
-func TestLinkBeginsWithAPing(t *testing.T) {
+// A client that hears nothing closes its link, even while a large first request is on its way.
+func TestLeaderPingsBeforeItHasReadAnything(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for range 300 { // the order depended on the scheduler
-			first := make(chan uint64, 1)
-			client := NewClient(t.Context(), func(context.Context, uint64) (net.Conn, error) {
-				client, server := net.Pipe()
-				go func() {
-					leader := newLink(t.Context(), 1)
-					defer leader.close()
-					leader.start(server)
-					id, _, err := leader.read(maxRequestBytes)
-					if err != nil {
-						t.Error(err)
-					}
-					first <- id
-				}()
-				return client, nil
-			}, func() uint64 { return 1 })
-			client.Call(t.Context(), 1, Request{Kind: Renew})
-			if id := <-first; id != pingID {
-				t.Fatalf("the first frame is call %d", id)
-			}
+		near, far := net.Pipe()
+		go newLink(t.Context(), 1).serve(far, nil)
+		follower := newLink(t.Context(), 1)
+		defer follower.close()
+		follower.start(near)
+		if id, _, err := follower.read(maxResponseBytes); id != pingID || err != nil {
+			t.Errorf("the first frame is call %d: %v", id, err)
 		}
 	})
 }

@@ -127,7 +127,6 @@ func (c *Client) connect(l *clientLink, member uint64) {
 		l.end()
 		return
 	}
-	l.out <- ping // ahead of every call, because a server of release 0.13.0 sends no pings until it has read one
 	l.start(conn)
 	go l.receive()
 }

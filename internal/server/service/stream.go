@@ -60,7 +60,7 @@ func (c *Call) OpenStream(unreached string, r Responder) (*Stream, error) {
 		return nil, leader
 	}
 	if leader != nil && c.s.node.Policy().Policy == nil {
-		// The leader may be of the last release, which would serve such a caller.
+		// The leader may have other settings, with which it would serve such a caller.
 		if reason := c.s.cfg.Auth.NeedsPolicy(c.caller); reason != "" {
 			return nil, Refuse(driver.Denied, "permission denied: %s", reason)
 		}

@@ -118,7 +118,6 @@ func (l *Loop) tickMembers() {
 		return
 	}
 	l.checkOwnAddresses()
-	l.relieveStuckLeader()
 	if !l.leading {
 		return
 	}

@@ -11,12 +11,7 @@ type upgrade struct {
 	version  uint32 // that every member can apply
 	ticks    int    // for which that has been so
 	proposed bool   // it is queued or in flight
-
-	stuckTicks int // for which this follower has been up to date below the lowest version
 }
-
-// stuckElections is how many election timeouts a follower gives its leader to propose the lowest version.
-const stuckElections = 3
 
 // supports returns the newest cluster version that a member can apply, or 0.
 func (l *Loop) supports(id uint64) uint32 {
@@ -40,24 +35,6 @@ func (l *Loop) lowVersionReason() string {
 func (l *Loop) raiseToLowestVersion() {
 	if l.belowLowestVersion() && !l.members.upgrade.proposed {
 		l.proposeVersion(l.cfg.LowestVersion)
-	}
-}
-
-// relieveStuckLeader asks for leadership if the leader leaves the state below the lowest
-// version. One of release 0.13.0 does so while any member is down, and this follower
-// would not become ready.
-func (l *Loop) relieveStuckLeader() {
-	u, role := &l.members.upgrade, l.replica.Role()
-	follows := role.Leader != 0 && !role.Elected
-	upToDate := l.caughtUp() && l.progress.problem == ""
-	if !l.belowLowestVersion() || !follows || !upToDate || l.unfit() {
-		u.stuckTicks = 0
-		return
-	}
-	u.stuckTicks++
-	if u.stuckTicks%(stuckElections*l.replica.ElectionTicks()) == 0 {
-		l.log.Info("asking for leadership to raise the cluster version", "version", l.State().Version())
-		l.replica.TransferTo(l.cfg.ID) // Raft forwards the request to the leader
 	}
 }
 

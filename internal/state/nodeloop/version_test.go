@@ -65,17 +65,3 @@ func TestNotReadyBelowTheLowestVersion(t *testing.T) {
 	c.tick(ElectionTicks)
 	c.wantReadyAtLowestVersion(t)
 }
-
-func TestFollowerRelievesALeaderThatStaysBelowTheLowestVersion(t *testing.T) {
-	c := newFoundedCluster(t)
-	old, follower := c.nodes[0], c.nodes[1]
-	old.cfg.LowestVersion = 0 // as release 0.13.0, it waits for the third member
-	old.replica.Campaign()
-	c.run(0)
-	c.tick(ElectionTicks)
-	if s := follower.Status(); s.LeaderID != 1 || s.Ready || !strings.Contains(s.Reason, "from 1 to 10") {
-		t.Fatalf("under the old leader: %+v", s)
-	}
-	c.tick(stuckElections * ElectionTicks)
-	c.wantReadyAtLowestVersion(t)
-}

@@ -54,7 +54,7 @@ type Config struct {
 type Mux struct {
 	dialer         *dial.Dialer
 	log            *slog.Logger
-	version        versionCheck
+	versionChecked atomic.Bool
 	instance       [16]byte // lets the service tell this client from another with the same secrets
 	directInterval time.Duration
 	rotation       rotation
@@ -95,7 +95,7 @@ func New(c Config) *Mux {
 	m.rotation.enabled = c.Rotates
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	c.Adopted = func(domain, incarnation string) {
-		m.version.forget()
+		m.versionChecked.Store(false)
 		m.loseSessions()
 		go m.log.Warn("the lock service was restored or replaced; continuing with the new one", "domain", domain, "incarnation", incarnation)
 	}

@@ -1,74 +1,35 @@
 package mux
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"sync/atomic"
-	"time"
 
 	"connectrpc.com/connect"
 
 	"holdfast/engine/cluster/internal/dial"
-	"holdfast/internal/base/sleep"
 	"holdfast/internal/driver"
 	"holdfast/internal/wire"
 	"holdfast/internal/wire/holdfastv1"
 )
 
-// A new cluster of release 0.13.0 is ready a moment before it has raised its version.
-// CheckVersion waits versionWait for that.
-const (
-	versionWait = 3 * time.Second
-	versionPoll = 50 * time.Millisecond
-)
-
-// versionCheck is what a client knows about its service's cluster version.
-type versionCheck struct {
-	passed   atomic.Bool
-	lowSince atomic.Pointer[time.Time] // it outlasts a call, whose deadline may be short
-}
-
-// lowFor notes that a ready member has too low a version, and returns since when that is known.
-func (v *versionCheck) lowFor() time.Duration {
-	now := time.Now()
-	v.lowSince.CompareAndSwap(nil, &now)
-	return now.Sub(*cmp.Or(v.lowSince.Load(), &now))
-}
-
-// forget is for a service that was replaced.
-func (v *versionCheck) forget() {
-	v.passed.Store(false)
-	v.lowSince.Store(nil)
-}
-
-// CheckVersion fails with kind [driver.Unsupported] if the service stays below
+// CheckVersion fails with kind [driver.Unsupported] if the service is below
 // [wire.LowestVersion], where it would ignore parts of a request, such as a key.
 // The cluster version never falls, so one success is enough.
 func (m *Mux) CheckVersion(ctx context.Context) *driver.Error {
-	for !m.version.passed.Load() {
-		version, e := m.clusterVersion(ctx)
-		if e != nil {
-			return e
-		}
-		if version >= wire.LowestVersion {
-			m.version.passed.Store(true)
-			return nil
-		}
-		tooLow := &driver.Error{
+	if m.versionChecked.Load() {
+		return nil
+	}
+	version, e := m.clusterVersion(ctx)
+	if e != nil {
+		return e
+	}
+	if version < wire.LowestVersion {
+		return &driver.Error{
 			Kind: driver.Unsupported, Outcome: driver.No,
 			Msg: fmt.Sprintf("the service is below cluster version %d, which this client needs: upgrade the servers first", wire.LowestVersion),
 		}
-		if version == 0 || m.version.lowFor() >= versionWait { // the oldest releases report none
-			return tooLow
-		}
-		if !sleep.For(ctx, versionPoll) {
-			// The service may yet raise its version, so the caller can try again.
-			tooLow.Kind = driver.Unavailable
-			tooLow.Err = ctx.Err()
-			return tooLow
-		}
 	}
+	m.versionChecked.Store(true)
 	return nil
 }
 
