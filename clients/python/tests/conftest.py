@@ -19,6 +19,8 @@ import holdfast
 from holdfast._engine import drivers
 from holdfast.gates import PostgresGate
 
+collect_ignore = ["bank_project"]  # Django runs these
+
 # Does for a child process what the fixture `server` does for the test.
 SELECT_BACKEND = """import functools, holdfast._engine.drivers as drivers
 drivers._DRIVERS = {{{driver!r}: drivers._DRIVERS[{driver!r}]}}

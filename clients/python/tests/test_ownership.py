@@ -12,6 +12,7 @@ import pytest
 from support import PATIENCE, finish, start_python, until
 
 import holdfast
+from holdfast._session import frameworks
 
 pytestmark = pytest.mark.backends
 
@@ -84,27 +85,37 @@ def test_a_pooled_holder_does_not_wait_for_its_loop(client, other, name):
         asyncio.run(main())
 
 
-def test_a_pooled_job_says_that_it_waits_for_its_loop(
-    client, name, caplog, monkeypatch
-):
-    """It hung in silence if the loop was blocked on a mutex that the job held."""
-    monkeypatch.setattr("holdfast._session.frameworks._BLOCKED_SECONDS", 0.01)
-    monkeypatch.setattr("holdfast._runtime.callbacks._warned", set())
-    started, blocked = threading.Event(), threading.Event()
+def test_a_pooled_job_does_not_wait_for_its_loop(client, name):
+    """It hung if the loop was blocked on a mutex that the job held."""
+    mutex, holding, blocked = threading.Lock(), threading.Event(), threading.Event()
 
     def job():
-        started.set()
-        assert blocked.wait(PATIENCE)
-        client.acquire(name).release()
+        with mutex:
+            holding.set()
+            assert blocked.wait(PATIENCE)
+            client.acquire(name).release()
 
     async def main():
         running = asyncio.create_task(anyio.to_thread.run_sync(job))
-        assert await asyncio.to_thread(started.wait, PATIENCE)
+        assert await asyncio.to_thread(holding.wait, PATIENCE)
         blocked.set()
-        until(lambda: "is waiting for the event loop" in caplog.text)
+        assert mutex.acquire(timeout=PATIENCE / 4)
         await running
 
     asyncio.run(main())
+
+
+@pytest.mark.needs_server
+def test_anyio_still_shows_the_loop_of_a_pooled_thread():
+    """This reads a private variable. Without it, waiters can fill FastAPI's pool."""
+
+    async def main():
+        loop = await anyio.to_thread.run_sync(frameworks._pool_loop)
+        assert loop is asyncio.get_running_loop()
+        assert await asyncio.to_thread(frameworks._pool_loop) is None
+
+    for _ in range(2):  # the threads serve one loop after the other
+        asyncio.run(main())
 
 
 def test_a_thread_may_wait_for_a_handle_that_it_acquired(client, server, name):

@@ -44,9 +44,9 @@ class Closing:
     def join(self, stack: Stack, grace: float, may_return: Signal) -> bool:
         """Handle one call of `close`. Return whether its caller can wait for the end.
 
-        It sets `may_return` if work keeps the session open. A job that closes its own
-        client, as from a signal handler, goes on. A primary or an ordinary block is
-        told to stop, but keeps its lock until it has.
+        It sets `may_return` if work keeps the session open. A job or transaction that
+        closes its own client, as from a signal handler, goes on. A primary or an
+        ordinary block is told to stop, but keeps its lock until it has.
         """
         own = {hold for hold in self._awaited if _is_own(hold, stack)}
         holds = self._session.holds.all()
@@ -59,7 +59,7 @@ class Closing:
             return True
         self._session.lose([hold for hold in holds if hold.loss_waiters], CLOSED)
         self._later(grace, lambda: self._end_grace(grace))
-        if any(hold.want.has_outcome or hold.loss_waiters for hold in own):
+        if any(map(_goes_on, own)):
             return False
         self.forget(list(own))
         return True
@@ -105,6 +105,10 @@ class Closing:
             self._phase = _Phase.ENDED
             self._session.lose(self._session.holds.all(), CLOSED)
             self._free_locks(stopped)
+
+
+def _goes_on(hold: Hold) -> bool:
+    return hold.want.has_outcome or bool(hold.loss_waiters) or hold.is_in_transaction()
 
 
 def _is_own(hold: Hold, stack: Stack) -> bool:

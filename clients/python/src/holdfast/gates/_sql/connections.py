@@ -26,7 +26,11 @@ def already_in_transaction(adapter: Adapter) -> Invalid:
     """Return the error for a connection whose transaction belongs to other code."""
     advice = "commit or roll back first"
     if isinstance(adapter, Django):
-        advice = "leave atomic(), and with ATOMIC_REQUESTS use @non_atomic_requests"
+        advice = (
+            "leave atomic(): in a viewset or the admin, move both to "
+            "transaction.on_commit() or a middleware, and exempt a function view "
+            "with @non_atomic_requests"
+        )
     elif isinstance(adapter, SQLAlchemy):
         advice += ", since any earlier statement begins one; in tests, see gate.in_test"
     return Invalid(
