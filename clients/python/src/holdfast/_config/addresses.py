@@ -10,6 +10,7 @@ from . import postgres
 from .input import clean, is_blank
 
 _MAX_ADDRESSES = 64
+_MAX_HOST_CHARACTERS = 254
 _DEFAULT_PORT = 7433
 _SCHEME_USES_TLS = {
     "tcp": None,
@@ -100,6 +101,8 @@ def _split(setting: str, servers: str | Sequence[str]) -> list[str]:
 
 
 def _parse_one(item: str) -> tuple[Address, bool | None]:
+    if re.search("[\"']", item):
+        raise ValueError("has a stray quote")
     scheme, is_url, rest = item.rpartition("://")
     if is_url and scheme.lower() not in _SCHEME_USES_TLS:
         raise ValueError("has an unknown scheme")
@@ -116,6 +119,8 @@ def _parse_one(item: str) -> tuple[Address, bool | None]:
         raise ValueError("has no host")
     if not re.fullmatch("[0-9]{1,5}", port) or not 0 < int(port) < 65536:
         raise ValueError("has no port from 1 to 65535")
+    if len(host) > _MAX_HOST_CHARACTERS:
+        raise ValueError("has a host that is too long")
     if host.isdigit():
         raise ValueError("has no host")
     try:

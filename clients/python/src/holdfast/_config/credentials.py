@@ -13,7 +13,7 @@ from .._runtime.callbacks import warn
 from .._runtime.native import new_mutex
 from .._runtime.time import now
 from ..errors import Invalid
-from .input import SettingFile, trim
+from .input import SettingFile, clean, trim
 
 _REREAD_SECONDS = 1.0
 _RETRY_SECONDS = 10.0
@@ -146,7 +146,7 @@ def _read_token(file: SettingFile) -> str:
     lines = [line for line in lines if not line.startswith("#")]
     if len(lines) > 1:
         raise Invalid(f"{file} contains several tokens: want only your own")
-    token = trim(lines[0].split(":", 1)[-1]) if lines else ""
+    token = clean(clean(lines[0]).split(":", 1)[-1]) if lines else ""
     if not token:
         raise Invalid(f"{file} contains no token: want a line TOKEN or NAME:TOKEN")
     if not re.fullmatch("[!-~]+", token):

@@ -12,6 +12,7 @@ from ..errors import Invalid
 
 StrPath = str | os.PathLike[str]
 
+MAX_PATH_CHARACTERS = 4096
 _BOM = "\ufeff"
 _SWAPPED_BOM = "\ufffe"  # begins UTF-16 of the other byte order
 _QUOTES = ('""', "''", "\u201c\u201d", "\u2018\u2019")
@@ -41,6 +42,12 @@ def clean(text: str) -> str:
         if text[:1] == quotes[0] and text.find(quotes[1], 1) == len(text) - 1:
             return trim(text[1:-1])
     return text
+
+
+def has_quotes(text: str) -> bool:
+    """Report whether text begins and ends with a quote, as env files leave it."""
+    text = trim(text)
+    return len(text) > 1 and text[0] + text[-1] in _QUOTES
 
 
 def getenv(name: str) -> str:
@@ -88,6 +95,10 @@ def _expand_path(setting: str, written: StrPath, secret: bool) -> str:
         raise Invalid(f"{setting}: the variable {match[0]} is not set, or is empty")
 
     path = os.fspath(written)
+    if len(path) > MAX_PATH_CHARACTERS:
+        raise Invalid(
+            f"{setting} is longer than {MAX_PATH_CHARACTERS} characters: want a path"
+        )
     if not os.path.lexists(path):
         path = os.path.expanduser(_VARIABLE.sub(expand, clean(path)))
     if not path:

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 from ..errors import Invalid
 from . import services
-from .input import clean, resolve_path
+from .input import MAX_PATH_CHARACTERS, clean, resolve_path
 
 _SCHEME = re.compile(
     r"(jdbc:postgresql|r2dbc:(?:pool:)?postgres(?:ql)?(?::failover)?"
@@ -102,6 +102,8 @@ def parse(text: str) -> PostgresAddress:
     text = clean(text)
     if not text:
         raise Invalid("engine is empty: want postgres://user@host/database")
+    if text[0] in "\"'":
+        raise Invalid("engine begins with a quote: remove the quotes around it")
     url = _SCHEME.match(text)
     if url:
         return _address_of(url[1], _split_url(url[1], text.partition("://")[2]))
@@ -135,7 +137,7 @@ def _address_of(scheme: str, written: dict[str, str]) -> PostgresAddress:
             keywords[key] = given[key]
         elif _TRANSPORT_KEYWORD.match(key):
             raise Invalid(
-                f"engine: {key} cannot be applied: "
+                f"engine: {key:.80} cannot be applied: "
                 "use host, sslmode, sslrootcert, sslcert and sslkey instead"
             )
     settings = {key: given[key] for key in given if _SERVER_SETTING.fullmatch(key)}
@@ -262,6 +264,8 @@ def _check_values(given: dict[str, str]) -> None:
         has_password = key not in _SECRETS and "password=" in value.lower()
         if has_password or re.search("[\0\ud800-\udfff]", value):
             raise Invalid(_MALFORMED)
+        if key in _PLACE and len(value) > MAX_PATH_CHARACTERS:  # errors show these
+            raise Invalid(f"engine: the address's {key} is too long")
     ports = given.get("port", "").split(",")
     hosts = given.get("hostaddr") or given.get("host")
     if hosts and len(ports) not in (1, hosts.count(",") + 1):

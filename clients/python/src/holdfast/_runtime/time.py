@@ -1,6 +1,7 @@
 """The lease clock, durations and backoff."""
 
 import functools
+import math
 import random
 import sys
 import time
@@ -42,7 +43,7 @@ def seconds(name: str, value: Duration, least: float, most: float) -> float:
         raise Invalid(
             f"{name} is {describe(value)}: want seconds from {least:g} {limit}"
         )
-    return float(value)
+    return math.inf if value > sys.float_info.max else float(value)
 
 
 class Backoff:

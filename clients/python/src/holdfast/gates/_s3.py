@@ -9,7 +9,7 @@ from botocore import exceptions
 from botocore.exceptions import BotoCoreError, ClientError, ParamValidationError
 
 from .._arming.attempt import Obstacle, Setback, by_kind
-from .._runtime.values import describe
+from .._runtime.values import check_str, describe
 from ..errors import Invalid, OutcomeUnknown, Refused
 from . import _record
 from ._fence import (
@@ -72,6 +72,8 @@ class S3Gate:
     ) -> None:
         if not hasattr(client, "put_object") or not hasattr(client, "get_object"):
             raise Invalid(f"client is {describe(client)}: want boto3.client('s3')")
+        check_str("bucket", bucket, 1, 2048)  # it may be an ARN
+        check_str("key", key, 1, 1024)
         _support_if_match(client)
         self._client = client
         self._object = {"Bucket": bucket, "Key": key}

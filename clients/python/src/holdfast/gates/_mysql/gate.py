@@ -5,7 +5,7 @@ from typing import Any, TypeVar
 
 from ..._grant import LockSet
 from ..._runtime.time import Duration
-from ..._runtime.values import describe
+from ..._runtime.values import check_str
 from ...errors import Invalid
 from .._fence import Holder, token_of
 from .._sql import blocking
@@ -45,8 +45,8 @@ class MySQLGate(SQLGate):
         schema: str | None = None,
         pool_wait: Duration | None = None,
     ) -> None:
-        if schema is not None and not (isinstance(schema, str) and schema):
-            raise Invalid(f"schema is {describe(schema)}: want the name of a database")
+        if schema is not None:
+            check_str("schema", schema, 1, 256)
         super().__init__(MYSQL, connect, pool_wait)
         self._procedures = procedures.Procedures(schema)
         if self._source.engine:
