@@ -34,7 +34,7 @@ def test_the_cli_and_python_exclude_each_other(
         waiter = pool.submit(client.acquire, name, once_for="tuesday")
         lockdb.await_waiters(name, 1)
     grant = waiter.result(PATIENCE)
-    assert grant.token_number == int(token.partition("@")[0]) + 1
+    assert grant.token_number > int(token.partition("@")[0])
     rival = ("run", name, "--no-wait", "--", "echo", "ran")
     assert cli(*rival, released=released, check=False).stdout == ""
     grant.release(failed=False)

@@ -14,11 +14,11 @@ from support import PATIENCE, in_full_tier, until
 
 import holdfast
 
-DUMPS = releases.recorded("pglock*.pgdump")
-# The newest dump has safe SQL. Of the others, the required tier has one of each shape.
-*UNSAFE, SAFE = DUMPS
+# No release has safe SQL. The required tier has one dump of each shape.
+UNSAFE = releases.recorded("pglock*.pgdump")
+SAFE = UNSAFE[0].parent.parent / "engine-revision-6.pgdump"
 REQUIRED = [UNSAFE[0], releases.recorded("pglock-runs.pgdump")[0], UNSAFE[-1], SAFE]
-OTHERS = [dump for dump in DUMPS if dump not in REQUIRED]
+OTHERS = [dump for dump in UNSAFE if dump not in REQUIRED]
 APP = f"app:{PASSWORD}"
 GRANT = """GRANT USAGE ON SCHEMA holdfast TO app;
     GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO app"""
@@ -44,7 +44,7 @@ def restore(lockdb, dump):
 
 def is_safe(lockdb):
     has_jobs = lockdb.sql("SELECT to_regclass('holdfast.holdfast_job')") != [None]
-    return has_jobs and lockdb.sql(REVISION)[0] >= 4
+    return has_jobs and lockdb.sql(REVISION)[0] >= 6
 
 
 @contextlib.contextmanager

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { join } from "node:path";
 import { after, test } from "node:test";
 import { engineInstallSql } from "holdfast-client";
 import { Cluster, routes, sql, startPooler } from "../support/engine.mjs";
@@ -13,8 +14,9 @@ import { warning } from "../support/warnings.mjs";
 const [cluster, released, dumps] = await Promise.all([Cluster.start(), releasedBinary(), recorded(/^pglock.*\.pgdump$/)]);
 after(() => cluster.stop());
 await cluster.sql("CREATE ROLE app LOGIN");
-// The newest dump has safe SQL. Of the others, the required tier has one of each shape.
-const [newestUnsafe, safeDump] = dumps.slice(-2);
+// No release has safe SQL. The required tier has one dump of each shape.
+const newestUnsafe = dumps.at(-1);
+const safeDump = join(newestUnsafe, "../../engine-revision-6.pgdump");
 const required = [dumps[0], dumps.find((dump) => dump.endsWith("-runs.pgdump")), newestUnsafe, safeDump];
 const waitMs = 3_600_000;
 const ofEngine = "FROM pg_proc WHERE pronamespace = 'holdfast'::regnamespace";
@@ -26,7 +28,7 @@ async function restore(engine, dump) {
 
 async function isSafe(engine) {
   const revision = "min(coalesce(substring(prosrc FROM 'revision ([0-9]+)')::int, 0))";
-  const [safe] = await engine.sql(`SELECT ${revision} >= 4 AND to_regclass('holdfast.holdfast_job') IS NOT NULL ${ofEngine}`);
+  const [safe] = await engine.sql(`SELECT ${revision} >= 6 AND to_regclass('holdfast.holdfast_job') IS NOT NULL ${ofEngine}`);
   return safe;
 }
 
@@ -71,7 +73,7 @@ async function upgradeBesideHolder(t, route, dump) {
 }
 
 test("the owner upgrades what a job role refuses", { concurrency: 8 }, async (t) => {
-  const cases = routes.flatMap((route) => (inFullTier ? dumps : required).map((dump) => [route, dump]));
+  const cases = routes.flatMap((route) => (inFullTier ? [...dumps, safeDump] : required).map((dump) => [route, dump]));
   await Promise.all(cases.map(([route, dump]) => t.test(`${nameOf(dump)}: ${route}`, (t) => upgradeBesideHolder(t, route, dump))));
 });
 
