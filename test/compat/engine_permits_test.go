@@ -59,3 +59,31 @@ func TestReleasedClientsNeverHoldBesideAPermitOrAReader(t *testing.T) {
 		})
 	}
 }
+
+// A call that waits for a lock's row goes on in revision 5, which knows no holder but an exclusive one.
+func TestACallThatIsStalledAcrossTheUpgradeHoldsBesideNoReader(t *testing.T) {
+	t.Parallel()
+	s := newEngineSite(t, engineRevisionFile(5))
+	must(s.db.Exec(`INSERT INTO holdfast.holdfast_lock VALUES ('report', 0);
+SELECT holdfast.holdfast_lock_open(id, 3600000, 'channel', '', '') FROM unnest(ARRAY['old', 'new']) AS id`))(t)
+	reader := must(s.db.Begin())(t)
+	defer reader.Rollback()
+	must(reader.Exec(`SELECT FROM holdfast.holdfast_lock WHERE name = 'report' FOR UPDATE`))(t)
+	stalled := make(chan string, 1)
+	go func() {
+		var state string
+		err := s.db.QueryRow(`SELECT holdfast.holdfast_lock_acquire('old', 0, 1, 'report', false)->>'state'`).Scan(&state)
+		stalled <- fmt.Sprint(state, " ", err)
+	}()
+	testwait.Until(t, "the stalled call", func() (isStalled bool) {
+		const waits = `SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`
+		return s.db.QueryRow(waits).Scan(&isStalled) == nil && isStalled
+	})
+
+	installEngine(t, s.current, s.dsn)
+	must(reader.Exec(`LOCK TABLE holdfast.holdfast_lock_request IN ACCESS SHARE MODE; -- this makes it see the upgrade
+SET LOCAL holdfast.terms = 'shared'; SELECT holdfast.holdfast_lock_acquire('new', 0, 1, 'report', false)`))(t)
+	check(t, reader.Commit())
+	wantText(t, <-stalled, "waiting <nil>")
+	expectOnEngine(t, s.current, s.dsn, "lock get report", 0, `, shared(?s:.*)waiting\W+1`)
+}
