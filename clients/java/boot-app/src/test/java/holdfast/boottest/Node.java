@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
+import holdfast.Grant;
 import holdfast.HoldfastClient;
 import holdfast.jdbc.MySqlGate;
 import holdfast.jdbc.PostgresGate;
@@ -152,9 +153,10 @@ final class Node {
     return new LockConfiguration(Instant.now(), name, atMost, atLeast);
   }
 
-  /** Makes the thread's job outlast its lockAtMostFor. */
+  /** Makes the thread's job outlast its lockAtMostFor, and lose its lock. */
   static void overrun() {
     LockExtender.extendActiveLock(Duration.ZERO, Duration.ZERO);
+    assertTrue(Grant.allCurrent().isEmpty() || !Grant.allCurrent().stream().allMatch(Grant::isHeld));
   }
 
   LockProvider provider() {

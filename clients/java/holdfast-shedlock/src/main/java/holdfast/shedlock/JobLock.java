@@ -7,6 +7,7 @@ import holdfast.internal.web.WebRequests;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.Optional;
+import java.util.function.BooleanSupplier;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import org.jspecify.annotations.Nullable;
@@ -14,6 +15,7 @@ import org.jspecify.annotations.Nullable;
 /** A job's lock until it is unlocked or extended. Either may happen on another thread. */
 final class JobLock implements SimpleLock {
   private final Grant grant;
+  private final JobLimit limit;
   private final @Nullable PreviousLock previous;
   private final Instant periodEnd;
 
@@ -25,8 +27,9 @@ final class JobLock implements SimpleLock {
   private volatile boolean valid = true;
 
   private JobLock(
-      Grant grant, @Nullable PreviousLock previous, Grant.Scope scope, Instant periodEnd) {
+      Grant grant, JobLimit limit, @Nullable PreviousLock previous, Grant.Scope scope, Instant periodEnd) {
     this.grant = grant;
+    this.limit = limit;
     this.previous = previous;
     this.scope = scope;
     this.periodEnd = periodEnd;
@@ -34,14 +37,15 @@ final class JobLock implements SimpleLock {
 
   /** Makes the grant current. If that fails, the grant is released. */
   static Optional<SimpleLock> start(
-      Grant grant, @Nullable PreviousLock previous, LockConfiguration limits) {
+      Grant grant, @Nullable PreviousLock previous, LockConfiguration limits, BooleanSupplier keepAlive) {
     Grant.Scope scope = null;
     try {
-      grant.expireAfter(limits.getLockAtMostFor());
+      JobLimit limit = new JobLimit(grant, keepAlive.getAsBoolean());
+      limit.set(limits.getLockAtMostFor());
       scope = grant.makeCurrent();
       WebRequests.closeAfterRequest(scope);
       return Optional.of(
-          new JobLock(grant, previous, scope, Instant.now().plus(limits.getLockAtLeastFor())));
+          new JobLock(grant, limit, previous, scope, Instant.now().plus(limits.getLockAtLeastFor())));
     } catch (RuntimeException | Error e) {
       if (scope != null) {
         scope.close();
@@ -92,7 +96,7 @@ final class JobLock implements SimpleLock {
       return Optional.empty();
     }
     try {
-      grant.expireAfter(limits.getLockAtMostFor());
+      limit.set(limits.getLockAtMostFor());
     } catch (LockLostException e) {
       return Optional.empty();
     }
@@ -100,7 +104,7 @@ final class JobLock implements SimpleLock {
       own.endPeriod();
     }
     valid = false;
-    JobLock extended = new JobLock(grant, previous, scope, periodEnd);
+    JobLock extended = new JobLock(grant, limit, previous, scope, periodEnd);
     extended.minimumNanos = lockAtLeastFor.toNanos();
     extended.extendedAt = System.nanoTime();
     return Optional.of(extended);

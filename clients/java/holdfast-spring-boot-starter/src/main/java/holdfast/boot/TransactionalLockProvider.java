@@ -1,10 +1,13 @@
 package holdfast.boot;
 
 import holdfast.Grant;
+import holdfast.LockLostException;
+import holdfast.internal.session.DefaultGrant;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
@@ -45,11 +48,28 @@ final class TransactionalLockProvider implements ExtensibleLockProvider {
         .map(
             lock -> {
               KeptLock kept =
-                  new KeptLock(configuration, lock, JobLockProvider.grantsSince(before));
+                  new KeptLock(configuration, lock, grantsSince(before));
               TransactionSynchronizationManager.registerSynchronization(kept);
               keptLocks.put(configuration.getName(), kept);
               return kept;
             });
+  }
+
+  /** Returns the thread's grants that are not among these. */
+  private static List<Grant> grantsSince(List<Grant> before) {
+    Set<Grant> earlier = Set.copyOf(before);
+    return Grant.allCurrent().stream().filter(each -> !earlier.contains(each)).toList();
+  }
+
+  private static void postponeExpiry(Grant grant, Duration limit) {
+    if (grant instanceof DefaultGrant own && own.isKeptAlive()) {
+      return;
+    }
+    try {
+      grant.expireAfter(limit);
+    } catch (LockLostException e) {
+      // The client has logged the loss, and the gate decides about the job's writes.
+    }
   }
 
   /** Unlocks when both the job and the transaction have ended. */
@@ -95,7 +115,8 @@ final class TransactionalLockProvider implements ExtensibleLockProvider {
         return;
       }
       // The job has ended in time, so its limit must not roll back a slower caller.
-      JobLockProvider.expireAfter(grants, configuration.getLockAtMostFor().plus(COMMIT_TIME));
+      Duration limit = configuration.getLockAtMostFor().plus(COMMIT_TIME);
+      grants.forEach(grant -> postponeExpiry(grant, limit));
     }
 
     @Override

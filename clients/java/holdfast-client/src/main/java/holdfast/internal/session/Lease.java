@@ -15,6 +15,7 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentSkipListMap;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
+import java.util.function.Predicate;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -89,10 +90,18 @@ final class Lease {
     }
   }
 
-  /** Returns whether there are holds, and each is given up well before the deadline. */
-  boolean outlastsHolds() {
+  /**
+   * Returns whether there are holds, and none needs a renewal yet. A renewal restarts the whole
+   * term, for which a dead node then blocks the lock. So a job that is kept alive gets none until
+   * it is overdue, or has less than the reserve left.
+   */
+  boolean outlastsHolds(long reserve) {
+    long now = Clock.now();
     long latest = term().deadline() - Clock.SECOND / 2;
-    return !holds.isEmpty() && holds.values().stream().allMatch(hold -> hold.expiresAt < latest);
+    boolean hasReserve = latest - now > reserve;
+    Predicate<Hold> isCovered =
+        hold -> hold.expiresAt < latest || (hasReserve && now < hold.dueAt && hold.dueAt < latest);
+    return !holds.isEmpty() && holds.values().stream().allMatch(isCovered);
   }
 
   /** Records the cause to report if the deadline passes. */

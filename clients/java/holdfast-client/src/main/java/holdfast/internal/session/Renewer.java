@@ -59,7 +59,7 @@ final class Renewer implements Runnable {
         long pause = dueAt - Clock.now();
         if (hurried.getAndSet(false)) {
           renew();
-        } else if (pause <= 0 && forTerm && lease.outlastsHolds() && holdsAreIntact()) {
+        } else if (pause <= 0 && maySkip() && holdsAreIntact()) {
           dueAt = Clock.now() + settings.interval();
         } else if (pause <= 0) {
           renew();
@@ -73,6 +73,13 @@ final class Renewer implements Runnable {
       }
     }
     pool.clear();
+  }
+
+  /** Returns whether the lease is for a term, and covers its holds without a renewal. */
+  boolean maySkip() {
+    // A job then survives the same pauses and outages as the holder of an ordinary lease.
+    long reserve = settings.ttl() - Settings.margin(settings.ttl());
+    return forTerm && lease.outlastsHolds(reserve);
   }
 
   /** Looks for a revocation without a keepalive, which would prolong the lease. */

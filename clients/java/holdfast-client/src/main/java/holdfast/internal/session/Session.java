@@ -124,7 +124,7 @@ final class Session {
   /** Renews at once if the lease for a term would end before its holder's new limit. */
   void coverLimits() {
     Renewer running = renewer;
-    if (forTerm && running != null && !lease.outlastsHolds()) {
+    if (forTerm && running != null && !running.maySkip()) {
       running.hurry();
     }
   }
