@@ -82,7 +82,7 @@ public interface HoldfastClient extends AutoCloseable {
   /**
    * Acquires a set whose members have their own options and gates.
    *
-   * @param options the wait for the whole set, and the gates to arm for every member
+   * @param options the wait for the whole set, and the gates and {@code releaseBeforeCommit} of every member
    */
   LockSet acquireAll(Map<String, LockOptions> members, LockOptions options)
       throws InterruptedException;
@@ -178,7 +178,16 @@ public interface HoldfastClient extends AutoCloseable {
    * <p>After a loss, locking again throws {@link LockLostException}. So does {@code unlock}, which
    * still counts down. Conditions are not supported.
    */
-  Lock asLock(String name, Gate... gates);
+  default Lock asLock(String name, Gate... gates) {
+    return asLock(name, LockOptions.defaults().arm(gates));
+  }
+
+  /**
+   * Like {@link #asLock(String, Gate...)}, with options.
+   *
+   * @throws InvalidException if they have more than gates and {@code releaseBeforeCommit}
+   */
+  Lock asLock(String name, LockOptions options);
 
   /**
    * Waits a bounded time for running work, and reports the remaining grants as lost. Primaries and

@@ -177,6 +177,17 @@ public final class LockOptions {
     return consistent(changed);
   }
 
+  /**
+   * Lets the lock be taken inside a Spring transaction, which the starter otherwise refuses. The
+   * next holder may then read before that transaction has committed, so pass it only if the lock
+   * guards none of its writes, or if you release the lock after the commit yourself.
+   */
+  public LockOptions releaseBeforeCommit() {
+    Values changed = values.copy();
+    changed.releaseBeforeCommit = true;
+    return new LockOptions(changed);
+  }
+
   /** Returns the explicit wait, if there is one. */
   public Optional<Duration> getWait() {
     return Optional.ofNullable(values.maxWait);
@@ -243,6 +254,11 @@ public final class LockOptions {
     return values.skipRunning;
   }
 
+  /** Returns whether the lock may be taken inside a transaction. */
+  public boolean isReleaseBeforeCommit() {
+    return values.releaseBeforeCommit;
+  }
+
   private static LockOptions consistent(Values values) {
     if (values.skipRunning && values.retryFailed) {
       throw new InvalidException("skipRunning excludes retryFailed, which waits to take over");
@@ -270,6 +286,7 @@ public final class LockOptions {
     Duration remember = Duration.ZERO;
     boolean retryFailed;
     boolean skipRunning;
+    boolean releaseBeforeCommit;
 
     Values copy() {
       Values copy = new Values();
@@ -286,6 +303,7 @@ public final class LockOptions {
       copy.remember = remember;
       copy.retryFailed = retryFailed;
       copy.skipRunning = skipRunning;
+      copy.releaseBeforeCommit = releaseBeforeCommit;
       return copy;
     }
   }

@@ -160,6 +160,8 @@ class ArgumentsTest extends ClientFixture {
         "own wait", () -> client.acquireAll(Map.of(name, LockOptions.noWait()), DEFAULTS));
     assertInvalid(
         "only a wait", () -> client.acquireAll(Map.of(name, DEFAULTS), DEFAULTS.shared()));
+    assertInvalid("only gates", () -> client.asLock(name, DEFAULTS.shared()));
+    assertInvalid("only gates", () -> client.asLock(name, LockOptions.noWait()));
     assertInvalid("election", () -> client.campaign(name, LockOptions.noWait(), Grant::check));
   }
 

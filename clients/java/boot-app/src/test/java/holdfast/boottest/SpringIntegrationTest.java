@@ -11,6 +11,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import holdfast.Grant;
 import holdfast.HoldfastClient;
+import holdfast.LockOptions;
 import holdfast.testsupport.TestServer;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -39,6 +40,7 @@ import org.springframework.messaging.Message;
 /** Spring Integration's own components, on a lock registry that is one lambda. */
 class SpringIntegrationTest {
   private static final int PARTS = 40;
+  private static final LockOptions OPTIONS = LockOptions.defaults().releaseBeforeCommit();
 
   private final String name = TestServer.uniqueName();
   private final HoldfastClient first = connect();
@@ -97,7 +99,7 @@ class SpringIntegrationTest {
       HoldfastClient client, SimpleMessageStore store, QueueChannel output) {
     var handler =
         new AggregatingMessageHandler(new DefaultAggregatingMessageGroupProcessor(), store);
-    handler.setLockRegistry(key -> client.asLock(key.toString()));
+    handler.setLockRegistry(key -> client.asLock(key.toString(), OPTIONS));
     handler.setOutputChannel(output);
     handler.setReleaseStrategy(
         group -> {
@@ -112,7 +114,7 @@ class SpringIntegrationTest {
   private Candidate campaign(HoldfastClient client) {
     Candidate candidate = new Candidate(name);
     var initiator =
-        new LockRegistryLeaderInitiator(key -> client.asLock(key.toString()), candidate);
+        new LockRegistryLeaderInitiator(key -> client.asLock(key.toString(), OPTIONS), candidate);
     // The heartbeat is also the wait for the lock. A long one keeps the rival in the queue.
     initiator.setHeartBeatMillis(initiators.isEmpty() ? 100 : PATIENCE.toMillis());
     initiators.add(initiator);

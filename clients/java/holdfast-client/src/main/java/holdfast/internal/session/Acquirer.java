@@ -5,16 +5,23 @@ import holdfast.ClosedException;
 import holdfast.Gate;
 import holdfast.LockSet;
 import holdfast.internal.Clock;
+import holdfast.internal.RequestCheck;
 import java.util.List;
 import org.jspecify.annotations.Nullable;
 
 /** Starts each kind of acquire. */
 public final class Acquirer {
   private final Sessions sessions;
+  private volatile RequestCheck defaultCheck = (_, _) -> {};
 
   /** Creates the acquirer of a client. */
   public Acquirer(Sessions sessions) {
     this.sessions = sessions;
+  }
+
+  /** Sets the check of the requests that have no gate with a check of its own. */
+  public void checkRequests(RequestCheck check) {
+    defaultCheck = check;
   }
 
   /** Acquires one lock. The wait is in nanoseconds, up to {@link Clock#FOREVER}. */
@@ -52,11 +59,22 @@ public final class Acquirer {
 
   private List<DefaultGrant> acquireInOrder(List<Want> wants, Wait wait)
       throws InterruptedException {
-    for (Want want : wants) {
-      for (Gate gate : want.options().getGates()) {
+    wants.forEach(this::check);
+    return new Acquisition(sessions, wants, wait).run();
+  }
+
+  private void check(Want want) {
+    boolean checked = false;
+    for (Gate gate : want.options().getGates()) {
+      if (gate instanceof RequestCheck own) {
+        own.check(want.name(), want.options());
+        checked = true;
+      } else {
         gate.beforeAcquire(want.name());
       }
     }
-    return new Acquisition(sessions, wants, wait).run();
+    if (!checked) {
+      defaultCheck.check(want.name(), want.options());
+    }
   }
 }

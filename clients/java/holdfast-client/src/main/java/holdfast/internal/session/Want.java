@@ -82,7 +82,7 @@ public record Want(
     return wants;
   }
 
-  /** Returns whether the options have more than a wait and gates. */
+  /** Returns whether the options have more than a wait, gates and releaseBeforeCommit. */
   public static boolean hasLockOptions(LockOptions options) {
     return !optionFields(options, Purpose.ACQUIRE).isEmpty()
         || !options.getMinTtl().isZero()
