@@ -153,7 +153,9 @@ public final class LockOptions {
     return consistent(changed);
   }
 
-  /** Has the service keep a {@link #onceFor} key this long after its run, instead of 45 days. */
+  /**
+   * Has the service keep a {@link #onceFor} key this long after its run. The default is 45 days, which a call that the key refuses renews once half of it has passed.
+   */
   public LockOptions remember(Duration remember) {
     Values changed = values.copy();
     changed.remember = Checks.between("remember", remember, Duration.ofSeconds(1), MAX_PERIOD);

@@ -52,6 +52,10 @@ final class Claim {
     return request.flag("retryFailed");
   }
 
+  long remember() {
+    return request.has("rememberMs") ? nanos("rememberMs") : MemoryLock.DEFAULT_REMEMBER;
+  }
+
   long limit() {
     return Math.max(1, request.number("limit"));
   }

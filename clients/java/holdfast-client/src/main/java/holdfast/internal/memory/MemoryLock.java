@@ -21,7 +21,7 @@ import org.jspecify.annotations.Nullable;
 
 /** The rules of one lock: its holders, its queue, its period and its keys. */
 final class MemoryLock {
-  private static final long DEFAULT_REMEMBER = Duration.ofDays(45).toNanos();
+  static final long DEFAULT_REMEMBER = Duration.ofDays(45).toNanos();
   private static final long REVOCATION_GRACE = 15 * Clock.SECOND;
 
   /** How a claim ends. */
@@ -37,7 +37,7 @@ final class MemoryLock {
   }
 
   /** The latest attempt at a key. While it is running, a refund restores the earlier one. */
-  private record KeyRun(Json message, long until, @Nullable KeyRun earlier) {}
+  private record KeyRun(Json message, long remember, long until, @Nullable KeyRun earlier) {}
 
   private final MemoryService service;
   private final List<Claim> holders = new ArrayList<>();
@@ -127,6 +127,7 @@ final class MemoryLock {
     KeyRun run = lastRun(claim);
     long closedFor = closedFor();
     if (run != null && isRefusedBy(run, claim)) {
+      renewIfDue(run, claim);
       Json info = Json.EMPTY.with("run", run.message());
       refuse(claim, "closed", "has already run for " + Checks.quote(claim.key()), info);
     } else if (claim.limit() != limit) {
@@ -138,6 +139,16 @@ final class MemoryLock {
       return false;
     }
     return true;
+  }
+
+  /** A key lasts while it is asked for, unless either side has chosen its own window. */
+  private void renewIfDue(KeyRun run, Claim claim) {
+    long now = service.keyClock.getAsLong();
+    boolean byDefault = run.remember() == DEFAULT_REMEMBER && claim.remember() == DEFAULT_REMEMBER;
+    // A running key is never due, because it has no end yet.
+    if (byDefault && run.until() - now <= DEFAULT_REMEMBER / 2) {
+      runs.put(claim.key(), new KeyRun(run.message(), run.remember(), now + run.remember(), null));
+    }
   }
 
   private boolean isRefusedBy(KeyRun run, Claim claim) {
@@ -221,14 +232,14 @@ final class MemoryLock {
 
   private @Nullable KeyRun lastRun(Claim claim) {
     KeyRun run = runs.get(claim.key());
-    return run != null && Clock.now() < run.until() ? run : null;
+    return run != null && service.keyClock.getAsLong() < run.until() ? run : null;
   }
 
   private void startRun(Claim claim) {
     KeyRun earlier = lastRun(claim);
     long attempts = earlier == null ? 1 : earlier.message().number("attempts") + 1;
     Json message = claim.session.identity.with("key", claim.key()).with("attempts", attempts);
-    runs.put(claim.key(), new KeyRun(message.with("outcome", "running"), Clock.FOREVER, earlier));
+    runs.put(claim.key(), new KeyRun(message.with("outcome", "running"), claim.remember(), Clock.FOREVER, earlier));
   }
 
   private void endRun(Claim claim, Ending ending) {
@@ -240,10 +251,9 @@ final class MemoryLock {
             case FAILED -> "failed";
             default -> "lost";
           };
-      long remember =
-          claim.request.has("rememberMs") ? claim.nanos("rememberMs") : DEFAULT_REMEMBER;
+      long until = service.keyClock.getAsLong() + run.remember();
       Json message = run.message().with("outcome", outcome);
-      runs.put(claim.key(), new KeyRun(message, Clock.now() + remember, null));
+      runs.put(claim.key(), new KeyRun(message, run.remember(), until, null));
     } else if (run.earlier() != null) {
       runs.put(claim.key(), run.earlier());
     }

@@ -5,6 +5,7 @@ import static java.util.concurrent.TimeUnit.NANOSECONDS;
 
 import holdfast.Token;
 import holdfast.internal.Checks;
+import holdfast.internal.Clock;
 import holdfast.internal.Outcome;
 import holdfast.internal.memory.MemoryLock.Ending;
 import holdfast.internal.rpc.Call;
@@ -19,6 +20,7 @@ import java.util.Map;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
+import java.util.function.LongSupplier;
 import java.util.function.Predicate;
 
 /** Applies each call at once. Its monitor guards all of its locks and sessions. */
@@ -28,6 +30,18 @@ public final class MemoryService implements LocalService {
   private final String domain = UUID.randomUUID().toString().replace("-", "");
   private final String incarnation = domain.substring(16);
   private long lastNumber;
+
+  /** The clock by which keys are forgotten, in nanoseconds. */
+  final LongSupplier keyClock;
+
+  /** Creates a service without locks. */
+  public MemoryService() {
+    this(Clock::now);
+  }
+
+  MemoryService(LongSupplier keyClock) {
+    this.keyClock = keyClock;
+  }
 
   /** Ends a lock's grants whose tokens match, and returns whether there were any. */
   public synchronized boolean revoke(String name, Predicate<String> tokens) {
