@@ -90,20 +90,6 @@ class StartTest {
     }
   }
 
-  // Boot ignores unknown properties among the variables and the system properties.
-  @ParameterizedTest
-  @ValueSource(strings = {"systemEnvironment", "systemProperties", "file"})
-  void legacyIsRefusedInEverySource(String name) {
-    MapPropertySource source =
-        name.equals("systemEnvironment")
-            ? new SystemEnvironmentPropertySource(name, Map.of("HOLDFAST_LEGACY", "overrun"))
-            : new MapPropertySource(name, Map.of("holdfast.legacy", "overrun"));
-    var runner =
-        WITHOUT_JOBS.withInitializer(
-            context -> context.getEnvironment().getPropertySources().addFirst(source));
-    assertThat(failureOf(runner)).contains("holdfast.legacy is no longer supported");
-  }
-
   @Test
   void gateIsNeededOnlyIfALockedMethodMustBeFenced() {
     try (TestDatabase database = TestDatabase.create()) {

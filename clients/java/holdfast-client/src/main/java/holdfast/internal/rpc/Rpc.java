@@ -74,11 +74,6 @@ public final class Rpc {
     connections = connector.connections;
   }
 
-  /** Returns the highest cluster version that a member has reported. */
-  public long clusterVersion() {
-    return local != null ? Long.MAX_VALUE : identity.clusterVersion();
-  }
-
   /** Returns whether the service has ever answered, so that its address is known to be right. */
   public boolean hasReachedService() {
     return !identity.header().isEmpty();
@@ -189,12 +184,6 @@ public final class Rpc {
         LockSupport.parkNanos(pause);
       }
     }
-  }
-
-  /** Asks a server for its status again, because the cluster version may have risen. */
-  public void refreshStatus(BooleanSupplier cancelled) throws RpcException {
-    Answer answer = search(Method.GET_STATUS, "{}", pool, cancelled, () -> false, error -> {});
-    identity.check(servers.current().address, answer.message());
   }
 
   /** Ends every call, and refuses new ones. */

@@ -22,7 +22,6 @@ final class ServiceIdentity {
   private long successorSince = Clock.FOREVER;
 
   private volatile Json own = Json.EMPTY;
-  private volatile long clusterVersion;
 
   ServiceIdentity(Settings settings) {
     this.settings = settings;
@@ -32,10 +31,6 @@ final class ServiceIdentity {
   String header() {
     String incarnation = own.text("incarnation");
     return incarnation.isEmpty() ? "" : "Holdfast-Incarnation: " + incarnation + "\r\n";
-  }
-
-  long clusterVersion() {
-    return clusterVersion;
   }
 
   /** Throws unless a GetStatus response comes from this client's service. */
@@ -74,7 +69,6 @@ final class ServiceIdentity {
     if (!known || complete) {
       own = status;
     }
-    clusterVersion = Math.max(clusterVersion, status.number("clusterVersion"));
   }
 
   /**
@@ -89,7 +83,6 @@ final class ServiceIdentity {
               .allMatch(other.text("incarnation")::equals);
       if (isSuccessor(other) || everywhere) {
         own = other;
-        clusterVersion = other.number("clusterVersion");
         answered();
         return true;
       }

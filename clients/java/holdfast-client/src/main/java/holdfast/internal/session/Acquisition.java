@@ -191,7 +191,7 @@ final class Acquisition {
 
   private void pauseOrEndRound(GateAttempt attempt, HoldfastException error, List<Hold> holds)
       throws InterruptedException, NextRound {
-    GateRetry.Decision decision = attempt.decide(error, sessions.canRefund(holds));
+    GateRetry.Decision decision = attempt.decide(error, /* canRefund= */ true);
     if (wait.length() != 0) {
       sessions.checkOpen();
     }

@@ -11,7 +11,6 @@ final class Attempt extends Retries.Step {
   private final Session session;
   private final Want want;
   private final boolean waits;
-  private final long clusterVersion;
   private final Lanes.Lane lane;
   private volatile @Nullable Call cancellation;
 
@@ -19,17 +18,16 @@ final class Attempt extends Retries.Step {
   private @Nullable Call call;
   private boolean settled;
 
-  Attempt(Session session, Want want, boolean waits, long clusterVersion) {
+  Attempt(Session session, Want want, boolean waits) {
     super(session.workers.retries());
     this.session = session;
     this.want = want;
     this.waits = waits;
-    this.clusterVersion = clusterVersion;
     lane = session.lanes.take();
   }
 
   Call submit() {
-    String fields = want.fields(lane, waits, clusterVersion);
+    String fields = want.fields(lane, waits);
     call = waits ? session.submitWait(want.name(), fields) : session.submit(Method.ACQUIRE, fields);
     return call;
   }
@@ -55,7 +53,7 @@ final class Attempt extends Retries.Step {
 
   @Override
   protected void perform() {
-    // Older servers refund a period only for the grant's token, so the answer gets a moment.
+    // Only its token refunds the period of a shared lock or a permit, so the answer gets a moment.
     if (call != null && !waits && want.hasPeriod() && !call.reply().isSet()) {
       session.workers.runLater(Clock.SECOND, call::abandon);
       call.reply().onSet(this);

@@ -70,8 +70,7 @@ final class PoolQueue {
     }
     // After the deadline, a release could only lead to attempts without end.
     boolean mayRelease =
-        attempt.began < attempt.retry.deadline(Obstacle.POOL_FULL, attempt.began)
-            && sessions.canRefund(holds);
+        attempt.began < attempt.retry.deadline(Obstacle.POOL_FULL, attempt.began);
     Watch watch = new Watch(holds, pool, end, mayRelease);
     Connection connection;
     try {

@@ -4,7 +4,6 @@ import holdfast.BusyException;
 import holdfast.ClosedException;
 import holdfast.Holder;
 import holdfast.HoldfastException;
-import holdfast.InvalidException;
 import holdfast.UnavailableException;
 import holdfast.internal.Backoff;
 import holdfast.internal.Checks;
@@ -28,9 +27,6 @@ final class Request {
   private static final long MIN_JOB_WAIT = 5 * Clock.SECOND;
   private static final long POLL = 500 * Clock.MILLISECOND;
   private static final long LONG_WAIT = 10 * Clock.SECOND;
-  private static final int ONCE_FOR_VERSION = 10;
-  private static final String NO_KEYS =
-      "onceFor needs cluster version 10: upgrade every member of the service";
 
   private final Sessions sessions;
   private final Settings settings;
@@ -116,7 +112,6 @@ final class Request {
       try {
         awaitOpening(session);
         opened = true;
-        checkOnceForSupport();
         return ask(session);
       } catch (AskAgain e) {
         if (opened) {
@@ -193,30 +188,11 @@ final class Request {
     return failure.isTransient() && !failure.isMisconfigured() && now < serviceDeadline();
   }
 
-  private void checkOnceForSupport() throws InterruptedException {
-    if (want.options().getOnceFor().isEmpty()
-        || sessions.rpc.clusterVersion() >= ONCE_FOR_VERSION) {
-      return;
-    }
-    try {
-      sessions.query(
-          cancelled -> {
-            sessions.rpc.refreshStatus(cancelled);
-            return Json.EMPTY;
-          });
-    } catch (RpcException e) {
-      throw e.toPublic(want.name());
-    }
-    if (sessions.rpc.clusterVersion() < ONCE_FOR_VERSION) {
-      throw new InvalidException(NO_KEYS);
-    }
-  }
-
   private Hold ask(Session session) throws InterruptedException, AskAgain {
     if (noWait) {
       return tryOnce(session, answerDeadline(settings.patience()));
     }
-    // On older servers, cancelling a granted request uses up its period. So wait only if needed.
+    // Cancelling a granted request can use up its period. So wait only if needed.
     if (want.hasPeriod() && Clock.now() < deadline) {
       try {
         return tryOnce(session, Math.max(deadline, Clock.now() + settings.patience()));
@@ -255,7 +231,7 @@ final class Request {
   }
 
   private Hold tryOnce(Session session, long giveUpAt) throws InterruptedException, AskAgain {
-    Attempt attempt = new Attempt(session, want, false, sessions.rpc.clusterVersion());
+    Attempt attempt = new Attempt(session, want, false);
     try {
       Call call = submit(attempt);
       Call.Reply reply = await(call, giveUpAt);
@@ -269,7 +245,7 @@ final class Request {
   }
 
   private Hold waitInQueue(Session session) throws InterruptedException, AskAgain {
-    Attempt attempt = new Attempt(session, want, true, sessions.rpc.clusterVersion());
+    Attempt attempt = new Attempt(session, want, true);
     Call call;
     try {
       call = submit(attempt);
@@ -360,9 +336,6 @@ final class Request {
     }
     Json grant = reply.message().object("grant");
     boolean ended = reply.message().flag("ended");
-    if (!ended && !grant.text("onceFor").equals(want.options().getOnceFor().orElse(""))) {
-      throw new InvalidException(NO_KEYS); // an older leader has ignored the key
-    }
     if (ended || session.lease.remaining() == 0) {
       attempt.settle();
       throw new AskAgain();
@@ -382,9 +355,6 @@ final class Request {
       return error.toPublic(want.name());
     }
     sessions.checkOpen();
-    if (error.getMessage().contains("unknown field \"onceFor\"")) {
-      return new InvalidException(NO_KEYS);
-    }
     return error.toPublic(want.name());
   }
 

@@ -35,7 +35,6 @@ public final class Sessions {
   private static final int MAX_TTLS = 64;
   private static final int MAX_TERMS = 32;
   private static final long MAX_TTL = Clock.nanos(Duration.ofDays(1));
-  private static final int REFUND_VERSION = 4;
   private static final long MAX_LINGER = 30 * Clock.SECOND;
   private static final Call.Reply NO_MEMORY =
       new Call.Reply(Json.EMPTY, RpcException.unavailable("the process is out of memory", null));
@@ -165,13 +164,6 @@ public final class Sessions {
     if (!settings.refusal().isEmpty()) {
       throw new InvalidException(settings.refusal());
     }
-  }
-
-  /** Returns whether releasing these holds can leave their period or key unused. */
-  boolean canRefund(List<Hold> holds) {
-    // Keys are newer than refunds.
-    return rpc.clusterVersion() >= REFUND_VERSION
-        || holds.stream().noneMatch(hold -> hold.want.hasPeriod());
   }
 
   /** Returns the current session for a TTL, which it has retained, or starts one. */

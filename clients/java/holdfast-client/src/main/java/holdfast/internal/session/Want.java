@@ -33,7 +33,6 @@ public record Want(
   }
 
   private static final int MAX_SET_SIZE = 1000;
-  private static final int CONFIRM_VERSION = 10;
 
   /** Validates the request before anything is sent. */
   public Want {
@@ -112,15 +111,12 @@ public record Want(
   }
 
   /** Returns the fields of an AcquireRequest, in the order that the server parses fastest. */
-  String fields(Lanes.Lane lane, boolean waits, long clusterVersion) {
+  String fields(Lanes.Lane lane, boolean waits) {
     String wait = waits ? ",\"waitForever\":true" : "";
     StringBuilder json = new StringBuilder(optionFields(options, purpose));
-    // An older server refuses a field that it does not know.
-    if (clusterVersion >= CONFIRM_VERSION) {
       flag(json, "confirmRun", options.getOnceFor().isPresent());
       flag(json, "awaitOutcome", waits && purpose == Purpose.AWAIT_OUTCOME);
       flag(json, "candidate", candidate);
-    }
     return lane.field() + ",\"lock\":" + Json.quote(name) + wait + json;
   }
 
