@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import holdfast.testsupport.TestServer;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -78,6 +79,46 @@ class ArgumentsTest extends ClientFixture {
     Files.writeString(file, "# mine\r\nname:secret\r\n", StandardCharsets.UTF_16);
     connect(builder);
     assertInvalid("unencrypted", builder.servers("remote.test:7433")::build);
+  }
+
+  // The quotes were sent as a part of the token, which then never matched.
+  @Test
+  void quotesOfAnEnvFileAreNoPartOfAnAddressPathOrToken(@TempDir Path directory) throws Exception {
+    String secret = "0123456789abcdef".repeat(2);
+    String policy =
+        "roles: {all: [{allow: [operate, lock], locks: ['*']}]}\n"
+            + "identities: {job: {roles: [all], tokens: [%s]}}".formatted(secret);
+    Path file = directory.resolve("token");
+    try (TestServer guarded = TestServer.start()) {
+      guarded.cli("auth", "apply", Files.writeString(directory.resolve("policy"), policy).toString());
+      Map<String, String> quoted =
+          Map.of("HOLDFAST_SERVER", '"' + guarded.address() + '"', "HOLDFAST_AUTH_TOKEN_FILE", "'" + file + "'");
+      for (String line : List.of("%s", "\"%s\"", "job:'%s'", "\"job:%s\"")) {
+        Files.writeString(file, line.formatted(secret));
+        try (HoldfastClient own = builder().environment(quoted).build()) {
+          assertTrue(own.tryWithLock(name, DEFAULTS, Grant::check), line);
+        }
+      }
+    }
+  }
+
+  @Test
+  void hugeValueIsRefusedByItsCauseAndNotRepeated() {
+    String huge = "a.".repeat(1 << 19);
+    Map<Executable, String> causes =
+        Map.of(
+            () -> DEFAULTS.onceFor(huge), "onceFor has 1048576 bytes",
+            () -> client.acquire(huge), "has 1048576 bytes",
+            () -> builder().label(huge).build(), "label is longer",
+            () -> builder().servers(huge + "a", huge + "a").build(), "address is longer",
+            builder().environment(Map.of("HOLDFAST_CA", huge + "pem"))::build, "HOLDFAST_CA is longer",
+            builder().environment(Map.of("HOLDFAST_CA", "$" + "A".repeat(1 << 20) + "/ca.pem"))::build, "is not set",
+            builder().authTokenFile(Path.of("/tmp", huge))::build, "authTokenFile is longer");
+    causes.forEach(
+        (call, cause) -> {
+          String message = assertThrows(InvalidException.class, call).getMessage();
+          assertTrue(message.length() < 300 && message.contains(cause), cause);
+        });
   }
 
   @ParameterizedTest

@@ -17,6 +17,7 @@ import java.util.regex.Pattern;
  */
 public record Address(String host, int port) {
   private static final int DEFAULT_PORT = 7433;
+  private static final int MAX_CHARS = 300; // a name has up to 253
   private static final Pattern HOST_PORT =
       Pattern.compile("(?:\\[([^\\[\\]]+)]|([\\p{L}\\p{M}\\p{N}_.-]*))(?::([^:]*))?");
   private static final Pattern IPV4 =
@@ -28,6 +29,9 @@ public record Address(String host, int port) {
    * @throws IllegalArgumentException with the rest of a sentence that starts with the address
    */
   public static Address parse(String text) {
+    if (text.length() > MAX_CHARS) {
+      throw new IllegalArgumentException("is longer than " + MAX_CHARS + " characters");
+    }
     Matcher match = HOST_PORT.matcher(text);
     if (!match.matches()) {
       throw new IllegalArgumentException("has an invalid host");

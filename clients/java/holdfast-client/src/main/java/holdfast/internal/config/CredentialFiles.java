@@ -104,8 +104,9 @@ public final class CredentialFiles {
     if (lines.size() > 1) {
       throw new InvalidException(token + " contains several tokens: want only your own");
     }
-    String line = lines.isEmpty() ? "" : lines.get(0);
-    String value = Input.trim(line.substring(line.indexOf(':') + 1));
+    // An env file's quotes may enclose the line, or only its token.
+    String line = lines.isEmpty() ? "" : Input.clean(lines.get(0));
+    String value = Input.clean(line.substring(line.indexOf(':') + 1));
     if (value.isEmpty()) {
       throw new InvalidException(token + " contains no token: want a line TOKEN or NAME:TOKEN");
     }

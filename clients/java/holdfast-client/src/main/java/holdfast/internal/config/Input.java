@@ -1,6 +1,7 @@
 package holdfast.internal.config;
 
 import holdfast.InvalidException;
+import holdfast.internal.Checks;
 import java.io.File;
 import java.nio.file.Files;
 import java.nio.file.InvalidPathException;
@@ -103,7 +104,7 @@ final class Input {
     String value = clean(get(match.group(1) != null ? match.group(1) : match.group(2)));
     if (value.isEmpty()) {
       throw new InvalidException(
-          setting + ": the variable " + match.group() + " is not set, or is empty");
+          setting + ": the variable " + Checks.quote(match.group()) + " is not set, or is empty");
     }
     return Matcher.quoteReplacement(value);
   }

@@ -16,12 +16,17 @@ import org.jspecify.annotations.Nullable;
 /** A file that a setting names, and that may be replaced at any time. */
 final class SettingFile {
   private static final int MAX_BYTES = 1 << 20;
+  private static final int MAX_PATH_CHARS = 4096;
 
   private final String setting;
   private final Path path;
   private @Nullable String pipeContent;
 
   SettingFile(String setting, Path path) {
+    if (path.toString().length() > MAX_PATH_CHARS) {
+      throw new InvalidException(
+          setting + " is longer than " + MAX_PATH_CHARS + " characters: want the path of a file");
+    }
     this.setting = setting;
     this.path = path.toAbsolutePath();
   }
