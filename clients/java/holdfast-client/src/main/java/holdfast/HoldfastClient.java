@@ -82,7 +82,8 @@ public interface HoldfastClient extends AutoCloseable {
   /**
    * Acquires a set whose members have their own options and gates.
    *
-   * @param options the wait for the whole set, and the gates and {@code releaseBeforeCommit} of every member
+   * @param options the wait for the whole set, and the gates and {@code releaseBeforeCommit} of
+   *     every member
    */
   LockSet acquireAll(Map<String, LockOptions> members, LockOptions options)
       throws InterruptedException;

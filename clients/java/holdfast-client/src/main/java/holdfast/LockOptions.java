@@ -154,7 +154,8 @@ public final class LockOptions {
   }
 
   /**
-   * Has the service keep a {@link #onceFor} key this long after its run. The default is 45 days, which a call that the key refuses renews once half of it has passed.
+   * Has the service keep a {@link #onceFor} key this long after its run. The default is 45 days,
+   * which a call that the key refuses renews once half of it has passed.
    */
   public LockOptions remember(Duration remember) {
     Values changed = values.copy();

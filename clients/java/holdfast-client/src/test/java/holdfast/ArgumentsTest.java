@@ -90,9 +90,14 @@ class ArgumentsTest extends ClientFixture {
             + "identities: {job: {roles: [all], tokens: [%s]}}".formatted(secret);
     Path file = directory.resolve("token");
     try (TestServer guarded = TestServer.start()) {
-      guarded.cli("auth", "apply", Files.writeString(directory.resolve("policy"), policy).toString());
+      guarded.cli(
+          "auth", "apply", Files.writeString(directory.resolve("policy"), policy).toString());
       Map<String, String> quoted =
-          Map.of("HOLDFAST_SERVER", '"' + guarded.address() + '"', "HOLDFAST_AUTH_TOKEN_FILE", "'" + file + "'");
+          Map.of(
+              "HOLDFAST_SERVER",
+              '"' + guarded.address() + '"',
+              "HOLDFAST_AUTH_TOKEN_FILE",
+              "'" + file + "'");
       for (String line : List.of("%s", "\"%s\"", "job:'%s'", "\"job:%s\"")) {
         Files.writeString(file, line.formatted(secret));
         try (HoldfastClient own = builder().environment(quoted).build()) {
@@ -107,13 +112,21 @@ class ArgumentsTest extends ClientFixture {
     String huge = "a.".repeat(1 << 19);
     Map<Executable, String> causes =
         Map.of(
-            () -> DEFAULTS.onceFor(huge), "onceFor has 1048576 bytes",
-            () -> client.acquire(huge), "has 1048576 bytes",
-            () -> builder().label(huge).build(), "label is longer",
-            () -> builder().servers(huge + "a", huge + "a").build(), "address is longer",
-            builder().environment(Map.of("HOLDFAST_CA", huge + "pem"))::build, "HOLDFAST_CA is longer",
-            builder().environment(Map.of("HOLDFAST_CA", "$" + "A".repeat(1 << 20) + "/ca.pem"))::build, "is not set",
-            builder().authTokenFile(Path.of("/tmp", huge))::build, "authTokenFile is longer");
+            () -> DEFAULTS.onceFor(huge),
+            "onceFor has 1048576 bytes",
+            () -> client.acquire(huge),
+            "has 1048576 bytes",
+            () -> builder().label(huge).build(),
+            "label is longer",
+            () -> builder().servers(huge + "a", huge + "a").build(),
+            "address is longer",
+            builder().environment(Map.of("HOLDFAST_CA", huge + "pem"))::build,
+            "HOLDFAST_CA is longer",
+            builder().environment(Map.of("HOLDFAST_CA", "$" + "A".repeat(1 << 20) + "/ca.pem"))
+                ::build,
+            "is not set",
+            builder().authTokenFile(Path.of("/tmp", huge))::build,
+            "authTokenFile is longer");
     causes.forEach(
         (call, cause) -> {
           String message = assertThrows(InvalidException.class, call).getMessage();

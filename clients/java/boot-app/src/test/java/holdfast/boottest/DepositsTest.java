@@ -41,8 +41,16 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 
 /** A lock inside a transaction ended before the commit, so 40 deposits added only about 20. */
 @SpringBootTest(
-    classes = {DepositsTest.Application.class, DepositsTest.Teller.class, HoldfastAutoConfiguration.class},
-    properties = {"holdfast.ttl=10m", "holdfast.shedlock.prefix=", "holdfast.shedlock.early-takeover=*/early"},
+    classes = {
+      DepositsTest.Application.class,
+      DepositsTest.Teller.class,
+      HoldfastAutoConfiguration.class
+    },
+    properties = {
+      "holdfast.ttl=10m",
+      "holdfast.shedlock.prefix=",
+      "holdfast.shedlock.early-takeover=*/early"
+    },
     webEnvironment = SpringBootTest.WebEnvironment.NONE)
 class DepositsTest {
   private static final int DEPOSITS = 40;
@@ -147,7 +155,8 @@ class DepositsTest {
               };
           Runnable attempt =
               () -> {
-                executor.executeWithLock(job, Node.limits(name + suffix, Duration.ofHours(1), Duration.ZERO));
+                executor.executeWithLock(
+                    job, Node.limits(name + suffix, Duration.ofHours(1), Duration.ZERO));
                 assertTrue(runs.get() == 0 || isHeld(name + suffix));
               };
           TestServer.until(
@@ -215,7 +224,8 @@ class DepositsTest {
           public void afterCommit() {
             locked(Form.CALLBACK, false, () -> teller.transactSeparately(() -> deposit()));
             Runnable inside = () -> locked(Form.CALLBACK, false, () -> deposit());
-            LedgerFixture.assertInvalid("releaseBeforeCommit", () -> teller.transactSeparately(inside));
+            LedgerFixture.assertInvalid(
+                "releaseBeforeCommit", () -> teller.transactSeparately(inside));
           }
         };
     teller.transact(() -> TransactionSynchronizationManager.registerSynchronization(callback));
@@ -247,7 +257,9 @@ class DepositsTest {
 
   private void hold(Form form, LockOptions options, Runnable work) throws InterruptedException {
     LockOptions endless =
-        options.isReleaseBeforeCommit() ? LockOptions.defaults().releaseBeforeCommit() : LockOptions.defaults();
+        options.isReleaseBeforeCommit()
+            ? LockOptions.defaults().releaseBeforeCommit()
+            : LockOptions.defaults();
     switch (form) {
       case CALLBACK -> client.runWithLock(name, options, _ -> work.run());
       case TRY -> client.tryWithLock(name, options, _ -> work.run());
@@ -257,13 +269,16 @@ class DepositsTest {
         lock.lock();
         runAndRelease(lock::unlock, work);
       }
-      case SET -> runAndRelease(client.acquireAll(List.of(name, name + "/2"), options)::close, work);
+      case SET ->
+          runAndRelease(client.acquireAll(List.of(name, name + "/2"), options)::close, work);
       case MIXED_SET -> {
-        var members = Map.of(name, LockOptions.defaults(), name + "/2", LockOptions.defaults().shared());
+        var members =
+            Map.of(name, LockOptions.defaults(), name + "/2", LockOptions.defaults().shared());
         runAndRelease(client.acquireAll(members, options)::close, work);
       }
       case ELECTION -> client.campaign(name, endless, _ -> work.run());
-      case PERIOD -> client.tryWithLock(name, options.oncePer(Duration.ofHours(1)), _ -> work.run());
+      case PERIOD ->
+          client.tryWithLock(name, options.oncePer(Duration.ofHours(1)), _ -> work.run());
       case ARMED -> client.runWithLock(name, options.arm(gate), _ -> work.run());
       case KEY -> client.runOnceFor(name, TestServer.uniqueName(), options, _ -> work.run());
     }
@@ -279,7 +294,8 @@ class DepositsTest {
 
   private static void concurrently(Runnable deposit) throws Exception {
     try (var threads = Executors.newFixedThreadPool(4)) {
-      for (Future<Object> done : threads.invokeAll(Collections.nCopies(DEPOSITS, Executors.callable(deposit)))) {
+      for (Future<Object> done :
+          threads.invokeAll(Collections.nCopies(DEPOSITS, Executors.callable(deposit)))) {
         done.get();
       }
     }

@@ -31,7 +31,9 @@ import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.context.ApplicationContext;
 
-/** A job on a healthy node was replaced after its lockAtMostFor, or when the application stopped. */
+/**
+ * A job on a healthy node was replaced after its lockAtMostFor, or when the application stopped.
+ */
 @ExtendWith(OutputCaptureExtension.class)
 class KeepAliveTest {
   private final String prefix = TestServer.uniqueName() + "/";
@@ -66,7 +68,8 @@ class KeepAliveTest {
   }
 
   @ParameterizedTest
-  @ValueSource(strings = {"early-takeover=other", "early-takeover=*", "previous-prefix=keep-alive/"})
+  @ValueSource(
+      strings = {"early-takeover=other", "early-takeover=*", "previous-prefix=keep-alive/"})
   void overdueJobKeepsItsLockUntilTheWarningsCommandRevokesIt(String setting, CapturedOutput log) {
     var warning = Pattern.compile("run: holdfast (lock revoke " + Pattern.quote(lock) + " .*)");
     Runnable body =
@@ -137,7 +140,8 @@ class KeepAliveTest {
           started.complete(Grant.current(lock));
           mayReturn.join();
         };
-    node.withPropertyValues("holdfast.close-timeout=50ms", "holdfast.shedlock.early-takeover=" + early)
+    node.withPropertyValues(
+            "holdfast.close-timeout=50ms", "holdfast.shedlock.early-takeover=" + early)
         .run(
             context -> {
               Reports reports = reports(context);
@@ -162,7 +166,8 @@ class KeepAliveTest {
   }
 
   private boolean isFree() {
-    try (var other = HoldfastClient.builder().environment(TestServer.shared().environment()).build()) {
+    try (var other =
+        HoldfastClient.builder().environment(TestServer.shared().environment()).build()) {
       return assertDoesNotThrow(() -> other.inspect(lock)).holders().isEmpty();
     }
   }

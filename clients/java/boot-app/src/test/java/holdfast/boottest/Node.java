@@ -156,7 +156,8 @@ final class Node {
   /** Makes the thread's job outlast its lockAtMostFor, and lose its lock. */
   static void overrun() {
     LockExtender.extendActiveLock(Duration.ZERO, Duration.ZERO);
-    assertTrue(Grant.allCurrent().isEmpty() || !Grant.allCurrent().stream().allMatch(Grant::isHeld));
+    assertTrue(
+        Grant.allCurrent().isEmpty() || !Grant.allCurrent().stream().allMatch(Grant::isHeld));
   }
 
   LockProvider provider() {

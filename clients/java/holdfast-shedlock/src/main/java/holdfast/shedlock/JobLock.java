@@ -27,7 +27,11 @@ final class JobLock implements SimpleLock {
   private volatile boolean valid = true;
 
   private JobLock(
-      Grant grant, JobLimit limit, @Nullable PreviousLock previous, Grant.Scope scope, Instant periodEnd) {
+      Grant grant,
+      JobLimit limit,
+      @Nullable PreviousLock previous,
+      Grant.Scope scope,
+      Instant periodEnd) {
     this.grant = grant;
     this.limit = limit;
     this.previous = previous;
@@ -37,7 +41,10 @@ final class JobLock implements SimpleLock {
 
   /** Makes the grant current. If that fails, the grant is released. */
   static Optional<SimpleLock> start(
-      Grant grant, @Nullable PreviousLock previous, LockConfiguration limits, BooleanSupplier keepAlive) {
+      Grant grant,
+      @Nullable PreviousLock previous,
+      LockConfiguration limits,
+      BooleanSupplier keepAlive) {
     Grant.Scope scope = null;
     try {
       JobLimit limit = new JobLimit(grant, keepAlive.getAsBoolean());
@@ -45,7 +52,8 @@ final class JobLock implements SimpleLock {
       scope = grant.makeCurrent();
       WebRequests.closeAfterRequest(scope);
       return Optional.of(
-          new JobLock(grant, limit, previous, scope, Instant.now().plus(limits.getLockAtLeastFor())));
+          new JobLock(
+              grant, limit, previous, scope, Instant.now().plus(limits.getLockAtLeastFor())));
     } catch (RuntimeException | Error e) {
       if (scope != null) {
         scope.close();

@@ -47,8 +47,7 @@ final class TransactionalLockProvider implements ExtensibleLockProvider {
         .lock(configuration)
         .map(
             lock -> {
-              KeptLock kept =
-                  new KeptLock(configuration, lock, grantsSince(before));
+              KeptLock kept = new KeptLock(configuration, lock, grantsSince(before));
               TransactionSynchronizationManager.registerSynchronization(kept);
               keptLocks.put(configuration.getName(), kept);
               return kept;

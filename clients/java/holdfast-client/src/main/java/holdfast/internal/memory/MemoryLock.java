@@ -239,7 +239,9 @@ final class MemoryLock {
     KeyRun earlier = lastRun(claim);
     long attempts = earlier == null ? 1 : earlier.message().number("attempts") + 1;
     Json message = claim.session.identity.with("key", claim.key()).with("attempts", attempts);
-    runs.put(claim.key(), new KeyRun(message.with("outcome", "running"), claim.remember(), Clock.FOREVER, earlier));
+    runs.put(
+        claim.key(),
+        new KeyRun(message.with("outcome", "running"), claim.remember(), Clock.FOREVER, earlier));
   }
 
   private void endRun(Claim claim, Ending ending) {

@@ -114,9 +114,9 @@ public record Want(
   String fields(Lanes.Lane lane, boolean waits) {
     String wait = waits ? ",\"waitForever\":true" : "";
     StringBuilder json = new StringBuilder(optionFields(options, purpose));
-      flag(json, "confirmRun", options.getOnceFor().isPresent());
-      flag(json, "awaitOutcome", waits && purpose == Purpose.AWAIT_OUTCOME);
-      flag(json, "candidate", candidate);
+    flag(json, "confirmRun", options.getOnceFor().isPresent());
+    flag(json, "awaitOutcome", waits && purpose == Purpose.AWAIT_OUTCOME);
+    flag(json, "candidate", candidate);
     return lane.field() + ",\"lock\":" + Json.quote(name) + wait + json;
   }
 

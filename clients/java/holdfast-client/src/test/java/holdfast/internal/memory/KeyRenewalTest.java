@@ -79,6 +79,9 @@ class KeyRenewalTest {
   private boolean ask(int days) throws InterruptedException {
     LockOptions options = LockOptions.defaults();
     return client.runOnceFor(
-        "report", "2027", days == 0 ? options : options.remember(Duration.ofDays(days)), Grant::check);
+        "report",
+        "2027",
+        days == 0 ? options : options.remember(Duration.ofDays(days)),
+        Grant::check);
   }
 }
