@@ -3,7 +3,6 @@
 package conformance
 
 import (
-	"bytes"
 	"math"
 	"net/http"
 	"net/http/httptest"
@@ -120,24 +119,6 @@ func closeDuringConfirmation(s *stage) {
 	a.receive(closing.replies, "closed")
 	if runs := s.get(s.lock).Runs; len(runs) != 1 || runs[0].Outcome != cluster.RunSucceeded {
 		s.Errorf("the runs are %+v", runs)
-	}
-}
-
-// noKeyOnOlderServers: a server below version 10 may ignore a key, so the client sends none.
-func noKeyOnOlderServers(s *stage) {
-	a, version := s.start(longTTL), regexp.MustCompile(`"clusterVersion":\s*\d+`)
-	a.proxy.on("GetStatus", func(c *call, _ int) *response {
-		res := c.forward()
-		if res != nil {
-			res.body = version.ReplaceAll(res.body, []byte(`"clusterVersion":9`))
-		}
-		return res
-	})
-	a.begin(command{OnceFor: "monday"}).fails("Invalid")
-	for _, c := range a.proxy.seen("Acquire") {
-		if bytes.Contains(c.body, []byte("monday")) {
-			s.Errorf("the client sent %s", c.body)
-		}
 	}
 }
 

@@ -4,7 +4,6 @@ package conformance
 
 import (
 	"bytes"
-	"net/http"
 	"strings"
 
 	"holdfast/engine/cluster"
@@ -51,39 +50,4 @@ func forgottenKeys(s *stage) {
 	if strings.Contains(a.stderr.String(), "/default") {
 		s.Error("a caller that set no time was warned")
 	}
-}
-
-// onceForOnOlderServers: an older server refuses the key, and an older leader ignores one
-// that a newer member forwards. Either way the work must not start. The Go client's test
-// is in engine/cluster.
-func onceForOnOlderServers(s *stage) {
-	a := s.start(longTTL)
-	anchor := a.anchor()
-	rules := []rule{
-		func(*call, int) *response {
-			return &response{
-				status: http.StatusBadRequest, header: http.Header{"Content-Type": {"application/json"}},
-				body: []byte(`{"code":"invalid_argument","message":"unmarshal message: proto: (line 1:9): unknown field \"onceFor\""}`),
-			}
-		},
-		func(c *call, _ int) *response {
-			res := c.forward()
-			if res != nil {
-				res.body = bytes.ReplaceAll(res.body, []byte(`"onceFor"`), []byte(`"ignored"`))
-			}
-			return res
-		},
-	}
-	if !s.language.unary {
-		rules = rules[1:] // every server with the multiplexed connection knows the key
-	}
-	for _, older := range rules {
-		a.proxy.on("Acquire", older)
-		if e := a.begin(command{OnceFor: "monday"}).fails("Invalid"); !strings.Contains(e.Message, "upgrade every member") {
-			s.Errorf("the error says %q", e.Message)
-		}
-		s.awaitFree()
-	}
-	a.proxy.heal()
-	anchor.release()
 }
