@@ -52,7 +52,7 @@ func TestGateSQL(t *testing.T) {
 		run(t, 0, env, install...)
 		guarded(true)
 	}
-	run(t, 0, env, append(install, "--lock", "prices")...).says("replaces", `"invoices"`)
+	run(t, 0, env, append(install[:5:5], "--lock", "prices")...).says("replaces", `"invoices"`)
 	run(t, 0, env, append(uninstall, "--print")...)
 	guarded(true)
 	for range 2 {

@@ -6,6 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"holdfast/cmd/internal/cli/exit"
 )
 
 // A flag's kind follows from its help text, so rewording could change it unnoticed.
@@ -82,7 +84,9 @@ func warnings(t *testing.T, path []string, args ...string) (text string, parsed 
 	if cmd.ParseFlags(args) != nil {
 		return "", false
 	}
-	_ = root.PersistentPreRunE(cmd, nil) // other flags may be missing
+	if err := root.PersistentPreRunE(cmd, nil); err != nil { // other flags may be missing
+		out.WriteString(err.Error())
+	}
 	return out.String(), true
 }
 
@@ -104,6 +108,33 @@ func TestRepeatedFlagWarnsOnce(t *testing.T) {
 		if got, parsed := warnings(t, words[:1], words[1:]...); !parsed || got != want {
 			t.Errorf("holdfast %s: got %q (parsed: %v), want %q", line, got, parsed, want)
 		}
+	}
+}
+
+// gate sql install --table a --table b guarded only b, and succeeded.
+func TestRepeatedFlagDropsNothingThatIsProtected(t *testing.T) {
+	for command, names := range map[string]string{
+		"gate sql install": "table lock lock-template row-token dsn schema", "gate sql uninstall": "table dsn",
+		"gate init": "lock dsn path endpoint", "gate move": "lock dsn path", "gate arm": "token lock dsn path",
+		"gate http": "upstream lock", "engine install": "engine", "lock renew": "handle", "lock release": "handle",
+		"lock revoke": "token", "restore": "require-stopped above", "recover": "above", "serve": "siblings",
+	} {
+		path := strings.Fields(command)
+		for name := range strings.FieldsSeq(names) {
+			first, second := "--"+name+"=a:1", "--"+name+"=b:1"
+			got, _ := warnings(t, path, first, second)
+			if !strings.HasPrefix(got, "--"+name+" is repeated") {
+				t.Errorf("holdfast %s %s %s: got %q, want a refusal", command, first, second, got)
+			}
+			if got, parsed := warnings(t, path, first, first); !parsed || got != "" {
+				t.Errorf("holdfast %s %s %[2]s: got %q (parsed: %v)", command, first, got, parsed)
+			}
+		}
+	}
+	var out strings.Builder
+	code := Execute(strings.Fields("gate sql install --table a --table b --lock x --print"), &out, &out)
+	if code != exit.Usage || strings.Contains(out.String(), "TRIGGER") {
+		t.Errorf("got exit code %d: %.200s", code, &out)
 	}
 }
 

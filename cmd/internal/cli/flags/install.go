@@ -25,7 +25,9 @@ func Install(root *cobra.Command) {
 	})
 	root.SetFlagErrorFunc(flagError)
 	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
-		warnOfReplacedValues(cmd)
+		if err := checkReplacedValues(cmd); err != nil {
+			return err
+		}
 		if _, ok := cmd.Annotations[Layered]; ok {
 			return nil
 		}
@@ -54,21 +56,6 @@ func wrapFlags(cmd *cobra.Command) {
 	for _, sub := range cmd.Commands() {
 		wrapFlags(sub)
 	}
-}
-
-// warnOfReplacedValues only warns, because scripts override a flag by repeating it. It
-// prints no value, because one may contain a password.
-func warnOfReplacedValues(cmd *cobra.Command) {
-	cmd.Flags().Visit(func(f *pflag.Flag) {
-		if _, replaced := f.Annotations[replacedAnnotation]; !replaced {
-			return
-		}
-		advice := ""
-		if IsList(f) || f.Name == "server" {
-			advice = "; to use several, separate them with commas"
-		}
-		diag.Printer(cmd)("warning: --%s is repeated with different values, and only the last one is used%s", f.Name, advice)
-	})
 }
 
 func runsCommand(cmd *cobra.Command) bool { return strings.Contains(cmd.Use, " -- CMD") }
