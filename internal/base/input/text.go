@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	encoding "golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -39,12 +40,32 @@ func Clean(s string) string {
 	return s
 }
 
-var userinfo = lazyregexp.New(`://.*@`)
+// ErrQuotes reports an address with a quote that [Clean] cannot remove.
+var ErrQuotes = errors.New("the value begins with a quote: remove its quotes and anything after them, " +
+	"which 'docker --env-file' keeps")
+
+// IsQuoted reports whether s begins with a quote.
+func IsQuoted(s string) bool {
+	first, _ := utf8.DecodeRuneInString(Trim(s))
+	return strings.ContainsRune(`"'“‘`, first)
+}
+
+var (
+	userinfo    = lazyregexp.New(`://.*@`)
+	addressLike = lazyregexp.New(`(?i)://|@tcp\(|\b(host|server|dbname|user)\s*=`)
+)
 
 // Quote formats s for an error message: quoted, shortened, and without the
-// credentials of a URL.
+// credentials of an address.
 func Quote(s string) string {
 	const limit = 120
+	if start := SecretParameter(s); start >= 0 && addressLike().MatchString(s) {
+		// With an @ in what is cut off, the text before it may be part of a URL's password.
+		if scheme, _, isURL := strings.Cut(s[:start], "://"); isURL && strings.Contains(s[start:], "@") {
+			start = len(scheme + "://")
+		}
+		s = s[:start] + "…"
+	}
 	if s = userinfo().ReplaceAllString(s, "://…@"); len(s) > limit {
 		return fmt.Sprintf("%q… (%d bytes)", strings.ToValidUTF8(s[:limit], ""), len(s))
 	}

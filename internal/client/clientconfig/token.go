@@ -51,9 +51,9 @@ func readToken(path string) (string, error) {
 		case token != "":
 			return "", fmt.Errorf("%s contains several tokens: want a file with only your own", path)
 		}
-		token = text
-		if _, after, named := strings.Cut(text, ":"); named {
-			token = input.Trim(after)
+		token = input.Clean(text) // quotes may enclose the line, or only its token
+		if _, after, named := strings.Cut(token, ":"); named {
+			token = input.Clean(after)
 		}
 	}
 	switch {

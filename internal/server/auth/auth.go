@@ -13,6 +13,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"holdfast/internal/base/input"
 )
 
 // Caller identifies the client of a call. A follower sends the exported fields to
@@ -121,7 +123,7 @@ func New(cfg Config) (*Authenticator, error) {
 func (a *Authenticator) Identify(addr, bearerToken string, conn *tls.ConnectionState) Caller {
 	c := Caller{Addr: addr, exposed: conn == nil && !isLoopback(addr)}
 	if c.clear = bearerToken != "" && c.exposed; bearerToken != "" && !c.clear {
-		c.TokenSum = sha256.Sum256([]byte(bearerToken))
+		c.TokenSum = sha256.Sum256([]byte(input.Clean(bearerToken))) // an env file may have left quotes
 		c.TokenName = a.tokenName(c.TokenSum)
 	} else if c.clear {
 		c.TokenSum[0] = 1 // matches no token, so a forwarded call does not pass as anonymous

@@ -26,6 +26,26 @@ func TestOperatorsAreOnThisMachine(t *testing.T) {
 	}
 }
 
+// A token kept the quotes that an env file had left, and so never matched.
+func TestOperatorTokenInQuotes(t *testing.T) {
+	const token = "0123456789abcdef"
+	for _, form := range []string{`ann:TOKEN`, `ann:"TOKEN"`, `"ann:TOKEN"`, `'ann': 'TOKEN'`} {
+		file := filepath.Join(t.TempDir(), "tokens")
+		if err := os.WriteFile(file, []byte(strings.Replace(form, "TOKEN", token, 1)), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		a, err := New(Config{TokenFile: file, Logger: slog.New(slog.DiscardHandler)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for sent, want := range map[string]string{token: "ann", `"` + token + `"`: "ann", `"` + token: "", `""`: ""} {
+			if got := a.Identify("127.0.0.1:5", sent, nil).TokenName; got != want {
+				t.Errorf("with the line %s, %s identifies %q, want %q", form, sent, got, want)
+			}
+		}
+	}
+}
+
 func TestOperatorTokenInTheClear(t *testing.T) {
 	const token = "0123456789abcdef"
 	file := filepath.Join(t.TempDir(), "tokens")

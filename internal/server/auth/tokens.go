@@ -103,8 +103,8 @@ func parseTokens(data []byte) ([]token, error) {
 		if line == "" || line[0] == '#' {
 			continue
 		}
-		name, secret, ok := strings.Cut(line, ":")
-		name, secret = input.Trim(name), input.Trim(secret)
+		name, secret, ok := strings.Cut(input.Clean(line), ":") // quotes may enclose the line, or its parts
+		name, secret = input.Clean(name), input.Clean(secret)
 		switch {
 		case !ok:
 			return nil, fmt.Errorf("line %d: want NAME:TOKEN", i+1)

@@ -22,6 +22,9 @@ var validToken = lazyregexp.New(`^[!-9;-~]{16,512}$`)
 const maxMoved = 8
 
 func hashToken(token string) (string, error) {
+	if input.IsQuoted(token) {
+		token = input.Clean(token) // as the server does with a caller's token
+	}
 	switch {
 	case token == policy.HashToken(""):
 		return "", errors.New("a token hash is that of the empty string")
