@@ -46,6 +46,28 @@ func TestTokenInPlaceOfItsPathIsNotShown(t *testing.T) {
 	}
 }
 
+// Messages hid only the login of a URL.
+func TestSecretParameterIsNotShown(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, address := range []string{
+		"postgres://app@127.0.0.1:1/shop?oauth_client_secret=s3cr3t",
+		"postgres://127.0.0.1:1/shop?user=app?oauth_client_secret=s3cr3t",
+		"postgres://app:s3cr3t?password=s3cr3t@127.0.0.1:1/shop",
+		"host=127.0.0.1 port=1 scram_client_key=s3cr3t",
+		"host=127.0.0.1 port=1 dbname= oauth_client_secret=s3cr3t",
+	} {
+		for _, line := range []string{
+			"lock list --engine", "lock list --server", "gate sql install --dsn", "run a --ttl", "gate http --listen",
+		} {
+			var out strings.Builder
+			code := Execute(append(strings.Fields(line), address), &out, &out)
+			if code == 0 || strings.Contains(out.String(), "s3cr3t") {
+				t.Errorf("holdfast %s %s: exit code %d: %s", line, address, code, &out)
+			}
+		}
+	}
+}
+
 func TestEveryTokenFileFlagHidesItsValue(t *testing.T) {
 	found := 0
 	var visit func(*cobra.Command)

@@ -180,7 +180,7 @@ func (s *System) NotifyOfWarnings() {
 	}
 }
 
-// ExplainLogin says so if err is the refusal of a login to PostgreSQL for which no password was found.
+// ExplainLogin adds what the address lacks, if err is the refusal of a login to PostgreSQL.
 func (s *System) ExplainLogin(err error) error {
 	if p, ok := s.kind.(*postgres); ok {
 		return pgaddr.ExplainLogin(p.address, err)
@@ -196,8 +196,8 @@ func (p *postgres) explained(err error, schema string) error {
 	if said, ok := errors.AsType[*pgconn.PgError](err); ok && errors.Is(err, holdfast.ErrDenied) {
 		advice := pgruns.SetupAdvice(err, schema, p.config.User)
 		refusal := fmt.Errorf("%s (SQLSTATE %s)%s", said.Message, said.Code, advice)
-		if pgaddr.LacksPassword(err) {
-			refusal = fmt.Errorf("%s: %w", pgaddr.NoPassword(p.address), refusal)
+		if cause := pgaddr.LoginAdvice(p.address, err); cause != "" {
+			refusal = fmt.Errorf("%s: %w", cause, refusal)
 		}
 		return denied(refusal)
 	}

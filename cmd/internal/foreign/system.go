@@ -11,6 +11,7 @@ import (
 
 	"holdfast"
 	"holdfast/internal/base/endpoint"
+	"holdfast/internal/base/input"
 	"holdfast/internal/base/input/pgaddr"
 	"holdfast/internal/driver"
 	"holdfast/internal/engine/pgruns"
@@ -74,6 +75,9 @@ func fenced(l *holdfast.FencedLocker, err error, free func() error) (*Line, erro
 // Parse reads an address, one of [Forms]. If secure is not nil, TLS is spoken with
 // the settings that it returns; it is asked for each new connection.
 func Parse(text string, secure func() *tls.Config) (*System, error) {
+	if input.IsQuoted(text) {
+		return nil, input.ErrQuotes
+	}
 	scheme, _, found := strings.Cut(text, "://")
 	parse := schemes[scheme]
 	if IsRedis(text) {

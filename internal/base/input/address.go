@@ -50,13 +50,16 @@ var ErrDatabaseAddress = errors.New("the address is a database's: want the host:
 
 var databaseAddress = lazyregexp.New(`(?i)\b(jdbc:[a-z]|(postgres|postgresql|mysql|mariadb)(\+\w+)?://|(password|pwd|dbname)\s*=)`)
 
+// secretInList is narrower than [SecretParameter], because a list may name members, as in turnkey=host:port.
+var secretInList = lazyregexp.New(`(?i)(password|client_secret|scram_\w+_key)\s*=`)
+
 // RefuseSecrets refuses a list of servers that may contain a password, without quoting it. Call it
 // before splitting the list, because a password may contain a separator.
 func RefuseSecrets(list string) error {
 	switch {
 	case databaseAddress().MatchString(list):
 		return ErrDatabaseAddress
-	case strings.Contains(list, "@"):
+	case strings.Contains(list, "@"), secretInList().MatchString(list):
 		return errors.New("an address has credentials: want host:port only")
 	}
 	return nil

@@ -3,9 +3,10 @@ package argv
 
 import (
 	"os"
-	"slices"
 	"strings"
 	"unsafe"
+
+	"holdfast/internal/base/input"
 )
 
 // HidePasswords replaces os.Args with copies, and overwrites the passwords in the originals, which
@@ -30,7 +31,7 @@ func mask(arg string) string {
 			hide(start, end)
 		}
 	}
-	if start := passwordParameter(arg); start >= 0 {
+	if start := input.SecretParameter(arg); start >= 0 {
 		hide(start, len(arg))
 	}
 	return string(masked)
@@ -44,20 +45,4 @@ func passwordStart(text string) int {
 		return -1
 	}
 	return len(text) - len(strings.TrimPrefix(rest, "//"))
-}
-
-// passwordNames are the ends of the names of parameters that hold a password.
-var passwordNames = []string{"password", "passwd", "pass", "pwd"}
-
-// passwordParameter returns where the value of the first parameter such as password= begins, or -1.
-func passwordParameter(arg string) int {
-	end := 0
-	for part := range strings.SplitAfterSeq(arg, "=") {
-		end += len(part)
-		name := strings.ToLower(strings.TrimRight(part, " \t="))
-		if slices.ContainsFunc(passwordNames, func(suffix string) bool { return strings.HasSuffix(name, suffix) }) {
-			return end
-		}
-	}
-	return -1
 }

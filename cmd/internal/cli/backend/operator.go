@@ -113,7 +113,7 @@ func suggestedAddress(cmd *cobra.Command) string {
 		return remote.DefaultServer // needs no flag, because the next command reads the same variable
 	}
 	text := flags.ValueOrEnv(cmd, "engine")
-	if a, err := pgaddr.Parse(text); err != nil || a.Settings["password"]+a.Settings["sslpassword"] != "" {
+	if a, err := pgaddr.Parse(text); err != nil || a.HasSecret() {
 		return "postgres://…"
 	}
 	return text

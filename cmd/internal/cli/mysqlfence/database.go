@@ -9,16 +9,17 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/url"
 	"os"
-	"strings"
 
 	"github.com/go-sql-driver/mysql"
 
 	"holdfast/cmd/internal/cli/relay"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/fence"
+	"holdfast/internal/base/input"
 	"holdfast/internal/base/input/dsn"
 )
 
@@ -42,13 +43,24 @@ func (d *Database) Open(ctx context.Context) error {
 	defer cancel()
 	conn, _, err := connect(ctx, d.config)
 	if err != nil {
-		return err
+		return d.explainLogin(err)
 	}
 	defer conn.Close()
 	var hidesRollback bool
 	err = conn.QueryRowContext(ctx, "SELECT IFNULL(@@socket, ''), NOT @@performance_schema AND NOT LOCATE('MariaDB', VERSION())").Scan(&d.socketPath, &hidesRollback)
 	if hidesRollback {
 		d.Report("warning: performance_schema is off, so a takeover cannot wait for the previous holder's rollback, whose rows stay locked meanwhile")
+	}
+	return err
+}
+
+// explainLogin names the quotes of a refused password. They cannot be removed, because they may be part of it.
+func (d *Database) explainLogin(err error) error {
+	const accessDenied = 1045
+	refusal, ok := errors.AsType[*mysql.MySQLError](err)
+	isQuoted := d.config.Passwd == os.Getenv("MYSQL_PWD") && input.IsQuoted(d.config.Passwd)
+	if ok && refusal.Number == accessDenied && isQuoted {
+		return fmt.Errorf("the quotes in MYSQL_PWD, which 'docker --env-file' keeps, were sent as part of it: %w", err)
 	}
 	return err
 }
@@ -65,9 +77,10 @@ const hostVariable = "MYSQL_HOST"
 
 // Address returns the MySQL or MariaDB address in an environment variable, or "".
 func Address(variable string) string {
-	value := strings.TrimSpace(os.Getenv(variable))
+	value := input.Clean(os.Getenv(variable))
 	if variable == hostVariable && value != "" {
-		return "mysql://" + net.JoinHostPort(value, cmp.Or(os.Getenv("MYSQL_TCP_PORT"), "3306")) + "/" + url.PathEscape(os.Getenv("MYSQL_DATABASE"))
+		port := cmp.Or(input.Getenv("MYSQL_TCP_PORT"), "3306")
+		return "mysql://" + net.JoinHostPort(value, port) + "/" + url.PathEscape(os.Getenv("MYSQL_DATABASE"))
 	} else if dsn.IsMySQL(value) {
 		return value
 	}
@@ -76,7 +89,11 @@ func Address(variable string) string {
 
 // Lookup reads the database's variable. Its errors contain no password.
 func (d *Database) Lookup() (err error) {
-	if _, _, err := net.SplitHostPort(os.Getenv(hostVariable)); err == nil && d.Variable == hostVariable {
+	// The command gets this variable as it is.
+	if d.Variable == hostVariable && input.IsQuoted(os.Getenv("MYSQL_DATABASE")) {
+		return fmt.Errorf("MYSQL_DATABASE: %w", input.ErrQuotes)
+	}
+	if _, _, err := net.SplitHostPort(input.Getenv(hostVariable)); err == nil && d.Variable == hostVariable {
 		return errors.New("want only a host: put the port into MYSQL_TCP_PORT")
 	}
 	address := Address(d.Variable)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
+	"holdfast/internal/base/input"
 	"holdfast/internal/base/lazyregexp"
 )
 
@@ -129,6 +130,9 @@ func ParseMariaDB(dsn string) (*mysql.Config, error) {
 	c.Passwd, _ = u.User.Password()
 	if c.Passwd = cmp.Or(c.Passwd, u.Query().Get("password")); c.User == "" {
 		c.User, c.Passwd = os.Getenv("MYSQL_USER"), os.Getenv("MYSQL_PWD")
+		if input.IsQuoted(c.User) {
+			return nil, fmt.Errorf("MYSQL_USER: %w", input.ErrQuotes)
+		}
 	}
 	if c.User == "" {
 		return nil, errors.New("want mysql://user:password@host:port/database, or the login in MYSQL_USER and MYSQL_PWD")

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"holdfast/internal/base/input"
 	"holdfast/internal/base/lazyregexp"
 )
 
@@ -66,11 +67,17 @@ func Parse(text string) (Address, error) {
 	if err == nil {
 		err = a.divide()
 	}
+	if err == nil {
+		err = a.checkSeparators()
+	}
 	return a, err
 }
 
 func split(text string) (Address, error) {
-	text = strings.TrimSpace(text)
+	text = input.Clean(text)
+	if input.IsQuoted(text) {
+		return Address{}, input.ErrQuotes
+	}
 	m := schemePattern().FindStringSubmatch(text)
 	switch {
 	case m != nil && postgresSchemes().MatchString(m[1]):
@@ -85,7 +92,7 @@ func split(text string) (Address, error) {
 			return Address{}, ErrNotPostgres
 		}
 		key, value := pair[1], backslashEscape().ReplaceAllString(pair[2]+pair[3], "$1")
-		if key != "password" && key != "sslpassword" && strings.Contains(pair[3], ";") {
+		if !slices.Contains(secretKeywords, key) && strings.Contains(pair[3], ";") {
 			return Address{}, ErrNotPostgres // ADO.NET's form, whose password would become part of this value
 		}
 		a.parameters = append(a.parameters, parameter{key, value, a.Format(key, value)})

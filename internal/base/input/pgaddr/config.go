@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"holdfast/internal/base/input"
 	"holdfast/internal/base/lazyregexp"
 )
 
@@ -32,6 +34,7 @@ func Config(text string) (*pgx.ConnConfig, error) {
 			a.Settings[p.key] = p.value
 		}
 	}
+	a.unquoteVariables()
 	if a.sslTrue && (a.Scheme == "postgres" || a.Scheme == "postgresql") {
 		a.Settings["sslmode"] = "require" // libpq's meaning, which --dsn and --engine have always had
 	}
@@ -48,6 +51,24 @@ func Config(text string) (*pgx.ConnConfig, error) {
 		replaceVerification(f.TLSConfig, f.Host)
 	}
 	return config, applySocketOptions(&config.Config)
+}
+
+// keywordVariables has the variables that the driver reads for the parts of an address.
+var keywordVariables = map[string]string{
+	"host": "PGHOST", "port": "PGPORT", "dbname": "PGDATABASE", "user": "PGUSER", "sslmode": "PGSSLMODE",
+}
+
+// unquoteVariables fills gaps from the variables in which an env file has left quotes. Those of a
+// password may be part of it. A service file outranks the variables, so it leaves no known gaps.
+func (a *Address) unquoteVariables() {
+	if a.usesService() {
+		return
+	}
+	for key, name := range keywordVariables {
+		if value := os.Getenv(name); a.Settings[key] == "" && input.IsQuoted(value) {
+			a.Settings[key] = input.Clean(value)
+		}
+	}
 }
 
 // applySocketOptions implements libpq's TCP parameters, which the driver would send to the server.

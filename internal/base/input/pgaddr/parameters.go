@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"holdfast/internal/base/input"
 	"holdfast/internal/base/lazyregexp"
 )
 
@@ -12,6 +13,28 @@ import (
 var loginKeywords = []string{
 	"host", "port", "dbname", "user", "password", "passfile", "service", "servicefile", "require_auth", "channel_binding",
 	"sslrootcert", "sslcert", "sslkey", "sslpassword", "sslcertmode", "sslsni", "sslnegotiation", SchemaKeyword,
+}
+
+// secretKeywords are those whose values libpq does not display.
+var secretKeywords = []string{"password", "sslpassword", "oauth_client_secret", "scram_client_key", "scram_server_key"}
+
+// HasSecret reports whether the address contains a password or another secret.
+func (a *Address) HasSecret() bool {
+	isSecret := func(p parameter) bool { return input.SecretParameter(p.key+"="+p.value) >= 0 }
+	return a.Settings["password"] != "" || slices.ContainsFunc(a.parameters, isSecret)
+}
+
+// checkSeparators refuses a secret that has become part of a value that errors show. That happens
+// after an empty value, or with another separator than the address's own.
+func (a *Address) checkSeparators() error {
+	for key, value := range a.Settings {
+		hasSecret := func(keyword string) bool { return strings.Contains(value, keyword+"=") }
+		if key != "passfile" && !slices.Contains(secretKeywords, key) && slices.ContainsFunc(secretKeywords, hasSecret) {
+			return fmt.Errorf("the value of %s runs into a secret parameter: check that it is not empty, "+
+				"and the separator after it", key)
+		}
+	}
+	return nil
 }
 
 // sharedKeywords are for both a relay and its program.
@@ -82,6 +105,8 @@ func (a *Address) divide() error {
 			dialect[key] = p.value
 		case slices.Contains(loginKeywords, key):
 			a.Settings[key] = p.value
+		case slices.Contains(secretKeywords, key):
+			// Neither the driver nor a relay logs in with it, and a program may put its address on a command line.
 		case slices.Contains(sharedKeywords, key):
 			a.Settings[key] = p.value
 			a.Kept = append(a.Kept, p.text)

@@ -10,44 +10,67 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"holdfast/internal/base/input"
 )
 
 // SQLSTATE codes.
 const (
+	invalidLogin      = "28000" // an unknown role, or one that pg_hba.conf does not admit
 	invalidPassword   = "28P01"
 	protocolViolation = "08P01" // PgBouncer's code for all its errors
 )
 
-// LacksPassword reports whether err is the refusal of a login that had no password. The driver then
-// sends an empty one, so the server reports a wrong password.
-func LacksPassword(err error) bool {
-	login, ok := errors.AsType[*pgconn.ConnectError](err)
-	if !ok || login.Config.Password != "" {
-		return false
+// ExplainLogin puts [LoginAdvice] before an error that has any, and returns another as it is.
+func ExplainLogin(address string, err error) error {
+	if advice := LoginAdvice(address, err); advice != "" {
+		return fmt.Errorf("%s: %w", advice, err)
 	}
-	refusal, ok := errors.AsType[*pgconn.PgError](login)
-	if !ok {
-		return false
+	return err
+}
+
+// LoginAdvice says what the server cannot know about a login that it has refused, or returns "".
+func LoginAdvice(address string, err error) string {
+	login, isLogin := errors.AsType[*pgconn.ConnectError](err)
+	refusal, isRefusal := errors.AsType[*pgconn.PgError](err)
+	if !isLogin || !isRefusal {
+		return ""
 	}
+	isPasswordWrong := refusesPassword(refusal)
+	if !isPasswordWrong && refusal.Code != invalidLogin {
+		return ""
+	}
+	a, _ := Parse(address) // it has been used for a login
+	var advice []string
+	if a.Settings["user"] == "" && os.Getenv("PGUSER") == "" && !a.usesService() {
+		advice = append(advice, fmt.Sprintf("the address has no user, so the system user %q was tried; "+
+			"add user=NAME to its parameters, or set PGUSER and PGPASSWORD", login.Config.User))
+	}
+	switch password := login.Config.Password; {
+	case isPasswordWrong && password == "":
+		// The driver then sends an empty one, so the server reports a wrong password.
+		advice = append(advice, a.noPassword())
+	case isPasswordWrong && password == os.Getenv("PGPASSWORD") && input.IsQuoted(password):
+		advice = append(advice, "the quotes in PGPASSWORD, which 'docker --env-file' keeps, were sent as part of it")
+	}
+	return strings.Join(advice, "; ")
+}
+
+func refusesPassword(refusal *pgconn.PgError) bool {
 	if refusal.Code == protocolViolation {
 		return strings.Contains(refusal.Message, "authentication failed") || strings.Contains(refusal.Message, "empty password")
 	}
 	return refusal.Code == invalidPassword
 }
 
-// ExplainLogin adds [NoPassword] to an error for which [LacksPassword] holds, and returns any other as it is.
-func ExplainLogin(address string, err error) error {
-	if !LacksPassword(err) {
-		return err
-	}
-	return fmt.Errorf("%s: %w", NoPassword(address), err)
+func (a *Address) usesService() bool {
+	return cmp.Or(a.Settings["service"], os.Getenv("PGSERVICE")) != ""
 }
 
-// NoPassword says where the driver has looked for the password of an address.
-func NoPassword(address string) string {
-	a, _ := Parse(address) // it has been used for a login
+// noPassword says where the driver has looked for the password of an address.
+func (a *Address) noPassword() string {
 	places := "the address, PGPASSWORD"
-	if cmp.Or(a.Settings["service"], os.Getenv("PGSERVICE")) != "" {
+	if a.usesService() {
 		places += ", the service file"
 	}
 	file := cmp.Or(a.Settings["passfile"], os.Getenv("PGPASSFILE"), defaultPasswordFile())

@@ -26,6 +26,16 @@
             <artifactId>mysql-connector-j</artifactId>
             <version>26.10.0</version>
           </dependency>
+          <dependency>
+            <groupId>org.flywaydb</groupId>
+            <artifactId>flyway-database-postgresql</artifactId>
+            <version>13.15.0</version>
+          </dependency>
+          <dependency>
+            <groupId>org.postgresql</groupId>
+            <artifactId>postgresql</artifactId>
+            <version>42.7.15</version>
+          </dependency>
         </dependencies>
       </plugin>
     </plugins>
