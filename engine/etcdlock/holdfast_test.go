@@ -21,10 +21,11 @@ func startCluster(dir string, flags ...string) (*etcdtest.Cluster, error) {
 }
 
 // TestSuiteOnHoldfast runs the tests again on Holdfast's etcd port, except for those
-// that administer etcd's users or its quota.
+// that administer etcd's users or its quota, or start etcd themselves.
 func TestSuiteOnHoldfast(t *testing.T) {
 	t.Parallel()
-	const etcdOnly = "KeepalivesAndWaitsDoNotLogIn|WaitAfterTheTokenExpired|Rights|DeniedForAMoment|OutOfSpace"
+	const etcdOnly = "KeepalivesAndWaitsDoNotLogIn|WaitAfterTheTokenExpired|Rights|DeniedForAMoment|OutOfSpace|" +
+		"ReplacedLeaderRenewsNothing"
 	suite := proc.Program{
 		Args: []string{os.Args[0], "-test.timeout=20m", "-test.skip=^Test(SuiteOnHoldfast|" + etcdOnly + ")$"},
 		Env:  []string{onHoldfast + "=1", "HOLDFAST_SOAK=" + os.Getenv("HOLDFAST_SOAK")},
