@@ -172,6 +172,12 @@ func (k *Keys) forget(ctx context.Context, id key) error {
 	return k.lasting(ctx, releaseClaim, id.owner, id.name, id.claim)
 }
 
+// retract is forget for a key whose request has stored an answer.
+func (k *Keys) retract(ctx context.Context, id key, status int) error {
+	const statement = `DELETE FROM holdfast_idempotency WHERE owner = $1 AND name = $2 AND status = $3`
+	return k.lasting(ctx, statement, id.owner, id.name, status)
+}
+
 // lasting carries out a statement that may take effect twice, and tries again
 // for a while if it fails: what a handler did is known here alone.
 func (k *Keys) lasting(ctx context.Context, statement string, args ...any) error {
