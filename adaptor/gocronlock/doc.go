@@ -1,12 +1,28 @@
 // Package gocronlock coordinates github.com/go-co-op/gocron/v2 schedulers so that
 // each job runs on one of them at a time.
 //
+// # Running each occurrence once
+//
+// gocron does not tell a locker which occurrence is due, so a job that must not repeat uses no
+// distributed locker. It takes its lock inside the job, with a schedule from package schedule:
+//
+//	due, err := schedule.Parse("0 3 * * *", "Europe/Berlin")
+//	s.NewJob(gocron.CronJob(due.String(), false), gocron.NewTask(func(ctx context.Context) {
+//		_, err := client.Locker().RunOnceForSchedule(ctx, "billing", due, bill, holdfast.SkipRunning())
+//		…
+//	}))
+//
+// # Jobs that may repeat
+//
+// A [Locker] suits a job that does whatever work is left. gocron releases the lock when a run
+// ends, so a short job can run on every scheduler in turn.
+//
 //	locker := gocronlock.Fenced(client.Locker())
 //	s, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))
-//	s.NewJob(gocron.CronJob("0 3 * * *", false),
-//		gocron.NewTask(locker.Task("billing", bill)), gocron.WithName("billing"))
+//	s.NewJob(gocron.DurationJob(time.Minute),
+//		gocron.NewTask(locker.Task("outbox", sendUnsentMail)), gocron.WithName("outbox"))
 //
-// Use [Efficiency] if a duplicate run is merely wasteful, and [Fenced] if it could
+// Use [Efficiency] if overlapping runs are merely wasteful, and [Fenced] if they could
 // corrupt data. gocron neither passes a token to a job nor tells it of a lost lock.
 // [Locker.Task] does both: it passes the grant and a context that ends with the lock.
 //
@@ -16,16 +32,6 @@
 // a lock that cannot be acquired or released, a lost lock, the error of a task, and a task whose
 // job has another name. It uses the locker's Logger, or else slog's default logger. A failure
 // that repeats is logged once a minute. A lock that another run holds is not a failure.
-//
-// # Running each occurrence once
-//
-// gocron releases the lock when a run ends, and does not tell a locker which occurrence is
-// due. If a job ends before another scheduler asks for the lock, both run it, even if their
-// clocks agree. To prevent the second run, use no distributed locker, and take the lock
-// inside the job with a key that names the occurrence:
-//
-//	today := time.Now().UTC().Format(time.DateOnly)
-//	result, err := client.Locker().RunOnceFor(ctx, "billing", today, bill, holdfast.SkipRunning(), holdfast.WaitAtMost(time.Hour))
 //
 // # Keeping a minimum interval
 //

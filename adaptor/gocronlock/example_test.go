@@ -4,23 +4,26 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"os"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
+	"github.com/google/uuid"
 
 	"holdfast"
 	"holdfast/adaptor/gocronlock"
 	"holdfast/engine/memlock"
 	"holdfast/fence"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/schedule"
 )
 
-// A job that is scheduled in several places and runs in one of them, with a
-// token for its gates.
-func Example() {
+// A job that may repeat runs on one replica at a time, with a token for its gates.
+func ExampleFenced() {
 	service := memlock.New(nil) // in production: cluster.Dial
 	defer service.Close()
 	locker, err := service.Locker(nil)
@@ -29,9 +32,10 @@ func Example() {
 	}
 	defer locker.Close(context.Background())
 
-	billed := make(chan struct{})
-	makeInvoices := func(context.Context, fence.Token) error {
-		close(billed)
+	sent := make(chan struct{})
+	sendUnsentMail := func(_ context.Context, token fence.Token) error {
+		fmt.Printf("%s runs, with token %d\n", token.Lock, token.Number)
+		close(sent)
 		return nil // write through a gate: gate.Do(ctx, token, …)
 	}
 
@@ -40,22 +44,21 @@ func Example() {
 	if err != nil {
 		panic(err)
 	}
-	bill := jobs.Task("billing", func(ctx context.Context, g *holdfast.Grant) error {
-		fmt.Printf("%s runs, with token %d\n", g.Lock(), g.Token().Number)
-		return makeInvoices(ctx, g.Token())
+	send := jobs.Task("outbox", func(ctx context.Context, g *holdfast.Grant) error {
+		return sendUnsentMail(ctx, g.Token())
 	})
-	_, err = scheduler.NewJob(gocron.DurationJob(time.Hour), gocron.NewTask(bill),
-		gocron.WithName("billing"), gocron.WithStartAt(gocron.WithStartImmediately()))
+	_, err = scheduler.NewJob(gocron.DurationJob(time.Minute), gocron.NewTask(send),
+		gocron.WithName("outbox"), gocron.WithStartAt(gocron.WithStartImmediately()))
 	if err != nil {
 		panic(err)
 	}
 	scheduler.Start()
-	<-billed
+	<-sent
 	if err := scheduler.Shutdown(); err != nil {
 		panic(err)
 	}
 	// Output:
-	// billing runs, with token 1
+	// outbox runs, with token 1
 }
 
 // scheduleBilling runs bill once a night among all schedulers.
@@ -72,25 +75,29 @@ func scheduleBilling(scheduler gocron.Scheduler, locker *holdfast.FencedLocker, 
 	return err
 }
 
-func TestEachOccurrenceRunsOnce(t *testing.T) {
+// The page began with a plain Fenced, under which a short job ran on each replica.
+func TestFirstExampleRunsEachTickOnce(t *testing.T) {
+	page := testutil.Must(os.ReadFile("../../docs/guides/adaptors.md"))(t)
+	if _, first, _ := strings.Cut(string(page), "```go\n"); !strings.HasPrefix(first, "// scheduleBilling ") {
+		t.Fatal("the page's first example is not the one that this test runs")
+	}
 	synctest.Test(t, func(t *testing.T) {
-		service, began := memlock.New(nil), time.Now()
+		service := memlock.New(nil)
 		defer service.Close()
 		var runs atomic.Int32
-		for range 3 {
-			locker, err := service.Locker(&holdfast.Options{Clock: func() time.Duration { return time.Since(began) }})
-			if err != nil {
-				t.Fatal(err)
-			}
+		bill := func(context.Context, *holdfast.Grant) error {
+			runs.Add(1)
+			return nil
+		}
+		for replica := range 3 {
+			locker := testutil.Must(service.Locker(nil))(t)
 			defer locker.Close(t.Context())
-			scheduler, err := gocron.NewScheduler()
-			if err != nil {
-				t.Fatal(err)
-			}
+			// Each replica is a little later than the last, and so finds the lock free again.
+			scheduler := testutil.Must(gocron.NewScheduler(gocron.WithGlobalJobOptions(gocron.WithEventListeners(
+				gocron.BeforeJobRuns(func(uuid.UUID, string) { <-time.After(time.Duration(replica) * time.Second) }),
+			))))(t)
 			defer scheduler.Shutdown()
-			if err := scheduleBilling(scheduler, locker, func(context.Context, *holdfast.Grant) error { runs.Add(1); return nil }); err != nil {
-				t.Fatal(err)
-			}
+			testutil.Check(t, scheduleBilling(scheduler, locker, bill))
 			scheduler.Start()
 		}
 		<-time.After(2 * 24 * time.Hour)

@@ -47,8 +47,8 @@ func Efficiency(l *holdfast.EfficiencyLocker, opts ...holdfast.HoldOption) *Lock
 	})
 }
 
-// Fenced returns a Locker for jobs that need mutual exclusion for correctness. They
-// must write through a gate, with the token from [Locker.Task].
+// Fenced returns a Locker for jobs that may repeat, but must not overlap. They must write
+// through a gate, with the token from [Locker.Task].
 func Fenced(l *holdfast.FencedLocker, opts ...holdfast.AcquireOption) *Locker[*holdfast.Grant] {
 	return newLocker(l.Logger, func(ctx context.Context, job string, promises holdfast.HoldOption) (*holdfast.Grant, error) {
 		return l.TryAcquire(ctx, job, append(slices.Clip(opts), promises)...)
