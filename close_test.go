@@ -11,6 +11,7 @@ import (
 	"holdfast"
 	"holdfast/internal/testkit/logtest"
 	"holdfast/internal/testkit/testutil"
+	"holdfast/schedule"
 )
 
 type plainWork = func(context.Context) error
@@ -27,20 +28,30 @@ var callsWithAFunction = map[string]func(context.Context, *holdfast.FencedLocker
 		_, err := l.RunOnceFor(ctx, "billing", "k", func(ctx context.Context, _ *holdfast.Grant) error { return fn(ctx) })
 		return err
 	},
+	// A schedule's job has a session of its own, with another TTL.
+	"RunOnceForSchedule": func(ctx context.Context, l *holdfast.FencedLocker, fn plainWork) error {
+		due, err := schedule.Parse("0 0 * * *", "UTC")
+		if err != nil {
+			return err
+		}
+		work := func(ctx context.Context, _ *holdfast.Grant) error { return fn(ctx) }
+		_, err = l.RunOnceForSchedule(ctx, "billing", due, work)
+		return err
+	},
 	"RunAll": func(ctx context.Context, l *holdfast.FencedLocker, fn plainWork) error {
 		wants := []holdfast.Want{holdfast.Named("accounts"), holdfast.Named("billing")}
 		return l.RunAll(ctx, wants, func(ctx context.Context, _ *holdfast.Set) error { return fn(ctx) })
 	},
 }
 
+// Close freed the lock after 10 s, and the next holder started beside the function.
 func TestCloseKeepsALockUntilItsFunctionReturns(t *testing.T) {
 	for name, call := range callsWithAFunction {
-		// The time that the function takes to stop, and that for which Close keeps its lock.
-		for stopping, kept := range map[time.Duration]time.Duration{0: 0, 9 * time.Second: 9 * time.Second, time.Hour: 10 * time.Second} {
+		for _, stopping := range []time.Duration{0, 9 * time.Second, time.Hour} {
 			t.Run(name+"/"+stopping.String(), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					f := newOnceFixture(t)
-					closing := testutil.Must(f.service.Locker(&holdfast.Options{TTL: 3 * time.Second}))(t)
+					closing := testutil.Must(f.service.Locker(nil))(t)
 					result := make(chan error)
 					go func() {
 						result <- call(t.Context(), closing, func(ctx context.Context) error {
@@ -51,14 +62,13 @@ func TestCloseKeepsALockUntilItsFunctionReturns(t *testing.T) {
 					}()
 					synctest.Wait()
 					began := time.Now()
-					closed := make(chan error)
-					go func() { closed <- closing.Close(t.Context()) }()
-					g := testutil.Must(f.holder.Acquire(t.Context(), "billing"))(t)
-					if took := time.Since(began); took != kept {
-						t.Errorf("the next holder got the lock after %v, want %v", took, kept)
+					testutil.Check(t, closing.Close(t.Context()))
+					if took := time.Since(began); took != min(stopping, 10*time.Second) {
+						t.Errorf("Close returned after %v", took)
 					}
-					if err := <-closed; err != nil || time.Since(began) != kept {
-						t.Errorf("Close returned %v after %v", err, time.Since(began))
+					g := testutil.Must(f.holder.Acquire(t.Context(), "billing"))(t)
+					if took := time.Since(began); took != stopping {
+						t.Errorf("the next holder got the lock after %v, want %v", took, stopping)
 					}
 					testutil.Check(t, g.Release(t.Context()))
 					if lost, ok := errors.AsType[*holdfast.Lost](<-result); !ok || lost.Cause != holdfast.CauseClosed {
@@ -78,12 +88,49 @@ func TestCloseInsideAFunctionDoesNotWaitForIt(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newOnceFixture(t)
 			began := time.Now()
-			err := call(t.Context(), f.holder, f.holder.Close)
+			err := call(t.Context(), f.holder, func(ctx context.Context) error {
+				testutil.Check(t, f.holder.Close(ctx))
+				if _, err := f.job.TryAcquire(t.Context(), "billing"); !errors.Is(err, holdfast.ErrBusy) {
+					t.Errorf("%s: another locker's try during the function: %v", name, err)
+				}
+				return nil
+			})
 			if took := time.Since(began); took > 0 || !errors.Is(err, holdfast.ErrLost) {
 				t.Errorf("%s returned %v after %v", name, err, took)
 			}
 		})
 	}
+}
+
+// A grant from Acquire has no function that could return, so it must not stay for another one's sake.
+func TestCloseFreesOtherGrantsBesideARunningFunction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newOnceFixture(t)
+		plain := testutil.Must(f.holder.Acquire(t.Context(), "plain"))(t)
+		finish, result := make(chan struct{}), make(chan error)
+		go func() {
+			result <- callsWithAFunction["Run"](t.Context(), f.holder, func(context.Context) error {
+				<-finish
+				return nil
+			})
+		}()
+		synctest.Wait()
+		testutil.Check(t, f.holder.Close(t.Context()))
+
+		if lost := plain.Cause(); lost == nil || lost.Cause != holdfast.CauseClosed {
+			t.Errorf("the plain grant reports the loss %v", lost)
+		}
+		testutil.Must(f.job.TryAcquire(t.Context(), "plain", holdfast.UntilClose()))(t)
+		if _, err := f.job.TryAcquire(t.Context(), "billing"); !errors.Is(err, holdfast.ErrBusy) {
+			t.Errorf("a try for the function's lock: %v", err)
+		}
+		if _, err := f.holder.TryAcquire(t.Context(), "other"); !errors.Is(err, holdfast.ErrLockerClosed) {
+			t.Errorf("a try of the closed locker: %v", err)
+		}
+		testutil.Check(t, f.holder.Close(t.Context()))
+		close(finish)
+		<-result
+	})
 }
 
 func TestCloseCancelsRequestsBeforeItWaits(t *testing.T) {
@@ -119,7 +166,7 @@ func TestUnheededCallsWarnWithoutALogger(t *testing.T) {
 		testutil.Check(t, f.holder.Close(t.Context()))
 		<-time.After(time.Minute)
 	})
-	for _, want := range []string{"the lock stays held: a job succeeds by returning nil", "closing frees a lock"} {
+	for _, want := range []string{"the lock stays held: a job succeeds by returning nil", "keeps a lock until its function returns"} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("the log lacks %q:\n%s", want, log)
 		}

@@ -106,9 +106,13 @@ func (l *FencedLocker) Run(ctx context.Context, name string, fn func(ctx context
 // [Grant.Release], it ignores cancellation of ctx, returns in bounded time and is
 // idempotent.
 //
-// It first cancels the functions of Run, RunAll and RunOnceFor, and keeps their locks until they
-// return, for up to 10 s. Their calls fail with [ErrLost], and their runs do not succeed. A function
-// that closes its own locker should pass its context, so that Close does not wait for it.
+// It first cancels the functions of Run, RunAll and RunOnceFor, and waits up to 10 s for them. Their
+// calls fail with [ErrLost], and their runs do not succeed. A function that closes its own locker
+// should pass its context, so that Close does not wait for it.
+//
+// A function keeps its locks until it returns or the process ends, also after Close has returned.
+// Renewing them needs any client or pool that you gave the engine, so close that only after those
+// calls have returned, or as the process exits.
 //
 // Close also waits for a job that is delivering its outcome. A job that is just starting is not
 // called, and leaves its key unused.

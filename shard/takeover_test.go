@@ -139,20 +139,23 @@ func TestLostPermitStopsTheFunctionsBeforeItsRelease(t *testing.T) {
 func TestCloseKeepsAShardUntilItsFunctionReturns(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		f := newFixture(t, 1)
+		f.ttl = 15 * time.Second
 		other := f.dial("")
 		tried := make(chan error, 1)
 		a := f.start(testWorker{name: "a", work: func(ctx context.Context, _ int, g *holdfast.Grant) error {
 			<-ctx.Done()
-			<-time.After(5 * time.Second)
+			<-time.After(time.Minute) // Close has returned, and the TTL has passed
 			_, err := other.Locker().TryAcquire(t.Context(), g.Lock())
 			tried <- err
 			return nil
 		}})
 		f.awaitBalance("a")
 		testutil.Check(t, a.client.Close(t.Context()))
+		f.start(testWorker{name: "b"}) // the fixture fails if it starts beside the function
 		if err := <-tried; !errors.Is(err, holdfast.ErrBusy) {
 			t.Errorf("another host's try got %v", err)
 		}
 		receive(t, a.done)
+		f.awaitBalance("b")
 	})
 }

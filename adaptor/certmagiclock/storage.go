@@ -15,6 +15,7 @@ import (
 
 	"holdfast"
 	"holdfast/fence"
+	"holdfast/internal/client/locker"
 )
 
 var (
@@ -31,7 +32,8 @@ const longestPrefix = fence.MaxLockName - len(digested) - 2*sha256.Size
 const digested = "sha256-"
 
 // A Storage is a [certmagic.Storage] that uses Holdfast locks. It also implements
-// [certmagic.TryLocker] and [certmagic.LockLeaseRenewer].
+// [certmagic.TryLocker] and [certmagic.LockLeaseRenewer]. A lock lasts until certmagic unlocks
+// it, also if its locker is closed first.
 type Storage struct {
 	certmagic.Storage // where the certificates are; its own locks are not used
 
@@ -106,7 +108,7 @@ const requeuePause = 100 * time.Millisecond
 // no error meanwhile, so each outage is logged once.
 func (s *Storage) acquire(ctx context.Context, name string) (*holdfast.Hold, error) {
 	for queued, unreachable := false, false; ; {
-		h, err := s.locker.Acquire(ctx, s.lockName(name))
+		h, err := s.locker.Acquire(ctx, s.lockName(name), locker.StopsWork)
 		switch {
 		case errors.Is(err, holdfast.ErrSessionLost):
 			queued, unreachable = true, false
@@ -150,7 +152,7 @@ func (s *Storage) TryLock(ctx context.Context, name string) (bool, error) {
 	if !entered {
 		return false, nil
 	}
-	h, err := s.locker.TryAcquire(ctx, s.lockName(name))
+	h, err := s.locker.TryAcquire(ctx, s.lockName(name), locker.StopsWork)
 	if err != nil {
 		s.leave(name, u)
 		if errors.Is(err, holdfast.ErrBusy) || errors.Is(err, holdfast.ErrHeldByYou) {

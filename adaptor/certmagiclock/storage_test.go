@@ -326,6 +326,27 @@ func TestUnlockTellsInAnOutage(t *testing.T) {
 	})
 }
 
+// Close freed the lock at once, and the next server ordered the same certificate.
+func TestCloseKeepsALockUntilItIsUnlocked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		locker := testutil.Must(w.service.Locker(nil))(t)
+		closing := testutil.Must(certmagiclock.New(w.folder, locker.Efficiency(), "t/"))(t)
+		other := w.server("other")
+		testutil.Check(t, closing.Lock(t.Context(), "name"))
+		testutil.Check(t, locker.Close(t.Context()))
+		<-time.After(time.Minute)
+		if testutil.Must(other.TryLock(t.Context(), "name"))(t) {
+			t.Fatal("another server got the lock before the unlock")
+		}
+		if err := closing.Unlock(t.Context(), "name"); !errors.Is(err, certmagiclock.ErrLockLost) {
+			t.Errorf("the unlock: %v", err)
+		}
+		testutil.Check(t, other.Lock(t.Context(), "name"))
+		testutil.Check(t, other.Unlock(t.Context(), "name"))
+	})
+}
+
 func TestUnlockTells(t *testing.T) {
 	w := newWorld(t)
 	ctx, s := t.Context(), w.server("one")

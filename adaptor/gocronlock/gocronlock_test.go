@@ -301,7 +301,7 @@ func TestCloseKeepsTheLockOfARunningTask(t *testing.T) {
 		result := tick(t, gocron.WithDistributedLocker(l), "job", l.Task("job", func(ctx context.Context, _ *holdfast.Grant) error {
 			go closing.Close(t.Context())
 			<-ctx.Done()
-			<-time.After(5 * time.Second)
+			<-time.After(20 * time.Second) // longer than Close waits
 			_, err := other.Locker().TryAcquire(t.Context(), "job")
 			return err
 		}))

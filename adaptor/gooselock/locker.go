@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -14,6 +15,7 @@ import (
 
 	"holdfast"
 	"holdfast/fence"
+	"holdfast/internal/client/locker"
 )
 
 var (
@@ -67,7 +69,8 @@ func (l *Locker) Lock(ctx context.Context, _ *sql.DB) error {
 	if !l.hasStore.Load() {
 		return errNoStore
 	}
-	g, err := l.locker.Acquire(ctx, l.name, l.opts...)
+	// goose always unlocks, so closing the locker leaves the lock to the migration until then.
+	g, err := l.locker.Acquire(ctx, l.name, append(slices.Clip(l.opts), locker.StopsWork)...)
 	if err != nil {
 		return err
 	}

@@ -283,6 +283,26 @@ func TestLossIsToldInAnOutage(t *testing.T) {
 	})
 }
 
+// Close freed the lock at once, and the next migrator started beside this one.
+func TestCloseKeepsTheLockOfAMigration(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newService(t)
+		closing, other := newHost(t, s, "closing"), newHost(t, s, "other")
+		l := newLocker(t, closing)
+		sqliteStore(t, l)
+		testutil.Check(t, l.Lock(t.Context(), nil))
+		testutil.Check(t, closing.Close(t.Context()))
+		<-time.After(time.Minute)
+		if _, err := other.TryAcquire(t.Context(), lockName); !errors.Is(err, holdfast.ErrBusy) {
+			t.Errorf("a try during the migration: %v", err)
+		}
+		if err := l.Unlock(t.Context(), nil); !errors.Is(err, gooselock.ErrLockLost) {
+			t.Errorf("the unlock: %v", err)
+		}
+		testutil.Must(other.TryAcquire(t.Context(), lockName, holdfast.UntilClose()))(t)
+	})
+}
+
 func TestNothingStaysHeld(t *testing.T) {
 	s := newService(t)
 	db := open(t, "sqlite", "file:"+filepath.Join(t.TempDir(), "shop.db"))

@@ -82,6 +82,7 @@ type observedEngine struct {
 	fencedDriver
 	*Board
 	declarations
+	*connection
 }
 
 // fencedDriver renames the embedded field, which would hide the method Fenced.

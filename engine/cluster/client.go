@@ -21,6 +21,7 @@ import (
 // outcome from a refusal. Acquire returns a [*holdfast.Error].
 type Client struct {
 	mux      *mux.Mux
+	conn     *connection // closes mux
 	locker   *holdfast.FencedLocker
 	presence *presence
 	refusals *refusals
@@ -47,8 +48,8 @@ func Dial(ctx context.Context, endpoints string, o *Options) (*Client, error) {
 		return nil, err
 	}
 	engine := m.EngineFor(watchdog.Settings{TTL: o.TTL, Margin: o.Margin, Interval: o.KeepaliveInterval, CallTimeout: o.CallTimeout})
-	c := &Client{mux: m, ttl: cmp.Or(o.TTL, holdfast.DefaultTTL)}
-	c.locker, err = holdfast.NewFencedLocker(observedEngine{engine, c.Board(), declarations{c}}, o.locker())
+	c := &Client{mux: m, conn: &connection{mux: m, users: 1}, ttl: cmp.Or(o.TTL, holdfast.DefaultTTL)}
+	c.locker, err = holdfast.NewFencedLocker(observedEngine{engine, c.Board(), declarations{c}, c.conn}, o.locker())
 	if err != nil {
 		return nil, err
 	}
@@ -71,19 +72,48 @@ func (c *Client) TTL() time.Duration { return c.ttl }
 // with a different TTL. Each has its own session on the client's connection. Close them
 // before closing the client.
 func (c *Client) Engine() driver.Fenced {
-	return observedEngine{c.mux.Engine(), c.Board(), declarations{c}}
+	return observedEngine{c.mux.Engine(), c.Board(), declarations{c}, c.conn}
 }
 
 // Close ends the client's sessions, freeing its locks, and stops its connections and
 // goroutines. It ignores cancellation of ctx and returns in bounded time; if no
 // server responds, the sessions expire after their TTL. It is idempotent. It first
-// stops running functions, as [holdfast.FencedLocker.Close] does.
+// stops running functions, as [holdfast.FencedLocker.Close] does. One that goes on keeps
+// its locks, and the client stays connected until it returns.
 func (c *Client) Close(ctx context.Context) error {
 	c.once.Do(func() {
 		ctx := context.WithoutCancel(ctx)
 		c.refusals.close()
 		c.err = errors.Join(c.locker.Close(ctx), c.presence.close(ctx))
-		c.mux.Close()
+		c.conn.release()
 	})
 	return c.err
+}
+
+// A connection stays open for the client, and for each closed locker that still has a function running.
+type connection struct {
+	mux *mux.Mux
+
+	mu    sync.Mutex
+	users int // 0 once mux is closed
+}
+
+// KeepConnection is called by a locker whose function outlasts Close.
+func (c *connection) KeepConnection() (done func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.users == 0 {
+		return func() {}
+	}
+	c.users++
+	return c.release
+}
+
+func (c *connection) release() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.users--
+	if c.users == 0 {
+		c.mux.Close()
+	}
 }

@@ -32,6 +32,8 @@ type session struct {
 		closed  bool                        // by the owner
 		killed  bool
 
+		refusesRequests bool // the client is closed, and keeps the session for its running functions
+
 		at      watchdog.Instant // the session's time, which never decreases
 		reading watchdog.Instant // the reading of the clock at that time
 

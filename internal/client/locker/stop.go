@@ -1,7 +1,9 @@
 package locker
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"holdfast/internal/client/watchdog"
@@ -25,28 +27,73 @@ func (h *Handle) beginWork(req *Request) error {
 	return nil
 }
 
-// stopWork ends the contexts of the running functions, and waits until their grants are released.
-// The sessions go on renewing their leases. A function that ctx belongs to has called Close, and
-// cannot return first.
-func (c *Client) stopWork(ctx context.Context, sessions []*session) {
-	var running []*Handle
+// stopWork ends the contexts of the running functions, and waits for the grace until their grants are
+// released. It returns those that are not. The sessions go on renewing their leases. A function that
+// ctx belongs to has called Close, and cannot return first.
+func (c *Client) stopWork(ctx context.Context, sessions []*session) (running []*Handle) {
+	var told []*Handle
 	for _, s := range sessions {
-		running = append(running, s.stopWork()...)
+		told = append(told, s.stopWork()...)
 	}
-	limit := time.NewTimer(closeGrace)
-	defer limit.Stop()
-	for _, h := range running {
-		if c.enclosing(ctx, h.lock) == h {
+	grace, cancel := context.WithTimeout(context.Background(), closeGrace)
+	defer cancel()
+	for _, h := range told {
+		if c.enclosing(ctx, h.lock) != h {
+			h.awaitStop(grace.Done())
+		}
+	}
+	running = slices.DeleteFunc(told, func(h *Handle) bool { return !h.needsSession() })
+	if grace.Err() != nil && len(running) > 0 {
+		c.loudLogger().Warn("the closed locker keeps a lock until its function returns, or the process ends",
+			"lock", running[0].lock, "locks", len(running), "waited", closeGrace)
+	}
+	return running
+}
+
+// awaitStop waits until [Handle.needsSession] is false, or limit is closed.
+func (h *Handle) awaitStop(limit <-chan struct{}) {
+	select {
+	case <-h.stopped:
+	case <-h.s.finished:
+	case <-limit:
+	}
+}
+
+// needsSession reports whether a function that was told to stop still has a lock to keep.
+func (h *Handle) needsSession() bool {
+	select {
+	case <-h.stopped:
+	case <-h.s.finished:
+	default:
+		return true
+	}
+	return false
+}
+
+// freeGrantsWithoutWork does to the grants that have no function what the end of the session would
+// do, and waits a bounded time for the service.
+func (s *session) freeGrantsWithoutWork(ctx context.Context) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cancelWaiters()
+	var freed []*Handle
+	for _, h := range slices.Clone(s.mu.handles) {
+		if h == nil || (h.hasWork && !h.releaseCalled) {
 			continue
 		}
-		select {
-		case <-h.stopped:
-		case <-h.s.finished: // it has no lock to keep
-		case <-limit.C:
-			c.loudLogger().Warn("closing frees a lock whose function has not returned", "lock", h.lock, "waited", closeGrace)
-			return
+		if !h.releaseCalled {
+			h.lose(&watchdog.Action{Cause: watchdog.Closed}, nil)
+		}
+		h.requestRelease(ctx, true)
+		freed = append(freed, h)
+	}
+	s.flushLogs()
+	for _, h := range freed { // all releases are under way, so these waits overlap
+		if !h.released && !s.mu.machine.Finished() && !h.awaitAnswer() {
+			return h.wrap("close", ErrReleasePending, cmp.Or(h.releaseErr, errNoAnswer))
 		}
 	}
+	return nil
 }
 
 // stopWork tells the session's running functions to stop, and returns their grants.
@@ -67,9 +114,10 @@ func (s *session) stopWork() (running []*Handle) {
 	return running
 }
 
-// cancelWaiters fails the requests that have no result, so that none gets a lock that a stopped
-// function releases, and none keeps such a function waiting. s.mu is held.
+// cancelWaiters fails the requests that have no result, and any later ones, so that none gets a lock
+// that a stopped function releases, and none keeps such a function waiting. s.mu is held.
 func (s *session) cancelWaiters() {
+	s.mu.refusesRequests = true
 	for _, w := range s.mu.waiters {
 		if w == nil || w.h != nil || w.err != nil {
 			continue

@@ -67,6 +67,9 @@ func (w *waiter) settle() {
 func (s *session) begin(ctx context.Context, req *Request) (*waiter, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.mu.refusesRequests {
+		return nil, errSessionOver // the caller asks the client for another session, and learns why
+	}
 	w := s.mu.spareWaiters.Get()
 	if w.done == nil {
 		w.done, w.onQueued = make(chan struct{}, 1), w.markQueued

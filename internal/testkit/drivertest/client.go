@@ -36,6 +36,7 @@ type client struct {
 	link    *Link
 	acquire func(ctx context.Context, lock string, queued chan<- struct{}) (held, error)
 	close   func(context.Context) error
+	locker  *holdfast.EfficiencyLocker
 }
 
 func (s *stage) client(name string, o *holdfast.Options) client {
@@ -48,7 +49,7 @@ func (s *stage) client(name string, o *holdfast.Options) client {
 				return nil, err
 			}
 			return s.keep(g), nil
-		}, a.Close}
+		}, a.Close, a.Efficiency()}
 	}
 	p := s.plainWith(name, o)
 	return client{&p.pulse, name, p.link, func(ctx context.Context, lock string, queued chan<- struct{}) (held, error) {
@@ -57,7 +58,7 @@ func (s *stage) client(name string, o *holdfast.Options) client {
 			return nil, err
 		}
 		return h, nil
-	}, p.Close}
+	}, p.Close, p.EfficiencyLocker}
 }
 
 // patience bounds what must happen at some time, on any machine.

@@ -22,6 +22,7 @@ func Efficiency(t *testing.T, m Timing, newWorld func(testing.TB) BasicWorld) {
 		{"Expiry", (*stage).expiryCase},
 		{"StoppedClient", (*stage).stoppedCase},
 		{"TwoHandles", (*stage).twoHandlesCase},
+		{"CloseUnderWork", (*stage).closeUnderWorkCase},
 		{"DeadWaiter", (*stage).deadWaiterCase},
 		{"LostReplies", (*stage).lostRepliesCase},
 		{"CasebookC25_NothingOutlivesRelease", (*stage).plainC25},

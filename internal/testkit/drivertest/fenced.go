@@ -34,6 +34,7 @@ func fencedCases() []testCase {
 		{"LostReplies", (*stage).lostRepliesCase},
 		{"QueueOrder", (*stage).queueOrderCase},
 		{"Sets", (*stage).setsCase},
+		{"CloseUnderWork", (*stage).closeUnderWorkCase},
 		{"CasebookC16_EndedWaiterIsNeverGranted", (*stage).c16},
 		{"CasebookC17_ExpelledWaiterIsTold", (*stage).c17},
 		{"CasebookC19_LostIsNotRenewed", (*stage).c19},
