@@ -45,6 +45,23 @@ const fails = (code, message) => (error) => {
 };
 const disconnect = (role) => engine.backends("pg_terminate_backend(pid)", `usename = '${role}'`);
 
+test("each address uses its own passfile, which outranks PGPASSFILE", async (t) => {
+  const [right, wrong, open] = [["hunter2", 0o600], ["hunter3", 0o600], ["hunter2", 0o640]].map(([password, mode]) => {
+    const path = join(temporaryDirectory(), "pgpass");
+    writeFileSync(path, `*:*:*:app:${password}\n`, { mode });
+    return path;
+  });
+  const lockWith = (file) => lock(t, { login: "app", query: `passfile=${file}` });
+  await Promise.all([
+    lockWith(right),
+    assert.rejects(lockWith(wrong), fails("denied", /password authentication failed/)),
+    assert.rejects(lockWith(open), fails("denied", /passfile.*0600/)),
+    assert.rejects(lockWith(`${right}.missing`), fails("denied", /wants a password/)),
+  ]);
+  const options = { engine: engine.url({ login: "app", query: `passfile=${right}` }), ttlMs: 120_000 };
+  await runScript(`await new Client(${JSON.stringify(options)}).acquire("passfile");`, { PGPASSFILE: wrong });
+});
+
 describe("passwords", { concurrency: true }, () => {
   test("a wrong or missing one fails at once", async (t) => {
     await lock(t, { login: "app:hunter2" });
@@ -57,23 +74,6 @@ describe("passwords", { concurrency: true }, () => {
     writeFileSync(PGPASSFILE, "*:*:*:app:hunter2\n", { mode: 0o600 });
     await runScript(`await new Client({ engine: "${engine.url({ login: "app" })}", ttlMs: 120_000 }).acquire("file");`, { PGPASSFILE });
     await lock(t, { query: `host=${cluster.postgres.options.cwd}&sslmode=require` });
-  });
-
-  test("each address uses its own passfile, which outranks PGPASSFILE", async (t) => {
-    const [right, wrong, open] = [["hunter2", 0o600], ["hunter3", 0o600], ["hunter2", 0o640]].map(([password, mode]) => {
-      const path = join(temporaryDirectory(), "pgpass");
-      writeFileSync(path, `*:*:*:app:${password}\n`, { mode });
-      return path;
-    });
-    const lockWith = (file) => lock(t, { login: "app", query: `passfile=${file}` });
-    await Promise.all([
-      lockWith(right),
-      assert.rejects(lockWith(wrong), fails("denied", /password authentication failed/)),
-      assert.rejects(lockWith(open), fails("denied", /passfile.*0600/)),
-      assert.rejects(lockWith(`${right}.missing`), fails("denied", /wants a password/)),
-    ]);
-    const options = { engine: engine.url({ login: "app", query: `passfile=${right}` }), ttlMs: 120_000 };
-    await runScript(`await new Client(${JSON.stringify(options)}).acquire("passfile");`, { PGPASSFILE: wrong });
   });
 
   test("a function is asked at each login, and outranks the URL", async (t) => {
