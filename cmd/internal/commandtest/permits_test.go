@@ -11,7 +11,8 @@ func TestPermitsOnTheEngine(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
 	s.withoutServer()
-	write := `echo "holding $HOLDFAST_TOKEN";` + awaitFile("end") + psql + `-c "INSERT INTO item VALUES ('written')"`
+	s.sh(`holdfast gate sql install --dsn "$DATABASE_URL" --lock "$NAME" --slots 3`).expect(0)
+	write := `echo "holding $HOLDFAST_TOKEN";` + awaitFile("end") + psql + `-c "INSERT INTO item VALUES (1)"`
 	var holders []command
 	for _, slot := range []string{".x0.", ".x1.", ".x2."} {
 		holder := s.fenced(write, "--limit", "3", "--ttl", "30s")
@@ -42,7 +43,7 @@ func TestSharedLocksOnTheEngine(t *testing.T) {
 	s.withoutServer()
 	var readers []command
 	for range 2 {
-		reader := s.run(`echo "holding $HOLDFAST_TOKEN_NUMBER.";`+awaitFile("end"), "--shared", "--ttl", "1m")
+		reader := s.run(`echo "holding $HOLDFAST_TOKEN_NUMBER.";`+awaitFile("end"), "--shared")
 		reader.awaitText("holding 1.")
 		readers = append(readers, reader)
 	}

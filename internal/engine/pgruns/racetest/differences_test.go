@@ -17,6 +17,7 @@ var differences = []struct {
 	{"postponed expiry", (*engine).expiryIsPostponed},
 	{"undecided poll", (*engine).pollIsUndecided},
 	{"postponed revocation", (*engine).revocationIsPostponed},
+	{"grant that has ended", (*engine).grantHasEnded},
 }
 
 // excuse reports whether a difference is harmless, and counts it.
@@ -86,6 +87,19 @@ func (e *engine) revocationIsPostponed(s scenario, got outcome, _ []outcome) boo
 	}
 	s.setup = s.setup[:last]
 	return slices.ContainsFunc(e.serialOrders(s), got.equals)
+}
+
+// 5. An acquire answers "lost" instead of "held" if its session ends just after it was chosen for the
+// grant. All else must be as in the serial order in which the grant comes first, and ends with the session.
+func (e *engine) grantHasEnded(s scenario, got outcome, serial []outcome) bool {
+	_, arguments, _ := strings.Cut(s.stopped, "_acquire('")
+	session, _, _ := strings.Cut(arguments, "'")
+	if got.answers[0] != "lost" || !slices.Contains(s.meanwhile, end(session)) {
+		return false
+	}
+	return slices.ContainsFunc(serial, func(o outcome) bool {
+		return strings.HasPrefix(o.answers[0], "held") && got.with(0, o.answers[0]).equals(o)
+	})
 }
 
 // with returns a copy of o that has another answer.
