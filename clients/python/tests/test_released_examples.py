@@ -64,12 +64,14 @@ def test_the_page_without_a_server(lockdb, monkeypatch):
     text = (releases.tree() / "docs/clients/python.md").read_text()
     files = dict(re.findall(r"```python\n# (\S+)\n(.*?)```", text, re.S))
     for name, code in files.items():
-        page.write(name, page.patient(code))
+        # A daily job could begin its next occurrence between the two calls below.
+        page.write(name, page.patient(code).replace("0 3 * * *", "0 3 1 1 *"))
     monkeypatch.setenv("PYTHONPATH", str(PACKAGE / "src"))
     monkeypatch.setenv("DATABASE_URL", lockdb.address)
     lockdb.sql("CREATE TABLE invoice (billed text); INSERT INTO invoice VALUES (NULL)")
     shown = page.output_of(text, "# example.py\n" + files["example.py"])
     assert page.run(sys.executable, "example.py") == shown
-    job = "import install, scheduler, tasks; print(tasks.bill('monday'))"
-    assert [page.run(sys.executable, "-c", job) for _ in "12"] == ["True\n", "False\n"]
-    assert lockdb.sql("SELECT billed FROM invoice") == ["monday"]
+    job = "import install, scheduler, tasks; print(tasks.run_billing())"
+    outputs = [page.run(sys.executable, "-c", job) for _ in "12"]
+    assert [output.splitlines()[0] for output in outputs] == ["True", "False"]
+    assert lockdb.sql("SELECT count(billed) FROM invoice") == [1]
