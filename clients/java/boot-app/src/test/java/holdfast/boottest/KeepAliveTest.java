@@ -80,7 +80,7 @@ class KeepAliveTest {
           assertFalse(isFree());
           List<String> commands = warning.matcher(log).results().map(m -> m.group(1)).toList();
           assertEquals(1, commands.size());
-          TestServer.shared().cli(commands.getFirst().split(" "));
+          TestServer.shared().cli(commands.getFirst().split(" ", -1));
           assertTrue(isFree());
         };
     node.withPropertyValues("holdfast.shedlock." + setting)

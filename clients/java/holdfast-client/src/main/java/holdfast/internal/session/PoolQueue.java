@@ -69,8 +69,7 @@ final class PoolQueue {
       return kept.connection();
     }
     // After the deadline, a release could only lead to attempts without end.
-    boolean mayRelease =
-        attempt.began < attempt.retry.deadline(Obstacle.POOL_FULL, attempt.began);
+    boolean mayRelease = attempt.began < attempt.retry.deadline(Obstacle.POOL_FULL, attempt.began);
     Watch watch = new Watch(holds, pool, end, mayRelease);
     Connection connection;
     try {

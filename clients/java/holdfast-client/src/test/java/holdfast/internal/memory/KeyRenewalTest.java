@@ -35,7 +35,8 @@ class KeyRenewalTest {
   @CsvSource({"0, 1", "45, 1", "44, 9", "100, 4"})
   void dailyCallsRenewOnlyTheDefault(int remember, int want) throws InterruptedException {
     int runs = 0;
-    for (day = 0; day < 365; day++) {
+    for (int next = 0; next < 365; next++) {
+      day = next;
       runs += ask(remember) ? 1 : 0;
     }
     assertEquals(want, runs);
@@ -69,7 +70,8 @@ class KeyRenewalTest {
                 _ -> {
                   throw new IllegalStateException("failed");
                 }));
-    for (day = 30; day <= 90; day += 30) {
+    for (int next = 30; next <= 90; next += 30) {
+      day = next;
       var refusal = assertThrows(ClosedException.class, () -> ask(0));
       assertEquals("failed", refusal.run().orElseThrow().outcome());
     }
