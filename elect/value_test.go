@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"holdfast"
@@ -58,7 +59,7 @@ func TestSetValueEndsWithTheGrant(t *testing.T) {
 		a := newArena(t, ttl)
 		first, stop := a.silentRival("a", a.addr)
 		a.primary("")
-		time.Sleep(time.Second) // the elector learns of its grant too
+		synctest.Wait() // the elector learns of its grant too
 		if err := first.SetValue(t.Context(), []byte("at a")); err != nil {
 			t.Fatal(err)
 		}
@@ -134,7 +135,7 @@ func TestLatePutDoesNotReplaceANewerValue(t *testing.T) {
 		d := newPutDelayer(t, a.addr)
 		r, _ := a.silentRival("a", d.addr)
 		a.primary("")
-		time.Sleep(time.Second) // the elector learns of its grant too
+		synctest.Wait() // the elector learns of its grant too
 
 		d.delaying.Store(true)
 		short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
