@@ -21,7 +21,8 @@ required-deps:
 
 deps-debian:
 	@tools/dev/require 'make test-all' gcc=gcc git=git curl=curl jq=jq openssl=openssl 'chromium-headless-shell|chromium=chromium-headless-shell' initdb=postgresql mariadbd=mariadb-server redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java strace=strace nginx=nginx haproxy=haproxy pgbouncer=pgbouncer \
-		prometheus=prometheus promtool=prometheus systemd-analyze=systemd etcdctl=etcd-client
+		prometheus=prometheus promtool=prometheus systemd-analyze=systemd etcdctl=etcd-client \
+		ssh=openssh-client sshd=openssh-server gpg=gpg gpg-agent=gpg-agent
 
 deps-conda:
 	@tools/dev/require-conda helm=kubernetes-helm

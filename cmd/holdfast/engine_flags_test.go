@@ -23,7 +23,7 @@ import (
 // portableFlags take effect on other engines. The tests of foreignWorlds show that, except
 // for --health-listen and --forward-sighup, which use no engine, and TLS, which package foreign implements.
 var portableFlags = strings.Fields(`engine ca cert key ttl grace label wait no-wait conflict-exit-code allow-leftovers arm arm-header-file
-	require-fencing fence trust-proxy allow-unused-fence rest stop-on-success stop-on-failure health-listen forward-sighup help`)
+	let-finish require-fencing fence trust-proxy allow-unused-fence rest stop-on-success stop-on-failure health-listen forward-sighup help`)
 
 // keyFlags take effect on PostgreSQL, as keyCases and operatorCases show.
 var keyFlags = strings.Fields("schedule time-zone once-for remember retry-failed max-hold")

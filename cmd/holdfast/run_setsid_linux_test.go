@@ -35,7 +35,7 @@ func TestRunAwaitsTheProgramOfSetsid(t *testing.T) {
 	p.expect(128 + int(syscall.SIGTERM))
 	gone(t, pid)
 
-	run(t, exit.Failure, s.on(), onceFor("background", "--grace", "100ms", "--", "setsid", "sh", "-c", "sleep 1000 &")...)
+	run(t, 0, s.on(), onceFor("background", "--grace", "100ms", "--", "setsid", "sh", "-c", "(sleep 1; echo late) &")...).prints("late")
 
 	// A script may still leave a daemon behind.
 	const script = `setsid -f sh -c 'echo $$ >"$0"; exec sleep 1000' "$0" >/dev/null 2>&1; until [ -s "$0" ]; do sleep 0.02; done`

@@ -31,7 +31,7 @@ var flagGroups = map[string][]flagGroup{
 		{"Waiting and sharing", "wait no-wait conflict-exit-code shared limit"},
 		{"Running once", "schedule time-zone once-for retry-failed remember once-per"},
 		{fencingFlags.title, "output " + fencingFlags.names},
-		{leaseFlags.title, leaseFlags.names + " allow-leftovers"},
+		{leaseFlags.title, leaseFlags.names + " allow-leftovers let-finish"},
 		serviceFlags,
 	},
 	"holdfast elect": {

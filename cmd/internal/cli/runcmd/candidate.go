@@ -283,6 +283,7 @@ func (r *campaign) runTerm(ctx context.Context, lock heldLock) error {
 	}
 	r.stderr.Printf("became primary in election %q, %s: starting %s", r.name, tokenText(lock), output.Printable(r.argv[0]))
 	end := r.execute(lock, supervise.Command{Lease: term{lock, ctx}, Signals: signals, Service: true, Reloads: r.flags.forwardSIGHUP})
+	r.nameSurvivors(end)
 	r.ran = r.ran || end.Err == nil
 	execErr, _ := errors.AsType[*supervise.ExecError](end.Err)
 	switch {

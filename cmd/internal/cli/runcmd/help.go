@@ -11,6 +11,7 @@ Put &&, | and > inside bash -o pipefail -c '…'. Outside it, your shell runs th
 without the lock, also on the hosts that skip the job. To write a file, use --output.
 
 SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2 and SIGWINCH are forwarded to CMD.
+A run with a key fails after SIGINT, SIGQUIT or SIGTERM, even if CMD exits with 0.
 
 If the lease cannot be renewed, CMD and its descendants get SIGTERM, and SIGKILL
 before the lock can pass on. That cannot stop a paused machine. Where a late write

@@ -237,10 +237,14 @@ func (j *job) execute(lock heldLock, c supervise.Command) supervise.Result {
 	end := j.runFenced(lock, c)
 	explainLoss(&end)
 	checkGates(&end)
+	return end
+}
+
+// nameSurvivors lists the command's processes that keep running.
+func (j *job) nameSurvivors(end supervise.Result) {
 	if len(end.Survivors) > 0 {
 		j.stderr.Printf("processes started by the command are still running without the lock: %s", proctable.Format(end.Survivors))
 	}
-	return end
 }
 
 // childEnv returns env with the lock's variables in place of inherited ones.

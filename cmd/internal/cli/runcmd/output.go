@@ -59,6 +59,8 @@ var errCommandFailed = errors.New("the command failed")
 // executeAndPublish is execute, with the command's standard output in the file of --output,
 // if any. The error is a failure of the run that the command's result does not show.
 func (r *runRequest) executeAndPublish(lock heldLock, c supervise.Command) (supervise.Result, error) {
+	c.AllowsLeftovers = r.allowsLeftovers
+	c.LetsFinish = r.letsFinish
 	execute := func() supervise.Result {
 		end := r.confirmAndExecute(lock, c)
 		end.CutShort = end.CutShort && !r.allowsLeftovers
@@ -66,11 +68,11 @@ func (r *runRequest) executeAndPublish(lock heldLock, c supervise.Command) (supe
 	}
 	if r.output == nil {
 		end := execute()
-		if !end.CutShort || end.Code != 0 || end.Lost != nil || end.Err != nil {
-			return end, nil
+		err := r.checkFinished(end)
+		if err != nil {
+			end.Code = exit.Code(err)
 		}
-		end.Code = exit.Failure
-		return end, exit.WithCode(exit.Failure, errLeftovers)
+		return end, err
 	}
 	var end supervise.Result
 	executed := false

@@ -45,7 +45,11 @@ func (w *wrapper) launch() {
 	if w.interactive {
 		w.term.Give(w.pgid)
 	}
-	w.conn.send(order{Op: orderExec, Service: w.cmd.Service})
+	exec := order{Op: orderExec, Service: w.cmd.Service}
+	if !w.cmd.AllowsLeftovers {
+		exec.Patience = leftoverWait
+	}
+	w.conn.send(exec)
 }
 
 // cancelLaunch records why the command is not started. A lost lease takes precedence,

@@ -76,6 +76,10 @@ func (t *lifeline) armWrapper(pgid int) error {
 		signalOnClose(t.wrapperWrite, os.Getpid(), unix.SIGCONT))
 }
 
+// disarmGuardian and disarmWrapper let the group outlive both processes.
+func disarmGuardian(ends []int)    { _, _ = unix.FcntlInt(uintptr(ends[0]), unix.F_SETFL, 0) }
+func (t *lifeline) disarmWrapper() { _, _ = unix.FcntlInt(uintptr(t.wrapperRead), unix.F_SETFL, 0) }
+
 // closeGuardianEnds closes this process's copies of the guardian's ends.
 func (t *lifeline) closeGuardianEnds() { closeAll(&t.guardianRead, &t.guardianWrite) }
 

@@ -59,6 +59,11 @@ type Command struct {
 	Service bool
 	// Reloads makes SIGHUP no stop signal. It then goes only to the command's own process.
 	Reloads bool
+	// AllowsLeftovers ends the processes that outlive a successful command after Grace, and in
+	// silence. Otherwise they get a minute.
+	AllowsLeftovers bool
+	// LetsFinish withholds the first SIGTERM, SIGINT or SIGQUIT.
+	LetsFinish bool
 
 	Lease   Lease
 	Renewed <-chan struct{}  // optional; receives after each renewal
@@ -73,7 +78,7 @@ type Result struct {
 	Err         error               // why the command never started
 	Lost        error               // why the lease ended the command
 	Code        int                 // exit code, as a shell reports it
-	Signal      syscall.Signal      // that killed it, or else the first stop signal that a supervisor received; or 0
+	Signal      syscall.Signal      // that killed it, or else a stop signal that a supervisor received (see firstStop); or 0
 	Interrupted bool                // ended by Ctrl-C or Ctrl-\ on the terminal
 	CutShort    bool                // processes that outlived the command had to be terminated
 	Survivors   []proctable.Process // daemons left running, or processes that could not be killed
@@ -96,3 +101,6 @@ func (e *ExecError) Error() string { return e.text }
 func IsStopSignal(s os.Signal) bool {
 	return s == syscall.SIGHUP || s == syscall.SIGINT || s == syscall.SIGQUIT || s == syscall.SIGTERM
 }
+
+// IsTermination reports whether s is a stop signal other than SIGHUP, which often means "reload".
+func IsTermination(s os.Signal) bool { return IsStopSignal(s) && s != syscall.SIGHUP }

@@ -57,6 +57,9 @@ func watchChild(pid int, to chan<- childChange) {
 	}
 }
 
+// replaceZombie returns 0: watchChild has reaped the command.
+func replaceZombie(int) (keeper int) { return 0 }
+
 // A lifeline has no pipes here, because the kernel cannot send SIGKILL when one closes.
 // If the wrapper or the guardian dies, the other kills the command. If both die at
 // once, the command keeps running.
@@ -67,6 +70,8 @@ const lifelineFDs = 0
 func newLifeline() (lifeline, error) { return lifeline{}, nil }
 func (lifeline) guardianEnds() []int { return nil }
 func (lifeline) closeGuardianEnds()  {}
+func (lifeline) disarmWrapper()      {}
+func disarmGuardian([]int)           {}
 func (lifeline) close()              {}
 
 func (lifeline) armWrapper(pgid int) error { return tracked.follow(pgid) }

@@ -3,9 +3,12 @@
 package supervise
 
 import (
+	"syscall"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/internal/base/platform"
 )
 
 // watchChild sends the child's state changes until it exits. It does not reap it.
@@ -27,6 +30,23 @@ func watchChild(pid int, to chan<- childChange) {
 			return
 		}
 	}
+}
+
+// replaceZombie reaps the command, because a heartbeat such as "while kill -0 $$" takes a zombie
+// for a live process. It returns another zombie that keeps the group's ID reserved, or 0 if it
+// could not make one and has changed nothing.
+func replaceZombie(pgid int) (keeper int) {
+	self, err := platform.Executable()
+	if err != nil {
+		return 0
+	}
+	inGroup := &syscall.ProcAttr{Sys: &syscall.SysProcAttr{Setpgid: true, Pgid: pgid}}
+	if keeper, err = syscall.ForkExec(self, []string{self, ChildCommand}, inGroup); err != nil {
+		return 0
+	}
+	_ = unix.Kill(keeper, unix.SIGKILL)
+	_, _ = unix.Wait4(pgid, nil, unix.WNOHANG, nil)
+	return keeper
 }
 
 // What si_code says of a child.
