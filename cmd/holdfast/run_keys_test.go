@@ -216,13 +216,17 @@ var keyCases = map[string]func(t *testing.T, k runKeeper){
 	},
 	"hosts wait for the success of an occurrence": func(t *testing.T, k runKeeper) {
 		daily, occurrence := farSchedule()
-		end := k.hold(0, daily...)
-		others := []*program{k.start(with(daily, "--", "false")...), k.start(with(daily, "--retry-failed", "--", "false")...)}
+		file := filepath.Join(t.TempDir(), "end")
+		host := func(flags ...string) *program {
+			return k.start(with(with(daily, flags...), "--", "bash", "-c", untilFile, "x", file)...)
+		}
+		hosts := []*program{host().runs("bash"), host(), host("--retry-failed")}
 		k.awaitOutcome(daily, 2)
-		end().expect(0).quiet()
-		for _, p := range append(others, k.start(with(daily, "--", "false")...)) {
+		create(t, file)
+		for _, p := range append(hosts, host()) {
 			p.expect(0).quiet()
 		}
+		k.start(with(daily, "--", "false")...).expect(0).says("was skipped", "another command")
 		if l := k.get(); l.RunCount != 1 || l.LastSuccess.Key != occurrence {
 			t.Errorf("got %+v, want the key %s", l, occurrence)
 		}
@@ -257,7 +261,7 @@ var keyCases = map[string]func(t *testing.T, k runKeeper){
 		yearly := fmt.Sprintf("0 0 1 %d *", time.Now().AddDate(0, 6, 0).Month())
 		k.start("--schedule", yearly, "--time-zone", "Etc/UTC", "--", "true").expect(0).quiet()
 		k.env = append(k.env[:1:1], "TZ=UTC")
-		k.start("--schedule", yearly, "--", "false").expect(0).quiet()
+		k.start("--schedule", yearly, "--", "true").expect(0).quiet()
 		k.env[1] = "TZ=Asia/Tokyo"
 		k.start("--schedule", yearly, "--", "false").expect(0).says("already started", yearly+" in Etc/UTC", yearly+" in Asia/Tokyo")
 		k.jobCommand(0, "check").quiet()

@@ -47,6 +47,11 @@ func (d declarations) ReplaceJob(ctx context.Context, lock string, s driver.Decl
 	return err
 }
 
+// ReportStartFailure implements [driver.Jobs].
+func (d declarations) ReportStartFailure(ctx context.Context, lock string, f driver.StartFailure) error {
+	return d.client.ReportStartFailure(ctx, lock, StartFailure(f))
+}
+
 // MaxTTL implements [driver.Jobs].
 func (d declarations) MaxTTL(ctx context.Context) time.Duration {
 	who, err := d.client.WhoAmI(ctx)

@@ -34,5 +34,10 @@ func (e *engine) ReplaceJob(ctx context.Context, lock string, d driver.Declarati
 	return e.store().Declare(ctx, lock, d, false, restart)
 }
 
+// ReportStartFailure implements [driver.Jobs].
+func (e *engine) ReportStartFailure(ctx context.Context, lock string, f driver.StartFailure) error {
+	return e.store().ReportStartFailure(ctx, lock, f)
+}
+
 // MaxTTL implements [driver.Jobs]. A database has no quotas.
 func (e *engine) MaxTTL(context.Context) time.Duration { return 0 }

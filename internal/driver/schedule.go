@@ -25,6 +25,8 @@ type ScheduledCall struct {
 	ChoosesTTL  bool   // the client was given none
 	Jobs        Jobs   // nil if the engine has no declarations
 	By          string // names the client in the audit
+	Label, Host string
+	Remember    time.Duration // 0: the caller has set none
 	Logger      *slog.Logger
 }
 
@@ -37,6 +39,9 @@ type Start interface {
 	// Arm makes the start a gate, which sees each grant before its key is used up. It fails only
 	// if the plan has changed to another key.
 	Arm(ctx context.Context, t fence.Token) error
+	// CheckSkip returns an error if a run of the key, which is running or has succeeded, does other
+	// work than this call. It then reports the job as failed.
+	CheckSkip(ctx context.Context, run *Run) error
 }
 
 // A Plan is the request of a [Start].
@@ -58,8 +63,17 @@ type Jobs interface {
 	// ReplaceJob replaces a declaration. With restart, earlier occurrences are not expected.
 	// A server decides that itself.
 	ReplaceJob(ctx context.Context, lock string, d Declaration, by string, restart bool) error
+	// ReportStartFailure makes a key count as failed, unless it has succeeded. The key stays free.
+	ReportStartFailure(ctx context.Context, lock string, f StartFailure) error
 	// MaxTTL returns the longest TTL that this client may use, or 0 if no limit is known.
 	MaxTTL(ctx context.Context) time.Duration
+}
+
+// A StartFailure describes work that could not start. It converts to cluster.StartFailure.
+type StartFailure struct {
+	Key                 string
+	Label, Host, Reason string
+	Remember            time.Duration // 0 selects the default
 }
 
 // A Declaration says when a job must succeed. It converts to cluster.Schedule.

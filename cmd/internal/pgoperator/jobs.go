@@ -9,7 +9,6 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/base/jobtime"
-	"holdfast/internal/base/pgsetup"
 	"holdfast/internal/driver"
 	"holdfast/internal/engine/pgruns"
 	"holdfast/internal/state/core"
@@ -163,17 +162,7 @@ func (c Client) DismissFailures(ctx context.Context, name string, key *string, _
 
 // ReportStartFailure makes a key count as failed, unless it has succeeded. The key stays free.
 func (c Client) ReportStartFailure(ctx context.Context, name string, f cluster.StartFailure) error {
-	if err := c.Store.RequireJobs(ctx, true); err != nil {
-		return err
-	}
-	const statement = `SELECT @.holdfast_job_start_failed($1::text, $2::text, $3::text, $4::text, $5::text, $6::bigint * interval '1 ms')
-FROM @.holdfast_job_enter($1::text)`
-	remember := cmp.Or(f.Remember, jobtime.DefaultRemember).Milliseconds()
-	err := c.Store.Query(ctx, nil, statement, name, f.Key, f.Label, f.Host, f.Reason, remember)
-	if pgsetup.IsUntranslatable(err) {
-		return c.Store.Query(ctx, nil, statement, name, f.Key, pgsetup.ASCII(f.Label), pgsetup.ASCII(f.Host), pgsetup.ASCII(f.Reason), remember)
-	}
-	return err
+	return c.Store.ReportStartFailure(ctx, name, driver.StartFailure(f))
 }
 
 func noJob(name string) error {

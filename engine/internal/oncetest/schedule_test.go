@@ -5,6 +5,8 @@ package oncetest
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -82,6 +84,12 @@ func otherRules(t *testing.T) string {
 	return "ZONEINFO=" + testutil.Must(filepath.Abs("../../../clients/conformance/testdata/other-rules"))(t)
 }
 
+// dueNow returns two schedules that have both just been due.
+func dueNow(t *testing.T) (hourly, daily string) {
+	at := time.Now().In(testutil.Must(time.LoadLocation(zone))(t))
+	return fmt.Sprintf("%d * * * *", at.Minute()), fmt.Sprintf("%d %d * * *", at.Minute(), at.Hour())
+}
+
 var scheduledCases = map[string]func(j scheduledJob){
 	"before-the-command": func(j scheduledJob) {
 		if !j.run(yearly, succeed).Ran || j.lineWorks() {
@@ -93,6 +101,28 @@ var scheduledCases = map[string]func(j scheduledJob){
 		if !j.lineWorks() || j.run(yearly, succeed).Ran {
 			j.Error("only the command should run")
 		}
+	},
+	// The second schedule's work was skipped in silence.
+	"two-schedules": func(j scheduledJob) {
+		hourly, daily := dueNow(j.T)
+		j.run(hourly, succeed)
+		j.run(hourly, fail) // a duplicate
+		j.wantJob(`"failed_key_count":0`)
+		s := testutil.Must(schedule.Parse(daily, zone))(j.T)
+		if _, err := j.locker.RunOnceForSchedule(j.Context(), j.name, s, succeed); !errors.Is(err, holdfast.ErrClosed) {
+			j.Errorf("got %v", err)
+		}
+		j.wantJob(`"failed_key_count":1`, "(skipped)")
+	},
+	"two-schedules-at-once": func(j scheduledJob) {
+		hourly, daily := dueNow(j.T)
+		j.run(hourly, func(context.Context, *holdfast.Grant) error {
+			if got := j.run(daily, succeed, holdfast.SkipRunning()); got.Skipped != holdfast.SkippedRunning {
+				j.Errorf("got %v", got)
+			}
+			return nil
+		})
+		j.wantJob(`"failed_key_count":1`, "(skipped)")
 	},
 	"edited": func(j scheduledJob) {
 		j.run(yearly, succeed)

@@ -29,16 +29,37 @@ func (c *Client) AcquireOccurrence(ctx context.Context, req Request, s driver.Sc
 		if driver.KindOf(err) == driver.Limit && start.ShortenTTL(ctx) {
 			continue
 		}
-		if start.Plan().Key == plan.Key {
-			return h, run, err
+		if start.Plan().Key != plan.Key {
+			continue
 		}
+		if h == nil && run != nil {
+			err = c.checkSkip(ctx, withPlan(req, plan), start, run, err)
+		}
+		return h, run, err
 	}
+}
+
+// checkSkip returns the error of a call that has met another run of its key. err is the error so far.
+func (c *Client) checkSkip(ctx context.Context, req Request, start driver.Start, run *driver.Run, err error) error {
+	if run.Outcome != driver.RunSucceeded && run.Outcome != driver.RunRunning {
+		return err
+	}
+	undone := start.CheckSkip(ctx, run)
+	if undone == nil {
+		return err
+	}
+	undone = c.reportUndone(req, Wrap("run", req.Lock, ErrClosed, &driver.UsedError{Run: *run, Err: undone}))
+	if run.Outcome == driver.RunRunning {
+		return err // the caller has said whether a running key is an error
+	}
+	return undone
 }
 
 func (c *Client) describeCall(req Request) driver.ScheduledCall {
 	call := driver.ScheduledCall{
 		Lock: req.Lock, RetryFailed: req.Terms.Run.RetryFailed, ChoosesTTL: !c.cfg.HasGivenTTL,
 		By: cmp.Or(c.cfg.Label, c.cfg.Host), Logger: c.loudLogger(),
+		Label: c.cfg.Label, Host: c.cfg.Host, Remember: req.Terms.Run.Remember,
 	}
 	call.Jobs, _ = c.driver.(driver.Jobs)
 	if req.wait != nil {

@@ -3,6 +3,7 @@ package core
 import (
 	"time"
 
+	"holdfast/internal/base/jobtime"
 	"holdfast/internal/state/policy"
 )
 
@@ -220,7 +221,7 @@ func (t *step) monitorEnd(lock string, r *Run) {
 	}
 	m.dropKey(r.Key)
 	if m.endsFailures(r) {
-		m.unstarted = nil
+		m.drop(func(u *Run) bool { return t.version < RenewalVersion || u.Key != r.Key+jobtime.SkippedSuffix })
 	}
 	if r.Outcome == RunSucceeded && m.schedule.declared() {
 		m.since, m.succeeded = r.EndedUnixMilli(), true

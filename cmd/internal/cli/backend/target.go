@@ -37,6 +37,14 @@ func Select(cmd *cobra.Command, warn func(format string, args ...any)) (t Target
 	return t, err
 }
 
+// Address names the service, without credentials.
+func (t Target) Address() string {
+	if t.Engine != nil {
+		return t.Engine.String()
+	}
+	return t.Servers
+}
+
 // Service returns the target as those see it who acquire locks.
 func (t Target) Service() Service {
 	if t.Engine != nil {

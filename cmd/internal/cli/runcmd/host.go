@@ -24,6 +24,7 @@ type host struct {
 	uptime     time.Duration          // at the start; 0: unknown
 	zone       func() (string, error) // see [calendar.SystemZone]
 	tryTurn    func(group string) (end func())
+	starts     startLog
 }
 
 // A clock tells the time of day, and waits.
@@ -45,7 +46,7 @@ type starter interface {
 
 func thisHost() host {
 	return host{
-		clock: system{}, starter: system{}, tryTurn: tryTurn,
+		clock: system{}, starter: system{}, tryTurn: tryTurn, starts: hostStartLog(),
 		name: remote.HostName(), atTerminal: tty.IsTerminal(2), uptime: uptime(), zone: calendar.SystemZone,
 	}
 }

@@ -29,10 +29,11 @@ func (r *runRequest) checkFinished(end supervise.Result) error {
 	case hasOutcome && supervise.IsTermination(end.Signal):
 		advice := ""
 		if !r.letsFinish {
-			advice = "\nif the job always has time to finish, pass --" + letFinishFlag + ", which withholds the first signal"
+			advice = "\nif the job always has time to finish, withhold the first signal with --" + letFinishFlag
 		}
 		return exit.WithCode(exit.Signal+int(end.Signal), fmt.Errorf(
-			"the command was sent %s, so its work may be incomplete, and the run counts as failed%s", output.SignalName(end.Signal), advice))
+			"the command was sent %s, so its work may be incomplete, and the run counts as failed%s",
+			output.SignalName(end.Signal), advice))
 	case end.CutShort:
 		return exit.WithCode(exit.Failure, errLeftovers)
 	}

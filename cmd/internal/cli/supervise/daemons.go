@@ -98,7 +98,8 @@ func isGitCache(p proctable.Process) bool {
 		return false
 	}
 	args, _ := proctable.Args(p.PID)
-	return runs(args, "git-credential-cache--daemon") || (runs(args, "git") && runs(args[1:], "credential-cache--daemon"))
+	return runs(args, "git-credential-cache--daemon") ||
+		(runs(args, "git") && runs(args[1:], "credential-cache--daemon"))
 }
 
 // isSleep reports whether p is sleep(1). The first argument of a script with that name is its interpreter.

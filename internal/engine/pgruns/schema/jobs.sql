@@ -148,7 +148,10 @@ BEGIN
 				AND new_success.schedule <> ''))
 	THEN
 		job.dismissed := greatest(job.dismissed, new_success.number);
-		DELETE FROM @.holdfast_job_unstarted WHERE lock = of_lock;
+		DELETE FROM @.holdfast_job_unstarted
+		WHERE lock = of_lock
+			-- Other work of the same occurrence, which this run has displaced, is still not done.
+			AND key <> new_success.key || ' (skipped)';
 	END IF;
 
 	UPDATE @.holdfast_job

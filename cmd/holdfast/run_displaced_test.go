@@ -1,0 +1,76 @@
+//go:build integration
+
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast/cmd/internal/cli/exit"
+)
+
+// dueNow returns the flags of an hourly and a daily schedule, both of which have just been due.
+func dueNow() (hourly, daily []string) {
+	at := time.Now().UTC()
+	flags := func(hour string) []string {
+		return []string{"--time-zone", "UTC", "--schedule", fmt.Sprintf("%d %s * * *", at.Minute(), hour)}
+	}
+	return flags("*"), flags(fmt.Sprint(at.Hour()))
+}
+
+// The second command was skipped in silence, and the job counted as healthy.
+func init() {
+	keyCases["two commands for one occurrence"] = func(t *testing.T, k runKeeper) {
+		hourly, daily := dueNow()
+		both := with(hourly, daily[2:]...)
+		k.start(with(both, "--", "echo", "recent")...).expect(0).prints("recent")
+		k.start(with(both, "--", "echo", "recent")...).expect(0).quiet()
+		k.jobCommand(0, "check").quiet()
+		k.start(with(both, "--", "echo", "s3cret")...).expect(exit.Conflict).says("another command", "--wait")
+		report := k.jobCommand(exit.Failure, "check", "-o", "json").prints("(skipped)")
+		if strings.Contains(report.stdout.String(), "s3cret") {
+			t.Errorf("an argument is stored: %s", report.stdout)
+		}
+		k.start(with(daily, "--conflict-exit-code", "9", "--", "true")...).expect(9).says("another command")
+	}
+	keyCases["the running command's success does not hide the other"] = func(t *testing.T, k runKeeper) {
+		hourly, daily := dueNow()
+		end := k.hold(0, hourly...)
+		skipping := with(daily, "--no-wait", "--conflict-exit-code", "0")
+		k.start(with(skipping, "--", "false")...).expect(0).says("another command")
+		end().expect(0)
+		k.jobCommand(exit.Failure, "check").prints("(skipped)")
+		k.start("--time-zone", "UTC", "--schedule", "7 0 1 1 *", "--", "true").expect(0) // another occurrence
+		k.jobCommand(0, "check")
+	}
+	keyCases["another command is no retry"] = func(t *testing.T, k runKeeper) {
+		hourly, daily := dueNow()
+		end := k.hold(3, hourly...)
+		other := k.start(with(daily, "--retry-failed", "--", "echo", "ran")...).says("schedule differs")
+		end().expect(3)
+		other.expect(0).prints("ran").says("in place of another command")
+		k.jobCommand(exit.Failure, "check").prints("(skipped)")
+	}
+	keyCases["a corrected command is a retry"] = func(t *testing.T, k runKeeper) {
+		_, daily := dueNow()
+		k.start(with(daily, "--", "false")...).expect(1)
+		k.start(with(daily, "--retry-failed", "--", "true")...).expect(0).quiet()
+		k.jobCommand(0, "check")
+	}
+	keyCases["jobs of their own share a lock"] = func(t *testing.T, k runKeeper) {
+		hourly, daily := dueNow()
+		started := map[string]*program{}
+		for name, schedule := range map[string][]string{"recent": hourly, "all": daily} {
+			job := runKeeper{t: t, env: k.env, lock: k.lock + "/" + name}
+			line := with(schedule, "--", binary(t), "run", k.lock, "--wait", "1h", "--", "echo", name)
+			started[name] = job.start(line...)
+		}
+		for name, p := range started {
+			if p.expect(0).prints(name); p.stderr.String() != "" {
+				t.Errorf("%s printed %q", name, p.stderr)
+			}
+		}
+	}
+}

@@ -1,0 +1,93 @@
+package runcmd
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/engine/cluster"
+)
+
+const midnight = "--schedule=@daily --time-zone=UTC"
+
+// skip makes a start meet a run of its occurrence that has succeeded on a host.
+func (w *world) skip(host, flags string, code int, says string) string {
+	w.Helper()
+	w.steps = nil
+	w.refusals = []error{used(&cluster.Run{
+		Key: "2000-01-01T00:00:00Z", Outcome: cluster.RunSucceeded, Host: host, Grant: 7, Schedule: "TZ=UTC @daily",
+		StartedAgo: w.elapsed(), EndedAgo: w.elapsed(),
+	})}
+	return w.run(flags, code, says)
+}
+
+// Neither command had run on this host, so the service could not tell that one was lost.
+func TestTwoCommandsThatBothSkip(t *testing.T) {
+	for name, c := range map[string]struct {
+		after, uptime time.Duration
+		host, command string
+		code          int
+		says, steps   string
+	}{
+		"the same command":  {0, 0, "here", "work", 0, "", ""},
+		"another command":   {5 * time.Minute, 0, "here", "other", exit.Conflict, "another command", " report"},
+		"on another host":   {0, 0, "there", "other", 0, "", ""},
+		"a later start":     {6 * time.Minute, 0, "here", "other", 0, "was skipped", ""},
+		"after a boot":      {time.Hour, time.Minute, "here", "other", 0, "", ""},
+		"long after a boot": {time.Hour, 30 * time.Minute, "here", "other", 0, "was skipped", ""},
+	} {
+		inWorld(t, name, func(w *world) {
+			w.skip("elsewhere", midnight, 0, "")
+			w.host.sleep(w.Context(), c.after)
+			w.host.name = c.host
+			w.host.uptime = c.uptime
+			w.command = c.command
+			if output := w.skip("elsewhere", midnight, c.code, c.says); c.code == 0 && strings.Contains(output, "\n") {
+				w.Errorf("want at most one line: %q", output)
+			}
+			w.took("acquire" + c.steps)
+		})
+	}
+}
+
+func TestOneCommandInTwoDirectories(t *testing.T) {
+	inWorld(t, "under cron", func(w *world) {
+		w.skip("elsewhere", midnight, 0, "")
+		w.Chdir(w.TempDir())
+		w.skip("elsewhere", midnight, exit.Conflict, "another command")
+		w.host.atTerminal = true
+		w.skip("elsewhere", midnight, 0, "has already run")
+	})
+}
+
+// A program writes no entry, and neither does a host without room for one.
+func TestAnotherScheduleWithoutAnEntry(t *testing.T) {
+	inWorld(t, "no log", func(w *world) {
+		const hourly = "--schedule=@hourly --time-zone=UTC"
+		w.host.starts = startLog(filepath.Join(w.TempDir(), "missing"))
+		w.skip("here", midnight, 0, "")
+		w.skip("elsewhere", hourly, 0, "")
+		w.skip("here", hourly, exit.Conflict, "another command")
+	})
+}
+
+func TestStartLogKeepsOneUnreadableEntryForAJob(t *testing.T) {
+	inWorld(t, "three days", func(w *world) {
+		w.command = "s3cret"
+		for range 3 {
+			w.run(midnight, 0, "")
+			w.host.sleep(w.Context(), 24*time.Hour)
+		}
+		files, _ := filepath.Glob(string(w.host.starts) + "/*")
+		if len(files) != 1 {
+			w.Fatalf("got %q", files)
+		}
+		text, _ := os.ReadFile(files[0])
+		if info, err := os.Stat(files[0]); err != nil || info.Mode() != 0o600 || strings.Contains(string(text), "s3cret") {
+			w.Errorf("got %v, %v and %q", info, err, text)
+		}
+	})
+}
