@@ -166,7 +166,9 @@ func TestUnheededCallsWarnWithoutALogger(t *testing.T) {
 		testutil.Check(t, f.holder.Close(t.Context()))
 		<-time.After(time.Minute)
 	})
-	for _, want := range []string{"the lock stays held: a job succeeds by returning nil", "keeps a lock until its function returns"} {
+	for _, want := range []string{
+		"the lock stays held: a job succeeds by returning nil", "keeps a lock until its function returns",
+	} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("the log lacks %q:\n%s", want, log)
 		}

@@ -139,17 +139,17 @@ func TestFastRetryUnderEchoGetsNoPartialResponse(t *testing.T) {
 				})
 				api.Use(echo.WrapMiddleware(api.once))
 				api.HTTPErrorHandler = func(_ error, c echo.Context) {
-					time.Sleep(2 * time.Second)
+					<-time.After(2 * time.Second)
 					c.Response().WriteHeader(http.StatusPaymentRequired)
 					for _, part := range []string{"decl", "ined"} {
-						time.Sleep(2 * time.Second)
+						<-time.After(2 * time.Second)
 						_, _ = io.WriteString(c.Response(), part)
 					}
 				}
 				go charge(ctx, api, "a")
 				var last *httptest.ResponseRecorder
 				for range 30 {
-					time.Sleep(500 * time.Millisecond)
+					<-time.After(500 * time.Millisecond)
 					last = charge(t.Context(), api, "a")
 					isWhole := last.Code == http.StatusPaymentRequired && last.Body.String() == "declined"
 					if !isWhole && last.Code != http.StatusConflict {
@@ -186,7 +186,7 @@ func TestOtherOutcomesUnderEcho(t *testing.T) {
 				api := newEchoAPI(t, c.handler)
 				api.Use(recovering, echo.WrapMiddleware(api.once))
 				first := charge(t.Context(), api, "a").Code
-				time.Sleep(time.Minute)
+				<-time.After(time.Minute)
 				retry := charge(t.Context(), api, "a").Code
 				if first != c.first || retry != c.retry || api.calls.Load() != c.calls {
 					t.Errorf("got %d and then %d, after %d calls", first, retry, api.calls.Load())
