@@ -40,7 +40,8 @@ import (
 // A set supports only abandon and release. An adapter first prints "ready". It prints
 // "lost" when the client signals a loss. The Go adapter also prints "queued" when the client
 // learns that the acquire of a single lock is queued. With HOLDFAST_TEST_DOUBLE=1, an adapter
-// uses its client's test double. HOLDFAST_TEST_GRACE_MS sets the grace of a shutdown.
+// uses its client's test double. HOLDFAST_TEST_GRACE_MS sets the grace of a shutdown, except in Go.
+// An adapter ends with its input.
 type command struct {
 	Op string `json:"op"`
 	ID int    `json:"id"` // of the acquire that the command belongs to
@@ -62,6 +63,10 @@ type command struct {
 	Abandonable bool `json:"abandonable,omitempty"`
 	// Handle acquires without a block. A client with threads releases on another one.
 	Handle bool `json:"handle,omitempty"`
+	// Function makes the Go adapter, which otherwise uses handles, call Run. It supports check and release.
+	Function bool `json:"function,omitempty"`
+	// Daemon runs the block where it does not keep the process alive. Only Python's would.
+	Daemon bool `json:"daemon,omitempty"`
 
 	Operation string `json:"operation,omitempty"` // check: also derive this idempotency key
 	SQL       string `json:"sql,omitempty"`

@@ -7,6 +7,7 @@ import (
 	"database/sql"
 	"encoding/json"
 	"errors"
+	"io"
 	"log"
 	"os"
 	"strconv"
@@ -55,16 +56,21 @@ func runGoAdapter() {
 	emit(event{Event: "ready"}, nil)
 	for input := json.NewDecoder(os.Stdin); ; {
 		var c command
-		if err := input.Decode(&c); err != nil {
+		if err := input.Decode(&c); err == io.EOF {
+			return
+		} else if err != nil {
 			log.Fatal(err)
 		}
 		switch c.Op {
 		case "acquire":
 			ctx, cancel := context.WithCancel(context.Background())
 			inboxes[c.ID], cancels[c.ID] = make(chan command, 4), cancel
-			if c.Locks != nil {
+			switch {
+			case c.Locks != nil:
 				go a.holdSet(ctx, c, inboxes[c.ID])
-			} else {
+			case c.Function:
+				go a.holdInFunction(ctx, c, inboxes[c.ID])
+			default:
 				go a.hold(ctx, c, inboxes[c.ID])
 			}
 		case "campaign":
@@ -73,6 +79,8 @@ func runGoAdapter() {
 			go a.inspect(c)
 		case "abandon":
 			cancels[c.ID]()
+		case "shutdown":
+			go a.shutDown(c)
 		case "close":
 			if client, err := a.dial(); err == nil {
 				_ = client.Close(context.Background()) // the test checks that the session ends
@@ -218,6 +226,32 @@ func (a *goAdapter) holdSet(ctx context.Context, c command, inbox <-chan command
 		})
 	}
 	emit(result, err)
+}
+
+// holdInFunction serves an acquire with Run. Its function ignores the end of its context.
+func (a *goAdapter) holdInFunction(ctx context.Context, c command, inbox <-chan command) {
+	result := event{Event: "failed", ID: c.ID}
+	client, err := a.dial()
+	if err == nil {
+		err = client.Locker().Run(ctx, c.Lock, func(ctx context.Context, g *holdfast.Grant) error {
+			emit(event{Event: "granted", ID: c.ID, Tokens: []string{g.Token().String()}}, nil)
+			defer context.AfterFunc(ctx, func() { emit(event{Event: "lost", ID: c.ID}, g.Err()) })()
+			for (<-inbox).Op == "check" {
+				emit(event{Event: "checked", ID: c.ID}, g.Err())
+			}
+			result.Event = "released"
+			return nil
+		})
+	}
+	emit(result, err)
+}
+
+func (a *goAdapter) shutDown(c command) {
+	client, err := a.dial()
+	if err == nil {
+		err = client.Close(context.Background())
+	}
+	emit(event{Event: "closed", ID: c.ID}, err)
 }
 
 // campaign stays in an election until the process ends.

@@ -123,6 +123,7 @@ var scenarios = []scenario{
 	{name: "S9_CloseWaitsForBlocks", run: closeWaitsForBlocks, jsonOnly: true, scheduling: true},
 	{name: "S9_CloseDuringConfirmation", run: closeDuringConfirmation, jsonOnly: true},
 	{name: "S9_CloseIsBounded", run: closeIsBounded, jsonOnly: true, scheduling: true},
+	{name: "S9_WorkOutlastsClose", run: workOutlastsClose},
 	{name: "S12_NoLeader", run: connectionsWithoutLeader, ownCluster: true},
 	{name: "S12_SlowHandshakes", run: slowHandshakes, ownCluster: true},
 }

@@ -236,7 +236,8 @@ class SyncAdapter:
         elif request.command.get("abandonable"):
             self.for_main.put(request)
         else:
-            threading.Thread(target=self.hold, args=[request]).start()
+            daemon = request.command.get("daemon", False)
+            threading.Thread(target=self.hold, args=[request], daemon=daemon).start()
 
     def inspect(self, command: Message) -> None:
         try:
@@ -363,7 +364,11 @@ class AsyncAdapter:
 
     async def dispatch(self, command: Message) -> None:
         op, id = command["op"], command["id"]
-        if op in ("acquire", "campaign", "inspect", "hog", "shutdown"):
+        if command.get("daemon"):  # `asyncio.run` would wait for a task of this loop
+            self.inboxes[id] = asyncio.Queue()
+            block = self.acquire(command)
+            threading.Thread(target=asyncio.run, args=[block], daemon=True).start()
+        elif op in ("acquire", "campaign", "inspect", "hog", "shutdown"):
             self.inboxes[id] = asyncio.Queue()
             method = "handle" if command.get("handle") else op
             self.tasks[id] = asyncio.create_task(getattr(self, method)(command))
