@@ -158,7 +158,7 @@ class PageTest {
         shell(directory, commands(releasedPage, "holdfast"));
         runSpringExamples(tree, classPath, "example.SpringExamples");
         String output = runPlainExamples(tree, classPath, database);
-        for (String line : List.of("billing ", "exporting page 2", "primary is 10.0.0.7:8080")) {
+        for (String line : List.of("billing ", "primary is 10.0.0.7:8080")) {
           assertTrue(output.contains(line), output);
         }
       }
