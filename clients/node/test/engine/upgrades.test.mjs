@@ -24,6 +24,7 @@ const ofEngine = "FROM pg_proc WHERE pronamespace = 'holdfast'::regnamespace";
 async function restore(engine, dump) {
   await engine.sql("DROP SCHEMA IF EXISTS holdfast CASCADE");
   await run(findProgram("pg_restore"), ["--no-owner", "-d", engine.direct, dump]);
+  await engine.sql("GRANT USAGE ON SCHEMA holdfast TO app; GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO app");
 }
 
 async function isSafe(engine) {
@@ -34,7 +35,6 @@ async function isSafe(engine) {
 
 /** Runs `work` while the last release's command holds a lock, which it must still renew afterwards. Its role cannot install anything. */
 async function besideReleasedHolder(engine, address, work) {
-  await engine.sql("GRANT USAGE ON SCHEMA holdfast TO app; GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO app");
   const args = ["run", "held", "--engine", engine.url({ address, login: "app" }), "--ttl=30s", "--", "sh", "-c", 'echo "$HOLDFAST_TOKEN"; cat'];
   const holder = spawn(released, args, { stdio: ["pipe", "pipe", "ignore"] });
   const exited = once(holder, "exit");
@@ -57,19 +57,26 @@ async function upgradeBesideHolder(t, route, dump) {
   const engine = await cluster.emptyEngine(route);
   await restore(engine, dump);
   const functions = async () => String(await engine.sql(`SELECT xmin ${ofEngine} ORDER BY oid`));
-  await besideReleasedHolder(engine, engine.address, async (token) => {
+  const upgrade = async (token) => {
     const before = await functions();
     const job = engine.client(t, { engine: engine.url({ login: "app" }) });
-    assert.equal((await job.inspect("held")).holders[0].token, token);
+    assert.equal((await job.inspect("held")).holders[0]?.token, token);
     if (dump !== safeDump) {
       await assert.rejects(job.acquire("new", { waitMs }), { code: "denied", message: /role app cannot.*as postgres, run: holdfast engine install/ });
       assert.equal(await functions(), before);
     }
-    for (const client of [engine.client(t), job]) assert.equal(await client.tryAcquire("held"), null);
+    for (const client of [engine.client(t), job]) {
+      const grant = await client.tryAcquire("held");
+      assert.equal(grant === null, token !== undefined);
+      await grant?.release();
+    }
     assert.ok(await isSafe(engine));
     assert.equal((await functions()) === before, dump === safeDump);
     assert.equal(await job.runOnceFor("new", "monday", { maxHoldMs: waitMs }, () => {}), true);
-  });
+  };
+  // The last release refuses most of the older dumps too.
+  if (dump === newestUnsafe || dump === safeDump) await besideReleasedHolder(engine, engine.address, upgrade);
+  else await upgrade(undefined);
 }
 
 test("the owner upgrades what a job role refuses", { concurrency: 8 }, async (t) => {
