@@ -23,7 +23,7 @@ func TestPermitsOnTheEngine(t *testing.T) {
 	s.run("true", "--limit", "2").expect(75, "in use with limit 3")
 	s.run("true").expect(75, "in use with limit 3")
 	s.run("true", "--limit", "1001").expect(64, "at most 1000 permits")
-	s.start(binary, "lock", "list").expect(0, "3/3")
+	s.start(binary, "lock", "list").expect(0, "and 2 more")
 	if shown := s.start(binary, "lock", "get", s.name).expect(0, "3 of 3 in use"); strings.Count(shown, "held by") != 3 {
 		t.Errorf("want three holders:\n%s", shown)
 	}
