@@ -158,3 +158,27 @@ serverTest("the wait ends at the next occurrence", async (t) => {
   await assert.rejects(service.client().runOnceFor("job", new Schedule("* * * * *", zone), succeed), BusyError);
   await blocker.release();
 });
+
+/** Returns two schedules that have both just been due. */
+function dueNow() {
+  const at = new Date();
+  return ["*", at.getUTCHours()].map((hour) => new Schedule(`${at.getUTCMinutes()} ${hour} * * *`, "UTC"));
+}
+
+test("a second schedule of one name is not skipped in silence", async (t) => {
+  const client = withoutTtl(t);
+  const [hourly, daily] = dueNow();
+  assert.equal(await client.runOnceFor("two", hourly, succeed), true);
+  assert.equal(await client.runOnceFor("two", hourly, succeed), false);
+  assert.match(job("two"), /"failed_key_count":0/);
+  await assert.rejects(client.runOnceFor("two", daily, succeed), { name: "ClosedError", message: /name of its own/ });
+  assert.match(job("two"), /"failed_key_count":1/);
+});
+
+test("skipRunning reports a second schedule", async (t) => {
+  const [hourly, daily] = dueNow();
+  await withoutTtl(t).runOnceFor("at-once", hourly, async () => {
+    assert.equal(await withoutTtl(t).runOnceFor("at-once", daily, { skipRunning: true }, succeed), false);
+  });
+  assert.match(job("at-once"), /\(skipped\)/);
+});

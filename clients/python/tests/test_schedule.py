@@ -307,3 +307,33 @@ def test_the_lock_right_and_a_short_ttl_quota_are_enough(tmp_path, monkeypatch, 
                 finally:
                     server.resume()
                 assert ran.result(PATIENCE)
+
+
+def due_now():
+    """Return two schedules that have both just been due."""
+    at = datetime.now(ZoneInfo(ZONE))
+    return f"{at.minute} * * * *", f"{at.minute} {at.hour} * * *"
+
+
+@on_services
+@both_styles
+def test_a_second_schedule_is_not_skipped_in_silence(client, name, is_async):
+    hourly, daily = due_now()
+    assert call(client, name, hourly, is_async=is_async)
+    assert not call(client, name, hourly, is_async=is_async)
+    assert '"failed_key_count":0' in job(name)
+    with pytest.raises(holdfast.Closed, match="a name of its own"):
+        call(client, name, daily, is_async=is_async)
+    assert '"failed_key_count":1' in job(name)
+
+
+@on_services
+def test_skip_running_reports_a_second_schedule(client, name):
+    hourly, daily = due_now()
+
+    def work(grant):
+        with holdfast.Client() as other:
+            assert not call(other, name, daily, skip_running=True)
+
+    assert call(client, name, hourly, work)
+    assert "(skipped)" in job(name)

@@ -58,6 +58,15 @@ export interface Declaration {
   readonly failures?: string;
 }
 
+export interface StartFailure {
+  readonly lock: string;
+  readonly key: string;
+  readonly label: string;
+  readonly host: string;
+  readonly reason: string;
+  readonly rememberMs: number;
+}
+
 export interface JobMessage {
   readonly schedule?: Declaration | null;
   readonly retired?: boolean;
@@ -136,6 +145,7 @@ export interface Methods {
   ListJobs: [{ lock: string }, { jobs?: JobMessage[] }];
   EnsureJob: [JobRequest, { job?: JobMessage }];
   SetJob: [JobRequest, object];
+  ReportStartFailure: [StartFailure, object];
   WhoAmI: [object, { quotas?: { name: string; limit: string }[] }];
   GetStatus: [object, Status];
   ClusterStatus: [object, { members?: { clientAddress?: string }[] }];
@@ -160,6 +170,7 @@ const services: Partial<Record<Method, string>> = {
   EnsureJob: "RunService",
   ListJobs: "ScheduleService",
   SetJob: "ScheduleService",
+  ReportStartFailure: "ScheduleService",
   WhoAmI: "AccessService",
 };
 

@@ -6,7 +6,7 @@ import { day } from "./zone.js";
 
 const hour = 3600;
 const maxTtlMs = 300_000;
-const defaultRemember = 45 * day;
+export const defaultRemember = 45 * day;
 const maxRemember = 400 * day;
 /** About how many keys a frequent job leaves in the service. */
 const keysKept = 3000;
@@ -18,6 +18,8 @@ export class Occurrence {
   readonly key: string;
   /** A scheduler starts its job in the minute of the occurrence. */
   readonly isLate: boolean;
+  /** A later start may be an operator's, or follow a deployment. */
+  readonly isPrompt: boolean;
   readonly #interval: number;
 
   constructor(
@@ -29,6 +31,7 @@ export class Occurrence {
     this.next = next;
     this.key = new Date(at * 1000).toISOString().replace(".000", "");
     this.isLate = now - at >= 60;
+    this.isPrompt = now - at <= 300;
     this.#interval = Math.min(next - at, maxRemember);
   }
 
@@ -63,6 +66,12 @@ export class Occurrence {
       if (Number.isNaN(due) || Math.abs(wallAt(due) - wallAt(this.at)) > hour) return false;
       return this.calendar.occurrence(due).at !== due && this.#isOwn(run);
     });
+  }
+
+  /** Returns this host's run of the occurrence if that has another schedule. Only one of the two can run. */
+  findDisplacer(runs: readonly RunMessage[], host: string): RunMessage | undefined {
+    const run = runs.find(({ key }) => key === this.key);
+    return host !== "" && run?.host === host && parse(run.schedule) && !this.#isOwn(run) ? run : undefined;
   }
 
   /** Reports whether a declaration has this schedule, however it is spelled. */

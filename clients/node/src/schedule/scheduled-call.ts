@@ -2,7 +2,7 @@
 import { Cancellation } from "../cancellation.js";
 import { monotonicMs } from "../clock.js";
 import { defaultTtlMs } from "../config/settings.js";
-import { LimitError, messageOf } from "../errors.js";
+import { ClosedError, LimitError, messageOf } from "../errors.js";
 import type { Gate } from "../gates/gate.js";
 import { type OncePlan, refuseOwnCommand } from "../options.js";
 import { CallError, failedAs } from "../rpc/call-error.js";
@@ -11,7 +11,7 @@ import type { Sessions } from "../session/sessions.js";
 import { processHold, startTimeout } from "../timers.js";
 import { warn } from "../warning.js";
 import { Calendar } from "./calendar.js";
-import { Occurrence, describe, isOverdue } from "./occurrence.js";
+import { Occurrence, defaultRemember, describe, isOverdue } from "./occurrence.js";
 import type { Schedule } from "./schedule.js";
 
 /** For the calls before the acquire, and again for those after its grant. The job runs without their answers. */
@@ -57,7 +57,8 @@ export class ScheduledCall implements Gate {
     await this.#look((cancellation) => this.#beforeAcquire(cancellation));
     for (;;) {
       try {
-        return await runOnce(this.#request());
+        if (await runOnce(this.#request())) return true;
+        break;
       } catch (error) {
         if (error instanceof KeyChanged) continue;
         if (!(error instanceof LimitError) || this.#wasGranted) throw error;
@@ -66,6 +67,8 @@ export class ScheduledCall implements Gate {
         if (this.#ttlMs === refusedTtlMs) throw error;
       }
     }
+    await this.#look((cancellation) => this.#afterSkip(cancellation));
+    return false;
   }
 
   async arm(): Promise<void> {
@@ -105,6 +108,42 @@ export class ScheduledCall implements Gate {
     } catch {
       this.#ttlMs = undefined; // The client's own.
     }
+  }
+
+  /** Reports a skip for this host's run under another schedule as a failure. */
+  async #afterSkip(cancellation: Cancellation): Promise<void> {
+    const runs = await this.#newestRuns(cancellation).catch(() => []);
+    const run = this.#due.findDisplacer(runs, this.sessions.settings.host);
+    if (!run) return;
+    const skip =
+      `was skipped for ${this.#due.calendar.toString()}, ` +
+      `because this host has started the occurrence ${run.key} under ${run.schedule ?? ""}`;
+    if (!this.#due.isPrompt) return this.#warn(skip);
+    const advice = "give each schedule's job a name of its own, and take a shared lock inside its function";
+    const text = `${skip}; the work is not done: ${advice}`;
+    this.#warn(text);
+    await this.#reportSkip(cancellation).catch((error: unknown) => {
+      this.#warn(`could not be reported as failed: ${messageOf(error)}`);
+    });
+    if (run.outcome !== "succeeded") return; // skipRunning accepts a running key.
+    const { key, outcome, attempts, label = "", host = "" } = run;
+    const details = { lock: this.#lock, run: { key, outcome, attempts, label, host } };
+    throw new ClosedError(`job ${JSON.stringify(this.#lock)} ${text}`, details);
+  }
+
+  async #reportSkip(cancellation: Cancellation): Promise<void> {
+    const { transport, settings } = this.sessions;
+    const { jobs } = await transport.call("ListJobs", { lock: this.#lock }, cancellation);
+    if (jobs?.[0]?.retired) return;
+    const failure = {
+      lock: this.#lock,
+      key: `${this.#key} (skipped)`, // The other run's success leaves this key.
+      label: settings.label,
+      host: settings.host,
+      reason: "its host has started other work under this name for the same occurrence",
+      rememberMs: this.#due.rememberMs(this.plan.wants[0]!.terms.rememberMs) ?? 1000 * defaultRemember,
+    };
+    await transport.call("ReportStartFailure", failure, cancellation);
   }
 
   async #afterGrant(cancellation: Cancellation): Promise<void> {
@@ -164,7 +203,8 @@ export class ScheduledCall implements Gate {
         if (!failedAs(error, "denied")) throw error;
       }
     }
-    this.#warn(`${difference}: give every replica the same schedule, or correct the declaration with 'holdfast job set'`);
+    const advice = "give each job its own name, and every replica the same schedule";
+    this.#warn(`${difference}: ${advice}, or correct the declaration with 'holdfast job set'`);
   }
 
   #declaration(): JobRequest {

@@ -50,6 +50,7 @@ export class MemoryTransport implements Transport {
       case "WhoAmI":
       case "ListJobs":
       case "EnsureJob":
+      case "ReportStartFailure":
         return Promise.resolve({}); // It has no quotas, and nobody could read a declaration.
       default:
         return Promise.reject(new CallError("unsupported", `TestService does not support ${method}: use a real server`));

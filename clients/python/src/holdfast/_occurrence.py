@@ -13,7 +13,7 @@ from .errors import Invalid
 
 _MAX_TTL = 300
 _HOUR = 3600
-_DEFAULT_REMEMBER = 45 * DAY
+DEFAULT_REMEMBER = 45 * DAY
 _MAX_REMEMBER = 400 * DAY
 _KEYS_KEPT = 3000  # about how many a frequent job leaves in the service
 _KEY_FORMAT = "%Y-%m-%dT%H:%M:%SZ"
@@ -32,6 +32,8 @@ class Occurrence:
         self.key = datetime.fromtimestamp(self.at, UTC).strftime(_KEY_FORMAT)
         # A scheduler starts its job in the minute of the occurrence.
         self.is_late = now - self.at >= 60
+        # A later start may be an operator's, or follow a deployment.
+        self.is_prompt = now - self.at <= 300
         self._interval = min(self.next - self.at, _MAX_REMEMBER)
 
     def limit_wait(self, wait: float) -> float:
@@ -45,9 +47,9 @@ class Occurrence:
         """
         if given is not None:
             return max(given, self._interval)
-        if self._interval * _KEYS_KEPT < _DEFAULT_REMEMBER:
+        if self._interval * _KEYS_KEPT < DEFAULT_REMEMBER:
             return self._interval * _KEYS_KEPT
-        if self._interval + DAY > _DEFAULT_REMEMBER:
+        if self._interval + DAY > DEFAULT_REMEMBER:
             return min(self._interval + DAY, _MAX_REMEMBER)
         return None
 
@@ -73,6 +75,17 @@ class Occurrence:
                 continue
             if self.schedule._occurrence(due)[0] != due and self._is_own(run):
                 return run
+        return None
+
+    def find_displacer(self, runs: list[Message], host: str) -> Message | None:
+        """Return this host's run of the occurrence, if that has another schedule.
+
+        Only one of the two can run, so skipping this one would be no duplicate.
+        """
+        for run in runs:
+            is_own_hosts = bool(host) and run.get("host") == host
+            if run["key"] == self.key and is_own_hosts and _schedule_of(run):
+                return None if self._is_own(run) else run
         return None
 
     def is_declared_as(self, declaration: Message) -> bool:

@@ -12,7 +12,8 @@ from typing import TypeVar
 from ._block import Block
 from ._config.settings import DEFAULT_TTL, default_label
 from ._grant import Grant, Member
-from ._occurrence import Occurrence, describe, is_overdue, time_of
+from ._info import run_of
+from ._occurrence import DEFAULT_REMEMBER, Occurrence, describe, is_overdue, time_of
 from ._once import OnceCall
 from ._rpc.replies import Message
 from ._rpc.transport import members
@@ -23,7 +24,7 @@ from ._schedule import Schedule
 from ._session.process import Query
 from ._session.states import States
 from ._work import check_work
-from .errors import Denied, HoldfastError, Limit, Unavailable
+from .errors import Closed, Denied, HoldfastError, Limit, Unavailable
 
 S = TypeVar("S", bound=Signal)
 T = TypeVar("T")
@@ -31,6 +32,8 @@ T = TypeVar("T")
 # For the calls before the acquire, and again for those after its grant. The job runs
 # without their answers.
 _LOOK_SECONDS = 5.0
+
+_DISPLACED = "its host has started other work under this name for the same occurrence"
 
 # Yields the method and the fields of each call, and is sent the response or thrown
 # the error. So threads and tasks share it.
@@ -67,6 +70,7 @@ class ScheduledCall:
         self._key = self._due.key
         self._is_declared = False  # whether nothing is left to do about that
         self._was_granted = False
+        self._undone: Closed | None = None  # see `_after_skip`
 
     def run(self, work: Callable[[Grant], object]) -> bool:
         """Return whether the work ran here."""
@@ -75,7 +79,9 @@ class ScheduledCall:
             self._converse(self._before_acquire())
         while True:
             try:
-                return self._once().run(work)
+                if self._once().run(work):
+                    return True
+                break
             except _KeyChanged:
                 pass
             except Limit:
@@ -83,6 +89,8 @@ class ScheduledCall:
                 self._converse(self._after_limit())
                 if self._ttl == refused_ttl:
                     raise
+        self._converse(self._after_skip())
+        return self._skipped()
 
     async def run_async(self, work: Callable[[Grant], Awaitable[object]]) -> bool:
         """Like `run`, for an async function."""
@@ -90,7 +98,9 @@ class ScheduledCall:
         await self._converse_async(self._before_acquire())
         while True:
             try:
-                return await self._once().run_async(work)
+                if await self._once().run_async(work):
+                    return True
+                break
             except _KeyChanged:
                 pass
             except Limit:
@@ -98,6 +108,8 @@ class ScheduledCall:
                 await self._converse_async(self._after_limit())
                 if self._ttl == refused_ttl:
                     raise
+        await self._converse_async(self._after_skip())
+        return self._skipped()
 
     def arm(self, grant: Member, /) -> None:
         """Look at the other hosts' runs again, and bring the declaration up to date."""
@@ -112,13 +124,67 @@ class ScheduledCall:
         want.gates = [*want.gates, self]
         schedule = str(self._due.schedule)
         want.fields = want.fields | {"onceFor": self._key, "schedule": schedule}
-        given_ms = want.fields.get("rememberMs")
-        if remember := self._due.remember(given_ms / 1000 if given_ms else None):
-            want.fields["rememberMs"] = round(1000 * remember)
+        if remember_ms := self._remember_ms():
+            want.fields["rememberMs"] = remember_ms
         wait = 0 if self._asks_once else max(self._wait_until - now(), 0.001)
         state = functools.partial(self._states.current, self._ttl)
         block = Block(state, Grant, [want], wait)
         return OnceCall(block, self._states, True, self._skip_running)
+
+    def _remember_ms(self) -> int | None:
+        given_ms = self._want.fields.get("rememberMs")
+        remember = self._due.remember(given_ms / 1000 if given_ms else None)
+        return round(1000 * remember) if remember else None
+
+    def _skipped(self) -> bool:
+        if self._undone:
+            raise self._undone
+        return False
+
+    def _after_skip(self) -> Dialogue[None]:
+        """Report a skip for this host's run under another schedule as a failure."""
+        settings = self._states.current().settings
+        try:
+            runs = yield from self._newest_runs()
+        except HoldfastError:
+            return
+        run = self._due.find_displacer(runs, settings.host)
+        if run is None:
+            return
+        text = (
+            f"was skipped for {self._due.schedule}, because this host has started the "
+            f"occurrence {self._key} under {run['schedule']}"
+        )
+        if not self._due.is_prompt:
+            self._warn(text)
+            return
+        text += (
+            "; the work is not done: give each schedule's job a name of its own, and "
+            "take a shared lock inside its function"
+        )
+        self._warn(text)
+        if run["outcome"] == "succeeded":  # `skip_running` accepts a running key
+            self._undone = Closed(f"job {self._want.name!r} {text}")
+            self._undone.lock = self._want.name
+            self._undone.run = run_of(run)
+        try:
+            yield from self._report_skip(settings.label or default_label(), run["host"])
+        except HoldfastError as error:
+            self._warn(f"could not be reported as failed: {error}")
+
+    def _report_skip(self, label: str, host: str) -> Dialogue[None]:
+        listed = yield "ListJobs", {"lock": self._want.name}
+        if any(job.get("retired") for job in listed.get("jobs", ())):
+            return
+        failure = {
+            "lock": self._want.name,
+            "key": f"{self._key} (skipped)",  # the other run's success leaves this key
+            "label": label,
+            "host": host,
+            "reason": _DISPLACED,
+            "rememberMs": self._remember_ms() or 1000 * DEFAULT_REMEMBER,
+        }
+        yield "ReportStartFailure", failure
 
     def _before_acquire(self) -> Dialogue[None]:
         """Look early, because a key that is given back counts as a failure to start.
@@ -216,8 +282,8 @@ class ScheduledCall:
                 self._warn(f"{difference}, which has replaced that declaration")
                 return
         self._warn(
-            f"{difference}: give every replica the same schedule, or correct the "
-            "declaration with 'holdfast job set'"
+            f"{difference}: give each job its own name, and every replica the same "
+            "schedule, or correct the declaration with 'holdfast job set'"
         )
 
     def _declaration(self) -> Message:
