@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { after, test } from "node:test";
-import { onServer, startBackend } from "./support/backend.mjs";
+import { startBackend } from "./support/backend.mjs";
 
 const server = await startBackend();
 after(() => server.stop());
@@ -14,10 +14,10 @@ test("a set is merged, sorted by UTF-8 bytes, and armed once all of it is held",
       armed.push(`${name} ${lock}`);
     },
   });
-  const entries = ["\u{1F600}", "\uFF5E", { name: "a", shared: onServer, arm: [gate("own")] }, "\uFF5E"];
+  const entries = ["\u{1F600}", "\uFF5E", { name: "a", shared: true, arm: [gate("own")] }, "\uFF5E"];
   await server.client(t).withLocks(entries, { arm: [gate("set")] }, (locks) => {
     assert.deepEqual(Array.from(locks, ({ lock }) => lock), ["a", "\uFF5E", "\u{1F600}"]);
-    assert.match(locks.get("a").token, onServer ? /\.s0\.a$/ : /\.x0\.a$/);
+    assert.match(locks.get("a").token, /\.s0\.a$/);
     assert.equal(locks.get("a").release, undefined);
     assert.throws(() => locks.get("b"), { code: "invalid" });
   });

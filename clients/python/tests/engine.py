@@ -9,7 +9,9 @@ from support import cli, until
 
 # The driver, and whether it connects through PgBouncer.
 VARIANTS = ["psycopg", "psycopg2-pooled", "psycopg-pooled", "psycopg2"]
-_REQUESTS = """SELECT json_build_object('state', state, 'sessionId', session)
+# The row of a permit or a reader has the state 'waiting' too, but it has a number.
+_REQUESTS = """SELECT json_build_object('sessionId', session,
+    'state', CASE WHEN number IS NULL THEN 'waiting' ELSE 'held' END)
     FROM holdfast.holdfast_lock_request JOIN holdfast.holdfast_lock_session
     ON id = session WHERE lock = %s AND state IN ('held', 'waiting') ORDER BY place"""
 
@@ -62,7 +64,9 @@ class Engine:
 
     def revoke(self, name, now=False):
         query = """SELECT holdfast.holdfast_job_revoke(lock, number, 'ann', %s)
-            FROM holdfast.holdfast_lock_request WHERE lock = %s AND state = 'held'"""
+            FROM holdfast.holdfast_lock_request
+            WHERE lock = %s AND state IN ('held', 'waiting') AND number IS NOT NULL
+            ORDER BY number LIMIT 1"""
         assert self.sql(query, now, name)
 
     def expel(self, session_id):

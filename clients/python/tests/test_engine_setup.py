@@ -125,14 +125,20 @@ def test_other_options_name_the_server():
     client = holdfast.Client(engine=UNUSED)
     assert repr(client) == "<holdfast.Client of PostgreSQL at 127.0.0.1:1/shop>"
     for option, call in {
-        "shared": lambda: client.lock_all(["a", holdfast.Want("b", shared=True)]),
-        "limit": lambda: client.acquire("a", limit=2),
         "value": lambda: client.lead("a", print, value="me"),
         "lock_delay": lambda: client.lock("a", lock_delay=1),
         "once_per": lambda: client.lock("a", once_per=60),
     }.items():
         with pytest.raises(holdfast.Invalid, match=f"{option}.* a Holdfast server"):
             call()
+
+
+def test_too_many_permits_are_refused_before_any_connection():
+    client = holdfast.Client(engine=UNUSED)
+    with pytest.raises(holdfast.Invalid, match="limit 1001 is too high.* 1000 permits"):
+        client.acquire("a", limit=1001)
+    with pytest.raises(holdfast.Invalid, match="limit 1001 is too high"):
+        client.lock_all(["a", holdfast.Want("b", limit=1001)])
 
 
 def test_a_missing_driver_is_named():

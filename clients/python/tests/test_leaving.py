@@ -123,7 +123,7 @@ def check_each_ends_its_own_grant(start, way, lock, fails, count_holders):
         assert count_holders() == len(holders)
 
 
-@pytest.mark.parametrize("backend", ["server", "double"])  # the engine has no permits
+@pytest.mark.parametrize("backend", ["server", "double", *in_full_tier(VARIANTS[0])])
 @both_outcomes
 @each(SHARING_WAYS)
 def test_a_holder_ends_its_own_grant(client, name, start, caplog, way, fails):
@@ -136,6 +136,7 @@ def test_a_holder_ends_its_own_grant(client, name, start, caplog, way, fails):
     assert warnings_of(caplog, name) == []
 
 
+@pytest.mark.backends
 @each([way for way in SHARING_WAYS if way.uses_block])
 def test_a_holder_ends_its_own_lock_set(client, name, start, way):
     lock = Lock(client, name, is_set=True, shared=True)
@@ -176,6 +177,7 @@ def test_a_release_without_an_outcome_returns_the_period(client, name):
         client.acquire(name, **options)
 
 
+@pytest.mark.backends("psycopg2")
 def test_nested_holders_leave_from_the_inside(client, name):
     block = client.lock(name, limit=4)
     with block as first, contextlib.ExitStack() as outer:
@@ -231,6 +233,7 @@ def test_a_revoked_holder_leaves_its_successor_alone(client, server, name, pool,
     assert next(successor, None) is None and server.is_free(name)
 
 
+@pytest.mark.backends("psycopg2")
 def test_an_ambiguous_exit_releases_nothing(client, name):
     # It released the oldest grant, whose work could still be running.
     block = client.lock(name, limit=3)

@@ -83,7 +83,7 @@ def test_the_others_stay_held_after_one_is_lost(connect, server, names):
     assert all(map(server.is_free, names))
 
 
-def test_overlapping_sets_neither_deadlock_nor_overlap(connect, backend, names, pool):
+def test_overlapping_sets_neither_deadlock_nor_overlap(connect, names, pool):
     busy = set()
 
     def work(client):
@@ -92,7 +92,7 @@ def test_overlapping_sets_neither_deadlock_nor_overlap(connect, backend, names, 
             with client.lock_all(mine):
                 assert busy.isdisjoint(mine)
                 busy.update(mine)
-                client.acquire(mine[0] + " side", shared=backend == "server").release()
+                client.acquire(mine[0] + " side", shared=True).release()
                 busy.difference_update(mine)
 
     for done in [pool.submit(work, connect()) for _ in range(4)]:

@@ -60,7 +60,6 @@ def test_nesting_fails_only_if_it_would_deadlock(client, name):
         client.acquire(name)
 
 
-@pytest.mark.needs_server
 def test_nesting_of_shared_locks_and_permits(client, name):
     with client.lock(name, shared=True), client.lock(name, shared=True):
         with pytest.raises(holdfast.HeldByYou):

@@ -119,11 +119,14 @@ test("what needs a server is refused by name, before any connection", async (t) 
   const client = new Client({ engine: `postgres://app@${await listen(server)}/shop` });
   t.after(() => server.close());
   const refusal = (name) => ({ code: "invalid", message: new RegExp(`${name}.* needs a Holdfast server`) });
-  for (const [name, value] of Object.entries({ shared: true, limit: 2, value: "x", lockDelayMs: 1, oncePerMs: 1 })) {
+  for (const [name, value] of Object.entries({ value: "x", lockDelayMs: 1, oncePerMs: 1 })) {
     await assert.rejects(client.withLock("a", { [name]: value }, assert.fail), refusal(name));
     await assert.rejects(client.tryAcquire("a", { [name]: value }), refusal(name));
   }
-  await assert.rejects(client.acquireAll(["a", { name: "b", shared: true }]), refusal("shared"));
+  await assert.rejects(client.acquireAll(["a", { name: "b", value: "x" }]), refusal("value"));
+  const tooHigh = { code: "invalid", message: /limit 1001 is too high.* 1000 permits/ };
+  await assert.rejects(client.acquire("a", { limit: 1001 }), tooHigh);
+  await assert.rejects(client.acquireAll(["a", { name: "b", limit: 1001 }]), tooHigh);
   await assert.rejects(client.runOnceFor("a", "monday", { lockDelayMs: 1000 }, assert.fail), refusal("lockDelayMs"));
   await assert.rejects(client.lead("a", { value: "x" }, assert.fail), refusal("value"));
 });

@@ -125,13 +125,15 @@ class Engine extends Backend {
   /** Describes a lock in the fields of a server. */
   async lock(name) {
     const rows = await this.sql(
-      `SELECT json_build_object('state', state, 'sessionId', session, 'label', label, 'tokenNumber', number::text,
+      `SELECT json_build_object('sessionId', session, 'label', label, 'tokenNumber', number::text,
         'token', concat(number, '@', domain, '.', r.incarnation, '.x0.', lock))
       FROM holdfast.holdfast_lock_domain, ${requests} AS r JOIN holdfast.holdfast_lock_session ON id = session
       WHERE lock = $1 AND state IN ('held', 'waiting') ORDER BY place`,
       name,
     );
-    const [holders, queue] = ["held", "waiting"].map((wanted) => rows.filter(({ state }) => state === wanted));
+    // The row of a permit or a reader has the state "waiting" too, but it has a number.
+    const holders = rows.filter(({ tokenNumber }) => tokenNumber !== null);
+    const queue = rows.filter(({ tokenNumber }) => tokenNumber === null);
     return { holders, queue, waiters: queue.length };
   }
 
@@ -144,7 +146,8 @@ class Engine extends Backend {
   }
 
   async revoke(name, { now = false } = {}) {
-    await this.sql(`SELECT holdfast.holdfast_job_revoke(lock, number, 'ann', $2) FROM ${requests} WHERE lock = $1 AND state = 'held'`, name, now);
+    const [holder] = (await this.lock(name)).holders;
+    await this.sql("SELECT holdfast.holdfast_job_revoke($1, $2, 'ann', $3)", name, holder.tokenNumber, now);
   }
 
   async expel(sessionId) {
