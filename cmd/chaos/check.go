@@ -27,7 +27,21 @@ type evidence struct {
 	// numbers rise for each lock separately.
 	engine bool
 
-	grantOf map[*hold]uint64 // the number of its own grant, as far as it is known
+	// grantOf has the number of each grant, as far as it is known. The engine tells a reader
+	// only the number of its generation, which then stands for it.
+	grantOf map[*hold]uint64
+}
+
+// mayShareANumber reports whether grantOf may have the same number for two grants.
+func (e *evidence) mayShareANumber(a, b *hold) bool { return e.engine && a.shared && b.shared }
+
+// revokesOf returns the revocations that may have been meant for a grant.
+func (e *evidence) revokesOf(o *hold) []*revoke {
+	id := grantID{o.lock, e.grantOf[o]}
+	if e.engine && o.shared {
+		return e.history.byGeneration[id]
+	}
+	return e.history.byGrant[id]
 }
 
 // A judge collects what is wrong.
@@ -48,6 +62,7 @@ func (e *evidence) judgeAll(j *judge) {
 	e.grantsAreKnown(j)
 	e.tokensRise(j)
 	e.believers(j)
+	e.permitsAreLimited(j)
 	e.readers(j)
 	e.ledgersHold(j)
 	e.revokedAreStopped(j)
@@ -69,8 +84,8 @@ func (e *evidence) grantsAreKnown(j *judge) {
 			j.undecided = append(j.undecided, "whether the watcher saw every grant: it missed some events")
 		}
 		for _, o := range e.history.holds {
-			if o.granted != 0 && !o.shared {
-				e.grantOf[o] = o.number // a holder that is alone has its own number as its token's
+			if o.granted != 0 && (!o.shared || e.engine) {
+				e.grantOf[o] = o.number // only a reader's token has another number than its grant
 			}
 		}
 		return
@@ -124,7 +139,7 @@ func (e *evidence) tokensRiseAmong(holds []*hold, j *judge) {
 		if o.granted == 0 || n == 0 {
 			continue
 		}
-		if other := byNumber[n]; other != nil {
+		if other := byNumber[n]; other != nil && !e.mayShareANumber(other, o) {
 			j.object("tokens rise", "number %d was granted twice: %s and %s", n, other.op, o.op)
 		}
 		byNumber[n] = o
@@ -141,7 +156,7 @@ func (e *evidence) tokensRiseAmong(holds []*hold, j *judge) {
 			}
 			next++
 		}
-		if highest != nil && e.grantOf[o] <= e.grantOf[highest] {
+		if highest != nil && e.grantOf[o] < e.grantOf[highest] { // an equal number was judged above
 			j.object("tokens rise", "%s asked after %s had grant %d, and got %d", o.op, highest.op, e.grantOf[highest], e.grantOf[o])
 		}
 	}
@@ -159,11 +174,10 @@ func (e *evidence) entitled(o *hold) (from, to int64) {
 	if o.release != 0 {
 		to = min(to, o.release)
 	}
-	n := e.grantOf[o]
-	if n == 0 {
+	if e.grantOf[o] == 0 {
 		return o.granted, o.granted // it is not known who revoked it
 	}
-	for _, v := range e.history.byGrant[grantID{o.lock, n}] {
+	for _, v := range e.revokesOf(o) {
 		if v.now {
 			to = min(to, v.asked)
 		}
@@ -210,6 +224,21 @@ func (e *evidence) believers(j *judge) {
 				}
 			}
 			now = append(now, o)
+		}
+	}
+}
+
+// permitsAreLimited checks that a lock has no more permits than its limit. A gate refuses to be
+// armed for a further slot, so its client would note no grant, but a read of the lock shows it.
+func (e *evidence) permitsAreLimited(j *judge) {
+	for _, o := range e.history.holds {
+		if o.slot >= permits(o.lock) {
+			j.object("too many permits", "%s: %s was granted slot %d, and the limit is %d", o.lock, o.op, o.slot, permits(o.lock))
+		}
+	}
+	for _, r := range e.history.reads {
+		if !isShared(r.lock) && len(r.holders) > int(permits(r.lock)) {
+			j.object("too many permits", "%s: %s saw the holders %v, and the limit is %d", r.lock, r.task, r.holders, permits(r.lock))
 		}
 	}
 }

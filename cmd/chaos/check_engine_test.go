@@ -25,6 +25,15 @@ func (s *scene) refuseKey(at int64, op, lock, key string, number uint64, succeed
 	)
 }
 
+// hold adds a grant that lasts for 50 ms.
+func (s *scene) hold(at int64, op, lock string, shared bool, number uint64, slot uint32) {
+	s.add(
+		record{At: ms(at), Kind: kindAcquire, Op: op, Lock: lock, Shared: shared},
+		record{At: ms(at + 1), Kind: kindGranted, Op: op, Number: number, Slot: slot, Until: ms(at + 1000)},
+		record{At: ms(at + 50), Kind: kindRelease, Op: op},
+	)
+}
+
 // goodEngineScene has two locks with the same keys and the same numbers, which the engine allows.
 func goodEngineScene() *scene {
 	s := &scene{}
@@ -34,7 +43,63 @@ func goodEngineScene() *scene {
 	s.runKey(400, "unanswered", "a/retry", "tuesday", 3, false)
 	s.runKey(500, "once", "b/once", "monday", 1, false)
 	s.refuseKey(600, "not retried", "b/once", "monday", 1, false)
+	s.hold(100, "reader", "c/shared", true, 1, 0)
+	s.hold(110, "second reader", "c/shared", true, 1, 0)
+	s.hold(200, "writer", "c/shared", false, 3, 0)
+	s.hold(100, "permit", "d/permits", false, 1, 0)
+	s.hold(110, "second permit", "d/permits", false, 2, 1)
 	return s
+}
+
+// expectOfEngine requires that a changed scene violates exactly the wanted checks.
+func expectOfEngine(t *testing.T, change func(*scene), want []string) {
+	t.Helper()
+	s := goodEngineScene()
+	change(s)
+	e := s.evidence(t)
+	e.engine = true
+	var j judge
+	e.judgeAll(&j)
+	var got []string
+	for _, v := range j.violations {
+		got = append(got, v.check)
+	}
+	slices.Sort(got)
+	if !slices.Equal(slices.Compact(got), want) || len(j.undecided) > 0 {
+		t.Errorf("got %v and undecided %q, want %q", j.violations, j.undecided, want)
+	}
+}
+
+func TestChecksOfTheEnginesPermitsAndReaders(t *testing.T) {
+	earlyWriter := func(s *scene) { s.at(kindAcquire, "writer").At, s.at(kindGranted, "writer").At = ms(154), ms(155) }
+	revoked := func(generation uint64) func(*scene) {
+		return func(s *scene) {
+			s.add(record{At: ms(152), Kind: kindRevoke, Op: "revoke", Lock: "c/shared", Grant: 2, Generation: generation, Now: true})
+			earlyWriter(s)
+		}
+	}
+	seesThree := func(s *scene) {
+		s.add(
+			record{At: ms(120), Kind: kindGet, Op: "get", Lock: "d/permits"},
+			record{At: ms(121), Kind: kindGot, Op: "get", Holders: []uint64{1, 2, 3}, Result: resultDone},
+		)
+	}
+	for name, c := range map[string]struct {
+		change func(*scene)
+		want   []string
+	}{
+		"a further slot":           {func(s *scene) { s.hold(120, "extra", "d/permits", false, 3, 2) }, []string{"too many permits"}},
+		"a further holder is seen": {seesThree, []string{"too many permits"}},
+		"a slot twice":             {func(s *scene) { s.hold(120, "extra", "d/permits", false, 3, 1) }, []string{"overlapping leases"}},
+		"a writer beside a reader": {earlyWriter, []string{"overlapping leases"}},
+		"a reader beside a writer": {func(s *scene) { s.hold(210, "late", "c/shared", true, 4, 0) }, []string{"overlapping leases"}},
+		"an old generation":        {func(s *scene) { s.hold(300, "late", "c/shared", true, 1, 0) }, []string{"tokens rise"}},
+		"a writer's number":        {func(s *scene) { s.hold(300, "late", "c/shared", true, 3, 0) }, []string{"tokens rise"}},
+		"a revoked reader":         {revoked(1), nil},
+		"another revoked reader":   {revoked(7), []string{"overlapping leases"}},
+	} {
+		t.Run(name, func(t *testing.T) { expectOfEngine(t, c.change, c.want) })
+	}
 }
 
 func TestChecksOfTheEngine(t *testing.T) {
@@ -89,21 +154,6 @@ func TestChecksOfTheEngine(t *testing.T) {
 			[]string{"overlapping leases"},
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			s := goodEngineScene()
-			c.change(s)
-			e := s.evidence(t)
-			e.engine = true
-			var j judge
-			e.judgeAll(&j)
-			var got []string
-			for _, v := range j.violations {
-				got = append(got, v.check)
-			}
-			slices.Sort(got)
-			if !slices.Equal(slices.Compact(got), c.want) || len(j.undecided) > 0 {
-				t.Errorf("got %v and undecided %q, want %q", j.violations, j.undecided, c.want)
-			}
-		})
+		t.Run(name, func(t *testing.T) { expectOfEngine(t, c.change, c.want) })
 	}
 }

@@ -41,6 +41,8 @@ type record struct {
 	// Grant is the one to revoke, Now says that it is to be free at once.
 	Grant uint64 `json:"grant,omitempty"`
 	Now   bool   `json:"now,omitempty"`
+	// Generation is the number in the token of the grant to revoke, if that is a reader's.
+	Generation uint64 `json:"generation,omitempty"`
 	// Result is done, refused, failed (nothing was written) or unknown.
 	Result string `json:"result,omitempty"`
 	Text   string `json:"text,omitempty"` // for people
@@ -134,19 +136,20 @@ type history struct {
 	reads   []*read
 	revokes []*revoke
 
-	byOp     map[string]*hold
-	byRead   map[string]*read
-	byWrite  map[string]*write
-	byRevoke map[string]*revoke
-	byGrant  map[grantID][]*revoke // of that grant
-	latest   map[string]int64      // task → the instant of its last grant
-	grants   []int64               // instants, in no order
+	byOp         map[string]*hold
+	byRead       map[string]*read
+	byWrite      map[string]*write
+	byRevoke     map[string]*revoke
+	byGrant      map[grantID][]*revoke // of that grant
+	byGeneration map[grantID][]*revoke // of any reader whose token has that number
+	latest       map[string]int64      // task → the instant of its last grant
+	grants       []int64               // instants, in no order
 }
 
 func newHistory() *history {
 	return &history{
 		byOp: map[string]*hold{}, byRead: map[string]*read{}, byWrite: map[string]*write{}, byRevoke: map[string]*revoke{},
-		byGrant: map[grantID][]*revoke{}, latest: map[string]int64{},
+		byGrant: map[grantID][]*revoke{}, byGeneration: map[grantID][]*revoke{}, latest: map[string]int64{},
 	}
 }
 
@@ -222,6 +225,10 @@ func (h *history) followRevoke(r record) {
 		h.byRevoke[r.Op] = v
 		id := grantID{r.Lock, r.Grant}
 		h.byGrant[id] = append(h.byGrant[id], v)
+		if r.Generation != 0 {
+			id.number = r.Generation
+			h.byGeneration[id] = append(h.byGeneration[id], v)
+		}
 		return
 	}
 	v := h.byRevoke[r.Op]

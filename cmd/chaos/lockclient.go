@@ -16,6 +16,7 @@ import (
 	"holdfast/engine/pglock"
 	"holdfast/internal/base/sleep"
 	"holdfast/internal/client/locker"
+	"holdfast/internal/driver"
 	"holdfast/internal/engine/pgruns"
 )
 
@@ -82,6 +83,12 @@ func (w *worker) dialEngine(ctx context.Context) (*lockClient, error) {
 	acquire := func(ctx context.Context, r record, opts []holdfast.AcquireOption) (*holdfast.Grant, error) {
 		if r.Key != "" {
 			opts = append(opts, pglock.OnceFor(r.Key, &pglock.RunOptions{RetryFailed: retriesFailed(r.Lock)}), locker.ReportsOutcome)
+		}
+		if limit := permits(r.Lock); limit > 1 {
+			opts = append(opts, locker.WithTerms(driver.Terms{Limit: limit}))
+		}
+		if r.Shared {
+			opts = append(opts, locker.WithTerms(driver.Terms{Shared: true}))
 		}
 		return fenced.Acquire(ctx, r.Lock, opts...)
 	}

@@ -18,9 +18,12 @@ var clusterLocks = []string{
 	locksPrefix + "pg/plain", locksPrefix + "pg/shared", locksPrefix + "pg/permits", locksPrefix + "file/plain", locksPrefix + "file/shared",
 }
 
-// engineLocks are those of the PostgreSQL engine, which has no shared locks or permits. The last
-// two run a job once for each key, and the last one repeats a key until it has succeeded.
-var engineLocks = []string{locksPrefix + "pg/plain", locksPrefix + "file/plain", locksPrefix + "pg/once", locksPrefix + "pg/retry"}
+// engineLocks are those of the PostgreSQL engine. The last two run a job once for each key, and
+// the last one repeats a key until it has succeeded.
+var engineLocks = []string{
+	locksPrefix + "pg/plain", locksPrefix + "pg/shared", locksPrefix + "pg/permits", locksPrefix + "file/plain",
+	locksPrefix + "pg/once", locksPrefix + "pg/retry",
+}
 
 // hasKeys reports whether each request for the lock has a run-once key.
 func hasKeys(lock string) bool { return strings.HasSuffix(lock, "/once") || retriesFailed(lock) }

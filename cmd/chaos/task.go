@@ -223,12 +223,15 @@ func (t *task) look(ctx context.Context) error {
 		return err
 	}
 	holders, err := t.holders(ctx)
-	r.Kind, r.Result, r.Text, r.Holders = kindGot, settled(err), text(err), holders
+	r.Kind, r.Result, r.Text = kindGot, settled(err), text(err)
+	for _, h := range holders {
+		r.Holders = append(r.Holders, h.Grant)
+	}
 	return t.note(r)
 }
 
-// holders are the numbers of the grants of the lock.
-func (t *task) holders(ctx context.Context) (all []uint64, err error) {
+// holders are the grants of the lock.
+func (t *task) holders(ctx context.Context) ([]cluster.Holder, error) {
 	asking, cancel := context.WithTimeout(ctx, t.TTL)
 	defer cancel()
 	l, err := t.client.Get(asking, t.lock, cluster.GetOptions{})
@@ -238,10 +241,7 @@ func (t *task) holders(ctx context.Context) (all []uint64, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, h := range l.Holders {
-		all = append(all, h.Grant)
-	}
-	return all, nil
+	return l.Holders, nil
 }
 
 // revoke takes the lock from one of its holders, as an operator does: politely
@@ -252,7 +252,11 @@ func (t *task) revoke(ctx context.Context) error {
 		return nil
 	}
 	r := t.begin(kindRevoke)
-	r.Grant, r.Now = all[t.rng.IntN(len(all))], t.rng.IntN(3) == 0
+	holder := all[t.rng.IntN(len(all))]
+	r.Grant, r.Now = holder.Grant, t.rng.IntN(3) == 0
+	if holder.Shared {
+		r.Generation = holder.Token.Number
+	}
 	if err := t.note(r); err != nil {
 		return err
 	}
