@@ -26,6 +26,7 @@ deps-debian:
 
 deps-conda:
 	@tools/dev/require-conda helm=kubernetes-helm
+	@tools/dev/require-conda --prefix postgres18 postgres=postgresql=18
 	@$(REQUIRE_MYSQL)
 
 deps-python: venv
