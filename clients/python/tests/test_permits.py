@@ -79,7 +79,7 @@ def test_readers_share_a_token_and_pass_no_writer(client, other, server, name, p
 
 
 def test_one_release_admits_all_readers(client, server, name, pool, monkeypatch):
-    """Behind a pooler, each reader learned of its grant one poll after the last."""
+    """Behind a pooler, a reader that is granted wakes the next, without a poll."""
     monkeypatch.setattr(EngineChannel, "_poll", lambda *args, **options: None)
     writer = client.acquire(name)
     waits = [pool.submit(client.acquire, name, shared=True) for _ in range(5)]
