@@ -19,7 +19,7 @@ PAUSE_BEFORE_ANSWER = """
 ALTER FUNCTION holdfast.holdfast_lock_answer RENAME TO answer;
 CREATE FUNCTION holdfast.holdfast_lock_answer(text, bigint, bigint, text) RETURNS json
 LANGUAGE plpgsql AS $$
--- Holdfast engine revision 1000: without this mark, a client would replace the function.
+-- Holdfast engine revision 1000: without this mark, a client would replace it.
 BEGIN
     PERFORM pg_advisory_xact_lock_shared(1);
     RETURN holdfast.answer($1, $2, $3, $4);
