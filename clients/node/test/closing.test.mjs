@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import { Schedule } from "holdfast-client";
-import { startBackend } from "./support/backend.mjs";
+import { serverTest, startBackend } from "./support/backend.mjs";
 import { runScript } from "./support/processes.mjs";
+import { startProxy } from "./support/proxy.mjs";
 
 const server = await startBackend();
 after(() => server.stop());
@@ -66,6 +67,18 @@ describe("work that ignores close", { concurrency: true }, () => {
     await assert.rejects(server.client(t).acquire("renewed", { waitMs: 12_000 }), { code: "busy" });
     finish();
     await server.untilFree("renewed");
+  });
+
+  // The session counted that release against the callback's lock, and ended as idle after a sixth of its TTL.
+  serverTest("keeps its lock while the release of a grant keeps failing", async (t) => {
+    const refuseRelease = ({ url }, response) => url.endsWith("/Release") && response.writeHead(403).end();
+    const { address, paths } = await startProxy(server.address, undefined, refuseRelease);
+    const client = server.client(t, { servers: address, ttlMs: 30_000 });
+    await startWork(calls.callback, client, "unreleased");
+    await client.acquire("unreleased/handle");
+    await client.close({ graceMs: 10 });
+    await assert.rejects(server.client(t).acquire("unreleased", { waitMs: 8000 }), { code: "busy" });
+    assert.ok(paths.some((path) => path.endsWith("/Release")));
   });
 
   test("does not hold back the lock of work that returns", async (t) => {
