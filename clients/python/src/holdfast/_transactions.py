@@ -81,10 +81,11 @@ class _Transaction:
     def _call(self, method: str) -> None:
         try:
             self._methods[method]()
-        except sys.modules["django.db"].Error:
+        except sys.modules["django.db"].DatabaseError:
             raise  # Django now rolls back, or else closes the connection
         except BaseException:
-            # After a signal handler's exception, Django would call neither.
+            # After a commit's `InterfaceError`, or a signal handler's exception, Django
+            # would call neither.
             if not self._connection.in_atomic_block:
                 with contextlib.suppress(Exception):
                     self._close()
@@ -122,6 +123,11 @@ def find(state: ProcessState, wants: list[Want]) -> dict[str, Grant]:
                 _check_reuse(grant, want)
                 found[want.name] = grant
     return found
+
+
+def keeps_any() -> bool:
+    """Report whether one of the caller's transactions keeps a lock."""
+    return bool(_open) and any(c in _open for c in frameworks.django_transactions())
 
 
 def check(connections: list[Connection], state: ProcessState, new: list[Want]) -> None:

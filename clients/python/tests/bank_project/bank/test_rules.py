@@ -2,6 +2,7 @@
 
 import contextlib
 import gc
+import threading
 import uuid
 from unittest import mock
 
@@ -17,7 +18,7 @@ from bank.support import (
     other,
 )
 from bank.views import add
-from django.db import DatabaseError, connection, transaction
+from django.db import DatabaseError, InterfaceError, connection, transaction
 from django.test import TestCase
 
 import holdfast
@@ -115,7 +116,7 @@ class Rules(BankTest):
             self.assertFalse(is_held())
             token()
         self.assertFalse(is_held())
-        for error in DatabaseError, KeyboardInterrupt:
+        for error in DatabaseError, InterfaceError, KeyboardInterrupt:
             own = transaction.get_connection()
             with mock.patch.object(own, "_commit", side_effect=error):
                 with self.assertRaises(error), transaction.atomic():
@@ -130,6 +131,38 @@ class Rules(BankTest):
                 token()
             with self.assertRaisesRegex(holdfast.Busy, "within 0.5 s"):
                 token(wait=0.5)
+
+    @mock.patch("holdfast._transactions.WAIT_SECONDS", 0.2)
+    def test_any_wait_ends_by_itself_while_it_keeps_a_lock(self):
+        """Two transactions can each ask to share the lock that the other keeps."""
+
+        def read(seconds):
+            writer = other.acquire("rates", release_before_commit=True)
+            timer = threading.Timer(seconds, writer.release)
+            timer.start()
+            try:
+                client.acquire("rates", shared=True).release()
+            finally:
+                timer.cancel()
+                writer.release()
+
+        with transaction.atomic():
+            read(seconds=1)
+            token()
+            with self.assertRaisesRegex(holdfast.Busy, "within 0.2 s"):
+                read(seconds=PATIENCE)
+
+    def test_a_set_does_not_start_after_the_loss_of_a_kept_member(self):
+        service, work = holdfast.testing.Service(), mock.Mock()
+        with service.client() as double, self.assertLogs("holdfast"):
+            with self.assertRaises(holdfast.LockLost), transaction.atomic():
+                double.acquire(LOCK).release()
+                gate = mock.Mock(spec=["arm"])
+                gate.arm.side_effect = lambda _: service.lose(LOCK)
+                with double.lock_all([LOCK, holdfast.Want("new", arm=[gate])]):
+                    work()
+            self.assertFalse(double.inspect("new").holders)
+        work.assert_not_called()
 
     def test_it_keeps_at_most_half_of_the_clients_locks(self):
         with holdfast.testing.Service().client(ttl=600) as double:
