@@ -73,9 +73,12 @@ func TestAPollFindsTheRoomThatNobodyHasPassedOn(t *testing.T) {
 func TestNoReaderJoinsAcrossANewBase(t *testing.T) {
 	c := newCaller(t)
 	first := c.value(`SELECT ` + withTerms("shared", "'own', 0, 1", "'a'") + `->>'number'`)
+	isSealed := `SELECT (` + pgruns.InSchema(pgruns.SQL("query/lock"), c.Schema) + `)::json->>'Sealed'`
+	c.want("false", isSealed, "a")
 	c.exec(`UPDATE holdfast.holdfast_lock_domain SET home = 'former primary'`)
 	second := withTerms("shared", "'rival', 0, 1", "'a'")
 	c.want("waiting", `SELECT `+second+`->>'state'`)
+	c.want("true", isSealed, "a") // or nothing tells an operator why the reader waits
 	c.call("over", "lock_drop('own', 0, 1)")
 	c.want("true", `SELECT split_part(`+second+`->>'token_prefix', '@', 1)::bigint > `+first+` + 1000`)
 }
@@ -105,6 +108,22 @@ func TestAPermitReadsOnlyItsOwnLock(t *testing.T) {
 				t.Errorf("permits and readers read %+v on an idle engine, but now %+v", idle, busy)
 			}
 		})
+	}
+}
+
+// For each grant of the session, a keepalive read all holders of its lock in search of a waiter.
+func TestKeepaliveTakesLinearWorkWithManyPermits(t *testing.T) {
+	const permits = 300
+	c := newCaller(t)
+	m := newMeter(c)
+	c.exec(fmt.Sprintf(`SELECT %s FROM generate_series(1, %d) AS i`, withTerms(permits, "'own', i, 1", "'a'"), permits))
+	for _, contended := range []int{0, permits} {
+		if work := m.measure(`SELECT holdfast.holdfast_lock_keepalive('own')`); work.rows > 10*permits {
+			t.Errorf("the keepalive of %d permits has read %.0f rows", permits, work.rows)
+		}
+		c.want(fmt.Sprint(contended), `SELECT count(*) FILTER (WHERE held->>'contended' = 'true')
+FROM json_array_elements(holdfast.holdfast_lock_keepalive('own')->'held') AS held`)
+		c.want("waiting", `SELECT `+withTerms(permits, "'rival', 0, 1", "'a'")+`->>'state'`)
 	}
 }
 

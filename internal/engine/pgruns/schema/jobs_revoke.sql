@@ -77,6 +77,7 @@ CREATE OR REPLACE FUNCTION @.holdfast_job_revoke(of_lock text, of_number bigint,
 RETURNS json LANGUAGE plpgsql AS $body$
 DECLARE
 	revocation @.holdfast_job_revocation;
+	domain_row @.holdfast_lock_domain; -- null if the grant has ended
 	slot int;
 	log_records json[];
 BEGIN
@@ -97,8 +98,18 @@ BEGIN
 		RETURN NULL;
 	END IF;
 
-	-- The token is made once, while the grant is held, so that it is below the successor's.
-	IF revocation.fence IS NULL THEN
+	IF (SELECT state IN ('waiting', 'held') FROM @.holdfast_lock_request
+		WHERE (session, lane, n) = (revocation.session, revocation.lane, revocation.n))
+	THEN
+		{{schema/read_domain}}
+	END IF;
+
+	-- The token is made while the grant is held, so that it is below the successor's. It is made again
+	-- after a new base, because gates take the same number with another incarnation for a fork.
+	IF revocation.fence IS NULL
+		OR revocation.fence <= domain_row.base
+	THEN
+		UPDATE @.holdfast_lock SET number = domain_row.base WHERE name = of_lock AND number < domain_row.base;
 		SELECT CASE WHEN state = 'waiting' THEN (incarnation::json->>'slot')::int ELSE 0 END INTO STRICT slot
 		FROM @.holdfast_lock_request
 		WHERE (session, lane, n) = (revocation.session, revocation.lane, revocation.n);

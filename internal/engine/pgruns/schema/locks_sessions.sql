@@ -135,11 +135,12 @@ BEGIN
 		'held', (
 			SELECT json_agg(json_build_object(
 				'grant', concat_ws('.', holder.lane, holder.n),
+				-- Waiters come after all permits and readers, so the last row tells whether there are any.
 				'contended', (
-					SELECT true FROM @.holdfast_lock_request
+					SELECT number IS NULL FROM @.holdfast_lock_request
 					WHERE lock = holder.lock
 						AND state = 'waiting'
-						AND number IS NULL
+					ORDER BY place DESC
 					LIMIT 1) IS TRUE))
 			FROM @.holdfast_lock_request AS holder
 			WHERE holder.session = of_session
