@@ -129,7 +129,8 @@ func printLock(w io.Writer, l *cluster.Lock, job *cluster.Job, servers string) e
 		p.Line("permits", fmt.Sprintf("%d of %d in use", len(l.Holders), l.Limit))
 	}
 	if l.Sealed {
-		p.Line("sealed", "a shared holder was revoked: new requests wait until all current holders have released the lock")
+		p.Line("sealed", "a shared holder was revoked, or the engine's database has restarted: "+
+			"new requests wait until all current holders have released the lock")
 	}
 	if l.Closed {
 		p.Line("closed", fmt.Sprintf("by %s, opens in %s, at %s", l.ClosedCause, output.Duration(l.OpensIn), time.Now().Add(l.OpensIn).Format(time.DateTime)))
