@@ -35,6 +35,9 @@ _ISOLATION_QUERIES = {
 }
 
 _open: dict[Connection, "_Transaction"] = {}
+# The isolation levels of fenced blocks, by their `atomic()`. MySQL's variable shows
+# only the session's level.
+chosen_levels: weakref.WeakKeyDictionary[object, str] = weakref.WeakKeyDictionary()
 
 
 class _Transaction:
@@ -199,15 +202,19 @@ def _check_reuse(grant: Grant, want: Want) -> None:
 
 def _reads_snapshot(connection: Connection) -> bool:
     """Report whether the transaction may miss the commit of the lock's last holder."""
-    query = _ISOLATION_QUERIES.get(connection.vendor)
-    if query is None:
+    if connection.vendor not in _ISOLATION_QUERIES:
         return False  # SQLite fails a write that follows a stale read
+    level = chosen_levels.get(connection.atomic_blocks[0]) or _ask_level(connection)
+    return not level.lower().startswith("read")
+
+
+def _ask_level(connection: Connection) -> str:
     connection.validate_no_broken_transaction()
     # Django's own cursor would count in assertNumQueries.
     with connection.wrap_database_errors, connection.connection.cursor() as cursor:
-        cursor.execute(query)
+        cursor.execute(_ISOLATION_QUERIES[connection.vendor])
         level: str = cursor.fetchall()[0][-1]
-    return not level.lower().startswith("read")
+    return level
 
 
 def _finished(grants: Iterable[Grant]) -> list[tuple[Releasable, bool]]:

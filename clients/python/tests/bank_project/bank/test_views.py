@@ -161,9 +161,10 @@ class Views:
                 cursor.execute(statement)
 
         @contextlib.contextmanager
-        def locked():
-            with client.lock(LOCK, arm=[gate]) as grant, gate.fenced(connection, grant):
-                yield
+        def locked(isolation=None):
+            with client.lock(LOCK, arm=[gate]) as grant:
+                with gate.fenced(connection, grant, isolation=isolation):
+                    yield
 
         def without_arming():
             with client.lock(LOCK) as grant, gate.fenced(connection, grant):
@@ -174,8 +175,12 @@ class Views:
         self.assert_deposits(lambda: transaction.on_commit(locked()(add)))
         self.assert_deposits(add, locked)
         # A fenced block's transaction keeps a further lock like any other.
-        self.assert_deposits(client.lock("further")(add), locked)
+        further = client.lock("further")(add)
+        self.assert_deposits(further, locked)
         self.assertFalse(is_held("further"))
+        self.assert_deposits(further, lambda: locked("read committed"))
+        with self.assertRaisesRegex(holdfast.Invalid, "READ COMMITTED"):
+            locked("repeatable read")(further)()
 
     def test_the_advice_for_a_high_isolation_level(self):
         is_mysql = connection.vendor == "mysql"

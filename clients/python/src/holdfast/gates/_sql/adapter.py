@@ -87,6 +87,10 @@ class Adapter(abc.ABC):
     async def begin(self) -> None:
         """Start the outermost transaction, in the library's own way."""
 
+    async def set_isolation(self, level: str) -> None:
+        """Choose the level of the transaction that `begin` has just started."""
+        await self.query(f"SET TRANSACTION ISOLATION LEVEL {level}")
+
     @abc.abstractmethod
     def status(self) -> Status:
         """Describe the transaction, as far as that is known without a query."""

@@ -106,7 +106,7 @@ class Block(abc.ABC):
             self._driver = await adapter.driver()
             await require_transaction(adapter)
             if isolation and not adapter.in_test:  # a test's transaction has begun
-                await adapter.query(f"SET TRANSACTION ISOLATION LEVEL {isolation}")
+                await adapter.set_isolation(isolation)
             await self._enter()
             _running[id(self._driver)] = self
             adapter.refuse_old_reads()

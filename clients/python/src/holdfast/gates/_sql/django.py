@@ -5,6 +5,7 @@ import contextlib
 import importlib
 from typing import Any
 
+from ..._transactions import chosen_levels
 from ...errors import Invalid
 from . import routers
 from .adapter import Adapter, Row, Status
@@ -76,6 +77,10 @@ class Django(Adapter):
         self._atomic.__enter__()
         if not self.in_test:
             self._connection.on_commit(self._note_commit)
+
+    async def set_isolation(self, level: str) -> None:
+        await super().set_isolation(level)
+        chosen_levels[self._atomic] = level
 
     def status(self) -> Status:
         if self._connection.closed_in_transaction:
