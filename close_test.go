@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -81,6 +82,45 @@ func TestCloseKeepsALockUntilItsFunctionReturns(t *testing.T) {
 			})
 		}
 	}
+}
+
+// Close ended the checks of Alive, so a function that hung afterwards kept its lock for ever.
+func TestAliveStillLimitsAFunctionAfterClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newOnceFixture(t)
+		hangsAt := time.Now().Add(10 * time.Minute)
+		var checks atomic.Int64
+		alive := holdfast.Alive(time.Second, 3, func() error {
+			checks.Add(1)
+			if time.Now().After(hangsAt) {
+				return errors.New("no progress")
+			}
+			return nil
+		})
+		run := func(lock string, duration time.Duration) error {
+			return f.holder.Run(t.Context(), lock, func(context.Context, *holdfast.Grant) error {
+				<-time.After(duration)
+				return nil
+			}, alive)
+		}
+		results := make(chan error)
+		go func() { results <- run("slow", time.Minute) }()
+		go func() { results <- run("hung", time.Hour) }()
+		synctest.Wait()
+		testutil.Check(t, f.holder.Close(t.Context()))
+
+		<-results
+		before := checks.Load()
+		<-time.After(time.Minute)
+		if n := checks.Load() - before; n < 59 || n > 61 {
+			t.Errorf("%d checks in a minute, want those of the one function that is left", n)
+		}
+		testutil.Must(f.job.Acquire(t.Context(), "hung", holdfast.UntilClose()))(t)
+		if late := time.Since(hangsAt); late < 0 || late > 2*holdfast.DefaultTTL {
+			t.Errorf("the next holder got the lock %v after the function began to hang", late)
+		}
+		<-results
+	})
 }
 
 func TestCloseInsideAFunctionDoesNotWaitForIt(t *testing.T) {

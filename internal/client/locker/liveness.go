@@ -14,15 +14,22 @@ type Liveness struct {
 	Check    func() error
 }
 
-// monitorLiveness runs the check periodically until the grant ends.
+// monitorLiveness runs the check periodically until the grant ends. Close ends the context, but a
+// function keeps its lock after that, so its checks go on until the release.
 func (h *Handle) monitorLiveness(l Liveness) {
 	ticker := time.NewTicker(l.Every)
 	defer ticker.Stop()
 	ctx, results := h.context(), make(chan error, 1)
 	running, failed := false, 0
+	done := ctx.Done()
 	for {
 		select {
-		case <-ctx.Done():
+		case <-done:
+			if !h.outlastsClose() {
+				return
+			}
+			done = h.stopped
+		case <-h.s.finished:
 			return
 		case err := <-results:
 			running = false
@@ -51,13 +58,20 @@ func (h *Handle) monitorLiveness(l Liveness) {
 			ended := h.beginCheck()
 			go func() {
 				defer close(ended)
-				if ctx.Err() != nil {
+				if ctx.Err() != nil && !h.outlastsClose() {
 					return // the grant ended at the same moment as the tick
 				}
 				results <- l.Check()
 			}()
 		}
 	}
+}
+
+// outlastsClose reports whether Close has told the grant's function to stop, and it still has its lock.
+func (h *Handle) outlastsClose() bool {
+	h.s.mu.Lock()
+	defer h.s.mu.Unlock()
+	return h.stopped != nil && h.needsSession()
 }
 
 func (h *Handle) beginCheck() chan struct{} {
@@ -71,7 +85,7 @@ func (h *Handle) beginCheck() chan struct{} {
 // bounded because the check may hang, or may itself call Release.
 const maxCheckWait = time.Second
 
-// awaitCheck waits for a liveness check in progress. The grant's context has ended, so
+// awaitCheck waits for a liveness check in progress. The release has begun, so
 // no further check begins.
 func (h *Handle) awaitCheck() {
 	h.s.mu.Lock()
