@@ -65,3 +65,24 @@ func TestClosedClientStaysConnectedForAFunction(t *testing.T) {
 		})
 	}
 }
+
+// A watch ended only with the connection, so a function that consumed one kept both it and its lock for ever.
+func TestCloseEndsAWatchWhileAFunctionKeepsTheConnection(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		closing := newClient(t, startService(t).addr, nil)
+		defer startStubbornPrimary(t, closing.Locker())()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var last error
+		for _, err := range closing.Watch(ctx, WatchOptions{Lock: "settings"}) {
+			last = err
+			if err == nil {
+				go closing.Close(ctx)
+			}
+		}
+		if !errors.Is(last, holdfast.ErrLockerClosed) {
+			t.Errorf("the watch ended with %v", last)
+		}
+	})
+}
