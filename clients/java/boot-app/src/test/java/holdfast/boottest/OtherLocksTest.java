@@ -19,6 +19,7 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.ThrowingConsumer;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -101,9 +102,25 @@ class OtherLocksTest {
     onNode(
         node -> {
           LedgerFixture.assertInvalid(
-              "take it outside; or, to accept late writes, add holdfast.fencing.optional="
-                  + node.lock,
-              () -> node.transact(() -> writeOnce(node, "a")));
+              "releaseBeforeCommit", () -> node.transact(() -> writeOnce(node, "a")));
+          writeOnce(node, "a");
+          node.assertNotes("a");
+        });
+  }
+
+  // A setting that accepts late writes also let the lock end before the commit, and lose updates.
+  @ParameterizedTest
+  @ValueSource(strings = {"optional=*", "mode=auto", "mode=off"})
+  void runForAKeyInsideATransactionIsRefusedWhateverIsFenced(String setting) {
+    String url = Database.POSTGRES.url();
+    Node.run(
+        true,
+        url,
+        () -> Node.hikari(url, 4),
+        runner -> runner.withPropertyValues("holdfast.fencing." + setting),
+        node -> {
+          LedgerFixture.assertInvalid(
+              "releaseBeforeCommit", () -> node.transact(() -> writeOnce(node, "a")));
           writeOnce(node, "a");
           node.assertNotes("a");
         });
@@ -118,7 +135,13 @@ class OtherLocksTest {
         () -> Node.hikari(url, 4),
         runner -> runner.withPropertyValues("holdfast.fencing.optional=*"),
         node -> {
-          node.transact(() -> List.of("a", "b", "c").forEach(key -> writeOnce(node, key)));
+          LockOptions optOut = LockOptions.defaults().releaseBeforeCommit();
+          HoldfastClient client = node.context.getBean(HoldfastClient.class);
+          Consumer<String> run =
+              key ->
+                  assertDoesNotThrow(
+                      () -> client.runOnceFor(node.lock, key, optOut, _ -> node.write(key)));
+          node.transact(() -> List.of("a", "b", "c").forEach(run));
           node.assertNotes("a", "b", "c");
         });
   }

@@ -21,11 +21,11 @@ final class TransactionCheck implements BeanPostProcessor, Ordered {
       "org.springframework.transaction.ConfigurableTransactionManager";
   static final String IN_TRANSACTION =
       "is taken inside a transaction, and would be released before the commit: take it outside";
-  static final String OPT_OUT =
+  private static final String OPT_OUT =
       "; or, if it guards none of that transaction's writes, pass the option releaseBeforeCommit";
 
-  static InvalidException refusal(String lock, String optOut) {
-    return new InvalidException("lock " + Checks.quote(lock) + " " + IN_TRANSACTION + optOut);
+  static InvalidException refusal(String lock) {
+    return new InvalidException("lock " + Checks.quote(lock) + " " + IN_TRANSACTION + OPT_OUT);
   }
 
   /** It must see a bean before a proxy hides its class. */
@@ -51,7 +51,7 @@ final class TransactionCheck implements BeanPostProcessor, Ordered {
     if (exclusive
         && !options.isReleaseBeforeCommit()
         && ThreadTransaction.current() == ThreadTransaction.OPEN) {
-      throw refusal(lock, OPT_OUT);
+      throw refusal(lock);
     }
   }
 }
