@@ -26,7 +26,7 @@ deps-debian:
 
 deps-conda:
 	@tools/dev/require-conda helm=kubernetes-helm
-	@tools/dev/require-conda --prefix postgres18 postgres=postgresql=18
+	@tools/dev/require-postgres
 	@$(REQUIRE_MYSQL)
 
 deps-python: venv

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// newestMajor is the newest release that conda-forge has. tools/deps.mk installs it.
+	// newestMajor is the newest release that conda-forge has. tools/dev/require-postgres installs it.
 	newestMajor = "18"
 	// onNewest is set in the process that repeats the tests.
 	onNewest = "HOLDFAST_TEST_ON_NEWEST_POSTGRESQL"
@@ -26,7 +26,8 @@ func RepeatOnNewest(t *testing.T, tests ...string) {
 		return
 	}
 	t.Parallel()
-	programs := filepath.Join(readablePrefix(t), "bin")
+	// The server's account may be unable to enter the repository, which then has only a link.
+	programs := testutil.Must(filepath.EvalSymlinks(testbin.Installed(t, "bin/postgres"+newestMajor+"/bin")))(t)
 	tests = append(tests, t.Name())
 	run := "-test.run=^(" + strings.Join(tests, "|") + ")$"
 	cmd := exec.CommandContext(t.Context(), testutil.Must(os.Executable())(t), run, "-test.v", "-test.timeout=20m")
@@ -49,26 +50,4 @@ func requireNewest(t *testing.T) {
 	if !strings.HasPrefix(version, newestMajor+".") {
 		t.Errorf("the server is PostgreSQL %s, want %s", version, newestMajor)
 	}
-}
-
-// readablePrefix returns the installation, or a copy if the server's account could not reach it.
-// Root runs servers as another user, and its repository may be in a private directory.
-func readablePrefix(t *testing.T) string {
-	prefix := testutil.Must(filepath.EvalSymlinks(testbin.Installed(t, "bin/postgres"+newestMajor)))(t)
-	if os.Getuid() != 0 || isPublic(t, prefix) {
-		return prefix
-	}
-	dir := testutil.Must(os.MkdirTemp("", "pgtest-"))(t)
-	t.Cleanup(func() { testutil.Check(t, os.RemoveAll(dir)) })
-	testutil.Check(t, os.Chmod(dir, 0o755))
-	testutil.Check(t, os.CopyFS(dir, os.DirFS(prefix)))
-	return dir
-}
-
-// isPublic reports whether every user may enter a directory.
-func isPublic(t *testing.T, dir string) bool {
-	if testutil.Must(os.Stat(dir))(t).Mode()&0o001 == 0 {
-		return false
-	}
-	return dir == filepath.Dir(dir) || isPublic(t, filepath.Dir(dir))
 }
