@@ -7,10 +7,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/internal/base/platform/proctable"
@@ -82,6 +85,12 @@ sleep 0.5`,
 	"a killed watchdog": {
 		`(sleep 300 & echo $! >pid; wait; kill $$) & until [ -s pid ]; do sleep 0.02; done; kill $!`,
 		`! kill -0 "$(cat pid)"`,
+	},
+	// The logger waits for the end of its input, which the sleep holds open.
+	"a killed watchdog of a script that logs": {
+		`exec > >(cat >log) 2>&1; echo logged
+(sleep 300 & echo $! >pid; wait; kill $$) & until [ -s pid ]; do sleep 0.02; done; kill $!`,
+		`grep -q logged log && ! kill -0 "$(cat pid)"`,
 	},
 	"gpg": {
 		`gpg --batch --passphrase '' --quick-gen-key t@example.invalid ed25519 2>log; echo text | gpg --quiet --sign >text.gpg`,
@@ -195,6 +204,23 @@ func TestUnfinishedWorkFailsTheRun(t *testing.T) {
 			gone(t, work)
 		})
 	}
+}
+
+// The command's group kept the terminal, so Ctrl-C ended the work unseen, and the run succeeded.
+func TestCtrlCDuringUnfinishedWorkFailsTheRun(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "pid")
+	line := []string{binary(t), "run", "job", "--ttl", "1m", "--", "sh", "-c", "env --default-signal=INT " + endless, file}
+	s := onTerminal(t, slices.Concat([]string{"env"}, dev(t).on(), line)...)
+	work := pidFrom(t, file)
+	eventually(t, "run has the terminal", func() bool {
+		group, _ := unix.IoctlGetUint32(int(s.pty.Fd()), unix.TIOCGPGRP)
+		return int(group) == s.cmd.Process.Pid
+	})
+	s.keys("\x03")
+	s.exits(exit.Failure)
+	s.shows("were terminated")
+	gone(t, work)
 }
 
 func TestDaemonsAreNamedAfterAFailure(t *testing.T) {

@@ -102,10 +102,12 @@ func isGitCache(p proctable.Process) bool {
 		(runs(args, "git") && runs(args[1:], "credential-cache--daemon"))
 }
 
-// isSleep reports whether p is sleep(1). The first argument of a script with that name is its interpreter.
-func isSleep(p proctable.Process) bool {
-	args, _ := proctable.Args(p.PID)
-	return runs(args, "sleep") || (runs(args, "busybox") && runs(args[1:], "sleep"))
+// isSleep reports whether a command line is that of sleep(1). The first argument of a script with
+// that name is its interpreter. Red Hat's container images have one program for all of coreutils.
+func isSleep(args []string) bool {
+	return runs(args, "sleep") ||
+		(runs(args, "busybox") && runs(args[1:], "sleep")) ||
+		(runs(args, "coreutils") && runs(args[1:], "--coreutils-prog-shebang=sleep"))
 }
 
 // runs reports whether a command line begins with the program.

@@ -56,14 +56,32 @@ func (g *guardian) lookAtLeftovers() (waiting bool) {
 		return bootNow() < l.settled+settleTime
 	}
 	l.settled = 0
-	// A sleep can do no work, but another leftover may depend on its timing, as in "sleep 5 | work".
-	if !slices.ContainsFunc(left, func(p proctable.Process) bool { return !isSleep(p) }) {
-		l.working = nil
-		signalEach(left, unix.SIGKILL)
-	} else if l.keeper == 0 {
+	idle := idleSleeps(left)
+	signalEach(idle, unix.SIGKILL)
+	l.working = slices.DeleteFunc(left, func(p proctable.Process) bool { return slices.ContainsFunc(idle, p.Is) })
+	if len(l.working) > 0 && l.keeper == 0 {
 		l.keeper = replaceZombie(g.pgid)
 	}
 	return true
+}
+
+// idleSleeps returns the sleeps whose timing no other leftover can depend on. That is a sleep's
+// parent, or a process that has started after it, as in "sleep 5 | work". An older one does not
+// count: the logger of "exec > >(tee log)" cannot exit while a sleep holds its pipe open.
+func idleSleeps(left []proctable.Process) []proctable.Process {
+	var sleeps, others []proctable.Process
+	for _, p := range left {
+		if args, _ := proctable.Args(p.PID); isSleep(args) {
+			sleeps = append(sleeps, p)
+		} else {
+			others = append(others, p)
+		}
+	}
+	return slices.DeleteFunc(sleeps, func(sleep proctable.Process) bool {
+		return slices.ContainsFunc(others, func(p proctable.Process) bool {
+			return p.PID == sleep.Parent || sleep.StartedBefore(p)
+		})
+	})
 }
 
 // interruptLeftovers notes that a signal is about to reach the leftovers, or has just done so.

@@ -3,6 +3,7 @@ package proctable
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -25,6 +26,12 @@ func (p Process) Dead() bool { return p.state == 'Z' || p.state == 'X' || p.stat
 
 // Is reports whether q is the same process, and not a later one with the same ID.
 func (p Process) Is(q Process) bool { return p.PID == q.PID && p.started == q.started }
+
+// StartedBefore reports whether p is older than q. Within one tick of the clock, their IDs decide.
+func (p Process) StartedBefore(q Process) bool {
+	// The times are decimal numbers.
+	return cmp.Or(len(p.started)-len(q.started), cmp.Compare(p.started, q.started), p.PID-q.PID) < 0
+}
 
 // Stopped reports whether a signal has stopped the process.
 func (p Process) Stopped() bool { return p.state == 'T' }
