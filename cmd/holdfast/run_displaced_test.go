@@ -59,6 +59,15 @@ func init() {
 		k.start(with(daily, "--retry-failed", "--", "true")...).expect(0).quiet()
 		k.jobCommand(0, "check")
 	}
+	// The advice for two commands left them without HOLDFAST_OCCURRENCE.
+	keyCases["a shared lock passes on the occurrence"] = func(t *testing.T, k runKeeper) {
+		daily, occurrence := farSchedule()
+		inner := []string{"--", binary(t), "run", k.lock + "/shared", "--wait", "1h"}
+		tell := []string{"--", "sh", "-c", `echo "<$HOLDFAST_OCCURRENCE>"`}
+		k.start(with(with(daily, inner...), tell...)...).expect(0).prints("<" + occurrence + ">")
+		k.env = with(k.env, "HOLDFAST_OCCURRENCE="+occurrence)
+		k.start(with([]string{"--once-for", "k"}, tell...)...).expect(0).prints("<>")
+	}
 	keyCases["jobs of their own share a lock"] = func(t *testing.T, k runKeeper) {
 		hourly, daily := dueNow()
 		started := map[string]*program{}

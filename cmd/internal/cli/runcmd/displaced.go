@@ -24,12 +24,13 @@ import (
 const entryDelay = 3 * time.Second
 
 // fingerprint leaves out the environment, which differs between any two starts by some schedulers.
-func (f *runFlags) fingerprint(argv []string) fingerprint {
-	dir, _ := os.Getwd()
-	return fingerprint{
-		command: digest(digest(argv...), digest(f.output...), digest(f.fence...), digest(f.arm...)),
-		place:   digest(strconv.Itoa(os.Getuid()), dir),
+func (f *runFlags) fingerprint(argv []string, atTerminal bool) fingerprint {
+	command := digest(digest(argv...), digest(f.output...), digest(f.fence...), digest(f.arm...))
+	if atTerminal { // a person may repeat a line as another user, or in another directory
+		return fingerprint{command: command}
 	}
+	dir, _ := os.Getwd()
+	return fingerprint{command: command, place: digest(strconv.Itoa(os.Getuid()), dir)}
 }
 
 func (r *runRequest) startEntry(grant uint64) startEntry {
@@ -72,15 +73,14 @@ func (r *runRequest) isDisplaced(ctx context.Context, run *cluster.Run) bool {
 			first, found = entry.read()
 		}
 	}
-	if !found && r.schedule.HasOtherSchedule(run, r.host.name, r.host.now()) {
+	if first.command == "" && r.schedule.HasOtherSchedule(run, r.host.name, r.host.now()) {
 		return true // the run is a program's, or its entry is out of sight
 	}
 	if !found { // another host has run it, so the first start that skips here stands in
 		entry.write(own, os.Link)
 		first, found = entry.read()
 	}
-	// A person may repeat a line as another user, or in another directory.
-	return found && (first.command != own.command || (first.place != own.place && !r.host.atTerminal))
+	return found && first.differsFrom(own)
 }
 
 // checkDisplaced returns the result of a displaced start, or nil if the skip of v stands.

@@ -61,6 +61,16 @@ func TestOneCommandInTwoDirectories(t *testing.T) {
 		w.host.atTerminal = true
 		w.skip("elsewhere", midnight, 0, "has already run")
 	})
+	// The person's directory was compared with cron's, whose start then failed.
+	inWorld(t, "a person starts it first", func(w *world) {
+		w.host.atTerminal = true
+		w.skip("elsewhere", midnight, 0, "has already run")
+		w.Chdir(w.TempDir())
+		w.host.atTerminal = false
+		w.skip("elsewhere", midnight, 0, "")
+		w.command = "other"
+		w.skip("elsewhere", midnight, exit.Conflict, "another command")
+	})
 }
 
 // A program writes no entry, and neither does a host without room for one.

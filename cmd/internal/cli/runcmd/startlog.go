@@ -44,19 +44,24 @@ func digest(parts ...string) string {
 	return fmt.Sprintf("%.12x", sha256.Sum256(fmt.Appendf(nil, "%q", parts)))
 }
 
-// A fingerprint tells one command from another.
+// A fingerprint tells one command from another. An empty part is unknown.
 type fingerprint struct {
 	command string // the arguments, and the flags that say where its results go
 	place   string // the user and the working directory
 }
 
-// read returns the entry's fingerprint. That of another user is empty.
+func (f fingerprint) differsFrom(other fingerprint) bool {
+	differ := func(a, b string) bool { return a != "" && b != "" && a != b }
+	return differ(f.command, other.command) || differ(f.place, other.place)
+}
+
+// read returns the entry's fingerprint. That of another user has no command.
 func (e startEntry) read() (_ fingerprint, found bool) {
 	// Anybody can create files here, so this one may be a FIFO, or of any size.
 	file, err := os.OpenFile(filepath.Join(e.dir, e.name), os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		_, missing := os.Lstat(filepath.Join(e.dir, e.name))
-		return fingerprint{}, missing == nil && errors.Is(err, fs.ErrPermission)
+		return fingerprint{place: "another user"}, missing == nil && errors.Is(err, fs.ErrPermission)
 	}
 	defer file.Close()
 	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
