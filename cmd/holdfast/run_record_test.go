@@ -24,8 +24,8 @@ func TestRunRecordsItsAttemptAndSignal(t *testing.T) {
 	run(t, 3, env, onceFor("monday", "--", "sh", "-c", tell+"exit 3")...).prints("monday/1.")
 	p := start(t, env, onceFor("monday", "--retry-failed", "--", "sh", "-c", tell+`trap 'exit 0' TERM; sleep 1000 & wait`)...).runs("sleep")
 	p.signal(syscall.SIGTERM)
-	p.expect(0).prints("monday/2.")
-	run(t, 0, env, "lock", "get", "job").prints(`"monday" succeeded`, "exit code 0 after SIGTERM")
+	p.expect(143).prints("monday/2.")
+	run(t, 0, env, "lock", "get", "job").prints(`"monday" failed`, "exit code 143 after SIGTERM")
 }
 
 // Beyond 10,000 keys, a lock forgot the oldest, and they ran again.
