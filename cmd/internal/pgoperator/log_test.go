@@ -142,6 +142,25 @@ SELECT @.holdfast_lock_open('s', 3600000, 'c', 'me', 'here')`)
 	}
 }
 
+// A placeholder keeps a lock for a minimum time, so its expiry is no loss.
+func TestPlaceholderExpiresWithoutARecord(t *testing.T) {
+	t.Parallel()
+	d := newLoggedDatabase(t)
+	d.exec(`SELECT @.holdfast_lock_open(id, 3600000, id, id, '')
+FROM unnest(ARRAY['holdfast_placeholder', 'plain']) AS id`)
+	d.exec(`SELECT @.holdfast_lock_acquire(id, 0, 1, id, false) FROM @.holdfast_lock_session`)
+	d.exec(expireAll + `; SELECT @.holdfast_lock_open('other', 3600000, 'c', '', '')`)
+	if records := d.newRecords(); fmt.Sprint(records) != "[session expired plain plain 1]" || records[0].Omitted != 0 {
+		t.Errorf("want only the plain session's record, got %#v", records)
+	}
+	var sessions string
+	const query = `SELECT to_json(string_agg(id, ' ')) FROM @.holdfast_lock_session`
+	testutil.Check(t, d.Store.Query(t.Context(), &sessions, query))
+	if sessions != "other" {
+		t.Errorf("the sessions are %q, want only the new one", sessions)
+	}
+}
+
 // An expiry may be found hours later.
 func TestLogDatesAnExpiryByItsLease(t *testing.T) {
 	t.Parallel()

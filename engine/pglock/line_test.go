@@ -1,0 +1,60 @@
+//go:build integration
+
+package pglock
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"holdfast/internal/driver"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testutil"
+)
+
+// Behind a pooler, a waiter that is not woken holds its grant unused until its own poll. That poll
+// would hide the fault, so this test makes a single look, and starts no listener.
+func TestOneLookWakesAllWaitersThatWereGranted(t *testing.T) {
+	t.Parallel()
+	e := testutil.Must(newEngine(t.Context(), testutil.OpenDB(t, "pgx", pgtest.Shared(t).Database(t)), ""))(t)
+	defer e.Close()
+	permit, reader, writer := driver.Terms{Limit: 3}, driver.Terms{Shared: true}, driver.Terms{}
+	for lock, c := range map[string]struct{ holders, waiters []driver.Terms }{
+		"permits": {[]driver.Terms{permit, permit, permit}, []driver.Terms{permit, permit, permit, permit}},
+		"readers": {[]driver.Terms{writer}, []driver.Terms{reader, reader, reader, writer}},
+	} {
+		// All waiters but the last are granted.
+		for looker := range c.waiters {
+			t.Run(fmt.Sprint(lock, " with a look of waiter ", looker), func(t *testing.T) {
+				ask := func(s *session, lane int, terms driver.Terms) answer {
+					req := driver.AcquireRequest{ID: driver.RequestID{Lane: uint32(lane), N: 1}, Lock: t.Name()}
+					return testutil.Must(s.ask(t.Context(), req, terms, false))(t)
+				}
+				open := func(requests []driver.Terms) *session {
+					s := testutil.Must(e.Open(t.Context(), driver.OpenRequest{TTL: time.Hour}))(t).(*session)
+					for lane, terms := range requests {
+						ask(s, lane, terms)
+					}
+					return s
+				}
+				holder := open(c.holders)
+				s := open(c.waiters)
+				var waiters []*waiter
+				for lane := range c.waiters {
+					waiters = append(waiters, e.bell.expect(fmt.Sprintf("%s.%d.1", s.id, lane), t.Name(), ""))
+				}
+				testutil.Must(e.call(t.Context(), "lock_end", false, holder.id))(t)
+
+				terms := c.waiters[looker]
+				waiters[looker].looksForAll = true
+				s.tellOthers(t.Context(), waiters[looker], ask(s, looker, terms), hasCompany(terms))
+				for lane, w := range waiters {
+					isGranted := lane < len(waiters)-1
+					if isWoken := len(w.rung) > 0; lane != looker && isWoken != isGranted {
+						t.Errorf("waiter %d: granted is %t, but woken is %t", lane, isGranted, isWoken)
+					}
+				}
+			})
+		}
+	}
+}
