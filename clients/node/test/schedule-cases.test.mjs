@@ -75,3 +75,12 @@ test("a running job is overdue after two occurrences and an hour", (t) => {
     assert.equal(isOverdue({ cron: "@daily", timeZone: "UTC" }, 5000), expected);
   }
 });
+
+// Schedules may differ between hosts, as during a deployment.
+test("only this host's run under another schedule displaces a call", () => {
+  const due = new Occurrence(new Calendar("0 0 * * *", "UTC"), Date.parse("2024-01-01T00:00:00Z") / 1000);
+  const run = { key: due.key, host: "here", schedule: new Calendar("0 * * * *", "UTC").toString() };
+  assert.equal(due.findDisplacer([run], "here"), run);
+  assert.equal(due.findDisplacer([run], "there"), undefined);
+  assert.equal(due.findDisplacer([{ ...run, host: "" }], ""), undefined);
+});

@@ -337,3 +337,13 @@ def test_skip_running_reports_a_second_schedule(client, name):
 
     assert call(client, name, hourly, work)
     assert "(skipped)" in job(name)
+
+
+def test_only_this_hosts_run_displaces_a_call():
+    """Schedules may differ between hosts, as during a deployment."""
+    midnight = int(datetime(2024, 1, 1, tzinfo=ZoneInfo(ZONE)).timestamp())
+    due = Occurrence(Schedule("0 0 * * *", ZONE), midnight)
+    run = {"key": due.key, "host": "here", "schedule": str(Schedule("0 * * * *", ZONE))}
+    assert due.find_displacer([run], "here") == run
+    assert due.find_displacer([run], "there") is None
+    assert due.find_displacer([run | {"host": ""}], "") is None
