@@ -14,7 +14,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"holdfast"
@@ -59,7 +58,7 @@ func TestSetValueEndsWithTheGrant(t *testing.T) {
 		a := newArena(t, ttl)
 		first, stop := a.silentRival("a", a.addr)
 		a.primary("")
-		synctest.Wait() // the elector learns of its grant too
+		a.awaitOffice(first)
 		if err := first.SetValue(t.Context(), []byte("at a")); err != nil {
 			t.Fatal(err)
 		}
@@ -135,7 +134,7 @@ func TestLatePutDoesNotReplaceANewerValue(t *testing.T) {
 		d := newPutDelayer(t, a.addr)
 		r, _ := a.silentRival("a", d.addr)
 		a.primary("")
-		synctest.Wait() // the elector learns of its grant too
+		a.awaitOffice(r)
 
 		d.delaying.Store(true)
 		short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
