@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -121,6 +122,37 @@ func TestAliveStillLimitsAFunctionAfterClose(t *testing.T) {
 		}
 		<-results
 	})
+}
+
+// The functions share a session, which must last until the last one has returned, in whichever order.
+func TestCloseKeepsALockAfterAnotherFunctionHasReturned(t *testing.T) {
+	for _, slow := range []string{"first", "second"} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newOnceFixture(t)
+			var functions sync.WaitGroup
+			defer functions.Wait()
+			for _, lock := range []string{"first", "second"} {
+				stopping := time.Minute
+				if lock == slow {
+					stopping = time.Hour
+				}
+				functions.Go(func() {
+					_ = f.holder.Run(t.Context(), lock, func(ctx context.Context, _ *holdfast.Grant) error {
+						<-ctx.Done()
+						<-time.After(stopping)
+						return nil
+					})
+				})
+				synctest.Wait()
+			}
+			began := time.Now()
+			testutil.Check(t, f.holder.Close(t.Context()))
+			testutil.Must(f.job.Acquire(t.Context(), slow, holdfast.UntilClose()))(t)
+			if took := time.Since(began); took != time.Hour {
+				t.Errorf("the next holder got the %s lock after %v, want an hour", slow, took)
+			}
+		})
+	}
 }
 
 func TestCloseInsideAFunctionDoesNotWaitForIt(t *testing.T) {

@@ -109,6 +109,19 @@ class Rules(BankTest):
         add()
         self.assertEqual(balance(), 1)
 
+    def test_the_loss_of_any_of_its_locks_rolls_back(self):
+        names = "first", "second", "third"
+        for lost in names:
+            service = holdfast.testing.Service()
+            with service.client() as double, self.assertLogs("holdfast"):
+                with self.assertRaises(holdfast.LockLost), transaction.atomic():
+                    for name in names:
+                        with double.lock(name):
+                            add()
+                    service.lose(lost)
+                self.assertFalse(any(double.inspect(name).holders for name in names))
+            self.assertEqual(balance(), 0)
+
     def test_every_end_of_the_transaction_frees_it(self):
         with transaction.atomic():
             token()

@@ -61,6 +61,31 @@ class CloseTest extends ClientFixture {
     assertTrue(other.tryAcquire(name, LockOptions.waitAtMost(ttl.plusSeconds(4))).isEmpty());
   }
 
+  /** A lock with a longer TTL has a session of its own, and each session waits for its own work. */
+  @Test
+  void workKeepsItsLockAfterThatOfAnotherSessionHasReturned() throws Exception {
+    HoldfastClient closing = connect(builder().closeTimeout(GRACE));
+    String early = name + "/early";
+    CompletableFuture<Grant> entered = new CompletableFuture<>();
+    CompletableFuture<Boolean> mayLeave = new CompletableFuture<>();
+    new Background<>(
+        () ->
+            closing.withLock(
+                early,
+                DEFAULTS.minTtl(HOUR.multipliedBy(2)),
+                grant -> entered.complete(grant) && mayLeave.join()));
+    entered.get(TestServer.PATIENCE.toSeconds(), SECONDS);
+    start(closing, Form.CALLBACK);
+    closing.close();
+
+    mayLeave.complete(true);
+
+    awaitFree(early);
+    assertTrue(other.tryAcquire(name, LockOptions.waitAtMost(Duration.ofSeconds(1))).isEmpty());
+    mayReturn.complete(true);
+    awaitFree(name);
+  }
+
   @Test
   void aGrantFromAcquireIsFreedBesideRunningWork() throws Exception {
     HoldfastClient closing = connect(builder().closeTimeout(GRACE));
