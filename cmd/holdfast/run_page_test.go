@@ -135,7 +135,7 @@ func TestRecipeMigration(t *testing.T) {
 	postgres, err := pgtest.Start()
 	noError(t, err)
 	t.Cleanup(func() { noError(t, postgres.Stop()) })
-	recipe := "export DATABASE_URL='" + postgres.Database(t) + "'\n" + r.blocks("A migration at deploy time", 1)[0]
+	recipe := "export DATABASE_URL='" + postgres.Database(t) + "'\n" + r.blocks("A migration at deploy time", 2)[0]
 	r.sh("touch broken").expect(0)
 	r.sh(recipe).expect(1)
 	r.logged("start-shop", 0)
