@@ -50,7 +50,7 @@ var ErrDatabaseAddress = errors.New("the address is a database's: want the host:
 
 var databaseAddress = lazyregexp.New(`(?i)\b(jdbc:[a-z]|(postgres|postgresql|mysql|mariadb)(\+\w+)?://|(password|pwd|dbname)\s*=)`)
 
-// secretInList is narrower than [SecretParameter], because a list may name members, as in turnkey=host:port.
+// secretInList is narrower than secretparam.Index, because a list may name members, as in turnkey=host:port.
 var secretInList = lazyregexp.New(`(?i)(password|client_secret|scram_\w+_key)\s*=`)
 
 // RefuseSecrets refuses a list of servers that may contain a password, without quoting it. Call it

@@ -17,6 +17,7 @@ import (
 	encoding "golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
+	"holdfast/internal/base/input/secretparam"
 	"holdfast/internal/base/lazyregexp"
 )
 
@@ -59,7 +60,7 @@ var (
 // credentials of an address.
 func Quote(s string) string {
 	const limit = 120
-	if start := SecretParameter(s); start >= 0 && addressLike().MatchString(s) {
+	if start := secretparam.Index(s); start >= 0 && addressLike().MatchString(s) {
 		// With an @ in what is cut off, the text before it may be part of a URL's password.
 		if scheme, _, isURL := strings.Cut(s[:start], "://"); isURL && strings.Contains(s[start:], "@") {
 			start = len(scheme + "://")

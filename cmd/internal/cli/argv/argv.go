@@ -6,7 +6,7 @@ import (
 	"strings"
 	"unsafe"
 
-	"holdfast/internal/base/input"
+	"holdfast/internal/base/input/secretparam"
 )
 
 // HidePasswords replaces os.Args with copies, and overwrites the passwords in the originals, which
@@ -31,7 +31,7 @@ func mask(arg string) string {
 			hide(start, end)
 		}
 	}
-	if start := input.SecretParameter(arg); start >= 0 {
+	if start := secretparam.Index(arg); start >= 0 {
 		hide(start, len(arg))
 	}
 	return string(masked)

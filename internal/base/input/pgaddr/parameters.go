@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/internal/base/input"
+	"holdfast/internal/base/input/secretparam"
 	"holdfast/internal/base/lazyregexp"
 )
 
@@ -20,7 +20,7 @@ var secretKeywords = []string{"password", "sslpassword", "oauth_client_secret", 
 
 // HasSecret reports whether the address contains a password or another secret.
 func (a *Address) HasSecret() bool {
-	isSecret := func(p parameter) bool { return input.SecretParameter(p.key+"="+p.value) >= 0 }
+	isSecret := func(p parameter) bool { return secretparam.Index(p.key+"="+p.value) >= 0 }
 	return a.Settings["password"] != "" || slices.ContainsFunc(a.parameters, isSecret)
 }
 

@@ -1,4 +1,6 @@
-package input
+// Package secretparam finds the secrets among an address's parameters. It imports little, because a
+// command's guardian needs it, and starts before most packages are initialized.
+package secretparam
 
 import (
 	"slices"
@@ -15,9 +17,9 @@ var (
 	publicEndings = []string{"sslkey", "ssl-key", "ssl_key", "require_auth", "requireauth"}
 )
 
-// SecretParameter returns where the value of the first parameter such as password= or
+// Index returns where the value of the first parameter such as password= or
 // oauth_client_secret= begins, or -1. It does not parse text, which may be malformed.
-func SecretParameter(text string) int {
+func Index(text string) int {
 	end := 0
 	for part := range strings.SplitAfterSeq(text, "=") {
 		end += len(part)
