@@ -69,7 +69,7 @@ func TestEveryFlagIsPortableOrRefused(t *testing.T) {
 				code, _, stderr := execute(command, "a", arg, "--engine", engine, "--", "/no/such/command")
 				refused := code == exit.Usage && (strings.Contains(stderr, name+" cannot be used with") || strings.Contains(stderr, name+" requires --show"))
 				portable := slices.Contains(portableFlags, name) || command == "run" && name == "output" ||
-					scheme == "postgres://" && slices.Contains(keyFlags, name) ||
+					scheme == "postgres://" && (slices.Contains(keyFlags, name) || name == "limit" || name == "shared") ||
 					name == "show" && (scheme == "postgres://" || scheme == "etcd://")
 				if refused == portable {
 					t.Errorf("%s %s on %s: code %d, %q", command, arg, scheme, code, stderr)
