@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"holdfast/cmd/internal/cli/exit"
+	"holdfast/internal/base/sleep"
 )
 
 // dueNow returns the flags of an hourly and a daily schedule, both of which have just been due.
@@ -49,6 +50,8 @@ func init() {
 		hourly, daily := dueNow()
 		end := k.hold(3, hourly...)
 		other := k.start(with(daily, "--retry-failed", "--", "echo", "ran")...).says("schedule differs")
+		// A busy server overstates a failure's age, and a start after the failure counts as its repair.
+		sleep.For(t.Context(), 5*time.Second)
 		end().expect(3)
 		other.expect(0).prints("ran").says("in place of another command")
 		k.jobCommand(exit.Failure, "check").prints("(skipped)")
