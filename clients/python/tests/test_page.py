@@ -46,6 +46,7 @@ job.func()
 (entry,) = tasks.app.conf.beat_schedule.values()
 entry["schedule"].nowfun = lambda: sunday
 assert entry["schedule"].remaining_estimate(sunday) == timedelta(hours=1)
+tasks.due = scheduler.due  # one host may not give a job two schedules
 assert tasks.app.tasks[entry["task"]]() is False
 """
 

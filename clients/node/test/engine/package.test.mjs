@@ -118,7 +118,7 @@ function testPage() {
   test("the page's examples run, as the last release had them", async (t) => {
     const project = await bareProject();
     project.link(packageDir, ["pg", "node-cron"]);
-    const released = examplesByName(join(await releasedTree(), page));
+    const released = examplesByName(join(await releasedTree(), page)).set("pay", pay);
     await runExamples(t, project, released);
   });
 }
