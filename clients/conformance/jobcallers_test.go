@@ -113,16 +113,14 @@ type commandJob struct {
 }
 
 func startCommandJob(s *stage, ttl time.Duration, work ending, env []string) job {
-	script := `echo working; read -r last; eval "$last"`
-	if work == shutsDown {
-		script = `trap 'exit 0' TERM; echo working; while :; do sleep 1; done`
-	}
+	const script = `echo working; read -r last; eval "$last"`
 	stdin, input, err := os.Pipe()
 	check(s, err)
 	defer stdin.Close()
 	s.Cleanup(func() { input.Close() })
 	j := &commandJob{s: s, work: work, input: input}
 	j.cmd = exec.Command(*holdfastProgram, "run", s.lock, "--once-for", jobKey, "--retry-failed",
+		fmt.Sprint("--let-finish=", work == shutsDown),
 		"--ttl", ttl.String(), "--wait", patience.String(), "--conflict-exit-code", "0", "--", "sh", "-c", script)
 	j.cmd.Env, j.cmd.Stdin, j.cmd.Stdout, j.cmd.Stderr = append(proc.Environ(), env...), stdin, &j.output, &j.output
 	j.process = must(proc.Start(j.cmd))(s)
@@ -141,6 +139,12 @@ func (j *commandJob) end() string {
 		must(fmt.Fprintln(j.input, last))(j.s)
 	} else if j.work == isSignalled || j.work == shutsDown {
 		check(j.s, syscall.Kill(j.process.PID(), syscall.SIGTERM))
+	}
+	if j.work == shutsDown {
+		j.s.until("the shutdown to begin", func() bool {
+			return strings.Contains(j.output.String(), "letting the command finish")
+		})
+		must(fmt.Fprintln(j.input, "true"))(j.s)
 	}
 	check(j.s, j.process.WaitOrKill(jobPatience))
 	switch code := j.cmd.ProcessState.ExitCode(); {

@@ -25,8 +25,7 @@ func TestSkipForAnotherRolesSchemaFails(t *testing.T) {
 		expect := func(binary, role, job string, notices bool) {
 			t.Helper()
 			output, err := exec.CommandContext(t.Context(), binary, "run", job, "--engine", dsn+"&user="+prefix+role, "--schedule", "@yearly", "--no-wait", "--", "true").CombinedOutput()
-			fails := notices && binary == current // the last release only warns
-			if (err != nil) != fails || strings.Contains(string(output), "schemas") != notices {
+			if (err != nil) != notices || strings.Contains(string(output), "schemas") != notices {
 				t.Errorf("%s as %s: want a word on the schemas: %t; got %v: %s", job, role, notices, err, output)
 			}
 		}
