@@ -26,6 +26,7 @@ func TestEfficiency(t *testing.T) {
 var claims = drivertest.Claims{
 	Engine: "etcdlock", RunsOn: "etcd (tested: 3.5.13, 3.7.5)", Queue: true, FreeTTLs: 1, FreePlus: 2 * time.Second,
 	Failover: "locks are kept; dead holders' leases restart",
+	Probes:   5,
 }
 
 func TestCapabilities(t *testing.T) {

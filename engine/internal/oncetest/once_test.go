@@ -263,11 +263,11 @@ var onceCases = map[string]func(job){
 		}
 		j.want("k", ran)
 	},
-	"a run whose session ends is lost": func(j job) {
+	"a run that Close has told to stop is no success": func(j job) {
 		j.check(j.call(j.other, "k", func(ctx context.Context, _ *holdfast.Grant) error {
 			return j.other.Close(ctx)
 		}), ran, holdfast.ErrLost)
-		j.refused(j.call(j.here, "k", succeed), holdfast.ErrClosed, "lost")
+		j.refused(j.call(j.here, "k", succeed), holdfast.ErrClosed, "failed")
 		j.want("k", ran, retry)
 	},
 	"a revoked run is no success": func(j job) {

@@ -27,6 +27,8 @@ type Claims struct {
 	Queue bool
 	// Looks is the number of times per TTL that a waiter polls; 0 if it is notified.
 	Looks int
+	// Probes is the number of requests per TTL that only test the connection on which a waiter is notified.
+	Probes int `json:",omitzero"`
 	// FreeTTLs × TTL + FreePlus bounds the time from a dead holder's last keepalive to
 	// the next grant.
 	FreeTTLs float64
@@ -213,7 +215,7 @@ func (s *stage) waiterCase(c Claims) {
 	}()
 	s.within(2*s.TTL, "the waiter waits", queued)
 	s.pass(s.TTL / 3)            // it has arranged itself
-	most := float64(c.Looks) + 1 // the two keep alive at different moments
+	most := float64(c.Looks+c.Probes) + 1 // the two keep alive at different moments
 	looks := s.looks(holder, waiter)
 	for tries := 1; looks > most && tries < 4; tries++ { // a line that breaks and comes back seems to look, too
 		looks = min(looks, s.looks(holder, waiter))
