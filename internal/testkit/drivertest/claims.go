@@ -214,7 +214,7 @@ func (s *stage) waiterCase(c Claims) {
 		got <- err
 	}()
 	s.within(2*s.TTL, "the waiter waits", queued)
-	s.pass(s.TTL / 3)            // it has arranged itself
+	s.pass(s.TTL / 3)                     // it has arranged itself
 	most := float64(c.Looks+c.Probes) + 1 // the two keep alive at different moments
 	looks := s.looks(holder, waiter)
 	for tries := 1; looks > most && tries < 4; tries++ { // a line that breaks and comes back seems to look, too
