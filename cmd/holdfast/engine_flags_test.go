@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"holdfast/cmd/internal/cli"
+	"holdfast/cmd/internal/cli/cronlink"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/foreign"
@@ -33,6 +34,9 @@ func eachFlag(t *testing.T, cmd *cobra.Command, f func(name, arg string)) {
 	token := writeExecutable(t, "0123456789abcdef0123")
 	samples := map[string]string{"server": "127.0.0.1:1", "health-listen": "127.0.0.1:0", "ca": "system", "token": "2", "auth-token-file": token}
 	visit := func(flag *pflag.Flag) {
+		if flag.Name == cronlink.Flag {
+			return // it needs cron's pipes, and cronCases use it on PostgreSQL
+		}
 		for _, value := range []string{cmp.Or(samples[flag.Name], "2s"), "2", "true", "json"} {
 			if flag.Value.Set(value) == nil {
 				f(flag.Name, "--"+flag.Name+"="+value)

@@ -90,7 +90,12 @@ func MissingDash(cmd *cobra.Command, args []string) error {
 	if tookDash != "" {
 		return exit.Usagef("--%s has no value; if a variable should supply it, set it and quote it", tookDash)
 	}
-	return exit.Usagef("put '--' before the command: %s %s%s -- %s", cmd.CommandPath(), output.Printable(args[0]), given, output.Printable(strings.Join(args[1:], " ")))
+	own, command := args[0], strings.Join(args[ownArgs(cmd):], " ")
+	for _, arg := range args[1:ownArgs(cmd)] {
+		own += " " + output.ShellQuote(arg)
+	}
+	return exit.Usagef("put '--' before the command: %s %s%s -- %s",
+		cmd.CommandPath(), output.Printable(own), given, output.Printable(command))
 }
 
 // OptionalArg accepts one argument or none.

@@ -61,7 +61,13 @@ func wrapFlags(cmd *cobra.Command) {
 func runsCommand(cmd *cobra.Command) bool { return strings.Contains(cmd.Use, " -- CMD") }
 
 // lacksDash reports whether the arguments parsed so far have a command without "--" before it.
-func lacksDash(cmd *cobra.Command) bool { return runsCommand(cmd) && cmd.Flags().NArg() > 1 }
+func lacksDash(cmd *cobra.Command) bool { return runsCommand(cmd) && cmd.Flags().NArg() > ownArgs(cmd) }
+
+// ownArgs returns how many arguments the usage line has before the flags and the command.
+func ownArgs(cmd *cobra.Command) int {
+	before, _, _ := strings.Cut(cmd.Use, " [")
+	return max(len(strings.Fields(before))-1, 1)
+}
 
 // ownHelp keeps "run NAME df -h" from printing the help and succeeding.
 type ownHelp struct {

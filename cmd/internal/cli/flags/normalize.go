@@ -168,10 +168,26 @@ func (n normalized) Set(text string) error {
 	if err := Set(n.flag, text, input.LookupEnv); err != nil {
 		return err
 	}
-	if _, appends := n.Value.(pflag.SliceValue); n.flag.Changed && !appends && n.String() != before {
-		n.flag.Annotations[replacedAnnotation] = nil
+	if _, appends := n.Value.(pflag.SliceValue); !appends {
+		delete(n.flag.Annotations, givenAnnotation)
+		if n.flag.Changed && n.String() != before {
+			n.flag.Annotations[replacedAnnotation] = nil
+		}
 	}
+	n.flag.Annotations[givenAnnotation] = append(n.flag.Annotations[givenAnnotation], text)
 	return nil
+}
+
+// givenAnnotation has the values of a flag before they were normalized.
+const givenAnnotation = "holdfast-given"
+
+// Given returns the arguments that set f in another process as the command line has set it here. A
+// value is never normalized twice, which could expand a "$" in the name of a file.
+func Given(f *pflag.Flag) (args []string) {
+	for _, text := range f.Annotations[givenAnnotation] {
+		args = append(args, "--"+f.Name+"="+text)
+	}
+	return args
 }
 
 func rawValue(f *pflag.Flag) pflag.Value {
