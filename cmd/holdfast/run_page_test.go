@@ -86,7 +86,7 @@ func TestRecipesForJobs(t *testing.T) {
 	// The hosts are a crontab, a timer and a CronJob. Their schedule moves away from the present.
 	daily, _ := farSchedule()
 	var hosts []*program
-	for _, pattern := range []string{`(?m)^0 2 \* \* \* (.*)`, `ExecStart=(.*)`, `command: \[(.*)\]`} {
+	for _, pattern := range []string{`(?m)^0 2 \* \* \* (.*)`, `ExecStart=(.*)`, `command: \[(holdfast, run.*)\]`} {
 		line := regexp.MustCompile(pattern).FindStringSubmatch(readFile(jobsPage))[1]
 		hosts = append(hosts, r.sh("TZ=UTC "+strings.NewReplacer(nightly, daily[1], ",", "").Replace(line)))
 	}

@@ -34,6 +34,12 @@ var flagGroups = map[string][]flagGroup{
 		{leaseFlags.title, leaseFlags.names + " allow-leftovers let-finish"},
 		serviceFlags,
 	},
+	"holdfast cron": {
+		{"The schedule", "time-zone schedule retry-failed wait no-wait remember"},
+		{fencingFlags.title, "output " + fencingFlags.names},
+		{leaseFlags.title, leaseFlags.names + " allow-leftovers"},
+		serviceFlags,
+	},
 	"holdfast elect": {
 		{"Campaigning", "prefer rest stop-on-success stop-on-failure forward-sighup health-listen"},
 		{"Observing", "show follow output"},

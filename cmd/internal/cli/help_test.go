@@ -44,7 +44,7 @@ func TestHelpWrapsEveryFlagAndLosesNoWord(t *testing.T) {
 }
 
 func TestHelpGroupsTheFlagsOfJobs(t *testing.T) {
-	for _, path := range []string{"holdfast run", "holdfast elect"} {
+	for _, path := range []string{"holdfast run", "holdfast cron", "holdfast elect"} {
 		_, flags, _ := strings.Cut(helpOf(t, path), "\nFlags:\n")
 		if ungrouped, _, _ := strings.Cut(flags, "\n\n"); strings.Count(ungrouped, " --") != 1 {
 			t.Errorf("%s: add these flags, except --help, to flagGroups:\n%s", path, ungrouped)

@@ -16,6 +16,7 @@ import (
 	"holdfast/cmd/internal/cli/backupcmd"
 	"holdfast/cmd/internal/cli/buildinfo"
 	"holdfast/cmd/internal/cli/clustercmd"
+	"holdfast/cmd/internal/cli/croncmd"
 	"holdfast/cmd/internal/cli/drillcmd"
 	"holdfast/cmd/internal/cli/enginecmd"
 	"holdfast/cmd/internal/cli/exit"
@@ -93,7 +94,8 @@ Some commands have more; see their --help.`
 }
 
 func addAllCommands(root *cobra.Command) {
-	addGroup(root, "Locks", runcmd.NewRun(), runcmd.NewElect(), lockcmd.New(runcmd.HoldCommands()...), jobcmd.New(), valuecmd.New(), sessioncmd.New())
+	addGroup(root, "Locks", runcmd.NewRun(), croncmd.New(), runcmd.NewElect(),
+		lockcmd.New(runcmd.HoldCommands()...), jobcmd.New(), valuecmd.New(), sessioncmd.New())
 	addGroup(root, "Fencing", gatecmd.New(), tokencmd.NewToken(), tokencmd.NewSequencer(), auditcmd.NewRefusals())
 	addGroup(root, "Operations", servecmd.NewServe(), clustercmd.New(), enginecmd.New(), authcmd.New(), topcmd.New(), auditcmd.NewAudit(),
 		backupcmd.NewBackup(), backupcmd.NewRestore(), backupcmd.NewRecover())

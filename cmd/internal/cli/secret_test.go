@@ -27,6 +27,7 @@ func TestTokenInPlaceOfItsPathIsNotShown(t *testing.T) {
 		for line, flag := range map[string]string{
 			"lock list" + server:                     "auth-token-file",
 			"run --wait 1s" + server + " a -- true":  "auth-token-file",
+			"cron" + server + " a @daily -- true":    "auth-token-file",
 			"elect" + server + " a -- true":          "auth-token-file",
 			"session end 7" + server:                 "operator-token-file",
 			"serve --check --data data":              "operator-token-file",

@@ -10,7 +10,7 @@ import (
 
 // unixOnly lists the commands that need a data directory or Unix process control.
 // elect is missing because "elect --show" works everywhere; it checks for itself.
-var unixOnly = []string{"serve", "dev", "restore", "recover", "run", "drill", "lab", "sim"}
+var unixOnly = []string{"serve", "dev", "restore", "recover", "run", "cron", "drill", "lab", "sim"}
 
 // disableUnsupported makes the commands that cannot work on goos fail with an
 // explanation. Their help stays available.

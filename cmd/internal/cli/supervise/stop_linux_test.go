@@ -20,12 +20,12 @@ func TestQuickRepeatOfAWithheldSignalIsWithheld(t *testing.T) {
 			began := bootNow()
 			first = w.withholds(s)
 			repeat = w.withholds(s)
-			return bootNow()-began < repeatInterval
+			return bootNow()-began < RepeatInterval
 		})
 		if !first || !repeat {
 			t.Errorf("%v: withheld the first: %t, and its repeat: %t; want both", s, first, repeat)
 		}
-		w.stop.withheldAt -= repeatInterval
+		w.stop.withheldAt -= RepeatInterval
 		if w.withholds(s) {
 			t.Errorf("%v: a later one was withheld too", s)
 		}
