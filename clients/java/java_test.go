@@ -5,6 +5,7 @@ package java_test
 
 import (
 	"flag"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -18,6 +19,7 @@ import (
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testutil"
+	"holdfast/internal/testkit/venv"
 )
 
 var goals = flag.String("mvn", "verify", `arguments of Maven, such as "-pl holdfast-client -am test"`)
@@ -43,6 +45,19 @@ func startReplica(t *testing.T) *pgtest.Cluster {
 	return replica
 }
 
+// startSecure starts a server that demands TLS and a password, and returns the variables that name it.
+func startSecure(t *testing.T) []string {
+	cluster := testutil.Must(pgtest.Start())(t)
+	t.Cleanup(func() { testutil.Check(t, cluster.Stop()) })
+	caFile := testutil.Must(cluster.Secure())(t)
+	db := testutil.OpenDB(t, "pgx", cluster.DSN("postgres"))
+	testutil.Must(db.ExecContext(t.Context(), "ALTER ROLE postgres PASSWORD 'postgres'"))(t)
+	return []string{
+		fmt.Sprintf("HOLDFAST_TEST_POSTGRES_SECURE=jdbc:postgresql://localhost:%d/", cluster.Port()),
+		"HOLDFAST_TEST_POSTGRES_CA=" + caFile,
+	}
+}
+
 // TestMaven starts the databases, and runs Maven on the JDK that JAVA_HOME names.
 func TestMaven(t *testing.T) {
 	noteSources(t)
@@ -55,7 +70,9 @@ func TestMaven(t *testing.T) {
 		"HOLDFAST_TEST_TRANSACTION_POOLER=" + pgtest.Shared(t).TransactionPooler(t, "postgres"),
 		"HOLDFAST_TEST_MYSQL=" + mariatest.SharedMySQL(t).URL(""),
 		"HOLDFAST_TEST_MARIADB=" + mariatest.Shared(t).URL(""),
+		"HOLDFAST_TEST_PYTHON=" + testutil.Must(venv.Python())(t),
 	}
+	env = append(env, startSecure(t)...)
 	// Other suites then find the build current, and do not run Maven at the same time.
 	run(t, nil, "./build")
 	run(t, env, append([]string{"mvn", "--batch-mode", "--no-transfer-progress", "-Dholdfast.built=true"}, strings.Fields(*goals)...)...)
@@ -92,10 +109,11 @@ func repeatFailures(t *testing.T, output string) {
 	}
 }
 
-// noteSources lists the source directories, and reads the shared table. The test cache records
+// noteSources lists the source directories, and reads the shared tables. The test cache records
 // that, and so does not reuse a result after they have changed.
 func noteSources(t *testing.T) {
 	testutil.Must(os.ReadFile("../conformance/testdata/run-once.json"))(t)
+	testutil.Must(os.ReadFile("../conformance/testdata/postgresql-errors.json"))(t)
 	testutil.Check(t, filepath.WalkDir(".", func(_ string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.Name() == "target" {
 			return fs.SkipDir

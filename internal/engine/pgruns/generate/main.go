@@ -1,4 +1,4 @@
-// Command generate writes the Python and TypeScript clients' copies of the engine's SQL. make
+// Command generate writes the Python, TypeScript and Java clients' copies of the engine's SQL. make
 // generate runs it in the repository's root.
 package main
 
@@ -16,11 +16,15 @@ import (
 const (
 	pythonFolder = "clients/python/src/holdfast/_engine/"
 	nodeFolder   = "clients/node/sql/"
+	javaFolder   = "clients/java/holdfast-client/src/main/resources/holdfast/internal/engine/"
 	schema       = "holdfast"
 )
 
 //go:embed engine.sql.tmpl
 var source string
+
+//go:embed java.sql.tmpl
+var javaSource string
 
 func main() {
 	texts, err := copies()
@@ -36,21 +40,27 @@ func main() {
 
 // copies returns the generated files by their paths.
 func copies() (map[string]string, error) {
-	text, err := queries()
+	text, err := queries(source)
+	if err != nil {
+		return nil, err
+	}
+	javaText, err := queries(source + javaSource)
 	installer := pgruns.InSchema(pgruns.Installer(), schema)
 	return map[string]string{
 		pythonFolder + "engine.sql":       text,
 		pythonFolder + "install.sql":      installer,
 		nodeFolder + "engine.sql":         text,
 		nodeFolder + "engine-install.sql": installer,
+		javaFolder + "engine.sql":         javaText,
+		javaFolder + "install.sql":        installer,
 	}, err
 }
 
-func queries() (string, error) {
+func queries(templateText string) (string, error) {
 	t, err := template.New("engine").Funcs(template.FuncMap{
 		"file":   include,
 		"origin": pgruns.OriginSQL,
-	}).Parse(source)
+	}).Parse(templateText)
 	if err != nil {
 		return "", err
 	}

@@ -4,18 +4,23 @@ import static java.util.Objects.requireNonNull;
 
 import holdfast.internal.DefaultClient;
 import holdfast.internal.config.Settings;
+import holdfast.internal.engine.Login;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Collection;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Properties;
 import java.util.concurrent.locks.Lock;
+import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
 import org.jspecify.annotations.Nullable;
 
 /**
- * A client of a Holdfast service. Create one for the process, and share it between threads.
+ * A client of a Holdfast server, or of the locks in a PostgreSQL database. Create one for the
+ * process, and share it between threads.
  *
  * <pre>{@code
  * var client = HoldfastClient.fromEnvironment();
@@ -211,6 +216,7 @@ public interface HoldfastClient extends AutoCloseable {
   /** Collects a client's settings. */
   final class Builder {
     private @Nullable String servers;
+    private @Nullable Login engine;
     private Duration ttl = Duration.ofSeconds(15);
     private Duration closeTimeout = Duration.ofSeconds(10);
     private @Nullable String label;
@@ -232,6 +238,28 @@ public interface HoldfastClient extends AutoCloseable {
     /** Sets the addresses from a collection. */
     public Builder servers(Collection<String> servers) {
       this.servers = String.join(",", List.copyOf(servers));
+      return this;
+    }
+
+    /** Like {@link #engine(String, Supplier)}, for a URL that has the whole login. */
+    public Builder engine(String jdbcUrl) {
+      return engine(jdbcUrl, Properties::new);
+    }
+
+    /**
+     * Keeps the locks in a PostgreSQL database, instead of on a server. The client opens at most
+     * three connections with PostgreSQL's JDBC driver, and ignores the {@code HOLDFAST_*}
+     * variables.
+     *
+     * @param jdbcUrl starts with {@code jdbc:postgresql:}
+     * @param properties returns the driver's properties, such as {@code user} and {@code password}.
+     *     It is called for each login, so the password may change. Give any network call in it a
+     *     timeout.
+     * @throws InvalidException if the URL is not PostgreSQL's, or its driver is missing
+     */
+    public Builder engine(String jdbcUrl, Supplier<Properties> properties) {
+      engine =
+          new Login(requireNonNull(jdbcUrl, "jdbcUrl"), requireNonNull(properties, "properties"));
       return this;
     }
 
@@ -286,8 +314,25 @@ public interface HoldfastClient extends AutoCloseable {
      * @throws InvalidException if a setting or a credential file is wrong
      */
     public HoldfastClient build() {
+      if (engine != null) {
+        return DefaultClient.onEngine(engineSettings(), engine);
+      }
       return new DefaultClient(
           Settings.load(environment, servers, ttl, closeTimeout, label, sslContext, authTokenFile));
+    }
+
+    private Settings engineSettings() {
+      if (servers != null) {
+        throw new InvalidException(
+            "servers and engine are both set, but they share no locks: remove one of them");
+      }
+      if (sslContext != null || authTokenFile != null) {
+        throw new InvalidException(
+            "sslContext and authTokenFile are for a Holdfast server: give the engine its TLS settings and password in the JDBC URL or its properties");
+      }
+      Map<String, String> others = new HashMap<>(environment);
+      others.keySet().removeIf(name -> name.startsWith("HOLDFAST_"));
+      return Settings.load(others, null, ttl, closeTimeout, label, null, null);
     }
   }
 }

@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import holdfast.internal.rpc.Json;
 import holdfast.testing.TestService;
+import holdfast.testsupport.TestDatabase;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -50,6 +51,17 @@ class RunOnceContractTest extends ClientFixture {
     }
   }
 
+  @ParameterizedTest
+  @MethodSource("cases")
+  void onTheEngine(Json row) throws Exception {
+    TestDatabase database = TestDatabase.shared();
+    HoldfastClient caller = connect(builder().engine(database.jdbcUrl()));
+    HoldfastClient holder = connect(builder().engine(database.jdbcUrl()).label("other"));
+    Consumer<Grant> lose =
+        grant -> database.cli("lock", "revoke", name, "--now", "--token", grant.token());
+    check(row, new Stage(caller, holder, lose));
+  }
+
   private void check(Json row, Stage stage) throws Exception {
     Result result =
         switch (row.text("key")) {
@@ -81,7 +93,8 @@ class RunOnceContractTest extends ClientFixture {
 
   private boolean hasWaiter(HoldfastClient observer) {
     try {
-      return observer.inspect(name).waiters() > 0;
+      // On the engine, a call that awaits an outcome stays out of the queue.
+      return observer.inspect(name).waiters() > 0 || warned(name, "waiting for the outcome");
     } catch (InterruptedException e) {
       throw new AssertionError(e);
     }

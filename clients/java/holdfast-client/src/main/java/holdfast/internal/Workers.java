@@ -26,6 +26,7 @@ public final class Workers {
   private final Retries retries = new Retries();
   private final ThreadPoolExecutor shortCalls;
   private final ThreadPoolExecutor longCalls;
+  private final ThreadPoolExecutor orderedCalls;
   private final ScheduledThreadPoolExecutor timer;
 
   /** Creates the pools, without a thread. */
@@ -51,6 +52,16 @@ public final class Workers {
             new SynchronousQueue<>(),
             task -> create("wait", task),
             discard);
+    orderedCalls =
+        new ThreadPoolExecutor(
+            1,
+            1,
+            IDLE_SECONDS,
+            SECONDS,
+            new LinkedBlockingQueue<>(),
+            task -> create("engine", task),
+            discard);
+    orderedCalls.allowCoreThreadTimeOut(true);
     timer = new ScheduledThreadPoolExecutor(1, task -> create("timer", task), discard);
     // The timer's queue uses convert, whose first call initializes a class. If that happened in a
     // full heap, the class would be unusable for good.
@@ -71,6 +82,7 @@ public final class Workers {
   public boolean recover() {
     revive(timer);
     revive(shortCalls);
+    revive(orderedCalls);
     return retries.runAll();
   }
 
@@ -97,6 +109,11 @@ public final class Workers {
     shortCalls.execute(task);
   }
 
+  /** Runs a task after all earlier tasks of this method have ended. */
+  public void runInOrder(Runnable task) {
+    orderedCalls.execute(task);
+  }
+
   /** Runs a task that may block for any time. */
   public void runLong(Runnable task) {
     longCalls.execute(task);
@@ -121,7 +138,7 @@ public final class Workers {
 
   /** Stops the pools, and waits up to a number of nanoseconds for all threads to end. */
   public void close(long patience) {
-    List.of(timer, shortCalls, longCalls).forEach(ThreadPoolExecutor::shutdownNow);
+    List.of(timer, shortCalls, longCalls, orderedCalls).forEach(ThreadPoolExecutor::shutdownNow);
     long deadline = Clock.now() + patience;
     for (Thread thread : threads) {
       if (thread != Thread.currentThread()) {

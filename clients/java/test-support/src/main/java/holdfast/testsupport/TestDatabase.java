@@ -32,7 +32,20 @@ public final class TestDatabase implements AutoCloseable {
   private final URI server = URI.create(TestServer.resource("POSTGRES"));
   private final String name = "test_" + UUID.randomUUID().toString().replace("-", "");
 
+  private static final class Shared {
+    static final TestDatabase DATABASE = create();
+
+    static {
+      DATABASE.cli("engine", "install");
+    }
+  }
+
   private TestDatabase() {}
+
+  /** Returns a database with the engine, which the tests of this JVM share. Do not close it. */
+  public static TestDatabase shared() {
+    return Shared.DATABASE;
+  }
 
   /** Creates a database without a gate. */
   public static TestDatabase create() {
@@ -76,6 +89,17 @@ public final class TestDatabase implements AutoCloseable {
         .cli("lock", "revoke", lock, "--token", token, "--now", "--arm", "postgres=" + dsn());
   }
 
+  /** Runs the CLI with this database as its engine, and returns its output. It must succeed. */
+  public String cli(String... arguments) {
+    ProcessBuilder builder = TestServer.command(List.of(arguments));
+    builder.environment().put("HOLDFAST_ENGINE", dsn());
+    TestServer.Result result = TestServer.execute(builder);
+    if (result.status() != 0) {
+      throw new AssertionError("holdfast " + String.join(" ", arguments) + ": " + result);
+    }
+    return result.output();
+  }
+
   /** Makes new connections fail. */
   public void refuseConnections() {
     run(jdbcUrl("postgres"), "ALTER DATABASE " + name + " ALLOW_CONNECTIONS false");
@@ -107,6 +131,11 @@ public final class TestDatabase implements AutoCloseable {
   /** Returns the driver's address of this database behind a relay. */
   public String jdbcUrlThrough(TestRelay relay) {
     return jdbcUrl().replace(address(), relay.address());
+  }
+
+  /** Returns the driver's address of this database behind PgBouncer in transaction mode. */
+  public String pooledJdbcUrl() {
+    return jdbcUrl().replace(address(), TestServer.resource("TRANSACTION_POOLER"));
   }
 
   /** Returns the driver's address of this database on the server's streaming replica. */
@@ -144,7 +173,7 @@ public final class TestDatabase implements AutoCloseable {
     run(jdbcUrl("postgres"), "DROP DATABASE " + name + " WITH (FORCE)");
   }
 
-  private static List<String> run(String url, String sql) {
+  static List<String> run(String url, String sql) {
     List<String> column = new ArrayList<>();
     try (Connection connection = DriverManager.getConnection(url);
         Statement statement = connection.createStatement()) {

@@ -234,14 +234,14 @@ public final class TestServer implements AutoCloseable {
     }
   }
 
-  private static ProcessBuilder command(List<String> arguments) {
+  static ProcessBuilder command(List<String> arguments) {
     ProcessBuilder builder = new ProcessBuilder(resource("BINARY"));
     builder.command().addAll(arguments);
     builder.environment().keySet().removeIf(name -> name.startsWith("HOLDFAST"));
     return builder;
   }
 
-  private static Result execute(ProcessBuilder builder) {
+  static Result execute(ProcessBuilder builder) {
     try {
       Path output = Files.createTempFile("holdfast-test", ".out");
       try {

@@ -42,7 +42,7 @@ public record Settings(
   private static final String ENGINE_IGNORED =
       "HOLDFAST_ENGINE is set, but this client does not read it, and the default server at"
           + " 127.0.0.1:7433 shares no locks with that engine: set HOLDFAST_SERVER, or name the"
-          + " servers in the builder or in holdfast.server";
+          + " servers or the engine in the builder, in holdfast.server or in holdfast.engine-data-source";
 
   /** Combines a builder's values with the environment. Null selects the default. */
   public static Settings load(

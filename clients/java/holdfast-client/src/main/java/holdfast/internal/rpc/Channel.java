@@ -58,15 +58,22 @@ public final class Channel {
     this.session = session;
     this.listener = listener;
     LocalService local = rpc.local;
-    unary =
-        local == null
-            ? new UnaryCarrier(this, rpc, workers, session)
-            : call -> local.submit(call.method, request("," + call.fields), call.reply());
+    Engine engine = rpc.engine;
+    if (local != null) {
+      unary = call -> local.submit(call.method, request("," + call.fields), call.reply());
+    } else if (engine != null) {
+      unary = new EngineCarrier(this, rpc, engine);
+      closed.onSet(() -> engine.forget(request("")));
+    } else {
+      unary = new UnaryCarrier(this, rpc, workers, session);
+    }
   }
 
   /** Starts the thread that connects and reads. */
   public void start() {
-    if (rpc.local == null) {
+    if (rpc.engine != null) {
+      install(unary);
+    } else if (rpc.local == null) {
       workers.start("reader", this::run);
     } else {
       rpc.local.attach(request(""), listener::renewed);
@@ -74,7 +81,8 @@ public final class Channel {
     }
   }
 
-  private Json request(String fields) {
+  /** Returns a request of this session. The fields are empty, or start with a comma. */
+  Json request(String fields) {
     return Json.ofRequest("{" + session.field() + fields + "}");
   }
 

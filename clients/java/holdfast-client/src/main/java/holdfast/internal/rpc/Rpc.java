@@ -42,6 +42,7 @@ public final class Rpc {
   final Rotation rotation;
   final Pool pool = new Pool();
   final @Nullable LocalService local;
+  final @Nullable Engine engine;
   final Connections connections;
   private final Connector connector;
   private final ServiceIdentity identity;
@@ -62,10 +63,15 @@ public final class Rpc {
    */
   public record Answer(Json message, long sentAt) {}
 
-  /** Loads the credentials, and makes no connection. A local service replaces the servers. */
-  public Rpc(Settings settings, Workers workers, @Nullable LocalService local) {
+  /**
+   * Loads the credentials, and makes no connection. A local service or an engine replaces the
+   * servers.
+   */
+  public Rpc(
+      Settings settings, Workers workers, @Nullable LocalService local, @Nullable Engine engine) {
     Resolver resolver = new Resolver(workers, InetAddress::getAllByName);
     this.local = local;
+    this.engine = engine;
     this.settings = settings;
     rotation = new Rotation(settings.credentials(), workers::warn);
     servers = new Servers(settings, resolver, pool);
@@ -76,7 +82,7 @@ public final class Rpc {
 
   /** Returns whether the service has ever answered, so that its address is known to be right. */
   public boolean hasReachedService() {
-    return !identity.header().isEmpty();
+    return engine != null ? engine.hasAnswered() : !identity.header().isEmpty();
   }
 
   /**
@@ -102,6 +108,9 @@ public final class Rpc {
       throws RpcException {
     if (local != null) {
       return local.call(method, Json.ofRequest(body));
+    }
+    if (engine != null) {
+      return engine.call(method, Json.ofRequest(body), timeout);
     }
     Route route = routeOf(from);
     return withCredentials(
@@ -189,6 +198,9 @@ public final class Rpc {
   /** Ends every call, and refuses new ones. */
   public void close() {
     connections.close();
+    if (engine != null) {
+      engine.close();
+    }
   }
 
   long probeTimeout() {

@@ -78,12 +78,14 @@ public final class RpcException extends Exception {
     return new RpcException(Nature.FINAL, SESSION_LOST, "the session has ended", Json.EMPTY, null);
   }
 
-  /** Returns the final answer of a service in this process. */
+  /** Returns the final answer of an engine, or of a service in this process. */
   public static RpcException refusal(String kind, String message, Json info) {
     return new RpcException(Nature.FINAL, kind, message, info, null);
   }
 
-  static RpcException misconfigured(String message, boolean denied, @Nullable Throwable cause) {
+  /** Returns a failure that is retried, although waiting is unlikely to help. */
+  public static RpcException misconfigured(
+      String message, boolean denied, @Nullable Throwable cause) {
     String kind = denied ? DENIED : UNAVAILABLE;
     return new RpcException(Nature.MISCONFIGURED, kind, message, Json.EMPTY, cause);
   }

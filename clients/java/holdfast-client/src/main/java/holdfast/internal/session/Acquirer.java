@@ -6,6 +6,7 @@ import holdfast.Gate;
 import holdfast.LockSet;
 import holdfast.internal.Clock;
 import holdfast.internal.RequestCheck;
+import holdfast.internal.engine.Capabilities;
 import java.util.List;
 import org.jspecify.annotations.Nullable;
 
@@ -59,6 +60,10 @@ public final class Acquirer {
 
   private List<DefaultGrant> acquireInOrder(List<Want> wants, Wait wait)
       throws InterruptedException {
+    if (sessions.onEngine) {
+      wants.forEach(
+          want -> Capabilities.check(want.options(), /* forJob= */ wait.outage() != null));
+    }
     wants.forEach(this::check);
     return new Acquisition(sessions, wants, wait).run();
   }

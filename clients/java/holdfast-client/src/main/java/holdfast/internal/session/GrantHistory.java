@@ -1,5 +1,6 @@
 package holdfast.internal.session;
 
+import holdfast.InvalidException;
 import holdfast.internal.Clock;
 import holdfast.internal.rpc.Json;
 import holdfast.internal.rpc.Method;
@@ -31,8 +32,8 @@ public final class GrantHistory {
   }
 
   /**
-   * Returns whether the previous holder is known to have lost the lock. A client that gives up a
-   * grant at its time limit reports that as a failure.
+   * Returns whether the previous holder is known to have lost the lock, or on the engine may have.
+   * A client that gives up a grant at its time limit reports that as a failure.
    */
   public boolean followsLoss() {
     return inspect()
@@ -50,16 +51,28 @@ public final class GrantHistory {
     if (hold.want.options().getLimit() > 1 || Clock.now() < retryAt) {
       return Optional.empty();
     }
+    // On the engine, each reader takes a number, and so would look like a successor.
+    if (client.onEngine && hold.want.options().isShared()) {
+      return Optional.empty();
+    }
     String request = "{\"lock\":" + Json.quote(hold.want.name()) + "}";
     long deadline = Clock.now() + client.settings.patience();
     // The caller's thread asks, or many jobs that start together would each need another thread.
     boolean interrupted = Thread.interrupted();
     try {
-      Json inspection = client.search(Method.INSPECT_LOCK, request, () -> Clock.now() > deadline);
+      Sessions.Query query =
+          _ -> client.search(Method.INSPECT_LOCK, request, () -> Clock.now() > deadline);
+      // The engine's connection is shared, so a caller that stalls must not have it.
+      Json inspection = client.onEngine ? client.query(query) : query.run(() -> false);
       return Optional.of(inspection).filter(answer -> answer.has("lock"));
     } catch (RpcException e) {
       retryAt = Clock.now() + PAUSES_AFTER_FAILURE * client.settings.patience();
       return Optional.empty();
+    } catch (InterruptedException e) {
+      interrupted = true;
+      return Optional.empty();
+    } catch (InvalidException e) {
+      return Optional.empty(); // the client is closed
     } finally {
       if (interrupted) {
         Thread.currentThread().interrupt();

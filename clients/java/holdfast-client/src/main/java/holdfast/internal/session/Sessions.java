@@ -9,6 +9,8 @@ import holdfast.internal.Statistics;
 import holdfast.internal.Throttle;
 import holdfast.internal.Workers;
 import holdfast.internal.config.Settings;
+import holdfast.internal.engine.DatabaseEngine;
+import holdfast.internal.engine.Login;
 import holdfast.internal.rpc.Call;
 import holdfast.internal.rpc.Json;
 import holdfast.internal.rpc.LocalService;
@@ -32,9 +34,14 @@ public final class Sessions {
   /** Whether the locks are in this process. */
   public final boolean inMemory;
 
+  /** Whether the locks are in PostgreSQL. */
+  public final boolean onEngine;
+
   private static final int MAX_TTLS = 64;
   private static final int MAX_TERMS = 32;
   private static final long MAX_TTL = Clock.nanos(Duration.ofDays(1));
+  // The engine has no lock-delay, so a lease covers the longest term by itself.
+  private static final long MAX_ENGINE_TTL = Clock.nanos(Duration.ofDays(410));
   private static final long MAX_LINGER = 30 * Clock.SECOND;
   private static final Call.Reply NO_MEMORY =
       new Call.Reply(Json.EMPTY, RpcException.unavailable("the process is out of memory", null));
@@ -62,10 +69,16 @@ public final class Sessions {
   }
 
   /** Loads the credentials, and starts nothing. */
-  public Sessions(Settings settings, @Nullable LocalService local) {
+  public Sessions(Settings settings, @Nullable LocalService local, @Nullable Login login) {
     this.settings = settings;
     inMemory = local != null;
-    rpc = new Rpc(settings, workers, local);
+    onEngine = login != null;
+    rpc =
+        new Rpc(
+            settings,
+            workers,
+            local,
+            login == null ? null : new DatabaseEngine(settings, workers, login));
   }
 
   /** Returns whether the client is being closed, or has been. */
@@ -192,7 +205,8 @@ public final class Sessions {
   /** Returns a session that is shared only by equal terms that begin at about the same time. */
   Session retainForTerm(Duration term) {
     long ttl = Math.max(settings.ttl(), Session.ttlForTerm(Clock.nanos(term)));
-    for (long key = -ttl; key < MAX_TERMS - ttl && ttl <= MAX_TTL; key++) {
+    long longest = onEngine ? MAX_ENGINE_TTL : MAX_TTL;
+    for (long key = -ttl; key < MAX_TERMS - ttl && ttl <= longest; key++) {
       checkOpen();
       if (!current.containsKey(key) && current.headMap(0L).size() < MAX_TERMS) {
         Session next = newSession(ttl, /* forTerm= */ true);

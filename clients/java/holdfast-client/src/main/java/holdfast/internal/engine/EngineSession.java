@@ -1,0 +1,320 @@
+package holdfast.internal.engine;
+
+import static java.util.stream.Collectors.toSet;
+
+import holdfast.internal.config.Settings;
+import holdfast.internal.engine.Claim.Extra;
+import holdfast.internal.engine.Claim.State;
+import holdfast.internal.rpc.Json;
+import holdfast.internal.rpc.RpcException;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Consumer;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * The calls of one session, with what it believes that it holds. Each method makes one attempt, and
+ * is safe to repeat. Only {@link #keepAlive} and {@link #claims} may be called outside the engine's
+ * thread.
+ */
+final class EngineSession {
+  private static final AtomicLong CLAIM_IDS = new AtomicLong();
+  private static final Json FORGOTTEN =
+      Json.EMPTY.with("by", "the database, which no longer knows the grant");
+
+  final String id;
+  private final Settings settings;
+  private final Login login;
+  private final Link link;
+  private final Map<String, Claim> byRequest = new ConcurrentHashMap<>();
+  private final Map<Long, Claim> byId = new HashMap<>();
+  private final Map<String, Claim> byToken = new HashMap<>(); // only grants with an extra
+
+  // Each session reads these again, because a restore can bring back other tables and rights.
+  private @Nullable Json origin;
+  private boolean limitsHolds;
+
+  EngineSession(String id, Settings settings, Login login, Link link) {
+    this.id = id;
+    this.settings = settings;
+    this.login = login;
+    this.link = link;
+  }
+
+  /** Returns the name of an Acquire or a Cancel within its session. */
+  static String requestOf(Json call) {
+    Json request = call.object("request");
+    return request.number("lane") + "." + request.number("n");
+  }
+
+  Collection<Claim> claims() {
+    return byRequest.values();
+  }
+
+  /** Returns the lock of a grant, or "" if that has been released. */
+  String lockOf(long grant) {
+    Claim claim = byId.get(grant);
+    return claim == null ? "" : claim.lock;
+  }
+
+  /** Returns the response, or null if the request is queued. Repeating it polls for the grant. */
+  @Nullable Json acquire(Json call, long timeout) throws RpcException {
+    if (call.has("maxHoldMs")) {
+      requireHoldLimits(timeout);
+    }
+    Claim claim = claimFor(call);
+    Json answer = link.ask(acquireQuery(claim, call, timeout), timeout);
+    String state = answer.text("state");
+    if (state.equals("waiting") || state.equals("running")) {
+      return null;
+    }
+    if (state.equals("held")) {
+      return accept(claim, call, answer, timeout);
+    }
+    forget(claim);
+    return switch (state) {
+      case "used" -> throw refuseKey(claim.lock, answer.object("run"), timeout);
+      case "refused" -> throw Answers.refused(id, claim.lock, answer);
+      default -> Answers.ended(true); // it was revoked before this client learned of it
+    };
+  }
+
+  /** Withdraws a request, whether it has been granted or has not even arrived. */
+  Json cancel(String request, long timeout) throws RpcException {
+    drop(request, timeout);
+    Claim claim = byRequest.get(request);
+    if (claim != null) {
+      // After the drop, no delayed copy of the request can begin a minimum.
+      if (claim.extra == Extra.MINIMUM) {
+        endMinimum(claim, timeout);
+      }
+      forget(claim);
+    }
+    return Json.EMPTY;
+  }
+
+  Json release(long grant, boolean failed, long timeout) throws RpcException {
+    Claim claim = byId.get(grant);
+    if (claim == null) {
+      return Json.EMPTY;
+    }
+    boolean isFirstAttempt = claim.state == State.HELD;
+    claim.state = State.RELEASING;
+    boolean ended;
+    if (claim.extra == Extra.RUN) {
+      Map<String, Object> arguments = arguments(claim.request);
+      arguments.putAll(
+          Map.of(
+              "action", "release", "lock", claim.lock, "number", claim.number, "failed", failed));
+      ended = !link.ask(Queries.of("runs", arguments), timeout).text("state").equals("recorded");
+    } else {
+      Json answer = drop(claim.request, timeout);
+      ended = isFirstAttempt && !answer.text("was").equals("held");
+    }
+    forget(claim); // until now, the claim has kept a keepalive from dropping the grant
+    return Answers.ended(ended);
+  }
+
+  /** Uses up the key of a grant, or else takes back its run or its minimum. */
+  Json confirm(String token, boolean used, long timeout) throws RpcException {
+    Claim claim = byToken.get(token);
+    if (claim == null) {
+      throw Answers.notHeld();
+    }
+    if (claim.extra == Extra.MINIMUM) {
+      endMinimum(claim, timeout);
+      return Json.EMPTY;
+    }
+    var arguments =
+        Map.of("action", "confirm", "lock", claim.lock, "number", claim.number, "used", used);
+    if (!link.ask(Queries.of("runs", arguments), timeout).text("state").equals("recorded")) {
+      throw Answers.notHeld();
+    }
+    if (!used) {
+      claim.extra = Extra.NONE;
+    }
+    return Json.EMPTY;
+  }
+
+  /** Frees a grant that no claim has, because a failover has lost its release. */
+  void dropUnlessClaimed(String request, long timeout) throws RpcException {
+    if (!byRequest.containsKey(request)) {
+      drop(request, timeout);
+    }
+  }
+
+  /**
+   * Renews the session. After a failover, the database may lack a grant or a release.
+   *
+   * @param unclaimed gets each request that holds its lock only in the database
+   */
+  Json keepAlive(Link over, long timeout, Consumer<String> unclaimed) throws RpcException {
+    Set<Claim> heldBefore =
+        claims().stream().filter(claim -> claim.state == State.HELD).collect(toSet());
+    Json answer = over.ask(Queries.of("keepalive", Map.of("session", id)), timeout);
+    Map<String, Boolean> listed = new HashMap<>();
+    answer
+        .objects("held")
+        .forEach(grant -> listed.put(grant.text("grant"), grant.flag("contended")));
+
+    List<Json> revoked = new ArrayList<>();
+    List<String> contended = new ArrayList<>();
+    for (Claim claim : claims()) {
+      boolean isHeld = claim.state == State.HELD;
+      if (answer.object("revoked").has(claim.request)) {
+        claim.revocation = answer.object("revoked").object(claim.request);
+      }
+      Json revocation = claim.revocation;
+      // A grant that began or ended during the call need not be listed.
+      if (revocation == null
+          && isHeld
+          && heldBefore.contains(claim)
+          && !listed.containsKey(claim.request)) {
+        revocation = FORGOTTEN;
+      }
+      if (revocation != null) {
+        revoked.add(revocation.with("grant", claim.id));
+      }
+      if (listed.getOrDefault(claim.request, false)) {
+        contended.add(String.valueOf(claim.id));
+      }
+      if (isHeld) {
+        listed.remove(claim.request);
+      }
+    }
+    listed.keySet().forEach(unclaimed);
+    return Json.EMPTY.with("revoked", revoked).with("contended", contended);
+  }
+
+  private Claim claimFor(Json call) {
+    String request = requestOf(call);
+    Claim claim = byRequest.get(request);
+    if (claim == null) {
+      claim = new Claim(request, CLAIM_IDS.incrementAndGet(), call.text("lock"), extraOf(call));
+      byId.put(claim.id, claim);
+      byRequest.put(request, claim);
+    }
+    return claim;
+  }
+
+  private static Extra extraOf(Json call) {
+    if (call.has("onceFor")) {
+      return Extra.RUN;
+    }
+    return call.has("oncePerMs") ? Extra.MINIMUM : Extra.NONE;
+  }
+
+  private String acquireQuery(Claim claim, Json call, long timeout) throws RpcException {
+    Map<String, Object> arguments = arguments(claim.request);
+    arguments.put("lock", claim.lock);
+    arguments.put("only_try", !call.flag("waitForever"));
+    if (claim.extra == Extra.RUN) {
+      arguments.put("action", "acquire");
+      arguments.put("key", call.text("onceFor"));
+      arguments.put("retry_failed", call.flag("retryFailed"));
+      arguments.put("await_outcome", call.flag("awaitOutcome"));
+      arguments.put("origin", origin(timeout).text("origin"));
+      if (call.has("rememberMs")) {
+        arguments.put("remember_ms", call.number("rememberMs"));
+      }
+      return Queries.of("runs", arguments);
+    }
+    if (claim.extra == Extra.MINIMUM) {
+      arguments.put("placeholder", placeholder(claim));
+      // A server closes a lock for nine tenths of its period.
+      arguments.put("minimum_ms", Math.ceilDiv(call.number("oncePerMs") * 9, 10));
+      arguments.put("label", "lockAtLeastFor of " + settings.label());
+      arguments.put("host", settings.host());
+      return Queries.of("acquire with minimum", arguments);
+    }
+    if (call.flag("shared") || call.has("limit")) {
+      arguments.put("terms", call.flag("shared") ? "shared" : call.text("limit"));
+      return Queries.ofLock("acquire with terms", arguments);
+    }
+    return Queries.ofLock("acquire", arguments);
+  }
+
+  private Json accept(Claim claim, Json call, Json answer, long timeout) throws RpcException {
+    claim.number = answer.number("number");
+    claim.token = Answers.token(claim.lock, answer.text("token_prefix"));
+    if (call.has("maxHoldMs")) {
+      var limit =
+          Map.of(
+              "lock", claim.lock, "number", claim.number, "max_hold_ms", call.number("maxHoldMs"));
+      link.ask(Queries.of("limit hold", limit), timeout);
+    }
+    if (claim.extra != Extra.NONE) {
+      byToken.put(claim.token, claim);
+    }
+    claim.state = State.HELD;
+    return Answers.grant(claim);
+  }
+
+  /** A run counts only if it is this application's, or staging's would pass for production's. */
+  private RpcException refuseKey(String lock, Json run, long timeout) throws RpcException {
+    Json own = origin(timeout);
+    if (own.flag("may_read")) {
+      var arguments =
+          Map.of("lock", lock, "number", run.number("Grant"), "origin", own.text("origin"));
+      Json answer = link.ask(Queries.of("other schema", arguments), timeout);
+      if (answer.has("schemas")) {
+        return Answers.usedInOtherSchema(lock, answer.object("schemas"));
+      }
+    }
+    return Answers.used(lock, run);
+  }
+
+  private Json origin(long timeout) throws RpcException {
+    if (origin == null) {
+      origin = link.ask(Queries.of("origin", Map.of("schema", login.schema())), timeout);
+    }
+    return origin;
+  }
+
+  private void requireHoldLimits(long timeout) throws RpcException {
+    if (limitsHolds) {
+      return;
+    }
+    Json answer = link.ask(Queries.of("hold limits", Map.of()), timeout);
+    if (answer.has("obstacle") || !answer.flag("is_installed")) {
+      String cause =
+          answer.has("obstacle") ? answer.text("obstacle") : "a part of the engine is missing";
+      throw RpcException.refusal(
+          "invalid",
+          "maxHold is not available, because " + cause + ": " + Failures.SET_UP,
+          Json.EMPTY);
+    }
+    limitsHolds = true;
+  }
+
+  private Json drop(String request, long timeout) throws RpcException {
+    return link.ask(Queries.ofLock("drop", arguments(request)), timeout);
+  }
+
+  private void endMinimum(Claim claim, long timeout) throws RpcException {
+    link.ask(Queries.of("end", Map.of("session", placeholder(claim))), timeout);
+  }
+
+  /** The name follows from the request, so that a repeated call finds the same session. */
+  private String placeholder(Claim claim) {
+    return id + "-" + claim.request.replace('.', '-');
+  }
+
+  private void forget(Claim claim) {
+    byToken.remove(claim.token, claim);
+    byId.remove(claim.id);
+    byRequest.remove(claim.request);
+  }
+
+  private Map<String, Object> arguments(String request) {
+    int dot = request.indexOf('.');
+    return new HashMap<>(
+        Map.of("session", id, "lane", request.substring(0, dot), "n", request.substring(dot + 1)));
+  }
+}

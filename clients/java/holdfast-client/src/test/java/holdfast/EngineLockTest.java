@@ -1,0 +1,272 @@
+package holdfast;
+
+import static holdfast.testsupport.TestServer.until;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import holdfast.ClientFixture.Background;
+import holdfast.internal.session.DefaultGrant;
+import holdfast.jdbc.PostgresGate;
+import holdfast.testsupport.TestDatabase;
+import holdfast.testsupport.TestServer;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.postgresql.ds.PGSimpleDataSource;
+
+class EngineLockTest extends EngineFixture {
+  @Test
+  void refusalNamesTheHolder() throws Exception {
+    try (Grant held = other.acquire(name)) {
+      var busy =
+          assertThrows(BusyException.class, () -> client.acquire(name, LockOptions.noWait()));
+      assertEquals("other", busy.holder().orElseThrow().label());
+      assertEquals(held.token(), busy.holder().orElseThrow().token());
+      assertEquals(held.token(), state().holders().getFirst().token());
+      assertThrows(HeldByYouException.class, () -> other.acquire(name, LockOptions.noWait()));
+    }
+    assertEquals(2, client.acquire(name, LockOptions.noWait()).tokenNumber());
+  }
+
+  @Test
+  void namesAndKeysStayText() throws Exception {
+    String odd = name + "/o'brien \\ $1 :lane ? {fn x} \"é😀\";--";
+    assertEquals(odd, Token.parse(client.withLock(odd, WAIT, Grant::token)).lock());
+    assertTrue(client.runOnceFor(odd, "'); \\é", _ -> {}));
+    assertFalse(other.runOnceFor(odd, "'); \\é", _ -> {}));
+  }
+
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void waitersAreServedInOrder(boolean pooled) throws Exception {
+    HoldfastClient waiting =
+        connect(builder(pooled ? database.pooledJdbcUrl() : database.jdbcUrl()));
+    Grant previous = other.acquire(name);
+    List<Background<Grant>> waiters =
+        List.of(enqueue(waiting, WAIT), enqueue(client, WAIT), enqueue(waiting, WAIT));
+    for (Background<Grant> waiter : waiters) {
+      assertFalse(waiter.task.isDone());
+      previous.close();
+      assertEquals(previous.tokenNumber() + 1, waiter.result().tokenNumber());
+      previous = waiter.result();
+    }
+  }
+
+  // Only the first waiter of a lock polls, and this client sends no keepalive.
+  @Test
+  void notificationReportsAGrantToALaterWaiter() throws Exception {
+    Grant held = other.acquire(name);
+    enqueue(client, WAIT);
+    var second = enqueue(client, WAIT);
+    database.execute(
+        "UPDATE holdfast.holdfast_lock_request SET place = DEFAULT WHERE place = (SELECT min(place) FROM holdfast.holdfast_lock_request WHERE state = 'waiting' AND lock = '%s')"
+            .formatted(name));
+    until(
+        "the client to listen",
+        () ->
+            !database
+                .execute(
+                    "SELECT pid FROM pg_stat_activity, holdfast.holdfast_lock_session AS s, holdfast.holdfast_lock_request AS r WHERE query = 'LISTEN ' || channel AND s.id = r.session AND pg_stat_activity.state = 'idle' AND r.lock = '%s'"
+                        .formatted(name))
+                .isEmpty());
+    held.close();
+    assertTrue(second.result().isHeld());
+  }
+
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void threadsOfTwoClientsNeverOverlap(boolean pooled) throws Exception {
+    // The engine's functions need READ COMMITTED, whatever the role's default.
+    String strict = "&options=-c%20default_transaction_isolation=serializable";
+    HoldfastClient second =
+        connect(builder(pooled ? database.pooledJdbcUrl() : database.jdbcUrl() + strict));
+    AtomicInteger inside = new AtomicInteger();
+    List<Background<Boolean>> threads = new ArrayList<>();
+    for (HoldfastClient each : List.of(client, client, client, second, second, second)) {
+      threads.add(
+          new Background<>(
+              () -> {
+                for (int i = 0; i < 10; i++) {
+                  each.runWithLock(
+                      name,
+                      WAIT,
+                      _ -> {
+                        assertEquals(1, inside.incrementAndGet());
+                        Thread.sleep(1);
+                        inside.decrementAndGet();
+                      });
+                }
+                return true;
+              }));
+    }
+    for (Background<Boolean> thread : threads) {
+      assertTrue(thread.result());
+    }
+  }
+
+  @Test
+  void waitThatEndsLeavesNothingQueued() throws Exception {
+    try (Grant held = other.acquire(name)) {
+      var interrupted = enqueue(client, WAIT);
+      assertThrows(
+          BusyException.class,
+          () -> client.acquire(name, LockOptions.waitAtMost(Duration.ofMillis(200))));
+      interrupted.thread.interrupt();
+      assertInstanceOf(InterruptedException.class, interrupted.failure());
+      until("the queue to be empty", () -> state().waiters() == 0);
+    }
+    assertEquals(List.of(), state().holders());
+  }
+
+  @Test
+  void deadHoldersLockPassesToAWaiter() throws Exception {
+    other.acquire(name);
+    var waiter = enqueue(client, WAIT);
+    database.execute(
+        "UPDATE holdfast.holdfast_lock_session SET heard = heard - interval '2 h' WHERE id IN (SELECT session FROM holdfast.holdfast_lock_request WHERE state = 'held' AND lock = '%s')"
+            .formatted(name));
+    assertEquals(2, waiter.result().tokenNumber());
+  }
+
+  @Test
+  void permitsHaveSlotsAndOneLimit() throws Exception {
+    Grant first = client.acquire(name, WAIT.limit(2));
+    Grant second = client.acquire(name, WAIT.limit(2));
+    assertEquals(1, Token.parse(second.token()).slot());
+    assertThrows(LimitException.class, () -> other.acquire(name, WAIT.limit(3)));
+    var third = enqueue(other, WAIT.limit(2));
+    first.close();
+    assertEquals(0, Token.parse(third.result().token()).slot());
+    assertEquals(2, state().holders().size());
+  }
+
+  // Readers share a token, and behind a pooler only the first waiter polls.
+  @Test
+  void oneReleaseAdmitsAllReaders() throws Exception {
+    HoldfastClient pooled = connect(builder(database.pooledJdbcUrl()));
+    Grant writer = other.acquire(name);
+    var first = enqueue(pooled, WAIT.shared());
+    var second = enqueue(pooled, WAIT.shared());
+    writer.close();
+    assertEquals(first.result().token(), second.result().token());
+    first.result().close();
+    assertTrue(state().holders().getFirst().shared());
+    assertEquals(Optional.empty(), other.tryAcquire(name));
+    second.result().close();
+    assertTrue(other.tryAcquire(name).isPresent());
+  }
+
+  // Both grants have the number 1 in the database.
+  @Test
+  void revocationEndsOnlyItsOwnMemberOfASet() throws Exception {
+    LockSet set = attentiveClient(database.jdbcUrl()).acquireAll(List.of(name, name + "/2"), WAIT);
+    database.cli("lock", "revoke", name, "--token", set.get(name).token());
+    assertTrue(state().holders().getFirst().revoked());
+    assertTrue(set.get(name).awaitLoss(TestServer.PATIENCE));
+    assertEquals(
+        LossReason.REVOKED, assertThrows(LockLostException.class, set.get(name)::check).reason());
+    assertTrue(set.get(name + "/2").isHeld());
+  }
+
+  @Test
+  void maximumHoldEndsTheGrant() throws Exception {
+    Grant grant =
+        attentiveClient(database.jdbcUrl()).acquire(name, WAIT.maxHold(Duration.ofSeconds(1)));
+    assertTrue(grant.awaitLoss(TestServer.PATIENCE));
+    assertEquals(LossReason.MAX_HOLD, assertThrows(LockLostException.class, grant::check).reason());
+  }
+
+  @Test
+  void releaseFindsARevocationAndItsSuccessor() throws Exception {
+    var grant = (DefaultGrant) client.acquire(name);
+    assertEquals(Optional.of(false), grant.history().hasSuccessor());
+    database.cli("lock", "revoke", name, "--now", "--token", grant.token());
+    other.acquire(name, WAIT).close();
+    assertEquals(Optional.of(true), grant.history().hasSuccessor());
+    assertEquals(LossReason.REVOKED, assertThrows(LockLostException.class, grant::close).reason());
+  }
+
+  @Test
+  void candidateLeadsWhenThePrimaryResigns() throws Exception {
+    Grant primary = other.acquire(name);
+    var term =
+        new Background<>(
+            () -> {
+              List<Long> tokens = new ArrayList<>();
+              client.campaign(
+                  name, LockOptions.defaults(), grant -> tokens.add(grant.tokenNumber()));
+              return tokens;
+            });
+    until("the candidate to wait", () -> state().waiters() == 1);
+    primary.close();
+    assertEquals(List.of(2L), term.result());
+  }
+
+  @Test
+  void gateRefusesAnEarlierHolder() throws Exception {
+    try (TestDatabase own = TestDatabase.create()) {
+      own.execute(PostgresGate.installSql());
+      var source = new PGSimpleDataSource();
+      source.setUrl(own.jdbcUrl());
+      var gate = new PostgresGate(source);
+      HoldfastClient fenced = connect(builder(own.jdbcUrl()));
+      Grant stale = fenced.acquire(name, WAIT.arm(gate));
+      own.cli("lock", "revoke", name, "--now", "--token", stale.token());
+      connect(builder(own.jdbcUrl()))
+          .runWithLock(name, WAIT.arm(gate), grant -> gate.transaction(grant, _ -> {}));
+      assertEquals(
+          "stale",
+          assertThrows(RefusedException.class, () -> gate.transaction(stale, _ -> {})).kind());
+    }
+  }
+
+  @Test
+  void keyIsFreeAfterItsGateHasFailed() throws Exception {
+    Gate broken =
+        _ -> {
+          throw new IllegalStateException("no database");
+        };
+    assertThrows(
+        IllegalStateException.class,
+        () -> client.runOnceFor(name, "monday", WAIT.arm(broken), _ -> {}));
+    assertTrue(other.runOnceFor(name, "monday", WAIT, _ -> {}));
+  }
+
+  @Test
+  void runOfAnotherSchemaDoesNotPassForThisOnes() throws Exception {
+    assertTrue(client.runOnceFor(name, "monday", _ -> {}));
+    HoldfastClient staging = connect(builder(database.jdbcUrl() + "&currentSchema=staging"));
+    var error =
+        assertThrows(InvalidException.class, () -> staging.runOnceFor(name, "monday", _ -> {}));
+    assertTrue(error.getMessage().contains("has not run in schema \"staging\""), error::toString);
+    assertFalse(other.runOnceFor(name, "monday", _ -> {}));
+  }
+
+  @Test
+  void whatTheEngineLacksIsRefusedByName() throws Exception {
+    Map.of(
+            "value needs", WAIT.value("x"),
+            "oncePer needs", WAIT.oncePer(HOUR),
+            "lockDelay needs", WAIT.lockDelay(HOUR),
+            "limit 1001 is too high", WAIT.limit(1001))
+        .forEach(
+            (text, options) -> {
+              var error = assertThrows(InvalidException.class, () -> client.acquire(name, options));
+              assertTrue(error.getMessage().startsWith(text), error::toString);
+            });
+    Grant grant = client.acquire(name, WAIT.limit(1000));
+    assertTrue(
+        assertThrows(InvalidException.class, () -> grant.sign("api"))
+            .getMessage()
+            .startsWith("sign needs"));
+  }
+}

@@ -1,0 +1,51 @@
+package holdfast.internal.engine;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import holdfast.internal.rpc.Json;
+import holdfast.internal.rpc.RpcException;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.sql.SQLException;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.Named;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.MethodSource;
+
+/** Runs the table of errors that all clients share. The driver's own errors need a real login. */
+class FailuresTest {
+  private static final Path TABLE = Path.of("../../conformance/testdata/postgresql-errors.json");
+
+  static Stream<Named<Json>> cases() throws IOException {
+    return Json.parse(Files.readAllBytes(TABLE)).objects("cases").stream()
+        .filter(row -> !row.text("at").equals("connect"))
+        .map(row -> Named.of(row.text("at") + ": " + row.text("message"), row));
+  }
+
+  @ParameterizedTest
+  @MethodSource("cases")
+  void verdict(Json row) {
+    Failures failures = new Failures("db");
+    var cause = new SQLException("FATAL: " + row.text("message"), row.text("sqlstate"));
+    RpcException error =
+        switch (row.text("at")) {
+          case "login" -> failures.ofLogin(cause);
+          case "probe" -> failures.ofProbe(cause);
+          default -> failures.ofStatement(cause, /* isReadOnly= */ false);
+        };
+    boolean logsInAgain = Failures.breaksConnection(cause) && error.isTransient();
+    boolean isReadOnly = row.text("verdict").equals("read-only") && logsInAgain;
+    assertEquals(row.text("verdict"), isReadOnly ? "read-only" : verdictOf(error));
+  }
+
+  private static String verdictOf(RpcException error) {
+    if (error.kind().equals("denied")) {
+      return "denied";
+    }
+    if (!error.isTransient() || error.isMisconfigured()) {
+      return "permanent";
+    }
+    return Failures.isMissing(error) ? "missing" : "temporary";
+  }
+}

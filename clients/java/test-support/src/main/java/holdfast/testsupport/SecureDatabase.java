@@ -1,0 +1,61 @@
+package holdfast.testsupport;
+
+import java.util.Properties;
+import java.util.UUID;
+
+/** A new database with its owner, on a server that demands TLS and a password. */
+public final class SecureDatabase implements AutoCloseable {
+  /** The name of the owner, and of the database. */
+  public final String role = "test_" + UUID.randomUUID().toString().replace("-", "");
+
+  private volatile String password = "";
+
+  /** Creates the role and its database. */
+  public SecureDatabase() {
+    administer("CREATE ROLE " + role + " LOGIN");
+    administer("CREATE DATABASE " + role + " OWNER " + role);
+    changePassword();
+  }
+
+  /** Returns the driver's address, without parameters. */
+  public String jdbcUrl() {
+    return TestServer.resource("POSTGRES_SECURE") + role;
+  }
+
+  /** Returns the owner's current login, which verifies the server's certificate. */
+  public Properties properties() {
+    Properties properties = new Properties();
+    properties.setProperty("user", role);
+    properties.setProperty("password", password);
+    properties.setProperty("sslmode", "verify-full");
+    properties.setProperty("sslrootcert", TestServer.resource("POSTGRES_CA"));
+    return properties;
+  }
+
+  /** Gives the owner a new password, and returns it. */
+  public String changePassword() {
+    String next = UUID.randomUUID().toString();
+    administer("ALTER ROLE " + role + " PASSWORD '" + next + "'");
+    password = next;
+    return next;
+  }
+
+  /** Ends the owner's connections, as a restart would. */
+  public void endConnections() {
+    administer(
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '" + role + "'");
+  }
+
+  /** Drops the database. */
+  @Override
+  public void close() {
+    administer("DROP DATABASE " + role + " WITH (FORCE)");
+  }
+
+  private static void administer(String sql) {
+    TestDatabase.run(
+        TestServer.resource("POSTGRES_SECURE")
+            + "postgres?sslmode=require&user=postgres&password=postgres",
+        sql);
+  }
+}
