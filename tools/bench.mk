@@ -74,8 +74,15 @@ bench-busy: ## count what a lock reads on a busy PostgreSQL engine, beside ShedL
 	$(GO) run ./bench/busy $(BUSYFLAGS)
 
 bench-spring: ## compare the Spring starter's CPU time with that of ShedLock's JDBC provider
+	@tools/dev/require-venv
 	$(INTEGRATION) -count 1 ./clients/java -mvn '-pl boot-app/boot4 -am test -Dtest=StarterBenchmark -Dsurefire.failIfNoSpecifiedTests=false'
 	@grep '^CPU' clients/java/boot-app/boot4/target/surefire-reports/*StarterBenchmark-output.txt
+
+.PHONY: bench-shedlock
+bench-shedlock: ## compare Java's rate of locks on the PostgreSQL engine with that of ShedLock's JDBC provider
+	@tools/dev/require-venv
+	$(INTEGRATION) -count 1 ./clients/java -mvn '-pl boot-app/boot4 -am test -Dtest=EngineBenchmark -Dsurefire.failIfNoSpecifiedTests=false'
+	@grep '^locks/s\|^ratio' clients/java/boot-app/boot4/target/surefire-reports/*EngineBenchmark-output.txt
 
 bench-gap: bench-programs ## measure failover time only: kill the leaders of Holdfast and etcd 20 times each
 	bin/bench -workloads kill -rounds 20
