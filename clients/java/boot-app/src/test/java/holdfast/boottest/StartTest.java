@@ -194,7 +194,7 @@ class StartTest {
   }
 
   /** Returns why the application does not become ready, or "". */
-  private static String failureOf(ApplicationContextRunner runner) {
+  static String failureOf(ApplicationContextRunner runner) {
     var message = new StringBuilder();
     runner.run(
         context -> {

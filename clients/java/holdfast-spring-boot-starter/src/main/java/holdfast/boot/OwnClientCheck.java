@@ -20,7 +20,7 @@ record OwnClientCheck(
     ListableBeanFactory beans, HoldfastProperties properties, Environment environment)
     implements SmartInitializingSingleton {
   private static final List<String> COMPARABLE =
-      List.of("server", "ttl", "close-timeout", "label", "in-memory");
+      List.of("server", "engine-data-source", "ttl", "close-timeout", "label", "in-memory");
   private static final List<String> CREDENTIALS =
       List.of("ca", "cert", "key", "auth-token-file", "service-domain");
 
@@ -50,7 +50,8 @@ record OwnClientCheck(
     Settings own = client.settings();
     return switch (property) {
       case "in-memory" -> !properties.inMemory();
-      case "server" -> own.addresses().equals(wanted().addresses());
+      case "server" -> !client.sessions().onEngine && own.addresses().equals(wanted().addresses());
+      case "engine-data-source" -> client.sessions().onEngine || !properties.usesEngine();
       case "ttl" -> own.ttl() == wanted().ttl();
       case "close-timeout" -> own.closeTimeout() == wanted().closeTimeout();
       case "label" -> own.label().equals(properties.label());

@@ -105,12 +105,17 @@ class PageTest {
     try (TestServer server = TestServer.start();
         TestDatabase database = TestDatabase.create()) {
       use(server, database);
+      environment.remove("HOLDFAST_SERVER"); // only the example without a database needs it
       List<String> shown = shownOutput("clients/java.md");
       String first = java(project, "target/classes:$LIBRARIES", "FirstLock");
       assertLinesMatch(shown.subList(0, 1), first.lines().toList());
       // Flyway installs the gate.
       runSpringExamples(project, "target/classes:$WITH_STARTER", "example.StarterExample");
-      java(project, "target/classes:$NO_DATABASE", "example.NoDatabaseExample");
+      java(
+          project,
+          "target/classes:$NO_DATABASE",
+          "example.NoDatabaseExample --holdfast.engine-data-source= --holdfast.server="
+              + server.address());
       shell(directory, commands(page, "holdfast"));
       String output = runPlainExamples(project, "target/classes:$LIBRARIES", database);
       assertPrints(shown.subList(1, shown.size()), output);

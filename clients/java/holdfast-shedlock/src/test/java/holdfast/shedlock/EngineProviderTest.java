@@ -1,0 +1,169 @@
+package holdfast.shedlock;
+
+import static holdfast.testsupport.TestServer.until;
+import static java.time.Duration.ZERO;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import holdfast.Gate;
+import holdfast.Grant;
+import holdfast.HoldfastClient;
+import holdfast.testsupport.TestDatabase;
+import holdfast.testsupport.TestServer;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.List;
+import java.util.Optional;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.LockProvider;
+import net.javacrumbs.shedlock.core.SimpleLock;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.parallel.Execution;
+import org.junit.jupiter.api.parallel.ExecutionMode;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+/**
+ * Runs the provider on the PostgreSQL engine. Time passes by moving the sessions' renewals back.
+ */
+@Execution(ExecutionMode.CONCURRENT)
+class EngineProviderTest {
+  private static final Duration HOUR = Duration.ofHours(1);
+  private static final Duration DAY = Duration.ofDays(1);
+
+  private final TestDatabase database = TestDatabase.shared();
+  private final String name = TestServer.uniqueName();
+  private final HoldfastClient client = connect(name, Duration.ofMinutes(30));
+  private final HoldfastClient otherClient = connect("other", HOUR);
+  private final HoldfastLockProvider provider = new HoldfastLockProvider(client);
+
+  @AfterEach
+  void close() {
+    client.close();
+    otherClient.close();
+  }
+
+  @ParameterizedTest
+  @ValueSource(ints = {1, 72})
+  void deadNodesLockOpensAfterTheMaximum(int hours) {
+    Duration limit = Duration.ofHours(hours);
+    SimpleLock lock = provider.lock(limits(limit, ZERO)).orElseThrow();
+    pass(limit.minusMinutes(10));
+    assertFalse(isFree());
+    pass(Duration.ofMinutes(11).plus(limit.dividedBy(50)));
+    assertTrue(isFree());
+    lock.unlock();
+  }
+
+  @Test
+  void earlyTakeoverNeedsOnlyTheTtlButRespectsTheMinimum() {
+    SimpleLock lock = provider.withEarlyTakeover(_ -> true).lock(limits(DAY, HOUR)).orElseThrow();
+    pass(Duration.ofMinutes(31));
+    assertFalse(isFree());
+    pass(Duration.ofMinutes(30));
+    assertTrue(isFree());
+    lock.unlock();
+  }
+
+  @Test
+  void minimumOutlivesTheProcessAndIsShownAsSuch() {
+    provider.lock(limits(DAY, HOUR)).orElseThrow().unlock();
+    client.close();
+    String shown = database.cli("lock", "get", name);
+    assertTrue(shown.contains("lockAtLeastFor of " + name), shown);
+    pass(Duration.ofMinutes(55));
+    assertFalse(isFree());
+    pass(Duration.ofMinutes(5));
+    assertTrue(isFree());
+  }
+
+  @Test
+  void jobThatOutlastsItsMinimumFreesTheLockAtOnce() {
+    SimpleLock lock = provider.lock(limits(DAY, HOUR)).orElseThrow();
+    pass(HOUR);
+    assertFalse(isFree());
+    lock.unlock();
+    assertTrue(isFree());
+  }
+
+  @Test
+  void skippedRunBeginsNoMinimum() {
+    SimpleLock lock = new HoldfastLockProvider(otherClient).lock(limits(DAY, ZERO)).orElseThrow();
+    assertEquals(Optional.empty(), provider.lock(limits(DAY, HOUR)));
+    lock.unlock();
+    assertTrue(isFree());
+  }
+
+  @Test
+  void jobThatDoesNotStartUsesUpNoMinimum() {
+    Gate broken =
+        _ -> {
+          throw new IllegalStateException("no database");
+        };
+    var arming = new HoldfastLockProvider(client, _ -> List.of(broken));
+    assertThrows(IllegalStateException.class, () -> arming.lock(limits(DAY, HOUR)));
+    assertTrue(isFree());
+    LockProvider both = provider.withPreviousProvider(_ -> Optional.empty());
+    assertEquals(Optional.empty(), both.lock(limits(DAY, HOUR)));
+    assertTrue(isFree());
+  }
+
+  @Test
+  void extensionShortensTheMinimum() {
+    provider.lock(limits(DAY, HOUR)).orElseThrow().extend(DAY, ZERO).orElseThrow().unlock();
+    assertTrue(isFree());
+  }
+
+  // A renewal would restart the term, for which a dead node blocks the lock.
+  @Test
+  void jobIsNotRenewedWithinItsTermButHearsOfARevocation() throws InterruptedException {
+    try (HoldfastClient attentive = connect(name, Duration.ofSeconds(18))) {
+      SimpleLock lock = new HoldfastLockProvider(attentive).lock(limits(HOUR, ZERO)).orElseThrow();
+      Grant grant = Grant.current(name);
+      List<String> opened = renewals();
+      assertFalse(grant.awaitLoss(Duration.ofSeconds(7)));
+      assertEquals(opened, renewals());
+      database.cli("lock", "revoke", name, "--token", grant.token());
+      assertTrue(grant.awaitLoss(TestServer.PATIENCE));
+      lock.unlock();
+    }
+  }
+
+  @Test
+  void extensionRenewsTheLease() {
+    SimpleLock lock = provider.lock(limits(HOUR, ZERO)).orElseThrow();
+    List<String> opened = renewals();
+    SimpleLock extended = lock.extend(DAY, ZERO).orElseThrow();
+    until("the renewal", () -> !renewals().equals(opened));
+    extended.unlock();
+    assertTrue(isFree());
+  }
+
+  private List<String> renewals() {
+    return database.execute(
+        "SELECT heard FROM holdfast.holdfast_lock_session WHERE label = '" + name + "'");
+  }
+
+  private void pass(Duration time) {
+    database.execute(
+        "UPDATE holdfast.holdfast_lock_session SET heard = heard - interval '%d s' WHERE label LIKE '%%%s'"
+            .formatted(time.toSeconds(), name));
+  }
+
+  private boolean isFree() {
+    Optional<SimpleLock> lock = new HoldfastLockProvider(otherClient).lock(limits(HOUR, ZERO));
+    lock.ifPresent(SimpleLock::unlock);
+    return lock.isPresent();
+  }
+
+  private LockConfiguration limits(Duration atMost, Duration atLeast) {
+    return new LockConfiguration(Instant.now(), name, atMost, atLeast);
+  }
+
+  private HoldfastClient connect(String label, Duration ttl) {
+    return HoldfastClient.builder().engine(database.jdbcUrl()).label(label).ttl(ttl).build();
+  }
+}
