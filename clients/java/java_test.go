@@ -46,12 +46,13 @@ func startReplica(t *testing.T) *pgtest.Cluster {
 }
 
 // startSecure starts a server that demands TLS and a password, and returns the variables that name it.
+// It also counts its statements.
 func startSecure(t *testing.T) []string {
-	cluster := testutil.Must(pgtest.Start())(t)
+	cluster := testutil.Must(pgtest.Start("shared_preload_libraries=pg_stat_statements"))(t)
 	t.Cleanup(func() { testutil.Check(t, cluster.Stop()) })
 	caFile := testutil.Must(cluster.Secure())(t)
 	db := testutil.OpenDB(t, "pgx", cluster.DSN("postgres"))
-	testutil.Must(db.ExecContext(t.Context(), "ALTER ROLE postgres PASSWORD 'postgres'"))(t)
+	testutil.Must(db.ExecContext(t.Context(), "ALTER ROLE postgres PASSWORD 'postgres'; CREATE EXTENSION pg_stat_statements"))(t)
 	return []string{
 		fmt.Sprintf("HOLDFAST_TEST_POSTGRES_SECURE=jdbc:postgresql://localhost:%d/", cluster.Port()),
 		"HOLDFAST_TEST_POSTGRES_CA=" + caFile,
@@ -70,6 +71,7 @@ func TestMaven(t *testing.T) {
 		"HOLDFAST_TEST_TRANSACTION_POOLER=" + pgtest.Shared(t).TransactionPooler(t, "postgres"),
 		"HOLDFAST_TEST_MYSQL=" + mariatest.SharedMySQL(t).URL(""),
 		"HOLDFAST_TEST_MARIADB=" + mariatest.Shared(t).URL(""),
+		"HOLDFAST_TEST_POSTGRES_PAIR=" + servePair(t),
 		"HOLDFAST_TEST_PYTHON=" + testutil.Must(venv.Python())(t),
 	}
 	env = append(env, startSecure(t)...)
@@ -114,6 +116,7 @@ func repeatFailures(t *testing.T, output string) {
 func noteSources(t *testing.T) {
 	testutil.Must(os.ReadFile("../conformance/testdata/run-once.json"))(t)
 	testutil.Must(os.ReadFile("../conformance/testdata/postgresql-errors.json"))(t)
+	testutil.Must(os.ReadFile("../conformance/testdata/postgresql-read-only.json"))(t)
 	testutil.Check(t, filepath.WalkDir(".", func(_ string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.Name() == "target" {
 			return fs.SkipDir

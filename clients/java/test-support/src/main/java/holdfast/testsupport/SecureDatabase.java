@@ -1,5 +1,6 @@
 package holdfast.testsupport;
 
+import java.util.List;
 import java.util.Properties;
 import java.util.UUID;
 
@@ -46,14 +47,30 @@ public final class SecureDatabase implements AutoCloseable {
         "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '" + role + "'");
   }
 
+  /** Returns the text of each entry that this database has in pg_stat_statements. */
+  public List<String> statements() {
+    return administer("SELECT query FROM " + ownStatements());
+  }
+
+  /** Returns how many statements this database has run that contain a text without quotes. */
+  public long calls(String text) {
+    String sum = "SELECT coalesce(sum(calls), 0) FROM %s AND strpos(query, '%s') > 0";
+    return Long.parseLong(administer(sum.formatted(ownStatements(), text)).getFirst());
+  }
+
+  private String ownStatements() {
+    return "pg_stat_statements JOIN pg_database ON oid = dbid WHERE datname = '" + role + "'";
+  }
+
   /** Drops the database. */
   @Override
   public void close() {
     administer("DROP DATABASE " + role + " WITH (FORCE)");
   }
 
-  private static void administer(String sql) {
-    TestDatabase.run(
+  /** Runs SQL as the server's superuser, and returns the first column of its result. */
+  public static List<String> administer(String sql) {
+    return TestDatabase.run(
         TestServer.resource("POSTGRES_SECURE")
             + "postgres?sslmode=require&user=postgres&password=postgres",
         sql);
