@@ -60,15 +60,15 @@ public final class Acquirer {
 
   private List<DefaultGrant> acquireInOrder(List<Want> wants, Wait wait)
       throws InterruptedException {
-    if (sessions.onEngine) {
-      wants.forEach(
-          want -> Capabilities.check(want.options(), /* forJob= */ wait.outage() != null));
-    }
-    wants.forEach(this::check);
+    wants.forEach(want -> check(want, wait));
     return new Acquisition(sessions, wants, wait).run();
   }
 
-  private void check(Want want) {
+  /** Throws if the engine or a gate refuses the request, before anything is sent. */
+  void check(Want want, Wait wait) {
+    if (sessions.onEngine) {
+      Capabilities.check(want.options(), /* forJob= */ wait.outage() != null);
+    }
     boolean checked = false;
     for (Gate gate : want.options().getGates()) {
       if (gate instanceof RequestCheck own) {

@@ -10,6 +10,7 @@ import holdfast.Run;
 import holdfast.internal.Checks;
 import holdfast.internal.Clock;
 import holdfast.internal.CurrentGrants;
+import holdfast.internal.session.KeyWatch.Ended;
 import java.time.Duration;
 import org.jspecify.annotations.Nullable;
 
@@ -18,7 +19,8 @@ import org.jspecify.annotations.Nullable;
  * caller has asked to skip a running key.
  *
  * <p>Its first request waits behind other keys, and is refused once its own key is running. Only a
- * second request awaits that run, so the call knows that it must not take over.
+ * second request awaits that run, so the call knows that it must not take over. On PostgreSQL, the
+ * calls for one key share those requests through a {@link KeyWatch}.
  */
 final class OnceCall {
   private final Sessions sessions;
@@ -27,6 +29,7 @@ final class OnceCall {
   private final LockOptions options;
   private final String key;
   private final Wait wait;
+  private final KeyWatch ownWatch = new KeyWatch();
 
   /** A request that awaited a run was granted the key, and has given it back. */
   static final class RunVanished extends RuntimeException {
@@ -49,8 +52,81 @@ final class OnceCall {
   /** Returns the key's grant, or null if its work is to be skipped. */
   @Nullable DefaultGrant acquire() throws InterruptedException {
     checkNesting();
+    return sharesRequests() ? joinOrAsk() : ask(wait.length());
+  }
+
+  /** A thread that holds the lock must not wait for a call that is queued behind it. */
+  private boolean sharesRequests() {
+    return sessions.onEngine
+        && mayAwait()
+        && !options.isRetryFailed()
+        && CurrentGrants.all().stream().noneMatch(held -> held.name().equals(want.name()));
+  }
+
+  private @Nullable DefaultGrant joinOrAsk() throws InterruptedException {
+    var subject = new KeyWatch.Subject(want.name(), key);
+    for (boolean isFirstWatch = true; ; isFirstWatch = false) {
+      KeyWatch joined = sessions.keyWatches.putIfAbsent(subject, ownWatch);
+      if (joined == null) {
+        return askForAll(subject);
+      }
+      if (isFirstWatch) {
+        acquirer.check(want, wait);
+      }
+      KeyWatch.End end = joined.end.await(timeLeft());
+      sessions.checkOpen();
+      if (end == Ended.SUCCEEDED) {
+        return null;
+      }
+      // The first watch may have read a failure before this call began, and a retry may have
+      // succeeded since.
+      if (end instanceof KeyWatch.Refused(ClosedException error) && !isFirstWatch) {
+        throw new ClosedException(
+            String.valueOf(error.getMessage()),
+            want.name(),
+            error.opensIn(),
+            error.run().orElse(null));
+      }
+      if (joined.running != null) {
+        ownWatch.running = joined.running;
+      }
+      if (end == null || end == Ended.FAILED) {
+        return resume();
+      }
+    }
+  }
+
+  private @Nullable DefaultGrant askForAll(KeyWatch.Subject subject) throws InterruptedException {
+    KeyWatch.End end = Ended.FAILED;
     try {
-      return acquirer.acquire(want, wait.length());
+      DefaultGrant grant = resume();
+      end = grant == null ? Ended.SUCCEEDED : Ended.LEFT;
+      return grant;
+    } catch (ClosedException e) {
+      end = new KeyWatch.Refused(e);
+      throw e;
+    } catch (BusyException | InterruptedException e) {
+      end = Ended.LEFT;
+      throw e;
+    } finally {
+      sessions.keyWatches.remove(subject);
+      ownWatch.end.set(end);
+    }
+  }
+
+  /** Continues with the request that the joined call had reached. */
+  private @Nullable DefaultGrant resume() throws InterruptedException {
+    Run running = ownWatch.running;
+    if (running == null) {
+      return ask(timeLeft());
+    }
+    awaitOutcome(running);
+    return null;
+  }
+
+  private @Nullable DefaultGrant ask(long patience) throws InterruptedException {
+    try {
+      return acquirer.acquire(want, patience);
     } catch (BusyException busy) {
       // These refusals say nothing about the key.
       if (options.isRetryFailed() || busy instanceof HeldByYouException) {
@@ -60,6 +136,10 @@ final class OnceCall {
     } catch (ClosedException closed) {
       Run run = closed.run().orElseThrow(() -> closed);
       if (isRunning(run) && mayAwait()) {
+        ownWatch.running = run;
+        sessions.warn(
+            "waiting for the outcome of %s, which %s is running; a scheduler should pass skipRunning"
+                .formatted(subject(), runner(run)));
         awaitOutcome(run);
       } else {
         throwUnlessSkipped(closed, run);
@@ -105,18 +185,18 @@ final class OnceCall {
     return options.getWait().isPresent() && !skipsRunning() && Clock.now() < wait.end();
   }
 
+  private long timeLeft() {
+    return wait.isEndless() ? Clock.FOREVER : Math.max(0, wait.end() - Clock.now());
+  }
+
   private boolean skipsRunning() {
     return options.isSkipRunning() || wait.length() == 0;
   }
 
   /** Returns only if the run succeeds within the wait. */
   private void awaitOutcome(Run running) throws InterruptedException {
-    sessions.warn(
-        "waiting for the outcome of %s, which %s is running; a scheduler should pass skipRunning"
-            .formatted(subject(), runner(running)));
-    long left = wait.isEndless() ? Clock.FOREVER : Math.max(0, wait.end() - Clock.now());
     try {
-      acquirer.acquire(want.withPurpose(Want.Purpose.AWAIT_OUTCOME), left);
+      acquirer.acquire(want.withPurpose(Want.Purpose.AWAIT_OUTCOME), timeLeft());
     } catch (RunVanished e) {
       throw vanished(running);
     } catch (BusyException busy) {

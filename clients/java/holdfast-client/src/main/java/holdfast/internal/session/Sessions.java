@@ -19,6 +19,7 @@ import holdfast.internal.rpc.Rpc;
 import holdfast.internal.rpc.RpcException;
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.NavigableMap;
 import java.util.Objects;
 import java.util.Set;
@@ -54,6 +55,7 @@ public final class Sessions {
   final Workers workers = new Workers();
   final Outage outage = new Outage(this);
   final Throttle gateWarnings = new Throttle();
+  final Map<KeyWatch.Subject, KeyWatch> keyWatches = new ConcurrentHashMap<>();
 
   // By TTL. The sessions for terms have negative keys.
   private final NavigableMap<Long, Session> current = new ConcurrentSkipListMap<>();
