@@ -151,28 +151,9 @@ class EngineConnectionTest extends EngineFixture {
   }
 
   @Test
-  void primaryIsFoundAmongSeveralHosts() throws Exception {
-    String standby = database.replicaJdbcUrl();
-    String both = standby.replaceFirst("(//[^/]+)", "$1," + database.address());
-    assertTrue(
-        connect(builder(both + "&targetServerType=preferSecondary")).acquire(name, WAIT).isHeld());
-    String existing = standby.replaceFirst("/test_\\w+", "/postgres");
-    assertFails(
-        UnavailableException.class,
-        "it is a standby",
-        () -> connect(builder(existing)).tryAcquire(name));
-  }
-
-  @Test
-  void readOnlyRoleCanOnlyInspect() throws Exception {
-    other.acquire(name, WAIT);
-    HoldfastClient reader =
-        connect(builder(database.jdbcUrl() + "&options=-c%20default_transaction_read_only=on"));
-    assertEquals(1, reader.inspect(name).holders().size());
-    assertFails(
-        UnavailableException.class,
-        "default_transaction_read_only",
-        () -> reader.acquire(name, LockOptions.waitAtMost(HOUR)));
+  void primaryIsFoundAlthoughThePoolPrefersAStandby() throws Exception {
+    String both = database.replicaJdbcUrl().replaceFirst("(//[^/]+)", "$1," + database.address());
+    assertTrue(connect(builder(both + "&targetServerType=secondary")).acquire(name, WAIT).isHeld());
   }
 
   @Test

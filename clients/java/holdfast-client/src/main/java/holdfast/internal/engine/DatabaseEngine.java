@@ -22,6 +22,7 @@ import org.jspecify.annotations.Nullable;
  */
 public final class DatabaseEngine implements Engine {
   private static final long INSTALL_TIME = 30 * Clock.SECOND;
+  private static final long IDLE_TIME = 60 * Clock.SECOND;
 
   private final Settings settings;
   private final Workers workers;
@@ -42,9 +43,9 @@ public final class DatabaseEngine implements Engine {
     this.workers = workers;
     this.login = login;
     failures = new Failures(login.toString());
-    calls = new Link(login, failures, workers);
-    keepalives = new Link(login, failures, workers);
-    notifications = new Link(login, failures, workers);
+    calls = new Link(login, failures, workers, IDLE_TIME);
+    keepalives = new Link(login, failures, workers, IDLE_TIME);
+    notifications = new Link(login, failures, workers, IDLE_TIME);
     waiters = new Waiters(workers, notifications, settings.ttl());
   }
 

@@ -26,7 +26,7 @@ import org.jspecify.annotations.Nullable;
  */
 final class Link {
   private static final int OLDEST_VERSION = 13;
-  private static final long IDLE_TIME = 60 * Clock.SECOND;
+  private static final long STANDBY_PATIENCE = 60 * Clock.SECOND;
   private static final long LOGIN_PAUSE = 200 * Clock.MILLISECOND;
   private static final long MIN_TIMEOUT = Clock.SECOND;
 
@@ -42,6 +42,7 @@ final class Link {
   private final Login login;
   private final Failures failures;
   private final Workers workers;
+  private final long idleTime;
   private final ReentrantLock turn = new ReentrantLock(/* fair= */ true);
   private volatile @Nullable Connection connection;
   private volatile boolean closed;
@@ -55,6 +56,11 @@ final class Link {
   private @Nullable RpcException loginFailure;
   private long nextLoginAt;
   private long usedAt;
+  private int host; // of the latest login
+  private long standbyDeadline = Clock.FOREVER;
+
+  /** Why a write is refused, if the primary may be a host that could not be reached. */
+  private @Nullable RpcException absentHost;
 
   /** What a transaction has selected, and whether it has raised a warning. */
   private record Result(Json value, boolean warned) {
@@ -69,7 +75,8 @@ final class Link {
     T run(Connection connection) throws SQLException;
   }
 
-  Link(Login login, Failures failures, Workers workers) {
+  Link(Login login, Failures failures, Workers workers, long idleTime) {
+    this.idleTime = idleTime;
     this.login = login;
     this.failures = failures;
     this.workers = workers;
@@ -111,7 +118,12 @@ final class Link {
 
   /** Runs work on the connection. The timeout applies to the turn, the login and each reply. */
   <T> T use(long timeout, Work<T> work) throws RpcException {
-    return use(timeout, work, error -> failures.ofStatement(error, server.flag("is_read_only")));
+    return use(timeout, work, this::classify);
+  }
+
+  private RpcException classify(SQLException error) {
+    RpcException failure = failures.ofStatement(error, server.flag("is_read_only"));
+    return failure.isMisconfigured() && absentHost != null ? absentHost : failure;
   }
 
   private <T> T use(long wanted, Work<T> work, Function<SQLException, RpcException> classifier)
@@ -216,21 +228,74 @@ final class Link {
   }
 
   private Connection logIn(long timeout) throws RpcException {
+    Connection open = findPrimary(timeout);
+    standbyDeadline = Clock.FOREVER;
     try {
-      checkOpen();
-      Connection open = login.connect(timeout);
-      connection = open;
-      checkOpen(); // closing may not have seen this connection
-      prefix = TRANSACTION_SETTINGS;
-      server = transact(open, Queries.of("describe", Map.of())).answer();
-      checkServer();
       direct = server.text("pid").equals(PostgresDriver.loginProcess(open)); // a pooler invents one
       if (direct) {
         prefix = "";
         transact(open, SESSION_SETTINGS);
       }
       endAbandonedBackend(open);
-      scheduleIdleCheck(open, IDLE_TIME);
+      scheduleIdleCheck(open, idleTime);
+      return open;
+    } catch (SQLException e) {
+      throw failures.ofLogin(e);
+    }
+  }
+
+  /**
+   * Connects to the first host that accepts writes, or else to a read-only one that is no standby.
+   * The cases are in the conformance suite's postgresql-read-only.json.
+   */
+  private Connection findPrimary(long timeout) throws RpcException {
+    int first = host;
+    int readOnlyHost = -1;
+    RpcException failure = null;
+    absentHost = null;
+    for (int i = 0; i < login.hostCount(); i++) {
+      int candidate = (first + i) % login.hostCount();
+      try {
+        Connection open = visit(candidate, timeout);
+        boolean isPrimary = !server.flag("is_standby");
+        if (isPrimary && (!server.flag("is_read_only") || login.hostCount() == 1)) {
+          host = candidate;
+          return open;
+        }
+        if (isPrimary && readOnlyHost < 0) {
+          readOnlyHost = candidate;
+        }
+      } catch (RpcException e) {
+        // An outage of one host must not hide a wrong password.
+        if (failure == null || !failure.isMisconfigured()) {
+          failure = e;
+        }
+      }
+      disconnect();
+    }
+    if (readOnlyHost >= 0) {
+      absentHost = failure;
+      return visit(readOnlyHost, timeout);
+    }
+    if (failure != null) {
+      standbyDeadline = Clock.FOREVER;
+      throw failure;
+    }
+    // A standby may be about to be promoted.
+    standbyDeadline = Math.min(standbyDeadline, Clock.now() + STANDBY_PATIENCE);
+    throw failures.ofStandby(/* mayPass= */ Clock.now() < standbyDeadline);
+  }
+
+  /** Connects to one host, and reads what kind of server it is. */
+  private Connection visit(int candidate, long timeout) throws RpcException {
+    try {
+      checkOpen();
+      Connection open = login.connect(candidate, timeout);
+      connection = open;
+      checkOpen(); // closing may not have seen this connection
+      prefix = TRANSACTION_SETTINGS;
+      server = transact(open, Queries.of("describe", Map.of())).answer();
+      checkVersion();
       return open;
     } catch (SQLException e) {
       throw failures.ofLogin(e);
@@ -243,16 +308,12 @@ final class Link {
     }
   }
 
-  private void checkServer() throws RpcException {
+  private void checkVersion() throws RpcException {
     if (server.number("version") < OLDEST_VERSION) {
       String message =
           "%s has version %s: want %d or later"
               .formatted(login, server.text("version"), OLDEST_VERSION);
       throw RpcException.misconfigured(message, /* denied= */ false, null);
-    }
-    if (server.flag("is_standby")) { // it may be about to be promoted
-      throw failures.temporary(
-          "the database cannot be written, because it is a standby: name the primary in the URL");
     }
   }
 
@@ -284,11 +345,11 @@ final class Link {
       return;
     }
     if (!turn.tryLock()) {
-      scheduleIdleCheck(open, IDLE_TIME);
+      scheduleIdleCheck(open, idleTime);
       return;
     }
     try {
-      long left = usedAt + IDLE_TIME - Clock.now();
+      long left = usedAt + idleTime - Clock.now();
       if (left > 0) {
         scheduleIdleCheck(open, left);
       } else {

@@ -1,19 +1,21 @@
 package holdfast.internal.engine;
 
 import static java.util.Objects.requireNonNull;
-import static java.util.Objects.requireNonNullElse;
 
 import holdfast.InvalidException;
 import holdfast.internal.Clock;
 import java.sql.Connection;
 import java.sql.Driver;
 import java.sql.DriverManager;
+import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.util.List;
 import java.util.Properties;
 import java.util.function.Supplier;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 
 /** The way to the engine's database. Its text and its errors omit the URL's parameters. */
 public final class Login {
@@ -25,20 +27,22 @@ public final class Login {
 
   private static final Pattern URL =
       Pattern.compile(
-          "(?<place>jdbc:postgresql:(//(?<hosts>[^/?@]*)/)?[^/?@]*)(?<parameters>\\?.*)?");
+          "(?<place>jdbc:postgresql:(//(?<hosts>[^/?@]*)/)?(?<database>[^/?@]*))(?<parameters>\\?.*)?");
 
   // These follow the URL's own parameters, and so replace them. In the simple mode a transaction is
   // one message, so a paused process holds no row locks, and nothing is prepared behind a pooler.
-  // By the name, holdfast run --fence tells these connections from unfenced writers.
+  // By the name, holdfast run --fence tells these connections from unfenced writers. The link
+  // chooses the host, because the driver takes every host of a read-only role for a standby.
   private static final String FIXED =
-      "preferQueryMode=simple&autosave=never&readOnly=false&ApplicationName=holdfast%20engine";
+      "preferQueryMode=simple&autosave=never&readOnly=false&ApplicationName=holdfast%20engine"
+          + "&targetServerType=any&hostRecheckSeconds=0";
 
-  // By default the driver would skip a promoted standby for ten seconds.
-  private static final String FIND_PRIMARY = "&targetServerType=primary&hostRecheckSeconds=0";
+  private static final String CHANGED_SEARCH_PATH =
+      "SELECT setting FROM pg_settings WHERE name = 'search_path' AND setting <> reset_val";
   private static final long MIN_SECONDS = 2;
 
   private final String place;
-  private final String url;
+  private final List<String> urls; // one for each host
   private final Supplier<Properties> properties;
   private final Driver driver;
   private volatile String schema = "";
@@ -49,12 +53,22 @@ public final class Login {
     if (!parts.matches()) {
       throw invalidUrl();
     }
-    boolean hasSeveralHosts = requireNonNullElse(parts.group("hosts"), "").contains(",");
-    String separator = parts.group("parameters") == null ? "?" : "&";
+    String given = parts.group("parameters");
+    String rest = parts.group("database") + (given == null ? "?" : given + "&") + FIXED;
+    String hosts = parts.group("hosts");
     place = parts.group("place");
-    url = jdbcUrl + separator + FIXED + (hasSeveralHosts ? FIND_PRIMARY : "");
+    urls =
+        hosts == null
+            ? List.of("jdbc:postgresql:" + rest)
+            : Stream.of(hosts.split(",", -1))
+                .map(host -> "jdbc:postgresql://" + host + "/" + rest)
+                .toList();
     this.properties = properties;
-    driver = findDriver(url);
+    driver = findDriver(jdbcUrl);
+  }
+
+  int hostCount() {
+    return urls.size();
   }
 
   /** Returns the application's schema as of the latest login, or "" if its search path tells. */
@@ -62,22 +76,27 @@ public final class Login {
     return schema;
   }
 
-  /** Logs in. Each step may take the timeout, in nanoseconds. */
-  Connection connect(long timeout) throws SQLException {
+  /** Logs in at one of the URL's hosts. Each step may take the timeout, in nanoseconds. */
+  Connection connect(int host, long timeout) throws SQLException {
     Properties current = currentProperties();
     String initialSql = current.getProperty(INITIAL_SQL, "");
-    schema = current.getProperty(SCHEMA, "");
+    String selected = current.getProperty(SCHEMA, "");
     long seconds = Math.max(Math.ceilDiv(timeout, Clock.SECOND), MIN_SECONDS);
-    String limited = url + "&connectTimeout=" + seconds + "&socketTimeout=" + seconds;
+    String limited = urls.get(host) + "&connectTimeout=" + seconds + "&socketTimeout=" + seconds;
     Connection connection = requireNonNull(driver.connect(limited, current));
     if (!initialSql.isEmpty()) {
       try (Statement statement = connection.createStatement()) {
         statement.execute(initialSql);
+        ResultSet path = statement.executeQuery(CHANGED_SEARCH_PATH);
+        if (path.next()) { // Hikari runs this SQL after it has selected its schema
+          selected = path.getString(1);
+        }
       } catch (SQLException | RuntimeException | Error e) {
         connection.close();
         throw e;
       }
     }
+    schema = selected;
     return connection;
   }
 
