@@ -3,6 +3,7 @@ package lab
 import (
 	"cmp"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -92,6 +93,10 @@ func (b settingsBody) apply(s settings) (settings, error) {
 	return s, nil
 }
 
+// joiners matches the invisible characters that emoji and some scripts need, with the one before
+// them: a joiner after a visible character, and the tags of a flag.
+var joiners = regexp.MustCompile(`([^\pC\pZ])[\x{200C}\x{200D}]|(\x{1F3F4})[\x{E0020}-\x{E007F}]+`)
+
 // checkValue refuses what cannot be shown as one line of text. What looks like
 // markup is text.
 func checkValue(v string) error {
@@ -102,7 +107,7 @@ func checkValue(v string) error {
 	case n > maxValue:
 		return badf("the value has %d characters: "+rule, n, maxValue)
 	}
-	for _, r := range v {
+	for _, r := range joiners.ReplaceAllString(v, "$1$2") {
 		// U+FFFD stands for what was no character when it was sent.
 		if !unicode.IsGraphic(r) || r == utf8.RuneError {
 			return badf("the value has the character %U: "+rule, r, maxValue)

@@ -23,6 +23,8 @@ var hostile = []struct{ name, value string }{
 	{"attribute", `" autofocus onfocus="document.title='owned'" x="`},
 	{"right to left", "\u05e9\u05dc\u05d5\u05dd 33 \u0645\u0631\u062d\u0628\u0627"},
 	{"80 emoji", strings.Repeat("🧾", 80)},
+	{"joined emoji", "👩\u200d💻 and ❤\ufe0f\u200d🔥"},
+	{"flag and joiner", "🏴\U000e0067\U000e0062\U000e0073\U000e0063\U000e0074\U000e007f می\u200cشود"},
 	{"no spaces", strings.Repeat("W", 80)},
 	{"formula", `=HYPERLINK("x") %00 \u0000 {{7*7}} __proto__`},
 }
@@ -65,7 +67,7 @@ func (p *visitor) writeJob(worker, value string) {
 	p.ok(p.tab.Press("a", chromedp.ModifierCtrl))
 	p.ok(p.tab.Type(value))
 	p.ok(p.tab.Press(kb.Tab))
-	// The link changes when the lab has recorded the value. Until then, a write could overtake it.
+	// The link changes when the lab has recorded the value.
 	p.await(`new URLSearchParams(location.hash.slice(1)).get(` + quoted(strings.ToLower(worker)) + `) === ` + quoted(value))
 	p.await(`document.querySelector("` + field + `").value === ` + quoted(value))
 }

@@ -48,7 +48,7 @@ let replaying = false;
 
 // The guide is drawn last, because it points at the other pieces' buttons.
 const pieces = /** @type {Piece[]} */ ([...document.querySelectorAll('[data-hf]:not(hf-guide)'), document.querySelector('hf-guide')]);
-const leaseBars = pieces.filter((piece) => piece.matches('hf-lease'));
+const leaseBars = pieces.filter((piece) => piece.matches('hf-lease, hf-worker'));
 const frames = new Frames({
 	leased: () => state.live && state.service.holder !== null && state.engine !== 'file',
 	still,
@@ -214,7 +214,7 @@ function notice(text) {
 	crier.tell(text);
 }
 
-/** @param {import('./types.js').State} next @param {boolean} [routine] the change can wait for the next frame */
+/** @param {import('./types.js').State} next @param {boolean} [routine] only the lease bars show the change at once */
 function become(next, routine = false) {
 	if (next === state) {
 		return;
@@ -233,6 +233,8 @@ function become(next, routine = false) {
 	if (!routine) {
 		frames.wake();
 		draw();
+	} else if (!replaying && !drawing) {
+		frames.refill();
 	}
 }
 

@@ -29,6 +29,8 @@ export const api = '/lab/v1';
 
 const stored = 'holdfast-lab-world';
 const storedScene = 'holdfast-lab-scene';
+/** Set between a page's end and the start of the tab's next one. A duplicated tab copies the storage without it. */
+const storedLeft = 'holdfast-lab-left';
 const pollMs = 200;
 /** A stream says the time every second; it counts as dead after this many silent timer ticks. Elapsed time would blame it for a busy page. */
 const silentTicks = 5;
@@ -57,6 +59,7 @@ export class Feed {
 	constructor(listener) {
 		this.#tell = listener;
 		setInterval(() => this.#watchSilence(), 1000);
+		addEventListener('pagehide', () => keep(storedLeft, 'yes'));
 	}
 
 	/** The world's id, or ''. @returns {string} */
@@ -72,7 +75,9 @@ export class Feed {
 	/** Resumes this tab's world after a reload, or begins one. A world of another scene is ended. @param {string} scene */
 	async start(scene) {
 		const before = recall(stored);
-		if (/^[\w-]{20,64}$/.test(before) && await this.#own(before)) {
+		const sameTab = recall(storedLeft) !== '' || wasReloaded();
+		keep(storedLeft, '');
+		if (/^[\w-]{20,64}$/.test(before) && await this.#own(before, sameTab)) {
 			if (recall(storedScene) === scene) {
 				this.#take(before);
 				await this.#find(++this.#turn, false);
@@ -96,7 +101,7 @@ export class Feed {
 				return;
 			}
 			if (answer.status === 201 && typeof answer.body.world === 'string') {
-				await this.#own(answer.body.world);
+				await this.#own(answer.body.world, false);
 				this.#take(answer.body.world);
 				this.#open(turn);
 				return;
@@ -125,6 +130,7 @@ export class Feed {
 
 	/** The page was frozen by the browser and is back. */
 	wake() {
+		keep(storedLeft, '');
 		if (this.#how === 'live' || this.#how === 'polling') {
 			this.#lose();
 		}
@@ -139,25 +145,24 @@ export class Feed {
 	}
 
 	/**
-	 * Whether this tab may use the world: a duplicated tab has the same session storage, and finds the lock taken. A tab
-	 * that was reloaded may have to wait a moment until its former self has let go.
-	 * @param {string} world @returns {Promise<boolean>}
+	 * Whether this tab may use the world: a duplicated tab has the same session storage, and finds the lock taken. No
+	 * timeout decides this, because a busy browser may take any time to answer, or to let go for the tab's earlier page.
+	 * @param {string} world @param {boolean} sameTab the world was this tab's, so only its earlier page can have the lock
+	 * @returns {Promise<boolean>}
 	 */
-	async #own(world) {
+	async #own(world, sameTab) {
 		this.#letGoOfLock();
 		if (!navigator.locks) {
 			return true;
 		}
-		const [entry] = performance.getEntriesByType('navigation');
-		const patience = /** @type {PerformanceNavigationTiming|undefined} */ (entry)?.type === 'reload' ? 2000 : 300;
 		return new Promise((resolve) => {
 			const held = new Promise((letGo) => {
 				this.#letGoOfLock = () => letGo(undefined);
 			});
-			navigator.locks.request(`holdfast-lab ${world}`, { signal: AbortSignal.timeout(patience) }, () => {
-				resolve(true);
-				return held;
-			}).catch(() => resolve(false));
+			navigator.locks.request(`holdfast-lab ${world}`, sameTab ? { steal: true } : { ifAvailable: true }, (lock) => {
+				resolve(lock !== null);
+				return lock && held;
+			}).catch(() => resolve(sameTab));
 		});
 	}
 
@@ -293,6 +298,11 @@ export class Feed {
 			this.#lose();
 		}
 	}
+}
+
+function wasReloaded() {
+	const [entry] = performance.getEntriesByType('navigation');
+	return /** @type {PerformanceNavigationTiming|undefined} */ (entry)?.type === 'reload';
 }
 
 /**

@@ -2,7 +2,7 @@
 /** Schedules redraws. Painting dominates the page's CPU use, so bars move smoothly only while the visitor is active. */
 
 /** The time between frames, in ms. */
-const intervals = { smooth: 80, leased: 600, idle: 1000 };
+const intervals = { smooth: 80, stepped: 200, leased: 600, idle: 1000 };
 
 /** How long the visitor counts as active after an action, in ms. */
 const activeMs = 10_000;
@@ -30,11 +30,29 @@ export class Frames {
 		this.#schedule();
 	}
 
+	/**
+	 * Draws the lease bars now, because one may have been refilled. Frames alone would meet each renewal a little sooner
+	 * than the last, and a bar would seem to creep up.
+	 */
+	refill() {
+		if (!document.hidden) {
+			this.#page.draw(false);
+		}
+	}
+
+	#interval() {
+		if (!this.#page.leased()) {
+			return intervals.idle;
+		}
+		if (this.#page.still()) {
+			return intervals.leased;
+		}
+		return performance.now() < this.#activeUntil ? intervals.smooth : intervals.stepped;
+	}
+
 	#schedule() {
-		const smooth = performance.now() < this.#activeUntil && !this.#page.still();
-		const interval = !this.#page.leased() ? intervals.idle : smooth ? intervals.smooth : intervals.leased;
 		clearTimeout(this.#timer);
-		this.#timer = setTimeout(() => this.#frame(), interval);
+		this.#timer = setTimeout(() => this.#frame(), this.#interval());
 	}
 
 	#frame() {

@@ -22,7 +22,7 @@ export const speeds = [0.5, 1, 2, 4];
 /** The shortest and the longest lease, in ms, as the lab takes them. */
 export const ttlLimits = { min: 2000, max: 10000 };
 
-/** The most characters of a job. */
+/** The most characters of a value. */
 export const maxValue = 80;
 
 /** What a link that says nothing means. @param {string} scene @returns {Link} */
@@ -30,13 +30,16 @@ export function defaults(scene) {
 	return { scene, ttlMs: 4000, compare: false, a: '', b: '', speed: 1, theme: 'auto', step: 0 };
 }
 
-/** Why a job cannot be that, or nothing. @param {string} value @returns {string} */
+/** The invisible characters that emoji and some scripts need: a joiner after a visible one, and the tags of a flag. */
+const joiners = /(?<=[^\p{C}\s])[\u200C\u200D]|(?<=\u{1F3F4})[\u{E0020}-\u{E007F}]+/gu;
+
+/** Why a value cannot be that, or nothing. @param {string} value @returns {string} */
 export function badValue(value) {
 	const length = [...value].length;
 	if (value.trim() === '' || length > maxValue) {
-		return `a job has 1 to ${maxValue} characters, not ${length}`;
+		return `a value has 1 to ${maxValue} characters, not ${length}`;
 	}
-	return /[\p{C}\p{Zl}\p{Zp}\uFFFD]/u.test(value) ? 'a job has no control or invisible characters' : '';
+	return /[\p{C}\p{Zl}\p{Zp}\uFFFD]/u.test(value.replace(joiners, '')) ? 'a value has no control or invisible characters' : '';
 }
 
 /**

@@ -48,10 +48,14 @@ test('unknown keys, also those of every object, are ignored', () => {
 	assert.deepEqual([link.ttlMs, problems.length], [3000, 0]);
 });
 
-test('a job is what the lab takes', () => {
+test('a value is what the lab takes', () => {
 	assert.equal(badValue('x'.repeat(80)), '');
 	assert.equal(badValue('😀'.repeat(80)), '', 'counted in characters, not in halves of them');
 	assert.notEqual(badValue('😀'.repeat(81)), '');
 	assert.equal(badValue('<img onerror>'), '');
 	assert.notEqual(badValue('\ud800'), '');
+	assert.equal(badValue('👩\u200d💻 🏴\u{e0067}\u{e0062}\u{e0073}\u{e0063}\u{e0074}\u{e007f} می\u200cشود'), '');
+	for (const hidden of ['\u200d', 'a\u200d\u200d', 'a\u{e0067}', 'a\u200bb']) {
+		assert.notEqual(badValue(hidden), '');
+	}
 });

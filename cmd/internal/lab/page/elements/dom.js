@@ -8,7 +8,7 @@
 
 /** @typedef {object} Context what the app gives to each piece
  * @property {() => number} now milliseconds of the world's clock
- * @property {(action:import('../types.js').Act) => unknown} act
+ * @property {(action:import('../types.js').Act) => Promise<string>} act resolves to why it was refused, or ''
  * @property {(seq:number|null) => void} select marks an event everywhere
  * @property {number|null} [selected]
  * @property {import('../tour.js').Tour} tour

@@ -13,7 +13,7 @@ const left = (ms) => `${seconds(ms ?? 0)} s`;
 const words = {
 	round: (event) => `a new round: the last token was ${event.lastToken ?? 0}`,
 	started: (event, who) => `${who} started as process ${event.pid ?? ''}`,
-	value: (event, who) => `${who} was given a job: write “${event.value ?? ''}”`,
+	value: (event, who) => `${who} was given the value “${event.value ?? ''}”`,
 	compare: (event) => (event.on ? 'fencing was switched on' : 'fencing was switched off'),
 	queued: (_, who) => `${who} asked for the lock and waits`,
 	acquired: (event, who) => `${who} holds the lock with ${event.token}, after ${(event.tookMs ?? 0).toFixed(1)} ms`,

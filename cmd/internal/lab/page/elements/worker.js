@@ -18,6 +18,11 @@ import { fly, ticket } from './ticket.js';
 /** @type {Do[]} */
 const buttons = ['acquire', 'write', 'release', 'pause', 'wake', 'kill'];
 
+/** The buttons that begin a write. */
+const writing = ['write', 'pause'];
+
+const graphemes = new Intl.Segmenter();
+
 /** What a worker's state is called. @param {Worker} worker */
 export function stateWords(worker) {
 	const { status, stopped, token, lostToken } = worker;
@@ -61,7 +66,12 @@ export class WorkerCard extends Piece {
 	#viewText = h('span', { class: 'lease-figure figures' });
 	#why = h('p', { class: 'worker-why', 'aria-hidden': 'true' });
 	#input = h('input', { type: 'text', autocomplete: 'off', spellcheck: 'false' });
+	#label = h('label');
 	#job = h('div', { class: 'worker-job' });
+	/** The field has text of the visitor's that the worker does not have yet. */
+	#edited = false;
+	/** The value that was sent last, unless it was refused. @type {{value: string, refusal: Promise<string>}|null} */
+	#sent = null;
 	/** @type {Clock|undefined} */
 	#clock;
 	/** @type {LeaseBar|undefined} */
@@ -74,9 +84,13 @@ export class WorkerCard extends Piece {
 		this.#clock = new Clock(`${name}'s own clock`);
 		this.#bar = new LeaseBar('client', `${name}'s view of its lease`);
 		this.#input.id = `value-${name}`;
-		this.#job.append(h('label', { for: this.#input.id }, 'job'), this.#input);
-		this.#input.addEventListener('input', () => this.#limit());
-		this.#input.addEventListener('change', () => this.#changed());
+		this.#label.htmlFor = this.#input.id;
+		this.#job.append(this.#label, this.#input);
+		this.#input.addEventListener('input', () => {
+			this.#edited = true;
+			this.#limit();
+		});
+		this.#input.addEventListener('change', () => void this.#sendValue());
 		this.#hand.append(h('div', { class: 'hand-slot' }, this.#ticket), this.#caption);
 		this.append(
 			h('header', { class: 'piece-head' }, h('span', { class: 'badge', 'aria-hidden': 'true' }, name),
@@ -96,7 +110,7 @@ export class WorkerCard extends Piece {
 			type: 'button', class: 'key', 'data-do': what, 'data-worker': this.#name, 'aria-describedby': why.id,
 		}, what);
 		this.#buttons.set(what, { button, why });
-		button.addEventListener('click', () => this.#press(button));
+		button.addEventListener('click', () => void this.#press(button));
 		for (const on of ['pointerenter', 'focus']) {
 			button.addEventListener(on, () => say(this.#why, this.#reason(button)));
 		}
@@ -113,23 +127,35 @@ export class WorkerCard extends Piece {
 	}
 
 	/** @param {HTMLButtonElement} button */
-	#press(button) {
+	async #press(button) {
 		const reason = this.#reason(button);
 		if (reason) {
 			say(this.#why, reason);
 			return;
 		}
-		this.ctx?.act({ do: button.dataset.do ?? '', worker: this.#name });
+		const what = button.dataset.do ?? '';
+		// A write must neither overtake the value in the field, nor use the earlier one if that is refused.
+		if (this.#edited && writing.includes(what)) {
+			const refusal = await this.#sendValue();
+			if (refusal) {
+				return;
+			}
+		}
+		await this.ctx?.act({ do: what, worker: this.#name });
 	}
 
 	/** Drops what was entered beyond the limit. The attribute maxlength would count an emoji as two characters. */
 	#limit() {
 		const { value, selectionEnd } = this.#input;
-		const excess = [...value].length - maxValue;
+		let excess = [...value].length - maxValue;
 		if (excess > 0) {
 			const caret = selectionEnd ?? value.length;
-			const kept = [...value.slice(0, caret)].slice(0, -excess).join('');
-			this.#input.setRangeText('', kept.length, caret, 'end');
+			// A joined emoji goes as a whole.
+			const kept = Array.from(graphemes.segment(value.slice(0, caret)), ({ segment }) => segment);
+			while (excess > 0 && kept.length > 0) {
+				excess -= [...kept.pop() ?? ''].length;
+			}
+			this.#input.setRangeText('', kept.join('').length, caret, 'end');
 		}
 	}
 
@@ -138,13 +164,37 @@ export class WorkerCard extends Piece {
 		return this.ctx?.tour.offers({ do: what, worker: this.#name }) === false;
 	}
 
-	#changed() {
+	/** Gives the worker the value in the field, once. @returns {Promise<string>} why it was refused, or nothing */
+	async #sendValue() {
 		const value = this.#input.value.trim();
 		const known = this.state?.workers[this.#name].value ?? '';
 		if (value === '') {
 			this.#input.value = known;
-		} else if (value !== known) {
-			this.ctx?.act({ do: 'value', worker: this.#name, value });
+		}
+		if (!this.ctx || value === '' || (value === known && !this.#sent)) {
+			this.#edited = false;
+			return '';
+		}
+		if (this.#sent?.value !== value) {
+			this.#sent = { value, refusal: this.ctx.act({ do: 'value', worker: this.#name, value }) };
+		}
+		const sent = this.#sent;
+		const refusal = await sent.refusal;
+		if (refusal && this.#sent === sent) {
+			this.#sent = null;
+		}
+		return refusal;
+	}
+
+	/** Shows the worker's value, but keeps the visitor's edit until the worker has it. @param {Worker} worker @param {boolean} newRound */
+	#drawValue(worker, newRound) {
+		if (newRound || this.#input.value.trim() === worker.value) {
+			this.#edited = false;
+			this.#sent = null;
+		}
+		const kept = this.#edited || (document.activeElement === this.#input && !newRound);
+		if (!kept && this.#input.value !== worker.value) {
+			this.#input.value = worker.value;
 		}
 	}
 
@@ -161,13 +211,10 @@ export class WorkerCard extends Piece {
 		say(this.#pid, !state.signals ? 'simulated' : worker.pid ? `pid ${worker.pid}` : '');
 		say(this.#caption, state.fenced ? 'fencing token' : state.engine === 'redlock' ? 'random value, not a token' : 'lock file, no token');
 		put(this.#input, 'readonly', state.engine === 'redlock');
-		put(this.#job, 'data-later', this.#hides('write'));
+		say(this.#label, state.engine === 'redlock' ? 'job' : `value that ${this.#name} writes`);
+		put(this.#job, 'data-later', this.#hides('acquire'));
 		this.#drawTicket(worker, was);
-		if (document.activeElement !== this.#input || !before) {
-			if (this.#input.value !== worker.value) {
-				this.#input.value = worker.value;
-			}
-		}
+		this.#drawValue(worker, !before);
 		for (const { button, why } of this.#buttons.values()) {
 			this.#drawButton(worker, button, why);
 		}

@@ -36,7 +36,10 @@ const happy = {
 	id: 'happy-path', title: 'One holder',
 	story: 'Two billing workers run so that either can fail. A has an invoice to write, and B a later correction to it. A lock makes them take turns.',
 	actions: [
-		{ ...act.acquireA, watch: 'A gets the lock for a limited time (a lease) and a number that rises with every grant (a fencing token).' },
+		{
+			...act.acquireA, text: 'Give A a value to write, or keep this one. Then press “acquire” on worker A.',
+			watch: 'A gets the lock for a limited time (a lease) and a number that rises with every grant (a fencing token).',
+		},
 		act.renewA, act.writeA, releaseA,
 	].map(ofFirstRun),
 	done: hasRun,
