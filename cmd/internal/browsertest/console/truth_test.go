@@ -31,6 +31,10 @@ func TestConsoleSaysWhatHappened(t *testing.T) {
 	}{
 		{"one outcome", scenario.oneOutcome},
 		{"revoked run", scenario.revokedRun},
+		{"two operators", scenario.twoOperators},
+		{"dismissed failure", scenario.dismissedFailure},
+		{"declared job", scenario.declaredJob},
+		{"long value", scenario.longValue},
 		{"pending revocation", scenario.pendingRevocation},
 		{"dialog after Back", scenario.dialogAfterBack},
 		{"slow clock", scenario.slowClock},
@@ -113,6 +117,8 @@ func (s scenario) revokedRun() {
 	s.shows(losses, "Revoked", "By ann")
 	s.shows(runs, "Lost", "Revoked. By ann")
 	s.shows(`[data-key="Failed keys"]`, "Lost", "Revoked. By ann")
+	s.visit("view", "jobs")
+	s.shows(`tr[data-key=revoked-run] [data-label="Last run"]`, "Lost", "Revoked")
 }
 
 // The badge of a revoked holder took the place of its countdown.
@@ -229,7 +235,8 @@ func (s scenario) longNames() {
 
 // The server's refusal of a request that it cannot decode has no kind, and counted as an outage.
 func (s scenario) malformedAddress() {
-	for _, address := range []string{"view=sessions&session=abc", "view=sessions&session=-1", "view=leases&lease=1e3", "view=audit&page=x"} {
+	for _, address := range []string{"view=sessions&session=abc", "view=sessions&session=-1", "view=leases&lease=1e3", "view=audit&page=x",
+		"view=etcd&name=YWJjZ", "view=etcd&name=a-_b", "view=etcd&name=%25"} {
 		s.visit("view", "refusals")
 		s.shows("h1", "Refusals")
 		s.run("location.hash = " + quote(address))
@@ -251,6 +258,11 @@ identities: {root: {roles: [admin], tokens: [`+rootToken+`]}, viewer: {roles: [v
 	s.shows("main", "You have no open session", "may not see")
 	s.run(`location.hash = "view=sessions&identity=root"`)
 	s.shows("main", "You may not see the sessions of root")
+	s.visit("view", "refusals")
+	s.shows("main", "refused token for a lock that you may read")
+	s.visit("lock", "billing/ledger")
+	s.shows("main", "refused token for this lock")
+	s.visit("view", "sessions")
 
 	s.click("#account button")
 	s.signIn("root:" + rootToken) // a line of a token file

@@ -63,6 +63,15 @@ export async function call(method, request, signal, token = savedToken()) {
   return body;
 }
 
+/** Returns a parameter of the address that must be base64, or "". @param {URLSearchParams} params @param {string} name */
+export function base64Param(params, name) {
+  const text = params.get(name) ?? "";
+  if (!/^([A-Za-z\d+/]{4})*([A-Za-z\d+/]{2}==|[A-Za-z\d+/]{3}=)?$/.test(text)) {
+    throw new CallError(`The ${name} in this address is damaged. Copy the whole link again.`, "invalid", "no");
+  }
+  return text;
+}
+
 /** Returns a parameter of the address that must be a decimal ID, or "". @param {URLSearchParams} params @param {string} name */
 export function idParam(params, name) {
   const text = params.get(name) ?? "";

@@ -6,7 +6,7 @@ import { badge, card, pages, stack, table } from "./widgets.js";
 
 const pageSize = 50;
 /** @type {Record<string, string>} */
-const tones = { done: "good", begun: "plain", refused: "warn", unknown: "warn", denied: "bad" };
+const tones = { done: "good", unchanged: "plain", begun: "plain", refused: "warn", unknown: "warn", denied: "bad" };
 
 /** Loads a page of the audit. @param {Query} query @returns {Promise<View>} */
 export async function loadAudit({ params, allowStale, signal }) {

@@ -12,7 +12,7 @@ const causes = {
   ended: ["good", "Session closed"],
   cancelled: ["plain", "Cancelled"],
   expired: ["bad", "Lease expired"],
-  operator: ["warn", "Ended by operator"],
+  operator: ["warn", "Revoked"],
   "max-hold": ["warn", "Max hold reached"],
   epoch: ["warn", "Ended by a restore"],
   restored: ["warn", "Ended by a restore"], // a run's name for epoch
@@ -20,19 +20,24 @@ const causes = {
 
 /** Says why a holder was told to stop. @param {string} [cause] @returns {Outcome} */
 export function revocation(cause) {
-  return cause === "max-hold" ? causes[cause] : ["warn", "Revoked"];
+  return cause === "max-hold" ? causes[cause] : causes.operator;
 }
 
-/** Returns the outcome of a grant, and the operator who ended it. @param {Inspection} inspection @param {EndedGrant} grant */
+/**
+ * Returns the outcome of a grant, the operator who revoked it, and the one who then freed it at once.
+ * @param {Inspection} inspection @param {EndedGrant} grant
+ */
 export function ending({ ended = [], past }, grant) {
   const id = grant.event.grant;
   const accounts = id ? [...(past.ended ?? []), ...ended].filter(({ event }) => event.grant === id) : [grant];
   const [tone, text] = outcome(accounts);
-  return { tone, text, by: printable(accounts.find(({ event }) => event.by)?.event.by) };
+  // Events that no longer include the revocation name only the last operator.
+  const { event: { by }, freedBy } = accounts.find(({ revoked }) => revoked) ?? accounts[0];
+  return { tone, text, by: printable(by), freedBy: printable(freedBy) };
 }
 
 /**
- * Says why a run was lost, if it was. A run's own cause does not tell a revoked grant from one that was ended at once.
+ * Says why a run was lost, if it was. A run's own cause names no operator.
  * @param {Run} run @param {Inspection} [inspection]
  */
 export function loss({ cause, grant }, inspection) {
@@ -40,8 +45,8 @@ export function loss({ cause, grant }, inspection) {
   const accounts = [...(inspection?.past.ended ?? []), ...(inspection?.ended ?? [])];
   const account = accounts.find(({ event }) => event.grant === grant);
   if (!inspection || !account) return causes[cause]?.[1] ?? cause;
-  const { text, by } = ending(inspection, account);
-  return by ? `${text}. By ${by}` : text;
+  const { text, by, freedBy } = ending(inspection, account);
+  return [text, by && `By ${by}`, freedBy && `Freed by ${freedBy}`].filter(Boolean).join(". ");
 }
 
 /** @param {EndedGrant[]} accounts of one grant, the fullest first @returns {Outcome} */

@@ -2,15 +2,16 @@
 // they are shown.
 
 /** @import {KeyLock, Lease, LeasedKey, Query, View} from "./types.js" */
-import { call, idParam } from "./api.js";
+import { base64Param, call, idParam } from "./api.js";
 import { h } from "./dom.js";
 import { base64, bytesText, count, duration, leaseID, printable, printableLines } from "./format.js";
 import { leaseLeft } from "./sessions.js";
-import { badge, card, href, identityLink, leaseLink, pages, portion, shortList, stack, table } from "./widgets.js";
+import { badge, card, href, identityLink, leaseLink, longText, pages, portion, shortList, stack, table } from "./widgets.js";
 
 /** Loads a page of etcd locks, or the one whose name is given. @param {Query} query @returns {Promise<View>} */
 export async function loadKeyLocks({ params, allowStale, signal }) {
-  const [name, prefix, pageToken] = ["name", "prefix", "page"].map((param) => params.get(param) ?? "");
+  const name = base64Param(params, "name");
+  const [prefix, pageToken] = ["prefix", "page"].map((param) => params.get(param) ?? "");
   const { locks = [], nextPageToken } = await call("InventoryService/ListKeyLocks",
     { prefix: name || base64(prefix), pageToken, pageSize: name ? 1000 : 50, allowStale }, signal);
   if (name) return oneLock(name, locks.find((lock) => lock.name === name));
@@ -97,5 +98,7 @@ function keyOwner({ key, session }) {
 function value({ value = "", valueSize = 0 }, maxBytes = Infinity) {
   const shown = atob(value).slice(0, maxBytes);
   const cut = shown.length < valueSize;
-  return value && stack(h("code", {}, bytesText(btoa(shown), cut, printableLines), cut && "…"), cut && `${count(valueSize)} bytes`);
+  const text = bytesText(btoa(shown), cut, printableLines) + (cut ? "…" : "");
+  const long = text.length > 200 || text.split("\n").length > 5;
+  return value && stack(long ? longText("Value", text) : h("code", {}, text), cut && `${count(valueSize)} bytes`);
 }

@@ -17,8 +17,8 @@ function unhealthy({ overdue, missed, failedKeyCount }) {
   return Boolean(overdue || missed || failedKeyCount);
 }
 
-/** @param {Job} job */
-function neverRan({ lastRun, succeeded, running, retired }) {
+/** Reports whether a job has no run at all. @param {Job} job */
+export function neverRan({ lastRun, succeeded, running, retired }) {
   return !(lastRun || succeeded || running || retired);
 }
 
@@ -108,8 +108,8 @@ function stateCell(job) {
     shortList(shortNames(failedKeys.map((run) => run.key)), failedKeyCount, href({ lock })));
 }
 
-/** @param {string} title @param {Job[]} jobs @param {string} empty */
-function jobTable(title, jobs, empty) {
+/** Lists jobs. @param {string} title @param {Job[]} jobs @param {string} [empty] */
+export function jobTable(title, jobs, empty) {
   const names = shortNames(jobs.map((job) => job.lock));
   return h("div", { class: "jobs" }, table(title, ["Job", "State", "Last run", "Schedule", "Next due", "Last success"], jobs.map((job, i) => [
     job.lock,
@@ -164,7 +164,7 @@ export function jobCards(inspection) {
       table("Schedule", ["Schedule", "Next due", "Deadline", "Last success"], [[job.lock, scheduleCell(job), dueCell(job), timeCell(job.deadline), lastSuccessCell(job)]]),
       job.overdue && !neverRan(job) && h("p", { class: "notice info" }, countedRuns),
       !job.schedule && h("p", { class: "notice info" }, "An undeclared job can stop without an alert. To declare it:",
-        h("code", {}, "holdfast job set NAME --schedule CRON"))),
+        h("code", {}, "holdfast job set NAME --schedule CRON --time-zone ZONE"))),
     failedKeys.length > 0 && card("Failed keys", portion(failedKeys, job.failedKeyCount),
       table("Failed keys", ["Key", "Outcome", "Client", "Ended"], failedKeys.map((run) => [
         run.key, keyCell(run.key), outcomeCell(run, inspection), (run.label ?? run.sessionId) && owner(run), timeCell(run.ended, `${duration(run.endedAgoMs)} ago`),

@@ -10,7 +10,7 @@ import { pastCard } from "./past.js";
 import { refusalCard } from "./refusals.js";
 import { keyCell, lastRunBadge, runsCard } from "./runs.js";
 import { timeline } from "./timeline.js";
-import { badge, button, card, identityLink, lockState, owner, portion, reopening, sessionLink, stack, table } from "./widgets.js";
+import { badge, button, card, identityLink, lockState, longText, owner, portion, reopening, sessionLink, stack, table } from "./widgets.js";
 
 /** Loads one lock. @param {Query} query @returns {Promise<View>} */
 export async function loadLock({ params, allowStale, signal }) {
@@ -34,7 +34,7 @@ export async function loadLock({ params, allowStale, signal }) {
       lock.closedCause && closedNotice(inspection, live, live && allowed && leads),
       ...jobCards(inspection),
       holders(lock, live, live && allowed && leads),
-      lock.value !== undefined && card("Value", "", h("pre", {}, value(lock.value))),
+      lock.value !== undefined && card("Value", "", longText("Value", value(lock.value))),
       runsCard(inspection),
       timeline(inspection, live),
       card("Waiters", portion(queue, lock.waiters), table("Waiters", ["Place", "Client", "Identity", "Session", "Mode", "Waiting for", ...keyColumn],
@@ -42,7 +42,7 @@ export async function loadLock({ params, allowStale, signal }) {
           w.shared ? "Shared" : "Exclusive", duration(w.waitedMs), keyCell(w.onceFor)]),
         "No client is waiting.")),
       pastCard(inspection),
-      refusalCard(refusals),
+      refusalCard(refusals, "No gate has reported a refused token for this lock."),
     ],
   };
 }
@@ -82,10 +82,16 @@ function holders(lock, live, operate) {
     identityLink(holder.identity),
     sessionLink(holder.sessionId),
     h("code", {}, holder.tokenNumber),
-    stack(duration(holder.heldMs), live && `since ${time(serverTime() - Number(holder.heldMs ?? 0))}`),
+    stack(duration(holder.heldMs), since(holder, live)),
     leaseCell(holder, live),
     button(holder.revoked ? "Free now…" : "Revoke…", () => (holder.revoked ? freeNow : revoke)(lock.name, holder), { class: "danger" }),
   ]), "No client holds this lock."));
+}
+
+/** A leader of the previous release sends only the age of a grant. @param {Holder} holder @param {boolean} live */
+function since({ grantedUnixMs, heldMs }, live) {
+  if (grantedUnixMs) return `since ${time(Number(grantedUnixMs))}`;
+  return live && `since about ${time(serverTime() - Number(heldMs ?? 0))}`;
 }
 
 /** @param {Holder} holder @param {boolean} live */

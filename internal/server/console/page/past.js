@@ -28,23 +28,24 @@ function reach({ lossesFromUnixMs, failedRunsFromUnixMs, longHoldsFromUnixMs }) 
 
 /** @param {Inspection} inspection @param {EndedGrant} grant @param {number} place @returns {Parameters<typeof table>[2][number]} */
 function row(inspection, grant, place) {
-  const { tone, text, by } = ending(inspection, grant);
-  const { event, agoMs, heldMs } = grant;
+  const { tone, text, by, freedBy } = ending(inspection, grant);
+  const { event, agoMs, heldMs, grantedUnixMs } = grant;
   const end = event.unixMs ? Number(event.unixMs) : serverTime() - Number(agoMs ?? 0);
   return [
     `${place}`,
     event.grant && h("code", {}, event.tokenNumber),
     owner(event),
     stack(time(end), `${duration(agoMs)} ago`),
-    event.grant && stack(duration(heldMs), `from ${time(end - Number(heldMs ?? 0))}`),
-    stack(badge(tone, text), details(grant, by)),
+    event.grant && stack(duration(heldMs), `from ${time(Number(grantedUnixMs ?? end - Number(heldMs ?? 0)))}`),
+    stack(badge(tone, text), details(grant, by, freedBy)),
     keyCell(event.onceFor),
   ];
 }
 
-/** @param {EndedGrant} grant @param {string} by */
-function details({ event, revokeCause, stoppingMs, silentMs, reason, exitCode, signal }, by) {
-  const stopped = ["released", "ended"].includes(event.cause) ? "Released" : "Freed without its holder";
+/** @param {EndedGrant} grant @param {string} by @param {string} freedBy */
+function details({ event, revokeCause, stoppingMs, silentMs, reason, exitCode, signal }, by, freedBy) {
+  const freed = freedBy ? `Freed by ${freedBy}` : "Freed without its holder";
+  const stopped = ["released", "ended"].includes(event.cause) ? "Released" : freed;
   return [
     by && `By ${by}`,
     revokeCause && `${stopped} ${duration(stoppingMs)} later`,

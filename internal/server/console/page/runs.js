@@ -22,7 +22,8 @@ function outcomeOf({ outcome }) {
 export function lastRunBadge({ runs: [run] = [] }) {
   if (!run || run.outcome === "running") return undefined;
   const [tone, text] = outcomeOf(run);
-  return badge(tone, `Last run ${text.toLowerCase()} ${duration(run.endedAgoMs)} ago`);
+  const ago = `${duration(run.endedAgoMs)} ago`;
+  return run.dismissed ? badge("plain", `Last run ${ago}, dismissed`) : badge(tone, `Last run ${text.toLowerCase()} ${ago}`);
 }
 
 /** Shows an outcome with its cause and exit status. @param {Run} run @param {Inspection} [inspection] */

@@ -21,8 +21,8 @@ export function timeline(inspection, live) {
     const { event: who, agoMs, heldMs } = grant;
     const to = Number(agoMs ?? 0);
     const from = heldMs ? to + Number(heldMs) : Number(historyMs ?? 0);
-    const { tone, text, by } = ending(inspection, grant);
-    const detail = `${duration(to)} ago${by && `, by ${by}`}`;
+    const { tone, text, by, freedBy } = ending(inspection, grant);
+    const detail = `${duration(to)} ago${by && `, by ${by}`}${freedBy && `, freed by ${freedBy}`}`;
     return { who, from, to, held: `${heldMs ? "" : "over "}${duration(from - to)}`, tone, text, detail };
   });
   const grants = [...current, ...past];

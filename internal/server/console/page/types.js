@@ -3,11 +3,11 @@
 
 /**
  * @typedef {{sessionId?: string, identity?: string, label?: string, host?: string}} Owner
- * @typedef {Owner & {grant: string, tokenNumber: string, heldMs?: string, ttlLeftMs?: string, shared?: boolean,
+ * @typedef {Owner & {grant: string, tokenNumber: string, heldMs?: string, grantedUnixMs?: string, ttlLeftMs?: string, shared?: boolean,
  *   revoked?: boolean, revokeCause?: string, revokeBy?: string}} Holder
  * @typedef {Owner & {place?: number, waitedMs?: string, shared?: boolean, onceFor?: string}} Waiter
  * @typedef {Owner & {key: string, outcome: string, attempts?: number, started: string, ended?: string, startedAgoMs?: string, endedAgoMs?: string,
- *   grant: string, exitCode?: number, signal?: string, cause?: string, reason?: string, previous?: Run}} Run
+ *   grant: string, exitCode?: number, signal?: string, cause?: string, reason?: string, dismissed?: boolean, previous?: Run}} Run
  * @typedef {{lock: string, lastRun?: Run, lastSuccess?: Run, overdue?: boolean, retired?: boolean, nextDue?: string, deadline?: string, succeeded?: string,
  *   schedule?: {cron?: string, timeZone?: string, everyMs?: string, graceMs?: string, automaticGrace?: boolean, failures?: string},
  *   running?: boolean, missed?: string, failedKeyCount?: number, failedKeys?: Run[]}} Job
@@ -17,7 +17,7 @@
  * @typedef {{read: {revision?: string}}} Read
  * @typedef {{event: Owner & {grant: string, tokenNumber: string, cause: string, by?: string, onceFor?: string, failed?: boolean, unixMs?: string},
  *   agoMs?: string, heldMs?: string, revoked?: boolean, revokeCause?: string, stoppingMs?: string, silentMs?: string,
- *   notStarted?: boolean, reason?: string, exitCode?: number, signal?: string}} EndedGrant
+ *   grantedUnixMs?: string, freedBy?: string, notStarted?: boolean, reason?: string, exitCode?: number, signal?: string}} EndedGrant
  * @typedef {{ended?: EndedGrant[], lossesFromUnixMs: string, failedRunsFromUnixMs: string, longHoldsFromUnixMs: string, omissions?: boolean}} Past
  * @typedef {{lock?: string, gate?: string, place?: string, from?: string, kind: string, use?: string, offered?: string, seen?: string,
  *   count?: number, last: string, ahead?: boolean}} Refusal

@@ -82,14 +82,19 @@ export function table(label, columns, rows, empty) {
   return h("div", { class: "scroll", role: "region", tabindex: "0", "aria-label": label }, h("table", {}, h("thead", {}, head), h("tbody", {}, ...body)));
 }
 
+/** Shows a text of any length in a box that scrolls, also by keyboard. @param {string} label @param {string} text */
+export function longText(label, text) {
+  return h("pre", { class: "long", role: "group", tabindex: "0", "aria-label": label }, text);
+}
+
 /** Says how much of a list is shown. @param {unknown[]} shown @param {number} [total] */
 export function portion(shown, total = 0) {
   return shown.length < total ? `First ${count(shown.length)} of ${count(total)}` : total > 1 && `${count(total)} in total`;
 }
 
-/** Says when a closed lock opens. @param {Lock} lock @param {boolean} live */
+/** Says when a closed lock opens. A change of leader can make that later. @param {Lock} lock @param {boolean} live */
 export function reopening({ opensInMs }, live) {
-  return `in ${duration(opensInMs)}${live ? `, on ${time(serverTime() + Number(opensInMs ?? 0))}` : ""}`;
+  return `in ${duration(opensInMs)}${live ? `, at about ${time(serverTime() + Number(opensInMs ?? 0))}` : ""}`;
 }
 
 /** Summarizes a lock's state. @param {Lock} lock */
