@@ -28,9 +28,11 @@ type EndedGrant struct {
 	TokenNumber uint64         // also if the event has no Token
 	Ago         time.Duration  // since it ended
 	Held        *time.Duration // nil if its start is not known
+	Since       time.Time      // time of day of the grant; zero if it is not known
 	Revoked     bool
 	RevokeCause string        // operator or max-hold, if known
 	Stopping    time.Duration // from the revocation until the end
+	FreedBy     string        // the operator who ended it at once; By has the one who had revoked it
 
 	// The remaining fields are set only in [History.Notable].
 
@@ -59,13 +61,22 @@ func (c *Client) History(ctx context.Context, name string) (History, error) {
 	return h, d.result()
 }
 
+// timeOfDay converts a field in Unix milliseconds, in which 0 means unknown.
+func timeOfDay(unixMilli int64) time.Time {
+	if unixMilli == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(unixMilli)
+}
+
 func (d *decoder) endedGrants(list []*holdfastv1.EndedGrant) (out []EndedGrant) {
 	for _, m := range list {
 		g := EndedGrant{
 			Event: d.event(m.GetEvent()), TokenNumber: m.GetEvent().GetTokenNumber(), Ago: wire.FromMillis(m.GetAgoMs()),
 			Revoked: m.GetRevoked(), RevokeCause: m.GetRevokeCause(), Stopping: wire.FromMillis(m.GetStoppingMs()),
 			Silent: wire.FromMillis(m.GetSilentMs()), NotStarted: m.GetNotStarted(), Reason: m.GetReason(),
-			Exit: Exit{Code: int(m.GetExitCode()), Signal: m.GetSignal()},
+			Exit:  Exit{Code: int(m.GetExitCode()), Signal: m.GetSignal()},
+			Since: timeOfDay(m.GetGrantedUnixMs()), FreedBy: m.GetFreedBy(),
 		}
 		if m.HeldMs != nil {
 			g.Held = new(wire.FromMillis(m.GetHeldMs()))

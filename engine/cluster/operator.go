@@ -33,6 +33,8 @@ type Revoked struct {
 	Sequencer string
 	// Note, if not empty, is a warning for the operator to read before arming a gate.
 	Note string
+	// Unchanged reports that an earlier call had already done all that this one asked for.
+	Unchanged bool
 }
 
 // Revoke revokes a grant, identified by the grant number from [Client.Get]. It is an
@@ -45,11 +47,18 @@ func (c *Client) Revoke(ctx context.Context, name string, grant uint64, o Revoke
 	if e != nil {
 		return nil, e
 	}
+	unchanged := res.GetRevision() == 0
+	if unchanged && res.GetRevocationToken() == "" {
+		return nil, notHeld(name, fmt.Sprintf("grant %d of lock %q was already revoked, and has ended", grant, name))
+	}
 	token, err := fence.ParseToken(res.GetRevocationToken())
 	if err != nil {
 		return nil, &driver.Error{Kind: driver.Internal, Outcome: driver.Yes, Lock: name, Msg: "revoked, but the revocation token is invalid: " + err.Error(), Err: err}
 	}
-	return &Revoked{Revision: res.GetRevision(), Token: token, Sequencer: res.GetRevocationSequencer(), Note: res.GetNote()}, nil
+	return &Revoked{
+		Revision: res.GetRevision(), Token: token, Sequencer: res.GetRevocationSequencer(), Note: res.GetNote(),
+		Unchanged: unchanged,
+	}, nil
 }
 
 // ExpelSession ends another client's session and frees its locks immediately. It is

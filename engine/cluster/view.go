@@ -61,6 +61,7 @@ type Holder struct {
 	Label     string
 	Host      string
 	Held      time.Duration // since the grant
+	Since     time.Time     // time of day of the grant; zero if the server does not say
 	Revoked   bool          // revoked but not yet released
 	RevokeBy  string
 	RevokeWhy string         // "operator" or "max-hold"
@@ -178,6 +179,7 @@ func (d *decoder) holder(h *holdfastv1.Holder) Holder {
 	return Holder{
 		Grant: h.GetGrant(), Token: d.token(h.GetToken()), SessionID: h.GetSessionId(),
 		Identity: h.GetIdentity(), Label: h.GetLabel(), Host: h.GetHost(), Held: wire.FromMillis(h.GetHeldMs()),
+		Since:   timeOfDay(h.GetGrantedUnixMs()),
 		Revoked: h.GetRevoked(), RevokeBy: h.GetRevokeBy(), RevokeWhy: h.GetRevokeCause(),
 		LastHeard: ago(h.LastHeardMs), TTLLeft: wire.FromMillis(h.GetTtlLeftMs()), Shared: h.GetShared(),
 	}

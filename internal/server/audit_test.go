@@ -43,7 +43,7 @@ func TestAuditRecords(t *testing.T) {
 	want := `revoke by ann, this machine, on grant 1 of lock "a": done  1
 expel by bob, this machine, on session 9: refused not-found 1
 revoke by ann, this machine, on grant 1 of lock "a", at once: done  1
-revoke by ann, this machine, on grant 1 of lock "a": done  1
+revoke by ann, this machine, on grant 1 of lock "a": unchanged  1
 revoke by ann, this machine, on grant 1 of lock "b": refused not-held 1
 transfer by ann, this machine, on leadership to any: begun  1
 transfer by ann, this machine, on leadership to any: refused conflict 1
@@ -77,7 +77,7 @@ transfer by ann, this machine, on leadership to any: refused conflict 1
 			}
 			story = append(story, text)
 		}
-		if got := strings.Join(story, " "); got != "opened granted revoked audit(revoke done) audit(expel refused) released audit(revoke done) audit(revoke done) audit(revoke refused) audit(transfer begun) audit(transfer refused)" {
+		if got := strings.Join(story, " "); got != "opened granted revoked audit(revoke done) audit(expel refused) released audit(revoke done) audit(revoke unchanged) audit(revoke refused) audit(transfer begun) audit(transfer refused)" {
 			t.Errorf("events: %s", got)
 		}
 		if n := len(w.log.lines(`"msg":"audit"`)); n != 6 {

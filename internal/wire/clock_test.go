@@ -36,7 +36,7 @@ func TestCasebookC37_NoMessageCarriesATimeOfDay(t *testing.T) {
 					found = append(found, f.FullName())
 					continue
 				}
-				if f.FullName() == "holdfast.v1.Event.unix_ms" {
+				if f.FullName() == "holdfast.v1.Event.unix_ms" || f.FullName() == "holdfast.v1.Holder.granted_unix_ms" {
 					continue // history for people, like Run.started; it says nothing about a lease
 				}
 				for word := range strings.SplitSeq(string(f.Name()), "_") {

@@ -53,6 +53,7 @@ func attributes(domain fence.Domain, r *ending.Record, cause string) []slog.Attr
 	add(granted, duration("held", r.Held))
 	add(r.Cause == ending.Expired, duration("silent", r.Silent))
 	add(r.By != "", slog.String("by", r.By))
+	add(r.FreedBy != "", slog.String("freed_by", r.FreedBy))
 	add(r.Key != "", slog.String("key", r.Key))
 	add(r.NotStarted && r.Class() == ending.Losses, slog.Bool("started", false))
 	add(r.Reason != "", slog.String("reason", r.Reason))

@@ -26,7 +26,7 @@ type records struct {
 func (c *records) add(r *ending.Record) {
 	kept := new(*r)
 	// A text may be part of a request's larger buffer, which the limit would not count.
-	for _, text := range [...]*string{&kept.Lock, &kept.Label, &kept.Host, &kept.By, &kept.Key, &kept.Reason, &kept.Signal} {
+	for _, text := range [...]*string{&kept.Lock, &kept.Label, &kept.Host, &kept.By, &kept.FreedBy, &kept.Key, &kept.Reason, &kept.Signal} {
 		*text = strings.Clone(*text)
 	}
 	if c.byLock == nil {

@@ -25,9 +25,10 @@ type operation struct {
 	call, by, on     string // as in core.AuditCall
 	lock             string // the only lock that it affects, if any
 	credential, peer string
-	attrs            []any // for the member's own log
-	begun            bool  // a "begun" record is committed
-	recorded         bool  // no final record is needed
+	attrs            []any             // for the member's own log
+	begun            bool              // a "begun" record is committed
+	recorded         bool              // no final record is needed
+	success          core.AuditOutcome // the outcome if the call returns no error; 0 means done
 }
 
 // record returns the audit command. Outcome 0 takes that of the preceding command.
@@ -89,7 +90,17 @@ func (c *Call) attribute(op *operation, isOperator bool) {
 func (s *Service) doAudited(ctx context.Context, op *operation, cmd core.Command) (core.Result, error) {
 	op.recorded = true
 	res, err := s.node.DoAudited(ctx, cmd, op.record(0, "", 1))
+	if res.Unchanged {
+		s.markUnchanged(op)
+	}
 	return res, s.resultError(res, err)
+}
+
+// markUnchanged notes that a call had nothing to do. An older cluster version has no such outcome.
+func (s *Service) markUnchanged(op *operation) {
+	if s.node.Status().Version >= core.RenewalVersion {
+		op.success = core.AuditUnchanged
+	}
 }
 
 // begin commits a record that the call is about to act, which survives a crash.
@@ -107,7 +118,7 @@ func (s *Service) begin(ctx context.Context, op *operation) error {
 
 // finish records the outcome of an authorized call.
 func (s *Service) finish(ctx context.Context, op *operation, err error) {
-	outcome, kind := core.AuditDone, ""
+	outcome, kind := cmp.Or(op.success, core.AuditDone), ""
 	if err != nil {
 		e := Classify(err)
 		if outcome, kind = core.AuditRefused, e.Kind.String(); e.Outcome == driver.Unknown {

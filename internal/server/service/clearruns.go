@@ -40,7 +40,9 @@ func (c *Call) ClearRuns(ctx context.Context, prefix, from string, olderThan tim
 			cleared += n
 		}
 		op.on += fmt.Sprintf(": %d cleared", cleared)
-		if err != nil && cleared > 0 {
+		if cleared == 0 {
+			c.s.markUnchanged(op)
+		} else if err != nil {
 			return unknownEffect(err)
 		}
 		return err

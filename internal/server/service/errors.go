@@ -137,7 +137,7 @@ func (m Moment) holder(h *core.Holder) *driver.Holder {
 	}
 	return &driver.Holder{
 		Label: h.Label, Host: h.Host, Session: strconv.FormatUint(uint64(h.Session), 10),
-		GrantNumber: h.Number, Token: m.Token(&h.Grant).String(), Held: m.Since(h.Since),
+		GrantNumber: h.Number, Token: m.Token(&h.Grant).String(), Held: m.Held(&h.Grant),
 	}
 }
 

@@ -24,15 +24,15 @@ type Run struct {
 	Before               *Run // the previous attempt, or nil
 }
 
-// Run adds the times to r. The log's clock stops while the service is down, and a wall
-// clock can be set back, so an age is the larger of the two: monitoring must not take
-// an old success for a recent one.
+// Run adds the times to r. Its ages include any time for which the service was down, because
+// monitoring must not take an old success for a recent one.
 func (m Moment) Run(r *core.Run) Run {
 	out := Run{Run: r, StartedAt: time.UnixMilli(r.StartedUnixMilli).UTC()}
-	out.StartedAgo = max(m.Since(r.Started), time.Since(out.StartedAt))
+	out.StartedAgo = m.Ago(r.Started, r.StartedUnixMilli)
 	if r.Outcome != core.RunRunning {
-		took := time.Duration(r.EndedUnixMilli()-r.StartedUnixMilli) * time.Millisecond
-		out.EndedAt, out.EndedAgo, out.ForgetIn = out.StartedAt.Add(took), max(out.StartedAgo-took, 0), m.Until(r.ForgetAt())
+		out.EndedAt = time.UnixMilli(r.EndedUnixMilli()).UTC()
+		out.EndedAgo = min(m.Ago(r.Ended, r.EndedUnixMilli()), out.StartedAgo)
+		out.ForgetIn = m.Until(r.ForgetAt())
 	}
 	if r.Previous != nil {
 		out.Before = new(m.Run(r.Previous))

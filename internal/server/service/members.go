@@ -79,6 +79,7 @@ func (c *Call) AddMember(ctx context.Context, m core.Member, supports uint32, by
 		}
 		for _, have := range v.Members {
 			if have.Learner = false; have.Member == m {
+				c.s.markUnchanged(op)
 				return nil
 			}
 		}
@@ -142,6 +143,9 @@ func (c *Call) TransferLeadership(ctx context.Context, ref MemberRef, by string)
 		}
 		if leader.ID, err = c.s.node.TransferLeadership(ctx, to.ID); err != nil {
 			return err
+		}
+		if leader.ID == v.NodeID {
+			c.s.markUnchanged(op)
 		}
 		to, _ = leader.find(v) // only for its name
 		leader.Name = to.Name

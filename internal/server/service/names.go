@@ -45,5 +45,5 @@ var EventNames = map[core.EventKind]string{
 // OutcomeNames are the names of audit outcomes in responses, logs and metrics.
 var OutcomeNames = map[core.AuditOutcome]string{
 	core.AuditDone: "done", core.AuditRefused: "refused", core.AuditUnknown: "unknown",
-	core.AuditDenied: "denied", core.AuditBegun: "begun",
+	core.AuditDenied: "denied", core.AuditBegun: "begun", core.AuditUnchanged: "unchanged",
 }

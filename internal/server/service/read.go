@@ -45,7 +45,7 @@ func (s *Service) snapshot(ctx context.Context, stale bool) (*core.State, ReadIn
 	if err != nil {
 		return nil, ReadInfo{}, noEffect(err)
 	}
-	now := Moment{r.Clock, r.State.Domain(), r.State.Incarnation(), r.State.Epoch()}
+	now := Moment{r.Clock, r.State.Calendar(), r.State.Domain(), r.State.Incarnation(), r.State.Epoch()}
 	return r.State, ReadInfo{now, r.Info, r.State.Revision(), r.Heard, r.TTLLeft, s.attachments.has, r.State}, nil
 }
 

@@ -158,6 +158,7 @@ func await[T any](ctx context.Context, start func(done func(T, error))) (T, erro
 // numbers of package core into durations and tokens.
 type Moment struct {
 	Clock       core.Clock
+	Calendar    *core.Calendar
 	Domain      fence.Domain
 	Incarnation uint64
 	Epoch       uint16
@@ -165,11 +166,22 @@ type Moment struct {
 
 func (s *Service) now() Moment {
 	st := s.node.Status()
-	return Moment{st.Clock, st.Domain, st.Incarnation, st.Epoch}
+	return Moment{st.Clock, st.Calendar, st.Domain, st.Incarnation, st.Epoch}
 }
 
-// Since returns the time since c, or 0 if c is later.
-func (m Moment) Since(c core.Clock) time.Duration { return time.Duration(max(m.Clock-c, 0)) }
+// Ago returns the time since an event with a clock value and a time of day, which may be 0.
+// Every age that people see comes from here, so that two figures for one event agree.
+func (m Moment) Ago(c core.Clock, unixMilli int64) time.Duration {
+	return core.Elapsed(time.Duration(max(m.Clock-c, 0)), unixMilli, time.Now().UnixMilli())
+}
+
+// Since is [Moment.Ago] for an event that has no time of day of its own.
+func (m Moment) Since(c core.Clock) time.Duration { return m.Ago(c, m.Calendar.UnixMilliAt(c)) }
+
+// Held returns the age of a grant.
+func (m Moment) Held(g *core.Grant) time.Duration {
+	return m.Ago(g.Since, m.Calendar.GrantedUnixMilli(g))
+}
 
 // Until returns the time until c, or 0 if c has passed.
 func (m Moment) Until(c core.Clock) time.Duration { return time.Duration(max(c-m.Clock, 0)) }

@@ -1,7 +1,6 @@
 package v1rpc
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -71,17 +70,22 @@ func inspectLock(ctx context.Context, c *call, m *pb.InspectLockRequest) (*pb.In
 }
 
 func endedMessage(now service.Moment, g *core.EndedGrant) *pb.EndedGrant {
-	out := &pb.EndedGrant{Event: eventMessage(now, &g.Event), AgoMs: wire.Millis(now.Since(g.Clock))}
+	out := &pb.EndedGrant{Event: eventMessage(now, &g.Event), AgoMs: wire.Millis(now.Ago(g.Clock, g.UnixMilli))}
+	out.Event.By, out.FreedBy = g.Operators()
 	if g.Revoked != nil {
 		out.Revoked = true
 		out.RevokeCause = service.CauseNames[g.Revoked.Cause]
-		out.StoppingMs = clockMillis(g.Clock - g.Revoked.Clock)
-		out.Event.By = cmp.Or(g.By, g.Revoked.By)
+		out.StoppingMs = millisBetween(g.Revoked, &g.Event)
 	}
-	if g.HasBegan {
-		out.HeldMs = new(clockMillis(g.Clock - g.Began))
+	if g.Granted != nil {
+		out.HeldMs = new(millisBetween(g.Granted, &g.Event))
+		out.GrantedUnixMs = g.Granted.UnixMilli
 	}
 	return out
+}
+
+func millisBetween(from, to *core.Event) uint64 {
+	return wire.Millis(core.Elapsed(time.Duration(to.Clock-from.Clock), from.UnixMilli, to.UnixMilli))
 }
 
 func certificateMessage(now time.Time, c *service.Certificate) *pb.Certificate {

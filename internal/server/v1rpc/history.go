@@ -1,8 +1,6 @@
 package v1rpc
 
 import (
-	"time"
-
 	"holdfast/internal/server/history"
 	"holdfast/internal/server/service"
 	"holdfast/internal/state/core"
@@ -31,15 +29,12 @@ func recordMessage(now service.Moment, r *ending.Record) *pb.EndedGrant {
 		Grant: r.Grant, Token: r.Generation, Slot: r.Slot, Shared: r.Shared, OnceFor: r.Key, Failed: r.Failed, By: r.By,
 	})
 	event.Cause = string(r.Cause)
-	ago := now.Since(core.Clock(r.Clock))
-	if r.UnixMilli != 0 {
-		// The log's clock omits the time for which the service was down.
-		ago = max(ago, time.Since(time.UnixMilli(r.UnixMilli)))
-	}
+	ago := now.Ago(core.Clock(r.Clock), r.UnixMilli)
 	out := &pb.EndedGrant{
 		Event: event, AgoMs: wire.Millis(ago), HeldMs: new(wire.Millis(r.Held)), SilentMs: wire.Millis(r.Silent),
 		Revoked: r.Revoked != "", RevokeCause: string(r.Revoked), StoppingMs: wire.Millis(r.Stopping),
 		NotStarted: r.NotStarted, Reason: r.Reason, Signal: r.Signal,
+		GrantedUnixMs: r.GrantedUnixMilli, FreedBy: r.FreedBy,
 	}
 	if r.HasExit {
 		out.ExitCode = new(r.ExitCode)

@@ -35,6 +35,7 @@ func runMessage(r service.Run) *pb.Run {
 	if !r.EndedAt.IsZero() {
 		out.Ended = r.EndedAt.Format(time.RFC3339)
 	}
+	out.Dismissed = r.Dismissed()
 	if r.Exit != nil {
 		out.ExitCode, out.Signal = new(r.Exit.Code), r.Exit.Signal
 	}

@@ -78,7 +78,8 @@ func holderMessage(r service.ReadInfo, h *core.HolderView) *pb.Holder {
 	return &pb.Holder{
 		Grant: h.Number, Token: r.Token(&h.Grant).String(), TokenNumber: h.Generation,
 		SessionId: uint64(h.Session), Identity: r.Identity(h.Session), Label: h.Label, Host: h.Host, Slot: h.Slot, Shared: h.Shared,
-		HeldMs: wire.Millis(r.Since(h.Since)), Revoked: h.Revoked, RevokeCause: revokeCauses[h.Cause], RevokeBy: h.By,
+		HeldMs: wire.Millis(r.Held(&h.Grant)), GrantedUnixMs: r.Calendar.GrantedUnixMilli(&h.Grant),
+		Revoked: h.Revoked, RevokeCause: revokeCauses[h.Cause], RevokeBy: h.By,
 		LastHeardMs: lastHeard(r, h.Session), TtlLeftMs: wire.Millis(r.TTLLeft(h.Session)),
 	}
 }

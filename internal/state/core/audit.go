@@ -36,11 +36,13 @@ type AuditOutcome uint8
 
 // The outcomes.
 const (
-	AuditDone    AuditOutcome = iota + 1 // it took effect, or had before
+	AuditDone    AuditOutcome = iota + 1 // it took effect
 	AuditRefused                         // it could not be done: Kind or Reason
 	AuditUnknown                         // nobody knows
 	AuditDenied                          // the caller is no operator
 	AuditBegun                           // told before it is done; another record says how it ended
+	// AuditUnchanged says that there was nothing to do. Before [RenewalVersion], that is AuditDone.
+	AuditUnchanged
 )
 
 // AuditRecord is a record as the state keeps it.
@@ -65,12 +67,14 @@ func (t *step) audit(c Audit) Result {
 		call.Outcome, call.Kind, call.Reason = AuditDone, "", 0
 		if r := t.out.Results[len(t.out.Results)-1]; r.Status == Refused {
 			call.Outcome, call.Reason = AuditRefused, r.Refusal.Reason
+		} else if r.Unchanged && t.version >= RenewalVersion {
+			call.Outcome = AuditUnchanged
 		}
 		if call.Reason == Denied { // older formats have the outcome, but not the reason
 			call.Outcome, call.Reason = AuditDenied, 0
 		}
 	}
-	if !call.fits() {
+	if !call.fits(t.version) {
 		return refuse(ruleAudit)
 	}
 	appendHistory(t.audits, &AuditRecord{Revision: t.rev(), Clock: t.clock, AuditCall: call}, AuditsKept)
@@ -78,13 +82,17 @@ func (t *step) audit(c Audit) Result {
 	return Result{Status: Done, Revision: t.rev()}
 }
 
-func (c *AuditCall) fits() bool {
+func (c *AuditCall) fits(version uint32) bool {
 	for _, text := range []string{c.Call, c.By, c.Credential, c.Peer, c.On, c.Kind, c.Told} {
 		if !textFits(text) {
 			return false
 		}
 	}
-	return c.Call != "" && c.Count > 0 && c.Outcome >= AuditDone && c.Outcome <= AuditBegun && c.Reason <= TooNew
+	last := AuditUnchanged
+	if version < RenewalVersion {
+		last = AuditBegun
+	}
+	return c.Call != "" && c.Count > 0 && c.Outcome >= AuditDone && c.Outcome <= last && c.Reason <= TooNew
 }
 
 // Audits returns the newest records, at most limit, oldest first.
@@ -94,7 +102,7 @@ func (s *State) checkAudits() {
 	must(s.audits.Len() <= AuditsKept, "%d audit records are too many", s.audits.Len())
 	must(s.audits.Len() == 0 || s.version >= auditVersion, "audit records at cluster version %d", s.version)
 	s.audits.Ascend(func(r *AuditRecord) bool {
-		must(r.fits() && r.Revision > 0 && r.Revision <= s.revision, "bad audit record of revision %d", r.Revision)
+		must(r.fits(s.version) && r.Revision > 0 && r.Revision <= s.revision, "bad audit record of revision %d", r.Revision)
 		return true
 	})
 }

@@ -101,7 +101,7 @@ func (x *codec) stateMonitors(s *State) {
 		return
 	}
 	x.what, x.nth = "schedules", 0
-	x.signed(&s.clockZero)
+	x.calendar(s)
 	n := x.count(s.monitors.Len(), math.MaxInt32, "jobs")
 	if x.writing {
 		s.monitors.Ascend(func(m monitor) bool {

@@ -20,7 +20,7 @@ import (
 // Format 8 adds the exit and cause of each run, each lock's archive, and the totals of runs.
 // Format 9 adds times of day, earlier attempts, dismissals, schedules and failures to start.
 // Format 10 adds the terms of runs and waiters, the rules for failures, and retired jobs.
-// Format 12 adds the renewal of each run. There is no format 11.
+// Format 12 adds the renewal of each run, and the eras of the calendar. There is no format 11.
 // Everything stands in the order of its tree. What can
 // be derived (indexes, counts) is not in it.
 const (

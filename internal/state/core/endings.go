@@ -19,7 +19,7 @@ func (t *step) reportEnd(g *grant, run *Run, e end) {
 	isJob := run != nil || g.oncePer != 0
 	failed := (isJob && e.failed) || (run != nil && e.cause == CauseEnded)
 	healthy := e.isConfirmed() && !g.revoked && !failed
-	if healthy && time.Duration(t.clock-g.Since) < ending.LongHold {
+	if healthy && t.heldFor(&g.Grant) < ending.LongHold {
 		return
 	}
 	if e.cause == CauseEpoch {
@@ -29,11 +29,13 @@ func (t *step) reportEnd(g *grant, run *Run, e end) {
 	r.Cause = endingCauses[e.cause]
 	r.Failed = failed
 	r.NotStarted = run != nil && e.cause != CauseCancelled && run.neverBegan(e)
-	if e.by != "" {
+	if !g.revoked {
 		r.By = e.by
+	} else if e.burnt != g.burnt { // the leader frees a grant in the name and with the number of its revocation
+		r.FreedBy = e.by
 	}
 	if e.cause == CauseExpired {
-		r.Silent = time.Duration(t.clock - t.mustSession(g.Session).since)
+		r.Silent = t.elapsedSince(t.mustSession(g.Session).since)
 	}
 	if e.exit != nil && e.exit.fits() {
 		r.HasExit = true
@@ -65,14 +67,14 @@ func (t *step) addGrantEnding(g *grant, run *Run) *ending.Record {
 	r := t.addEnding(ending.Record{
 		Lock: g.Lock, Label: who.label, Host: who.host, Session: uint64(g.Session),
 		Grant: g.Number, Generation: g.Generation, Incarnation: g.Incarnation, Slot: g.Slot, Shared: g.Shared,
-		Held: time.Duration(t.clock - g.Since),
+		Held: t.heldFor(&g.Grant), GrantedUnixMilli: t.calendar.GrantedUnixMilli(&g.Grant),
 	})
 	if run != nil {
 		r.Key = run.Key
 	}
 	if g.revoked {
 		r.Revoked = endingCauses[endCause(g.cause)]
-		r.Stopping = time.Duration(t.clock - g.revokedAt)
+		r.Stopping = t.elapsedSince(g.revokedAt)
 		r.By = g.by
 	}
 	return r

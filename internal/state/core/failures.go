@@ -30,6 +30,9 @@ func (DismissFailures) command() {}
 // Failing reports whether r makes its key count as failed. r may be nil.
 func (r *Run) Failing() bool { return r != nil && r.Outcome > RunSucceeded && !r.dismissed }
 
+// Dismissed reports whether r has failed or was lost, but its key no longer counts as failed.
+func (r *Run) Dismissed() bool { return r.Outcome > RunSucceeded && r.dismissed }
+
 // NotStarted reports whether r is a failure to start. Its outcome is [RunFailed].
 func (r *Run) NotStarted() bool { return r.Attempts == 0 }
 
@@ -140,7 +143,8 @@ func (t *step) dismissFailures(c DismissFailures) Result {
 	if c.Key != "" && after.FailedKeys == before.FailedKeys {
 		return (&refusal{rule: ruleNoFailure, lock: c.Lock}).saying(clip(c.Key))
 	}
-	return Result{Status: Done, Number: uint64(before.FailedKeys - after.FailedKeys)}
+	dismissed := uint64(before.FailedKeys - after.FailedKeys)
+	return Result{Status: Done, Number: dismissed, Unchanged: dismissed == 0}
 }
 
 // dismissRuns marks the failed run of a key, or those of all keys if key is empty.

@@ -176,6 +176,7 @@ func formatRefused(r RefusedToken) string {
 
 var outcomeNames = map[AuditOutcome]string{
 	AuditDone: "done", AuditRefused: "refused", AuditUnknown: "unknown", AuditDenied: "denied", AuditBegun: "begun",
+	AuditUnchanged: "unchanged",
 }
 
 func formatAudit(c AuditCall) string {

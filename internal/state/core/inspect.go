@@ -39,9 +39,19 @@ func (s *State) QueuedRequests(id SessionID) (out []QueuedRequest) {
 // EndedGrant is a grant that the retained events show to have ended.
 type EndedGrant struct {
 	Event          // of kind EventReleased
-	Began    Clock // valid if HasBegan
-	HasBegan bool
-	Revoked  *Event // of kind EventRevoked, if it was revoked before it ended
+	Granted *Event // of kind EventGranted, if that is still retained
+	Revoked *Event // of kind EventRevoked, if it was revoked before it ended
+}
+
+// Operators returns who revoked the grant, and who ended it at once after that. Either may be empty.
+func (g *EndedGrant) Operators() (revokedBy, freedBy string) {
+	switch {
+	case g.Revoked == nil:
+		return g.By, ""
+	case g.Burnt == g.Revoked.Burnt: // the leader freed it, in the name of its revocation
+		return g.Revoked.By, ""
+	}
+	return g.Revoked.By, g.By
 }
 
 // EndedGrants returns up to limit grants of a lock, the last to end first, and the
@@ -60,7 +70,7 @@ func (s *State) EndedGrants(lock string, limit int) (ended []EndedGrant, since C
 		case e.Kind == EventRevoked && listed:
 			ended[at].Revoked = new(*e)
 		case e.Kind == EventGranted && listed:
-			ended[at].Began, ended[at].HasBegan = e.Clock, true
+			ended[at].Granted = new(*e)
 		}
 	}
 	return ended, since

@@ -91,7 +91,7 @@ func (s *State) usedKey(l *lock, o *occurrence, try bool) *refusal {
 func (t *step) startRun(l *lock, g *grant, o *occurrence, who *identity) {
 	r := &Run{
 		Key: o.key, Outcome: RunRunning, Attempts: 1, Grant: g.Number, Session: g.Session, Label: who.label, Host: who.host,
-		Started: t.clock, StartedUnixMilli: cmp.Or(t.clockZero, o.clockZero) + time.Duration(t.clock).Milliseconds(), Remember: o.remember, owner: who.owner,
+		Started: t.clock, StartedUnixMilli: cmp.Or(t.calendar.currentZero(), o.clockZero) + time.Duration(t.clock).Milliseconds(), Remember: o.remember, owner: who.owner,
 		Schedule: o.Schedule, unconfirmed: o.Confirm, rememberGiven: o.RememberGiven,
 	}
 	if before := t.findRun(l.job, o.key); before != nil {

@@ -214,7 +214,7 @@ func (m *model) revoke(c Revoke) Result {
 		for _, s := range m.sessions {
 			for _, d := range s.tombs {
 				if d.Grant == c.Grant && d.Lock == c.Lock {
-					return Result{Status: Done, Number: d.burnt}
+					return Result{Status: Done, Number: d.burnt, Unchanged: true}
 				}
 			}
 		}
@@ -246,7 +246,7 @@ func (m *model) revoke(c Revoke) Result {
 		}
 		return m.free(h, h.cause, cause, h.by, h.burnt)
 	case h.revoked:
-		return Result{Status: Done, Number: h.burnt}
+		return Result{Status: Done, Number: h.burnt, Unchanged: true}
 	}
 	h.revoked, h.revokedAt, h.cause, h.by, h.burnt = true, m.clock, c.Cause, c.By, burn()
 	m.emit(h.Session, Event{Kind: EventRevoked, Cause: cause, Lock: h.Lock, Grant: h.Number, Token: h.Generation, Slot: h.Slot, Shared: h.Shared, Burnt: h.burnt, By: c.By})

@@ -50,6 +50,7 @@ func (t *step) setPolicy(c SetPolicy) Result {
 	if t.version < PolicyVersion {
 		return refuse(rulePolicyVersion)
 	}
+	unchanged := (t.policy == nil && c.Document == "") || (t.policy != nil && t.policy.Stored == c.Document)
 	if err := t.loadPolicy(c.Document); err != nil {
 		return (&refusal{rule: rulePolicy}).saying(err)
 	}
@@ -61,7 +62,7 @@ func (t *step) setPolicy(c SetPolicy) Result {
 		return true
 	})
 	t.dropDenied(waits)
-	return Result{Status: Done, Number: t.policyRevision}
+	return Result{Status: Done, Number: t.policyRevision, Unchanged: unchanged}
 }
 
 func (s *State) loadPolicy(document string) (err error) {

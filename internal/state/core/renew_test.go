@@ -133,7 +133,8 @@ func TestRenewedKeyStaysRenewedInTheArchive(t *testing.T) {
 	}
 }
 
-// version12State has renewed runs inside and outside the archive, and a value that a put has published.
+// version12State has renewed runs inside and outside the archive, a value that a put has published,
+// an era, and the record of a call that changed nothing.
 func version12State(t *testing.T) *State {
 	y := newYearlyJob(t, RenewalVersion)
 	y.ask("archived", DefaultRemember, true)
@@ -144,6 +145,8 @@ func version12State(t *testing.T) *State {
 	y.ask("listed", DefaultRemember, false)
 	g := mustApply(t, y.s, y.now, Acquire{Session: 1, Request: Request{1, 1}, Lock: "primary"}).Results[0].Grant
 	mustApply(t, y.s, y.now, Put{Lock: "primary", Value: []byte("here"), Token: g.Generation, Publish: true})
+	mustApply(t, y.s, y.now, SetTime{UnixMilli: 1e12}, SetTime{UnixMilli: 2e12})
+	mustApply(t, y.s, y.now, Audit{AuditCall{Call: "revoke", Outcome: AuditUnchanged, Count: 1}})
 	return y.s
 }
 

@@ -56,6 +56,8 @@ type Result struct {
 	Attempt, ForgottenEarly uint32
 	// Unconfirmed says that such a grant still needs a [ConfirmRun].
 	Unconfirmed bool
+	// Unchanged says that an operator's command is Done, but had nothing to do.
+	Unchanged bool
 }
 
 // Grant is what a holder got. Its fencing token is (domain, incarnation, lock,

@@ -22,6 +22,8 @@ func (t *step) retireJob(c RetireJob) Result {
 	if _, ok := t.Job(c.Lock); !ok {
 		return (&refusal{rule: ruleNoJob}).saying(clip(c.Lock))
 	}
+	j := t.jobOf(c.Lock)
+	unchanged := j != nil && j.retired && j.failures == 0 && j.evicted == 0 && t.monitor(c.Lock).empty()
 	if t.version >= ConfirmVersion && t.monitor(c.Lock).schedule.declared() && t.retired.Len() < maxSchedules {
 		t.retired.ReplaceOrInsert(retiredJob(c.Lock))
 	}
@@ -30,7 +32,7 @@ func (t *step) retireJob(c RetireJob) Result {
 		t.dismissRuns(j, "")
 		j.retired, j.evicted, j.evictedUntil, j.brokePromise = true, 0, 0, false
 	})
-	return Result{Status: Done}
+	return Result{Status: Done, Unchanged: unchanged}
 }
 
 // staysRetired returns whether the job of l is retired once r has started. A run with a schedule

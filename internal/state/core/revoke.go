@@ -23,7 +23,7 @@ func (t *step) revoke(c Revoke) Result {
 	case c.Free:
 		return t.free(g, g.cause, g.by, g.burnt)
 	case g.revoked:
-		return Result{Status: Done, Number: g.burnt}
+		return Result{Status: Done, Number: g.burnt, Unchanged: true}
 	}
 	return t.mark(g, c)
 }
@@ -31,7 +31,7 @@ func (t *step) revoke(c Revoke) Result {
 // cannotRevoke answers for a grant that is not held on the lock.
 func (t *step) cannotRevoke(c Revoke) Result {
 	if d, gone := t.tombs.Get(tombOf(c.Grant)); gone && d.Lock == c.Lock {
-		return Result{Status: Done, Number: d.burnt}
+		return Result{Status: Done, Number: d.burnt, Unchanged: true}
 	}
 	l, ok := t.lock(c.Lock)
 	if !ok {
@@ -91,6 +91,10 @@ func (t *step) seal(g *grant, burnt uint64) {
 // holder until it acknowledges.
 func (t *step) free(g *grant, why RevokeCause, by string, burnt uint64) Result {
 	t.endGrant(g, end{cause: endCause(why), by: by, burnt: burnt})
+	if g.revoked && t.version >= RenewalVersion {
+		// A holder that missed the mark is told of that, and not of whoever cut its time short.
+		why, by = g.cause, g.by
+	}
 	t.putTomb(tomb{
 		Tombstone: Tombstone{Grant: g.Number, Lock: g.Lock, Cause: why, By: by},
 		session:   g.Session, burnt: burnt,

@@ -175,7 +175,7 @@ func (t *step) declareJob(c DeclareJob) Result {
 	case !c.Schedule.fits() || c.Failures > FailuresUntilSuccess:
 		return refuse(ruleSchedule)
 	case c.IfNew && (old.schedule.declared() || t.IsRetired(c.Lock)):
-		return Result{Status: Done}
+		return Result{Status: Done, Unchanged: true}
 	case !old.schedule.declared() && t.schedules >= maxSchedules:
 		return refuse(ruleSchedules)
 	case !t.bytesFit(c.Owner, added):
@@ -195,7 +195,8 @@ func (t *step) declareJob(c DeclareJob) Result {
 		m.restarted = t.UnixMilliAt(t.clock)
 	}
 	t.putMonitor(m)
-	return Result{Status: Done}
+	same := m.schedule == old.schedule && m.owner == old.owner && m.failures == old.failures
+	return Result{Status: Done, Unchanged: same && !c.Restart}
 }
 
 // changeJob edits the job of a lock, if it has one. change must not remove runs.

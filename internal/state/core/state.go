@@ -75,7 +75,7 @@ type State struct {
 	retired      *sizedTree[retiredJob]
 	dueMonitors  tree.Tree[monitor] // those with a failure to start, by when one is to be forgotten
 	schedules    int64              // declared jobs; derived
-	clockZero    int64              // the time of day of clock 0, by the last SetTime
+	calendar     *Calendar
 
 	keyState
 

@@ -10,17 +10,12 @@ type SetTime struct{ UnixMilli int64 }
 func (SetTime) command() {}
 
 func (t *step) setTime(c SetTime) Result {
-	t.clockZero = c.UnixMilli - time.Duration(t.clock).Milliseconds()
+	t.calendar = &Calendar{zero: c.UnixMilli - time.Duration(t.clock).Milliseconds(), eras: t.closeEra()}
 	return Result{Status: Done}
 }
 
-// UnixMilliAt returns the time of day of a current clock value, or 0 before the first [SetTime].
-func (s *State) UnixMilliAt(c Clock) int64 {
-	if s.clockZero == 0 {
-		return 0
-	}
-	return s.clockZero + time.Duration(c).Milliseconds()
-}
+// UnixMilliAt is [Calendar.UnixMilliAt] of the state's calendar.
+func (s *State) UnixMilliAt(c Clock) int64 { return s.calendar.UnixMilliAt(c) }
 
 // EndedUnixMilli returns the time of day at which an ended run ended.
 func (r *Run) EndedUnixMilli() int64 {

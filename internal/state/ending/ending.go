@@ -46,12 +46,14 @@ type Record struct {
 	Slot                           uint32
 	Shared                         bool
 	Held                           time.Duration
+	GrantedUnixMilli               int64 // 0 at old cluster versions
 
 	Cause    Cause         // why the grant ended; "" if it has not
 	Silent   time.Duration // for how long an expired session had not renewed
 	Revoked  Cause         // why it was asked to stop; "" if it was not
 	Stopping time.Duration // from that request to the end
-	By       string        // the operator
+	By       string        // the operator who revoked it
+	FreedBy  string        // the operator who ended it at once, after it had been revoked
 
 	Key        string // of the run
 	Failed     bool   // the run failed, or was abandoned
@@ -75,5 +77,5 @@ func (r *Record) Class() Class {
 
 // TextBytes returns the total length of the texts that clients chose.
 func (r *Record) TextBytes() int {
-	return len(r.Lock) + len(r.Label) + len(r.Host) + len(r.By) + len(r.Key) + len(r.Reason) + len(r.Signal)
+	return len(r.Lock) + len(r.Label) + len(r.Host) + len(r.By) + len(r.FreedBy) + len(r.Key) + len(r.Reason) + len(r.Signal)
 }

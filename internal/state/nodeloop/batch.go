@@ -76,9 +76,6 @@ func (l *Loop) nextBatch() (items []proposal) {
 	return items
 }
 
-// maxDriftMillis is how far the state's time of day may be from the leader's.
-const maxDriftMillis = 500
-
 // withTimeOfDay begins an entry with a correction of the time of day, if one is needed.
 func (l *Loop) withTimeOfDay(items []proposal, now time.Duration) []proposal {
 	st := l.State()
@@ -86,7 +83,7 @@ func (l *Loop) withTimeOfDay(items []proposal, now time.Duration) []proposal {
 		return items
 	}
 	actual := l.cfg.UnixMilli()
-	if drift := actual - st.UnixMilliAt(l.lease.Clock(now)); max(drift, -drift) <= maxDriftMillis {
+	if drift := actual - st.UnixMilliAt(l.lease.Clock(now)); max(drift, -drift) <= core.MaxDrift.Milliseconds() {
 		return items
 	}
 	return slices.Insert(items, 0, proposal{cmd: core.SetTime{UnixMilli: actual}, reply: func(Answer) {}})

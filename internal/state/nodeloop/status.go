@@ -23,6 +23,7 @@ type Status struct {
 	LastNumber  uint64
 	Revision    core.Revision
 	Clock       core.Clock
+	Calendar    *core.Calendar
 	Sessions    int
 	Locks       int
 	Ready       bool
@@ -101,7 +102,7 @@ func (l *Loop) Status() Status {
 	s := Status{
 		NodeID: l.cfg.ID, LeaderID: role.Leader, LeaderAddr: l.Member(role.Leader).ClientAddr, Term: role.Term, Role: "follower",
 		Applied: st.Index(), Domain: st.Domain(), Incarnation: st.Incarnation(), Version: st.Version(),
-		Epoch: st.Epoch(), LastNumber: st.LastNumber(), Revision: st.Revision(), Clock: st.Clock(),
+		Epoch: st.Epoch(), LastNumber: st.LastNumber(), Revision: st.Revision(), Clock: st.Clock(), Calendar: st.Calendar(),
 		Sessions: st.SessionCount(), Locks: st.LockCount(), Reason: l.unhealthy(),
 	}
 	if l.leading {

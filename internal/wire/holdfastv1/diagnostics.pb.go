@@ -828,13 +828,15 @@ func (x *LockPast) GetOmissions() bool {
 }
 
 type EndedGrant struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Event       *Event                 `protobuf:"bytes,1,opt,name=event,proto3" json:"event,omitempty"` // of kind released
-	AgoMs       uint64                 `protobuf:"varint,2,opt,name=ago_ms,json=agoMs,proto3" json:"ago_ms,omitempty"`
-	HeldMs      *uint64                `protobuf:"varint,3,opt,name=held_ms,json=heldMs,proto3,oneof" json:"held_ms,omitempty"`         // absent if the start is no longer kept
-	Revoked     bool                   `protobuf:"varint,4,opt,name=revoked,proto3" json:"revoked,omitempty"`                           // it was revoked before it ended
-	RevokeCause string                 `protobuf:"bytes,5,opt,name=revoke_cause,json=revokeCause,proto3" json:"revoke_cause,omitempty"` // if revoked: operator or max-hold
-	StoppingMs  uint64                 `protobuf:"varint,6,opt,name=stopping_ms,json=stoppingMs,proto3" json:"stopping_ms,omitempty"`   // if revoked: the time from then until it ended
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Event         *Event                 `protobuf:"bytes,1,opt,name=event,proto3" json:"event,omitempty"` // of kind released
+	AgoMs         uint64                 `protobuf:"varint,2,opt,name=ago_ms,json=agoMs,proto3" json:"ago_ms,omitempty"`
+	HeldMs        *uint64                `protobuf:"varint,3,opt,name=held_ms,json=heldMs,proto3,oneof" json:"held_ms,omitempty"`                   // absent if the start is no longer kept
+	Revoked       bool                   `protobuf:"varint,4,opt,name=revoked,proto3" json:"revoked,omitempty"`                                     // it was revoked before it ended
+	RevokeCause   string                 `protobuf:"bytes,5,opt,name=revoke_cause,json=revokeCause,proto3" json:"revoke_cause,omitempty"`           // if revoked: operator or max-hold
+	StoppingMs    uint64                 `protobuf:"varint,6,opt,name=stopping_ms,json=stoppingMs,proto3" json:"stopping_ms,omitempty"`             // if revoked: the time from then until it ended
+	GrantedUnixMs int64                  `protobuf:"varint,12,opt,name=granted_unix_ms,json=grantedUnixMs,proto3" json:"granted_unix_ms,omitempty"` // as in Holder; 0 if it is not known
+	FreedBy       string                 `protobuf:"bytes,13,opt,name=freed_by,json=freedBy,proto3" json:"freed_by,omitempty"`                      // if revoked: the operator who then ended it at once. The event has the one who revoked it
 	// The remaining fields are set only in a LockPast.
 	SilentMs uint64 `protobuf:"varint,7,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"` // if expired: the time without a renewal
 	// The run did not start. The event may then have no cause, and it has no grant or session if
@@ -917,6 +919,20 @@ func (x *EndedGrant) GetStoppingMs() uint64 {
 		return x.StoppingMs
 	}
 	return 0
+}
+
+func (x *EndedGrant) GetGrantedUnixMs() int64 {
+	if x != nil {
+		return x.GrantedUnixMs
+	}
+	return 0
+}
+
+func (x *EndedGrant) GetFreedBy() string {
+	if x != nil {
+		return x.FreedBy
+	}
+	return ""
 }
 
 func (x *EndedGrant) GetSilentMs() uint64 {
@@ -1028,7 +1044,7 @@ const file_holdfast_v1_diagnostics_proto_rawDesc = "" +
 	"\x13losses_from_unix_ms\x18\x02 \x01(\x03R\x10lossesFromUnixMs\x126\n" +
 	"\x18failed_runs_from_unix_ms\x18\x03 \x01(\x03R\x14failedRunsFromUnixMs\x124\n" +
 	"\x17long_holds_from_unix_ms\x18\x04 \x01(\x03R\x13longHoldsFromUnixMs\x12\x1c\n" +
-	"\tomissions\x18\x05 \x01(\bR\tomissions\"\xf3\x02\n" +
+	"\tomissions\x18\x05 \x01(\bR\tomissions\"\xb6\x03\n" +
 	"\n" +
 	"EndedGrant\x12(\n" +
 	"\x05event\x18\x01 \x01(\v2\x12.holdfast.v1.EventR\x05event\x12\x15\n" +
@@ -1037,7 +1053,9 @@ const file_holdfast_v1_diagnostics_proto_rawDesc = "" +
 	"\arevoked\x18\x04 \x01(\bR\arevoked\x12!\n" +
 	"\frevoke_cause\x18\x05 \x01(\tR\vrevokeCause\x12\x1f\n" +
 	"\vstopping_ms\x18\x06 \x01(\x04R\n" +
-	"stoppingMs\x12\x1b\n" +
+	"stoppingMs\x12&\n" +
+	"\x0fgranted_unix_ms\x18\f \x01(\x03R\rgrantedUnixMs\x12\x19\n" +
+	"\bfreed_by\x18\r \x01(\tR\afreedBy\x12\x1b\n" +
 	"\tsilent_ms\x18\a \x01(\x04R\bsilentMs\x12\x1f\n" +
 	"\vnot_started\x18\b \x01(\bR\n" +
 	"notStarted\x12\x16\n" +

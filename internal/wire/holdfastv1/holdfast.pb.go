@@ -958,8 +958,9 @@ type Run struct {
 	Cause string `protobuf:"bytes,15,opt,name=cause,proto3" json:"cause,omitempty"`
 	// In a Job, the outcome can also be "not-started". This is the client's reason, if it gave one.
 	Reason        string `protobuf:"bytes,16,opt,name=reason,proto3" json:"reason,omitempty"`
-	Previous      *Run   `protobuf:"bytes,17,opt,name=previous,proto3" json:"previous,omitempty"` // the attempt before this one; a run keeps three, from cluster version 9
-	Schedule      string `protobuf:"bytes,18,opt,name=schedule,proto3" json:"schedule,omitempty"` // as in AcquireRequest
+	Previous      *Run   `protobuf:"bytes,17,opt,name=previous,proto3" json:"previous,omitempty"`    // the attempt before this one; a run keeps three, from cluster version 9
+	Schedule      string `protobuf:"bytes,18,opt,name=schedule,proto3" json:"schedule,omitempty"`    // as in AcquireRequest
+	Dismissed     bool   `protobuf:"varint,19,opt,name=dismissed,proto3" json:"dismissed,omitempty"` // it failed or was lost, but its key no longer counts as failed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1118,6 +1119,13 @@ func (x *Run) GetSchedule() string {
 		return x.Schedule
 	}
 	return ""
+}
+
+func (x *Run) GetDismissed() bool {
+	if x != nil {
+		return x.Dismissed
+	}
+	return false
 }
 
 type CancelRequest struct {
@@ -2231,22 +2239,24 @@ func (x *Lock) GetForgottenEarly() uint32 {
 }
 
 type Holder struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Grant         uint64                 `protobuf:"varint,1,opt,name=grant,proto3" json:"grant,omitempty"`
-	Token         string                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
-	TokenNumber   uint64                 `protobuf:"varint,3,opt,name=token_number,json=tokenNumber,proto3" json:"token_number,omitempty"`
-	SessionId     uint64                 `protobuf:"varint,4,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
-	Label         string                 `protobuf:"bytes,5,opt,name=label,proto3" json:"label,omitempty"`
-	Host          string                 `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`
-	Slot          uint32                 `protobuf:"varint,7,opt,name=slot,proto3" json:"slot,omitempty"`
-	Shared        bool                   `protobuf:"varint,8,opt,name=shared,proto3" json:"shared,omitempty"`
-	HeldMs        uint64                 `protobuf:"varint,9,opt,name=held_ms,json=heldMs,proto3" json:"held_ms,omitempty"` // since the grant, on the log's clock
-	Revoked       bool                   `protobuf:"varint,10,opt,name=revoked,proto3" json:"revoked,omitempty"`
-	RevokeCause   string                 `protobuf:"bytes,11,opt,name=revoke_cause,json=revokeCause,proto3" json:"revoke_cause,omitempty"`
-	RevokeBy      string                 `protobuf:"bytes,12,opt,name=revoke_by,json=revokeBy,proto3" json:"revoke_by,omitempty"`
-	LastHeardMs   *uint64                `protobuf:"varint,13,opt,name=last_heard_ms,json=lastHeardMs,proto3,oneof" json:"last_heard_ms,omitempty"` // time since the last contact with this node; absent if none
-	TtlLeftMs     uint64                 `protobuf:"varint,14,opt,name=ttl_left_ms,json=ttlLeftMs,proto3" json:"ttl_left_ms,omitempty"`             // 0 … TTL, as this leader sees it
-	Identity      string                 `protobuf:"bytes,15,opt,name=identity,proto3" json:"identity,omitempty"`                                   // as in SessionInfo; not set in errors
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Grant       uint64                 `protobuf:"varint,1,opt,name=grant,proto3" json:"grant,omitempty"`
+	Token       string                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
+	TokenNumber uint64                 `protobuf:"varint,3,opt,name=token_number,json=tokenNumber,proto3" json:"token_number,omitempty"`
+	SessionId   uint64                 `protobuf:"varint,4,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	Label       string                 `protobuf:"bytes,5,opt,name=label,proto3" json:"label,omitempty"`
+	Host        string                 `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`
+	Slot        uint32                 `protobuf:"varint,7,opt,name=slot,proto3" json:"slot,omitempty"`
+	Shared      bool                   `protobuf:"varint,8,opt,name=shared,proto3" json:"shared,omitempty"`
+	HeldMs      uint64                 `protobuf:"varint,9,opt,name=held_ms,json=heldMs,proto3" json:"held_ms,omitempty"` // since the grant, including any time for which the service was down
+	Revoked     bool                   `protobuf:"varint,10,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	RevokeCause string                 `protobuf:"bytes,11,opt,name=revoke_cause,json=revokeCause,proto3" json:"revoke_cause,omitempty"`
+	RevokeBy    string                 `protobuf:"bytes,12,opt,name=revoke_by,json=revokeBy,proto3" json:"revoke_by,omitempty"`
+	LastHeardMs *uint64                `protobuf:"varint,13,opt,name=last_heard_ms,json=lastHeardMs,proto3,oneof" json:"last_heard_ms,omitempty"` // time since the last contact with this node; absent if none
+	TtlLeftMs   uint64                 `protobuf:"varint,14,opt,name=ttl_left_ms,json=ttlLeftMs,proto3" json:"ttl_left_ms,omitempty"`             // 0 … TTL, as this leader sees it
+	Identity    string                 `protobuf:"bytes,15,opt,name=identity,proto3" json:"identity,omitempty"`                                   // as in SessionInfo; not set in errors
+	// The time of day of the grant, at the leader; not set in errors. From cluster version 12, it never changes.
+	GrantedUnixMs int64 `protobuf:"varint,16,opt,name=granted_unix_ms,json=grantedUnixMs,proto3" json:"granted_unix_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2384,6 +2394,13 @@ func (x *Holder) GetIdentity() string {
 		return x.Identity
 	}
 	return ""
+}
+
+func (x *Holder) GetGrantedUnixMs() int64 {
+	if x != nil {
+		return x.GrantedUnixMs
+	}
+	return 0
 }
 
 type Waiter struct {
@@ -3378,7 +3395,7 @@ type AuditCall struct {
 	Credential    string `protobuf:"bytes,3,opt,name=credential,proto3" json:"credential,omitempty"`
 	Peer          string `protobuf:"bytes,4,opt,name=peer,proto3" json:"peer,omitempty"`       // the caller's address
 	On            string `protobuf:"bytes,5,opt,name=on,proto3" json:"on,omitempty"`           // human-readable target of the call
-	Outcome       string `protobuf:"bytes,6,opt,name=outcome,proto3" json:"outcome,omitempty"` // done, refused, denied, unknown, or begun (recorded in advance)
+	Outcome       string `protobuf:"bytes,6,opt,name=outcome,proto3" json:"outcome,omitempty"` // done, unchanged (there was nothing to do), refused, denied, unknown, or begun (recorded in advance)
 	Kind          string `protobuf:"bytes,7,opt,name=kind,proto3" json:"kind,omitempty"`       // refused: the kind of the error
 	Count         uint32 `protobuf:"varint,8,opt,name=count,proto3" json:"count,omitempty"`    // denied: how many calls since the last record, whose differing values the texts list; else 1
 	Told          string `protobuf:"bytes,9,opt,name=told,proto3" json:"told,omitempty"`       // time of day at the node that wrote the record, RFC 3339
@@ -7078,7 +7095,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\aattempt\x18\t \x01(\rR\aattempt\x12'\n" +
 	"\x0fforgotten_early\x18\n" +
 	" \x01(\rR\x0eforgottenEarly\x12 \n" +
-	"\vunconfirmed\x18\v \x01(\bR\vunconfirmed\"\x86\x04\n" +
+	"\vunconfirmed\x18\v \x01(\bR\vunconfirmed\"\xa4\x04\n" +
 	"\x03Run\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
 	"\aoutcome\x18\x02 \x01(\tR\aoutcome\x12\x1a\n" +
@@ -7101,7 +7118,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x05cause\x18\x0f \x01(\tR\x05cause\x12\x16\n" +
 	"\x06reason\x18\x10 \x01(\tR\x06reason\x12,\n" +
 	"\bprevious\x18\x11 \x01(\v2\x10.holdfast.v1.RunR\bprevious\x12\x1a\n" +
-	"\bschedule\x18\x12 \x01(\tR\bscheduleB\f\n" +
+	"\bschedule\x18\x12 \x01(\tR\bschedule\x12\x1c\n" +
+	"\tdismissed\x18\x13 \x01(\bR\tdismissedB\f\n" +
 	"\n" +
 	"_exit_code\"t\n" +
 	"\rCancelRequest\x121\n" +
@@ -7196,7 +7214,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\trun_count\x18\x12 \x01(\rR\brunCount\x123\n" +
 	"\flast_success\x18\x13 \x01(\v2\x10.holdfast.v1.RunR\vlastSuccess\x12'\n" +
 	"\x0fforgotten_early\x18\x14 \x01(\rR\x0eforgottenEarlyB\b\n" +
-	"\x06_value\"\xb6\x03\n" +
+	"\x06_value\"\xde\x03\n" +
 	"\x06Holder\x12\x14\n" +
 	"\x05grant\x18\x01 \x01(\x04R\x05grant\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12!\n" +
@@ -7214,7 +7232,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\trevoke_by\x18\f \x01(\tR\brevokeBy\x12'\n" +
 	"\rlast_heard_ms\x18\r \x01(\x04H\x00R\vlastHeardMs\x88\x01\x01\x12\x1e\n" +
 	"\vttl_left_ms\x18\x0e \x01(\x04R\tttlLeftMs\x12\x1a\n" +
-	"\bidentity\x18\x0f \x01(\tR\bidentityB\x10\n" +
+	"\bidentity\x18\x0f \x01(\tR\bidentity\x12&\n" +
+	"\x0fgranted_unix_ms\x18\x10 \x01(\x03R\rgrantedUnixMsB\x10\n" +
 	"\x0e_last_heard_ms\"\xd3\x01\n" +
 	"\x06Waiter\x12\x1d\n" +
 	"\n" +

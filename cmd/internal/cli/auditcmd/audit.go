@@ -16,6 +16,7 @@ const auditHelp = `Shows the latest operator calls, oldest first: revoked and re
 sessions, membership changes, backups, and denied calls. The replicated log keeps
 1000 records. A backup takes two, so hourly backups displace all others in 21 days.
 
+A call that had nothing to do, such as a second revoke, is "unchanged".
 A "begun" record is written before the call acts, and a second one gives the
 outcome; if that is missing, the node died during the call. Denied calls are
 recorded at most once a minute, with a count. Where the calls of one record differ,

@@ -35,8 +35,8 @@ and has no value, runs or schedule does not exist: exit code 66.
 
 A server also remembers the lock's losses, failed runs and holds of 10s or more,
 even if it is free now. They go to standard error, with the time to which that
-record reaches back. A crash of the leader can shorten the time shown for a hold.
-The PostgreSQL engine writes losses to the database's log instead.
+record reaches back. The PostgreSQL engine writes losses to the database's log
+instead.
 
 ` + exit.Help,
 		Args: flags.ExactArgs("NAME"),
@@ -133,7 +133,9 @@ func printLock(w io.Writer, l *cluster.Lock, job *cluster.Job, servers string) e
 			"new requests wait until all current holders have released the lock")
 	}
 	if l.Closed {
-		p.Line("closed", fmt.Sprintf("by %s, opens in %s, at %s", l.ClosedCause, output.Duration(l.OpensIn), time.Now().Add(l.OpensIn).Format(time.DateTime)))
+		// A change of leader can prolong a closing.
+		opensAt := time.Now().Add(l.OpensIn).Format(time.DateTime)
+		p.Line("closed", fmt.Sprintf("by %s, opens in %s, at about %s", l.ClosedCause, output.Duration(l.OpensIn), opensAt))
 	}
 	if reopen := render.ReopenCommand(l, servers); reopen != "" {
 		closer := "not recorded by the release that closed it"
@@ -193,7 +195,7 @@ func printHolder(p *output.Page, name string, h cluster.Holder, servers string) 
 	}
 	p.Line("  grant", output.Number(h.Grant))
 	p.Line("  token", h.Token.String())
-	p.Line("  since", fmt.Sprintf("%s (%s)", render.Since(h.Held).Format(time.DateTime), output.Duration(h.Held)))
+	p.Line("  since", fmt.Sprintf("%s (%s)", render.Since(h).Format(time.DateTime), output.Duration(h.Held)))
 	p.Line("  last renewal", fmt.Sprintf("%s; lease good for %s", output.Ago(h.LastHeard), output.Duration(h.TTLLeft)))
 	if h.Revoked {
 		by := ""

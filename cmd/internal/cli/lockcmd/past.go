@@ -111,7 +111,8 @@ func printEnded(p *output.Page, g cluster.EndedGrant, now time.Time) {
 	case g.Held == nil:
 		p.Line("  held", "until "+until)
 	default:
-		p.Line("  held", fmt.Sprintf("from %s until %s (%s)", end.Add(-*g.Held).Local().Format(time.DateTime), until, output.Duration(*g.Held)))
+		from := cmp.Or(g.Since, end.Add(-*g.Held)).Local().Format(time.DateTime)
+		p.Line("  held", fmt.Sprintf("from %s until %s (%s)", from, until, output.Duration(*g.Held)))
 	}
 	if !g.Token.IsZero() {
 		p.Line("  token", output.Printable(g.Token.String()))
@@ -128,10 +129,15 @@ func endText(g cluster.EndedGrant) string {
 	text := causeText(g.Cause, g)
 	switch {
 	case g.RevokeCause != "":
-		if isLoss(g.Cause) && g.Cause != string(ending.Expired) {
+		if g.FreedBy != "" {
+			text = "freed by " + output.Printable(g.FreedBy)
+		} else if isLoss(g.Cause) && g.Cause != string(ending.Expired) {
 			text = "freed without its holder"
 		}
 		text = fmt.Sprintf("%s; %s later: %s", causeText(g.RevokeCause, g), output.Duration(g.Stopping), text)
+	case g.Cause == string(ending.Operator) && g.Held == nil:
+		// The events no longer reach back to the grant, so they may also lack another operator's revocation.
+		text = "ended by " + cmp.Or(output.Printable(g.By), "an operator")
 	case g.Revoked && !isLoss(g.Cause):
 		text = "revoked; then " + text
 	case g.NotStarted && isLoss(g.Cause):

@@ -13,7 +13,12 @@ func TestEndText(t *testing.T) {
 	event := func(cause string) cluster.Event { return cluster.Event{Cause: cause, By: "ann"} }
 	for want, g := range map[string]cluster.EndedGrant{
 		"released":       {Event: event("released")},
-		"revoked by ann": {Event: event("operator")},
+		"revoked by ann": {Event: event("operator"), Held: new(time.Second)},
+		"ended by ann":   {Event: event("operator")},
+
+		"revoked by ann; 2s later: freed by bob": {
+			Event: event("operator"), Revoked: true, RevokeCause: "operator", Stopping: 2 * time.Second, FreedBy: "bob",
+		},
 
 		"its lease expired after 15s without a renewal": {Event: event("expired"), Silent: 15 * time.Second},
 		"its lease expired; its run had not started":    {Event: event("expired"), NotStarted: true},

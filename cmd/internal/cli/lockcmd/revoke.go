@@ -30,6 +30,7 @@ type RevokedJSON struct {
 	RevocationToken string `json:"revocation_token"`
 	Sequencer       string `json:"revocation_sequencer,omitempty"` // with --audience
 	Note            string `json:"note,omitempty"`
+	Unchanged       bool   `json:"unchanged,omitempty"` // it was already revoked
 	// Armed has the gates of --arm, in their order.
 	Armed []armedJSON `json:"armed,omitempty"`
 }
@@ -141,6 +142,7 @@ func printRevoked(w io.Writer, name string, grant uint64, o cluster.RevokeOption
 	if format == flags.FormatJSON {
 		return output.JSON(w, RevokedJSON{
 			Lock: name, Grant: output.Number(grant), Now: o.Now, Revision: output.Number(res.Revision), RevocationToken: res.Token.String(), Sequencer: res.Sequencer, Note: res.Note, Armed: armed,
+			Unchanged: res.Unchanged,
 		})
 	}
 	what := "the holder is told to stop; the lock is released when it does or when its lease expires; if the holder is gone, repeat this with --now"
@@ -148,7 +150,11 @@ func printRevoked(w io.Writer, name string, grant uint64, o cluster.RevokeOption
 		what = "it no longer holds the lock"
 	}
 	var text strings.Builder
-	fmt.Fprintf(&text, "grant %d of lock %q revoked: %s\n", grant, name, what)
+	done := "revoked"
+	if res.Unchanged {
+		done = "was already revoked"
+	}
+	fmt.Fprintf(&text, "grant %d of lock %q %s: %s\n", grant, name, done, what)
 	if len(armed) == 0 {
 		fmt.Fprintf(&text, "revocation token, to arm gates with: %s\n", res.Token)
 	}

@@ -60,7 +60,7 @@ type HolderJSON struct {
 	Host          string `json:"host"`
 	Shared        bool   `json:"shared"`
 	Slot          uint32 `json:"slot"`
-	Since         string `json:"since"` // wall time of this machine, RFC 3339
+	Since         string `json:"since"` // RFC 3339
 	HeldMS        int64  `json:"held_ms"`
 	LastRenewalMS *int64 `json:"last_renewal_ms"` // ago; null: not heard by this server
 	TTLLeftMS     int64  `json:"ttl_left_ms"`
@@ -164,7 +164,7 @@ func ToHolderJSON(lock string, h cluster.Holder, servers string) HolderJSON {
 	return HolderJSON{
 		Grant: output.Number(h.Grant), Token: h.Token.String(), TokenNumber: output.Number(h.Token.Number),
 		Session: output.Number(h.SessionID), Identity: h.Identity, Label: h.Label, Host: h.Host, Shared: h.Shared, Slot: h.Token.Slot,
-		Since: Since(h.Held).Format(time.RFC3339Nano), HeldMS: output.Millis(h.Held),
+		Since: Since(h).Format(time.RFC3339Nano), HeldMS: output.Millis(h.Held),
 		LastRenewalMS: output.OptionalMillis(h.LastHeard), TTLLeftMS: output.Millis(h.TTLLeft),
 		Revoked: h.Revoked, RevokeCause: h.RevokeWhy, RevokeBy: h.RevokeBy,
 		FreeCommand: FreeCommand(lock, h.Grant, servers),
@@ -201,9 +201,14 @@ func ToEventJSON(e *cluster.Event) EventJSON {
 	return out
 }
 
-// Since is the wall time, of this machine, at which something that lasted for
-// d began. The service itself keeps no wall time.
-func Since(d time.Duration) time.Time { return time.Now().Add(-d).Truncate(time.Millisecond) }
+// Since returns the local time of day of a grant. If the server does not say it, it is an estimate.
+func Since(h cluster.Holder) time.Time {
+	since := h.Since
+	if since.IsZero() {
+		since = time.Now().Add(-h.Held)
+	}
+	return since.Local().Truncate(time.Millisecond)
+}
 
 // FreeCommand returns the shell command that revokes a grant, with more flags. Unless the
 // name begins with a dash, the user can append further ones.
