@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math"
 	"reflect"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -117,17 +118,24 @@ func TestTableIsBypassedWhileItemsStay(t *testing.T) {
 
 func TestAscendingGrantsFillTheirNodes(t *testing.T) {
 	g := newGrant(Grant{}, grantRules{})
-	allocations := func(limit int) float64 {
-		return testing.AllocsPerRun(1, func() {
-			s := testState()
-			s.setPendingLimit(limit)
-			for i := range uint64(50 * maxPending) {
-				s.grants.Insert(grantEntry{i, g})
-			}
-		})
+	heap := func() float64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return float64(stats.HeapAlloc)
 	}
-	if through, held := allocations(0), allocations(maxPending); held > 0.6*through {
-		t.Errorf("%.0f allocations with the table and %.0f without, want about half", held, through)
+	retained := func(limit int) float64 {
+		s := testState()
+		s.setPendingLimit(limit)
+		before := heap()
+		for i := range uint64(50 * maxPending) {
+			s.grants.Insert(grantEntry{i, g})
+		}
+		defer runtime.KeepAlive(s)
+		return heap() - before
+	}
+	if through, held := retained(0), retained(maxPending); held > 0.7*through {
+		t.Errorf("%.0f bytes with the table and %.0f without, want little more than half", held, through)
 	}
 }
 

@@ -152,9 +152,9 @@ func (s *Store) keepOutside(first, last *KeyValue) {
 	}
 	s.keys.Ascend(func(kv *KeyValue) bool { return kv != first && keep(kv) })
 	tree.AscendFrom(s.keys, last, keep)
-	s.keys.Clear(false)
-	s.attached.Clear(false)
-	s.owners.Clear(false)
+	s.keys.Clear()
+	s.attached.Clear()
+	s.owners.Clear()
 	s.bytes = 0
 	for _, id := range s.Leases() {
 		_, keys := s.Lease(id)

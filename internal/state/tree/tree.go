@@ -5,7 +5,7 @@
 // has no method bodies, so only the package that calls [New] compiles them.
 package tree
 
-import "github.com/google/btree"
+import "github.com/tidwall/btree"
 
 // A Tree is an ordered set.
 type Tree[T any] interface {
@@ -34,27 +34,39 @@ type writer[T any] interface {
 	ReplaceOrInsert(T) (T, bool)
 	Delete(T) (T, bool)
 	DeleteMin() (T, bool)
-	Clear(reuseNodes bool)
+	Clear()
 }
 
 // New returns an empty tree whose nodes have up to 2*degree children.
 func New[T any](degree int, less func(a, b T) bool) Tree[T] {
-	return bTree[T]{btree.NewG(degree, less)}
+	return bTree[T]{btree.NewBTreeGOptions(less, btree.Options{Degree: degree, NoLocks: true})}
 }
 
 // AscendFrom is Ascend for the items from pivot on. It is not a method, because a call through
 // the interface would move fn and its variables to the heap, and most requests make such a scan.
-func AscendFrom[T any](t Tree[T], pivot T, fn func(T) bool) {
-	t.(bTree[T]).AscendGreaterOrEqual(pivot, fn)
+func AscendFrom[T any](t Tree[T], pivot T, fn func(T) bool) { t.(bTree[T]).items.Ascend(pivot, fn) }
+
+// bTree does not embed the library's type, which would compile a wrapper for each of its methods.
+type bTree[T any] struct{ items *btree.BTreeG[T] }
+
+func (t bTree[T]) Len() int                         { return t.items.Len() }
+func (t bTree[T]) Get(key T) (T, bool)              { return t.items.Get(key) }
+func (t bTree[T]) Min() (T, bool)                   { return t.items.Min() }
+func (t bTree[T]) Max() (T, bool)                   { return t.items.Max() }
+func (t bTree[T]) ReplaceOrInsert(item T) (T, bool) { return t.items.Set(item) }
+func (t bTree[T]) Delete(key T) (T, bool)           { return t.items.Delete(key) }
+func (t bTree[T]) DeleteMin() (T, bool)             { return t.items.PopMin() }
+func (t bTree[T]) Clear()                           { t.items.Clear() }
+func (t bTree[T]) Ascend(fn func(T) bool)           { t.items.Scan(fn) }
+func (t bTree[T]) Descend(fn func(T) bool)          { t.items.Reverse(fn) }
+func (t bTree[T]) Clone() Tree[T]                   { return bTree[T]{t.items.Copy()} }
+
+func (t bTree[T]) Has(key T) bool {
+	_, found := t.items.Get(key)
+	return found
 }
 
-type bTree[T any] struct{ *btree.BTreeG[T] }
-
-func (t bTree[T]) Ascend(fn func(T) bool)  { t.BTreeG.Ascend(fn) }
-func (t bTree[T]) Descend(fn func(T) bool) { t.BTreeG.Descend(fn) }
-func (t bTree[T]) Clone() Tree[T]          { return bTree[T]{t.BTreeG.Clone()} }
-
 func (t bTree[T]) Fork() Tree[T] {
-	header := *t.BTreeG
-	return bTree[T]{header.Clone()}
+	header := *t.items
+	return bTree[T]{header.Copy()}
 }

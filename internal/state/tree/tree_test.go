@@ -11,7 +11,7 @@ import (
 func TestForkWritesNothingToTheOriginal(t *testing.T) {
 	original := New(2, cmp.Less[int])
 	original.ReplaceOrInsert(1)
-	header := func() string { return fmt.Sprintf("%+v", *original.(bTree[int]).BTreeG) }
+	header := func() string { return fmt.Sprintf("%+v", *original.(bTree[int]).items) }
 	before := header()
 	fork := original.Fork()
 	fork.ReplaceOrInsert(2)

@@ -2,7 +2,7 @@
 
 package topcmd
 
-import "github.com/gdamore/tcell/v2"
+import "github.com/gdamore/tcell/v3"
 
 func openDevice() (tcell.Tty, error) {
 	if device, err := tcell.NewDevTty(); err == nil {

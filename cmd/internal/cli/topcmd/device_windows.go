@@ -1,5 +1,5 @@
 package topcmd
 
-import "github.com/gdamore/tcell/v2"
+import "github.com/gdamore/tcell/v3"
 
 func openDevice() (tcell.Tty, error) { return tcell.NewDevTty() }

@@ -5,7 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gdamore/tcell/v2"
+	"github.com/gdamore/tcell/v3"
+	"github.com/gdamore/tcell/v3/color"
 	"github.com/rivo/uniseg"
 
 	"holdfast/cmd/internal/cli/output"
@@ -17,8 +18,8 @@ var (
 	stylePlain    = tcell.StyleDefault
 	styleHeader   = stylePlain.Bold(true)
 	styleSelected = stylePlain.Reverse(true)
-	styleError    = styleHeader.Foreground(tcell.ColorMaroon)
-	styleOK       = stylePlain.Foreground(tcell.ColorGreen)
+	styleError    = styleHeader.Foreground(color.Maroon)
+	styleOK       = stylePlain.Foreground(color.Green)
 	styleDim      = stylePlain.Dim(true)
 )
 
@@ -32,7 +33,7 @@ type frame struct {
 // line draws the next row, with one space between its parts.
 func (f *frame) line(style tcell.Style, parts ...string) {
 	if !f.color {
-		style = style.Foreground(tcell.ColorDefault)
+		style = style.Foreground(color.Default)
 	}
 	// Each cell is set once per frame, or tcell would repaint it every time.
 	x := 0

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gdamore/tcell/v2"
+	"github.com/gdamore/tcell/v3"
 	"github.com/spf13/cobra"
 
 	"holdfast/cmd/internal/cli/exit"
@@ -138,8 +138,6 @@ func (s *display) run(ctx context.Context, messages *lastMessage) error {
 		}
 	}
 	defer signal.Stop(signals)
-	events := make(chan tcell.Event)
-	go s.term.ChannelEvents(events, ctx.Done())
 	s.spawn(func() { s.serveQueries(ctx) })
 	tick := time.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
@@ -155,7 +153,7 @@ func (s *display) run(ctx context.Context, messages *lastMessage) error {
 			if err := s.term.handleSignal(sig); err != nil {
 				return err
 			}
-		case event := <-events:
+		case event := <-s.term.EventQ():
 			if err, ok := event.(*tcell.EventError); ok {
 				return err
 			}

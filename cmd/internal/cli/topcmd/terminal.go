@@ -5,7 +5,7 @@ import (
 	"os"
 	"runtime"
 
-	"github.com/gdamore/tcell/v2"
+	"github.com/gdamore/tcell/v3"
 	"golang.org/x/term"
 
 	"holdfast/cmd/internal/cli/tty"
@@ -34,15 +34,16 @@ func openTerminal(w io.Writer) *terminal {
 	if err != nil {
 		return nil
 	}
-	info, err := tcell.LookupTerminfo(name)
-	if err != nil {
-		info, _ = tcell.LookupTerminfo("xterm") // built in
-	}
-	tcell.SetEncodingFallback(tcell.EncodingFallbackASCII)
-	if t.Screen, err = tcell.NewTerminfoScreenFromTtyTerminfo(device, info); err != nil {
+	if t.Screen, err = newScreen(device); err != nil {
 		return nil
 	}
 	return t
+}
+
+// newScreen asks the terminal no questions, because a late answer would reach the user's shell.
+func newScreen(device tcell.Tty) (tcell.Screen, error) {
+	tcell.SetEncodingFallback(tcell.EncodingFallbackASCII)
+	return tcell.NewTerminfoScreenFromTty(device, tcell.OptNegotiation(false))
 }
 
 // restoreModes resets the terminal without writing to it, which may block.
@@ -73,7 +74,7 @@ var keyNames = map[tcell.Key]string{
 	tcell.KeyPgUp: "pageup", tcell.KeyPgDn: "pagedown", tcell.KeyTab: "tab", tcell.KeyBacktab: "backtab",
 	tcell.KeyEnter: "enter", tcell.KeyCtrlJ: "enter", tcell.KeyEscape: "escape",
 	tcell.KeyBackspace: "erase", tcell.KeyCtrlU: "kill", tcell.KeyCtrlL: "redraw", tcell.KeyCtrlZ: "suspend",
-	tcell.KeyCtrlC: "quit", tcell.KeyCtrlD: "quit", tcell.KeyCtrlBackslash: "quit",
+	tcell.KeyCtrlC: "quit", tcell.KeyCtrlD: "quit",
 }
 
 // keysOf translates an event. Escape followed quickly by a key arrives as Alt.
@@ -81,10 +82,17 @@ func keysOf(e *tcell.EventKey) (keys []keypress) {
 	if e.Modifiers()&tcell.ModAlt != 0 {
 		keys = append(keys, keypress{name: "escape"})
 	}
-	if name := keyNames[e.Key()]; name != "" {
-		keys = append(keys, keypress{name: name})
-	} else if e.Key() == tcell.KeyRune && e.Modifiers()&tcell.ModCtrl == 0 {
-		keys = append(keys, keypress{r: e.Rune()})
+	switch {
+	case e.Key() != tcell.KeyRune:
+		if name := keyNames[e.Key()]; name != "" {
+			keys = append(keys, keypress{name: name})
+		}
+	case e.Modifiers()&tcell.ModCtrl == 0:
+		for _, r := range e.Str() {
+			keys = append(keys, keypress{r: r})
+		}
+	case e.Str() == `\`:
+		keys = append(keys, keypress{name: "quit"})
 	}
 	return keys
 }

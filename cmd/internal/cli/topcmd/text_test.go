@@ -2,17 +2,20 @@ package topcmd
 
 import (
 	"cmp"
+	"io"
 	"slices"
 	"strings"
 	"testing"
 	"testing/quick"
+	"testing/synctest"
 	"time"
 	"unicode/utf8"
 
-	"github.com/gdamore/tcell/v2"
+	"github.com/gdamore/tcell/v3"
 
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/engine/cluster"
+	"holdfast/internal/testkit/testutil"
 )
 
 func TestShownAndFit(t *testing.T) {
@@ -58,15 +61,39 @@ func TestShownAnything(t *testing.T) {
 	}
 }
 
+// A keyboard is a terminal that sends some input, and shows nothing.
+type keyboard struct {
+	*io.PipeReader
+	io.Writer
+}
+
+func (keyboard) Start() error             { return nil }
+func (keyboard) Stop() error              { return nil }
+func (k keyboard) Drain() error           { return k.Close() }
+func (keyboard) NotifyResize(chan<- bool) {}
+func (keyboard) WindowSize() (tcell.WindowSize, error) {
+	return tcell.WindowSize{Width: 80, Height: 24}, nil
+}
+
 // typed returns the keys that top receives for a terminal's input.
-func typed(input string) (keys []keypress) {
-	events := make(chan tcell.Event, 2*len(input)+2)
-	tcell.NewInputProcessor(events).ScanUTF8([]byte(input))
-	for len(events) > 0 {
-		if e, ok := (<-events).(*tcell.EventKey); ok {
-			keys = append(keys, keysOf(e)...)
+func typed(t *testing.T, input string) (keys []keypress) {
+	synctest.Test(t, func(t *testing.T) {
+		sent, sender := io.Pipe()
+		screen := testutil.Must(newScreen(keyboard{sent, io.Discard}))(t)
+		testutil.Check(t, screen.Init())
+		defer screen.Fini()
+		go func() { _, _ = io.WriteString(sender, input) }()
+		for {
+			select {
+			case event := <-screen.EventQ():
+				if key, ok := event.(*tcell.EventKey); ok {
+					keys = append(keys, keysOf(key)...)
+				}
+			case <-time.After(time.Minute):
+				return
+			}
 		}
-	}
+	})
 	return keys
 }
 
@@ -82,7 +109,7 @@ func TestParseKeys(t *testing.T) {
 		"\x1b[99;5u\x1b[122;5u":      "quit suspend", // extended keyboard protocol
 	} {
 		var got []string
-		for _, k := range typed(input) {
+		for _, k := range typed(t, input) {
 			got = append(got, cmp.Or(k.name, string(k.r)))
 		}
 		if strings.Join(got, " ") != want {
@@ -95,7 +122,7 @@ func TestParseKeys(t *testing.T) {
 func TestParseAnyKeys(t *testing.T) {
 	t.Parallel()
 	clean := func(input []byte) bool {
-		return !slices.ContainsFunc(typed(strings.ToValidUTF8(string(input), "")), func(k keypress) bool { return k.name == "" && k.r < ' ' })
+		return !slices.ContainsFunc(typed(t, strings.ToValidUTF8(string(input), "")), func(k keypress) bool { return k.name == "" && k.r < ' ' })
 	}
 	if err := quick.Check(clean, nil); err != nil {
 		t.Error(err)

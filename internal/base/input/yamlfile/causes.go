@@ -1,10 +1,13 @@
 package yamlfile
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"go.yaml.in/yaml/v4"
 
 	"holdfast/internal/base/lazyregexp"
 )
@@ -47,7 +50,13 @@ var problems = []mistake{
 	{lazyregexp.New(`expected key|expected '-'|document start`), "the line is not indented like the others of its block, or has text after a closing quote or bracket"},
 }
 
-var parserPrefix = lazyregexp.New(`^yaml: (line \d+: )?`)
+// Problem returns the message of one of the library's errors, without its position.
+func Problem(err error) string {
+	if e, ok := errors.AsType[*yaml.LoadError](err); ok {
+		return e.Message
+	}
+	return err.Error()
+}
 
 func match(mistakes []mistake, text string) (cause string) {
 	for _, m := range mistakes {
@@ -74,7 +83,7 @@ func explain(text string, err error) error {
 	if cause := match(syntax, lines[faulty]); cause != "" {
 		return fmt.Errorf("line %d: %s", faulty+1, cause)
 	}
-	problem := parserPrefix().ReplaceAllString(err.Error(), "")
+	problem := Problem(err)
 	previous := previousContent(lines, faulty)
 	if cause := match(syntax, lines[previous]); cause != "" && strings.HasPrefix(problem, "mapping values") {
 		return fmt.Errorf("line %d: %s", previous+1, cause)

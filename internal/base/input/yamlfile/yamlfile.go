@@ -9,7 +9,7 @@ import (
 	"sort"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"holdfast/internal/base/lazyregexp"
 )
@@ -62,11 +62,13 @@ func decodeAll(text string) (documents []*yaml.Node, err error) {
 }
 
 // faultyLine returns the index of the first line up to which the text fails as the whole does.
-// The parser itself names the start of the enclosing block, or the line before it, or none.
+// The parser itself names the start of the enclosing block, or the place where it has given up.
 func faultyLine(lines []string) int {
 	failure := func(count int) string {
-		// For a block in the first line, the parser would name the place where it stopped.
-		_, err := decodeAll("\n" + strings.Join(lines[:count], ""))
+		_, err := decodeAll(strings.Join(lines[:count], ""))
+		if e, ok := errors.AsType[*yaml.LoadError](err); ok {
+			return fmt.Sprint(e.ContextMark.Line, e.Message)
+		}
 		return fmt.Sprint(err)
 	}
 	whole := failure(len(lines))

@@ -6,7 +6,7 @@ import (
 	"io"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"holdfast/internal/base/input/yamlfile"
 	"holdfast/internal/base/lazyregexp"
@@ -37,7 +37,7 @@ func decode(text string) (f file, l layout, err error) {
 }
 
 var (
-	wrongType    = lazyregexp.New(`(?s)cannot unmarshal .* into (\S+)$`)
+	wrongType    = lazyregexp.New(`(?s)cannot construct .* into (\S+)$`)
 	unknownField = lazyregexp.New(`(?s)field ([A-Za-z_-]*).* not found in type (\S+)$`)
 	wanted       = map[string]string{
 		"policyfile.file": "roles and identities, and optionally renewal-grace and login-ttl", "policyfile.rule": "allow, locks and keys",
@@ -54,7 +54,7 @@ func explain(err error) error {
 		if strings.Contains(err.Error(), "anchor") {
 			return errors.New("invalid YAML alias: put a value that starts with * or & in quotes")
 		}
-		return fmt.Errorf("%.200s", err)
+		return fmt.Errorf("%.200s", yamlfile.Problem(err))
 	}
 	first := types.Errors[0]
 	line, _, _ := strings.Cut(first, ":")
