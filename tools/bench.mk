@@ -80,9 +80,11 @@ bench-spring: ## compare the Spring starter's CPU time with that of ShedLock's J
 
 .PHONY: bench-shedlock
 bench-shedlock: ## compare Java's rate of locks on the PostgreSQL engine with that of ShedLock's JDBC provider
-	@tools/dev/require-venv
-	$(INTEGRATION) -count 1 ./clients/java -mvn '-pl boot-app/boot4 -am test -Dtest=EngineBenchmark -Dsurefire.failIfNoSpecifiedTests=false'
-	@grep '^locks/s\|^ratio' clients/java/boot-app/boot4/target/surefire-reports/*EngineBenchmark-output.txt
+	@tools/dev/require 'make bench-shedlock' initdb=postgresql
+	@tools/dev/require-java
+	$(MAVEN) -Pbench -Dmaven.test.skip=true --projects bench --also-make package
+	$(GO) build -o bin/shedlock ./bench/shedlock
+	bin/shedlock
 
 bench-gap: bench-programs ## measure failover time only: kill the leaders of Holdfast and etcd 20 times each
 	bin/bench -workloads kill -rounds 20

@@ -11,7 +11,7 @@
   </parent>
 
   <artifactId>holdfast-bench</artifactId>
-  <description>The Java workers of bench/clients and bench/fleet</description>
+  <description>The Java workers of bench/clients, bench/fleet and bench/shedlock</description>
 
   <properties>
     <maven.deploy.skip>true</maven.deploy.skip>
@@ -23,6 +23,16 @@
     <dependency>
       <groupId>holdfast</groupId>
       <artifactId>holdfast-client</artifactId>
+    </dependency>
+    <dependency>
+      <groupId>holdfast</groupId>
+      <artifactId>holdfast-shedlock</artifactId>
+      <version>${project.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>net.javacrumbs.shedlock</groupId>
+      <artifactId>shedlock-provider-jdbc-template</artifactId>
+      <version>7.12.0</version>
     </dependency>
     <dependency>
       <groupId>org.redisson</groupId>
