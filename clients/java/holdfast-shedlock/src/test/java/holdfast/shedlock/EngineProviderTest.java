@@ -10,6 +10,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import holdfast.Gate;
 import holdfast.Grant;
 import holdfast.HoldfastClient;
+import holdfast.testsupport.SecureDatabase;
 import holdfast.testsupport.TestDatabase;
 import holdfast.testsupport.TestServer;
 import java.time.Duration;
@@ -56,6 +57,35 @@ class EngineProviderTest {
     pass(Duration.ofMinutes(11).plus(limit.dividedBy(50)));
     assertTrue(isFree());
     lock.unlock();
+  }
+
+  // ShedLock's JDBC provider also sends one statement to lock, and one to unlock.
+  @ParameterizedTest
+  @ValueSource(ints = {0, 1})
+  void jobCostsTwoStatements(int minimumHours) {
+    int jobs = 100;
+    try (SecureDatabase counted = new SecureDatabase();
+        HoldfastClient own =
+            HoldfastClient.builder()
+                .engine(counted.jdbcUrl(), counted::properties)
+                .ttl(HOUR)
+                .build()) {
+      LockProvider locks = new HoldfastLockProvider(own);
+      locks.lock(limits(DAY, ZERO)).orElseThrow().unlock();
+      long before = counted.calls("");
+      long start = System.nanoTime();
+      for (int i = 0; i < jobs; i++) {
+        Duration minimum = Duration.ofHours(minimumHours);
+        var limits = new LockConfiguration(Instant.now(), name + i, DAY, minimum);
+        locks.lock(limits).orElseThrow().unlock();
+      }
+      // A lease covers its term for a second. The first renewal also needs a login.
+      long renewals = 5 + Duration.ofNanos(System.nanoTime() - start).toSeconds();
+      long statements = counted.calls("") - before;
+      assertTrue(
+          statements >= 2 * jobs && statements <= 2 * jobs + 2 * renewals,
+          statements + " statements");
+    }
   }
 
   @Test
