@@ -6,7 +6,7 @@ import { TestService } from "holdfast-client/testing";
 import pg from "pg";
 import { startPostgres } from "./support/postgres.mjs";
 
-const postgres = await startPostgres("autovacuum=off");
+const postgres = await startPostgres("autovacuum=off", "shared_preload_libraries=pg_stat_statements");
 // One connection keeps the plans that it has made for small tables.
 const pool = new pg.Pool({ connectionString: postgres.url, max: 1, idleTimeoutMillis: 0 });
 after(() => pool.end().then(() => postgres.stop()));
@@ -43,4 +43,23 @@ test("with a lock for each order, a job reads few rows of the gate's tables", as
     const rows = (await rowsRead()) - before;
     assert.ok(rows > 0 && rows <= 100, `${rows} rows for ${name}`);
   }
+});
+
+// The token was a literal in the CALL, which PostgreSQL does not normalize.
+test("a job adds no entry to pg_stat_statements", async () => {
+  await pool.query("CREATE EXTENSION pg_stat_statements");
+  const entries = async () => (await pool.query("SELECT query FROM pg_stat_statements")).rowCount;
+  const joinedJob = (id) =>
+    client.withLock(`order/${id}`, { arm }, async (grant) => {
+      const connection = await pool.connect();
+      await gate.join(connection, grant);
+      await gate.leave(connection, grant);
+      connection.release();
+    });
+  await job(1000);
+  await joinedJob(1000);
+  await entries();
+  const before = await entries();
+  for (let round = 0; round < 20; round++) await (round % 2 ? job : joinedJob)(1000 + (round % 5));
+  assert.equal(await entries(), before);
 });

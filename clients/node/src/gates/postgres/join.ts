@@ -4,7 +4,7 @@ import { type Fenced, tokenOf } from "../gate.js";
 import { asRefusal, driverMessage, isDisconnect, sqlState } from "./driver-errors.js";
 import { installAdvice } from "./install.js";
 import { observeClient } from "./pool.js";
-import type { Statements } from "./statements.js";
+import type { BoundStatement, Statements } from "./statements.js";
 
 /** One connection of `pg`: a `pg.Client`, or a client from a pool. */
 export interface JoinableConnection {
@@ -22,6 +22,7 @@ export interface JoinOptions {
 interface Client extends JoinableConnection {
   /** The process ID that the server, or a pooler, sent at login. */
   readonly processID: number;
+  query(sql: string, values?: unknown[]): PromiseLike<unknown>;
   end(): Promise<void>;
 }
 
@@ -38,7 +39,7 @@ export async function leave(statements: Statements, connection: JoinableConnecti
 }
 
 /** Closes the connection after any failure, so that it is neither used unfenced nor reused while joined. */
-async function call(connection: JoinableConnection, fenced: Fenced, statement: (token: string, client: Client) => string): Promise<void> {
+async function call(connection: JoinableConnection, fenced: Fenced, statement: (token: string, client: Client) => BoundStatement): Promise<void> {
   const client = connection as Client;
   if (!Number.isInteger(client?.processID) || typeof client.end !== "function") {
     throw new InvalidError("the first argument is not a connection: want a connected pg.Client or the result of pool.connect(), without pg-native");
@@ -48,7 +49,8 @@ async function call(connection: JoinableConnection, fenced: Fenced, statement: (
   try {
     const parsed = tokenOf(fenced);
     lock = parsed.lock;
-    await client.query(statement(parsed.token, client));
+    const { text, values } = statement(parsed.token, client);
+    await client.query(text, values);
   } catch (cause) {
     client.end().catch(() => {}); // It refuses statements at once, but may wait long for a silent server.
     throw explain(cause, lock);

@@ -5,7 +5,7 @@ import { observeClient } from "./pool.js";
 
 /** The part of `pg.PoolClient` that the gate uses. */
 export interface PostgresConnection {
-  query(sql: string): Promise<{ command: string }>;
+  query(sql: string, values?: unknown[]): Promise<{ command: string }>;
   release(destroy?: boolean): void;
   on(event: "error" | "notice", listener: (event: unknown) => void): unknown;
   removeListener(event: "error" | "notice", listener: (event: unknown) => void): unknown;
@@ -64,11 +64,11 @@ export class Checkout<Connection extends PostgresConnection> {
   }
 
   /** Runs statements outside a transaction, unless they were abandoned while they waited for the connection. */
-  async autocommit(sql: string, abandoned = new Cancellation()): Promise<unknown> {
+  async autocommit(sql: string, abandoned = new Cancellation(), values?: unknown[]): Promise<unknown> {
     abandoned.throwIfCancelled();
     // Discarding the connection keeps a silent one from occupying the pool.
     const unsubscribe = abandoned.subscribe(this.#onError);
-    const result = await abandoned.race(this.query(sql)).finally(unsubscribe);
+    const result = await abandoned.race(this.query(sql, values)).finally(unsubscribe);
     this.#requireReplicated(undefined);
     return result;
   }
@@ -96,11 +96,11 @@ export class Checkout<Connection extends PostgresConnection> {
   }
 
   /** Returns the result of the last statement in `sql`. */
-  async query(sql: string): Promise<{ command: string }> {
+  async query(sql: string, values?: unknown[]): Promise<{ command: string }> {
     const text = this.#pending + sql;
     this.#pending = "";
     try {
-      const result = await this.connection.query(text);
+      const result = await (values ? this.connection.query(text, values) : this.connection.query(text));
       return Array.isArray(result) ? (result.at(-1) as { command: string }) : result;
     } catch (error) {
       // The event may have brought the server's reason for closing the connection.

@@ -9,7 +9,7 @@ from typing import Any
 from ..._runtime.time import now
 from .._sql.adapter import Adapter, Row, Statement, Status, plain_row, pyformat
 from . import libpq
-from .literals import inline, script
+from .literals import in_comment, inline, script
 
 # Values of libpq's PGTransactionStatusType.
 _IDLE = 0
@@ -70,6 +70,10 @@ class Psycopg(_Driver):
             cursor.execute(*pyformat(sql, parameters))
             return plain_row(cursor.fetchone()) if cursor.description else None
 
+    async def call(self, sql: str, *parameters: str) -> None:
+        with self._cursor() as cursor:
+            cursor.execute(in_comment(sql, *parameters))
+
     async def before_commit(self, statements: list[Statement]) -> None:
         await self.run_script(script(statements))
 
@@ -129,8 +133,8 @@ class Psycopg3(Psycopg):
     calls_directly = True
     _before_commit = ""
 
-    async def call(self, sql: str, token: str) -> None:
-        await self._send(sql, token)
+    async def call(self, sql: str, *parameters: str) -> None:
+        await self._send(sql, *parameters)
 
     async def first_query(self, sql: str, *parameters: str) -> Row | None:
         sql = inline(sql, *parameters)
@@ -218,9 +222,9 @@ class Asyncpg(_Driver):
             statement = await self._connection.prepare(sql, name="")
             return plain_row(await statement.fetchrow(*parameters))
 
-    async def call(self, sql: str, token: str) -> None:
+    async def call(self, sql: str, *parameters: str) -> None:
         # Without parameters, asyncpg prepares nothing.
-        await self._connection.execute(inline(sql, token))
+        await self._connection.execute(in_comment(sql, *parameters))
 
     async def before_commit(self, statements: list[Statement]) -> None:
         await self._connection.execute(script(statements))

@@ -26,21 +26,23 @@ class PostgresJoiner:
 
     async def join(self, adapter: Adapter, token: Token, trust_proxy: bool) -> None:
         driver = await adapter.driver()
-        if trust_proxy:
-            pid = "NULL"
-        elif hasattr(driver, "get_server_pid"):
+        if hasattr(driver, "get_server_pid"):
             pid = str(driver.get_server_pid())
         else:
             pid = str(driver.info.backend_pid)
         try:
-            await self._call(adapter, f"holdfast_join($1::text, {pid})", token)
+            if trust_proxy:
+                await self._call(adapter, "holdfast_join($1::text, NULL)", token.text)
+            else:
+                call = "holdfast_join($1::text, $2::text::bigint)"
+                await self._call(adapter, call, token.text, pid)
         except Exception as error:
             if failure := errors.refusal(error) or self._misuse(error):
                 raise failure from error
             raise
 
     async def leave(self, adapter: Adapter, token: Token) -> None:
-        await self._call(adapter, "holdfast_leave($1::text)", token)
+        await self._call(adapter, "holdfast_leave($1::text)", token.text)
 
     async def check(self, adapter: Adapter, token: Token) -> None:
         async with adapter.autocommit():
@@ -62,9 +64,9 @@ class PostgresJoiner:
         is_direct = f"pg_backend_pid() = {driver.get_server_pid()}"
         return await adapter.query(f"SELECT {server}, {is_direct}")
 
-    async def _call(self, adapter: Adapter, procedure: str, token: Token) -> None:
+    async def _call(self, adapter: Adapter, procedure: str, *parameters: str) -> None:
         async with adapter.autocommit():
-            await adapter.call(f"CALL {self.quoted}.{procedure}", token.text)
+            await adapter.call(f"CALL {self.quoted}.{procedure}", *parameters)
 
     def _misuse(self, error: Exception) -> Invalid | None:
         state, message = errors.state(error), errors.message(error)

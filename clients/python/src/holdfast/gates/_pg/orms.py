@@ -43,9 +43,9 @@ class _Django(Django):
         finally:
             await self.query("RELEASE holdfast")
 
-    async def call(self, sql: str, token: str) -> None:
+    async def call(self, sql: str, *parameters: str) -> None:
         with self._connection.wrap_database_errors:
-            await blocking_adapter(await self.driver()).call(sql, token)
+            await blocking_adapter(await self.driver()).call(sql, *parameters)
 
     async def first_query(self, sql: str, *parameters: str) -> Row | None:
         with self._connection.wrap_database_errors:

@@ -70,9 +70,9 @@ class Adapter(abc.ABC):
     async def query(self, sql: str, *parameters: str) -> Row | None:
         """Run a statement with the placeholders $1 to $9, and return its first row."""
 
-    async def call(self, sql: str, token: str) -> None:
+    async def call(self, sql: str, *parameters: str) -> None:
         """Call a procedure that commits. No transaction may be open."""
-        await self.query(sql, token)
+        await self.query(sql, *parameters)
 
     async def first_query(self, sql: str, *parameters: str) -> Row | None:
         """Like `query`, but it may share BEGIN's round trip. Columns must be text."""

@@ -124,9 +124,9 @@ class SQLAlchemy(Adapter):
             return await self._direct.query(sql, *parameters)
         return await self._run(execute)
 
-    async def call(self, sql: str, token: str) -> None:
+    async def call(self, sql: str, *parameters: str) -> None:
         assert self._direct
-        await self._direct.call(sql, token)
+        await self._direct.call(sql, *parameters)
 
     async def begin(self) -> None:
         nested = self.in_test and not self.is_session
