@@ -3,12 +3,16 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"holdfast/internal/testkit/pgtest"
 )
@@ -17,6 +21,7 @@ import (
 const (
 	engineMode   = "engine"
 	advisoryMode = "advisory"
+	leaseMode    = "lease" // the two statements of ShedLock's JDBC provider, on ten connections
 )
 
 // A language is a client that can use the PostgreSQL engine.
@@ -48,31 +53,101 @@ func withEngineBaseline(ctx context.Context, measure func(tree string) error) er
 	})
 }
 
-// engineTable compares one caller with the baseline's. Each installs its own functions.
+// An engineRow is a workload on the engine. Each caller has a lock of its own, unless they want permits.
+type engineRow struct {
+	name    string
+	program []string
+	size    int    // the number of callers, or Django's locks in each transaction
+	work    string // the worker's last argument: locks, jobs, or the number of permits; none for Django
+	peer    string // the mode that does the same without Holdfast
+	isNew   bool   // the baseline cannot do it
+}
+
+func engineRows(python string) (rows []engineRow) {
+	workers := []language{
+		{"Go", goengine},
+		{"Python", []string{python, "bench/clients/engine_worker.py"}},
+		{"Node.js", []string{"node", "bench/clients/engine-worker.mjs"}},
+	}
+	for _, l := range workers {
+		for _, work := range []string{"locks", "jobs"} {
+			for _, callers := range []int{1, 64} {
+				name := fmt.Sprintf("%s, %s, %d at a time", l.name, work, callers)
+				rows = append(rows, engineRow{name, l.program, callers, work, leaseMode, false})
+			}
+		}
+	}
+	for _, l := range workers {
+		for _, permits := range []int{3, 30} {
+			callers := permits * 10 / 3
+			name := fmt.Sprintf("%d permits for %d callers in %s", permits, callers, l.name)
+			rows = append(rows, engineRow{name, l.program, callers, strconv.Itoa(permits), leaseMode, true})
+		}
+	}
+	django := []string{python, "bench/clients/django_worker.py"}
+	for _, locks := range []int{1, 10, 100} {
+		name := fmt.Sprintf("Django, %d kept until the commit", locks)
+		rows = append(rows, engineRow{name, django, locks, "", advisoryMode, true})
+	}
+	return rows
+}
+
+// engineTable compares each row with its peer and with the baseline, which installs its own functions.
 func engineTable(ctx context.Context, out io.Writer, python, baselineTree string) error {
-	fmt.Fprintf(out, "| One caller | Pairs/s | At %[1]s | Ratio | Database CPU per pair (µs) | At %[1]s | Ratio |\n|---|--:|--:|--:|--:|--:|--:|\n", *baseline)
-	for _, l := range languages(python) {
-		if !strings.Contains(l.name, *only) {
-			continue
+	rows := slices.DeleteFunc(engineRows(python), func(r engineRow) bool { return !strings.Contains(r.name, *only) })
+	if len(rows) == 0 {
+		return fmt.Errorf("no row's name contains %q", *only)
+	}
+	const header = "| Workload | Grants/s | Peer | Its grants/s | Ratio | At %s | Ratio | Database CPU of each (µs) |\n"
+	fmt.Fprintf(out, header, *baseline)
+	fmt.Fprintln(out, "|---|--:|---|--:|--:|--:|--:|--:|")
+	for _, row := range rows {
+		own, peer := &client{mode: engineMode, tree: "."}, &client{mode: row.peer, tree: "."}
+		clients := []*client{own, peer}
+		if !row.isNew {
+			clients = append(clients, &client{mode: engineMode, tree: baselineTree})
 		}
-		own, old := &client{mode: engineMode, tree: "."}, &client{mode: engineMode, tree: baselineTree}
-		if err := l.measureAlone(ctx, own, old); err != nil {
-			return fmt.Errorf("%s: %w", l.name, err)
+		if err := row.measure(ctx, clients); err != nil {
+			return fmt.Errorf("%s: %w", row.name, err)
 		}
-		fmt.Fprintf(out, "| %s | %.0f | %.0f | %.2f× | %.0f | %.0f | %.2f× |\n", l.name, own.rate(), old.rate(), own.rate()/old.rate(),
-			own.microsPerPair(), old.microsPerPair(), own.microsPerPair()/old.microsPerPair())
+		earlier := " | "
+		if !row.isNew {
+			earlier = beside(own.rate(), clients[2].rate())
+		}
+		var cpu []string
+		for _, c := range clients {
+			cpu = append(cpu, fmt.Sprintf("%.0f", c.microsPerPair()))
+		}
+		fmt.Fprintf(out, "| %s | %.0f | %s | %s | %s | %s |\n",
+			row.name, own.rate(), row.peer, beside(own.rate(), peer.rate()), earlier, strings.Join(cpu, ", "))
 	}
 	return nil
 }
 
-func (l language) measureAlone(ctx context.Context, clients ...*client) (err error) {
+// createLeases is ShedLock's table, with a free row for each caller.
+const createLeases = `CREATE TABLE lease (
+	name varchar(64) PRIMARY KEY, lock_until timestamp NOT NULL, locked_at timestamp NOT NULL, locked_by varchar(255) NOT NULL);
+INSERT INTO lease SELECT '` + jobLock + `-' || i, now(), now(), 'host' FROM generate_series(0, 99) AS i`
+
+// measure gives each client a database of its own.
+func (r engineRow) measure(ctx context.Context, clients []*client) (err error) {
 	for _, c := range clients {
 		if c.engine, err = pgtest.StartOnDisk(); err != nil {
 			return err
 		}
 		defer c.engine.Stop()
+		conn, err := pgconn.Connect(ctx, c.engine.TCP("postgres"))
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(conn.Exec(ctx, createLeases).Close(), conn.Close(ctx)); err != nil {
+			return err
+		}
 	}
-	return withWorkers(ctx, l.program, withCallers(1), clients, func(workers []*worker) error { return measurePairs(workers, 2*time.Second) })
+	arguments := func(*client) []string { return strings.Fields(fmt.Sprintln(jobLock, r.size, r.work)) }
+	return withWorkers(ctx, r.program, arguments, clients, func(workers []*worker) error {
+		return measurePairs(workers, 3**duration)
+	})
 }
 
 // withCallers returns the arguments of a worker that only takes and releases locks.

@@ -1,14 +1,13 @@
-// Command goengine takes and releases a lock on the PostgreSQL engine for the benchmark. See
+// Command goengine uses the PostgreSQL engine, or a lease in a table, for the benchmark. See
 // ../worker.go. It is also built with the baseline's code, so it imports only released packages.
 //
-//	goengine engine HOST:PORT LOCK CALLERS
-//
-// All callers use the same lock.
+//	goengine engine|lease HOST:PORT LOCK CALLERS [locks|jobs|PERMITS]
 package main
 
 import (
 	"bufio"
 	"context"
+	"database/sql"
 	"fmt"
 	"log"
 	"os"
@@ -17,59 +16,148 @@ import (
 	"sync/atomic"
 	"time"
 
+	_ "github.com/jackc/pgx/v5/stdlib"
+
 	"holdfast"
+	"holdfast/engine/cluster"
 	"holdfast/engine/pglock"
 )
 
+const (
+	leaseConnections = 10
+	permitTime       = 5 * time.Millisecond
+	retryTime        = 10 * time.Millisecond
+
+	takeSQL = `UPDATE lease SET lock_until = now() + interval '1 h', locked_at = now(), locked_by = 'host'
+WHERE name = $1 AND lock_until <= now()`
+	releaseSQL = `UPDATE lease SET lock_until = now() WHERE name = $1 AND locked_by = 'host'`
+)
+
+// A workload says what the callers do.
+type workload struct {
+	url, prefix string
+	hasKeys     bool
+	permits     int // 0 for exclusive locks
+}
+
+// A step takes the lock of a caller, holds it, and releases it.
+type step func(ctx context.Context, caller int, hold time.Duration) error
+
 func main() {
-	if len(os.Args) != 5 {
-		log.Fatal("usage: goengine engine HOST:PORT LOCK CALLERS")
+	if len(os.Args) != 5 && len(os.Args) != 6 {
+		log.Fatal("usage: goengine engine|lease HOST:PORT LOCK CALLERS [locks|jobs|PERMITS]")
 	}
-	if err := serve(context.Background(), os.Args[2], os.Args[3], os.Args[4]); err != nil {
+	w := workload{url: "postgres://postgres@" + os.Args[2] + "/postgres", prefix: os.Args[3]}
+	if len(os.Args) == 6 {
+		w.hasKeys = os.Args[5] == "jobs"
+		w.permits, _ = strconv.Atoi(os.Args[5]) // the other workloads have none
+	}
+	callers, err := strconv.Atoi(os.Args[4])
+	if err != nil {
+		log.Fatal(err)
+	}
+	connect := w.onEngine
+	if os.Args[1] == "lease" {
+		connect = w.onLeases
+	}
+	do, err := connect()
+	if err == nil {
+		err = w.serve(do, callers)
+	}
+	if err != nil {
 		log.Fatal(err)
 	}
 }
 
-func serve(ctx context.Context, address, lock, callerCount string) error {
-	callers, err := strconv.Atoi(callerCount)
-	if err != nil {
-		return err
+func (w workload) name(caller int) string { return w.prefix + "-" + strconv.Itoa(caller) }
+
+func pause(d time.Duration) {
+	if d > 0 {
+		<-time.After(d)
 	}
-	locker, err := pglock.Connect(ctx, "postgres://postgres@"+address+"/postgres", nil)
+}
+
+func (w workload) onEngine() (step, error) {
+	locker, err := pglock.Connect(context.Background(), w.url, nil)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	input := bufio.NewScanner(os.Stdin)
-	for input.Scan() {
-		var seconds, hold float64
-		if n, err := fmt.Sscan(input.Text(), &seconds, &hold); n == 0 {
-			return err
-		}
-		var pairs atomic.Int64
-		work := func(ctx context.Context, _ *holdfast.Grant) error {
-			if hold > 0 {
-				select {
-				case <-time.After(time.Duration(hold * float64(time.Second))):
-				case <-ctx.Done():
-					return ctx.Err()
-				}
-			}
-			pairs.Add(1)
+	permit, err := cluster.AcquireOptions{Limit: uint32(w.permits)}.Option()
+	var keys atomic.Int64
+	return func(ctx context.Context, caller int, hold time.Duration) error {
+		work := func(context.Context, *holdfast.Grant) error {
+			pause(hold)
 			return nil
 		}
+		switch {
+		case w.permits > 0:
+			return locker.Run(ctx, w.prefix, work, permit)
+		case w.hasKeys:
+			_, err := locker.RunOnceFor(ctx, w.name(caller), strconv.FormatInt(keys.Add(1), 10), work)
+			return err
+		}
+		return locker.Run(ctx, w.name(caller), work)
+	}, err
+}
+
+// onLeases has a row for each permit. A caller polls one of them.
+func (w workload) onLeases() (step, error) {
+	db, err := sql.Open("pgx", w.url)
+	if err != nil {
+		return nil, err
+	}
+	db.SetMaxOpenConns(leaseConnections)
+	db.SetMaxIdleConns(leaseConnections)
+	return func(ctx context.Context, caller int, hold time.Duration) error {
+		if w.permits > 0 {
+			caller %= w.permits
+		}
+		for {
+			result, err := db.ExecContext(ctx, takeSQL, w.name(caller))
+			if err != nil {
+				return err
+			}
+			if taken, _ := result.RowsAffected(); taken > 0 { // pgx always knows
+				break
+			}
+			pause(retryTime)
+		}
+		pause(hold)
+		_, err := db.ExecContext(ctx, releaseSQL, w.name(caller))
+		return err
+	}, nil
+}
+
+func (w workload) serve(do step, callers int) error {
+	input := bufio.NewScanner(os.Stdin)
+	for input.Scan() {
+		var seconds, holdSeconds float64
+		fields, err := fmt.Sscan(input.Text(), &seconds, &holdSeconds)
+		if fields == 0 {
+			return err
+		}
+		hold := time.Duration(holdSeconds * float64(time.Second))
+		if w.permits > 0 {
+			hold = permitTime
+		}
+		var steps atomic.Int64
 		began := time.Now()
 		var group sync.WaitGroup
-		for range callers {
+		for caller := range callers {
+			if fields > 1 { // all use the first one's lock
+				caller = 0
+			}
 			group.Go(func() {
 				for time.Since(began).Seconds() < seconds {
-					if err := locker.Run(ctx, lock+"-0", work); err != nil {
+					if err := do(context.Background(), caller, hold); err != nil {
 						log.Fatal(err)
 					}
+					steps.Add(1)
 				}
 			})
 		}
 		group.Wait()
-		fmt.Println(pairs.Load())
+		fmt.Println(steps.Load())
 	}
 	return input.Err()
 }
