@@ -43,7 +43,7 @@ func TestOneLookWakesAllWaitersThatWereGranted(t *testing.T) {
 				for lane := range c.waiters {
 					waiters = append(waiters, e.bell.expect(fmt.Sprintf("%s.%d.1", s.id, lane), t.Name(), ""))
 				}
-				testutil.Must(e.call(t.Context(), "lock_end", false, holder.id))(t)
+				testutil.Must(e.call(t.Context(), call{function: "lock_end", args: []any{holder.id}}))(t)
 
 				terms := c.waiters[looker]
 				waiters[looker].looksForAll = true

@@ -2,6 +2,7 @@ package pglock
 
 import (
 	"context"
+	"sync"
 
 	"holdfast/internal/driver"
 	"holdfast/internal/engine/pgruns"
@@ -11,6 +12,30 @@ import (
 type origin struct {
 	text     string // see [pgruns.OriginSQL]
 	compares bool   // the role may read the origins of other runs
+}
+
+// maxOwnRuns is the most runs whose origin is remembered. All are forgotten when another is added.
+const maxOwnRuns = 256
+
+// ownRuns are runs that have the engine's origin, so that their duplicates need not read it again.
+type ownRuns struct {
+	sync.Mutex
+	ids map[runID]bool
+}
+
+func (r *ownRuns) has(id runID) bool {
+	r.Lock()
+	defer r.Unlock()
+	return r.ids[id]
+}
+
+func (r *ownRuns) add(id runID) {
+	r.Lock()
+	defer r.Unlock()
+	if r.ids == nil || len(r.ids) >= maxOwnRuns {
+		r.ids = make(map[runID]bool)
+	}
+	r.ids[id] = true
 }
 
 // readOrigin is called before the first request with a key.
@@ -28,7 +53,8 @@ func (e *engine) readOrigin(ctx context.Context) error {
 
 // checkOrigin fails if the run that has used a key belongs to another application, whose work is not this one's.
 func (e *engine) checkOrigin(ctx context.Context, lock string, run Run) error {
-	if !e.origin.compares {
+	id := runID{lock, run.Grant}
+	if !e.origin.compares || e.ownRuns.has(id) {
 		return nil
 	}
 	var runSchema, ownSchema string
@@ -36,8 +62,12 @@ func (e *engine) checkOrigin(ctx context.Context, lock string, run Run) error {
 		runSchema, ownSchema, err = store.OtherSchema(ctx, lock, run.Grant, e.origin.text)
 		return err
 	})
-	if err != nil || runSchema == ownSchema {
+	if err != nil {
 		return e.explainRead(err)
+	}
+	if runSchema == ownSchema {
+		e.ownRuns.add(id)
+		return nil
 	}
 	return &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Lock: lock, Err: pgruns.OtherSchemaError(run.Key, runSchema, ownSchema)}
 }

@@ -16,6 +16,9 @@ const (
 	maxGap = time.Second
 	// maxGrants is the largest step of a token number that is not taken for a failover's.
 	maxGrants = 1 << 20
+	// restPerPlace and maxRest limit the pause of a waiter that is far back. See [pace.rest].
+	restPerPlace = 25 * time.Millisecond
+	maxRest      = maxGap * 3 / 4
 )
 
 // A pace is what waiters have seen of a lock. Behind a pooler, a granted lock is idle until its
@@ -64,4 +67,14 @@ func (p pace) pause(turn uint64, locks int, now time.Time) time.Duration {
 	// A long hold says nothing about the later ones. Its holder may not have noticed the grant yet.
 	wait := max(p.average, now.Sub(p.since)) + time.Duration(max(place-1, 0))*p.average
 	return min(max(wait/2, time.Duration(locks)*minPause), unheard)
+}
+
+// rest returns how long a waiter need not poll, because others are ahead of it. That is at most half
+// of its expected wait. The cases are in clients/conformance/testdata/poll-rests.json.
+func (p pace) rest(ahead int) time.Duration {
+	wait := time.Duration(ahead) * p.average
+	if p.average == 0 { // the waiters have seen only one holder
+		wait = p.seen.Sub(p.since)
+	}
+	return min(wait/2, time.Duration(ahead)*restPerPlace, maxRest)
 }

@@ -28,6 +28,15 @@ func TestPausesBetweenPolls(t *testing.T) {
 	}
 }
 
+func TestRestOfAWaiterThatIsFarBack(t *testing.T) {
+	for _, c := range waitcases.Rests(t, "../..") {
+		p := pace{average: time.Duration(c.Average) * time.Millisecond, since: time.UnixMilli(0), seen: time.UnixMilli(int64(c.Held))}
+		if got := p.rest(c.Ahead); got != time.Duration(c.Rest)*time.Millisecond {
+			t.Errorf("%s: got %v, want %v ms", c.Name, got, c.Rest)
+		}
+	}
+}
+
 // Every waiter is told that it is next for a lock that changes hands each millisecond.
 func TestEarlyPollsAreLimited(t *testing.T) {
 	for _, c := range []struct {

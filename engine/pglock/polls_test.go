@@ -44,3 +44,31 @@ func TestWaiterPollsEarlyWhileGrantsAreQuick(t *testing.T) {
 	testutil.Check(t, holder.Release(t.Context()))
 	testutil.Check(t, <-done)
 }
+
+// Forty idle waiters kept the database busy.
+func TestWaiterThatIsFarBackPollsRarely(t *testing.T) {
+	t.Parallel()
+	var polls atomic.Int64
+	address := throughFilter(t, pgtest.Shared(t).TransactionPooler(t, "postgres"), func(*faultproxy.Conn) faultproxy.Filter {
+		return func(_ faultproxy.Direction, data []byte) []byte {
+			polls.Add(int64(bytes.Count(data, []byte("holdfast_lock_acquire($1"))))
+			return data
+		}
+	})
+	db := testutil.OpenDB(t, "pgx", pgtest.Shared(t).DSN(strings.TrimSuffix(path.Base(address), "?sslmode=disable")))
+	run := statements(t, db, "holdfast")
+	waiter := connect(t, address, patient)
+	run(`SELECT @.holdfast_lock_open('crowd', 3600000, 'channel', '', '')`,
+		`SELECT @.holdfast_lock_acquire('crowd', i, 1, 'a', false) FROM generate_series(0, 40) AS i`,
+		`UPDATE @.holdfast_lock_request SET since = now() - interval '1 h'`)
+	done := make(chan error, 1)
+	go func() { done <- waiter.Run(context.Background(), "a", succeed) }()
+	// It finds the pooler only once it waits. A stall can only make these polls take longer.
+	testwait.Until(t, "rare polls", func() bool {
+		before, began := polls.Load(), time.Now()
+		testwait.Until(t, "three polls", func() bool { return polls.Load() >= before+3 })
+		return time.Since(began) > time.Second
+	})
+	run(`SELECT @.holdfast_lock_end('crowd')`)
+	testutil.Check(t, <-done)
+}

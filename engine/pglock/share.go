@@ -62,10 +62,10 @@ func shareOf(db *sql.DB) (s *share, leave func()) {
 // end of ctx. The caller calls leave when its connection is free again.
 func (s *share) enter(ctx context.Context, function string) (leave func(), err error) {
 	places := s.takes
-	switch function {
-	case "lock_keepalive":
+	switch {
+	case function == "lock_keepalive":
 		places = nil
-	case "lock_drop", "lock_end", "run_confirm", "run_release", "job_limit_hold":
+	case isAboutGrant(function):
 		places = s.gives
 	}
 	if places == nil {
@@ -80,6 +80,15 @@ func (s *share) enter(ctx context.Context, function string) (leave func(), err e
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+}
+
+// isAboutGrant reports whether the calls of a function belong to a share's gives.
+func isAboutGrant(function string) bool {
+	switch function {
+	case "lock_drop", "lock_end", "run_confirm", "run_release", "job_limit_hold":
+		return true
+	}
+	return false
 }
 
 // maxYield keeps a release that hangs from stopping the acquires.

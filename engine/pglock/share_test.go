@@ -41,7 +41,8 @@ func TestLimitOfACallStartsWithItsTurn(t *testing.T) {
 		e.command.OwnPool = true
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if _, err := e.callWithin(ctx, time.Second, "lock_acquire", false); err == nil || ctx.Err() == nil {
+		c := call{function: "lock_acquire", lock: "a", limit: time.Second}
+		if _, err := e.call(ctx, c); err == nil || ctx.Err() == nil {
 			t.Errorf("the call has left the queue early: %v", err)
 		}
 	})

@@ -27,6 +27,37 @@ def test_the_pause_between_polls(case):
     assert pause * 1000 == pytest.approx(case["pause"])
 
 
+def test_the_rest_of_a_waiter_that_is_far_back():
+    for case in json.loads(TABLE.with_name("poll-rests.json").read_text())["cases"]:
+        pace = Pace(seen=case["held"] / 1000, average=case["average"] / 1000)
+        assert pace.rest(case["ahead"]) * 1000 == pytest.approx(case["rest"]), case
+
+
+@pytest.mark.parametrize("backend", ["psycopg2-pooled"])
+def test_a_waiter_that_is_far_back_polls_rarely(lockdb, connect, monkeypatch):
+    """Forty idle waiters kept the database busy."""
+
+    def record(connection, query, *args):
+        if query == "locks":
+            polls.append(time.monotonic())
+        start(connection, query, *args)
+
+    polls, start = [], Connection.start
+    with ThreadPoolExecutor() as threads, connect().lock("a"):
+        lockdb.sql(
+            f"""UPDATE {REQUESTS} SET since = now() - interval '1 h';
+            SELECT holdfast.holdfast_lock_open('crowd', 3600000, 'c', '', '');
+            SELECT holdfast.holdfast_lock_acquire('crowd', i, 1, 'a', false)
+            FROM generate_series(1, 40) AS i"""
+        )
+        monkeypatch.setattr(Connection, "start", record)
+        waiter = threads.submit(connect().acquire, "a", wait=2 * PATIENCE)
+        until(lambda: len(polls) >= 4)
+        assert polls[3] - polls[0] > 1  # a stall can only add to it
+        lockdb.expel("crowd")
+    waiter.result().release()
+
+
 @pytest.mark.parametrize("backend", ["psycopg2-pooled"])
 def test_a_waiter_polls_early_while_grants_are_quick(lockdb, connect, monkeypatch):
     """Each granted lock was idle until its waiter's next regular poll."""

@@ -216,30 +216,38 @@ def test_a_run_that_a_failover_erases_is_not_taken_over(
     assert client.run_once_for("a", "tuesday", id, wait=PATIENCE)
 
 
-def test_duplicates_wait_outside_the_queue_and_share_their_reads(
-    lockdb, client, other, pool, monkeypatch
+def test_duplicates_wait_outside_the_queue_and_share_their_calls(
+    lockdb, client, other, pool, monkeypatch, caplog
 ):
-    """In the queue, a duplicate that was killed blocked the next key for a TTL."""
-    submit, lanes = Pool.submit, []
+    """In the queue, a duplicate that was killed blocked the next key for a TTL.
+
+    Each duplicate also made three calls of its own, and two checks of the run's origin.
+    """
+    submit, queries, polls = Pool.submit, [], []
 
     def record(self, statement):
         if statement.arguments.get("await_outcome"):
-            lanes.append(statement.arguments["lane"])
+            polls.append(statement.arguments["lane"])
+        elif statement.query != "keepalive":
+            queries.append(statement.query)
         submit(self, statement)
+
+    async def duplicates():
+        run = client.run_once_for_async
+        calls = [run("a", KEY, pytest.fail, wait=PATIENCE) for _ in range(500)]
+        return await asyncio.gather(*calls)
 
     monkeypatch.setattr(Pool, "submit", record)
     monkeypatch.setattr("holdfast._engine.channel._OUTCOME_SECONDS", 0.01)
     with other.lock("a", once_for=KEY):
-        calls = [
-            pool.submit(call, client, False, "a", pytest.fail, wait=PATIENCE)
-            for _ in range(3)
-        ]
-        until(lambda: len(set(lanes)) == 3)
-        seen = len(lanes)
-        until(lambda: len(lanes) >= seen + 10)
-        assert len(set(lanes[seen:])) == 1
+        results = pool.submit(asyncio.run, duplicates())
+        until(lambda: awaits_logged(caplog, "'a'") == 500)
+        seen = len(polls)
+        until(lambda: len(polls) >= seen + 10)
         assert lockdb.lock("a")["queue"] == []
-    assert [each.result(PATIENCE) for each in calls] == [False] * 3
+    assert results.result(PATIENCE) == [False] * 500
+    assert len(set(polls)) <= 2 and queries.count("other schema") == 1
+    assert queries.count("runs") < 250  # a burst takes a few, unless this thread stalls
 
 
 def test_a_waiter_learns_that_the_holder_has_died(lockdb, client, other, pool, caplog):

@@ -171,6 +171,18 @@ func TestLaneKeepsOnlyItsLastCancellation(t *testing.T) {
 	c.want("1 held, 20 over", laneRows)
 }
 
+// A client sends no request that a duplicate has answered, and each such gap left a row behind.
+func TestLaneKeepsNoRowBeforeAGap(t *testing.T) {
+	c := newCaller(t)
+	for range 3 {
+		c.n += 10
+		uses["a pair"](c)
+	}
+	c.want("33 over", laneRows)
+	c.call("over", "lock_drop('own', 0, 50)")
+	c.want("50 over", laneRows)
+}
+
 // The index of a lock's runs looked as good as the primary key, so each run read all earlier ones.
 func TestCostDoesNotDependOnEarlierRuns(t *testing.T) {
 	const earlier = 100

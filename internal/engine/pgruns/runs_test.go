@@ -6,12 +6,14 @@ import (
 	"database/sql"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
 
 	"holdfast/internal/base/jobtime"
 	"holdfast/internal/engine/pgruns"
+	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -124,7 +126,7 @@ func TestARunReadsFewRowsBesideManyLocks(t *testing.T) {
 	states := maps.Clone(tableStates)
 	states["upgraded"] = `ALTER TABLE holdfast.holdfast_run ALTER lock RESET (n_distinct); ANALYZE;` +
 		pgruns.UpgradeSQL("holdfast", pgruns.UpgradeOptions{})
-	for _, size := range []int{1000, 30_000} {
+	for _, size := range []int{1000, 3000, 10_000, 30_000, 100_000} {
 		for state, prepare := range states {
 			t.Run(fmt.Sprint(state, " with ", size), func(t *testing.T) {
 				c := newCaller(t)
@@ -133,14 +135,25 @@ INSERT INTO holdfast.holdfast_run
 SELECT CASE WHEN i % 11 = 0 THEN 'billing' ELSE 'order/' || i END, 'key' || i, 1, i, 'succeeded', '', '', '', '1 h', now(), now(), now() + '1 h'
 FROM generate_series(1, ` + strconv.Itoa(size) + `) AS i;
 RESET session_replication_role;
-INSERT INTO holdfast.holdfast_lock VALUES ('billing', 1000000)`)
+INSERT INTO holdfast.holdfast_lock SELECT lock, 1000000 FROM holdfast.holdfast_run GROUP BY lock`)
 				c.exec(prepare)
-				before := c.runsRead()
-				request, _ := c.ask("new", time.Hour)
-				c.want("recorded", c.succeed(request))
-				c.ask("new", time.Hour)
-				if read := c.runsRead() - before; read == 0 || read > 80 {
-					t.Errorf("a run and its duplicate read %d rows", read)
+				runs := 0
+				run := func() error {
+					runs++
+					request, _ := c.ask(fmt.Sprint("new", runs), time.Hour)
+					c.want("recorded", c.succeed(request))
+					return nil
+				}
+				duplicate := func() error {
+					c.ask("new1", time.Hour)
+					return nil
+				}
+				// A connection changes to its cached plans after five calls.
+				for _, step := range append(slices.Repeat([]func() error{run}, 8), duplicate) {
+					reads := testutil.Must(pgtest.ReadsPerCall(t.Context(), c.DB, 1, step))(t)
+					if reads.Rows == 0 || reads.Rows > 100 {
+						t.Errorf("run %d or its duplicate read %v rows", runs, reads.Rows)
+					}
 				}
 			})
 		}

@@ -18,3 +18,14 @@ type Poll struct {
 func Polls(t testing.TB, root string) []Poll {
 	return read[Poll](t, root, "poll-pauses.json", "cases")
 }
+
+// A Rest says how long a waiter that is far back need not poll. Its times are in milliseconds.
+type Rest struct {
+	Name                       string
+	Average, Held, Ahead, Rest int
+}
+
+// Rests returns the cases of poll-rests.json.
+func Rests(t testing.TB, root string) []Rest {
+	return read[Rest](t, root, "poll-rests.json", "cases")
+}

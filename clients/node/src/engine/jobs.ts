@@ -5,8 +5,13 @@ import { setUp } from "./errors.js";
 import type { Answers, RunRow } from "./protocol.js";
 import type { Queries } from "./queries.js";
 
+/** The most runs whose origin is remembered. All are forgotten when another is added. */
+const maxOwnRuns = 256;
+
 /** Each session looks at the tables again, because a restore can bring back older ones. */
 export class JobTables {
+  /** The checks of runs, by number and lock, so that the duplicates of a run share one. */
+  readonly #checks = new Map<string, Promise<void>>();
   #limitsHolds = false;
   #origin: Promise<Answers["origin"]> | undefined;
 
@@ -37,7 +42,19 @@ export class JobTables {
   }
 
   /** Throws unless the run that has used a key is this application's. Otherwise staging's run would pass for production's. */
-  async checkSchema(lock: string, run: RunRow, cancellation: Cancellation): Promise<void> {
+  checkSchema(lock: string, run: RunRow, cancellation: Cancellation): Promise<void> {
+    const id = `${run.Grant} ${lock}`;
+    let check = this.#checks.get(id);
+    if (!check) {
+      if (this.#checks.size >= maxOwnRuns) this.#checks.clear();
+      check = this.#compareSchemas(lock, run, this.closed);
+      check.catch(() => this.#checks.delete(id));
+      this.#checks.set(id, check);
+    }
+    return cancellation.race(check);
+  }
+
+  async #compareSchemas(lock: string, run: RunRow, cancellation: Cancellation): Promise<void> {
     const { origin, may_read: mayRead } = await this.origin(cancellation);
     if (!mayRead) return;
     const attempt = () => this.queries.run("other schema", { lock, number: run.Grant, origin }, cancellation);

@@ -13,6 +13,9 @@ const paceWeight = 3;
 const maxGapMs = 1000;
 /** A larger step of a token number is taken for a failover's. */
 const maxGrants = 2 ** 20;
+/** These limit the pause of a waiter that is far back. */
+const restPerPlaceMs = 25;
+const maxRestMs = 0.75 * maxGapMs;
 
 /** What an answer says about a lock. */
 export interface Sighting {
@@ -51,4 +54,13 @@ export function pollPauseMs({ number, grantedAt, answeredAt, waiters, averageMs 
   // A long hold says nothing about the later ones. Its holder may not have noticed the grant yet.
   const waitMs = Math.max(averageMs, answeredAt - grantedAt) + Math.max(place - 1, 0) * averageMs;
   return Math.min(Math.max(waitMs / 2, locks * minPauseForEachMs), quickPollMs);
+}
+
+/**
+ * Returns how long a waiter need not poll, because others are ahead of it. That is at most half of its expected wait.
+ * The cases are in poll-rests.json.
+ */
+export function restMs({ grantedAt, answeredAt, averageMs }: Pace, ahead: number): number {
+  const waitMs = averageMs > 0 ? ahead * averageMs : answeredAt - grantedAt;
+  return Math.min(waitMs / 2, ahead * restPerPlaceMs, maxRestMs);
 }

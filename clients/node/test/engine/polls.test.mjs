@@ -7,7 +7,7 @@ import { startForwarder } from "../support/forwarder.mjs";
 import { until } from "../support/processes.mjs";
 import { importSource, sharedCases } from "../support/shared-cases.mjs";
 
-const { paceAfter, pollPauseMs } = await importSource("engine/pace.ts");
+const { paceAfter, pollPauseMs, restMs } = await importSource("engine/pace.ts");
 const cluster = await Cluster.start();
 after(() => cluster.stop());
 
@@ -17,6 +17,30 @@ test("the pause between polls follows the shared cases", () => {
     for (const { at, number, held, waiters } of answers) pace = paceAfter(pace, { number: BigInt(number), grantedAt: at - held, answeredAt: at, waiters });
     assert.equal(pollPauseMs(pace, BigInt(turn), locks), pause, name);
   }
+});
+
+test("the rest of a waiter that is far back follows the shared cases", () => {
+  for (const { name, average, held, ahead, rest } of sharedCases("poll-rests")) {
+    assert.equal(restMs({ grantedAt: 0, answeredAt: held, averageMs: average }, ahead), rest, name);
+  }
+});
+
+// Forty idle waiters kept the database busy.
+test("a waiter that is far back polls rarely", async (t) => {
+  const engine = await cluster.engine("pooled");
+  const forwarder = await startForwarder(engine.address);
+  const holder = await engine.client(t).acquire("a");
+  await engine.sql(`UPDATE ${requests} SET since = now() - interval '1 h';
+    SELECT holdfast.holdfast_lock_open('crowd', 3600000, 'c', '', '');
+    SELECT holdfast.holdfast_lock_acquire('crowd', i, 1, 'a', false) FROM generate_series(1, 40) AS i`);
+  const polls = () => forwarder.queries(/holdfast_lock_acquire/).length;
+  const began = performance.now();
+  const waiter = engine.client(t, { engine: engine.url({ address: forwarder.address }) }).withLock("a", () => {});
+  await until("polls", () => polls() >= 5);
+  assert.ok(performance.now() - began > 2000); // A stall can only add to it.
+  await engine.expel("crowd");
+  await holder.release();
+  await waiter;
 });
 
 // Each granted lock was idle until its waiter's next regular poll.

@@ -18,6 +18,9 @@ _WEIGHT = 3  # the number of grants that the earlier pace counts as
 # The time without any says nothing about its holds.
 _MAX_GAP = 1.0
 _MAX_GRANTS = 1 << 20  # a larger step of a token number is taken for a failover's
+# These limit the pause of a waiter that is far back.
+_REST_PER_PLACE = 0.025
+_MAX_REST = 0.75 * _MAX_GAP
 
 
 class Pace(NamedTuple):
@@ -54,3 +57,11 @@ class Pace(NamedTuple):
         # the grant yet.
         wait = max(self.average, time - self.since) + max(place - 1, 0) * self.average
         return min(max(wait / 2, locks * MIN_PAUSE), POLL_SECONDS)
+
+    def rest(self, ahead: int) -> float:
+        """Return how long a waiter need not poll, because others are ahead of it.
+
+        That is at most half of its expected wait. The cases are in poll-rests.json.
+        """
+        wait = ahead * self.average if self.average else self.seen - self.since
+        return max(min(wait / 2, ahead * _REST_PER_PLACE, _MAX_REST), 0)
