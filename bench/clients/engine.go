@@ -126,7 +126,10 @@ func engineTable(ctx context.Context, out io.Writer, python, baselineTree string
 
 // createLeases is ShedLock's table, with a free row for each caller.
 const createLeases = `CREATE TABLE lease (
-	name varchar(64) PRIMARY KEY, lock_until timestamp NOT NULL, locked_at timestamp NOT NULL, locked_by varchar(255) NOT NULL);
+	name varchar(64) PRIMARY KEY,
+	lock_until timestamp NOT NULL,
+	locked_at timestamp NOT NULL,
+	locked_by varchar(255) NOT NULL);
 INSERT INTO lease SELECT '` + jobLock + `-' || i, now(), now(), 'host' FROM generate_series(0, 99) AS i`
 
 // measure gives each client a database of its own.

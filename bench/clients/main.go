@@ -15,7 +15,7 @@
 //	make bench-clients CLIENTFLAGS='-table scope' # Python's job scope
 //	make bench-clients CLIENTFLAGS='-table release -baseline COMMIT' # beside a whole earlier release
 //	make bench-clients CLIENTFLAGS='-table command -baseline COMMIT' # the same for holdfast run -- true
-//	make bench-clients CLIENTFLAGS='-table engine -baseline COMMIT' # the PostgreSQL engine, also beside a lease in a table
+//	make bench-clients CLIENTFLAGS='-table engine -baseline COMMIT' # the PostgreSQL engine, beside a lease
 //	make bench-clients CLIENTFLAGS='-table pooler -baseline COMMIT' # waiters behind PgBouncer
 //
 // It runs in the repository root, and needs Linux.

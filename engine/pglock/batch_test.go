@@ -166,6 +166,52 @@ func TestLockedRowDelaysOnlyItsOwnCalls(t *testing.T) {
 	}
 }
 
+// The repeated cancellations of a locked row's waiters filled the connections of all releases.
+func TestCancellationsOnALockedRowFailNoOtherRelease(t *testing.T) {
+	t.Parallel()
+	w := direct(t)
+	w.clients.SetMaxOpenConns(10)
+	e := w.Driver(t)
+	defer e.Close()
+	s := testutil.Must(e.Open(t.Context(), driver.OpenRequest{TTL: time.Hour}))(t)
+	acquire := func(lane uint32, lock string) error {
+		_, err := s.Acquire(t.Context(), driver.AcquireRequest{
+			ID: driver.RequestID{Lane: lane, N: 1}, Lock: lock, Terms: driver.Terms{Shared: true},
+		})
+		return err
+	}
+	const readers = 10
+	for lane := range uint32(readers) {
+		testutil.Check(t, acquire(lane, "stuck"))
+	}
+	testutil.Check(t, acquire(readers, "other"))
+	blocker := testutil.Must(w.db.Begin())(t)
+	defer blocker.Rollback()
+	testutil.Must(blocker.Exec(`SELECT FROM holdfast.holdfast_lock WHERE name = 'stuck' FOR UPDATE`))(t)
+
+	done := make(chan error, readers)
+	ended, end := context.WithCancel(t.Context())
+	end()
+	patiently, cancel := context.WithTimeout(t.Context(), time.Hour)
+	defer cancel()
+	for lane := range uint32(readers) {
+		id := driver.RequestID{Lane: lane, N: 1}
+		if s.Cancel(ended, id) == nil {
+			t.Fatal("a cancellation has passed the locked row")
+		}
+		go func() { done <- s.Cancel(patiently, id) }()
+	}
+	const waiting = `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`
+	testwait.Until(t, "one connection that waits", func() bool { return number(t, w.db, waiting) == 1 })
+	soon, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
+	defer cancel()
+	testutil.Check(t, s.Cancel(soon, driver.RequestID{Lane: readers, N: 1}))
+	testutil.Check(t, blocker.Rollback())
+	for range readers {
+		testutil.Check(t, <-done)
+	}
+}
+
 func TestRefusedCallFailsNoOtherOfItsBatch(t *testing.T) {
 	t.Parallel()
 	d := newCountedDatabase(t)
@@ -252,7 +298,8 @@ func TestEachFailedRunOfABatchIsLogged(t *testing.T) {
 	var working sync.WaitGroup
 	working.Add(callers)
 	together(t, 1, func(caller, _ int) error {
-		_, _ = l.RunOnceFor(t.Context(), fmt.Sprint(caller), "doomed-in-a-batch", func(context.Context, *holdfast.Grant) error {
+		lock := fmt.Sprint(caller)
+		_, _ = l.RunOnceFor(t.Context(), lock, "doomed-in-a-batch", func(context.Context, *holdfast.Grant) error {
 			working.Done()
 			working.Wait()
 			return errors.New("failed")
@@ -282,7 +329,8 @@ func TestDuplicatesShareTheirRequests(t *testing.T) {
 	o.Logger = slog.New(slog.NewTextHandler(&waits, nil))
 	l := connect(t, d.address, o)
 	var group sync.WaitGroup
-	_, err := connect(t, d.address, patient).RunOnceFor(t.Context(), "job", "monday", func(context.Context, *holdfast.Grant) error {
+	runner := connect(t, d.address, patient)
+	_, err := runner.RunOnceFor(t.Context(), "job", "monday", func(context.Context, *holdfast.Grant) error {
 		for range duplicates {
 			group.Go(func() {
 				_, err := l.RunOnceFor(t.Context(), "job", "monday", func(context.Context, *holdfast.Grant) error {

@@ -86,7 +86,11 @@ func TestDuplicatesShareOnlyALaterRefusal(t *testing.T) {
 		for _, step := range []struct {
 			reply   answer
 			callers int
-		}{{answer{State: "used", Attempt: 1}, 1}, {answer{State: "held", Attempt: 2}, 1}, {answer{State: "used", Attempt: 3}, 8}} {
+		}{
+			{answer{State: "used", Attempt: 1}, 1},
+			{answer{State: "held", Attempt: 2}, 1},
+			{answer{State: "used", Attempt: 3}, 8},
+		} {
 			replies <- step.reply
 			for range step.callers {
 				if got := <-attempts; got != step.reply.Attempt {

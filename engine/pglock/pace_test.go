@@ -30,7 +30,8 @@ func TestPausesBetweenPolls(t *testing.T) {
 
 func TestRestOfAWaiterThatIsFarBack(t *testing.T) {
 	for _, c := range waitcases.Rests(t, "../..") {
-		p := pace{average: time.Duration(c.Average) * time.Millisecond, since: time.UnixMilli(0), seen: time.UnixMilli(int64(c.Held))}
+		p := pace{average: time.Duration(c.Average) * time.Millisecond}
+		p.seen = p.since.Add(time.Duration(c.Held) * time.Millisecond)
 		if got := p.rest(c.Ahead); got != time.Duration(c.Rest)*time.Millisecond {
 			t.Errorf("%s: got %v, want %v ms", c.Name, got, c.Rest)
 		}

@@ -5,6 +5,7 @@ package pglock_test
 import (
 	"bytes"
 	"context"
+	"database/sql"
 	"path"
 	"strings"
 	"sync/atomic"
@@ -17,17 +18,23 @@ import (
 	"holdfast/internal/testkit/testwait"
 )
 
-// Behind a pooler, each granted lock was idle until its waiter's next regular poll.
-func TestWaiterPollsEarlyWhileGrantsAreQuick(t *testing.T) {
-	t.Parallel()
-	var polls atomic.Int64
-	address := throughFilter(t, pgtest.Shared(t).TransactionPooler(t, "postgres"), func(*faultproxy.Conn) faultproxy.Filter {
+// countPolls returns the address of a new database behind a pooler, and an operator's way to it.
+func countPolls(t *testing.T) (address string, db *sql.DB, polls *atomic.Int64) {
+	polls = new(atomic.Int64)
+	address = throughFilter(t, pgtest.Shared(t).TransactionPooler(t, "postgres"), func(*faultproxy.Conn) faultproxy.Filter {
 		return func(_ faultproxy.Direction, data []byte) []byte {
 			polls.Add(int64(bytes.Count(data, []byte("holdfast_lock_acquire($1"))))
 			return data
 		}
 	})
-	db := testutil.OpenDB(t, "pgx", pgtest.Shared(t).DSN(strings.TrimSuffix(path.Base(address), "?sslmode=disable")))
+	db = testutil.OpenDB(t, "pgx", pgtest.Shared(t).DSN(strings.TrimSuffix(path.Base(address), "?sslmode=disable")))
+	return address, db, polls
+}
+
+// Behind a pooler, each granted lock was idle until its waiter's next regular poll.
+func TestWaiterPollsEarlyWhileGrantsAreQuick(t *testing.T) {
+	t.Parallel()
+	address, db, polls := countPolls(t)
 	holder := testutil.Must(connect(t, address, patient).Acquire(t.Context(), "a"))(t)
 	waiter := connect(t, address, patient)
 	began := time.Now()
@@ -48,14 +55,7 @@ func TestWaiterPollsEarlyWhileGrantsAreQuick(t *testing.T) {
 // Forty idle waiters kept the database busy.
 func TestWaiterThatIsFarBackPollsRarely(t *testing.T) {
 	t.Parallel()
-	var polls atomic.Int64
-	address := throughFilter(t, pgtest.Shared(t).TransactionPooler(t, "postgres"), func(*faultproxy.Conn) faultproxy.Filter {
-		return func(_ faultproxy.Direction, data []byte) []byte {
-			polls.Add(int64(bytes.Count(data, []byte("holdfast_lock_acquire($1"))))
-			return data
-		}
-	})
-	db := testutil.OpenDB(t, "pgx", pgtest.Shared(t).DSN(strings.TrimSuffix(path.Base(address), "?sslmode=disable")))
+	address, db, polls := countPolls(t)
 	run := statements(t, db, "holdfast")
 	waiter := connect(t, address, patient)
 	run(`SELECT @.holdfast_lock_open('crowd', 3600000, 'channel', '', '')`,

@@ -137,6 +137,7 @@ func TestWaitersForOneLockShareTheirPolls(t *testing.T) {
 	l := connect(t, throughFilter(t, pgtest.Shared(t).TransactionPooler(t, "postgres"), func(*faultproxy.Conn) faultproxy.Filter {
 		return func(_ faultproxy.Direction, data []byte) []byte {
 			looks.Add(int32(bytes.Count(data, []byte("holdfast_run_acquire($1"))))
+			looks.Add(int32(bytes.Count(data, []byte(`["run_acquire/`)))) // in a batch
 			return data
 		}
 	}), patient)

@@ -16,7 +16,7 @@ interface Group {
 
 /** One request among its duplicates. */
 export interface Asker extends Disposable {
-  /** Calls `send` in its turn, unless a duplicate has its answer by then. The request must have no row in the database. */
+  /** Calls `send` in its turn, unless a duplicate has its answer by then. The request must have no row. */
   ask(send: Send, inTurn: (send: Send) => Promise<Answer<"locks">>): Promise<Answer<"locks">>;
 }
 
@@ -37,7 +37,8 @@ export class Duplicates {
         return inTurn(async () => {
           const { shared } = group;
           // A refusal is final. That the key is still running must be news, because the caller's wait may be ending.
-          if (shared && shared.attempt > (shared.answer.state === "used" ? sentAtJoin : sentAtAsk)) return shared.answer;
+          const sentBefore = shared?.answer.state === "used" ? sentAtJoin : sentAtAsk;
+          if (shared && shared.attempt > sentBefore) return shared.answer;
           const attempt = ++group.sent;
           const answer = await send();
           if (answer.state === "used" || answer.state === "running") group.shared = { answer, attempt };

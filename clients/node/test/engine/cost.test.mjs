@@ -34,7 +34,8 @@ test("the duplicates of a running key share their calls", async (t) => {
   const warnings = t.mock.method(process, "emitWarning", () => {});
   let duplicates;
   await engine.client(t).runOnceFor("job", "monday", {}, async () => {
-    duplicates = Promise.all(Array.from({ length: count }, () => client.runOnceFor("job", "monday", { waitMs: 600_000 }, assert.fail)));
+    const duplicate = () => client.runOnceFor("job", "monday", { waitMs: 600_000 }, assert.fail);
+    duplicates = Promise.all(Array.from({ length: count }, duplicate));
     await until("all duplicates", () => warnings.mock.callCount() >= count);
   });
   assert.deepEqual(await duplicates, Array(count).fill(false));

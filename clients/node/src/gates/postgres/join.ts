@@ -39,7 +39,11 @@ export async function leave(statements: Statements, connection: JoinableConnecti
 }
 
 /** Closes the connection after any failure, so that it is neither used unfenced nor reused while joined. */
-async function call(connection: JoinableConnection, fenced: Fenced, statement: (token: string, client: Client) => BoundStatement): Promise<void> {
+async function call(
+  connection: JoinableConnection,
+  fenced: Fenced,
+  statement: (token: string, client: Client) => BoundStatement,
+): Promise<void> {
   const client = connection as Client;
   if (!Number.isInteger(client?.processID) || typeof client.end !== "function") {
     throw new InvalidError("the first argument is not a connection: want a connected pg.Client or the result of pool.connect(), without pg-native");
