@@ -55,7 +55,7 @@ public final class Queries {
                 name ->
                     Matcher.quoteReplacement(
                         literal(requireNonNull(arguments.get(name.group(1))).toString())));
-    return section("locks").replace("$1", call);
+    return section("one call").replace("$1", call);
   }
 
   /** Quotes text, whatever the value of standard_conforming_strings. */
