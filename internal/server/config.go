@@ -107,6 +107,7 @@ type Config struct {
 	transport         transport.Config
 	auditBegun        func(call string)
 	certificatesEvery time.Duration
+	peerUID           func(local net.Addr, remote string) string
 }
 
 func (c Config) withDefaults() Config {

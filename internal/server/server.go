@@ -93,6 +93,10 @@ func (s *Server) start(ctx context.Context) error {
 	}
 	// With TLS, the certificate already defeats DNS rebinding.
 	s.http = s.tracker.NewServer(checkOrigin(loopback && s.tls == nil, cfg.AllowedHosts, s.guardPages(v1rpc.LimitLength(http.HandlerFunc(s.serveHTTP)))))
+	tracked := s.http.ConnContext
+	s.http.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
+		return auth.WithConnection(tracked(ctx, c))
+	}
 	served := make(chan error, 1)
 	go func() { served <- s.serveClients() }()
 	if err = s.startNode(ctx); err == nil {
@@ -112,7 +116,10 @@ func (s *Server) start(ctx context.Context) error {
 
 func (s *Server) loadCredentials() (err error) {
 	operators := auth.Config{TokenFile: s.cfg.OperatorTokenFile, CertNames: s.cfg.OperatorCertNames, ProxyHost: s.proxyHost, Logger: s.cfg.Logger}
-	operators.KnowsUsers = tcptable.Known && s.cfg.Hooks.Listen == nil // a test's network is not the kernel's
+	operators.PeerUID = s.cfg.peerUID
+	if operators.PeerUID == nil && tcptable.Known && s.cfg.Hooks.Listen == nil { // a test's network is not the kernel's
+		operators.PeerUID = func(local net.Addr, remote string) string { return tcptable.Peer(local, remote).UID }
+	}
 	operators.GuardsNetwork = s.cfg.guardsNetwork()
 	if s.cfg.ClientCertsOptional && s.cfg.TLS.CA == "" {
 		return errors.New("optional client certificates require the client CA")

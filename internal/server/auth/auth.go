@@ -43,6 +43,8 @@ type Caller struct {
 	Proxy string
 	// Local is the server's end of the connection, if known. It is not sent to the leader.
 	Local net.Addr
+	// Connection is shared by the calls of one connection, and may be nil. It is not sent to the leader.
+	Connection *Connection
 
 	anyone  bool // the port admits whoever can reach it, over TLS
 	exposed bool // the connection crosses a network unencrypted
@@ -77,9 +79,9 @@ type Config struct {
 	ClientCAs func() *x509.CertPool
 	// ProxyHost, if set, reports whether a Host header names a proxy.
 	ProxyHost func(host string) bool
-	// KnowsUsers says that the kernel tells which user a local caller is. Then only root and
-	// the server's user are operators without a credential.
-	KnowsUsers bool
+	// PeerUID returns the user at the other end of a loopback connection, or "". It is nil if the
+	// kernel does not tell. Otherwise only root and the server's user are operators without a credential.
+	PeerUID func(local net.Addr, remote string) string
 	// GuardsNetwork says that TLS does not identify clients, and that other machines are
 	// served only under a policy.
 	GuardsNetwork bool

@@ -2,14 +2,14 @@ package auth
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net"
 	"os"
 	"os/user"
 	"strconv"
 	"strings"
-
-	"holdfast/internal/base/platform/tcptable"
+	"sync"
 )
 
 // overflowUID stands for every user that a user namespace does not map.
@@ -32,32 +32,67 @@ func (c Caller) onOwnMachine() bool {
 	return err == nil && own == c.Host()
 }
 
+// A Connection remembers the local user of a caller, who is the same for as long as it is open.
+type Connection struct {
+	mu   sync.Mutex // held during a lookup, so that concurrent calls share it
+	user localUser
+}
+
+// A localUser is zero if it is unknown.
+type localUser struct{ uid, name string }
+
+type connectionKey struct{}
+
+// WithConnection returns the context for the calls of a new connection.
+func WithConnection(ctx context.Context) context.Context {
+	return context.WithValue(ctx, connectionKey{}, new(Connection))
+}
+
+// ConnectionOf returns the connection of a call's context, or nil.
+func ConnectionOf(ctx context.Context) *Connection {
+	c, _ := ctx.Value(connectionKey{}).(*Connection)
+	return c
+}
+
 // checkLocalUser returns an error unless a loopback caller could read the server's data anyway.
 func (a *Authenticator) checkLocalUser(c Caller) error {
-	if !a.cfg.KnowsUsers {
+	if a.cfg.PeerUID == nil {
 		return nil
 	}
-	uid, own := a.localUID(c), strconv.Itoa(os.Geteuid())
-	if uid == "0" || uid == own {
+	u := a.localUser(c)
+	if u.uid == "0" || u.uid == strconv.Itoa(os.Geteuid()) {
 		return nil
 	}
 	return fmt.Errorf("%s is not an operator: only root and the server's user are; use sudo, or start the server with --operator-token-file",
-		cmp.Or(userName(uid), "an unknown local user"))
+		cmp.Or(u.name, "an unknown local user"))
 }
 
 // LocalUser returns the name of the user of a direct caller on this machine, or "".
-func (a *Authenticator) LocalUser(c Caller) string { return userName(a.localUID(c)) }
+func (a *Authenticator) LocalUser(c Caller) string { return a.localUser(c).name }
 
-// localUID returns "" if the user is unknown.
-func (a *Authenticator) localUID(c Caller) string {
-	if !a.cfg.KnowsUsers || c.Local == nil || c.Proxy != "" || !isLoopback(c.Addr) {
-		return ""
+func (a *Authenticator) localUser(c Caller) localUser {
+	// A proxy's calls can share a connection with its own, so this comes before the remembered user.
+	if a.cfg.PeerUID == nil || c.Local == nil || c.Proxy != "" || !isLoopback(c.Addr) {
+		return localUser{}
 	}
-	uid := tcptable.Peer(c.Local, c.Addr).UID
-	if uid == overflowUID && !mapsAllUsers() {
-		return ""
+	conn := c.Connection
+	if conn == nil {
+		return a.lookUpUser(c)
 	}
-	return uid
+	conn.mu.Lock()
+	defer conn.mu.Unlock()
+	if conn.user.uid == "" { // a lookup can fail for a moment, as when no file can be opened
+		conn.user = a.lookUpUser(c)
+	}
+	return conn.user
+}
+
+func (a *Authenticator) lookUpUser(c Caller) localUser {
+	uid := a.cfg.PeerUID(c.Local, c.Addr)
+	if uid == "" || (uid == overflowUID && !mapsAllUsers()) {
+		return localUser{}
+	}
+	return localUser{uid, userName(uid)}
 }
 
 func mapsAllUsers() bool {
@@ -66,9 +101,6 @@ func mapsAllUsers() bool {
 }
 
 func userName(uid string) string {
-	if uid == "" {
-		return ""
-	}
 	if u, err := user.LookupId(uid); err == nil {
 		return u.Username
 	}

@@ -29,6 +29,7 @@ func Identify(a *auth.Authenticator, r *http.Request) auth.Caller {
 	}
 	c := a.Identify(r.RemoteAddr, strings.TrimSpace(token), r.TLS)
 	c.Local, _ = r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	c.Connection = auth.ConnectionOf(r.Context())
 	return c
 }
 
