@@ -95,6 +95,83 @@ func failedConfirmation(s *stage) {
 	anchor.release()
 }
 
+// damagedConfirmation: the job runs once, whether its confirmation is lost, repeated or delayed.
+// A client with a multiplexed connection sends it there.
+func damagedConfirmation(s *stage) {
+	s.awaitNewestVersion()
+	a := s.start(longTTL)
+	anchor := a.anchor()
+	a.proxy.on("ConfirmRun", func(c *call, n int) *response {
+		if n == 1 {
+			return nil
+		}
+		return c.forward()
+	})
+	a.hold(command{OnceFor: "lost"}).release()
+	a.proxy.on("ConfirmRun", func(c *call, _ int) *response {
+		c.forward()
+		return c.forward()
+	})
+	a.hold(command{OnceFor: "repeated"}).release()
+	b := newBarrier()
+	a.proxy.on("ConfirmRun", b.holdRequest)
+	delayed := a.begin(command{OnceFor: "delayed"})
+	s.await("the confirmation", b.reached)
+	a.hold(command{Lock: s.lock + "/other"}).release() // it holds up no other call
+	b.open()
+	delayed.granted().release()
+
+	runs := s.get(s.lock).Runs
+	ranAgain := func(r cluster.Run) bool { return r.Outcome != cluster.RunSucceeded || r.Attempts != 1 }
+	if len(runs) != 3 || slices.ContainsFunc(runs, ranAgain) {
+		s.Errorf("the runs are %+v", runs)
+	}
+	if slices.ContainsFunc(a.proxy.seen("ConfirmRun"), isFrame) == s.language.unary {
+		s.Error("no confirmation went through the multiplexed connection")
+	}
+	anchor.release()
+}
+
+func isFrame(c call) bool { return c.relay != nil }
+
+// lateConfirmation: a confirmation that arrives after its grant has ended uses up no key.
+func lateConfirmation(s *stage) {
+	s.awaitNewestVersion()
+	a := s.start(longTTL)
+	anchor := a.anchor()
+	b := newBarrier()
+	a.proxy.on("ConfirmRun", b.holdRequest)
+	late := a.begin(command{OnceFor: "monday"})
+	s.await("the confirmation", b.reached)
+	s.revoke(true)
+	b.open()
+	late.fails("LockLost")
+	a.proxy.heal()
+	a.hold(command{OnceFor: "monday"}).release()
+	anchor.release()
+}
+
+// confirmationToAnOlderCluster: a member of the release before ends a connection that carries the
+// frame of a confirmation. The grants of such a cluster do not offer it.
+func confirmationToAnOlderCluster(s *stage) {
+	s.awaitNewestVersion()
+	a := s.start(longTTL)
+	anchor := a.anchor()
+	offer := regexp.MustCompile(`,\s*"confirmByFrame":\s*true`)
+	a.proxy.on("Acquire", func(c *call, _ int) *response {
+		res := c.forward()
+		if res != nil {
+			res.body = offer.ReplaceAll(res.body, nil)
+		}
+		return res
+	})
+	a.hold(command{OnceFor: "monday"}).release()
+	if calls := a.proxy.seen("ConfirmRun"); len(calls) == 0 || slices.ContainsFunc(calls, isFrame) {
+		s.Errorf("want only unary confirmations among %d", len(calls))
+	}
+	anchor.release()
+}
+
 // closeDuringConfirmation: other replicas skip a key as soon as the service has its confirmation,
 // so a client that is closed before the answer arrives still runs the job.
 func closeDuringConfirmation(s *stage) {

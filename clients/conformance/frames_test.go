@@ -21,7 +21,7 @@ import (
 // rule applies to both.
 var frameMethods = map[string]string{
 	"open": "OpenSession", "attach": "Attach", "keepAlives": "Probe",
-	"acquire": "Acquire", "cancel": "Cancel", "release": "Release", "end": "EndSession",
+	"acquire": "Acquire", "cancel": "Cancel", "release": "Release", "confirmRun": "ConfirmRun", "end": "EndSession",
 }
 
 // A relay is one multiplexed connection through a proxy. It makes a call of each frame.

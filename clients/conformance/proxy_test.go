@@ -296,7 +296,7 @@ func (p *proxy) checkSessionsEnded() {
 // checkTransport requires that locks were acquired in the way that the language is meant to test.
 func (p *proxy) checkTransport() {
 	acquires := p.seen("Acquire")
-	if len(acquires) > 0 && slices.ContainsFunc(acquires, func(c call) bool { return c.relay != nil }) == p.s.language.unary {
+	if len(acquires) > 0 && slices.ContainsFunc(acquires, isFrame) == p.s.language.unary {
 		p.s.Error("the client did not use the multiplexed connection")
 	}
 }

@@ -22,14 +22,23 @@ func (w *simulation) onEntry(fn func(replica.Applied)) {
 	}
 }
 
-func runJobWorld(t *testing.T, seed uint64, met map[string]int) {
+func runJobWorld(t *testing.T, seed uint64, met map[string]int, changes ...func(*spec.Setup)) {
 	s := spec.Draw(seed)
 	s.Jobs, s.Release, s.KeyClients, s.Clients = true, core.NewestVersion(), 0, min(s.Clients, 10)
 	s.Confirms = seed%4 != 0
+	for _, change := range changes {
+		change(&s)
+	}
 	cryptotest.SetGlobalRandom(t, seed)
 	w := newSimulation(s, nil)
 	w.onEntry(func(a replica.Applied) { countJobs(met, a) })
 	w.play()
+	for _, what := range []world.Traffic{world.Confirmations, world.Confirmations + 1} { // and their answers
+		damage := w.Net.Damage[what]
+		met["confirmation lost"] += damage.Lost
+		met["confirmation repeated"] += damage.Repeated
+		met["confirmation delayed"] += damage.Delayed
+	}
 	for _, v := range w.Violations {
 		t.Errorf("seed %d at %v: %s: %s", seed, v.At, v.Property, v.Why)
 	}
@@ -56,6 +65,9 @@ func countJobs(met map[string]int, a replica.Applied) {
 	for i, r := range a.Did.Results {
 		if r.Status == core.Done {
 			met[reflect.TypeOf(a.Entry.Commands[i]).Name()]++
+			if c, ok := a.Entry.Commands[i].(core.ConfirmRun); ok && c.Session != 0 {
+				met["confirmation by frame"]++
+			}
 		} else if r.Refusal != nil && r.Refusal.Run != nil {
 			met["refused"]++
 		}
@@ -78,6 +90,23 @@ func countJobs(met map[string]int, a replica.Applied) {
 }
 
 func TestJobWorlds(t *testing.T) { runJobWorlds(t, 0, 4) }
+
+func TestConfirmationsOverABadNetwork(t *testing.T) {
+	met := map[string]int{}
+	for seed := range uint64(6) {
+		runJobWorld(t, seed, met, func(s *spec.Setup) {
+			const percent = 10_000
+			s.Confirms = true
+			s.Rates = spec.Rates{spec.Drop: 3 * percent, spec.Duplicate: 10 * percent, spec.Delay: percent}
+		})
+	}
+	for _, what := range []string{"by frame", "lost", "repeated", "delayed"} {
+		if met["confirmation "+what] == 0 {
+			t.Errorf("never happened: confirmation %s", what)
+		}
+	}
+	t.Log(met)
+}
 
 // A leader that was paused during a transfer dropped proposals when it resumed.
 func TestLeaderPausedDuringATransfer(t *testing.T) { runJobWorld(t, 3792, map[string]int{}) }

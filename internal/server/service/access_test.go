@@ -70,3 +70,19 @@ func TestFloodOfReleasesIsSlowedDown(t *testing.T) {
 		}
 	})
 }
+
+// A job follows its one counted request with a confirmation and a release.
+func TestJobsAtTheRequestRateAreNotSlowedDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const rate = 2 * slowRate
+		who := new(policy.Identity)
+		who.Quotas[policy.RequestRate] = rate
+		a, tick := &access{Subject: auth.Subject{Identity: who}, usage: new(Service).usageOf(1)}, time.Tick(time.Second/rate)
+		for job := range 2 * core.MaxPerSession {
+			<-tick
+			if counted, confirmed, released := a.takeRequest(), a.takeExempt(), a.takeExempt(); !counted || !confirmed || !released {
+				t.Fatalf("job %d: counted %v, confirmed %v, released %v", job, counted, confirmed, released)
+			}
+		}
+	})
+}

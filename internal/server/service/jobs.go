@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"holdfast/fence"
 	"holdfast/internal/driver"
 	"holdfast/internal/state/core"
 )
@@ -62,9 +63,20 @@ func (e *RunError) Error() string {
 func (c *Call) ConfirmRun(ctx context.Context, id core.SessionID, secret Secret, token string) error {
 	_, t, err := c.checkHolder(ctx, id, secret, token)
 	if err == nil {
+		err = noEffect(c.pace(ctx))
+	}
+	if err == nil {
 		_, err = c.s.do(ctx, core.ConfirmRun{Lock: t.Lock, Grant: t.Number})
 	}
 	return err
+}
+
+// checkRunToken refuses a token that this service cannot have issued for a run.
+func (s *Service) checkRunToken(id core.SessionID, t fence.Token) error {
+	if t.Domain != s.now().Domain || t.Mode != fence.Exclusive || t.Slot != 0 || t.Expired {
+		return notHolder(id, t)
+	}
+	return nil
 }
 
 func checkExit(e *core.Exit) error {

@@ -49,6 +49,8 @@ type Grant struct {
 	// The remaining fields are as in [core.Result].
 	Attempt, ForgottenEarly uint32
 	Unconfirmed             bool
+	// ConfirmOnStream says that [Stream.ConfirmRun] can confirm the grant, at any member.
+	ConfirmOnStream bool
 }
 
 // Acquire waits for a lock. If the call is interrupted, the request keeps its place

@@ -13,6 +13,7 @@ type Responder interface {
 	// Queued reports that an acquire must wait. Acquired follows.
 	Queued(id uint64, place int)
 	Acquired(id uint64, g Grant, err error)
+	Confirmed(id uint64, err error)
 	// Freed answers [Stream.Free], with the results of [Call.Free].
 	Freed(id uint64, cmd core.Command, revoked bool, err error)
 	Renewed(id uint64, session core.SessionID, l Lease, err error)
@@ -62,10 +63,14 @@ func (p *pending) answered(a nodeloop.Answer) {
 		st.responder.Queued(p.id, a.Result.Place)
 		return
 	}
-	if cmd, ok := p.cmd.(core.Acquire); ok {
+	switch cmd := p.cmd.(type) {
+	case core.Acquire:
 		g, err := st.call.s.grant(a, cmd)
+		g.ConfirmOnStream = g.Unconfirmed && st.call.s.node.Status().Version >= core.RenewalVersion
 		st.responder.Acquired(p.id, g, err)
-	} else {
+	case core.ConfirmRun:
+		st.responder.Confirmed(p.id, st.call.s.resultError(a.Result, a.Err))
+	default:
 		st.responder.Freed(p.id, p.cmd, a.Result.Ended, st.call.freed(p.cmd, st.call.s.resultError(a.Result, a.Err)))
 	}
 	p.free()

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -47,10 +48,11 @@ func (a *access) takeRequest() bool {
 	return rate == 0 || a.usage.take(&a.usage.requests, rate, rate)
 }
 
-// takeExempt counts a release, delete or retry. These are never refused, but each takes
-// a log entry, so beyond a generous rate they must wait in [access.slowDown].
+// takeExempt counts a release, confirmation, delete or retry. These are never refused, but each
+// takes a log entry, so beyond a generous rate they must wait in [access.slowDown].
 func (a *access) takeExempt() bool {
-	rate := a.Identity.Quotas[policy.RequestRate]
+	const perJob = 2 // its one counted request is followed by a confirmation and a release
+	rate := perJob * min(a.Identity.Quotas[policy.RequestRate], math.MaxInt64/perJob)
 	return rate == 0 && a.Identity != policy.Nobody || a.usage.take(&a.usage.exempt, max(rate, slowRate), max(rate, core.MaxPerSession))
 }
 

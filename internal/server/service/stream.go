@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"holdfast/fence"
 	"holdfast/internal/driver"
 	"holdfast/internal/server/node"
 	"holdfast/internal/state/core"
@@ -262,6 +263,21 @@ func (st *Stream) Acquire(id uint64, r AcquireRequest) error {
 	}
 	caller, p := st.call.access(), st.newPending(id, cmd)
 	st.admit(caller, lacksOnLock(caller.Identity, policy.Lock, cmd.Lock), p.cmd, p.onAnswer)
+	return nil
+}
+
+// ConfirmRun is [Call.ConfirmRun] for an attached session. It needs no read, because the
+// command names the session, and so the state machine decides who holds the grant.
+func (st *Stream) ConfirmRun(id uint64, session core.SessionID, token string) error {
+	t, err := fence.ParseToken(token)
+	if err != nil {
+		return Invalid("token: %v", err)
+	}
+	if err := st.enterFor(session, cmp.Or(checkSessionID(session), st.call.s.checkRunToken(session, t))); err != nil {
+		return err
+	}
+	p := st.newPending(id, core.ConfirmRun{Lock: t.Lock, Grant: t.Number, Session: session})
+	st.submitExempt(p.cmd, p.onAnswer)
 	return nil
 }
 

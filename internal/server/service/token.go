@@ -48,10 +48,15 @@ func (c *Call) checkHolder(ctx context.Context, id core.SessionID, secret Secret
 		return nil, t, err
 	}
 	if h, ok := state.Bearer(t.Lock, t.Number, id); !ok || now.Token(&h.Grant) != t {
-		e := Refuse(driver.NotHeld, "session %d holds no grant with token %s: only the current holder may do this", id, t)
-		e.Lock, err = t.Lock, e
+		err = notHolder(id, t)
 	}
 	return state, t, err
+}
+
+func notHolder(id core.SessionID, t fence.Token) error {
+	e := Refuse(driver.NotHeld, "session %d holds no grant with token %s: only the current holder may do this", id, t)
+	e.Lock = t.Lock
+	return e
 }
 
 // signer returns a function that signs any token for an audience.

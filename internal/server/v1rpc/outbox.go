@@ -112,6 +112,7 @@ func (o *outbox) putGrant(id uint64, g service.Grant) bool {
 			Number: g.Number, Token: text, TokenNumber: t.Number, Lock: t.Lock, Slot: t.Slot,
 			Shared: t.Mode == fence.Shared, MaxHoldLeftMs: wire.MillisUp(g.MaxHoldLeft), OnceFor: g.OnceFor,
 			Attempt: g.Attempt, ForgottenEarly: g.ForgottenEarly, Unconfirmed: g.Unconfirmed,
+			ConfirmByFrame: g.ConfirmOnStream,
 		}
 		s.frame.Body, s.body.Acquire, s.acquire.Grant, s.acquire.Ended = &s.body, &s.acquire, &s.grant, g.Ended
 	})
@@ -121,6 +122,12 @@ var releasedBody = &pb.ServerFrame_Release{Release: &pb.ReleaseResponse{}}
 
 func (o *outbox) putRelease(id uint64) bool {
 	return o.add(frameBytes, func() { o.ordinary.appendSlot(id).frame.Body = releasedBody })
+}
+
+var confirmedBody = &pb.ServerFrame_ConfirmRun{ConfirmRun: &pb.ConfirmRunResponse{}}
+
+func (o *outbox) putConfirmation(id uint64) bool {
+	return o.add(frameBytes, func() { o.ordinary.appendSlot(id).frame.Body = confirmedBody })
 }
 
 // putKeepAlive batches a response with the others that wait for the same frame.
@@ -184,7 +191,7 @@ func chunkLen[M proto.Message](items []M) int {
 }
 
 // The most that a frame, a grant and a plain renewal take when encoded, without their strings.
-const frameBytes, grantBytes, renewalBytes = 16, 56, 26
+const frameBytes, grantBytes, renewalBytes = 16, 64, 26
 
 // sizeBound returns at least the encoded size of m. It avoids reflection for the
 // most common frames.
@@ -196,8 +203,8 @@ func sizeBound(m proto.Message) int {
 	switch b := f.GetBody().(type) {
 	case *pb.ServerFrame_Acquire:
 		g := b.Acquire.GetGrant()
-		return frameBytes + grantBytes + len(g.GetToken()) + len(g.GetLock())
-	case *pb.ServerFrame_Release:
+		return frameBytes + grantBytes + len(g.GetToken()) + len(g.GetLock()) + len(g.GetOnceFor())
+	case *pb.ServerFrame_Release, *pb.ServerFrame_ConfirmRun:
 		return frameBytes
 	case *pb.ServerFrame_KeepAlives:
 		size := 2 * frameBytes

@@ -169,6 +169,8 @@ func (st *stream) submit(f *pb.ClientFrame) error {
 		return st.Acquire(f.Id, acquireRequest(b.Acquire))
 	case *pb.ClientFrame_Release:
 		return st.Free(f.Id, releaseCommand(b.Release))
+	case *pb.ClientFrame_ConfirmRun:
+		return st.ConfirmRun(f.Id, sessionID(b.ConfirmRun.GetSession()), b.ConfirmRun.GetToken())
 	case *pb.ClientFrame_Cancel:
 		return st.Free(f.Id, cancelCommand(b.Cancel))
 	case *pb.ClientFrame_End:
@@ -218,6 +220,15 @@ func (st *stream) Acquired(id uint64, g service.Grant, err error) {
 		return
 	}
 	st.closeUnless(st.out.putGrant(id, g))
+}
+
+// Confirmed implements [service.Responder].
+func (st *stream) Confirmed(id uint64, err error) {
+	if err != nil {
+		st.respond(&pb.ServerFrame{Id: id}, err)
+		return
+	}
+	st.closeUnless(st.out.putConfirmation(id))
 }
 
 // Freed implements [service.Responder].

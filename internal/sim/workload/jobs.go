@@ -62,19 +62,39 @@ func (h *Grant) beginRun(key string, unconfirmed bool) bool {
 	return !unconfirmed
 }
 
-// confirm starts the work once the service has used up its key.
+// confirm starts the work once the service has used up its key. It sends the confirmation again
+// until that is answered, for one TTL.
 func (h *Grant) confirm() {
-	c, confirmed := h.Session.Client, false
-	c.sendOnce(world.Message{Call: world.CallCommand, Cmd: core.ConfirmRun{Lock: h.Lock.Name, Grant: h.Number}}, func(a world.Response) {
-		if confirmed = a.Result.Status == core.Done; confirmed {
-			h.arm()
+	c, settled := h.Session.Client, false
+	cmd := core.ConfirmRun{Lock: h.Lock.Name, Grant: h.Number}
+	if c.w.Release >= core.RenewalVersion && c.rng.IntN(4) > 0 {
+		cmd.Session = h.Session.ID // as a frame; the unary call leaves it out
+	}
+	settle := func(confirmed bool) {
+		if settled {
+			return
 		}
-	})
-	c.After(c.w.TTL, func() {
-		if !confirmed {
+		settled = true
+		if confirmed {
+			h.arm()
+		} else {
 			h.release(true)
 		}
-	})
+	}
+	var send func()
+	send = func() {
+		if settled {
+			return
+		}
+		c.sendOnce(world.Message{Call: world.CallCommand, Cmd: cmd}, func(a world.Response) {
+			if !a.Retry {
+				settle(a.Result.Status == core.Done)
+			}
+		})
+		c.After(c.w.TTL/4, send)
+	}
+	send()
+	c.After(c.w.TTL, func() { settle(false) })
 }
 
 // drawJobCommand returns one of the commands that manage a job.

@@ -59,7 +59,11 @@ func (w *World) StopServers(f spec.Fault, s *Server) {
 
 // TargetTraffic drops or duplicates the next few messages of one kind.
 func (w *World) TargetTraffic(f spec.Fault, r *rand.Rand) {
-	what := Traffic(2 + r.IntN(int(trafficKinds)-2))
+	kinds := Confirmations
+	if w.Confirms {
+		kinds = trafficKinds
+	}
+	what := Traffic(2 + r.IntN(int(kinds)-2))
 	n := 1 + r.IntN(6)
 	w.LogFault(f, "the next %d: %v", n, what)
 	h := &w.Net.pending[what]

@@ -16,6 +16,7 @@ type network struct {
 	Rng     *rand.Rand
 	Links   map[endpoints]*link
 	pending [trafficKinds]pendingFaults
+	Damage  [trafficKinds]struct{ Lost, Repeated, Delayed int } // counts of messages
 }
 
 type endpoints struct{ From, To *Process }
@@ -78,13 +79,15 @@ const (
 	_
 	snapshotTransfers
 	_
+	Confirmations // last, because only some worlds have them
+	_
 	trafficKinds
 )
 
 var trafficNames = [trafficKinds]string{
 	callsOpen: "open", callsKeepalive: "keepalive", callsAcquire: "acquire", callsCancel: "cancel", callsRelease: "release",
 	callsEnd: "end of session", callsValue: "value", callsOperator: "operator request", GateArms: "arming", GateWrites: "write",
-	betweenMembers: "message between members", snapshotTransfers: "snapshot",
+	betweenMembers: "message between members", snapshotTransfers: "snapshot", Confirmations: "confirmation",
 }
 
 // String names the kind and its direction.
@@ -111,6 +114,8 @@ func TrafficOf(m Message) Traffic {
 			return callsAcquire
 		case core.Cancel:
 			return callsCancel
+		case core.ConfirmRun:
+			return Confirmations
 		case core.Release:
 			return callsRelease
 		case core.End:
@@ -143,6 +148,7 @@ func (n *network) Send(what Traffic, from, to *Process, arrive, lost func()) {
 		gone = true
 	}
 	if gone {
+		n.Damage[what].Lost++
 		if l.Cuts == 0 {
 			l.DroppedAt = w.Now
 		}
@@ -153,6 +159,7 @@ func (n *network) Send(what Traffic, from, to *Process, arrive, lost func()) {
 	}
 	d := random.Between(n.Rng, 50*time.Microsecond, 2*time.Millisecond) + l.Slow + w.stormDelay(w.storm.linkDelay)
 	if n.fault(spec.Delay) {
+		n.Damage[what].Delayed++
 		d += random.Between(n.Rng, 10*time.Millisecond, 2*w.TTL)
 	}
 	at := w.Now + d
@@ -162,6 +169,7 @@ func (n *network) Send(what Traffic, from, to *Process, arrive, lost func()) {
 	}
 	w.After(at-w.Now, arrive)
 	if n.fault(spec.Duplicate) || n.targeted(&h.repeat, spec.RepeatCall) {
+		n.Damage[what].Repeated++
 		w.After(at-w.Now+random.Between(n.Rng, 0, w.TTL), arrive)
 	}
 }

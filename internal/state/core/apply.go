@@ -177,7 +177,7 @@ func VersionOf(c Command) uint32 {
 		return ConfirmVersion
 	case kindStartEpoch:
 		return StartVersion
-	case kindPublishingPut:
+	case kindPublishingPut, kindSessionConfirmRun:
 		return RenewalVersion
 	}
 	return 1

@@ -69,8 +69,9 @@ const (
 	kindDeclareJob
 	kindStartEpoch
 	kindPublishingPut
+	kindSessionConfirmRun
 
-	lastKind = kindPublishingPut
+	lastKind = kindSessionConfirmRun
 )
 
 // kindOf returns the kind of a command; 0 for one that this code does not

@@ -12,7 +12,7 @@ func (c *Acquire) kind() uint64 {
 
 // jobKind is kindOf for the commands of [JobsVersion], except acquires.
 func jobKind(c Command) uint64 {
-	switch c.(type) {
+	switch c := c.(type) {
 	case ClearRun:
 		return kindClearRun
 	case ForgetRuns:
@@ -20,6 +20,9 @@ func jobKind(c Command) uint64 {
 	case Extend:
 		return kindExtend
 	case ConfirmRun:
+		if c.Session != 0 {
+			return kindSessionConfirmRun
+		}
 		return kindConfirmRun
 	}
 	return scheduleKind(c)
@@ -37,10 +40,13 @@ func (x *codec) jobCommand(kind uint64, c *Command) bool {
 				x.flag(&c.InElection, "candidate")
 			}
 		})
-	case kindConfirmRun:
+	case kindConfirmRun, kindSessionConfirmRun:
 		pass(x, c, func(x *codec, c *ConfirmRun) {
 			x.text(&c.Lock, x.rest(), "lock")
 			x.u64(&c.Grant)
+			if kind == kindSessionConfirmRun {
+				x.session(&c.Session)
+			}
 		})
 	case kindClearRun:
 		pass(x, c, func(x *codec, c *ClearRun) {

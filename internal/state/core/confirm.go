@@ -20,6 +20,9 @@ type RunTerms struct {
 type ConfirmRun struct {
 	Lock  string
 	Grant uint64
+	// Session, if set, must hold the grant, and needs [RenewalVersion]. Otherwise the
+	// proposer has checked who asks.
+	Session SessionID
 }
 
 func (ConfirmRun) command() {}
@@ -58,8 +61,15 @@ func (t *step) confirmRun(c ConfirmRun) Result {
 	if t.version < ConfirmVersion {
 		return refuse(ruleConfirmVersion)
 	}
+	if c.Session != 0 {
+		if _, alive := t.session(c.Session); !alive {
+			return refuse(ruleSessionLost)
+		}
+	}
 	running := t.jobOf(c.Lock).running()
-	if g, held := t.grant(c.Grant); !held || g.revoked || running == nil || running.Grant != c.Grant {
+	g, held := t.grant(c.Grant)
+	held = held && (c.Session == 0 || c.Session == g.Session)
+	if !held || g.revoked || running == nil || running.Grant != c.Grant {
 		return refuse(ruleNotRunning)
 	}
 	if !running.unconfirmed {

@@ -57,7 +57,9 @@ func (h *hosts) want(host SessionID, status Status) Result {
 
 func (h *hosts) grant(host SessionID) uint64 { h.t.Helper(); return h.want(host, Granted).Grant.Number }
 
-func (h *hosts) confirm(host SessionID) Result { return h.do(ConfirmRun{"job", h.grant(host)}) }
+func (h *hosts) confirm(host SessionID) Result {
+	return h.do(ConfirmRun{Lock: "job", Grant: h.grant(host)})
+}
 
 func (h *hosts) release(host SessionID, failed bool) {
 	h.do(Release{Session: host, Grant: h.grant(host), Failed: failed})
@@ -127,7 +129,7 @@ func TestEndedOrRevokedGrantCannotBeConfirmed(t *testing.T) {
 	h.do(Revoke{Lock: "job", Grant: stale, Cause: ByOperator, By: "ann"})
 	revoked := h.confirm(1)
 	h.release(1, true)
-	if ended := h.do(ConfirmRun{"job", stale}); revoked.Status != Refused || ended.Status != Refused || !h.want(2, Granted).Unconfirmed {
+	if ended := h.do(ConfirmRun{Lock: "job", Grant: stale}); revoked.Status != Refused || ended.Status != Refused || !h.want(2, Granted).Unconfirmed {
 		t.Errorf("revoked: %+v, ended: %+v", revoked, ended)
 	}
 }
@@ -232,7 +234,8 @@ func TestVersion10Formats(t *testing.T) {
 	}
 	commands := []Command{
 		DeclareJob{SetJob{Lock: "job", Schedule: Schedule{Cron: "@daily; @hourly", TimeZone: "UTC"}}, FailuresPerKey, false, true},
-		acquire(7, "confirmed"), ConfirmRun{"confirmed", s.LastNumber() + 1}, acquire(8, "job"), acquire(9, "job"),
+		acquire(7, "confirmed"), ConfirmRun{Lock: "confirmed", Grant: s.LastNumber() + 1},
+		acquire(8, "job"), acquire(9, "job"),
 		Acquire{Session: 1, Request: Request{Lane: 10, N: 1}, Lock: "confirmed", InElection: true},
 	}
 	entry, err := EncodeEntry(Header{}, commands)
@@ -264,5 +267,28 @@ func TestVersion10Formats(t *testing.T) {
 	running := job.Runs()[len(job.Runs())-1]
 	if job.FailureRule != FailuresPerKey || job.RestartedAt == 0 || !running.unconfirmed || running.Schedule != terms.Schedule || !stored.IsRetired("retired") {
 		t.Errorf("the fixture has %+v and %+v", job, running)
+	}
+}
+
+func TestOnlyTheHolderConfirmsInItsSessionsName(t *testing.T) {
+	h := newHosts(t)
+	h.do(SetVersion{Version: RenewalVersion})
+	monday := confirming("monday")
+	monday.Session, monday.Request, monday.Lock, monday.Remember = 1, Request{N: 1}, "job", DefaultRemember
+	cmd := ConfirmRun{Lock: "job", Grant: h.do(monday).Grant.Number}
+	for session, want := range map[SessionID]Reason{2: NotHeld, 99: SessionLost} {
+		cmd.Session = session
+		if r := h.do(cmd); r.Status != Refused || r.Refusal.Reason != want {
+			t.Errorf("session %d: %s", session, formatResult(r))
+		}
+	}
+	cmd.Session = 1
+	for range 2 {
+		if r := h.do(cmd); r.Status != Done {
+			t.Errorf("the holder: %s", formatResult(r))
+		}
+	}
+	if got := VersionOf(cmd); got != RenewalVersion {
+		t.Errorf("it needs version %d", got)
 	}
 }

@@ -6,8 +6,8 @@ import "slices"
 // forgotten. So a key with the default retention lasts for as long as it is asked for (B14).
 // Any other retention is a window that its caller has chosen, and nothing extends it.
 
-// RenewalVersion is the cluster version from which a refusal renews its key, and a put can
-// publish a value with a grant.
+// RenewalVersion is the cluster version from which a refusal renews its key, a put can
+// publish a value with a grant, and a [ConfirmRun] can name its session.
 const RenewalVersion = 12
 
 // dueForRenewal reports whether the refusal of o renews r. That happens only in the second half

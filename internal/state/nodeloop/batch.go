@@ -124,13 +124,15 @@ func size(cmd core.Command) int {
 		return fixed + len(c.Lock) + len(c.Value) + len(c.OnceFor) + len(c.Run.Schedule)
 	case core.ClearRun:
 		return fixed + len(c.Lock) + len(c.Key) + len(c.By)
-	case core.SetJob, core.DeclareJob, core.RetireJob, core.DismissFailures, core.StartFailed, core.ConfirmRun:
+	case core.SetJob, core.DeclareJob, core.RetireJob, core.DismissFailures, core.StartFailed:
 		return fixed + core.MaxLockName + core.MaxRunKey + 3*core.MaxLabel
 	case core.ClearRuns:
 		return fixed + len(c.By) + len(c.Locks)*(core.MaxLockName+2)
 	case core.Put:
 		return fixed + len(c.Lock) + len(c.Value)
 	case core.Delete:
+		return fixed + len(c.Lock)
+	case core.ConfirmRun:
 		return fixed + len(c.Lock)
 	case core.Revoke:
 		return fixed + len(c.Lock) + len(c.By)

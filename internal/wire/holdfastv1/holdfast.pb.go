@@ -820,6 +820,9 @@ type Grant struct {
 	Attempt        uint32                 `protobuf:"varint,9,opt,name=attempt,proto3" json:"attempt,omitempty"`                                      // with once_for: 1 for the first run of the key
 	ForgottenEarly uint32                 `protobuf:"varint,10,opt,name=forgotten_early,json=forgottenEarly,proto3" json:"forgotten_early,omitempty"` // with once_for: as in Lock
 	Unconfirmed    bool                   `protobuf:"varint,11,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`                             // call ConfirmRun before starting the work
+	// With unconfirmed, on a stream, from cluster version 12: every member accepts the
+	// confirmation as a frame. Without it, use the unary call.
+	ConfirmByFrame bool `protobuf:"varint,12,opt,name=confirm_by_frame,json=confirmByFrame,proto3" json:"confirm_by_frame,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -927,6 +930,13 @@ func (x *Grant) GetForgottenEarly() uint32 {
 func (x *Grant) GetUnconfirmed() bool {
 	if x != nil {
 		return x.Unconfirmed
+	}
+	return false
+}
+
+func (x *Grant) GetConfirmByFrame() bool {
+	if x != nil {
+		return x.ConfirmByFrame
 	}
 	return false
 }
@@ -1128,6 +1138,94 @@ func (x *Run) GetDismissed() bool {
 	return false
 }
 
+type ConfirmRunRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       *SessionRef            `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
+	Token         string                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"` // of the grant
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmRunRequest) Reset() {
+	*x = ConfirmRunRequest{}
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmRunRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmRunRequest) ProtoMessage() {}
+
+func (x *ConfirmRunRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmRunRequest.ProtoReflect.Descriptor instead.
+func (*ConfirmRunRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ConfirmRunRequest) GetSession() *SessionRef {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+func (x *ConfirmRunRequest) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+type ConfirmRunResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmRunResponse) Reset() {
+	*x = ConfirmRunResponse{}
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmRunResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmRunResponse) ProtoMessage() {}
+
+func (x *ConfirmRunResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmRunResponse.ProtoReflect.Descriptor instead.
+func (*ConfirmRunResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{14}
+}
+
 type CancelRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       *SessionRef            `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -1138,7 +1236,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[13]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1150,7 +1248,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[13]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1163,7 +1261,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CancelRequest) GetSession() *SessionRef {
@@ -1188,7 +1286,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[14]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1200,7 +1298,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[14]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1213,7 +1311,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{16}
 }
 
 type ReleaseRequest struct {
@@ -1232,7 +1330,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[15]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1244,7 +1342,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[15]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1257,7 +1355,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReleaseRequest) GetSession() *SessionRef {
@@ -1307,7 +1405,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[16]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1319,7 +1417,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[16]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1332,7 +1430,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReleaseResponse) GetEnded() bool {
@@ -1361,7 +1459,7 @@ type PutRequest struct {
 
 func (x *PutRequest) Reset() {
 	*x = PutRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[17]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1373,7 +1471,7 @@ func (x *PutRequest) String() string {
 func (*PutRequest) ProtoMessage() {}
 
 func (x *PutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[17]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1386,7 +1484,7 @@ func (x *PutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRequest.ProtoReflect.Descriptor instead.
 func (*PutRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PutRequest) GetSession() *SessionRef {
@@ -1454,7 +1552,7 @@ type PutResponse struct {
 
 func (x *PutResponse) Reset() {
 	*x = PutResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[18]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1466,7 +1564,7 @@ func (x *PutResponse) String() string {
 func (*PutResponse) ProtoMessage() {}
 
 func (x *PutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[18]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1479,7 +1577,7 @@ func (x *PutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutResponse.ProtoReflect.Descriptor instead.
 func (*PutResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PutResponse) GetRevision() uint64 {
@@ -1502,7 +1600,7 @@ type DeleteRequest struct {
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[19]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1514,7 +1612,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[19]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1527,7 +1625,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DeleteRequest) GetSession() *SessionRef {
@@ -1574,7 +1672,7 @@ type DeleteResponse struct {
 
 func (x *DeleteResponse) Reset() {
 	*x = DeleteResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[20]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1586,7 +1684,7 @@ func (x *DeleteResponse) String() string {
 func (*DeleteResponse) ProtoMessage() {}
 
 func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[20]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1599,7 +1697,7 @@ func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResponse.ProtoReflect.Descriptor instead.
 func (*DeleteResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DeleteResponse) GetRevision() uint64 {
@@ -1622,7 +1720,7 @@ type SignTokenRequest struct {
 
 func (x *SignTokenRequest) Reset() {
 	*x = SignTokenRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[21]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1634,7 +1732,7 @@ func (x *SignTokenRequest) String() string {
 func (*SignTokenRequest) ProtoMessage() {}
 
 func (x *SignTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[21]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1647,7 +1745,7 @@ func (x *SignTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignTokenRequest.ProtoReflect.Descriptor instead.
 func (*SignTokenRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SignTokenRequest) GetSession() *SessionRef {
@@ -1682,7 +1780,7 @@ type SignTokenResponse struct {
 
 func (x *SignTokenResponse) Reset() {
 	*x = SignTokenResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[22]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1694,7 +1792,7 @@ func (x *SignTokenResponse) String() string {
 func (*SignTokenResponse) ProtoMessage() {}
 
 func (x *SignTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[22]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1707,7 +1805,7 @@ func (x *SignTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignTokenResponse.ProtoReflect.Descriptor instead.
 func (*SignTokenResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SignTokenResponse) GetSequencer() string {
@@ -1733,7 +1831,7 @@ type CheckTokenRequest struct {
 
 func (x *CheckTokenRequest) Reset() {
 	*x = CheckTokenRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[23]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +1843,7 @@ func (x *CheckTokenRequest) String() string {
 func (*CheckTokenRequest) ProtoMessage() {}
 
 func (x *CheckTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[23]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +1856,7 @@ func (x *CheckTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTokenRequest.ProtoReflect.Descriptor instead.
 func (*CheckTokenRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CheckTokenRequest) GetToken() string {
@@ -1785,7 +1883,7 @@ type CheckTokenResponse struct {
 
 func (x *CheckTokenResponse) Reset() {
 	*x = CheckTokenResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[24]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1797,7 +1895,7 @@ func (x *CheckTokenResponse) String() string {
 func (*CheckTokenResponse) ProtoMessage() {}
 
 func (x *CheckTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[24]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1810,7 +1908,7 @@ func (x *CheckTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTokenResponse.ProtoReflect.Descriptor instead.
 func (*CheckTokenResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CheckTokenResponse) GetState() string {
@@ -1866,7 +1964,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[25]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1878,7 +1976,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[25]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1891,7 +1989,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GetLockRequest) GetLock() string {
@@ -1925,7 +2023,7 @@ type GetLockResponse struct {
 
 func (x *GetLockResponse) Reset() {
 	*x = GetLockResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[26]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1937,7 +2035,7 @@ func (x *GetLockResponse) String() string {
 func (*GetLockResponse) ProtoMessage() {}
 
 func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[26]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1950,7 +2048,7 @@ func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockResponse.ProtoReflect.Descriptor instead.
 func (*GetLockResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetLockResponse) GetLock() *Lock {
@@ -1980,7 +2078,7 @@ type ReadInfo struct {
 
 func (x *ReadInfo) Reset() {
 	*x = ReadInfo{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[27]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1992,7 +2090,7 @@ func (x *ReadInfo) String() string {
 func (*ReadInfo) ProtoMessage() {}
 
 func (x *ReadInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[27]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2005,7 +2103,7 @@ func (x *ReadInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadInfo.ProtoReflect.Descriptor instead.
 func (*ReadInfo) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReadInfo) GetStale() bool {
@@ -2070,7 +2168,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[28]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2082,7 +2180,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[28]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2095,7 +2193,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Lock) GetName() string {
@@ -2263,7 +2361,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[29]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2275,7 +2373,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[29]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2288,7 +2386,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Holder) GetGrant() uint64 {
@@ -2419,7 +2517,7 @@ type Waiter struct {
 
 func (x *Waiter) Reset() {
 	*x = Waiter{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[30]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2431,7 +2529,7 @@ func (x *Waiter) String() string {
 func (*Waiter) ProtoMessage() {}
 
 func (x *Waiter) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[30]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2444,7 +2542,7 @@ func (x *Waiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Waiter.ProtoReflect.Descriptor instead.
 func (*Waiter) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Waiter) GetSessionId() uint64 {
@@ -2515,7 +2613,7 @@ type ListLocksRequest struct {
 
 func (x *ListLocksRequest) Reset() {
 	*x = ListLocksRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[31]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2527,7 +2625,7 @@ func (x *ListLocksRequest) String() string {
 func (*ListLocksRequest) ProtoMessage() {}
 
 func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[31]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2540,7 +2638,7 @@ func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksRequest.ProtoReflect.Descriptor instead.
 func (*ListLocksRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListLocksRequest) GetPrefix() string {
@@ -2582,7 +2680,7 @@ type ListLocksResponse struct {
 
 func (x *ListLocksResponse) Reset() {
 	*x = ListLocksResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[32]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2594,7 +2692,7 @@ func (x *ListLocksResponse) String() string {
 func (*ListLocksResponse) ProtoMessage() {}
 
 func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[32]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2607,7 +2705,7 @@ func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksResponse.ProtoReflect.Descriptor instead.
 func (*ListLocksResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListLocksResponse) GetLocks() []*Lock {
@@ -2644,7 +2742,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[33]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2656,7 +2754,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[33]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2669,7 +2767,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListSessionsRequest) GetPageSize() uint32 {
@@ -2718,7 +2816,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[34]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2730,7 +2828,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[34]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2743,7 +2841,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*SessionInfo {
@@ -2792,7 +2890,7 @@ type SessionInfo struct {
 
 func (x *SessionInfo) Reset() {
 	*x = SessionInfo{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[35]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2804,7 +2902,7 @@ func (x *SessionInfo) String() string {
 func (*SessionInfo) ProtoMessage() {}
 
 func (x *SessionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[35]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2817,7 +2915,7 @@ func (x *SessionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionInfo.ProtoReflect.Descriptor instead.
 func (*SessionInfo) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SessionInfo) GetId() uint64 {
@@ -2937,7 +3035,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[36]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2949,7 +3047,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[36]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2962,7 +3060,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *WatchRequest) GetLock() string {
@@ -3001,7 +3099,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[37]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3013,7 +3111,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[37]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3026,7 +3124,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{37}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *WatchResponse) GetEvents() []*Event {
@@ -3063,7 +3161,7 @@ type PollRequest struct {
 
 func (x *PollRequest) Reset() {
 	*x = PollRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[38]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3075,7 +3173,7 @@ func (x *PollRequest) String() string {
 func (*PollRequest) ProtoMessage() {}
 
 func (x *PollRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[38]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3088,7 +3186,7 @@ func (x *PollRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PollRequest.ProtoReflect.Descriptor instead.
 func (*PollRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{38}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PollRequest) GetLock() string {
@@ -3129,7 +3227,7 @@ type PollResponse struct {
 
 func (x *PollResponse) Reset() {
 	*x = PollResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[39]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3141,7 +3239,7 @@ func (x *PollResponse) String() string {
 func (*PollResponse) ProtoMessage() {}
 
 func (x *PollResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[39]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3154,7 +3252,7 @@ func (x *PollResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PollResponse.ProtoReflect.Descriptor instead.
 func (*PollResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{39}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PollResponse) GetEvents() []*Event {
@@ -3203,7 +3301,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[40]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3215,7 +3313,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[40]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3228,7 +3326,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{40}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -3405,7 +3503,7 @@ type AuditCall struct {
 
 func (x *AuditCall) Reset() {
 	*x = AuditCall{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[41]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3417,7 +3515,7 @@ func (x *AuditCall) String() string {
 func (*AuditCall) ProtoMessage() {}
 
 func (x *AuditCall) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[41]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3430,7 +3528,7 @@ func (x *AuditCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditCall.ProtoReflect.Descriptor instead.
 func (*AuditCall) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{41}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AuditCall) GetCall() string {
@@ -3508,7 +3606,7 @@ type ListAuditRequest struct {
 
 func (x *ListAuditRequest) Reset() {
 	*x = ListAuditRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[42]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3520,7 +3618,7 @@ func (x *ListAuditRequest) String() string {
 func (*ListAuditRequest) ProtoMessage() {}
 
 func (x *ListAuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[42]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3533,7 +3631,7 @@ func (x *ListAuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{42}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListAuditRequest) GetLimit() uint32 {
@@ -3567,7 +3665,7 @@ type ListAuditResponse struct {
 
 func (x *ListAuditResponse) Reset() {
 	*x = ListAuditResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[43]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3579,7 +3677,7 @@ func (x *ListAuditResponse) String() string {
 func (*ListAuditResponse) ProtoMessage() {}
 
 func (x *ListAuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[43]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3592,7 +3690,7 @@ func (x *ListAuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{43}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListAuditResponse) GetRecords() []*AuditRecord {
@@ -3620,7 +3718,7 @@ type AuditRecord struct {
 
 func (x *AuditRecord) Reset() {
 	*x = AuditRecord{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[44]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3632,7 +3730,7 @@ func (x *AuditRecord) String() string {
 func (*AuditRecord) ProtoMessage() {}
 
 func (x *AuditRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[44]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3645,7 +3743,7 @@ func (x *AuditRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecord.ProtoReflect.Descriptor instead.
 func (*AuditRecord) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{44}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AuditRecord) GetRevision() uint64 {
@@ -3683,7 +3781,7 @@ type RevokeGrantRequest struct {
 
 func (x *RevokeGrantRequest) Reset() {
 	*x = RevokeGrantRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[45]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3695,7 +3793,7 @@ func (x *RevokeGrantRequest) String() string {
 func (*RevokeGrantRequest) ProtoMessage() {}
 
 func (x *RevokeGrantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[45]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3708,7 +3806,7 @@ func (x *RevokeGrantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeGrantRequest.ProtoReflect.Descriptor instead.
 func (*RevokeGrantRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{45}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RevokeGrantRequest) GetLock() string {
@@ -3761,7 +3859,7 @@ type RevokeGrantResponse struct {
 
 func (x *RevokeGrantResponse) Reset() {
 	*x = RevokeGrantResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[46]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3773,7 +3871,7 @@ func (x *RevokeGrantResponse) String() string {
 func (*RevokeGrantResponse) ProtoMessage() {}
 
 func (x *RevokeGrantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[46]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3786,7 +3884,7 @@ func (x *RevokeGrantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeGrantResponse.ProtoReflect.Descriptor instead.
 func (*RevokeGrantResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{46}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RevokeGrantResponse) GetRevision() uint64 {
@@ -3827,7 +3925,7 @@ type ExpelSessionRequest struct {
 
 func (x *ExpelSessionRequest) Reset() {
 	*x = ExpelSessionRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[47]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3839,7 +3937,7 @@ func (x *ExpelSessionRequest) String() string {
 func (*ExpelSessionRequest) ProtoMessage() {}
 
 func (x *ExpelSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[47]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3852,7 +3950,7 @@ func (x *ExpelSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpelSessionRequest.ProtoReflect.Descriptor instead.
 func (*ExpelSessionRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{47}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ExpelSessionRequest) GetSessionId() uint64 {
@@ -3877,7 +3975,7 @@ type ExpelSessionResponse struct {
 
 func (x *ExpelSessionResponse) Reset() {
 	*x = ExpelSessionResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[48]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3889,7 +3987,7 @@ func (x *ExpelSessionResponse) String() string {
 func (*ExpelSessionResponse) ProtoMessage() {}
 
 func (x *ExpelSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[48]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3902,7 +4000,7 @@ func (x *ExpelSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpelSessionResponse.ProtoReflect.Descriptor instead.
 func (*ExpelSessionResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{48}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{50}
 }
 
 // RefusedToken describes a token that a gate refused one or more times. The service
@@ -3932,7 +4030,7 @@ type RefusedToken struct {
 
 func (x *RefusedToken) Reset() {
 	*x = RefusedToken{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[49]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3944,7 +4042,7 @@ func (x *RefusedToken) String() string {
 func (*RefusedToken) ProtoMessage() {}
 
 func (x *RefusedToken) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[49]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3957,7 +4055,7 @@ func (x *RefusedToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedToken.ProtoReflect.Descriptor instead.
 func (*RefusedToken) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{49}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RefusedToken) GetLock() string {
@@ -4072,7 +4170,7 @@ type RefusalReport struct {
 
 func (x *RefusalReport) Reset() {
 	*x = RefusalReport{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[50]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4084,7 +4182,7 @@ func (x *RefusalReport) String() string {
 func (*RefusalReport) ProtoMessage() {}
 
 func (x *RefusalReport) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[50]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4097,7 +4195,7 @@ func (x *RefusalReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusalReport.ProtoReflect.Descriptor instead.
 func (*RefusalReport) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{50}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RefusalReport) GetId() uint64 {
@@ -4137,7 +4235,7 @@ type ReportRefusalsRequest struct {
 
 func (x *ReportRefusalsRequest) Reset() {
 	*x = ReportRefusalsRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[51]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4149,7 +4247,7 @@ func (x *ReportRefusalsRequest) String() string {
 func (*ReportRefusalsRequest) ProtoMessage() {}
 
 func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[51]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4162,7 +4260,7 @@ func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsRequest.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{51}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ReportRefusalsRequest) GetReports() []*RefusalReport {
@@ -4180,7 +4278,7 @@ type ReportRefusalsResponse struct {
 
 func (x *ReportRefusalsResponse) Reset() {
 	*x = ReportRefusalsResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[52]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4192,7 +4290,7 @@ func (x *ReportRefusalsResponse) String() string {
 func (*ReportRefusalsResponse) ProtoMessage() {}
 
 func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[52]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4205,7 +4303,7 @@ func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsResponse.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{52}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{54}
 }
 
 // ListRefusalsRequest asks for the newest refusals; the service keeps 1000.
@@ -4219,7 +4317,7 @@ type ListRefusalsRequest struct {
 
 func (x *ListRefusalsRequest) Reset() {
 	*x = ListRefusalsRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[53]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4231,7 +4329,7 @@ func (x *ListRefusalsRequest) String() string {
 func (*ListRefusalsRequest) ProtoMessage() {}
 
 func (x *ListRefusalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[53]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4244,7 +4342,7 @@ func (x *ListRefusalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRefusalsRequest.ProtoReflect.Descriptor instead.
 func (*ListRefusalsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{53}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListRefusalsRequest) GetLimit() uint32 {
@@ -4271,7 +4369,7 @@ type ListRefusalsResponse struct {
 
 func (x *ListRefusalsResponse) Reset() {
 	*x = ListRefusalsResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[54]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4283,7 +4381,7 @@ func (x *ListRefusalsResponse) String() string {
 func (*ListRefusalsResponse) ProtoMessage() {}
 
 func (x *ListRefusalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[54]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4296,7 +4394,7 @@ func (x *ListRefusalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRefusalsResponse.ProtoReflect.Descriptor instead.
 func (*ListRefusalsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{54}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ListRefusalsResponse) GetRecords() []*RefusalRecord {
@@ -4324,7 +4422,7 @@ type RefusalRecord struct {
 
 func (x *RefusalRecord) Reset() {
 	*x = RefusalRecord{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[55]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4336,7 +4434,7 @@ func (x *RefusalRecord) String() string {
 func (*RefusalRecord) ProtoMessage() {}
 
 func (x *RefusalRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[55]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4349,7 +4447,7 @@ func (x *RefusalRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusalRecord.ProtoReflect.Descriptor instead.
 func (*RefusalRecord) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{55}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RefusalRecord) GetRevision() uint64 {
@@ -4387,7 +4485,7 @@ type RecordMoveRequest struct {
 
 func (x *RecordMoveRequest) Reset() {
 	*x = RecordMoveRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[56]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4399,7 +4497,7 @@ func (x *RecordMoveRequest) String() string {
 func (*RecordMoveRequest) ProtoMessage() {}
 
 func (x *RecordMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[56]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4412,7 +4510,7 @@ func (x *RecordMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMoveRequest.ProtoReflect.Descriptor instead.
 func (*RecordMoveRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{56}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RecordMoveRequest) GetLock() string {
@@ -4465,7 +4563,7 @@ type RecordMoveResponse struct {
 
 func (x *RecordMoveResponse) Reset() {
 	*x = RecordMoveResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[57]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4477,7 +4575,7 @@ func (x *RecordMoveResponse) String() string {
 func (*RecordMoveResponse) ProtoMessage() {}
 
 func (x *RecordMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[57]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4490,7 +4588,7 @@ func (x *RecordMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMoveResponse.ProtoReflect.Descriptor instead.
 func (*RecordMoveResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{57}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{59}
 }
 
 type BackupRequest struct {
@@ -4508,7 +4606,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[58]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4520,7 +4618,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[58]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4533,7 +4631,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{58}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *BackupRequest) GetStale() bool {
@@ -4568,7 +4666,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[59]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4580,7 +4678,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[59]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4593,7 +4691,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{59}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *BackupResponse) GetData() []byte {
@@ -4613,7 +4711,7 @@ type GetStatusRequest struct {
 
 func (x *GetStatusRequest) Reset() {
 	*x = GetStatusRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[60]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4625,7 +4723,7 @@ func (x *GetStatusRequest) String() string {
 func (*GetStatusRequest) ProtoMessage() {}
 
 func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[60]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4638,7 +4736,7 @@ func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetStatusRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{60}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GetStatusRequest) GetWithHash() bool {
@@ -4679,7 +4777,7 @@ type GetStatusResponse struct {
 
 func (x *GetStatusResponse) Reset() {
 	*x = GetStatusResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[61]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4691,7 +4789,7 @@ func (x *GetStatusResponse) String() string {
 func (*GetStatusResponse) ProtoMessage() {}
 
 func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[61]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4704,7 +4802,7 @@ func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetStatusResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{61}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GetStatusResponse) GetVersion() string {
@@ -4861,7 +4959,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[62]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4873,7 +4971,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[62]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4886,7 +4984,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{62}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Member) GetId() uint64 {
@@ -4973,7 +5071,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[63]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4985,7 +5083,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[63]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4998,7 +5096,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{63}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ClusterStatusRequest) GetWithHash() bool {
@@ -5043,7 +5141,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[64]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5055,7 +5153,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[64]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5068,7 +5166,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{64}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ClusterStatusResponse) GetNodeId() uint64 {
@@ -5213,7 +5311,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[65]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5225,7 +5323,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[65]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5238,7 +5336,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{65}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *AddMemberRequest) GetId() uint64 {
@@ -5296,7 +5394,7 @@ type AddMemberResponse struct {
 
 func (x *AddMemberResponse) Reset() {
 	*x = AddMemberResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[66]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5308,7 +5406,7 @@ func (x *AddMemberResponse) String() string {
 func (*AddMemberResponse) ProtoMessage() {}
 
 func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[66]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5321,7 +5419,7 @@ func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberResponse.ProtoReflect.Descriptor instead.
 func (*AddMemberResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{66}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *AddMemberResponse) GetIncarnation() uint64 {
@@ -5363,7 +5461,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[67]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5375,7 +5473,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[67]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5388,7 +5486,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{67}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -5422,7 +5520,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[68]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5434,7 +5532,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[68]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5447,7 +5545,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{68}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RemoveMemberResponse) GetId() uint64 {
@@ -5475,7 +5573,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[69]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5487,7 +5585,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[69]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5500,7 +5598,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{69}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *TransferLeadershipRequest) GetName() string {
@@ -5534,7 +5632,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[70]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5546,7 +5644,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[70]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5559,7 +5657,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{70}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() uint64 {
@@ -5586,7 +5684,7 @@ type SessionRequest struct {
 
 func (x *SessionRequest) Reset() {
 	*x = SessionRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[71]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5598,7 +5696,7 @@ func (x *SessionRequest) String() string {
 func (*SessionRequest) ProtoMessage() {}
 
 func (x *SessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[71]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5611,7 +5709,7 @@ func (x *SessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRequest.ProtoReflect.Descriptor instead.
 func (*SessionRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{71}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SessionRequest) GetFrames() []*ClientFrame {
@@ -5633,6 +5731,7 @@ type ClientFrame struct {
 	//	*ClientFrame_Cancel
 	//	*ClientFrame_Release
 	//	*ClientFrame_End
+	//	*ClientFrame_ConfirmRun
 	Body          isClientFrame_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5640,7 +5739,7 @@ type ClientFrame struct {
 
 func (x *ClientFrame) Reset() {
 	*x = ClientFrame{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[72]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5652,7 +5751,7 @@ func (x *ClientFrame) String() string {
 func (*ClientFrame) ProtoMessage() {}
 
 func (x *ClientFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[72]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5665,7 +5764,7 @@ func (x *ClientFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientFrame.ProtoReflect.Descriptor instead.
 func (*ClientFrame) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{72}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ClientFrame) GetId() uint64 {
@@ -5745,6 +5844,15 @@ func (x *ClientFrame) GetEnd() *EndSessionRequest {
 	return nil
 }
 
+func (x *ClientFrame) GetConfirmRun() *ConfirmRunRequest {
+	if x != nil {
+		if x, ok := x.Body.(*ClientFrame_ConfirmRun); ok {
+			return x.ConfirmRun
+		}
+	}
+	return nil
+}
+
 type isClientFrame_Body interface {
 	isClientFrame_Body()
 }
@@ -5777,6 +5885,10 @@ type ClientFrame_End struct {
 	End *EndSessionRequest `protobuf:"bytes,8,opt,name=end,proto3,oneof"`
 }
 
+type ClientFrame_ConfirmRun struct {
+	ConfirmRun *ConfirmRunRequest `protobuf:"bytes,9,opt,name=confirm_run,json=confirmRun,proto3,oneof"` // only for a Grant with confirm_by_frame
+}
+
 func (*ClientFrame_Open) isClientFrame_Body() {}
 
 func (*ClientFrame_Attach) isClientFrame_Body() {}
@@ -5790,6 +5902,8 @@ func (*ClientFrame_Cancel) isClientFrame_Body() {}
 func (*ClientFrame_Release) isClientFrame_Body() {}
 
 func (*ClientFrame_End) isClientFrame_Body() {}
+
+func (*ClientFrame_ConfirmRun) isClientFrame_Body() {}
 
 // AttachRequest attaches a session to this stream. A higher number from the same
 // instance silently replaces an older stream. An attach from another instance
@@ -5805,7 +5919,7 @@ type AttachRequest struct {
 
 func (x *AttachRequest) Reset() {
 	*x = AttachRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[73]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5817,7 +5931,7 @@ func (x *AttachRequest) String() string {
 func (*AttachRequest) ProtoMessage() {}
 
 func (x *AttachRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[73]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5830,7 +5944,7 @@ func (x *AttachRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachRequest.ProtoReflect.Descriptor instead.
 func (*AttachRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{73}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *AttachRequest) GetSession() *SessionRef {
@@ -5863,7 +5977,7 @@ type AttachResponse struct {
 
 func (x *AttachResponse) Reset() {
 	*x = AttachResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[74]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5875,7 +5989,7 @@ func (x *AttachResponse) String() string {
 func (*AttachResponse) ProtoMessage() {}
 
 func (x *AttachResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[74]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5888,7 +6002,7 @@ func (x *AttachResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachResponse.ProtoReflect.Descriptor instead.
 func (*AttachResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{74}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *AttachResponse) GetTtlMs() uint64 {
@@ -5910,7 +6024,7 @@ type KeepAlivesRequest struct {
 
 func (x *KeepAlivesRequest) Reset() {
 	*x = KeepAlivesRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[75]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5922,7 +6036,7 @@ func (x *KeepAlivesRequest) String() string {
 func (*KeepAlivesRequest) ProtoMessage() {}
 
 func (x *KeepAlivesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[75]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5935,7 +6049,7 @@ func (x *KeepAlivesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAlivesRequest.ProtoReflect.Descriptor instead.
 func (*KeepAlivesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{75}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *KeepAlivesRequest) GetSessionIds() []uint64 {
@@ -5954,7 +6068,7 @@ type KeepAlivesResponse struct {
 
 func (x *KeepAlivesResponse) Reset() {
 	*x = KeepAlivesResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[76]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5966,7 +6080,7 @@ func (x *KeepAlivesResponse) String() string {
 func (*KeepAlivesResponse) ProtoMessage() {}
 
 func (x *KeepAlivesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[76]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5979,7 +6093,7 @@ func (x *KeepAlivesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAlivesResponse.ProtoReflect.Descriptor instead.
 func (*KeepAlivesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{76}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *KeepAlivesResponse) GetPulses() []*SessionPulse {
@@ -6000,7 +6114,7 @@ type SessionPulse struct {
 
 func (x *SessionPulse) Reset() {
 	*x = SessionPulse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[77]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6012,7 +6126,7 @@ func (x *SessionPulse) String() string {
 func (*SessionPulse) ProtoMessage() {}
 
 func (x *SessionPulse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[77]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6025,7 +6139,7 @@ func (x *SessionPulse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionPulse.ProtoReflect.Descriptor instead.
 func (*SessionPulse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{77}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SessionPulse) GetSessionId() uint64 {
@@ -6058,7 +6172,7 @@ type SessionResponse struct {
 
 func (x *SessionResponse) Reset() {
 	*x = SessionResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[78]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6070,7 +6184,7 @@ func (x *SessionResponse) String() string {
 func (*SessionResponse) ProtoMessage() {}
 
 func (x *SessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[78]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6083,7 +6197,7 @@ func (x *SessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionResponse.ProtoReflect.Descriptor instead.
 func (*SessionResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{78}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SessionResponse) GetFrames() []*ServerFrame {
@@ -6109,6 +6223,7 @@ type ServerFrame struct {
 	//	*ServerFrame_Queued
 	//	*ServerFrame_Detached
 	//	*ServerFrame_Members
+	//	*ServerFrame_ConfirmRun
 	Body          isServerFrame_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6116,7 +6231,7 @@ type ServerFrame struct {
 
 func (x *ServerFrame) Reset() {
 	*x = ServerFrame{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[79]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6128,7 +6243,7 @@ func (x *ServerFrame) String() string {
 func (*ServerFrame) ProtoMessage() {}
 
 func (x *ServerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[79]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6141,7 +6256,7 @@ func (x *ServerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerFrame.ProtoReflect.Descriptor instead.
 func (*ServerFrame) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{79}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ServerFrame) GetId() uint64 {
@@ -6257,6 +6372,15 @@ func (x *ServerFrame) GetMembers() *MembersNotice {
 	return nil
 }
 
+func (x *ServerFrame) GetConfirmRun() *ConfirmRunResponse {
+	if x != nil {
+		if x, ok := x.Body.(*ServerFrame_ConfirmRun); ok {
+			return x.ConfirmRun
+		}
+	}
+	return nil
+}
+
 type isServerFrame_Body interface {
 	isServerFrame_Body()
 }
@@ -6305,6 +6429,10 @@ type ServerFrame_Members struct {
 	Members *MembersNotice `protobuf:"bytes,12,opt,name=members,proto3,oneof"` // only if the stream has the header Holdfast-Members
 }
 
+type ServerFrame_ConfirmRun struct {
+	ConfirmRun *ConfirmRunResponse `protobuf:"bytes,13,opt,name=confirm_run,json=confirmRun,proto3,oneof"`
+}
+
 func (*ServerFrame_Error) isServerFrame_Body() {}
 
 func (*ServerFrame_Open) isServerFrame_Body() {}
@@ -6327,6 +6455,8 @@ func (*ServerFrame_Detached) isServerFrame_Body() {}
 
 func (*ServerFrame_Members) isServerFrame_Body() {}
 
+func (*ServerFrame_ConfirmRun) isServerFrame_Body() {}
+
 type QueuedNotice struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Place         uint32                 `protobuf:"varint,1,opt,name=place,proto3" json:"place,omitempty"`
@@ -6336,7 +6466,7 @@ type QueuedNotice struct {
 
 func (x *QueuedNotice) Reset() {
 	*x = QueuedNotice{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[80]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6348,7 +6478,7 @@ func (x *QueuedNotice) String() string {
 func (*QueuedNotice) ProtoMessage() {}
 
 func (x *QueuedNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[80]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6361,7 +6491,7 @@ func (x *QueuedNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuedNotice.ProtoReflect.Descriptor instead.
 func (*QueuedNotice) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{80}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *QueuedNotice) GetPlace() uint32 {
@@ -6382,7 +6512,7 @@ type MembersNotice struct {
 
 func (x *MembersNotice) Reset() {
 	*x = MembersNotice{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[81]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6394,7 +6524,7 @@ func (x *MembersNotice) String() string {
 func (*MembersNotice) ProtoMessage() {}
 
 func (x *MembersNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[81]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6407,7 +6537,7 @@ func (x *MembersNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersNotice.ProtoReflect.Descriptor instead.
 func (*MembersNotice) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{81}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *MembersNotice) GetAddresses() []string {
@@ -6427,7 +6557,7 @@ type DetachedNotice struct {
 
 func (x *DetachedNotice) Reset() {
 	*x = DetachedNotice{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[82]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6439,7 +6569,7 @@ func (x *DetachedNotice) String() string {
 func (*DetachedNotice) ProtoMessage() {}
 
 func (x *DetachedNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[82]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6452,7 +6582,7 @@ func (x *DetachedNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DetachedNotice.ProtoReflect.Descriptor instead.
 func (*DetachedNotice) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{82}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *DetachedNotice) GetSessionId() uint64 {
@@ -6491,7 +6621,7 @@ type ErrorInfo struct {
 
 func (x *ErrorInfo) Reset() {
 	*x = ErrorInfo{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[83]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6503,7 +6633,7 @@ func (x *ErrorInfo) String() string {
 func (*ErrorInfo) ProtoMessage() {}
 
 func (x *ErrorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[83]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6516,7 +6646,7 @@ func (x *ErrorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorInfo.ProtoReflect.Descriptor instead.
 func (*ErrorInfo) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{83}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ErrorInfo) GetKind() string {
@@ -6608,7 +6738,7 @@ type Closer struct {
 
 func (x *Closer) Reset() {
 	*x = Closer{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[84]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6620,7 +6750,7 @@ func (x *Closer) String() string {
 func (*Closer) ProtoMessage() {}
 
 func (x *Closer) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[84]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6633,7 +6763,7 @@ func (x *Closer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Closer.ProtoReflect.Descriptor instead.
 func (*Closer) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{84}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Closer) GetSessionId() uint64 {
@@ -6673,7 +6803,7 @@ type ReopenLockRequest struct {
 
 func (x *ReopenLockRequest) Reset() {
 	*x = ReopenLockRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[85]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6685,7 +6815,7 @@ func (x *ReopenLockRequest) String() string {
 func (*ReopenLockRequest) ProtoMessage() {}
 
 func (x *ReopenLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[85]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6698,7 +6828,7 @@ func (x *ReopenLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenLockRequest.ProtoReflect.Descriptor instead.
 func (*ReopenLockRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{85}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ReopenLockRequest) GetLock() string {
@@ -6739,7 +6869,7 @@ type ReopenLockResponse struct {
 
 func (x *ReopenLockResponse) Reset() {
 	*x = ReopenLockResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[86]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6751,7 +6881,7 @@ func (x *ReopenLockResponse) String() string {
 func (*ReopenLockResponse) ProtoMessage() {}
 
 func (x *ReopenLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[86]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6764,7 +6894,7 @@ func (x *ReopenLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenLockResponse.ProtoReflect.Descriptor instead.
 func (*ReopenLockResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{86}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ReopenLockResponse) GetRevision() uint64 {
@@ -6791,7 +6921,7 @@ type RefundPeriodRequest struct {
 
 func (x *RefundPeriodRequest) Reset() {
 	*x = RefundPeriodRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[87]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6803,7 +6933,7 @@ func (x *RefundPeriodRequest) String() string {
 func (*RefundPeriodRequest) ProtoMessage() {}
 
 func (x *RefundPeriodRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[87]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6816,7 +6946,7 @@ func (x *RefundPeriodRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefundPeriodRequest.ProtoReflect.Descriptor instead.
 func (*RefundPeriodRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{87}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *RefundPeriodRequest) GetSession() *SessionRef {
@@ -6841,7 +6971,7 @@ type RefundPeriodResponse struct {
 
 func (x *RefundPeriodResponse) Reset() {
 	*x = RefundPeriodResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[88]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6853,7 +6983,7 @@ func (x *RefundPeriodResponse) String() string {
 func (*RefundPeriodResponse) ProtoMessage() {}
 
 func (x *RefundPeriodResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[88]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6866,7 +6996,7 @@ func (x *RefundPeriodResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefundPeriodResponse.ProtoReflect.Descriptor instead.
 func (*RefundPeriodResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{88}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{90}
 }
 
 // Certificate describes the earliest expiry in one TLS file.
@@ -6881,7 +7011,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[89]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6893,7 +7023,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[89]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6906,7 +7036,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{89}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Certificate) GetUse() string {
@@ -6946,7 +7076,7 @@ type ClientCertificate struct {
 
 func (x *ClientCertificate) Reset() {
 	*x = ClientCertificate{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[90]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6958,7 +7088,7 @@ func (x *ClientCertificate) String() string {
 func (*ClientCertificate) ProtoMessage() {}
 
 func (x *ClientCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[90]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6971,7 +7101,7 @@ func (x *ClientCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientCertificate.ProtoReflect.Descriptor instead.
 func (*ClientCertificate) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{90}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ClientCertificate) GetIdentity() string {
@@ -7082,7 +7212,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\t_once_for\"Q\n" +
 	"\x0fAcquireResponse\x12(\n" +
 	"\x05grant\x18\x01 \x01(\v2\x12.holdfast.v1.GrantR\x05grant\x12\x14\n" +
-	"\x05ended\x18\x02 \x01(\bR\x05ended\"\xc1\x02\n" +
+	"\x05ended\x18\x02 \x01(\bR\x05ended\"\xeb\x02\n" +
 	"\x05Grant\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12!\n" +
@@ -7095,7 +7225,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\aattempt\x18\t \x01(\rR\aattempt\x12'\n" +
 	"\x0fforgotten_early\x18\n" +
 	" \x01(\rR\x0eforgottenEarly\x12 \n" +
-	"\vunconfirmed\x18\v \x01(\bR\vunconfirmed\"\xa4\x04\n" +
+	"\vunconfirmed\x18\v \x01(\bR\vunconfirmed\x12(\n" +
+	"\x10confirm_by_frame\x18\f \x01(\bR\x0econfirmByFrame\"\xa4\x04\n" +
 	"\x03Run\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
 	"\aoutcome\x18\x02 \x01(\tR\aoutcome\x12\x1a\n" +
@@ -7121,7 +7252,11 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\bschedule\x18\x12 \x01(\tR\bschedule\x12\x1c\n" +
 	"\tdismissed\x18\x13 \x01(\bR\tdismissedB\f\n" +
 	"\n" +
-	"_exit_code\"t\n" +
+	"_exit_code\"\\\n" +
+	"\x11ConfirmRunRequest\x121\n" +
+	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\"\x14\n" +
+	"\x12ConfirmRunResponse\"t\n" +
 	"\rCancelRequest\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\x120\n" +
 	"\arequest\x18\x02 \x01(\v2\x16.holdfast.v1.RequestIDR\arequest\"\x10\n" +
@@ -7516,7 +7651,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\tleader_id\x18\x01 \x01(\x04R\bleaderId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"B\n" +
 	"\x0eSessionRequest\x120\n" +
-	"\x06frames\x18\x01 \x03(\v2\x18.holdfast.v1.ClientFrameR\x06frames\"\xb1\x03\n" +
+	"\x06frames\x18\x01 \x03(\v2\x18.holdfast.v1.ClientFrameR\x06frames\"\xf4\x03\n" +
 	"\vClientFrame\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\x04open\x18\x02 \x01(\v2\x1f.holdfast.v1.OpenSessionRequestH\x00R\x04open\x124\n" +
@@ -7526,7 +7661,9 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\aacquire\x18\x05 \x01(\v2\x1b.holdfast.v1.AcquireRequestH\x00R\aacquire\x124\n" +
 	"\x06cancel\x18\x06 \x01(\v2\x1a.holdfast.v1.CancelRequestH\x00R\x06cancel\x127\n" +
 	"\arelease\x18\a \x01(\v2\x1b.holdfast.v1.ReleaseRequestH\x00R\arelease\x122\n" +
-	"\x03end\x18\b \x01(\v2\x1e.holdfast.v1.EndSessionRequestH\x00R\x03endB\x06\n" +
+	"\x03end\x18\b \x01(\v2\x1e.holdfast.v1.EndSessionRequestH\x00R\x03end\x12A\n" +
+	"\vconfirm_run\x18\t \x01(\v2\x1e.holdfast.v1.ConfirmRunRequestH\x00R\n" +
+	"confirmRunB\x06\n" +
 	"\x04body\"v\n" +
 	"\rAttachRequest\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\x12\x1a\n" +
@@ -7545,7 +7682,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x05alive\x18\x02 \x01(\v2\x1e.holdfast.v1.KeepAliveResponseR\x05alive\x12,\n" +
 	"\x05error\x18\x03 \x01(\v2\x16.holdfast.v1.ErrorInfoR\x05error\"C\n" +
 	"\x0fSessionResponse\x120\n" +
-	"\x06frames\x18\x01 \x03(\v2\x18.holdfast.v1.ServerFrameR\x06frames\"\x90\x05\n" +
+	"\x06frames\x18\x01 \x03(\v2\x18.holdfast.v1.ServerFrameR\x06frames\"\xd4\x05\n" +
 	"\vServerFrame\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12.\n" +
 	"\x05error\x18\x02 \x01(\v2\x16.holdfast.v1.ErrorInfoH\x00R\x05error\x126\n" +
@@ -7560,7 +7697,9 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x06queued\x18\n" +
 	" \x01(\v2\x19.holdfast.v1.QueuedNoticeH\x00R\x06queued\x129\n" +
 	"\bdetached\x18\v \x01(\v2\x1b.holdfast.v1.DetachedNoticeH\x00R\bdetached\x126\n" +
-	"\amembers\x18\f \x01(\v2\x1a.holdfast.v1.MembersNoticeH\x00R\amembersB\x06\n" +
+	"\amembers\x18\f \x01(\v2\x1a.holdfast.v1.MembersNoticeH\x00R\amembers\x12B\n" +
+	"\vconfirm_run\x18\r \x01(\v2\x1f.holdfast.v1.ConfirmRunResponseH\x00R\n" +
+	"confirmRunB\x06\n" +
 	"\x04body\"$\n" +
 	"\fQueuedNotice\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\rR\x05place\"-\n" +
@@ -7664,7 +7803,7 @@ func file_holdfast_v1_holdfast_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_holdfast_proto_rawDescData
 }
 
-var file_holdfast_v1_holdfast_proto_msgTypes = make([]protoimpl.MessageInfo, 91)
+var file_holdfast_v1_holdfast_proto_msgTypes = make([]protoimpl.MessageInfo, 93)
 var file_holdfast_v1_holdfast_proto_goTypes = []any{
 	(*SessionRef)(nil),                 // 0: holdfast.v1.SessionRef
 	(*RequestID)(nil),                  // 1: holdfast.v1.RequestID
@@ -7679,84 +7818,86 @@ var file_holdfast_v1_holdfast_proto_goTypes = []any{
 	(*AcquireResponse)(nil),            // 10: holdfast.v1.AcquireResponse
 	(*Grant)(nil),                      // 11: holdfast.v1.Grant
 	(*Run)(nil),                        // 12: holdfast.v1.Run
-	(*CancelRequest)(nil),              // 13: holdfast.v1.CancelRequest
-	(*CancelResponse)(nil),             // 14: holdfast.v1.CancelResponse
-	(*ReleaseRequest)(nil),             // 15: holdfast.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),            // 16: holdfast.v1.ReleaseResponse
-	(*PutRequest)(nil),                 // 17: holdfast.v1.PutRequest
-	(*PutResponse)(nil),                // 18: holdfast.v1.PutResponse
-	(*DeleteRequest)(nil),              // 19: holdfast.v1.DeleteRequest
-	(*DeleteResponse)(nil),             // 20: holdfast.v1.DeleteResponse
-	(*SignTokenRequest)(nil),           // 21: holdfast.v1.SignTokenRequest
-	(*SignTokenResponse)(nil),          // 22: holdfast.v1.SignTokenResponse
-	(*CheckTokenRequest)(nil),          // 23: holdfast.v1.CheckTokenRequest
-	(*CheckTokenResponse)(nil),         // 24: holdfast.v1.CheckTokenResponse
-	(*GetLockRequest)(nil),             // 25: holdfast.v1.GetLockRequest
-	(*GetLockResponse)(nil),            // 26: holdfast.v1.GetLockResponse
-	(*ReadInfo)(nil),                   // 27: holdfast.v1.ReadInfo
-	(*Lock)(nil),                       // 28: holdfast.v1.Lock
-	(*Holder)(nil),                     // 29: holdfast.v1.Holder
-	(*Waiter)(nil),                     // 30: holdfast.v1.Waiter
-	(*ListLocksRequest)(nil),           // 31: holdfast.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),          // 32: holdfast.v1.ListLocksResponse
-	(*ListSessionsRequest)(nil),        // 33: holdfast.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),       // 34: holdfast.v1.ListSessionsResponse
-	(*SessionInfo)(nil),                // 35: holdfast.v1.SessionInfo
-	(*WatchRequest)(nil),               // 36: holdfast.v1.WatchRequest
-	(*WatchResponse)(nil),              // 37: holdfast.v1.WatchResponse
-	(*PollRequest)(nil),                // 38: holdfast.v1.PollRequest
-	(*PollResponse)(nil),               // 39: holdfast.v1.PollResponse
-	(*Event)(nil),                      // 40: holdfast.v1.Event
-	(*AuditCall)(nil),                  // 41: holdfast.v1.AuditCall
-	(*ListAuditRequest)(nil),           // 42: holdfast.v1.ListAuditRequest
-	(*ListAuditResponse)(nil),          // 43: holdfast.v1.ListAuditResponse
-	(*AuditRecord)(nil),                // 44: holdfast.v1.AuditRecord
-	(*RevokeGrantRequest)(nil),         // 45: holdfast.v1.RevokeGrantRequest
-	(*RevokeGrantResponse)(nil),        // 46: holdfast.v1.RevokeGrantResponse
-	(*ExpelSessionRequest)(nil),        // 47: holdfast.v1.ExpelSessionRequest
-	(*ExpelSessionResponse)(nil),       // 48: holdfast.v1.ExpelSessionResponse
-	(*RefusedToken)(nil),               // 49: holdfast.v1.RefusedToken
-	(*RefusalReport)(nil),              // 50: holdfast.v1.RefusalReport
-	(*ReportRefusalsRequest)(nil),      // 51: holdfast.v1.ReportRefusalsRequest
-	(*ReportRefusalsResponse)(nil),     // 52: holdfast.v1.ReportRefusalsResponse
-	(*ListRefusalsRequest)(nil),        // 53: holdfast.v1.ListRefusalsRequest
-	(*ListRefusalsResponse)(nil),       // 54: holdfast.v1.ListRefusalsResponse
-	(*RefusalRecord)(nil),              // 55: holdfast.v1.RefusalRecord
-	(*RecordMoveRequest)(nil),          // 56: holdfast.v1.RecordMoveRequest
-	(*RecordMoveResponse)(nil),         // 57: holdfast.v1.RecordMoveResponse
-	(*BackupRequest)(nil),              // 58: holdfast.v1.BackupRequest
-	(*BackupResponse)(nil),             // 59: holdfast.v1.BackupResponse
-	(*GetStatusRequest)(nil),           // 60: holdfast.v1.GetStatusRequest
-	(*GetStatusResponse)(nil),          // 61: holdfast.v1.GetStatusResponse
-	(*Member)(nil),                     // 62: holdfast.v1.Member
-	(*ClusterStatusRequest)(nil),       // 63: holdfast.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),      // 64: holdfast.v1.ClusterStatusResponse
-	(*AddMemberRequest)(nil),           // 65: holdfast.v1.AddMemberRequest
-	(*AddMemberResponse)(nil),          // 66: holdfast.v1.AddMemberResponse
-	(*RemoveMemberRequest)(nil),        // 67: holdfast.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),       // 68: holdfast.v1.RemoveMemberResponse
-	(*TransferLeadershipRequest)(nil),  // 69: holdfast.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 70: holdfast.v1.TransferLeadershipResponse
-	(*SessionRequest)(nil),             // 71: holdfast.v1.SessionRequest
-	(*ClientFrame)(nil),                // 72: holdfast.v1.ClientFrame
-	(*AttachRequest)(nil),              // 73: holdfast.v1.AttachRequest
-	(*AttachResponse)(nil),             // 74: holdfast.v1.AttachResponse
-	(*KeepAlivesRequest)(nil),          // 75: holdfast.v1.KeepAlivesRequest
-	(*KeepAlivesResponse)(nil),         // 76: holdfast.v1.KeepAlivesResponse
-	(*SessionPulse)(nil),               // 77: holdfast.v1.SessionPulse
-	(*SessionResponse)(nil),            // 78: holdfast.v1.SessionResponse
-	(*ServerFrame)(nil),                // 79: holdfast.v1.ServerFrame
-	(*QueuedNotice)(nil),               // 80: holdfast.v1.QueuedNotice
-	(*MembersNotice)(nil),              // 81: holdfast.v1.MembersNotice
-	(*DetachedNotice)(nil),             // 82: holdfast.v1.DetachedNotice
-	(*ErrorInfo)(nil),                  // 83: holdfast.v1.ErrorInfo
-	(*Closer)(nil),                     // 84: holdfast.v1.Closer
-	(*ReopenLockRequest)(nil),          // 85: holdfast.v1.ReopenLockRequest
-	(*ReopenLockResponse)(nil),         // 86: holdfast.v1.ReopenLockResponse
-	(*RefundPeriodRequest)(nil),        // 87: holdfast.v1.RefundPeriodRequest
-	(*RefundPeriodResponse)(nil),       // 88: holdfast.v1.RefundPeriodResponse
-	(*Certificate)(nil),                // 89: holdfast.v1.Certificate
-	(*ClientCertificate)(nil),          // 90: holdfast.v1.ClientCertificate
+	(*ConfirmRunRequest)(nil),          // 13: holdfast.v1.ConfirmRunRequest
+	(*ConfirmRunResponse)(nil),         // 14: holdfast.v1.ConfirmRunResponse
+	(*CancelRequest)(nil),              // 15: holdfast.v1.CancelRequest
+	(*CancelResponse)(nil),             // 16: holdfast.v1.CancelResponse
+	(*ReleaseRequest)(nil),             // 17: holdfast.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),            // 18: holdfast.v1.ReleaseResponse
+	(*PutRequest)(nil),                 // 19: holdfast.v1.PutRequest
+	(*PutResponse)(nil),                // 20: holdfast.v1.PutResponse
+	(*DeleteRequest)(nil),              // 21: holdfast.v1.DeleteRequest
+	(*DeleteResponse)(nil),             // 22: holdfast.v1.DeleteResponse
+	(*SignTokenRequest)(nil),           // 23: holdfast.v1.SignTokenRequest
+	(*SignTokenResponse)(nil),          // 24: holdfast.v1.SignTokenResponse
+	(*CheckTokenRequest)(nil),          // 25: holdfast.v1.CheckTokenRequest
+	(*CheckTokenResponse)(nil),         // 26: holdfast.v1.CheckTokenResponse
+	(*GetLockRequest)(nil),             // 27: holdfast.v1.GetLockRequest
+	(*GetLockResponse)(nil),            // 28: holdfast.v1.GetLockResponse
+	(*ReadInfo)(nil),                   // 29: holdfast.v1.ReadInfo
+	(*Lock)(nil),                       // 30: holdfast.v1.Lock
+	(*Holder)(nil),                     // 31: holdfast.v1.Holder
+	(*Waiter)(nil),                     // 32: holdfast.v1.Waiter
+	(*ListLocksRequest)(nil),           // 33: holdfast.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),          // 34: holdfast.v1.ListLocksResponse
+	(*ListSessionsRequest)(nil),        // 35: holdfast.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),       // 36: holdfast.v1.ListSessionsResponse
+	(*SessionInfo)(nil),                // 37: holdfast.v1.SessionInfo
+	(*WatchRequest)(nil),               // 38: holdfast.v1.WatchRequest
+	(*WatchResponse)(nil),              // 39: holdfast.v1.WatchResponse
+	(*PollRequest)(nil),                // 40: holdfast.v1.PollRequest
+	(*PollResponse)(nil),               // 41: holdfast.v1.PollResponse
+	(*Event)(nil),                      // 42: holdfast.v1.Event
+	(*AuditCall)(nil),                  // 43: holdfast.v1.AuditCall
+	(*ListAuditRequest)(nil),           // 44: holdfast.v1.ListAuditRequest
+	(*ListAuditResponse)(nil),          // 45: holdfast.v1.ListAuditResponse
+	(*AuditRecord)(nil),                // 46: holdfast.v1.AuditRecord
+	(*RevokeGrantRequest)(nil),         // 47: holdfast.v1.RevokeGrantRequest
+	(*RevokeGrantResponse)(nil),        // 48: holdfast.v1.RevokeGrantResponse
+	(*ExpelSessionRequest)(nil),        // 49: holdfast.v1.ExpelSessionRequest
+	(*ExpelSessionResponse)(nil),       // 50: holdfast.v1.ExpelSessionResponse
+	(*RefusedToken)(nil),               // 51: holdfast.v1.RefusedToken
+	(*RefusalReport)(nil),              // 52: holdfast.v1.RefusalReport
+	(*ReportRefusalsRequest)(nil),      // 53: holdfast.v1.ReportRefusalsRequest
+	(*ReportRefusalsResponse)(nil),     // 54: holdfast.v1.ReportRefusalsResponse
+	(*ListRefusalsRequest)(nil),        // 55: holdfast.v1.ListRefusalsRequest
+	(*ListRefusalsResponse)(nil),       // 56: holdfast.v1.ListRefusalsResponse
+	(*RefusalRecord)(nil),              // 57: holdfast.v1.RefusalRecord
+	(*RecordMoveRequest)(nil),          // 58: holdfast.v1.RecordMoveRequest
+	(*RecordMoveResponse)(nil),         // 59: holdfast.v1.RecordMoveResponse
+	(*BackupRequest)(nil),              // 60: holdfast.v1.BackupRequest
+	(*BackupResponse)(nil),             // 61: holdfast.v1.BackupResponse
+	(*GetStatusRequest)(nil),           // 62: holdfast.v1.GetStatusRequest
+	(*GetStatusResponse)(nil),          // 63: holdfast.v1.GetStatusResponse
+	(*Member)(nil),                     // 64: holdfast.v1.Member
+	(*ClusterStatusRequest)(nil),       // 65: holdfast.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),      // 66: holdfast.v1.ClusterStatusResponse
+	(*AddMemberRequest)(nil),           // 67: holdfast.v1.AddMemberRequest
+	(*AddMemberResponse)(nil),          // 68: holdfast.v1.AddMemberResponse
+	(*RemoveMemberRequest)(nil),        // 69: holdfast.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),       // 70: holdfast.v1.RemoveMemberResponse
+	(*TransferLeadershipRequest)(nil),  // 71: holdfast.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 72: holdfast.v1.TransferLeadershipResponse
+	(*SessionRequest)(nil),             // 73: holdfast.v1.SessionRequest
+	(*ClientFrame)(nil),                // 74: holdfast.v1.ClientFrame
+	(*AttachRequest)(nil),              // 75: holdfast.v1.AttachRequest
+	(*AttachResponse)(nil),             // 76: holdfast.v1.AttachResponse
+	(*KeepAlivesRequest)(nil),          // 77: holdfast.v1.KeepAlivesRequest
+	(*KeepAlivesResponse)(nil),         // 78: holdfast.v1.KeepAlivesResponse
+	(*SessionPulse)(nil),               // 79: holdfast.v1.SessionPulse
+	(*SessionResponse)(nil),            // 80: holdfast.v1.SessionResponse
+	(*ServerFrame)(nil),                // 81: holdfast.v1.ServerFrame
+	(*QueuedNotice)(nil),               // 82: holdfast.v1.QueuedNotice
+	(*MembersNotice)(nil),              // 83: holdfast.v1.MembersNotice
+	(*DetachedNotice)(nil),             // 84: holdfast.v1.DetachedNotice
+	(*ErrorInfo)(nil),                  // 85: holdfast.v1.ErrorInfo
+	(*Closer)(nil),                     // 86: holdfast.v1.Closer
+	(*ReopenLockRequest)(nil),          // 87: holdfast.v1.ReopenLockRequest
+	(*ReopenLockResponse)(nil),         // 88: holdfast.v1.ReopenLockResponse
+	(*RefundPeriodRequest)(nil),        // 89: holdfast.v1.RefundPeriodRequest
+	(*RefundPeriodResponse)(nil),       // 90: holdfast.v1.RefundPeriodResponse
+	(*Certificate)(nil),                // 91: holdfast.v1.Certificate
+	(*ClientCertificate)(nil),          // 92: holdfast.v1.ClientCertificate
 }
 var file_holdfast_v1_holdfast_proto_depIdxs = []int32{
 	0,   // 0: holdfast.v1.KeepAliveRequest.session:type_name -> holdfast.v1.SessionRef
@@ -7766,135 +7907,138 @@ var file_holdfast_v1_holdfast_proto_depIdxs = []int32{
 	1,   // 4: holdfast.v1.AcquireRequest.request:type_name -> holdfast.v1.RequestID
 	11,  // 5: holdfast.v1.AcquireResponse.grant:type_name -> holdfast.v1.Grant
 	12,  // 6: holdfast.v1.Run.previous:type_name -> holdfast.v1.Run
-	0,   // 7: holdfast.v1.CancelRequest.session:type_name -> holdfast.v1.SessionRef
-	1,   // 8: holdfast.v1.CancelRequest.request:type_name -> holdfast.v1.RequestID
-	0,   // 9: holdfast.v1.ReleaseRequest.session:type_name -> holdfast.v1.SessionRef
-	0,   // 10: holdfast.v1.PutRequest.session:type_name -> holdfast.v1.SessionRef
-	1,   // 11: holdfast.v1.PutRequest.request:type_name -> holdfast.v1.RequestID
-	0,   // 12: holdfast.v1.DeleteRequest.session:type_name -> holdfast.v1.SessionRef
-	1,   // 13: holdfast.v1.DeleteRequest.request:type_name -> holdfast.v1.RequestID
-	0,   // 14: holdfast.v1.SignTokenRequest.session:type_name -> holdfast.v1.SessionRef
-	29,  // 15: holdfast.v1.CheckTokenResponse.holder:type_name -> holdfast.v1.Holder
-	28,  // 16: holdfast.v1.GetLockResponse.lock:type_name -> holdfast.v1.Lock
-	27,  // 17: holdfast.v1.GetLockResponse.read:type_name -> holdfast.v1.ReadInfo
-	29,  // 18: holdfast.v1.Lock.holders:type_name -> holdfast.v1.Holder
-	30,  // 19: holdfast.v1.Lock.queue:type_name -> holdfast.v1.Waiter
-	84,  // 20: holdfast.v1.Lock.closed_by:type_name -> holdfast.v1.Closer
-	12,  // 21: holdfast.v1.Lock.runs:type_name -> holdfast.v1.Run
-	12,  // 22: holdfast.v1.Lock.last_success:type_name -> holdfast.v1.Run
-	28,  // 23: holdfast.v1.ListLocksResponse.locks:type_name -> holdfast.v1.Lock
-	27,  // 24: holdfast.v1.ListLocksResponse.read:type_name -> holdfast.v1.ReadInfo
-	35,  // 25: holdfast.v1.ListSessionsResponse.sessions:type_name -> holdfast.v1.SessionInfo
-	27,  // 26: holdfast.v1.ListSessionsResponse.read:type_name -> holdfast.v1.ReadInfo
-	40,  // 27: holdfast.v1.WatchResponse.events:type_name -> holdfast.v1.Event
-	40,  // 28: holdfast.v1.PollResponse.events:type_name -> holdfast.v1.Event
-	41,  // 29: holdfast.v1.Event.audit:type_name -> holdfast.v1.AuditCall
-	49,  // 30: holdfast.v1.Event.refused:type_name -> holdfast.v1.RefusedToken
-	44,  // 31: holdfast.v1.ListAuditResponse.records:type_name -> holdfast.v1.AuditRecord
-	27,  // 32: holdfast.v1.ListAuditResponse.read:type_name -> holdfast.v1.ReadInfo
-	41,  // 33: holdfast.v1.AuditRecord.call:type_name -> holdfast.v1.AuditCall
-	49,  // 34: holdfast.v1.RefusalReport.token:type_name -> holdfast.v1.RefusedToken
-	50,  // 35: holdfast.v1.ReportRefusalsRequest.reports:type_name -> holdfast.v1.RefusalReport
-	55,  // 36: holdfast.v1.ListRefusalsResponse.records:type_name -> holdfast.v1.RefusalRecord
-	27,  // 37: holdfast.v1.ListRefusalsResponse.read:type_name -> holdfast.v1.ReadInfo
-	49,  // 38: holdfast.v1.RefusalRecord.token:type_name -> holdfast.v1.RefusedToken
-	62,  // 39: holdfast.v1.ClusterStatusResponse.members:type_name -> holdfast.v1.Member
-	89,  // 40: holdfast.v1.ClusterStatusResponse.certificates:type_name -> holdfast.v1.Certificate
-	90,  // 41: holdfast.v1.ClusterStatusResponse.client_certificates:type_name -> holdfast.v1.ClientCertificate
-	62,  // 42: holdfast.v1.AddMemberResponse.members:type_name -> holdfast.v1.Member
-	62,  // 43: holdfast.v1.RemoveMemberResponse.members:type_name -> holdfast.v1.Member
-	72,  // 44: holdfast.v1.SessionRequest.frames:type_name -> holdfast.v1.ClientFrame
-	2,   // 45: holdfast.v1.ClientFrame.open:type_name -> holdfast.v1.OpenSessionRequest
-	73,  // 46: holdfast.v1.ClientFrame.attach:type_name -> holdfast.v1.AttachRequest
-	75,  // 47: holdfast.v1.ClientFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesRequest
-	9,   // 48: holdfast.v1.ClientFrame.acquire:type_name -> holdfast.v1.AcquireRequest
-	13,  // 49: holdfast.v1.ClientFrame.cancel:type_name -> holdfast.v1.CancelRequest
-	15,  // 50: holdfast.v1.ClientFrame.release:type_name -> holdfast.v1.ReleaseRequest
-	7,   // 51: holdfast.v1.ClientFrame.end:type_name -> holdfast.v1.EndSessionRequest
-	0,   // 52: holdfast.v1.AttachRequest.session:type_name -> holdfast.v1.SessionRef
-	77,  // 53: holdfast.v1.KeepAlivesResponse.pulses:type_name -> holdfast.v1.SessionPulse
-	5,   // 54: holdfast.v1.SessionPulse.alive:type_name -> holdfast.v1.KeepAliveResponse
-	83,  // 55: holdfast.v1.SessionPulse.error:type_name -> holdfast.v1.ErrorInfo
-	79,  // 56: holdfast.v1.SessionResponse.frames:type_name -> holdfast.v1.ServerFrame
-	83,  // 57: holdfast.v1.ServerFrame.error:type_name -> holdfast.v1.ErrorInfo
-	3,   // 58: holdfast.v1.ServerFrame.open:type_name -> holdfast.v1.OpenSessionResponse
-	74,  // 59: holdfast.v1.ServerFrame.attach:type_name -> holdfast.v1.AttachResponse
-	76,  // 60: holdfast.v1.ServerFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesResponse
-	10,  // 61: holdfast.v1.ServerFrame.acquire:type_name -> holdfast.v1.AcquireResponse
-	14,  // 62: holdfast.v1.ServerFrame.cancel:type_name -> holdfast.v1.CancelResponse
-	16,  // 63: holdfast.v1.ServerFrame.release:type_name -> holdfast.v1.ReleaseResponse
-	8,   // 64: holdfast.v1.ServerFrame.end:type_name -> holdfast.v1.EndSessionResponse
-	80,  // 65: holdfast.v1.ServerFrame.queued:type_name -> holdfast.v1.QueuedNotice
-	82,  // 66: holdfast.v1.ServerFrame.detached:type_name -> holdfast.v1.DetachedNotice
-	81,  // 67: holdfast.v1.ServerFrame.members:type_name -> holdfast.v1.MembersNotice
-	29,  // 68: holdfast.v1.ErrorInfo.holder:type_name -> holdfast.v1.Holder
-	12,  // 69: holdfast.v1.ErrorInfo.run:type_name -> holdfast.v1.Run
-	0,   // 70: holdfast.v1.RefundPeriodRequest.session:type_name -> holdfast.v1.SessionRef
-	2,   // 71: holdfast.v1.LockService.OpenSession:input_type -> holdfast.v1.OpenSessionRequest
-	4,   // 72: holdfast.v1.LockService.KeepAlive:input_type -> holdfast.v1.KeepAliveRequest
-	7,   // 73: holdfast.v1.LockService.EndSession:input_type -> holdfast.v1.EndSessionRequest
-	9,   // 74: holdfast.v1.LockService.Acquire:input_type -> holdfast.v1.AcquireRequest
-	13,  // 75: holdfast.v1.LockService.Cancel:input_type -> holdfast.v1.CancelRequest
-	15,  // 76: holdfast.v1.LockService.Release:input_type -> holdfast.v1.ReleaseRequest
-	17,  // 77: holdfast.v1.LockService.Put:input_type -> holdfast.v1.PutRequest
-	19,  // 78: holdfast.v1.LockService.Delete:input_type -> holdfast.v1.DeleteRequest
-	21,  // 79: holdfast.v1.LockService.SignToken:input_type -> holdfast.v1.SignTokenRequest
-	23,  // 80: holdfast.v1.LockService.CheckToken:input_type -> holdfast.v1.CheckTokenRequest
-	25,  // 81: holdfast.v1.LockService.GetLock:input_type -> holdfast.v1.GetLockRequest
-	31,  // 82: holdfast.v1.LockService.ListLocks:input_type -> holdfast.v1.ListLocksRequest
-	33,  // 83: holdfast.v1.LockService.ListSessions:input_type -> holdfast.v1.ListSessionsRequest
-	36,  // 84: holdfast.v1.LockService.Watch:input_type -> holdfast.v1.WatchRequest
-	38,  // 85: holdfast.v1.LockService.Poll:input_type -> holdfast.v1.PollRequest
-	42,  // 86: holdfast.v1.LockService.ListAudit:input_type -> holdfast.v1.ListAuditRequest
-	45,  // 87: holdfast.v1.LockService.RevokeGrant:input_type -> holdfast.v1.RevokeGrantRequest
-	47,  // 88: holdfast.v1.LockService.ExpelSession:input_type -> holdfast.v1.ExpelSessionRequest
-	51,  // 89: holdfast.v1.LockService.ReportRefusals:input_type -> holdfast.v1.ReportRefusalsRequest
-	53,  // 90: holdfast.v1.LockService.ListRefusals:input_type -> holdfast.v1.ListRefusalsRequest
-	56,  // 91: holdfast.v1.LockService.RecordMove:input_type -> holdfast.v1.RecordMoveRequest
-	63,  // 92: holdfast.v1.LockService.ClusterStatus:input_type -> holdfast.v1.ClusterStatusRequest
-	65,  // 93: holdfast.v1.LockService.AddMember:input_type -> holdfast.v1.AddMemberRequest
-	67,  // 94: holdfast.v1.LockService.RemoveMember:input_type -> holdfast.v1.RemoveMemberRequest
-	69,  // 95: holdfast.v1.LockService.TransferLeadership:input_type -> holdfast.v1.TransferLeadershipRequest
-	58,  // 96: holdfast.v1.LockService.Backup:input_type -> holdfast.v1.BackupRequest
-	60,  // 97: holdfast.v1.LockService.GetStatus:input_type -> holdfast.v1.GetStatusRequest
-	71,  // 98: holdfast.v1.LockService.Session:input_type -> holdfast.v1.SessionRequest
-	85,  // 99: holdfast.v1.PeriodService.ReopenLock:input_type -> holdfast.v1.ReopenLockRequest
-	87,  // 100: holdfast.v1.PeriodService.RefundPeriod:input_type -> holdfast.v1.RefundPeriodRequest
-	3,   // 101: holdfast.v1.LockService.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
-	5,   // 102: holdfast.v1.LockService.KeepAlive:output_type -> holdfast.v1.KeepAliveResponse
-	8,   // 103: holdfast.v1.LockService.EndSession:output_type -> holdfast.v1.EndSessionResponse
-	10,  // 104: holdfast.v1.LockService.Acquire:output_type -> holdfast.v1.AcquireResponse
-	14,  // 105: holdfast.v1.LockService.Cancel:output_type -> holdfast.v1.CancelResponse
-	16,  // 106: holdfast.v1.LockService.Release:output_type -> holdfast.v1.ReleaseResponse
-	18,  // 107: holdfast.v1.LockService.Put:output_type -> holdfast.v1.PutResponse
-	20,  // 108: holdfast.v1.LockService.Delete:output_type -> holdfast.v1.DeleteResponse
-	22,  // 109: holdfast.v1.LockService.SignToken:output_type -> holdfast.v1.SignTokenResponse
-	24,  // 110: holdfast.v1.LockService.CheckToken:output_type -> holdfast.v1.CheckTokenResponse
-	26,  // 111: holdfast.v1.LockService.GetLock:output_type -> holdfast.v1.GetLockResponse
-	32,  // 112: holdfast.v1.LockService.ListLocks:output_type -> holdfast.v1.ListLocksResponse
-	34,  // 113: holdfast.v1.LockService.ListSessions:output_type -> holdfast.v1.ListSessionsResponse
-	37,  // 114: holdfast.v1.LockService.Watch:output_type -> holdfast.v1.WatchResponse
-	39,  // 115: holdfast.v1.LockService.Poll:output_type -> holdfast.v1.PollResponse
-	43,  // 116: holdfast.v1.LockService.ListAudit:output_type -> holdfast.v1.ListAuditResponse
-	46,  // 117: holdfast.v1.LockService.RevokeGrant:output_type -> holdfast.v1.RevokeGrantResponse
-	48,  // 118: holdfast.v1.LockService.ExpelSession:output_type -> holdfast.v1.ExpelSessionResponse
-	52,  // 119: holdfast.v1.LockService.ReportRefusals:output_type -> holdfast.v1.ReportRefusalsResponse
-	54,  // 120: holdfast.v1.LockService.ListRefusals:output_type -> holdfast.v1.ListRefusalsResponse
-	57,  // 121: holdfast.v1.LockService.RecordMove:output_type -> holdfast.v1.RecordMoveResponse
-	64,  // 122: holdfast.v1.LockService.ClusterStatus:output_type -> holdfast.v1.ClusterStatusResponse
-	66,  // 123: holdfast.v1.LockService.AddMember:output_type -> holdfast.v1.AddMemberResponse
-	68,  // 124: holdfast.v1.LockService.RemoveMember:output_type -> holdfast.v1.RemoveMemberResponse
-	70,  // 125: holdfast.v1.LockService.TransferLeadership:output_type -> holdfast.v1.TransferLeadershipResponse
-	59,  // 126: holdfast.v1.LockService.Backup:output_type -> holdfast.v1.BackupResponse
-	61,  // 127: holdfast.v1.LockService.GetStatus:output_type -> holdfast.v1.GetStatusResponse
-	78,  // 128: holdfast.v1.LockService.Session:output_type -> holdfast.v1.SessionResponse
-	86,  // 129: holdfast.v1.PeriodService.ReopenLock:output_type -> holdfast.v1.ReopenLockResponse
-	88,  // 130: holdfast.v1.PeriodService.RefundPeriod:output_type -> holdfast.v1.RefundPeriodResponse
-	101, // [101:131] is the sub-list for method output_type
-	71,  // [71:101] is the sub-list for method input_type
-	71,  // [71:71] is the sub-list for extension type_name
-	71,  // [71:71] is the sub-list for extension extendee
-	0,   // [0:71] is the sub-list for field type_name
+	0,   // 7: holdfast.v1.ConfirmRunRequest.session:type_name -> holdfast.v1.SessionRef
+	0,   // 8: holdfast.v1.CancelRequest.session:type_name -> holdfast.v1.SessionRef
+	1,   // 9: holdfast.v1.CancelRequest.request:type_name -> holdfast.v1.RequestID
+	0,   // 10: holdfast.v1.ReleaseRequest.session:type_name -> holdfast.v1.SessionRef
+	0,   // 11: holdfast.v1.PutRequest.session:type_name -> holdfast.v1.SessionRef
+	1,   // 12: holdfast.v1.PutRequest.request:type_name -> holdfast.v1.RequestID
+	0,   // 13: holdfast.v1.DeleteRequest.session:type_name -> holdfast.v1.SessionRef
+	1,   // 14: holdfast.v1.DeleteRequest.request:type_name -> holdfast.v1.RequestID
+	0,   // 15: holdfast.v1.SignTokenRequest.session:type_name -> holdfast.v1.SessionRef
+	31,  // 16: holdfast.v1.CheckTokenResponse.holder:type_name -> holdfast.v1.Holder
+	30,  // 17: holdfast.v1.GetLockResponse.lock:type_name -> holdfast.v1.Lock
+	29,  // 18: holdfast.v1.GetLockResponse.read:type_name -> holdfast.v1.ReadInfo
+	31,  // 19: holdfast.v1.Lock.holders:type_name -> holdfast.v1.Holder
+	32,  // 20: holdfast.v1.Lock.queue:type_name -> holdfast.v1.Waiter
+	86,  // 21: holdfast.v1.Lock.closed_by:type_name -> holdfast.v1.Closer
+	12,  // 22: holdfast.v1.Lock.runs:type_name -> holdfast.v1.Run
+	12,  // 23: holdfast.v1.Lock.last_success:type_name -> holdfast.v1.Run
+	30,  // 24: holdfast.v1.ListLocksResponse.locks:type_name -> holdfast.v1.Lock
+	29,  // 25: holdfast.v1.ListLocksResponse.read:type_name -> holdfast.v1.ReadInfo
+	37,  // 26: holdfast.v1.ListSessionsResponse.sessions:type_name -> holdfast.v1.SessionInfo
+	29,  // 27: holdfast.v1.ListSessionsResponse.read:type_name -> holdfast.v1.ReadInfo
+	42,  // 28: holdfast.v1.WatchResponse.events:type_name -> holdfast.v1.Event
+	42,  // 29: holdfast.v1.PollResponse.events:type_name -> holdfast.v1.Event
+	43,  // 30: holdfast.v1.Event.audit:type_name -> holdfast.v1.AuditCall
+	51,  // 31: holdfast.v1.Event.refused:type_name -> holdfast.v1.RefusedToken
+	46,  // 32: holdfast.v1.ListAuditResponse.records:type_name -> holdfast.v1.AuditRecord
+	29,  // 33: holdfast.v1.ListAuditResponse.read:type_name -> holdfast.v1.ReadInfo
+	43,  // 34: holdfast.v1.AuditRecord.call:type_name -> holdfast.v1.AuditCall
+	51,  // 35: holdfast.v1.RefusalReport.token:type_name -> holdfast.v1.RefusedToken
+	52,  // 36: holdfast.v1.ReportRefusalsRequest.reports:type_name -> holdfast.v1.RefusalReport
+	57,  // 37: holdfast.v1.ListRefusalsResponse.records:type_name -> holdfast.v1.RefusalRecord
+	29,  // 38: holdfast.v1.ListRefusalsResponse.read:type_name -> holdfast.v1.ReadInfo
+	51,  // 39: holdfast.v1.RefusalRecord.token:type_name -> holdfast.v1.RefusedToken
+	64,  // 40: holdfast.v1.ClusterStatusResponse.members:type_name -> holdfast.v1.Member
+	91,  // 41: holdfast.v1.ClusterStatusResponse.certificates:type_name -> holdfast.v1.Certificate
+	92,  // 42: holdfast.v1.ClusterStatusResponse.client_certificates:type_name -> holdfast.v1.ClientCertificate
+	64,  // 43: holdfast.v1.AddMemberResponse.members:type_name -> holdfast.v1.Member
+	64,  // 44: holdfast.v1.RemoveMemberResponse.members:type_name -> holdfast.v1.Member
+	74,  // 45: holdfast.v1.SessionRequest.frames:type_name -> holdfast.v1.ClientFrame
+	2,   // 46: holdfast.v1.ClientFrame.open:type_name -> holdfast.v1.OpenSessionRequest
+	75,  // 47: holdfast.v1.ClientFrame.attach:type_name -> holdfast.v1.AttachRequest
+	77,  // 48: holdfast.v1.ClientFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesRequest
+	9,   // 49: holdfast.v1.ClientFrame.acquire:type_name -> holdfast.v1.AcquireRequest
+	15,  // 50: holdfast.v1.ClientFrame.cancel:type_name -> holdfast.v1.CancelRequest
+	17,  // 51: holdfast.v1.ClientFrame.release:type_name -> holdfast.v1.ReleaseRequest
+	7,   // 52: holdfast.v1.ClientFrame.end:type_name -> holdfast.v1.EndSessionRequest
+	13,  // 53: holdfast.v1.ClientFrame.confirm_run:type_name -> holdfast.v1.ConfirmRunRequest
+	0,   // 54: holdfast.v1.AttachRequest.session:type_name -> holdfast.v1.SessionRef
+	79,  // 55: holdfast.v1.KeepAlivesResponse.pulses:type_name -> holdfast.v1.SessionPulse
+	5,   // 56: holdfast.v1.SessionPulse.alive:type_name -> holdfast.v1.KeepAliveResponse
+	85,  // 57: holdfast.v1.SessionPulse.error:type_name -> holdfast.v1.ErrorInfo
+	81,  // 58: holdfast.v1.SessionResponse.frames:type_name -> holdfast.v1.ServerFrame
+	85,  // 59: holdfast.v1.ServerFrame.error:type_name -> holdfast.v1.ErrorInfo
+	3,   // 60: holdfast.v1.ServerFrame.open:type_name -> holdfast.v1.OpenSessionResponse
+	76,  // 61: holdfast.v1.ServerFrame.attach:type_name -> holdfast.v1.AttachResponse
+	78,  // 62: holdfast.v1.ServerFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesResponse
+	10,  // 63: holdfast.v1.ServerFrame.acquire:type_name -> holdfast.v1.AcquireResponse
+	16,  // 64: holdfast.v1.ServerFrame.cancel:type_name -> holdfast.v1.CancelResponse
+	18,  // 65: holdfast.v1.ServerFrame.release:type_name -> holdfast.v1.ReleaseResponse
+	8,   // 66: holdfast.v1.ServerFrame.end:type_name -> holdfast.v1.EndSessionResponse
+	82,  // 67: holdfast.v1.ServerFrame.queued:type_name -> holdfast.v1.QueuedNotice
+	84,  // 68: holdfast.v1.ServerFrame.detached:type_name -> holdfast.v1.DetachedNotice
+	83,  // 69: holdfast.v1.ServerFrame.members:type_name -> holdfast.v1.MembersNotice
+	14,  // 70: holdfast.v1.ServerFrame.confirm_run:type_name -> holdfast.v1.ConfirmRunResponse
+	31,  // 71: holdfast.v1.ErrorInfo.holder:type_name -> holdfast.v1.Holder
+	12,  // 72: holdfast.v1.ErrorInfo.run:type_name -> holdfast.v1.Run
+	0,   // 73: holdfast.v1.RefundPeriodRequest.session:type_name -> holdfast.v1.SessionRef
+	2,   // 74: holdfast.v1.LockService.OpenSession:input_type -> holdfast.v1.OpenSessionRequest
+	4,   // 75: holdfast.v1.LockService.KeepAlive:input_type -> holdfast.v1.KeepAliveRequest
+	7,   // 76: holdfast.v1.LockService.EndSession:input_type -> holdfast.v1.EndSessionRequest
+	9,   // 77: holdfast.v1.LockService.Acquire:input_type -> holdfast.v1.AcquireRequest
+	15,  // 78: holdfast.v1.LockService.Cancel:input_type -> holdfast.v1.CancelRequest
+	17,  // 79: holdfast.v1.LockService.Release:input_type -> holdfast.v1.ReleaseRequest
+	19,  // 80: holdfast.v1.LockService.Put:input_type -> holdfast.v1.PutRequest
+	21,  // 81: holdfast.v1.LockService.Delete:input_type -> holdfast.v1.DeleteRequest
+	23,  // 82: holdfast.v1.LockService.SignToken:input_type -> holdfast.v1.SignTokenRequest
+	25,  // 83: holdfast.v1.LockService.CheckToken:input_type -> holdfast.v1.CheckTokenRequest
+	27,  // 84: holdfast.v1.LockService.GetLock:input_type -> holdfast.v1.GetLockRequest
+	33,  // 85: holdfast.v1.LockService.ListLocks:input_type -> holdfast.v1.ListLocksRequest
+	35,  // 86: holdfast.v1.LockService.ListSessions:input_type -> holdfast.v1.ListSessionsRequest
+	38,  // 87: holdfast.v1.LockService.Watch:input_type -> holdfast.v1.WatchRequest
+	40,  // 88: holdfast.v1.LockService.Poll:input_type -> holdfast.v1.PollRequest
+	44,  // 89: holdfast.v1.LockService.ListAudit:input_type -> holdfast.v1.ListAuditRequest
+	47,  // 90: holdfast.v1.LockService.RevokeGrant:input_type -> holdfast.v1.RevokeGrantRequest
+	49,  // 91: holdfast.v1.LockService.ExpelSession:input_type -> holdfast.v1.ExpelSessionRequest
+	53,  // 92: holdfast.v1.LockService.ReportRefusals:input_type -> holdfast.v1.ReportRefusalsRequest
+	55,  // 93: holdfast.v1.LockService.ListRefusals:input_type -> holdfast.v1.ListRefusalsRequest
+	58,  // 94: holdfast.v1.LockService.RecordMove:input_type -> holdfast.v1.RecordMoveRequest
+	65,  // 95: holdfast.v1.LockService.ClusterStatus:input_type -> holdfast.v1.ClusterStatusRequest
+	67,  // 96: holdfast.v1.LockService.AddMember:input_type -> holdfast.v1.AddMemberRequest
+	69,  // 97: holdfast.v1.LockService.RemoveMember:input_type -> holdfast.v1.RemoveMemberRequest
+	71,  // 98: holdfast.v1.LockService.TransferLeadership:input_type -> holdfast.v1.TransferLeadershipRequest
+	60,  // 99: holdfast.v1.LockService.Backup:input_type -> holdfast.v1.BackupRequest
+	62,  // 100: holdfast.v1.LockService.GetStatus:input_type -> holdfast.v1.GetStatusRequest
+	73,  // 101: holdfast.v1.LockService.Session:input_type -> holdfast.v1.SessionRequest
+	87,  // 102: holdfast.v1.PeriodService.ReopenLock:input_type -> holdfast.v1.ReopenLockRequest
+	89,  // 103: holdfast.v1.PeriodService.RefundPeriod:input_type -> holdfast.v1.RefundPeriodRequest
+	3,   // 104: holdfast.v1.LockService.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
+	5,   // 105: holdfast.v1.LockService.KeepAlive:output_type -> holdfast.v1.KeepAliveResponse
+	8,   // 106: holdfast.v1.LockService.EndSession:output_type -> holdfast.v1.EndSessionResponse
+	10,  // 107: holdfast.v1.LockService.Acquire:output_type -> holdfast.v1.AcquireResponse
+	16,  // 108: holdfast.v1.LockService.Cancel:output_type -> holdfast.v1.CancelResponse
+	18,  // 109: holdfast.v1.LockService.Release:output_type -> holdfast.v1.ReleaseResponse
+	20,  // 110: holdfast.v1.LockService.Put:output_type -> holdfast.v1.PutResponse
+	22,  // 111: holdfast.v1.LockService.Delete:output_type -> holdfast.v1.DeleteResponse
+	24,  // 112: holdfast.v1.LockService.SignToken:output_type -> holdfast.v1.SignTokenResponse
+	26,  // 113: holdfast.v1.LockService.CheckToken:output_type -> holdfast.v1.CheckTokenResponse
+	28,  // 114: holdfast.v1.LockService.GetLock:output_type -> holdfast.v1.GetLockResponse
+	34,  // 115: holdfast.v1.LockService.ListLocks:output_type -> holdfast.v1.ListLocksResponse
+	36,  // 116: holdfast.v1.LockService.ListSessions:output_type -> holdfast.v1.ListSessionsResponse
+	39,  // 117: holdfast.v1.LockService.Watch:output_type -> holdfast.v1.WatchResponse
+	41,  // 118: holdfast.v1.LockService.Poll:output_type -> holdfast.v1.PollResponse
+	45,  // 119: holdfast.v1.LockService.ListAudit:output_type -> holdfast.v1.ListAuditResponse
+	48,  // 120: holdfast.v1.LockService.RevokeGrant:output_type -> holdfast.v1.RevokeGrantResponse
+	50,  // 121: holdfast.v1.LockService.ExpelSession:output_type -> holdfast.v1.ExpelSessionResponse
+	54,  // 122: holdfast.v1.LockService.ReportRefusals:output_type -> holdfast.v1.ReportRefusalsResponse
+	56,  // 123: holdfast.v1.LockService.ListRefusals:output_type -> holdfast.v1.ListRefusalsResponse
+	59,  // 124: holdfast.v1.LockService.RecordMove:output_type -> holdfast.v1.RecordMoveResponse
+	66,  // 125: holdfast.v1.LockService.ClusterStatus:output_type -> holdfast.v1.ClusterStatusResponse
+	68,  // 126: holdfast.v1.LockService.AddMember:output_type -> holdfast.v1.AddMemberResponse
+	70,  // 127: holdfast.v1.LockService.RemoveMember:output_type -> holdfast.v1.RemoveMemberResponse
+	72,  // 128: holdfast.v1.LockService.TransferLeadership:output_type -> holdfast.v1.TransferLeadershipResponse
+	61,  // 129: holdfast.v1.LockService.Backup:output_type -> holdfast.v1.BackupResponse
+	63,  // 130: holdfast.v1.LockService.GetStatus:output_type -> holdfast.v1.GetStatusResponse
+	80,  // 131: holdfast.v1.LockService.Session:output_type -> holdfast.v1.SessionResponse
+	88,  // 132: holdfast.v1.PeriodService.ReopenLock:output_type -> holdfast.v1.ReopenLockResponse
+	90,  // 133: holdfast.v1.PeriodService.RefundPeriod:output_type -> holdfast.v1.RefundPeriodResponse
+	104, // [104:134] is the sub-list for method output_type
+	74,  // [74:104] is the sub-list for method input_type
+	74,  // [74:74] is the sub-list for extension type_name
+	74,  // [74:74] is the sub-list for extension extendee
+	0,   // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_holdfast_proto_init() }
@@ -7904,16 +8048,16 @@ func file_holdfast_v1_holdfast_proto_init() {
 	}
 	file_holdfast_v1_holdfast_proto_msgTypes[9].OneofWrappers = []any{}
 	file_holdfast_v1_holdfast_proto_msgTypes[12].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[15].OneofWrappers = []any{}
 	file_holdfast_v1_holdfast_proto_msgTypes[17].OneofWrappers = []any{}
 	file_holdfast_v1_holdfast_proto_msgTypes[19].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[28].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[29].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[35].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[36].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[40].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[45].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[72].OneofWrappers = []any{
+	file_holdfast_v1_holdfast_proto_msgTypes[21].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[30].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[31].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[37].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[38].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[42].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[47].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[74].OneofWrappers = []any{
 		(*ClientFrame_Open)(nil),
 		(*ClientFrame_Attach)(nil),
 		(*ClientFrame_KeepAlives)(nil),
@@ -7921,8 +8065,9 @@ func file_holdfast_v1_holdfast_proto_init() {
 		(*ClientFrame_Cancel)(nil),
 		(*ClientFrame_Release)(nil),
 		(*ClientFrame_End)(nil),
+		(*ClientFrame_ConfirmRun)(nil),
 	}
-	file_holdfast_v1_holdfast_proto_msgTypes[79].OneofWrappers = []any{
+	file_holdfast_v1_holdfast_proto_msgTypes[81].OneofWrappers = []any{
 		(*ServerFrame_Error)(nil),
 		(*ServerFrame_Open)(nil),
 		(*ServerFrame_Attach)(nil),
@@ -7934,15 +8079,16 @@ func file_holdfast_v1_holdfast_proto_init() {
 		(*ServerFrame_Queued)(nil),
 		(*ServerFrame_Detached)(nil),
 		(*ServerFrame_Members)(nil),
+		(*ServerFrame_ConfirmRun)(nil),
 	}
-	file_holdfast_v1_holdfast_proto_msgTypes[85].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[87].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_holdfast_proto_rawDesc), len(file_holdfast_v1_holdfast_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   91,
+			NumMessages:   93,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

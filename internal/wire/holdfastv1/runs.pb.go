@@ -23,94 +23,6 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-type ConfirmRunRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       *SessionRef            `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"` // with its secret
-	Token         string                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`     // of the grant
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ConfirmRunRequest) Reset() {
-	*x = ConfirmRunRequest{}
-	mi := &file_holdfast_v1_runs_proto_msgTypes[0]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ConfirmRunRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ConfirmRunRequest) ProtoMessage() {}
-
-func (x *ConfirmRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_runs_proto_msgTypes[0]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ConfirmRunRequest.ProtoReflect.Descriptor instead.
-func (*ConfirmRunRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_runs_proto_rawDescGZIP(), []int{0}
-}
-
-func (x *ConfirmRunRequest) GetSession() *SessionRef {
-	if x != nil {
-		return x.Session
-	}
-	return nil
-}
-
-func (x *ConfirmRunRequest) GetToken() string {
-	if x != nil {
-		return x.Token
-	}
-	return ""
-}
-
-type ConfirmRunResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ConfirmRunResponse) Reset() {
-	*x = ConfirmRunResponse{}
-	mi := &file_holdfast_v1_runs_proto_msgTypes[1]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ConfirmRunResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ConfirmRunResponse) ProtoMessage() {}
-
-func (x *ConfirmRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_runs_proto_msgTypes[1]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ConfirmRunResponse.ProtoReflect.Descriptor instead.
-func (*ConfirmRunResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_runs_proto_rawDescGZIP(), []int{1}
-}
-
 type EnsureJobRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lock          string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
@@ -122,7 +34,7 @@ type EnsureJobRequest struct {
 
 func (x *EnsureJobRequest) Reset() {
 	*x = EnsureJobRequest{}
-	mi := &file_holdfast_v1_runs_proto_msgTypes[2]
+	mi := &file_holdfast_v1_runs_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -134,7 +46,7 @@ func (x *EnsureJobRequest) String() string {
 func (*EnsureJobRequest) ProtoMessage() {}
 
 func (x *EnsureJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_runs_proto_msgTypes[2]
+	mi := &file_holdfast_v1_runs_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -147,7 +59,7 @@ func (x *EnsureJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnsureJobRequest.ProtoReflect.Descriptor instead.
 func (*EnsureJobRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_runs_proto_rawDescGZIP(), []int{2}
+	return file_holdfast_v1_runs_proto_rawDescGZIP(), []int{0}
 }
 
 func (x *EnsureJobRequest) GetLock() string {
@@ -180,7 +92,7 @@ type EnsureJobResponse struct {
 
 func (x *EnsureJobResponse) Reset() {
 	*x = EnsureJobResponse{}
-	mi := &file_holdfast_v1_runs_proto_msgTypes[3]
+	mi := &file_holdfast_v1_runs_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -192,7 +104,7 @@ func (x *EnsureJobResponse) String() string {
 func (*EnsureJobResponse) ProtoMessage() {}
 
 func (x *EnsureJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_runs_proto_msgTypes[3]
+	mi := &file_holdfast_v1_runs_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -205,7 +117,7 @@ func (x *EnsureJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnsureJobResponse.ProtoReflect.Descriptor instead.
 func (*EnsureJobResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_runs_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_v1_runs_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *EnsureJobResponse) GetJob() *Job {
@@ -219,11 +131,7 @@ var File_holdfast_v1_runs_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_runs_proto_rawDesc = "" +
 	"\n" +
-	"\x16holdfast/v1/runs.proto\x12\vholdfast.v1\x1a\x1aholdfast/v1/holdfast.proto\x1a\x1bholdfast/v1/schedules.proto\"\\\n" +
-	"\x11ConfirmRunRequest\x121\n" +
-	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\x12\x14\n" +
-	"\x05token\x18\x02 \x01(\tR\x05token\"\x14\n" +
-	"\x12ConfirmRunResponse\"i\n" +
+	"\x16holdfast/v1/runs.proto\x12\vholdfast.v1\x1a\x1aholdfast/v1/holdfast.proto\x1a\x1bholdfast/v1/schedules.proto\"i\n" +
 	"\x10EnsureJobRequest\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x121\n" +
 	"\bschedule\x18\x02 \x01(\v2\x15.holdfast.v1.ScheduleR\bschedule\x12\x0e\n" +
@@ -248,29 +156,27 @@ func file_holdfast_v1_runs_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_runs_proto_rawDescData
 }
 
-var file_holdfast_v1_runs_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_holdfast_v1_runs_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
 var file_holdfast_v1_runs_proto_goTypes = []any{
-	(*ConfirmRunRequest)(nil),  // 0: holdfast.v1.ConfirmRunRequest
-	(*ConfirmRunResponse)(nil), // 1: holdfast.v1.ConfirmRunResponse
-	(*EnsureJobRequest)(nil),   // 2: holdfast.v1.EnsureJobRequest
-	(*EnsureJobResponse)(nil),  // 3: holdfast.v1.EnsureJobResponse
-	(*SessionRef)(nil),         // 4: holdfast.v1.SessionRef
-	(*Schedule)(nil),           // 5: holdfast.v1.Schedule
-	(*Job)(nil),                // 6: holdfast.v1.Job
+	(*EnsureJobRequest)(nil),   // 0: holdfast.v1.EnsureJobRequest
+	(*EnsureJobResponse)(nil),  // 1: holdfast.v1.EnsureJobResponse
+	(*Schedule)(nil),           // 2: holdfast.v1.Schedule
+	(*Job)(nil),                // 3: holdfast.v1.Job
+	(*ConfirmRunRequest)(nil),  // 4: holdfast.v1.ConfirmRunRequest
+	(*ConfirmRunResponse)(nil), // 5: holdfast.v1.ConfirmRunResponse
 }
 var file_holdfast_v1_runs_proto_depIdxs = []int32{
-	4, // 0: holdfast.v1.ConfirmRunRequest.session:type_name -> holdfast.v1.SessionRef
-	5, // 1: holdfast.v1.EnsureJobRequest.schedule:type_name -> holdfast.v1.Schedule
-	6, // 2: holdfast.v1.EnsureJobResponse.job:type_name -> holdfast.v1.Job
-	0, // 3: holdfast.v1.RunService.ConfirmRun:input_type -> holdfast.v1.ConfirmRunRequest
-	2, // 4: holdfast.v1.RunService.EnsureJob:input_type -> holdfast.v1.EnsureJobRequest
-	1, // 5: holdfast.v1.RunService.ConfirmRun:output_type -> holdfast.v1.ConfirmRunResponse
-	3, // 6: holdfast.v1.RunService.EnsureJob:output_type -> holdfast.v1.EnsureJobResponse
-	5, // [5:7] is the sub-list for method output_type
-	3, // [3:5] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	2, // 0: holdfast.v1.EnsureJobRequest.schedule:type_name -> holdfast.v1.Schedule
+	3, // 1: holdfast.v1.EnsureJobResponse.job:type_name -> holdfast.v1.Job
+	4, // 2: holdfast.v1.RunService.ConfirmRun:input_type -> holdfast.v1.ConfirmRunRequest
+	0, // 3: holdfast.v1.RunService.EnsureJob:input_type -> holdfast.v1.EnsureJobRequest
+	5, // 4: holdfast.v1.RunService.ConfirmRun:output_type -> holdfast.v1.ConfirmRunResponse
+	1, // 5: holdfast.v1.RunService.EnsureJob:output_type -> holdfast.v1.EnsureJobResponse
+	4, // [4:6] is the sub-list for method output_type
+	2, // [2:4] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_runs_proto_init() }
@@ -286,7 +192,7 @@ func file_holdfast_v1_runs_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_runs_proto_rawDesc), len(file_holdfast_v1_runs_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   2,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

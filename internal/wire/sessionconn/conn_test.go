@@ -104,6 +104,13 @@ func withPrefix(size int, body []byte) *Reader {
 
 func FuzzDecoderAgreesWithProto(f *testing.F) {
 	req, res := plainMessages()
+	confirmation := &pb.ConfirmRunRequest{Session: &pb.SessionRef{Id: 7}, Token: "token"}
+	run := &pb.Grant{Number: 7, OnceFor: "key", Attempt: 2, ForgottenEarly: 3, Unconfirmed: true, ConfirmByFrame: true}
+	req.Frames = append(req.Frames, &pb.ClientFrame{Id: 3, Body: &pb.ClientFrame_ConfirmRun{ConfirmRun: confirmation}})
+	res.Frames = append(res.Frames,
+		&pb.ServerFrame{Id: 3, Body: &pb.ServerFrame_ConfirmRun{ConfirmRun: &pb.ConfirmRunResponse{}}},
+		&pb.ServerFrame{Id: 4, Body: &pb.ServerFrame_Acquire{Acquire: &pb.AcquireResponse{Grant: run}}},
+	)
 	for _, m := range []proto.Message{req, res} {
 		b, _ := proto.Marshal(m)
 		for i := range b {

@@ -89,33 +89,52 @@ func slot[T any](slots *[]*T, i int) *T {
 type clientFrame struct {
 	frame       pb.ClientFrame
 	acquireBody pb.ClientFrame_Acquire
+	confirmBody pb.ClientFrame_ConfirmRun
 	releaseBody pb.ClientFrame_Release
 	acquire     pb.AcquireRequest
+	confirm     pb.ConfirmRunRequest
 	release     pb.ReleaseRequest
 	session     pb.SessionRef
 	id          pb.RequestID
+	onceFor     string
 }
 
-// decode returns nil unless b is a release, or an acquire without options.
+// asAcquire makes the frame an acquire, and returns its request without a lock or options.
+func (f *clientFrame) asAcquire() *pb.AcquireRequest {
+	f.acquire = pb.AcquireRequest{Session: &f.session, Request: &f.id}
+	f.frame.Body, f.acquireBody.Acquire = &f.acquireBody, &f.acquire
+	return &f.acquire
+}
+
+func (f *clientFrame) setConfirmation(token string) {
+	f.confirm.Session, f.confirm.Token = &f.session, token
+	f.frame.Body, f.confirmBody.ConfirmRun = &f.confirmBody, &f.confirm
+}
+
+func (f *clientFrame) setRelease(grant uint64, failed bool) {
+	f.release.Session, f.release.Grant, f.release.Failed = &f.session, grant, failed
+	f.frame.Body, f.releaseBody.Release = &f.releaseBody, &f.release
+}
+
+// decode returns nil unless b is a release, a confirmation, or an acquire without options.
 func (f *clientFrame) decode(b fields) *pb.ClientFrame {
 	f.frame.Id = b.uint(1)
-	var session fields
-	body := b.bytes(5)
-	if body != nil {
+	var session, body fields
+	if body = b.bytes(5); body != nil {
 		session = body.bytes(1)
 		id := body.bytes(2)
 		if f.id.Lane, f.id.N = uint32(id.uint(1)), id.uint(2); !id.consumed() {
 			return nil
 		}
-		m := &f.acquire
-		m.Session, m.Request, m.Lock, m.WaitForever = &f.session, &f.id, body.string(3), body.uint(5) != 0
-		f.frame.Body, f.acquireBody.Acquire = &f.acquireBody, m
-	} else {
-		body = b.bytes(7)
+		m := f.asAcquire()
+		m.Lock, m.WaitForever = body.string(3), body.uint(5) != 0
+	} else if body = b.bytes(7); body != nil {
 		session = body.bytes(1)
-		m := &f.release
-		m.Session, m.Grant, m.Failed = &f.session, body.uint(2), body.uint(3) != 0
-		f.frame.Body, f.releaseBody.Release = &f.releaseBody, m
+		f.setRelease(body.uint(2), body.uint(3) != 0)
+	} else {
+		body = b.bytes(9)
+		session = body.bytes(1)
+		f.setConfirmation(body.string(2))
 	}
 	if f.session.Id = session.uint(1); !session.consumed() || !body.consumed() || !b.consumed() {
 		return nil
@@ -126,27 +145,33 @@ func (f *clientFrame) decode(b fields) *pb.ClientFrame {
 type serverFrame struct {
 	frame       pb.ServerFrame
 	acquireBody pb.ServerFrame_Acquire
+	confirmBody pb.ServerFrame_ConfirmRun
 	releaseBody pb.ServerFrame_Release
 	acquire     pb.AcquireResponse
+	confirm     pb.ConfirmRunResponse
 	release     pb.ReleaseResponse
 	grant       pb.Grant
 }
 
-// decode returns nil unless b confirms a release or grants a plain lock.
+// decode returns nil unless b grants a plain lock or a run, or is the success of a confirmation or release.
 func (f *serverFrame) decode(b fields) *pb.ServerFrame {
 	f.frame.Id = b.uint(1)
-	body := b.bytes(6)
-	if body != nil {
+	var body fields
+	if body = b.bytes(6); body != nil {
 		grant, g := body.bytes(1), &f.grant
 		g.Number, g.Token, g.TokenNumber = grant.uint(1), grant.string(2), grant.uint(3)
 		g.Lock = grant.suffix(4, g.Token)
+		g.OnceFor, g.Attempt, g.ForgottenEarly = grant.string(8), uint32(grant.uint(9)), uint32(grant.uint(10))
+		g.Unconfirmed, g.ConfirmByFrame = grant.uint(11) != 0, grant.uint(12) != 0
 		if !grant.consumed() {
 			return nil
 		}
 		f.frame.Body, f.acquireBody.Acquire, f.acquire.Grant = &f.acquireBody, &f.acquire, g
-	} else {
-		body = b.bytes(8)
+	} else if body = b.bytes(8); body != nil {
 		f.frame.Body, f.releaseBody.Release = &f.releaseBody, &f.release
+	} else {
+		body = b.bytes(13)
+		f.frame.Body, f.confirmBody.ConfirmRun = &f.confirmBody, &f.confirm
 	}
 	if !body.consumed() || !b.consumed() {
 		return nil

@@ -10,8 +10,8 @@ import (
 	pb "holdfast/internal/wire/holdfastv1"
 )
 
-// Acquires, releases and their responses are encoded and decoded by hand, because package proto
-// uses reflection. Responses to keepalives are also encoded by hand.
+// Acquires, confirmations, releases and their responses are encoded and decoded by hand, because
+// package proto uses reflection. Responses to keepalives are also encoded by hand.
 // TestEveryFieldSurvives fails when one of these messages gains a field.
 
 // WriteRequest writes a client's message.
@@ -35,6 +35,10 @@ func appendClientFrame(b []byte, f *pb.ClientFrame) ([]byte, error) {
 		b = appendUint(b, 2, m.Grant)
 		b = appendBool(b, 3, m.Failed)
 		return endMessage(b, start), nil
+	}
+	if m := f.GetConfirmRun(); m != nil {
+		b, start := beginMessage(appendUint(b, 1, f.Id), 9)
+		return endMessage(appendString(appendSession(b, m.Session), 2, m.Token), start), nil
 	}
 	return proto.MarshalOptions{}.MarshalAppend(b, f)
 }
@@ -88,11 +92,15 @@ func appendServerFrame(b []byte, f *pb.ServerFrame) ([]byte, error) {
 		b = appendUint(b, 9, uint64(g.Attempt))
 		b = appendUint(b, 10, uint64(g.ForgottenEarly))
 		b = appendBool(b, 11, g.Unconfirmed)
+		b = appendBool(b, 12, g.ConfirmByFrame)
 		b = appendBool(endMessage(b, grant), 2, f.GetAcquire().Ended)
 		return endMessage(b, response), nil
 	}
 	if m := f.GetRelease(); m != nil && !m.Ended {
 		return endMessage(beginMessage(appendUint(b, 1, f.Id), 8)), nil
+	}
+	if f.GetConfirmRun() != nil {
+		return endMessage(beginMessage(appendUint(b, 1, f.Id), 13)), nil
 	}
 	if m := f.GetKeepAlives(); m != nil {
 		return appendKeepAlives(appendUint(b, 1, f.Id), m)

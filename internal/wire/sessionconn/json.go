@@ -13,13 +13,15 @@ import (
 // The most common frames are converted to and from JSON by hand, because protojson uses
 // reflection. FuzzLine and TestEveryFieldSurvivesAsJSON check that both ways agree.
 
-// decodeLine returns nil unless line is a release, or an acquire without options, with
-// its fields in the order of the proto file and without spaces or escapes.
+// decodeLine returns nil unless line is a release, a confirmation, or an acquire with no options
+// but those of a run. It expects no spaces or escapes, and, apart from those options, the fields
+// in the order of the proto file.
 func (f *clientFrame) decodeLine(line []byte) *pb.ClientFrame {
 	s := scanner{rest: line}
 	s.expect(`{"id":`)
 	f.frame.Id = s.uint(math.MaxUint64)
-	if s.accept(`,"acquire":{"session":{"id":`) {
+	switch {
+	case s.accept(`,"acquire":{"session":{"id":`):
 		f.session.Id, f.id.Lane = s.uint(math.MaxUint64), 0
 		s.expect(`},"request":{`)
 		if s.accept(`"lane":`) {
@@ -29,21 +31,43 @@ func (f *clientFrame) decodeLine(line []byte) *pb.ClientFrame {
 		s.expect(`"n":`)
 		f.id.N = s.uint(math.MaxUint64)
 		s.expect(`},"lock":`)
-		m := &f.acquire
-		m.Session, m.Request, m.Lock, m.WaitForever = &f.session, &f.id, s.string(), s.flag(`,"waitForever":`)
-		f.frame.Body, f.acquireBody.Acquire = &f.acquireBody, m
-	} else {
+		f.asAcquire().Lock = s.string()
+		f.scanOptions(&s)
+	case s.accept(`,"confirmRun":{"session":{"id":`):
+		f.session.Id = s.uint(math.MaxUint64)
+		s.expect(`},"token":`)
+		f.setConfirmation(s.string())
+	default:
 		s.expect(`,"release":{"session":{"id":`)
 		f.session.Id = s.uint(math.MaxUint64)
 		s.expect(`},"grant":`)
-		m := &f.release
-		m.Session, m.Grant, m.Failed = &f.session, s.uint(math.MaxUint64), s.flag(`,"failed":`)
-		f.frame.Body, f.releaseBody.Release = &f.releaseBody, m
+		f.setRelease(s.uint(math.MaxUint64), s.flag(`,"failed":`))
 	}
 	if s.expect(`}}`); s.failed || len(s.rest) > 0 {
 		return nil
 	}
 	return &f.frame
+}
+
+// scanOptions reads the options of an acquire. It stops at one that is repeated, which is an error.
+func (f *clientFrame) scanOptions(s *scanner) {
+	for m := &f.acquire; !s.failed; {
+		switch {
+		case !m.WaitForever && s.accept(`,"waitForever":true`):
+			m.WaitForever = true
+		case !m.ConfirmRun && s.accept(`,"confirmRun":true`):
+			m.ConfirmRun = true
+		case !m.RetryFailed && s.accept(`,"retryFailed":true`):
+			m.RetryFailed = true
+		case !m.AwaitOutcome && s.accept(`,"awaitOutcome":true`):
+			m.AwaitOutcome = true
+		case m.OnceFor == nil && s.accept(`,"onceFor":`):
+			f.onceFor = s.string()
+			m.OnceFor = &f.onceFor
+		default:
+			return
+		}
+	}
 }
 
 // A scanner matches JSON text of a known form. Once it has failed, its results are meaningless.
@@ -117,8 +141,11 @@ func appendServerLine(b []byte, f *pb.ServerFrame) ([]byte, error) {
 			if g := body.Acquire.GetGrant(); isPlain(g) && !body.Acquire.Ended {
 				b = appendNumber(appendNumber(b, `{"id":"`, f.Id), `","acquire":{"grant":{"number":"`, g.Number)
 				b = appendNumber(appendText(b, `","token":"`, g.Token), `","tokenNumber":"`, g.TokenNumber)
-				return append(appendText(b, `","lock":"`, g.Lock), `"}}}`...), nil
+				b = append(appendText(b, `","lock":"`, g.Lock), '"')
+				return append(appendRunFields(b, g), `}}}`...), nil
 			}
+		case *pb.ServerFrame_ConfirmRun:
+			return append(appendNumber(b, `{"id":"`, f.Id), `","confirmRun":{}}`...), nil
 		case *pb.ServerFrame_Release:
 			if !body.Release.GetEnded() {
 				return append(appendNumber(b, `{"id":"`, f.Id), `","release":{}}`...), nil
@@ -133,10 +160,29 @@ func appendServerLine(b []byte, f *pb.ServerFrame) ([]byte, error) {
 	return append(b, line...), err
 }
 
-// isPlain reports whether g has just the fields of an ordinary grant, and needs no escapes.
+// isPlain reports whether g has just the fields of an ordinary grant or a run, and needs no escapes.
 func isPlain(g *pb.Grant) bool {
-	return g != nil && g.Slot == 0 && !g.Shared && g.MaxHoldLeftMs == 0 && g.OnceFor == "" && g.Attempt == 0 && g.ForgottenEarly == 0 &&
-		!g.Unconfirmed && isLiteral(g.Token) && isLiteral(g.Lock)
+	return g != nil && g.Slot == 0 && !g.Shared && g.MaxHoldLeftMs == 0 &&
+		isLiteral(g.Token) && isLiteral(g.Lock) && isLiteral(g.OnceFor)
+}
+
+func appendRunFields(b []byte, g *pb.Grant) []byte {
+	if g.OnceFor != "" {
+		b = append(appendText(b, `,"onceFor":"`, g.OnceFor), '"')
+	}
+	if g.Attempt != 0 {
+		b = appendNumber(b, `,"attempt":`, uint64(g.Attempt))
+	}
+	if g.ForgottenEarly != 0 {
+		b = appendNumber(b, `,"forgottenEarly":`, uint64(g.ForgottenEarly))
+	}
+	if g.Unconfirmed {
+		b = append(b, `,"unconfirmed":true`...)
+	}
+	if g.ConfirmByFrame {
+		b = append(b, `,"confirmByFrame":true`...)
+	}
+	return b
 }
 
 func appendNumber(b []byte, before string, v uint64) []byte {

@@ -18,6 +18,9 @@ import (
 const (
 	acquireLine = `{"id":"2","acquire":{"session":{"id":"7"},"request":{"lane":3,"n":"1"},"lock":"é","waitForever":true}}`
 	releaseLine = `{"id":3,"release":{"session":{"id":7},"grant":"9","failed":true}}`
+	jobLine     = `{"id":"4","acquire":{"session":{"id":"7"},"request":{"n":"2"},"lock":"a","onceFor":"k",` +
+		`"retryFailed":true,"confirmRun":true,"awaitOutcome":true}}`
+	confirmLine = `{"id":"5","confirmRun":{"session":{"id":"7"},"token":"t"}}`
 )
 
 // receiveAll returns copies of the frames before the first error.
@@ -32,7 +35,10 @@ func receiveAll(r *LineReader) (frames []*pb.ClientFrame, _ error) {
 }
 
 func FuzzLine(f *testing.F) {
-	for _, line := range []string{acquireLine, releaseLine, acquireLine + "\r\n\n" + releaseLine} {
+	for _, option := range []string{`"onceFor":"k",`, `"retryFailed":true,`, `"confirmRun":true,`} {
+		f.Add([]byte(strings.Replace(jobLine, option, option+option, 1)))
+	}
+	for _, line := range []string{acquireLine, releaseLine, jobLine, confirmLine, acquireLine + "\r\n\n" + releaseLine} {
 		for i := range len(line) {
 			f.Add([]byte(line[:i] + line[i+1:]))
 			f.Add([]byte(line[:i] + "0" + line[i:]))

@@ -23,6 +23,7 @@ export interface ServerFrame {
   readonly members?: { readonly addresses?: string[] };
   readonly attach?: object;
   readonly acquire?: object;
+  readonly confirmRun?: object;
   readonly release?: object;
   readonly cancel?: object;
   readonly keepAlives?: object;
@@ -140,7 +141,7 @@ export class FrameConnection<Tag> {
     const error = frame.error && frameFailure(this.#name, frame.error);
     if (id === 0 && error) return this.fail(new CallError("network", error.message, error.info));
     const sent = this.#sent.get(id);
-    const response = frame.acquire ?? frame.release ?? frame.cancel ?? frame.attach ?? frame.keepAlives;
+    const response = frame.acquire ?? frame.confirmRun ?? frame.release ?? frame.cancel ?? frame.attach ?? frame.keepAlives;
     if (!sent || !(response ?? error ?? frame.queued)) return;
     if (sent.due) {
       sent.due = false;

@@ -13,7 +13,7 @@ import type { Channel, Request } from "../transport.js";
 import { FrameConnection, type FrameListener } from "./frame-connection.js";
 import type { Upgrader } from "./upgrader.js";
 
-const frameKeys = { Acquire: "acquire", Cancel: "cancel", Release: "release" };
+const frameKeys = { Acquire: "acquire", Cancel: "cancel", ConfirmRun: "confirmRun", Release: "release" };
 /** A request is given up only after this many failures, because a blocked event loop can stretch a few. */
 const minFailures = 3;
 /** After a connection that lasted this long, the next one is tried at once. */

@@ -40,6 +40,8 @@ export interface GrantMessage {
   readonly forgottenEarly?: number;
   /** The key stays unused until `ConfirmRun`. */
   readonly unconfirmed?: boolean;
+  /** `ConfirmRun` may go through the session's channel. Only servers say so. */
+  readonly confirmByFrame?: boolean;
 }
 
 export interface RunMessage {

@@ -8,7 +8,7 @@ import type { Holding } from "./holding.js";
  * confirmation, so it counts as running from here: a cancellation only limits the wait for the answer.
  */
 export async function confirmJob(holding: Holding, cancellation: Cancellation): Promise<void> {
-  const confirmation = holding.call("ConfirmRun", {}).then(() => true);
+  const confirmation = holding.confirm().then(() => true);
   try {
     await cancellation.race(confirmation);
   } catch (error) {

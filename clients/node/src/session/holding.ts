@@ -3,6 +3,7 @@ import { LockLostError, type LossReason } from "../errors.js";
 import { CallError, failedAs } from "../rpc/call-error.js";
 import type { GrantMessage, LockTerms, RequestOf, ResponseOf } from "../rpc/messages.js";
 import { processHold, startTimer } from "../timers.js";
+import type { Request } from "../transport.js";
 import { warn } from "../warning.js";
 import type { Session, Settlement } from "./session.js";
 
@@ -26,6 +27,7 @@ export class Holding {
   readonly token: string;
   /** Whether the grant came with a key that stays unused until `ConfirmRun`. */
   readonly unconfirmed: boolean;
+  readonly #confirmByFrame: boolean;
   /** Whether a loss is certain to be reported in another way than by a warning. */
   reported = false;
   /** Whether a callback runs under it, whose call rejects after a loss. */
@@ -48,6 +50,7 @@ export class Holding {
     this.number = grant.number;
     this.token = grant.token;
     this.unconfirmed = grant.unconfirmed ?? false;
+    this.#confirmByFrame = grant.confirmByFrame ?? false;
   }
 
   /** Reads the worker's reports and the clock, and returns how long the grant is certain to last. */
@@ -61,14 +64,36 @@ export class Holding {
   }
 
   /** Makes a call about this grant, and repeats it for at most one TTL. It rejects with the loss, or with a public error. */
-  async call<M extends "SignToken" | "ConfirmRun">(method: M, fields: Omit<RequestOf<M>, "session" | "token">): Promise<ResponseOf<M>> {
+  call<M extends "SignToken" | "ConfirmRun">(method: M, fields: Omit<RequestOf<M>, "session" | "token">): Promise<ResponseOf<M>> {
     const { session } = this;
     const request = { session: session.ref, token: this.token, ...fields } as RequestOf<M>;
+    return this.#await(() => session.transport.call(method, request, this.ended));
+  }
+
+  /** Uses up the key of an unconfirmed grant. It is repeated and rejects as `call` does. */
+  confirm(): Promise<object> {
+    return this.#confirmByFrame ? this.#await(() => this.#sendConfirmation()) : this.call("ConfirmRun", {});
+  }
+
+  #sendConfirmation(): Promise<object> {
+    const { link } = this.session;
+    const { promise, resolve, reject } = Promise.withResolvers<object>();
+    const body = { token: this.token };
+    const request: Request<"ConfirmRun"> = { method: "ConfirmRun", body, answered: resolve, failed: reject };
+    link.send(request);
+    const unsubscribe = this.ended.subscribe(() => {
+      link.withdraw(request);
+      reject(this.error());
+    });
+    return promise.finally(unsubscribe);
+  }
+
+  async #await<T>(start: () => Promise<T>): Promise<T> {
     this.check();
     try {
-      return await processHold.during(session.transport.call(method, request, this.ended));
+      return await processHold.during(start());
     } catch (error) {
-      if (failedAs(error, "session-lost")) session.apply({ type: "ended" });
+      if (failedAs(error, "session-lost")) this.session.apply({ type: "ended" });
       if (failedAs(error, "not-held")) this.lose({ reason: "revoked" });
       this.check();
       throw error instanceof CallError ? error.toPublic(this.terms.lock) : error;

@@ -19,6 +19,7 @@ type callKind uint8
 const (
 	callOpen callKind = iota + 1 // also attaches the stream to the new session
 	callAcquire
+	callConfirm
 	callRelease
 	callCancel
 	callEnd
@@ -255,7 +256,7 @@ func (c *call) finish(res response) {
 		return
 	}
 	st.finished = append(st.finished, c)
-	if c.kind == callAcquire || c.kind == callRelease {
+	if c.kind == callAcquire || c.kind == callConfirm || c.kind == callRelease {
 		st.expected++
 	}
 }

@@ -12,6 +12,7 @@ from .caller import Upgraded
 
 FRAME_NAMES = {
     "Acquire": "acquire",
+    "ConfirmRun": "confirmRun",
     "Release": "release",
     "Cancel": "cancel",
     "EndSession": "end",

@@ -67,7 +67,7 @@ class FrameChannel:
 
     def send(self, call: Call) -> None:
         """Start a call."""
-        if call.method not in FRAME_NAMES:
+        if call.is_unary or call.method not in FRAME_NAMES:
             return self._unary.send(call)
         slot = call.slot
         if isinstance(slot, FrameSlot) and slot.stream is self._stream:

@@ -64,6 +64,7 @@ class Call:
         "method",
         "fields",
         "on_result",
+        "is_unary",
         "lock",
         "waits",
         "has_deadline",
@@ -80,6 +81,7 @@ class Call:
         self.method = method
         self.fields = fields  # the JSON members of the request, without its session
         self.on_result = on_result
+        self.is_unary = False  # whether a server may not know the frame of its method
         self.lock = ""  # of an acquire
         self.waits = False  # whether the server may queue it
         self.has_deadline = False  # whether the end of an explicit wait withdraws it

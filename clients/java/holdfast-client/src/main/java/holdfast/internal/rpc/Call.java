@@ -14,6 +14,9 @@ public final class Call {
   final Method method;
   final String fields;
 
+  /** Whether the call never travels as a frame. */
+  final boolean unary;
+
   /** The lock in whose queue the call may wait for any time, or null. */
   final @Nullable String awaitedLock;
 
@@ -38,10 +41,11 @@ public final class Call {
    */
   public record Reply(Json message, @Nullable RpcException error) {}
 
-  Call(long id, Method method, String fields, @Nullable String awaitedLock) {
+  Call(long id, Method method, String fields, boolean unary, @Nullable String awaitedLock) {
     this.id = id;
     this.method = method;
     this.fields = fields;
+    this.unary = unary;
     this.awaitedLock = awaitedLock;
   }
 

@@ -45,6 +45,9 @@ public final class Channel {
   private volatile @Nullable Carrier carrier;
   private volatile @Nullable Thread dormant;
 
+  /** Whether a grant has said that every member knows the frame, which then stays true. */
+  private volatile boolean confirmsByFrame;
+
   // The state of the channel's own thread.
   private long attaches;
   private int failures;
@@ -93,7 +96,8 @@ public final class Channel {
    * @param awaitedLock the lock in whose queue the call may wait for any time, or null
    */
   public Call submit(Method method, String fields, @Nullable String awaitedLock) {
-    Call call = new Call(ids.getAndIncrement(), method, fields, awaitedLock);
+    boolean isUnary = method.frame.isEmpty() || (method == Method.CONFIRM_RUN && !confirmsByFrame);
+    Call call = new Call(ids.getAndIncrement(), method, fields, isUnary, awaitedLock);
     try {
       call.reply().onSet(() -> pending.remove(call.id));
       pending.put(call.id, call);
@@ -151,6 +155,9 @@ public final class Channel {
   }
 
   void succeeded(Call call, Json response) {
+    if (!confirmsByFrame && response.object("grant").flag("confirmByFrame")) {
+      confirmsByFrame = true;
+    }
     call.reply().set(new Call.Reply(response, null));
   }
 
@@ -186,7 +193,7 @@ public final class Channel {
     boolean patient = now < call.resendUntil && !error.isMisconfigured();
     boolean inTime = patient || now - call.failingSince < rpc.settings.ttl();
     // An older server answers a method that it lacks as another kind of server would.
-    boolean unknown = call.method.frame.isEmpty() && error.isMisconfigured();
+    boolean unknown = call.unary && error.isMisconfigured();
     boolean resend =
         frees ? !error.kind().equals("not-held") : (error.isTransient() && inTime && !unknown);
     if (!resend) {
@@ -204,7 +211,7 @@ public final class Channel {
   private void assign(Call call) {
     while (true) {
       Carrier previous = call.carrier.get();
-      Carrier next = call.method.frame.isEmpty() ? unary : carrier;
+      Carrier next = call.unary ? unary : carrier;
       if (next == null || next == previous) {
         return;
       }
@@ -273,7 +280,7 @@ public final class Channel {
         listener.sessionLost();
       }
       for (Call call : pending.values()) {
-        if (!call.method.frame.isEmpty()) {
+        if (!call.unary) {
           shouldResend(call, e);
         }
       }

@@ -13,7 +13,7 @@ public enum Method {
   GET_STATUS("LockService/GetStatus", ""),
   CLUSTER_STATUS("LockService/ClusterStatus", ""),
   INSPECT_LOCK("DiagnosticsService/InspectLock", ""),
-  CONFIRM_RUN("RunService/ConfirmRun", ""),
+  CONFIRM_RUN("RunService/ConfirmRun", "confirmRun"),
   REFUND_PERIOD("PeriodService/RefundPeriod", "");
 
   final String path;

@@ -30,7 +30,7 @@ class UnaryWaitsTest {
             });
     try {
       for (int i = 0; i < 1100; i++) {
-        waits.add(new Call(i, Method.ACQUIRE, "", "lock " + i), "lock " + i);
+        waits.add(new Call(i, Method.ACQUIRE, "", /* unary= */ false, "lock " + i), "lock " + i);
       }
       turnsEnd.set(true);
       TestServer.until("two turns of each wait", () -> sentAgain.size() == 1100);
