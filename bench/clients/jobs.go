@@ -27,6 +27,9 @@ type jobRow struct {
 	warmup          time.Duration
 }
 
+const buildJavaClient = `mvn --batch-mode --quiet --file clients/java -Dmaven.test.skip=true ` +
+	`--projects holdfast-client --also-make package`
+
 var gojob = []string{"sh", "-c", `exec "$BENCH_TREE/bin/gojob" "$@"`, "gojob"}
 
 func jobRows(python string) []jobRow {
@@ -36,7 +39,7 @@ func jobRows(python string) []jobRow {
 		{"Node.js, pg", "redlock 5", []string{"node", "bench/clients/job.mjs"}, "", 3 * time.Second},
 		{
 			"Java, JDBC", "Redisson `RLock`", []string{"clients/java/bench/worker", "JobWorker"},
-			`mvn --batch-mode --quiet --file clients/java -Dmaven.test.skip=true --projects holdfast-client --also-make package`, 15 * time.Second,
+			buildJavaClient, 15 * time.Second,
 		},
 	}
 }

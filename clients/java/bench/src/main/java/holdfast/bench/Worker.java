@@ -12,6 +12,7 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Function;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
@@ -25,7 +26,7 @@ import org.redisson.config.Config;
 /**
  * Acquires and releases locks for the benchmark. See worker.go in bench/clients.
  *
- * <p>Arguments: {@code holdfast|redis|zookeeper HOST:PORT LOCK CALLERS}
+ * <p>Arguments: {@code holdfast|once|redis|zookeeper HOST:PORT LOCK CALLERS}
  */
 public final class Worker {
   private Worker() {}
@@ -60,6 +61,7 @@ public final class Worker {
 
   private static Function<String, Mutex> connect(String mode, String address) {
     return switch (mode) {
+      case "once" -> runOnce(address);
       case "redis" -> redisson(address);
       case "zookeeper" -> curator(address);
       default -> {
@@ -67,6 +69,17 @@ public final class Worker {
         yield name -> () -> client.acquire(name, LockOptions.waitForever());
       }
     };
+  }
+
+  /** Runs a whole empty job, with a new key, in the place of each acquire. */
+  private static Function<String, Mutex> runOnce(String address) {
+    HoldfastClient client = HoldfastClient.builder().servers(address).build();
+    AtomicLong keys = new AtomicLong();
+    return name ->
+        () -> {
+          client.runOnceFor(name, Long.toString(keys.incrementAndGet()), _ -> {});
+          return () -> {};
+        };
   }
 
   static Function<String, Mutex> redisson(String address) {
