@@ -12,6 +12,7 @@
 //	make bench-clients
 //	make bench-clients CLIENTFLAGS='-only Node'
 //	make bench-clients CLIENTFLAGS='-table jobs -only Python'
+//	make bench-clients CLIENTFLAGS='-table once' # run-once jobs, beside the last release and etcd
 //	make bench-clients CLIENTFLAGS='-table scope' # Python's job scope
 //	make bench-clients CLIENTFLAGS='-table release -baseline COMMIT' # beside a whole earlier release
 //	make bench-clients CLIENTFLAGS='-table command -baseline COMMIT' # the same for holdfast run -- true
@@ -45,8 +46,8 @@ var (
 	holdfastProgram = flag.String("holdfast", "bin/holdfast", "the holdfast binary")
 	etcdProgram     = flag.String("etcd", "bin/etcd", "the etcd binary")
 	zookeeperPath   = flag.String("zookeeper", systems.DebianZooKeeper, "ZooKeeper's Java class `path`")
-	table           = flag.String("table", "all", "the table to measure: locks, jobs, all (both), scope, release, command, engine or pooler")
-	baseline        = flag.String("baseline", "", "the `commit` with which the tables jobs, release, command, engine and pooler compare; the default is the last release")
+	table           = flag.String("table", "all", "the table to measure: locks, jobs, all (both), once, scope, release, command, engine or pooler")
+	baseline        = flag.String("baseline", "", "the `commit` with which the tables jobs, once, release, command, engine and pooler compare; the default is the last release")
 	baselineDir     = flag.String("baseline-dir", "", "a `folder` that keeps the baseline's build for later runs")
 	only            = flag.String("only", "", "run only the rows whose names contain this `text`")
 	rounds          = flag.Int("rounds", 5, "number of rounds")
@@ -61,8 +62,8 @@ func main() {
 	if *rounds < 1 || *duration <= 0 || *waitTime <= 0 || *idleTime < 0 {
 		log.Fatal("-rounds, -duration and -wait must be above 0, and -idle must not be negative")
 	}
-	if !slices.Contains([]string{"locks", "jobs", "all", "scope", "release", "command", "engine", "pooler"}, *table) {
-		log.Fatal("-table must be locks, jobs, all, scope, release, command, engine or pooler")
+	if !slices.Contains([]string{"locks", "jobs", "all", "once", "scope", "release", "command", "engine", "pooler"}, *table) {
+		log.Fatal("-table must be locks, jobs, all, once, scope, release, command, engine or pooler")
 	}
 	testbed.Main("clients", func(ctx context.Context) error { return run(ctx, os.Stdout) })
 }
@@ -78,6 +79,9 @@ func run(ctx context.Context, out io.Writer) error {
 			return fmt.Errorf("find the last release: %w", err)
 		}
 		*baseline = strings.TrimSpace(string(last))
+	}
+	if *table == "once" {
+		return onceTable(ctx, out, python)
 	}
 	if *table == "scope" {
 		return scopeTable(ctx, out, python)

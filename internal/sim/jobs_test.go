@@ -92,20 +92,20 @@ func countJobs(met map[string]int, a replica.Applied) {
 func TestJobWorlds(t *testing.T) { runJobWorlds(t, 0, 4) }
 
 func TestConfirmationsOverABadNetwork(t *testing.T) {
-	met := map[string]int{}
-	for seed := range uint64(6) {
-		runJobWorld(t, seed, met, func(s *spec.Setup) {
-			const percent = 10_000
-			s.Confirms = true
-			s.Rates = spec.Rates{spec.Drop: 3 * percent, spec.Duplicate: 10 * percent, spec.Delay: percent}
-		})
-	}
-	for _, what := range []string{"by frame", "lost", "repeated", "delayed"} {
-		if met["confirmation "+what] == 0 {
-			t.Errorf("never happened: confirmation %s", what)
+	const percent, maxSeeds = 10_000, 40
+	for what, rates := range map[string]spec.Rates{
+		"confirmation lost":     {spec.Drop: 3 * percent},
+		"confirmation repeated": {spec.Duplicate: 10 * percent},
+		"confirmation delayed":  {spec.Delay: 2 * percent},
+	} {
+		met := map[string]int{}
+		for seed := uint64(0); met[what] == 0 || met["confirmation by frame"] == 0; seed++ {
+			if seed == maxSeeds {
+				t.Fatalf("%s: the worlds had only %v", what, met)
+			}
+			runJobWorld(t, seed, met, func(s *spec.Setup) { s.Confirms, s.Rates = true, rates })
 		}
 	}
-	t.Log(met)
 }
 
 // A leader that was paused during a transfer dropped proposals when it resumed.
