@@ -19,7 +19,8 @@ func queueAndInspect(s *stage) {
 	if e := a.inspect(); len(e.Holders)+len(e.Tokens)+len(e.Value)+e.Waiters > 0 {
 		s.Errorf("a free lock is %+v", e)
 	}
-	g := a.begin(command{Value: "db7:5432 grün"})
+	value := s.value("db7:5432 grün")
+	g := a.begin(command{Value: value})
 	if e := g.outcome(); e.Event != "granted" || e.TokenNumber != strconv.FormatUint(g.token().Number, 10) {
 		s.Fatalf("got %+v, want a grant with its token's number", e)
 	}
@@ -31,7 +32,7 @@ func queueAndInspect(s *stage) {
 	})
 	next := a.begin(command{})
 	s.until("the waiter to be seen", func() bool { return a.inspect().Waiters == 1 })
-	if e := a.inspect(); !slices.Equal(e.Holders, []string{a.label}) || !slices.Equal(e.Tokens, []string{g.token().String()}) || e.Value != "db7:5432 grün" {
+	if e := a.inspect(); !slices.Equal(e.Holders, []string{a.label}) || !slices.Equal(e.Tokens, []string{g.token().String()}) || e.Value != value {
 		s.Errorf("the held lock is %+v", e)
 	}
 	next.pending()
@@ -102,9 +103,10 @@ func lossAlone(s *stage) {
 // campaignAlone: a candidate publishes its value, and campaigns again after a loss.
 func campaignAlone(s *stage) {
 	a := s.start(longTTL)
-	c := a.begin(command{Op: "campaign", Value: "here:80"}).granted()
+	value := s.value("here:80")
+	c := a.begin(command{Op: "campaign", Value: value}).granted()
 	first := c.token()
-	if e := a.inspect(); e.Value != "here:80" {
+	if e := a.inspect(); e.Value != value {
 		s.Errorf("the election is %+v", e)
 	}
 	c.takeAway()

@@ -18,6 +18,9 @@ import (
 
 // awaitNewestVersion waits for the cluster version, which rises soon after a cluster's start.
 func (s *stage) awaitNewestVersion() {
+	if s.engine != nil {
+		return
+	}
 	s.until("the newest cluster version", func() bool {
 		status := must(s.rival.ClusterStatus(s.ctx, cluster.ClusterStatusOptions{}))(s)
 		return status.ClusterVersion == status.Supports

@@ -39,6 +39,7 @@ type stage struct {
 	ctx      context.Context
 	language language
 	cluster  *localcluster.Cluster
+	engine   *engine // if set, there is no cluster
 	// rival is a Go client in this process. It competes for locks, observes and revokes.
 	rival  *cluster.Client
 	lock   string // no other stage uses this name or those below it
@@ -98,6 +99,9 @@ func (s *stage) wantError(e event, errors ...string) {
 
 func (s *stage) get(lock string) *cluster.Lock {
 	s.Helper()
+	if s.engine != nil {
+		return s.engine.get(lock)
+	}
 	state, err := s.rival.Get(s.ctx, lock, cluster.GetOptions{})
 	if errors.Is(err, holdfast.ErrNotFound) {
 		return &cluster.Lock{}
@@ -127,6 +131,9 @@ func (s *stage) sessions(label string) (found []*cluster.Session) {
 	s.Helper()
 	if s.language.double {
 		return nil
+	}
+	if s.engine != nil {
+		return s.engine.sessions(label)
 	}
 	for session, err := range s.rival.Sessions(s.ctx, cluster.ListOptions{PageSize: 1000}) {
 		if must(session, err)(s).Label == label {
@@ -190,6 +197,10 @@ func (s *stage) holdfast(args ...string) string {
 func (s *stage) revoke(now bool) {
 	s.Helper()
 	s.until("a holder to revoke", func() bool { return len(s.holders(s.lock)) > 0 })
+	if s.engine != nil {
+		s.engine.revoke(s.get(s.lock).Holders[0].Token, now)
+		return
+	}
 	must(s.rival.Revoke(s.ctx, s.lock, s.get(s.lock).Holders[0].Grant, cluster.RevokeOptions{Now: now, By: "test"}))(s)
 }
 
@@ -205,7 +216,7 @@ func (s *stage) rivalBegins(lock string, opts ...holdfast.AcquireOption) *rivalR
 	r := &rivalRequest{s: s, done: make(chan struct{})}
 	go func() {
 		defer close(r.done)
-		r.grant, r.err = s.rival.Locker().Acquire(s.ctx, lock, opts...)
+		r.grant, r.err = s.rivalLocker().Acquire(s.ctx, lock, opts...)
 	}()
 	return r
 }

@@ -38,6 +38,10 @@ public final class Adapter {
     HoldfastClient.Builder builder = HoldfastClient.builder().ttl(ttl).label(arguments[1]);
     String grace = System.getenv().getOrDefault("HOLDFAST_TEST_GRACE_MS", "10000");
     builder.closeTimeout(Duration.ofMillis(Long.parseLong(grace)));
+    String engine = System.getenv("HOLDFAST_TEST_JDBC_URL");
+    if (engine != null) {
+      builder.engine(engine);
+    }
     boolean usesDouble = "1".equals(System.getenv("HOLDFAST_TEST_DOUBLE"));
     try (HoldfastClient client = usesDouble ? DOUBLE.client(arguments[1]) : builder.build()) {
       new Adapter(client).serve(input);
