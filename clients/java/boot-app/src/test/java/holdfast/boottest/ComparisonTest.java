@@ -341,8 +341,7 @@ class ComparisonTest {
   @Test
   void nodesOfNeighbouringReleasesExcludeEachOther() {
     StarterTest.RUNNER
-        .withPropertyValues(
-            "holdfast.server=" + Bank.SERVER.address(), "holdfast.shedlock.keep-old-provider=true")
+        .withPropertyValues(Bank.sameService(), "holdfast.shedlock.keep-old-provider=true")
         .withBean(DataSource.class, () -> new DriverManagerDataSource(NORTH.jdbcUrl()))
         .withUserConfiguration(OldProvider.class)
         .run(
@@ -375,6 +374,7 @@ class ComparisonTest {
   }
 
   @Test
+  @Tag("server")
   void outageLowersOnlyTheServicesOwnHealth() {
     String path = "/actuator/health/holdfast";
     Bank.SERVER.pause();

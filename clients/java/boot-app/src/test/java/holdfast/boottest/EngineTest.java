@@ -18,12 +18,15 @@ import holdfast.jdbc.PostgresGate;
 import holdfast.testsupport.SecureDatabase;
 import holdfast.testsupport.TestDatabase;
 import holdfast.testsupport.TestRelay;
+import holdfast.testsupport.TestServer;
 import java.sql.Connection;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
 import java.util.Map;
+import java.util.UUID;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Function;
 import java.util.function.Supplier;
 import javax.sql.DataSource;
 import net.javacrumbs.shedlock.core.LockConfiguration;
@@ -33,6 +36,8 @@ import net.javacrumbs.shedlock.provider.jdbctemplate.JdbcTemplateLockProvider;
 import org.apache.commons.dbcp2.BasicDataSource;
 import org.flywaydb.core.Flyway;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.context.ApplicationContext;
@@ -138,6 +143,58 @@ class EngineTest {
           .contains("password authentication failed")
           .doesNotContain("wrong-one");
     }
+  }
+
+  @Test
+  void poolBehindPgBouncerFencesTheJobsOfTwoNodes() {
+    try (TestDatabase database = TestDatabase.create()) {
+      database.execute(PostgresGate.installSql());
+      var node = withJobs(() -> pool(database.pooledJdbcUrl() + "&prepareThreshold=0"));
+      node.run(first -> node.run(second -> replaceRunningJob(database, first, second)));
+      assertEquals(List.of("first", "second"), database.takeAudit());
+    }
+  }
+
+  @Test
+  void poolsInitialSqlGivesTheEngineItsRole() {
+    String role = "r" + UUID.randomUUID().toString().replace("-", "");
+    try (TestDatabase database = TestDatabase.create()) {
+      database.execute("CREATE ROLE " + role + " LOGIN NOINHERIT IN ROLE postgres");
+      String url = database.jdbcUrl().replace("user=postgres", "user=" + role);
+      assertThat(failureOf(withoutJobs(() -> pool(url)))).contains("EngineMigration");
+      HikariDataSource switching = pool(url);
+      switching.setConnectionInitSql("SET ROLE postgres");
+      assertEquals("", failureOf(withoutJobs(() -> switching)));
+    }
+  }
+
+  // All schemas of a database share its keys, so staging's run would pass for production's.
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void runsBelongToThePoolsSchema(boolean byInitialSql) {
+    String lock = TestServer.uniqueName();
+    Function<String, ApplicationContextRunner> inSchema =
+        schema -> {
+          HikariDataSource pool = pool(TestDatabase.shared().jdbcUrl());
+          if (byInitialSql) {
+            pool.setConnectionInitSql("SET search_path TO " + schema + ", public");
+          } else {
+            pool.setSchema(schema);
+          }
+          return withoutJobs(() -> pool);
+        };
+    inSchema.apply("staging").run(context -> assertTrue(runsKey(context, lock)));
+    inSchema.apply("staging").run(context -> assertFalse(runsKey(context, lock)));
+    inSchema
+        .apply("production")
+        .run(
+            context ->
+                assertThat(catchThrowable(() -> runsKey(context, lock)))
+                    .hasMessageContaining("has not run in schema \"production\""));
+  }
+
+  private static boolean runsKey(ApplicationContext node, String lock) throws InterruptedException {
+    return node.getBean(HoldfastClient.class).runOnceFor(lock, "monday", _ -> {});
   }
 
   @Test

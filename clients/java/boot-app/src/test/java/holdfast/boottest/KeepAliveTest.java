@@ -8,7 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import holdfast.Grant;
-import holdfast.HoldfastClient;
+import holdfast.testsupport.TestLocks;
 import holdfast.testsupport.TestServer;
 import java.time.Duration;
 import java.util.List;
@@ -80,7 +80,7 @@ class KeepAliveTest {
           assertFalse(isFree());
           List<String> commands = warning.matcher(log).results().map(m -> m.group(1)).toList();
           assertEquals(1, commands.size());
-          TestServer.shared().cli(commands.getFirst().split(" ", -1));
+          TestLocks.cli(commands.getFirst().split(" ", -1));
           assertTrue(isFree());
         };
     node.withPropertyValues("holdfast.shedlock." + setting)
@@ -166,8 +166,7 @@ class KeepAliveTest {
   }
 
   private boolean isFree() {
-    try (var other =
-        HoldfastClient.builder().environment(TestServer.shared().environment()).build()) {
+    try (var other = Locks.client().build()) {
       return assertDoesNotThrow(() -> other.inspect(lock)).holders().isEmpty();
     }
   }

@@ -9,6 +9,7 @@ import holdfast.HoldfastClient;
 import holdfast.jdbc.MySqlGate;
 import holdfast.jdbc.PostgresGate;
 import holdfast.testsupport.TestDatabase;
+import holdfast.testsupport.TestLocks;
 import holdfast.testsupport.TestServer;
 import java.time.Duration;
 import java.time.Instant;
@@ -195,7 +196,7 @@ final class Node {
     if (holdfast) {
       try {
         String token = context.getBean(HoldfastClient.class).inspect(lock).holders().get(0).token();
-        TestServer.shared().cli("lock", "revoke", lock, "--now", "--token", token);
+        TestLocks.cli("lock", "revoke", lock, "--now", "--token", token);
       } catch (InterruptedException e) {
         throw new AssertionError(e);
       }

@@ -14,6 +14,7 @@ import holdfast.LockSet;
 import holdfast.boottest.Node.Database;
 import holdfast.testing.TestService;
 import holdfast.testsupport.TestDatabase;
+import holdfast.testsupport.TestLocks;
 import holdfast.testsupport.TestServer;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -45,8 +46,8 @@ class OtherLocksTest {
                       "monday",
                       grant -> {
                         node.write("a");
-                        TestServer.shared()
-                            .cli("lock", "revoke", node.lock, "--now", "--token", grant.token());
+                        TestLocks.cli(
+                            "lock", "revoke", node.lock, "--now", "--token", grant.token());
                         Bank.onAnotherThread(successor);
                         node.stale(() -> node.write("late"));
                       }));

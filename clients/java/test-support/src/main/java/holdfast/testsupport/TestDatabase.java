@@ -12,7 +12,7 @@ import java.util.UUID;
 
 /**
  * A new database on the PostgreSQL server that HOLDFAST_TEST_POSTGRES names. Its table invoice has
- * one row and a guard, and its table audit has neither. Tokens come from {@link TestServer#shared}.
+ * one row and a guard, and its table audit has neither. Tokens come from {@link TestLocks}.
  */
 public final class TestDatabase implements AutoCloseable {
   /** A statement that makes the commit of its transaction lose the connection. */
@@ -71,22 +71,20 @@ public final class TestDatabase implements AutoCloseable {
   public void install(String... flags) {
     List<String> arguments = new ArrayList<>(List.of("gate", "sql", "install", "--dsn", dsn()));
     arguments.addAll(List.of(flags));
-    TestServer.shared().cli(arguments.toArray(String[]::new));
+    TestLocks.cli(arguments.toArray(String[]::new));
   }
 
   /** Raises the mark above a revoked grant, but leaves its transactions to the commit check. */
   public void supersede(String lock, String token) {
-    TestServer server = TestServer.shared();
-    server.cli("lock", "revoke", lock, "--token", token, "--now");
+    TestLocks.cli("lock", "revoke", lock, "--token", token, "--now");
     String newer =
-        server.cli("run", lock, "--ttl", "5m", "--", "printenv", "HOLDFAST_TOKEN").strip();
+        TestLocks.cli("run", lock, "--ttl", "5m", "--", "printenv", "HOLDFAST_TOKEN").strip();
     execute("SELECT holdfast.holdfast_guard_raise('" + newer + "')");
   }
 
   /** Revokes a grant and ends its transactions. Its client learns that at its next renewal. */
   public void takeOver(String lock, String token) {
-    TestServer.shared()
-        .cli("lock", "revoke", lock, "--token", token, "--now", "--arm", "postgres=" + dsn());
+    TestLocks.cli("lock", "revoke", lock, "--token", token, "--now", "--arm", "postgres=" + dsn());
   }
 
   /** Runs the CLI with this database as its engine, and returns its output. It must succeed. */
