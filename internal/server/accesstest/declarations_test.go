@@ -71,10 +71,10 @@ func (c crontab) job() *pb.Job {
 	return decode(c.member, &pb.ListJobsResponse{}, "admin", "ListJobs", `{"lock":%q}`, c.lock).Jobs[0]
 }
 
-// audited returns the audit's records of a call that took effect.
+// audited returns the audit's records of a call that was allowed, even if it had nothing to do.
 func (m *member) audited(call string) (records []*pb.AuditCall) {
 	for _, r := range decode(m, &pb.ListAuditResponse{}, "admin", "ListAudit", `{"limit":1000}`).Records {
-		if r.Call.Call == call && r.Call.Outcome == "done" {
+		if r.Call.Call == call && (r.Call.Outcome == "done" || r.Call.Outcome == "unchanged") {
 			records = append(records, r.Call)
 		}
 	}
