@@ -40,7 +40,8 @@ func newCronJob(t *testing.T, env []string, name string) cronJob {
 
 // prepare returns a replica that is yet to be started.
 func (j cronJob) prepare(args ...string) *program {
-	return newProgram(j.t, j.env, with([]string{"cron", j.lock, j.schedule, "--time-zone", "UTC", "--ttl", "5m"}, args...)...)
+	line := []string{"cron", j.lock, j.schedule, "--time-zone", "UTC", "--ttl", "5m"}
+	return newProgram(j.t, j.env, with(line, args...)...)
 }
 
 func (j cronJob) replica(args ...string) *program { return j.prepare(args...).start() }
@@ -53,9 +54,11 @@ func (j cronJob) crontabLine(args ...string) *program {
 // missLatest gives the job a run of the day before yesterday.
 func (j cronJob) missLatest() {
 	at := j.latest.AddDate(0, 0, -2)
-	link := testutil.Must(cronlink.New(cronlink.Order{Occurrence: calendar.Occurrence{At: at, Next: at.AddDate(0, 0, 1)}}))(j.t)
+	order := cronlink.Order{Occurrence: calendar.Occurrence{At: at, Next: at.AddDate(0, 0, 1)}}
+	link := testutil.Must(cronlink.New(order))(j.t)
 	defer link.Close()
-	p := newProgram(j.t, j.env, "run", j.lock, "--schedule", j.schedule, "--time-zone", "UTC", "--no-wait", "--"+cronlink.Flag, "--", "true")
+	p := newProgram(j.t, j.env, "run", j.lock, "--schedule", j.schedule, "--time-zone", "UTC",
+		"--no-wait", "--"+cronlink.Flag, "--", "true")
 	p.cmd.ExtraFiles = link.Inherited
 	p.start().expect(0)
 }
@@ -89,7 +92,9 @@ var cronCases = map[string]func(t *testing.T, j cronJob){
 		command := []string{"--", "sh", "-c", script}
 		replicas := []*program{j.replica(command...), j.replica(command...), j.replica(command...)}
 		eventually(t, "the run", func() bool {
-			return slices.ContainsFunc(replicas, func(p *program) bool { return strings.Contains(p.stderr.String(), "succeeded here") })
+			return slices.ContainsFunc(replicas, func(p *program) bool {
+				return strings.Contains(p.stderr.String(), "succeeded here")
+			})
 		})
 		output := ""
 		for _, p := range replicas {
@@ -116,7 +121,8 @@ var cronCases = map[string]func(t *testing.T, j cronJob){
 		j.missLatest()
 		failing := j.replica("--", "sh", "-c", "exit 3").says("was passed over", "failed here with exit code 3", cronLogged)
 		j.replica("--", "true").says(cronIsUp).stops()
-		j.replica("--retry-failed", "--", "sh", "-c", "echo attempt $HOLDFAST_ATTEMPT").says("succeeded here").stops().prints("attempt 2")
+		j.replica("--retry-failed", "--", "sh", "-c", "echo attempt $HOLDFAST_ATTEMPT").
+			says("succeeded here").stops().prints("attempt 2")
 		failing.stops()
 	},
 	"SIGTERM lets the command finish, and ends a wait": func(t *testing.T, j cronJob) {
@@ -161,7 +167,8 @@ var cronCases = map[string]func(t *testing.T, j cronJob){
 func TestCronOnAServerAndOnPostgreSQL(t *testing.T) {
 	t.Parallel()
 	postgres, _ := startDatabase(t)
-	for engine, env := range map[string][]string{"server": dev(t).on(), "postgres": {"HOLDFAST_ENGINE=" + postgres.TCP("postgres")}} {
+	engines := map[string][]string{"server": dev(t).on(), "postgres": {"HOLDFAST_ENGINE=" + postgres.TCP("postgres")}}
+	for engine, env := range engines {
 		for name, test := range cronCases {
 			t.Run(engine+"/"+name, func(t *testing.T) {
 				t.Parallel()
@@ -187,7 +194,8 @@ func TestIdleCronKeepsNoConnection(t *testing.T) {
 	noError(t, postgres.Run())
 	eventually(t, "the command", func() bool { _, err := os.Stat(end + ".used"); return err == nil })
 	for _, pid := range append(proctable.Children(p.PID()), p.PID()) {
-		if line := readFile(fmt.Sprintf("/proc/%d/cmdline", pid)); strings.Contains(line, "s3cr3t") || !strings.Contains(line, "--engine") {
+		line := readFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+		if strings.Contains(line, "s3cr3t") || !strings.Contains(line, "--engine") {
 			t.Errorf("the process list shows %q", line)
 		}
 	}
@@ -217,7 +225,7 @@ func TestCronAsInitReapsOrphansAndKeepsTheExitCode(t *testing.T) {
 	end := filepath.Join(t.TempDir(), "end")
 	p := j.prepare("--", "bash", "-c", untilFile+"exit 7", "x", end)
 	p.cmd.Path = "/usr/bin/env"
-	p.cmd.Args = append([]string{"env", "unshare", "--map-root-user", "--pid", "--kill-child", "--mount-proc"}, p.cmd.Args...)
+	p.cmd.Args = append(strings.Fields("env unshare --map-root-user --pid --kill-child --mount-proc"), p.cmd.Args...)
 	p.start().runs("bash")
 	pid := proctable.Children(p.PID())[0]
 	leaveOrphans := func(remaining int) {
@@ -309,7 +317,8 @@ func TestCronRefusesMistakesAtOnce(t *testing.T) {
 		}
 		run(t, c.code, s.on(), args...).says(c.says)
 	}
-	run(t, exit.Usage, nil, "cron", "a", "@daily", "--engine", "redis://127.0.0.1:1", "--", "true").says("server or PostgreSQL")
+	run(t, exit.Usage, nil, "cron", "a", "@daily", "--engine", "redis://127.0.0.1:1", "--", "true").
+		says("server or PostgreSQL")
 	run(t, exit.Usage, s.on(), "run", "a", "--"+cronlink.Flag, "--", "true").says("only for the runs")
 	run(t, 0, nil, "cron", "a", "@daily", "--help").prints("holdfast cron NAME SCHEDULE")
 }

@@ -9,6 +9,11 @@ import (
 
 func TestCatchingUp(t *testing.T) {
 	missedOne := []run{nightOf("01-09", "succeeded")}
+	missedSix := []run{nightOf("01-03", "failed")}
+	respelled := []run{{Key: "2000-01-09T02:00:00Z", Schedule: "TZ=Etc/UTC 00 02 * * *"}}
+	thenWithoutSchedule := func(day, outcome string) []run {
+		return []run{{Key: nightOf(day, outcome).Key, Outcome: outcome}, missedOne[0]}
+	}
 	for name, c := range map[string]struct {
 		newest      []run
 		retryFailed bool
@@ -20,15 +25,15 @@ func TestCatchingUp(t *testing.T) {
 		"a new job":            {},
 		"nothing missed":       {newest: []run{nightOf("01-10", "succeeded")}},
 		"one night missed":     {newest: missedOne, starts: true},
-		"a week missed":        {newest: []run{nightOf("01-03", "failed")}, starts: true, says: "from 2000-01-04 02:00 UTC to 2000-01-09"},
-		"another spelling":     {newest: []run{{Key: "2000-01-09T02:00:00Z", Schedule: "TZ=Etc/UTC 00 02 * * *"}}, starts: true},
+		"a week missed":        {newest: missedSix, starts: true, says: "from 2000-01-04 02:00 UTC to 2000-01-09"},
+		"another spelling":     {newest: respelled, starts: true},
 		"an edited schedule":   {newest: []run{{Key: "2000-01-09T03:00:00Z", Schedule: "TZ=UTC 0 3 * * *"}, missedOne[0]}},
 		"another zone":         {newest: []run{{Key: "2000-01-09T01:00:00Z", Schedule: "TZ=Europe/Berlin 0 2 * * *"}}},
-		"a repair in between":  {newest: []run{{Key: "2000-01-02T02:00:00Z", Outcome: "succeeded"}, missedOne[0]}, starts: true},
-		"a repair of tonight":  {newest: []run{{Key: "2000-01-10T02:00:00Z", Outcome: "succeeded"}, missedOne[0]}},
+		"a repair in between":  {newest: thenWithoutSchedule("01-02", "succeeded"), starts: true},
+		"a repair of tonight":  {newest: thenWithoutSchedule("01-10", "succeeded")},
 		"a clock that is slow": {newest: []run{nightOf("01-11", "succeeded")}},
 		"still running":        {newest: []run{nightOf("01-10", "running")}, starts: true},
-		"could not start":      {newest: []run{{Key: "2000-01-10T02:00:00Z", Outcome: "not-started"}, missedOne[0]}, starts: true},
+		"could not start":      {newest: thenWithoutSchedule("01-10", "not-started"), starts: true},
 		"failed":               {newest: []run{nightOf("01-10", "failed")}},
 		"lost":                 {newest: []run{nightOf("01-10", "lost")}},
 		"lost, with retries":   {newest: []run{nightOf("01-10", "lost")}, retryFailed: true, starts: true},

@@ -101,7 +101,7 @@ func (s *scheduler) runOccurrence(ctx context.Context, o calendar.Occurrence, ca
 	late := began.Sub(o.At)
 	// A start in the minute of its occurrence is on time, as that of any other scheduler would be.
 	isOnTime := !catchesUp && o.IsDueAt(began)
-	outcome := fmt.Sprintf("was not started here, because it is %s late, which is more than the wait", output.Duration(late))
+	outcome := "was not started here, because it is " + output.Duration(late) + " late, which is more than the wait"
 	if isOnTime || (s.Wait == 0 && !s.NoWait) || late < s.Wait {
 		request := start{noWait: s.NoWait, wait: s.Wait}
 		request.Order = cronlink.Order{Occurrence: o, Zone: s.Calendar.Zone(), CatchesUp: catchesUp}

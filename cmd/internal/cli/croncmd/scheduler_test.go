@@ -103,7 +103,8 @@ func TestClockJumpsBack(t *testing.T) {
 	// The occurrence comes again under the same key, which refuses it.
 	r = newReplica(t, nightly)
 	r.jumps = []jump{{"01-01 02:00:31", "01-01 01:30:31"}}
-	r.stayUp("01-01 01:00:00", "01-01 03:00:00").started("01-01 02:00:00 at 01-01 02:00:00", "01-01 02:00:00 at 01-01 02:00:00")
+	r.stayUp("01-01 01:00:00", "01-01 03:00:00").
+		started("01-01 02:00:00 at 01-01 02:00:00", "01-01 02:00:00 at 01-01 02:00:00")
 
 	r = newReplica(t, nightly)
 	r.jumps = []jump{{"01-01 02:30:01", "01-01 02:10:01"}}
@@ -159,5 +160,6 @@ func TestNothingStartsAfterAStop(t *testing.T) {
 		r.time = r.time.Add(90 * time.Minute)
 		return result{hasStarted: true}
 	}
-	r.stayUp("01-01 00:30:00", "01-02 00:00:00").started("01-01 01:00:00 at 01-01 01:00:00").logged("this replica is stopping")
+	r.stayUp("01-01 00:30:00", "01-02 00:00:00").started("01-01 01:00:00 at 01-01 01:00:00").
+		logged("this replica is stopping")
 }
