@@ -52,7 +52,7 @@ func readFlood(kind string, connections, values int) measureFunc {
 		if err != nil {
 			return round, err
 		}
-		rpc, value := leader.RPC(), make([]byte, 4096)
+		rpc, value := localcluster.RPC(leader), make([]byte, 4096)
 		for i := range values {
 			rand.Read(value)
 			if _, err := rpc.Put(ctx, connect.NewRequest(&pb.PutRequest{Lock: fmt.Sprint("value/", i), Value: value})); err != nil {
@@ -150,7 +150,7 @@ func replaceDeadHolder(ctx context.Context, leader *localcluster.Node) (took, pa
 }
 
 func acquireWithoutRenewal(ctx context.Context, leader *localcluster.Node, ttl time.Duration) error {
-	rpc := leader.RPC()
+	rpc := localcluster.RPC(leader)
 	s, err := rpc.OpenSession(ctx, connect.NewRequest(&pb.OpenSessionRequest{TtlMs: wire.Millis(ttl)}))
 	if err != nil {
 		return err

@@ -36,7 +36,7 @@ func (h Holdfast) Command(_ *localcluster.Cluster, n *localcluster.Node) ([]stri
 
 // Status implements [localcluster.Server].
 func (Holdfast) Status(ctx context.Context, _ *localcluster.Cluster, n *localcluster.Node) (*localcluster.Status, error) {
-	res, err := n.RPC().GetStatus(ctx, connect.NewRequest(&holdfastv1.GetStatusRequest{}))
+	res, err := localcluster.RPC(n).GetStatus(ctx, connect.NewRequest(&holdfastv1.GetStatusRequest{}))
 	if err != nil {
 		return nil, err
 	}

@@ -61,16 +61,18 @@ func (r *round) startRedis(ctx context.Context) error {
 		clients = append(clients, client)
 		r.servers.OnClose(func() { _ = client.Close() })
 	}
-	r.observe = func(ctx context.Context) observation { return r.observeRedis(ctx, clients) }
+	r.observe = func(ctx context.Context) observation { return observeRedis(ctx, r.servers.Nodes, clients) }
 	return nil
 }
 
 // observeRedis reads the lock's key on every server. The holder is the worker whose
 // value is on a majority, for as long as a majority keeps it.
-func (r *round) observeRedis(ctx context.Context, clients []*redis.Client) (o observation) {
+//
+// It is no method of round, or every importer would compile thousands of go-redis's wrappers again.
+func observeRedis(ctx context.Context, nodes []*localcluster.Node, clients []*redis.Client) (o observation) {
 	const majority = redisServers/2 + 1
 	expiries := map[holder][]time.Time{}
-	for i, n := range r.servers.Nodes {
+	for i, n := range nodes {
 		state := serverState{Name: n.Name, PID: runningPID(n)}
 		if state.PID != 0 {
 			h, expires, err := readRedisKey(ctx, clients[i])

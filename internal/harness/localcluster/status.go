@@ -22,9 +22,9 @@ type Status = holdfastv1.GetStatusResponse
 // RoleLeader is the Role in the status of a leader.
 const RoleLeader = "leader"
 
-// RPC returns a client of this node alone. Unlike cluster.Client, it does not follow
-// a redirect to the leader.
-func (n *Node) RPC() holdfastv1connect.LockServiceClient {
+// RPC returns a client of one node alone. Unlike cluster.Client, it does not follow a redirect to the
+// leader. As a method, it would make every importer compile Connect's types for each call again.
+func RPC(n *Node) holdfastv1connect.LockServiceClient {
 	return holdfastv1connect.NewLockServiceClient(n.cluster.HTTP, n.cluster.URL(n.Client), connect.WithAcceptCompression("gzip", nil, nil))
 }
 
@@ -40,7 +40,7 @@ func (n *Node) status(ctx context.Context, hash bool) (*Status, error) {
 	if n.cluster.Server != nil {
 		return n.cluster.Server.Status(ctx, n.cluster, n)
 	}
-	res, err := n.RPC().GetStatus(ctx, connect.NewRequest(&holdfastv1.GetStatusRequest{WithHash: hash}))
+	res, err := RPC(n).GetStatus(ctx, connect.NewRequest(&holdfastv1.GetStatusRequest{WithHash: hash}))
 	if err != nil {
 		return nil, err
 	}
