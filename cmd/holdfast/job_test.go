@@ -46,9 +46,3 @@ func TestRunNamesAFullQuota(t *testing.T) {
 	s := dev(t, "--max-state-bytes", "100")
 	run(t, exit.Conflict, s.on(), "run", "job", "--once-for", "mon", "--wait", "5s", "--conflict-exit-code", "0", "--", "true").says("--max-state-bytes")
 }
-
-// No server can open a session and confirm a request in this time, and the lock is free.
-func TestUnconfirmedWaitIsNoSkip(t *testing.T) {
-	t.Parallel()
-	run(t, exit.Conflict, dev(t).on(), "run", "job", "--wait", "1ns", "--conflict-exit-code", "0", "--", "true").says("not granted")
-}

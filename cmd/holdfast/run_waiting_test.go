@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/cmd/internal/cli/exit"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -36,6 +37,20 @@ identities:
 		run(t, 0, env, "lock", "release", "--handle", handle)
 		waiter.expect(0).says(quota + " quota").prints("done")
 	}
+}
+
+// The wait ended before the session was open, and run exited with 75 although the lock was free.
+func TestShortWaitGetsAFreeLock(t *testing.T) {
+	t.Parallel()
+	s := dev(t)
+	for _, flags := range [][]string{nil, {"--once-for=monday"}, {"--once-per=1h"}, {"--limit=2"}} {
+		for _, wait := range []string{"1ns", "1ms"} {
+			args := append([]string{"run", "job/" + wait + strings.Join(flags, ""), "--wait=" + wait}, flags...)
+			run(t, 0, s.on(), append(args, "--", "echo", "done")...).prints("done")
+		}
+	}
+	run(t, 0, s.on(), acquireHold("held", "1h", filepath.Join(t.TempDir(), "handle"))...)
+	run(t, exit.Conflict, s.on(), "run", "held", "--wait=1ns", "--", "true").says("not granted within", "held by")
 }
 
 // A host that could not reach its gate kept the lock from all others.
