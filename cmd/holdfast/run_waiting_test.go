@@ -18,7 +18,6 @@ func (p *program) awaitRetry(t *testing.T) *program {
 	return p
 }
 
-// The command knows these two quotas by the server's messages.
 func TestRunWaitsForRoomInAQuota(t *testing.T) {
 	t.Parallel()
 	s, dir := dev(t), t.TempDir()

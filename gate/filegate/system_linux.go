@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"holdfast/internal/base/platform"
 )
 
 func supported() error { return nil }
@@ -94,9 +96,11 @@ func checkMagic(magic uint32) error {
 		return errNFS
 	}
 	if name, ok := weak[magic]; ok {
-		return cannot("the file is on %s (%#x), where flock may not exclude all writers: use a local disk, or set TrustLocks if it does", name, magic)
+		err := cannot("the file is on %s (%#x), where flock may not exclude all writers: use a local disk", name, magic)
+		return &platform.UntrustedLocks{Err: err, Condition: "if it does"}
 	}
-	return cannot("unknown file system (%#x): use ext4, XFS, Btrfs or ZFS on a local disk, or set TrustLocks if flock excludes all writers", magic)
+	err := cannot("unknown file system (%#x): use ext4, XFS, Btrfs or ZFS on a local disk", magic)
+	return &platform.UntrustedLocks{Err: err, Condition: "if flock excludes all writers"}
 }
 
 // checkMount refuses a file that was mounted by itself, as into a container: it

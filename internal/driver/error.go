@@ -127,6 +127,10 @@ type Error struct {
 	Waiters int
 	// OpensIn is how long a Closed lock stays closed; 0 if not known.
 	OpensIn time.Duration
+	// Quota names the identity's quota that has refused the call, as the policy does, or is "".
+	Quota string
+	// Reason tells errors of one kind apart, or is "".
+	Reason Reason
 	// Err is the underlying cause, or nil.
 	Err error
 }

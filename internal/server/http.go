@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"holdfast/fence/sequencer"
+	"holdfast/internal/driver"
 	"holdfast/internal/server/console"
 	"holdfast/internal/server/service"
 	"holdfast/internal/server/v1rpc"
@@ -123,7 +124,7 @@ func checkOrigin(loopback bool, allowed []string, next http.Handler) http.Handle
 		probe := r.Host == "" && (r.URL.Path == "/readyz" || r.URL.Path == "/healthz")
 		if loopback && !probe && !LocalHost(r.Host, allowed...) {
 			reason := fmt.Sprintf("host %q is not allowed: add it to the server's --allowed-hosts, or connect by IP address or localhost", service.Clip(hostName(r.Host)))
-			if !v1rpc.Deny(w, r, reason) {
+			if !v1rpc.Deny(w, r, service.Deny(driver.HostNotAllowed, "%s", reason)) {
 				plain(w, http.StatusForbidden, reason)
 			}
 			return

@@ -60,7 +60,7 @@ func (s *Server) guardPages(next http.Handler) http.Handler {
 		}
 		if err == nil {
 			next.ServeHTTP(w, r)
-		} else if e := service.Classify(err); e.Kind == driver.Denied && !v1rpc.Deny(w, r, e.Msg) {
+		} else if e := service.Classify(err); e.Kind == driver.Denied && !v1rpc.Deny(w, r, e) {
 			plain(w, http.StatusForbidden, e.Msg)
 		} else if e.Kind != driver.Denied && !v1rpc.NotReady(w, r, e.Msg) {
 			plain(w, http.StatusServiceUnavailable, e.Msg)

@@ -95,6 +95,8 @@ func ErrorInfo(e *driver.Error) *holdfastv1.ErrorInfo {
 		Message:   bare.Error(),
 		Waiters:   uint32(min(max(e.Waiters, 0), math.MaxUint32)),
 		OpensInMs: MillisUp(e.OpensIn),
+		Quota:     e.Quota,
+		Reason:    string(e.Reason),
 	}
 	if r := RemoteOf(e.Err); r != nil {
 		info.Revision, info.LeaderAddress, info.Term = r.Info.GetRevision(), r.Info.GetLeaderAddress(), r.Info.GetTerm()
@@ -123,6 +125,8 @@ func FromErrorInfo(info *holdfastv1.ErrorInfo) *driver.Error {
 		Msg:     info.GetMessage(),
 		Waiters: int(info.GetWaiters()),
 		OpensIn: FromMillis(info.GetOpensInMs()),
+		Quota:   info.GetQuota(),
+		Reason:  driver.Reason(info.GetReason()),
 		Err:     &Remote{Info: info},
 	}
 	if h := info.GetHolder(); h != nil {

@@ -45,4 +45,7 @@ func (h *hidden) Is(target error) bool {
 	return target != context.Canceled && target != context.DeadlineExceeded && errors.Is(h.err, target)
 }
 
+// Hidden lets driver.Details visit every branch of the chain.
+func (h *hidden) Hidden() error { return h.err }
+
 func (h *hidden) As(target any) bool { return errors.As(h.err, target) }

@@ -216,5 +216,5 @@ func (s *session) kill() error {
 	if s.mu.endErr != nil {
 		return s.mu.endErr
 	}
-	return errors.New("no answer")
+	return driver.Because(driver.NoAnswer, errors.New("no answer"))
 }

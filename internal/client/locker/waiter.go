@@ -231,7 +231,7 @@ func (s *session) giveUp(id watchdog.Request) {
 		w.kind = ErrUnavailable
 	}
 	if w.err == nil {
-		w.err = errors.New("no answer")
+		w.err = driver.Because(driver.NoAnswer, errors.New("no answer"))
 	}
 	w.wake()
 }

@@ -106,11 +106,14 @@ func (c *Call) deny(a *access, lacks string) error {
 	case lacks == "":
 		return nil
 	case a.Identity.Name == policy.Anonymous && len(c.caller.CertNames) > 0:
-		return Refuse(driver.Denied, "permission denied: identity %q lacks %s, and %s", a.Identity.Name, lacks, c.caller.UnlistedCertificate())
+		return Deny(driver.Anonymous, "permission denied: identity %q lacks %s, and %s",
+			a.Identity.Name, lacks, c.caller.UnlistedCertificate())
+	case a.Identity.Name == policy.Anonymous:
+		return Deny(driver.Anonymous, "permission denied: identity %q lacks %s", a.Identity.Name, lacks)
 	case a.Identity != policy.Nobody:
-		return Refuse(driver.Denied, "permission denied: identity %q lacks %s", a.Identity.Name, lacks)
+		return Deny(driver.LacksRight, "permission denied: identity %q lacks %s", a.Identity.Name, lacks)
 	}
-	e := Refuse(driver.Denied, "authentication required: %s", a.Credential)
+	e := Deny(driver.Anonymous, "authentication required: %s", a.Credential)
 	if e.Err = ErrNoCredential; c.caller.HasToken() {
 		e.Err = ErrBadToken
 	}
@@ -198,7 +201,7 @@ func (c *Call) operatorNow(lock string) (credential string, err error) {
 		return c.deniedCredential(a), err
 	}
 	if credential, err = c.operatorCredential(); err != nil {
-		return c.deniedCredential(a), Refuse(driver.Denied, "%v", err)
+		return c.deniedCredential(a), Deny(driver.NotOperator, "%v", err)
 	}
 	return credential, nil
 }

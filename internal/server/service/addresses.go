@@ -14,7 +14,10 @@ func (s *Service) CheckIncarnation(want string) error {
 		return nil
 	}
 	if own := fence.Incarnation(s.node.Status().Incarnation).String(); want != own {
-		return Refuse(driver.Unavailable, "this server belongs to another lock service: its incarnation is %s, and the call is for %s", own, quote(want))
+		e := Refuse(driver.Unavailable,
+			"this server belongs to another lock service: its incarnation is %s, and the call is for %s", own, quote(want))
+		e.Reason = driver.OtherService
+		return e
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ func (e needsOperator) explain(lock string, err error) error {
 	if e == "" || driver.KindOf(err) != driver.Denied {
 		return err
 	}
-	return Refuse(driver.Denied, "permission denied: changing job %s needs an operator with the operate right, because %s", quote(lock), e)
+	return Deny(driver.LacksRight, "permission denied: changing job %s needs an operator with the operate right, because %s", quote(lock), e)
 }
 
 // isAutomatic reports whether a request has the settings with which a run declares its job.

@@ -49,7 +49,7 @@ func (c *Call) EnsureJob(ctx context.Context, r JobRequest) (Declaration, error)
 		return c.declareAutomatically(ctx, r)
 	}
 	if _, err := c.operator(ctx, r.Lock); err != nil {
-		return Declaration{}, Refuse(driver.Denied,
+		return Declaration{}, Deny(driver.LacksRight,
 			"permission denied: declaring job %s needs the lock right and an automatic grace without a rule for failures, or else an operator", quote(r.Lock))
 	}
 	c.local = true // an operator's call is not forwarded

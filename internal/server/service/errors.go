@@ -29,6 +29,13 @@ func Refuse(kind driver.Kind, format string, args ...any) *driver.Error {
 	return &driver.Error{Kind: kind, Outcome: driver.No, Msg: fmt.Sprintf(format, args...)}
 }
 
+// Deny is [Refuse] for a caller that may not make its call.
+func Deny(reason driver.Reason, format string, args ...any) *driver.Error {
+	e := Refuse(driver.Denied, format, args...)
+	e.Reason = reason
+	return e
+}
+
 // Invalid returns the error for a malformed request.
 func Invalid(format string, args ...any) error { return Refuse(driver.Invalid, format, args...) }
 
@@ -126,7 +133,7 @@ func (m Moment) refusal(r *core.Refusal) error {
 	} else if r.Revision != 0 || r.Reason == core.Conflict {
 		e.Err = &RevisionError{r.Revision}
 	} else if q, ok := r.Quota(); ok {
-		e.Err = quotaError(q)
+		e.Quota = q.String()
 	}
 	return e
 }

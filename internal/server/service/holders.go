@@ -75,7 +75,7 @@ func (c *Call) adoptWhileWaiting(ctx context.Context, since *node.AppliedPolicy,
 // the policy's grace period.
 func checkRenewable(s *core.State, id core.SessionID) error {
 	if end, ok := s.RenewalEnd(id); ok && !time.Now().Before(end) {
-		return Refuse(driver.Denied, "permission denied: the credential of session %d was removed from the access policy, and its renewal-grace has ended", id)
+		return Deny(driver.LacksRight, "permission denied: the credential of session %d was removed from the access policy, and its renewal-grace has ended", id)
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func (s *Service) AdmitUnderPolicy(ctx context.Context, caller auth.Caller) erro
 	case !s.node.Status().Ready: // a policy may be in the part of the log that this member lacks
 		return Refuse(driver.Unavailable, "this member is not ready")
 	}
-	return Refuse(driver.Denied, "%s", reason)
+	return Deny(driver.NotOperator, "%s", reason)
 }
 
 // admitUnderPolicy is the part of [Call.Admit] for callers that need a policy.

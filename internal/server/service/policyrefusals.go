@@ -31,15 +31,9 @@ func (r refusalReason) String() string {
 	return policy.Quota(r).String()
 }
 
-// quotaError is in the chain of the error for a request that a quota refused.
-type quotaError policy.Quota
-
-// Error implements error.
-func (e quotaError) Error() string { return policy.Quota(e).String() + " quota exceeded" }
-
 func refuseForQuota(kind driver.Kind, q policy.Quota, advice string) *driver.Error {
 	e := Refuse(kind, "the identity's %s quota is exceeded: %s; see 'holdfast auth whoami'", q, advice)
-	e.Err = quotaError(q)
+	e.Quota = q.String()
 	return e
 }
 
@@ -50,10 +44,11 @@ var keyRefusals = map[error]refusalReason{
 }
 
 func reasonOf(err error) (refusalReason, bool) {
-	if q, ok := errors.AsType[quotaError](err); ok {
-		return refusalReason(q), true
-	}
 	if e, ok := errors.AsType[*driver.Error](err); ok {
+		if e.Quota != "" {
+			q, unknown := policy.ParseQuota(e.Quota)
+			return refusalReason(q), unknown == nil
+		}
 		return reasonDenied, e.Kind == driver.Denied && e.Outcome == driver.No && !errors.Is(err, errUnattached)
 	}
 	for target, reason := range keyRefusals {

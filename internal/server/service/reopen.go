@@ -52,7 +52,7 @@ func (c *Call) RefundPeriod(ctx context.Context, id core.SessionID, secret Secre
 	}
 	cmd := core.EndPeriod{Lock: t.Lock, Closing: l.Closing}
 	if l.ClosedCause == core.CauseOncePer && l.ClosedBy.Session == 0 {
-		return Refuse(driver.Denied, "lock %q was closed by an older release, which did not record the session: only an operator can reopen it", t.Lock)
+		return Deny(driver.NotOperator, "lock %q was closed by an older release, which did not record the session: only an operator can reopen it", t.Lock)
 	}
 	// An earlier copy of this call may have refunded the period. The call must then succeed,
 	// because a client that is refused keeps its grant and does the work.

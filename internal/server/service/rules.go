@@ -57,7 +57,7 @@ var rules = map[string]rule{
 func (c *Call) Admit(ctx context.Context, method string) error {
 	r, ok := rules[method]
 	if !ok {
-		return Refuse(driver.Denied, "permission denied: the call %s has no access rule", method)
+		return Deny(driver.LacksRight, "permission denied: the call %s has no access rule", method)
 	}
 	if !servedAtAnyVersion[method] {
 		if err := c.s.awaitLowestVersion(ctx); err != nil {

@@ -63,7 +63,7 @@ func (c *Call) OpenStream(unreached string, r Responder) (*Stream, error) {
 	if leader != nil && c.s.node.Policy().Policy == nil {
 		// The leader may have other settings, with which it would serve such a caller.
 		if reason := c.s.cfg.Auth.NeedsPolicy(c.caller); reason != "" {
-			return nil, Refuse(driver.Denied, "permission denied: %s", reason)
+			return nil, Deny(driver.LacksRight, "permission denied: %s", reason)
 		}
 	}
 	if leader == nil && c.s.handingOver() {

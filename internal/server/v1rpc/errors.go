@@ -61,12 +61,12 @@ func NotReady(w http.ResponseWriter, r *http.Request, reason string) bool {
 
 // Deny refuses r if it is an RPC, and reports whether it was. RPC clients discard
 // the body of a plain HTTP error, so their users would not see the reason.
-func Deny(w http.ResponseWriter, r *http.Request, reason string) bool {
+func Deny(w http.ResponseWriter, r *http.Request, denial *driver.Error) bool {
 	isRPC := r.Method == http.MethodPost && errorWriter.IsSupported(r)
 	if isRPC {
 		// An unread body resets the stream, and a proxy then drops the response.
 		_, _ = io.CopyN(io.Discard, r.Body, min(r.ContentLength+1, wire.MaxFrame))
-		writeError(w, r, service.Refuse(driver.Denied, "%s", reason))
+		writeError(w, r, denial)
 	}
 	return isRPC
 }

@@ -6614,7 +6614,11 @@ type ErrorInfo struct {
 	Revision      uint64 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`
 	LeaderAddress string `protobuf:"bytes,9,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"` // for unavailable: the leader, if known
 	Term          uint64 `protobuf:"varint,10,opt,name=term,proto3" json:"term,omitempty"`
-	Run           *Run   `protobuf:"bytes,11,opt,name=run,proto3" json:"run,omitempty"` // for closed: the run that has used the request's once_for key
+	Run           *Run   `protobuf:"bytes,11,opt,name=run,proto3" json:"run,omitempty"`     // for closed: the run that has used the request's once_for key
+	Quota         string `protobuf:"bytes,12,opt,name=quota,proto3" json:"quota,omitempty"` // the identity's quota that has refused the call, by its name in the policy
+	// For denied: anonymous, lacks-right, not-operator or host-not-allowed. For
+	// unavailable: other-service. It may be empty, or another name.
+	Reason        string `protobuf:"bytes,13,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6724,6 +6728,20 @@ func (x *ErrorInfo) GetRun() *Run {
 		return x.Run
 	}
 	return nil
+}
+
+func (x *ErrorInfo) GetQuota() string {
+	if x != nil {
+		return x.Quota
+	}
+	return ""
+}
+
+func (x *ErrorInfo) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
 }
 
 // Closer is the session whose grant closed a lock for a once-per period.
@@ -7708,7 +7726,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x0eDetachedNotice\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xc9\x02\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xf7\x02\n" +
 	"\tErrorInfo\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\aoutcome\x18\x02 \x01(\tR\aoutcome\x12\x12\n" +
@@ -7721,7 +7739,9 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x0eleader_address\x18\t \x01(\tR\rleaderAddress\x12\x12\n" +
 	"\x04term\x18\n" +
 	" \x01(\x04R\x04term\x12\"\n" +
-	"\x03run\x18\v \x01(\v2\x10.holdfast.v1.RunR\x03run\"Q\n" +
+	"\x03run\x18\v \x01(\v2\x10.holdfast.v1.RunR\x03run\x12\x14\n" +
+	"\x05quota\x18\f \x01(\tR\x05quota\x12\x16\n" +
+	"\x06reason\x18\r \x01(\tR\x06reason\"Q\n" +
 	"\x06Closer\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x14\n" +

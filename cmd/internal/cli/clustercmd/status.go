@@ -2,9 +2,9 @@ package clustercmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -16,6 +16,7 @@ import (
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/render"
 	"holdfast/engine/cluster"
+	"holdfast/internal/driver"
 )
 
 func clusterStatusCmd() *cobra.Command {
@@ -142,7 +143,7 @@ func (s *survey) state(m memberStatus) string {
 		return "reachable by peers only"
 	case remote.IsTLSFailure(m.err):
 		return "TLS fails"
-	case m.err != nil && strings.Contains(m.err.Error(), "not ready: "):
+	case errors.Is(m.err, driver.Starting):
 		return "starting"
 	case m.own == nil:
 		return "does not answer"

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/gate/filegate"
+	"holdfast/internal/base/platform"
 )
 
 func openFile(ctx context.Context, p Config) (Gate, func(), error) {
@@ -28,23 +28,15 @@ func openFile(ctx context.Context, p Config) (Gate, func(), error) {
 // adaptTrustAdvice replaces the library's advice to set TrustLocks with the command's flag, or
 // drops it if the command has none.
 func adaptTrustAdvice(err error, hasFlag bool) error {
-	cause, condition, found := strings.Cut(err.Error(), ", or set TrustLocks")
+	untrusted, ok := errors.AsType[*platform.UntrustedLocks](err)
 	switch {
-	case !found || !errors.Is(err, filegate.ErrCannotFence):
+	case !ok:
 		return err
 	case hasFlag:
-		return rewordedError{err, cause + ", or give --trust-locks" + condition}
+		return fmt.Errorf("%w, or give --trust-locks %s", untrusted.Err, untrusted.Condition)
 	}
-	return rewordedError{err, cause}
+	return untrusted.Err
 }
-
-type rewordedError struct {
-	err  error
-	text string
-}
-
-func (e rewordedError) Error() string { return e.text }
-func (e rewordedError) Unwrap() error { return e.err }
 
 // CreateFile opens or creates the gate of a file.
 func CreateFile(ctx context.Context, path, lock string) (Named, error) {

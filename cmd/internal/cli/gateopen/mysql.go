@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"strings"
 
 	"github.com/go-sql-driver/mysql"
 	"github.com/spf13/cobra"
@@ -134,8 +133,10 @@ type mysqlNotices struct{ slog.Handler }
 func (mysqlNotices) Enabled(context.Context, slog.Level) bool { return true }
 
 func (mysqlNotices) Handle(_ context.Context, r slog.Record) error {
-	if strings.HasPrefix(r.Message, "arming waits") {
-		fmt.Fprintf(os.Stderr, "warning: mysql: %s\n", r.Message)
+	for a := range r.Attrs {
+		if a.Key == "obstacle" { // arming waits for it
+			fmt.Fprintf(os.Stderr, "warning: mysql: %s\n", r.Message)
+		}
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/engine/cluster"
+	"holdfast/internal/driver"
 	"holdfast/internal/wire"
 )
 
@@ -39,10 +40,10 @@ func ExplainRedirect(cmd *cobra.Command, err error) error {
 
 // Cause says in one line why [ServerStatus] failed for an address.
 func Cause(address string, err error) string {
-	if causes := tlsCauses(exit.Message(err)); len(causes) > 0 {
+	if causes := tlsCauses(err); len(causes) > 0 {
 		return strings.Join(causes, "; ")
 	}
-	text := strings.TrimPrefix(oneLine{exit.Explain(err)}.Error(), address+": ")
+	text := strings.TrimPrefix(joinLines(exit.Message(err)), address+": ")
 	if errors.Is(err, context.DeadlineExceeded) || strings.HasSuffix(text, "i/o timeout") {
 		return "timed out; its host may be down or frozen, or a firewall may block the port"
 	}
@@ -50,4 +51,4 @@ func Cause(address string, err error) string {
 }
 
 // IsTLSFailure reports whether a server answered, but did not agree with this client on TLS.
-func IsTLSFailure(err error) bool { return err != nil && len(tlsCauses(exit.Message(err))) > 0 }
+func IsTLSFailure(err error) bool { return errors.Is(err, driver.TLSMismatch) }

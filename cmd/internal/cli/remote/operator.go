@@ -1,9 +1,9 @@
 package remote
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -60,17 +60,15 @@ func TokenFrom(flag, path string, log *slog.Logger) (func() string, error) {
 
 // ExplainDenied adds advice on credentials to a denied call.
 func ExplainDenied(cmd *cobra.Command, err error) error {
-	flag := TokenFileFlag
+	var flag string
 	switch {
-	case err == nil || hostRefusal().MatchString(err.Error()):
-		return err
-	case strings.Contains(err.Error(), "authentication required: ") || strings.Contains(err.Error(), `identity "anonymous" lacks`):
+	case errors.Is(err, driver.Anonymous):
 		flag = AuthTokenFlag
-	case driver.KindOf(err) != driver.Denied:
-		return err
-	case strings.Contains(err.Error(), "permission denied: "): // the caller is authenticated
+	case errors.Is(err, driver.NotOperator) && driver.KindOf(err) == driver.Denied:
+		flag = TokenFileFlag
+	case errors.Is(err, driver.LacksRight):
 		return fmt.Errorf("%w; 'holdfast auth whoami' shows your roles, and an operator can change them", err)
-	case !strings.Contains(err.Error(), "operator") && !strings.Contains(err.Error(), "certificate"):
+	default:
 		return err
 	}
 	if flags.Lookup(cmd, flag) == nil {

@@ -106,7 +106,8 @@ func TestKeyThatIsHeldUnarmedIsReported(t *testing.T) {
 }
 
 func quotaError(name string) error {
-	return &holdfast.Error{Kind: holdfast.ErrLimit, Err: &driver.Error{Kind: driver.Limit, Msg: "the identity's " + name + " quota is exceeded"}}
+	refusal := &driver.Error{Kind: driver.Limit, Quota: name, Msg: "no room in the " + name + " quota"}
+	return &holdfast.Error{Kind: holdfast.ErrLimit, Err: refusal}
 }
 
 // A quota that was full for a moment ended run at once, with the exit code of a skip.

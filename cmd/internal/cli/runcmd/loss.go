@@ -15,10 +15,10 @@ import (
 	"holdfast"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/output"
-	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/internal/base/lazyregexp"
 	"holdfast/internal/base/platform"
+	"holdfast/internal/driver"
 	"holdfast/internal/engine/pgruns"
 )
 
@@ -35,30 +35,28 @@ const (
 	noLeader
 )
 
-// Few drivers keep the cause of a failure in its chain, so these match their words.
-var (
-	timeoutText       = lazyregexp.New(`(?i)timeout|timed out|deadline exceeded|context canceled|no answer|stopped answering`)
-	silentAddressText = lazyregexp.New(`no answer within|i/o timeout`)
-)
+// Few drivers keep the cause of a failure in its chain, so this matches their words.
+var timeoutText = lazyregexp.New(`(?i)timeout|timed out|deadline exceeded|context canceled`)
 
 func symptomOf(err error) symptom {
 	const operatorIntervention, queryCanceled = "57", "57014"
 	said, isFromDatabase := errors.AsType[*pgconn.PgError](err)
 	isRefused := errors.Is(err, platform.ErrConnRefused) || strings.Contains(err.Error(), "connection refused")
+	isSilent := errors.Is(err, driver.SilentAddress) || strings.Contains(err.Error(), "i/o timeout")
 	switch {
-	case remote.IsLeaderless(err):
+	case errors.Is(err, driver.NoLeader):
 		return noLeader
 	case isFromDatabase && pgruns.InClass(err, operatorIntervention) && said.Code != queryCanceled:
 		return databaseStopping
 	case isFromDatabase:
 		return otherFailure
-	case isRefused && silentAddressText().MatchString(err.Error()):
+	case isRefused && isSilent:
 		return refusedOrSilent
 	case isRefused:
 		return connectionRefused
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET):
 		return connectionClosed
-	case timeoutText().MatchString(err.Error()):
+	case isSilent || errors.Is(err, driver.NoAnswer) || timeoutText().MatchString(err.Error()):
 		return noAnswer
 	}
 	return otherFailure

@@ -14,6 +14,7 @@ import (
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/internal/base/platform"
+	"holdfast/internal/driver"
 )
 
 // Every lease that was not renewed in time got the same sentence.
@@ -25,7 +26,7 @@ func TestReasonOfALapse(t *testing.T) {
 	var (
 		timeout    = context.DeadlineExceeded
 		refused    = fmt.Errorf("dial:\n\t%w", platform.ErrConnRefused)
-		leaderless = errors.New("a server answered, but the cluster has no leader (timed out): n1: not the leader")
+		leaderless = driver.Because(driver.NoLeader, errors.New("timed out"))
 		stopping   = &pgconn.PgError{Code: "57P03", Message: "the database system is shutting down"}
 		full       = &pgconn.PgError{Code: "53300", Message: "too many clients"}
 	)
@@ -36,7 +37,7 @@ func TestReasonOfALapse(t *testing.T) {
 		{"dropped packets", "did not answer", "paused", []attempt{{4, timeout}, {6, timeout}, {8, timeout}}},
 		{"a stopped service", "refused connections", "\n", []attempt{{2, refused}, {5, refused}, {8, timeout}}},
 		{"one member down, and no way to the others", "others did not answer", "stopped", []attempt{
-			{3, errors.New("n1: connection refused; n2: no answer within 1s")}, {6, refused}, {9, timeout},
+			{3, errors.Join(refused, driver.SilentAddress)}, {6, refused}, {9, timeout},
 		}},
 		{"a lost majority", "knew no leader", "did not answer", []attempt{{2, refused}, {5, leaderless}, {8, timeout}}},
 		{"a shutdown", "as when it shuts down", "paused", []attempt{{2, stopping}, {5, refused}, {8, refused}}},

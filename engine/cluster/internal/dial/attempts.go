@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"holdfast/internal/driver"
 )
 
 const (
@@ -77,7 +79,7 @@ func (a *attempts) try(endpoint string, wait time.Duration) (failures []error) {
 		select {
 		case err = <-failed:
 		case <-time.After(wait):
-			err = fmt.Errorf("no answer within %v", wait)
+			err = silentFor(wait)
 			if earlier, ok := a.errs.Load(addr); ok {
 				err = earlier.(error) // on a slow network every failure comes after its turn
 			}
@@ -127,4 +129,9 @@ func allMisconfigured(failures []error) bool {
 		}
 	}
 	return len(failures) > 0
+}
+
+// silentFor returns the error of an address that has not answered for so long.
+func silentFor(d time.Duration) error {
+	return driver.Because(driver.SilentAddress, fmt.Errorf("no answer within %v", d))
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"holdfast/internal/driver"
 	"holdfast/internal/wire/holdfastv1"
 )
 
@@ -29,6 +30,13 @@ type service struct {
 
 type domainMismatch struct{ error }
 
+func (e domainMismatch) Unwrap() error { return e.error }
+
+// otherService returns the error for a server of another service. format continues its first words.
+func otherService(format string, args ...any) error {
+	return driver.Because(driver.OtherService, fmt.Errorf("the server belongs to another lock service"+format, args...))
+}
+
 // IsMisconfigured reports whether err is a failure to connect that repeats until the
 // client's or the server's settings change.
 func IsMisconfigured(err error) bool {
@@ -45,7 +53,7 @@ func (s *service) check(endpoint string, got *status) error {
 	case s.pinned != "" && got.GetAppliedIndex() == 0, s.own != nil && got.GetIncarnation() == "":
 		return errors.New("connected, but the server does not yet say which service it belongs to")
 	case s.pinned != "" && got.GetDomain() != s.pinned:
-		return domainMismatch{fmt.Errorf("the server belongs to another lock service: its domain is %.32s, and this client requires %s", got.GetDomain(), s.pinned)}
+		return domainMismatch{otherService(": its domain is %.32s, and this client requires %s", got.GetDomain(), s.pinned)}
 	case s.own == nil:
 		return nil
 	}
@@ -53,10 +61,10 @@ func (s *service) check(endpoint string, got *status) error {
 		s.others = map[string]*status{}
 	}
 	if s.others[endpoint] = got; got.GetDomain() == s.own.GetDomain() {
-		return fmt.Errorf("the server belongs to another lock service, a copy of this client's (incarnation %.16s, not %.16s); if the service was restored, stop its old members",
+		return otherService(", a copy of this client's (incarnation %.16s, not %.16s); if the service was restored, stop its old members",
 			got.GetIncarnation(), s.own.GetIncarnation())
 	}
-	return fmt.Errorf("the server belongs to another lock service (domain %.32s, not %.32s); if the service was replaced on purpose, restart this client",
+	return otherService(" (domain %.32s, not %.32s); if the service was replaced on purpose, restart this client",
 		got.GetDomain(), s.own.GetDomain())
 }
 

@@ -10,30 +10,26 @@ import (
 	"net"
 	"strings"
 	"time"
+
+	"holdfast/internal/driver"
 )
 
-type tlsMismatch struct{ error }
-
-func (e tlsMismatch) Unwrap() error { return e.error }
+// mismatch returns err after an explanation that says what to do about it.
+func mismatch(err error, format string, args ...any) error {
+	advice := fmt.Sprintf(format, args...)
+	return &driver.Obstacle{Reason: driver.TLSMismatch, Detail: advice, Err: fmt.Errorf("%s: %w", advice, err)}
+}
 
 // IsTLSMismatch reports whether err is a failure to connect that repeats until one side's
 // TLS settings or certificates change.
-func IsTLSMismatch(err error) bool { return errors.As(err, new(tlsMismatch)) }
-
-// classifyTLS marks the failures that explainTLS can explain.
-func classifyTLS(ctx context.Context, addr string, dial Func, own *tls.Config, err error) error {
-	if explained := explainTLS(ctx, addr, dial, own, err); explained != err {
-		return tlsMismatch{explained}
-	}
-	return err
-}
+func IsTLSMismatch(err error) bool { return errors.Is(err, driver.TLSMismatch) }
 
 // explainTLS says what to do about a connection that failed because the two
 // sides do not agree on TLS; it returns any other error unchanged.
 func explainTLS(ctx context.Context, addr string, dial Func, own *tls.Config, err error) error {
 	if own == nil {
 		if ctx.Err() == nil && speaksTLS(ctx, addr, dial) {
-			return fmt.Errorf("the server requires TLS: set the CA that signed its certificate (--ca FILE, or Options.TLS): %w", err)
+			return mismatch(err, "the server requires TLS: set the CA that signed its certificate (--ca FILE, or Options.TLS)")
 		}
 		return err
 	}
@@ -45,18 +41,18 @@ func explainTLS(ctx context.Context, addr string, dial Func, own *tls.Config, er
 	)
 	switch {
 	case errors.As(err, &record):
-		return fmt.Errorf("the server does not speak TLS: start it with --cert and --key, or omit --ca, --cert and --key (Options.TLS) on the client: %w", err)
+		return mismatch(err, "the server does not speak TLS: start it with --cert and --key, or omit --ca, --cert and --key (Options.TLS) on the client")
 	case errors.As(err, new(*tls.CertificateVerificationError)) && looksLikePeerPort(ctx, addr, dial):
-		return fmt.Errorf("the address appears to be a member's peer port, whose certificate is not for clients: use its client port (7433 by default): %w", err)
+		return mismatch(err, "the address appears to be a member's peer port, whose certificate is not for clients: use its client port (7433 by default)")
 	case errors.As(err, &unknown):
-		return fmt.Errorf("the server's certificate is not signed by a CA that this client trusts: check the CA (--ca FILE, or Options.TLS) and the server address%s: %w",
-			intermediateAdvice(unknown.Cert, "the server's"), err)
+		return mismatch(err, "the server's certificate is not signed by a CA that this client trusts: check the CA (--ca FILE, or Options.TLS) and the server address%s",
+			intermediateAdvice(unknown.Cert, "the server's"))
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired && time.Now().Before(invalid.Cert.NotBefore):
-		return fmt.Errorf("the server's certificate is not valid yet: wait until %s, or correct this machine's clock: %w", timestamp(invalid.Cert.NotBefore), err)
+		return mismatch(err, "the server's certificate is not valid yet: wait until %s, or correct this machine's clock", timestamp(invalid.Cert.NotBefore))
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return fmt.Errorf("the server's certificate has expired: replace its --cert and --key files (no restart needed), and check this machine's clock: %w", err)
+		return mismatch(err, "the server's certificate has expired: replace its --cert and --key files (no restart needed), and check this machine's clock")
 	case errors.As(err, &name):
-		return fmt.Errorf("the server's certificate does not name %s: connect using a name that it lists, or reissue it with this subjectAltName: %w", addr, err)
+		return mismatch(err, "the server's certificate does not name %s: connect using a name that it lists, or reissue it with this subjectAltName", addr)
 	}
 	chain, alert := readAlert(ctx, addr, dial, own)
 	return cmp.Or(explainAlert(err, chain), explainAlert(alert, chain), err)
@@ -134,13 +130,13 @@ func explainAlert(err error, chain []*x509.Certificate) error {
 	}
 	switch {
 	case strings.Contains(err.Error(), "tls: unknown certificate authority"):
-		return fmt.Errorf("%s: %w", explainUntrusted(chain), err)
+		return mismatch(err, "%s", explainUntrusted(chain))
 	case strings.Contains(err.Error(), "tls: expired certificate"):
-		return fmt.Errorf("%s: %w", explainValidity(chain, time.Now()), err)
+		return mismatch(err, "%s", explainValidity(chain, time.Now()))
 	}
 	for _, a := range alerts {
 		if strings.Contains(err.Error(), a.text) {
-			return fmt.Errorf("%s: %w", a.advice, err)
+			return mismatch(err, "%s", a.advice)
 		}
 	}
 	return nil

@@ -178,7 +178,7 @@ func (c *call) Abort(cause error) {
 	if m.mu.current == nil || m.leaderless() {
 		cause = m.unreachable(cause)
 	} else {
-		cause = fmt.Errorf("no answer yet: %w", cause)
+		cause = driver.Because(driver.NoAnswer, fmt.Errorf("no answer yet: %w", cause))
 	}
 	c.finish(response{err: req.unanswered(cause)})
 }

@@ -328,9 +328,11 @@ func (m *Mux) Stream(ctx context.Context, not *Stream) (*Stream, error) {
 func (m *Mux) unreachable(cause error) error {
 	switch {
 	case m.leaderless():
-		return fmt.Errorf("a server answered, but the cluster has no leader (%w): %w", cause, m.mu.noLeader)
+		err := fmt.Errorf("a server answered, but the cluster has no leader (%w): %w", cause, m.mu.noLeader)
+		return &driver.Obstacle{Reason: driver.NoLeader, Detail: m.mu.noLeader.Error(), Err: err}
 	case m.mu.lastErr == nil:
-		return fmt.Errorf("no answer yet from %s: %w", strings.Join(m.dialer.Endpoints, ", "), cause)
+		err := fmt.Errorf("no answer yet from %s: %w", strings.Join(m.dialer.Endpoints, ", "), cause)
+		return driver.Because(driver.NoAnswer, err)
 	}
 	return fmt.Errorf("no server can be reached (%w): %w", cause, m.mu.lastErr)
 }
