@@ -44,7 +44,9 @@ func (r *Request) Op() string {
 // although the cancellation or release may finish in the background.
 func (c *Client) Acquire(ctx context.Context, req Request) (*Handle, error) {
 	if req.wait != nil || len(req.Gates) > 0 {
-		return c.acquireArmed(ctx, req, false)
+		var e effort
+		e.begin(ctx, c, req)
+		return e.run(ctx)
 	}
 	h, err := c.obtain(ctx, &req)
 	if err != nil {

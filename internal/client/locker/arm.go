@@ -11,6 +11,7 @@ import (
 	"holdfast/internal/base/arming"
 	"holdfast/internal/base/arming/storeerr"
 	"holdfast/internal/base/sleep"
+	"holdfast/internal/client/waiting"
 )
 
 // Gate is holdfast.Gate.
@@ -23,6 +24,7 @@ type Gate interface {
 type armer struct {
 	c       *Client
 	op      string
+	wait    waiting.Wait
 	rule    arming.Retry              // each gate starts with a copy
 	retries map[gateKey]*arming.Retry // of the gates that have failed
 
@@ -42,9 +44,9 @@ type gateKey struct {
 
 // newArmer returns the armer of a call. job says that the call must not give up at once, even
 // without an explicit wait.
-func (c *Client) newArmer(ctx context.Context, req *Request, job bool) *armer {
-	a := &armer{c: c, op: req.Op()}
-	if req.Try || req.wait != nil && req.wait.limit == 0 {
+func (c *Client) newArmer(ctx context.Context, req *Request, job bool) armer {
+	a := armer{c: c, op: req.Op(), wait: c.newWait(req, job)}
+	if a.wait.Limit == waiting.Once {
 		return a
 	}
 	deadline, hasDeadline := ctx.Deadline()

@@ -5,10 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"time"
 
 	"holdfast/internal/driver"
 )
+
+// errVanished ends a request that has awaited the run of a key, and has been granted that key.
+var errVanished = errors.New("the run has vanished")
+
+// A job is the part of an [effort] whose request has a key.
+type job struct {
+	// isKnown is false until the service has told a call that retries about its key.
+	isKnown bool
+	awaited *driver.Run // the run whose outcome the call waits for, or nil
+}
 
 // AcquireOnce is [Client.Acquire] for a request with a key. It also waits through outages. It
 // returns neither a handle nor an error only if the key has succeeded, or if it is running and the
@@ -17,26 +26,43 @@ import (
 // The first request waits behind other keys, and is refused once its own key is running. Only a
 // second request awaits that run, so the call knows that it must not take over.
 func (c *Client) AcquireOnce(ctx context.Context, req Request) (*Handle, *driver.Run, error) {
+	var e effort
+	if err := e.beginJob(ctx, c, req); err != nil {
+		return nil, nil, err
+	}
+	return e.runJob(ctx)
+}
+
+// beginJob is [effort.begin] for a request with a key.
+func (e *effort) beginJob(ctx context.Context, c *Client, req Request) error {
 	own := req.Terms.Run
 	if err := c.checkNesting(ctx, req.Lock, own.Key); err != nil {
-		return nil, nil, Wrap("run", req.Lock, ErrHeldByYou, err)
+		e.job = nil
+		return Wrap("run", req.Lock, ErrHeldByYou, err)
 	}
-	h, err := c.acquireArmed(ctx, req, true)
-	run := driver.RunOf(err)
-	if isBusy(err) {
-		return nil, run, c.reportUndone(req, fmt.Errorf("%w; the work is not done", err))
-	}
-	if run == nil {
-		return h, nil, err
-	}
-	skipsRunning := own.SkipRunning || req.asksOnce()
-	hasTimeLeft := req.wait != nil && time.Now().Before(req.wait.end())
-	if run.Outcome == driver.RunRunning && !skipsRunning && !own.RetryFailed && hasTimeLeft {
-		run, err = c.awaitRun(ctx, req, run)
-		if err != nil {
+	e.job = new(job)
+	e.begin(ctx, c, req)
+	e.wait.AwaitsKey = e.wait.IsBounded() && !own.SkipRunning && !own.RetryFailed
+	return nil
+}
+
+// runJob is [effort.run] with the results of [Client.AcquireOnce].
+func (e *effort) runJob(ctx context.Context) (*Handle, *driver.Run, error) {
+	h, err := e.run(ctx)
+	c, req, run := e.c, e.req, driver.RunOf(err)
+	switch {
+	case e.job == nil: // it could not begin
+		return nil, nil, err
+	case e.job.awaited != nil:
+		if run, err = e.awaitedOutcome(ctx, err); err != nil {
 			return nil, run, err
 		}
+	case isBusy(err):
+		return nil, run, c.reportUndone(req, fmt.Errorf("%w; the work is not done", err))
+	case run == nil:
+		return h, nil, err
 	}
+	skipsRunning := req.Terms.Run.SkipRunning || req.asksOnce()
 	switch {
 	case run.Outcome == driver.RunSucceeded:
 		return nil, run, nil
@@ -60,16 +86,21 @@ func (c *Client) checkNesting(ctx context.Context, lock, key string) error {
 	return nil
 }
 
-// awaitRun waits for the end of a run, and returns the key's latest state. That is still running
-// if the request's wait has ended first.
-func (c *Client) awaitRun(ctx context.Context, req Request, seen *driver.Run) (*driver.Run, error) {
-	c.reportWait(req.Lock, seen, "a scheduler should pass SkipRunning")
-	own := req.Terms.Run
-	req.Terms.Run = &driver.RunRequest{Key: own.Key, Remember: own.Remember, AwaitOutcome: true, SeenRunning: true}
-	h, err := c.obtainWithin(ctx, req)
+// awaitRun makes the next request wait for the end of a run.
+func (e *effort) awaitRun(run *driver.Run) {
+	e.c.reportWait(e.req.Lock, run, "a scheduler should pass SkipRunning")
+	own := e.req.Terms.Run
+	e.req.Terms.Run = &driver.RunRequest{Key: own.Key, Remember: own.Remember, AwaitOutcome: true, SeenRunning: true}
+	e.job.awaited = run
+	e.wait.AwaitsKey = false // a service that refuses this request as well cannot wait
+}
+
+// awaitedOutcome returns the latest state of a key whose run the call has awaited, until it ended
+// with err. That is still running if the wait has ended first.
+func (e *effort) awaitedOutcome(ctx context.Context, err error) (*driver.Run, error) {
+	c, req, seen := e.c, e.req, e.job.awaited
 	switch run := driver.RunOf(err); {
-	case err == nil:
-		h.releaseUnused(ctx)
+	case errors.Is(err, errVanished):
 		lost := *seen
 		lost.Outcome = driver.RunLost
 		err = fmt.Errorf("the run of key %q on %q has vanished, as in a failover, and may have done part of its work", seen.Key, seen.Host)
@@ -82,21 +113,22 @@ func (c *Client) awaitRun(ctx context.Context, req Request, seen *driver.Run) (*
 	return seen, &driver.UsedError{Run: *seen, Err: err}
 }
 
-// obtainKey makes the first request of a run-once call. One that retries is never told that it
-// waits for its own key, so it asks without RetryFailed first.
-func (c *Client) obtainKey(ctx context.Context, req Request) (*Handle, error) {
-	if !req.Terms.Run.RetryFailed || req.asksOnce() {
-		return c.obtainWithin(ctx, req)
+// ask is [effort.send] for the call's request. A job that retries is never told that it waits for
+// its own key, so it asks without RetryFailed first.
+func (e *effort) ask(ctx context.Context) (*Handle, error) {
+	if e.job == nil || e.job.isKnown || !e.req.Terms.Run.RetryFailed || e.req.asksOnce() {
+		return e.send(ctx, e.req)
 	}
-	h, err := c.obtainWithin(ctx, withoutRetry(req))
+	h, err := e.send(ctx, withoutRetry(e.req))
 	run := driver.RunOf(err)
+	e.job.isKnown = err == nil || run != nil
 	if run == nil || run.Outcome == driver.RunSucceeded {
 		return h, err
 	}
 	if run.Outcome == driver.RunRunning {
-		c.reportWait(req.Lock, run, "a scheduler should pass SkipRunning instead of RetryFailed")
+		e.c.reportWait(e.req.Lock, run, "a scheduler should pass SkipRunning instead of RetryFailed")
 	}
-	return c.obtainWithin(ctx, req)
+	return e.send(ctx, e.req)
 }
 
 // withoutRetry returns a request that any run of its key refuses.

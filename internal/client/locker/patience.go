@@ -5,13 +5,10 @@ import (
 	"errors"
 	"time"
 
-	"holdfast/internal/base/sleep"
 	"holdfast/internal/client/ctxerr"
+	"holdfast/internal/client/waiting"
 	"holdfast/internal/driver"
 )
-
-// requeuePause spaces the requests of a call whose service is failing.
-const requeuePause = 200 * time.Millisecond
 
 // An explicitWait is a limit on the wait for a lock.
 type explicitWait struct {
@@ -35,22 +32,38 @@ func (c *Client) hasReachedService() bool {
 	return checked || c.root().Stats().Sessions > 0
 }
 
-// obtainWithin is [Client.obtain] with the request's limit on the wait, if it has one.
-func (c *Client) obtainWithin(ctx context.Context, req Request) (*Handle, error) {
+// newWait returns the wait of a request that begins now.
+func (c *Client) newWait(req *Request, job bool) waiting.Wait {
+	switch {
+	case req.Try || req.asksOnce():
+		return waiting.Wait{Limit: waiting.Once}
+	case req.wait != nil:
+		return waiting.Wait{Limit: waiting.Given, Until: req.wait.end()}
+	}
+	w := waiting.Wait{Persistent: job, Patience: c.cfg.TTL}
+	if job && c.hasReachedService() {
+		w.Reached(time.Now())
+	}
+	return w
+}
+
+// send makes one request within the wait, or the last try after it.
+func (e *effort) send(ctx context.Context, req Request) (*Handle, error) {
 	switch {
 	case req.wait == nil:
-		return c.obtainThroughOutages(ctx, req, false)
-	case req.wait.limit == 0:
-		return c.try(ctx, req)
+		return e.c.obtain(ctx, &req)
+	case req.asksOnce():
+		return e.c.try(ctx, req)
+	case e.expired != nil:
+		return e.c.tryLast(ctx, req, e.expired)
 	}
-	waiting, cancel := context.WithDeadline(ctx, req.wait.end())
+	ctx, cancel := context.WithDeadline(ctx, e.wait.Until)
 	defer cancel()
-	h, err := c.obtainThroughOutages(waiting, req, true)
-	if err == nil || waiting.Err() == nil || ctx.Err() != nil || driver.RunOf(err) != nil {
-		return h, err
-	}
+	return e.c.obtain(ctx, &req)
+}
 
-	// A short wait may have ended before the service could answer, although the lock is free.
+// tryLast follows a request that has ended with its wait, and with err.
+func (c *Client) tryLast(ctx context.Context, req Request, err error) (*Handle, error) {
 	last, cancel := context.WithTimeout(ctx, c.cfg.OpenTimeout)
 	defer cancel()
 	h, lastErr := c.try(last, req)
@@ -77,31 +90,4 @@ func hideOwnDeadline(ctx context.Context, err error) error {
 		return err
 	}
 	return ctxerr.Hide(err)
-}
-
-// obtainThroughOutages asks again when the request loses its session, because a job that gives up
-// may never run. Without a limit on the wait, it tries to open the next session for one TTL. A
-// service that it has never reached may have a wrong address, so that fails at once.
-func (c *Client) obtainThroughOutages(ctx context.Context, req Request, limited bool) (*Handle, error) {
-	var patientUntil time.Time
-	if c.hasReachedService() {
-		patientUntil = time.Now().Add(c.cfg.TTL)
-	}
-	for {
-		h, err := c.obtain(ctx, &req)
-		switch {
-		case err == nil || ctx.Err() != nil:
-			return h, err
-		case errors.Is(err, ErrSessionLost) || errors.Is(err, ErrLost):
-			patientUntil = time.Now().Add(c.cfg.TTL)
-		case !errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrOverloaded):
-			return nil, err
-		case !limited && !time.Now().Before(patientUntil):
-			return nil, err
-		}
-		if !sleep.For(ctx, requeuePause) {
-			kind, err := interrupted(ctx, err)
-			return nil, Wrap(req.Op(), req.Lock, kind, err)
-		}
-	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"holdfast/internal/base/sleep"
+	"holdfast/internal/client/waiting"
 	"holdfast/internal/driver"
 )
 
@@ -30,7 +31,7 @@ func (h *Handle) refund(ctx context.Context) refundResult {
 // because a period that stays used would end the call. ctx ends with the grant.
 func (a *armer) refund(ctx context.Context, h *Handle) refundResult {
 	giveUp := a.rule.RefundDeadline(time.Now(), a.c.cfg.TTL)
-	for h.refund(ctx) == refundFailed && time.Now().Before(giveUp) && sleep.For(ctx, requeuePause) {
+	for h.refund(ctx) == refundFailed && time.Now().Before(giveUp) && sleep.For(ctx, waiting.Pause) {
 		h.refunded = notRefunded
 	}
 	return h.refunded

@@ -19,24 +19,36 @@ func (c *Client) AcquireOccurrence(ctx context.Context, req Request, s driver.Sc
 	}
 	start := s.Begin(ctx, c.describeCall(req))
 	req.Gates = append(slices.Clip(req.Gates), start)
-	for {
-		plan := start.Plan()
-		owner, err := c.withTTL(plan.TTL)
-		if err != nil {
-			return nil, nil, Wrap("run", req.Lock, err, nil)
-		}
-		h, run, err := owner.AcquireOnce(ctx, withPlan(req, plan))
-		if driver.KindOf(err) == driver.Limit && start.ShortenTTL(ctx) {
-			continue
-		}
-		if start.Plan().Key != plan.Key {
-			continue
-		}
-		if h == nil && run != nil {
-			err = c.checkSkip(ctx, withPlan(req, plan), start, run, err)
-		}
-		return h, run, err
+	e := effort{due: &occurrence{client: c, req: req, start: start}}
+	h, run, err := e.runJob(ctx)
+	if h == nil && run != nil {
+		err = c.checkSkip(ctx, e.req, start, run, err)
 	}
+	return h, run, err
+}
+
+// An occurrence is the part of an [effort] that has a schedule.
+type occurrence struct {
+	client *Client // the one that was called
+	req    Request // as the caller has made it
+	start  driver.Start
+	plan   driver.Plan // that the effort follows; zero before its first request
+}
+
+func (o *occurrence) isOutdated() bool { return o.plan != o.start.Plan() }
+
+// followPlan begins the job again if its schedule has found another key or TTL.
+func (e *effort) followPlan(ctx context.Context) error {
+	o := e.due
+	if o == nil || !o.isOutdated() {
+		return nil
+	}
+	o.plan = o.start.Plan()
+	owner, err := o.client.withTTL(o.plan.TTL)
+	if err != nil {
+		return Wrap("run", o.req.Lock, err, nil)
+	}
+	return e.beginJob(ctx, owner, withPlan(o.req, o.plan))
 }
 
 // checkSkip returns the error of a call that has met another run of its key. err is the error so far.

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"holdfast/internal/client/waiting"
 )
 
 // maxConcurrentTries limits the requests that one set has in flight.
@@ -25,11 +27,11 @@ func (c *Client) AcquireSet(ctx context.Context, reqs []Request, try bool) (*Set
 	}
 	a := c.newArmer(ctx, &Request{Try: try}, false)
 	for {
-		s, err := c.acquireMembers(ctx, a, members, try)
+		s, err := c.acquireMembers(ctx, &a, members, try)
 		if !a.givesBack {
 			return s, err
 		}
-		a.pause(ctx)
+		a.pause(ctx, a.wait.Next(a.setback.event(waiting.GaveBack)).Pause)
 	}
 }
 
@@ -70,13 +72,13 @@ func (c *Client) fill(ctx context.Context, a *armer, s *Set, members []Request, 
 	// Concurrent tries can each win a part. Only a caller that waits recovers from that.
 	if !try && len(members) > 1 {
 		if err := c.takeFreePrefix(ctx, s, members); err != nil {
-			return a.explain(ctx, err)
+			return a.explainRefusal(ctx, err)
 		}
 	}
 	for i := len(s.handles); i < len(members); i++ {
 		h, err := c.obtain(ctx, &members[i])
 		if err != nil {
-			return a.explain(ctx, err)
+			return a.explainRefusal(ctx, err)
 		}
 		s.add(h)
 	}

@@ -48,15 +48,15 @@ type advice struct {
 	reopen, clear string
 }
 
-func (r *runRequest) advice() advice {
-	a := advice{
-		reopen: "an operator can open it now with: " + r.lockCommand("reopen"),
-		clear:  "an operator can allow another run with: " + r.lockCommand("clear-run", r.acquire.OnceFor) + r.sameEngine(),
+func (a *acquisition) advice() advice {
+	sentences := advice{
+		reopen: "an operator can open it now with: " + a.lockCommand("reopen"),
+		clear:  "an operator can allow another run with: " + a.lockCommand("clear-run", a.acquire.OnceFor) + a.sameEngine(),
 	}
-	if r.sameEngine() == "" {
-		a.inspect = "see: " + r.lockCommand("get")
+	if a.sameEngine() == "" {
+		sentences.inspect = "see: " + a.lockCommand("get")
 	}
-	return a
+	return sentences
 }
 
 // sameEngine follows a command in place of the engine's address, which may contain a password.

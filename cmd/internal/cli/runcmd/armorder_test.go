@@ -24,10 +24,10 @@ func TestSharedTableOfPauses(t *testing.T) {
 			continue // the command shares its connections with nobody, and has no default wait for them
 		}
 		inWorld(t, c.Name, func(w *world) {
-			r := &runRequest{job: job{host: w.host}}
+			r := &acquisition{job: job{host: w.host}}
 			if c.Wait != nil {
-				r.wait = c.Wait.Duration()
-				r.acquire.Try = r.wait == 0
+				r.givenWait = c.Wait.Duration()
+				r.acquire.Try = r.givenWait == 0
 			}
 			r.startWait()
 			series := &gateWait{retry: r.armRule()}
@@ -45,11 +45,11 @@ func TestSharedTableOfPauses(t *testing.T) {
 // A long outage slows the attempts down, which must not use up the end of the wait.
 func TestLongOutageLeavesHalfOfTheWait(t *testing.T) {
 	inWorld(t, "", func(w *world) {
-		r := &runRequest{job: job{host: w.host}}
-		r.wait = 10 * time.Minute
+		r := &acquisition{job: job{host: w.host}}
+		r.givenWait = 10 * time.Minute
 		r.startWait()
 		r.gateOutage.since = w.began
-		now := w.began.Add(r.wait - 2*time.Second)
+		now := w.began.Add(r.givenWait - 2*time.Second)
 		attempt := arming.Attempt{Obstacle: arming.StoreDown, Began: now, Ended: now}
 		action, pause := r.nextStep(&gateWait{retry: r.armRule()}, attempt, &gateopen.Outage{Err: errors.New("away")}, 0)
 		if action != arming.GiveBack || pause != time.Second {
@@ -120,7 +120,7 @@ func TestCutOffRunDelaysItsQueueOnlyOnce(t *testing.T) {
 }
 
 func TestRunWithAPeriodKeepsNoGrant(t *testing.T) {
-	r := &runRequest{acquire: cluster.AcquireOptions{OncePer: time.Hour}}
+	r := &acquisition{acquire: cluster.AcquireOptions{OncePer: time.Hour}}
 	if r.keepFirstGrant() != nil {
 		t.Error("it would make other hosts skip their jobs meanwhile")
 	}

@@ -43,41 +43,41 @@ func defaultPatience() arming.Patience {
 }
 
 // armRule returns the limits that --wait, --no-wait and --schedule put on arming.
-func (r *runRequest) armRule() arming.Retry {
+func (a *acquisition) armRule() arming.Retry {
 	rule := arming.Retry{Patience: defaultPatience()}
-	if r.acquire.Try {
+	if a.acquire.Try {
 		rule.Patience[arming.Unreachable] = 0
 		return rule
 	}
-	rule.WaitUntil, rule.Deadline = r.givenUntil, r.waitUntil
-	if r.wait > 0 { // a schedule waits for a database until the next occurrence
-		rule.Patience[arming.StoreDown] = r.waitUntil.Sub(r.host.now())
+	rule.WaitUntil, rule.Deadline = a.wait.GivenUntil(), a.wait.Until
+	if a.wait.IsBounded() { // a schedule waits for a database until the next occurrence
+		rule.Patience[arming.StoreDown] = a.wait.Until.Sub(a.host.now())
 	}
 	return rule
 }
 
-func (r *runRequest) armPolicy(lock heldLock, consequence string) armPolicy {
+func (a *acquisition) armPolicy(lock heldLock, consequence string) armPolicy {
 	return armPolicy{
-		rule: r.armRule(), consequence: consequence,
-		keepFor:      r.keepFirstGrant(),
-		refund:       func(ctx context.Context) bool { return r.tryRefund(ctx, lock) },
-		reportOutage: r.reportGateOutage,
+		rule: a.armRule(), consequence: consequence,
+		keepFor:      a.keepFirstGrant(),
+		refund:       func(ctx context.Context) bool { return a.tryRefund(ctx, lock) },
+		reportOutage: a.reportGateOutage,
 	}
 }
 
 // keepFirstGrant returns [armPolicy.keepFor]. A run has reached its gates before it queued, so a
 // failure is probably a brief restart, which should not reorder the queue. The order does not
 // matter to hosts that share a key or a period.
-func (r *runRequest) keepFirstGrant() func(arming.Attempt) time.Duration {
-	if r.unarmed != nil || r.acquire.OnceFor != "" || r.acquire.OncePer > 0 {
+func (a *acquisition) keepFirstGrant() func(arming.Attempt) time.Duration {
+	if a.unarmed != nil || a.acquire.OnceFor != "" || a.acquire.OncePer > 0 {
 		return nil
 	}
 	var until time.Time
-	return func(a arming.Attempt) time.Duration {
+	return func(attempt arming.Attempt) time.Duration {
 		if until.IsZero() {
-			until = a.Began.Add(firstGrantPatience)
+			until = attempt.Began.Add(firstGrantPatience)
 		}
-		return until.Sub(a.Ended)
+		return until.Sub(attempt.Ended)
 	}
 }
 
@@ -171,8 +171,8 @@ func (j *job) nextStep(w *gateWait, a arming.Attempt, err error, held time.Durat
 	}
 	// Each attempt is a login, so a long outage gets fewer of them.
 	slower := j.gateOutage.pause(a.Ended)
-	if !j.waitUntil.IsZero() {
-		slower = min(slower, j.waitUntil.Sub(a.Ended)/2)
+	if !j.wait.Until.IsZero() {
+		slower = min(slower, j.wait.Until.Sub(a.Ended)/2)
 	}
 	return action, max(pause, slower)
 }
@@ -190,7 +190,7 @@ func (j *job) endsDrainEarly(err error, now time.Time, held time.Duration) bool 
 	if obstacle == mysqlsetup.Suspect && held < suspectWait {
 		return false // it may as well be the application's statement, which must not cost a job its run
 	}
-	expired := !j.waitUntil.IsZero() && now.After(j.waitUntil)
+	expired := !j.wait.Until.IsZero() && now.After(j.wait.Until)
 	return expired && (isMaintenance(err) || obstacle == mysqlsetup.Denied)
 }
 

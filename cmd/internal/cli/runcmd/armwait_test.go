@@ -14,6 +14,7 @@ import (
 	"holdfast/cmd/internal/cli/gateopen"
 	"holdfast/fence"
 	"holdfast/internal/base/arming"
+	"holdfast/internal/client/waiting"
 	"holdfast/internal/driver"
 )
 
@@ -54,7 +55,7 @@ func TestEachUnusedGrantIsRefunded(t *testing.T) {
 func TestRefundIsRepeatedWhileTheServiceIsAway(t *testing.T) {
 	inWorld(t, "", func(w *world) {
 		w.blockGate(arming.Unreachable, time.Millisecond)
-		w.refundOutage = 5 * requeuePause / 2
+		w.refundOutage = 5 * waiting.Pause / 2
 		w.run("--once-for=k --wait=1m", exit.OK, "still trying")
 		w.took("acquire refund refund refund refund " + ranOnce)
 	})
@@ -83,14 +84,16 @@ func TestEndOfAStartThatCouldNotArm(t *testing.T) {
 		want     action
 	}{
 		"the lock stays busy":        {busy, true, fail},
-		"its key is still running":   {facts{err: used(running), expired: true}, true, fail},
+		"its key is still running":   {facts{err: used(running), now: waitEnd}, true, fail},
 		"another host has begun":     {facts{err: used(running)}, true, awaitOutcome},
-		"another host has succeeded": {facts{err: used(succeeded), expired: true}, true, skip},
+		"another host has succeeded": {facts{err: used(succeeded), now: waitEnd}, true, skip},
 		"another host has failed":    {facts{err: used(failed)}, true, skip},
 		"its own grant used the key": {facts{err: used(failed)}, false, fail},
 	} {
-		c.facts.unarmed, c.facts.refunded = unarmed, c.refunded
-		if v := decide(keyed.zero(), c.facts); v.action != c.want || errors.Is(v.why, unarmed) != (c.want == fail) {
+		c.facts.unarmed, c.facts.refunded, c.facts.givenBack = unarmed, c.refunded, 7
+		wait := waitOf(keyed, c.facts)
+		wait.Next(waiting.Event{Kind: waiting.GaveBack, Grant: 7, Refunded: c.refunded})
+		if v := decide(keyed.zero(), wait, c.facts); v.action != c.want || errors.Is(v.why, unarmed) != (c.want == fail) {
 			t.Errorf("%s: got %q and %v", name, v.action, v.why)
 		}
 	}
@@ -100,7 +103,7 @@ func TestEndOfAStartThatCouldNotArm(t *testing.T) {
 func TestKeyThatIsHeldUnarmedIsReported(t *testing.T) {
 	f := timedOut(holdfast.ErrBusy, "held by Ada", nil)
 	f.own = backend.Look{Run: running}
-	if v := decide(keyed.zero(), f); exit.Code(v.why) != exit.Conflict || !strings.Contains(v.why.Error(), "has not ended") {
+	if v := decide(keyed.zero(), waitOf(keyed, f), f); exit.Code(v.why) != exit.Conflict || !strings.Contains(v.why.Error(), "has not ended") {
 		t.Errorf("got %q and %v", v.action, v.why)
 	}
 }

@@ -10,13 +10,14 @@ import (
 	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/engine/cluster"
+	"holdfast/internal/client/waiting"
 	"holdfast/internal/driver"
 )
 
 var (
 	plain      = terms{conflictCode: exit.Conflict}
 	keyed      = terms{conflictCode: exit.Conflict, key: "k"}
-	bySchedule = terms{conflictCode: exit.Conflict, key: "k", scheduled: true, bounded: true}
+	bySchedule = terms{conflictCode: exit.Conflict, key: "k", scheduled: true}
 
 	running, succeeded = runThat(cluster.RunRunning), runThat(cluster.RunSucceeded)
 	failed, lost       = runThat(cluster.RunFailed), runThat(cluster.RunLost)
@@ -31,12 +32,12 @@ func (t terms) zero() terms {
 }
 
 func (t terms) noWait() terms {
-	t.try, t.bounded = true, false
+	t.try = true
 	return t
 }
 
 func timedOut(cause error, holder string, lookup error) facts {
-	return facts{err: &backend.Timeout{Cause: cause, Holder: holder, Lookup: lookup}, expired: true}
+	return facts{err: &backend.Timeout{Cause: cause, Holder: holder, Lookup: lookup}, isLastTry: true, now: waitEnd}
 }
 
 func (t terms) retrying() terms {
@@ -55,7 +56,26 @@ func doneHere(ago time.Duration) facts {
 }
 
 func looked(run *cluster.Run, err error, expired bool) facts {
-	return facts{onlyLooked: true, watching: true, own: backend.Look{Run: run}, err: err, expired: expired}
+	f := facts{onlyLooked: true, watching: true, own: backend.Look{Run: run}, err: err}
+	if expired {
+		f.now = waitEnd
+	}
+	return f
+}
+
+// waitEnd is an hour after the time of facts that have none.
+var waitEnd = time.Time{}.Add(time.Hour)
+
+// waitOf returns the wait of a start. It is bounded under a schedule, and if the facts are from its end.
+func waitOf(t terms, f facts) *waiting.Wait {
+	w := &waiting.Wait{Persistent: true, AwaitsKey: true}
+	switch {
+	case t.try:
+		w.Limit = waiting.Once
+	case t.scheduled || f.now.Equal(waitEnd):
+		w.Limit, w.Until = waiting.Given, waitEnd
+	}
+	return w
 }
 
 var decisions = map[string]struct {
@@ -65,7 +85,6 @@ var decisions = map[string]struct {
 	code   int    // of skip and fail
 	says   string // "" for silence
 }{
-	"granted":      {plain, facts{}, runCommand, 0, ""},
 	"busy":         {plain, facts{err: holdfast.ErrBusy}, skip, 75, "busy"},
 	"busy, code 0": {plain.zero(), facts{err: holdfast.ErrBusy}, skip, 0, ""},
 	"period":       {plain, facts{err: &holdfast.Error{Kind: holdfast.ErrClosed, OpensIn: 72 * time.Hour}}, skip, 75, "not ended; it opens in about 3 days"},
@@ -83,16 +102,17 @@ var decisions = map[string]struct {
 	"timeout, outage":     {plain.zero(), timedOut(errDown, "", errDown), fail, 69, "down"},
 	"timeout, held":       {plain, timedOut(holdfast.ErrBusy, "held by Ada", nil), skip, 75, "held by Ada"},
 
+	"end of the wait":    {plain, facts{err: &backend.Timeout{Cause: errDown}, now: waitEnd}, tryLast, 0, "down"},
 	"session lost":       {plain, facts{err: holdfast.ErrSessionLost}, queueAgain, 0, "new session"},
 	"unused grant lost":  {plain, facts{err: holdfast.ErrLost}, queueAgain, 0, "nothing was started"},
 	"outage":             {plain, facts{err: errDown}, fail, 69, "down"},
 	"outage within wait": {bySchedule, facts{err: errDown}, awaitService, 0, "down"},
-	"outage beyond wait": {bySchedule, facts{err: errDown, expired: true}, fail, 69, "down"},
+	"outage beyond wait": {bySchedule, facts{err: errDown, now: waitEnd}, fail, 69, "down"},
 
 	"key running":                    {keyed, facts{err: used(running)}, awaitOutcome, 0, ""},
 	"key running, --no-wait":         {keyed.noWait(), facts{err: used(running)}, skip, 75, "is running"},
 	"key running, --no-wait, code 0": {keyed.noWait().zero(), facts{err: used(running)}, skip, 0, ""},
-	"key running too long, code 0":   {keyed.zero(), facts{err: used(running), expired: true}, skip, 75, "has not ended"},
+	"key running too long, code 0":   {keyed.zero(), facts{err: used(running), now: waitEnd}, skip, 75, "has not ended"},
 	"key succeeded":                  {keyed, facts{err: used(succeeded)}, skip, 75, "clear-run"},
 	"key succeeded, code 0":          {keyed.zero(), facts{err: used(succeeded)}, skip, 0, ""},
 	"key failed":                     {keyed, facts{err: used(failed)}, skip, 75, "--retry-failed"},
@@ -104,7 +124,7 @@ var decisions = map[string]struct {
 
 	"occurrence running":            {bySchedule, facts{err: used(running)}, awaitOutcome, 0, ""},
 	"occurrence running, --no-wait": {bySchedule.noWait(), facts{err: used(running)}, skip, 75, "is running"},
-	"occurrence running too long":   {bySchedule, facts{err: used(running), expired: true}, skip, 75, "is running"},
+	"occurrence running too long":   {bySchedule, facts{err: used(running), now: waitEnd}, skip, 75, "is running"},
 	"occurrence succeeded":          {bySchedule, facts{err: used(succeeded)}, skip, 0, ""},
 	"occurrence succeeded, busy":    {bySchedule, facts{err: holdfast.ErrBusy, own: backend.Look{Run: succeeded}}, skip, 0, ""},
 	"occurrence failed":             {bySchedule, facts{err: used(failed)}, skip, 75, "failed at"},
@@ -133,7 +153,7 @@ var decisions = map[string]struct {
 func TestDecide(t *testing.T) {
 	for name, c := range decisions {
 		c.terms.advice.clear, c.terms.unreachable = "clear-run", new(world).Unreachable
-		v := decide(c.terms, c.facts)
+		v := decide(c.terms, waitOf(c.terms, c.facts), c.facts)
 		code, says := 0, ""
 		if v.action == skip || v.action == fail {
 			code = exit.Code(v.why)

@@ -20,8 +20,11 @@ import (
 // Two crontab lines with one name get one key whenever their times coincide, and only one of them
 // runs. The other is displaced: its skip duplicates nothing, so it must not be silent.
 
-// entryDelay is how long after its grant a run may still be about to write its entry.
-const entryDelay = 3 * time.Second
+const (
+	// entryDelay is how long after its grant a run may still be about to write its entry.
+	entryDelay = 3 * time.Second
+	entryPause = 100 * time.Millisecond
+)
 
 // fingerprint leaves out the environment, which differs between any two starts by some schedulers.
 func (f *runFlags) fingerprint(argv []string, atTerminal bool) fingerprint {
@@ -33,8 +36,8 @@ func (f *runFlags) fingerprint(argv []string, atTerminal bool) fingerprint {
 	return fingerprint{command: command, place: digest(strconv.Itoa(os.Getuid()), dir)}
 }
 
-func (r *runRequest) startEntry(grant uint64) startEntry {
-	return r.host.starts.entry(r.target.Address(), r.host.name, r.name, r.acquire.OnceFor, grant)
+func (a *acquisition) startEntry(grant uint64) startEntry {
+	return a.host.starts.entry(a.target.Address(), a.host.name, a.name, a.acquire.OnceFor, grant)
 }
 
 // noteStart tells the host's other starts which command has got the occurrence.
@@ -64,16 +67,16 @@ func (a *acquisition) checkRetry(ctx context.Context) {
 }
 
 // isDisplaced reports whether this host has started another command for the run that this start skips.
-func (r *runRequest) isDisplaced(ctx context.Context, run *cluster.Run) bool {
-	entry, own := r.startEntry(run.Grant), r.schedule.fingerprint
+func (a *acquisition) isDisplaced(ctx context.Context, run *cluster.Run) bool {
+	entry, own := a.startEntry(run.Grant), a.schedule.fingerprint
 	first, found := entry.read()
-	if run.Host == r.host.name && run.Outcome == cluster.RunRunning {
-		giveUp := r.host.now().Add(entryDelay - run.StartedAgo)
-		for !found && r.host.now().Before(giveUp) && r.host.sleep(ctx, requeuePause) {
+	if run.Host == a.host.name && run.Outcome == cluster.RunRunning {
+		giveUp := a.host.now().Add(entryDelay - run.StartedAgo)
+		for !found && a.host.now().Before(giveUp) && a.host.sleep(ctx, entryPause) {
 			first, found = entry.read()
 		}
 	}
-	if first.command == "" && r.schedule.HasOtherSchedule(run, r.host.name, r.host.now()) {
+	if first.command == "" && a.schedule.HasOtherSchedule(run, a.host.name, a.host.now()) {
 		return true // the run is a program's, or its entry is out of sight
 	}
 	if !found { // another host has run it, so the first start that skips here stands in
@@ -119,7 +122,7 @@ func (a *acquisition) reportDisplaced(ctx context.Context) {
 }
 
 // ownNameAdvice says how different commands share a lock.
-func (r *runRequest) ownNameAdvice() string {
+func (a *acquisition) ownNameAdvice() string {
 	return "give each command a job of its own, around the shared lock: " +
-		"holdfast run JOB --schedule CRON -- holdfast run " + output.ShellQuote(r.name) + " --wait 1h -- CMD"
+		"holdfast run JOB --schedule CRON -- holdfast run " + output.ShellQuote(a.name) + " --wait 1h -- CMD"
 }

@@ -77,7 +77,7 @@ func newAcquire() *cobra.Command {
 }
 
 // request validates the command line without contacting a server.
-func (f *acquireFlags) request(cmd *cobra.Command, name string, stderr *diag.AsyncWriter) (*runRequest, error) {
+func (f *acquireFlags) request(cmd *cobra.Command, name string, stderr *diag.AsyncWriter) (*acquisition, error) {
 	if err := cmp.Or(checkName(name), refuseVariables(cmd), f.waitFlags.check(cmd)); err != nil {
 		return nil, err
 	}
@@ -92,7 +92,10 @@ func (f *acquireFlags) request(cmd *cobra.Command, name string, stderr *diag.Asy
 	}
 	// A waiter that is killed may still be granted the lock, and keeps it for its TTL.
 	f.ttl = min(f.length, holdfast.DefaultTTL)
-	r := &runRequest{job: job{name: name, host: thisHost()}, acquire: cluster.AcquireOptions{Try: f.noWait}, wait: f.wait, conflictCode: exit.Conflict}
+	r := &acquisition{
+		job:     job{name: name, host: thisHost()},
+		acquire: cluster.AcquireOptions{Try: f.noWait}, givenWait: f.wait, conflictCode: exit.Conflict,
+	}
 	if err := f.configure(cmd, &r.job, stderr); err != nil {
 		return nil, err
 	}
@@ -120,9 +123,19 @@ func (f *acquireFlags) run(cmd *cobra.Command, args []string) error {
 	defer closeGates()
 	ctx, interrupted, stop := interrupt.Notify(cmd.Context())
 	defer stop()
-	err = r.withRequeue(ctx, func(ctx context.Context) (again bool, err error) {
-		err = f.hold(ctx, r, old, cmd.OutOrStdout(), &again)
-		return again, err
+	err = r.run(ctx, work{
+		check: func(ctx context.Context) error {
+			if err := f.checkEnded(ctx, r.conn.Server, old); err != nil {
+				return err
+			}
+			return f.checkQuota(ctx, r.conn.Server)
+		},
+		use: func(ctx context.Context, lock heldLock, _ handOver) (started bool, _ error) {
+			if err := f.prepare(ctx, r, lock); err != nil {
+				return false, err
+			}
+			return true, f.detach(ctx, r, lock.(*holdfast.Grant), cmd.OutOrStdout())
+		},
 	})
 	if s := interrupted(); s != 0 && err != nil {
 		return exit.WithCode(exit.Signal+int(s), fmt.Errorf("ended by %s; the lock is not held", output.SignalName(s)))
@@ -130,37 +143,22 @@ func (f *acquireFlags) run(cmd *cobra.Command, args []string) error {
 	return err
 }
 
-// hold acquires the lock and detaches its session. After any error, closing the client
-// ends the session. It sets again if the lease ended while the gates were armed.
-func (f *acquireFlags) hold(ctx context.Context, r *runRequest, old *handle, stdout io.Writer, again *bool) error {
-	a, err := r.dial(ctx)
-	if err != nil {
-		return err
-	}
-	defer a.close()
-	client := a.conn.Server
-	if err := f.checkEnded(ctx, client, old); err != nil {
-		return err
-	}
-	if err := f.checkQuota(ctx, client); err != nil {
-		return err
-	}
-	lock, err := a.get(ctx)
-	if err != nil {
-		return err
-	}
-	// Another pipeline may have written the file during the wait.
-	if old, err = replaceableHandle(f.handle); err == nil {
-		err = f.checkEnded(ctx, client, old)
+// prepare checks the handle file again, because another pipeline may have written it during the
+// wait, and arms the gates.
+func (f *acquireFlags) prepare(ctx context.Context, r *acquisition, lock heldLock) error {
+	old, err := replaceableHandle(f.handle)
+	if err == nil {
+		err = f.checkEnded(ctx, r.conn.Server, old)
 	}
 	if err != nil {
 		return err
 	}
-	if err := r.arm(ctx, lock, r.armPolicy(lock, "the lock is not held")); err != nil {
-		*again = r.mayRequeue(lock, err)
-		return exit.WithCode(exit.Failure, err)
-	}
-	grant := lock.(*holdfast.Grant)
+	return exit.WithCode(exit.Failure, r.arm(ctx, lock, r.armPolicy(lock, "the lock is not held")))
+}
+
+// detach lets the lock outlast this process. After any error, closing the client ends the session.
+func (f *acquireFlags) detach(ctx context.Context, r *acquisition, grant *holdfast.Grant, stdout io.Writer) error {
+	client := r.conn.Server
 	proof, err := client.SessionProof(grant)
 	if err != nil {
 		return holdError(r.name, err)

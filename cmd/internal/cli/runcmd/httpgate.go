@@ -18,7 +18,7 @@ type httpWait struct {
 }
 
 func (j *job) newHTTPWait() *httpWait {
-	return &httpWait{job: j, retry: arming.Retry{WaitUntil: j.givenUntil, Patience: defaultPatience()}, attempt: j.host.now()}
+	return &httpWait{job: j, retry: arming.Retry{WaitUntil: j.wait.GivenUntil(), Patience: defaultPatience()}, attempt: j.host.now()}
 }
 
 // retriesOpen pauses after a failure to open the gates, and reports whether to try again.

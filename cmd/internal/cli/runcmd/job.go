@@ -24,6 +24,7 @@ import (
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/internal/base/pgsetup"
 	"holdfast/internal/base/platform/proctable"
+	"holdfast/internal/client/waiting"
 )
 
 // A job is a command to run under a lock: what run and elect have in common.
@@ -44,9 +45,8 @@ type job struct {
 	shareSession bool
 	gates        []gateopen.Named
 	fenced       []fencedDatabase
-	armedAt      time.Time // when the arming for the present grant began
-	waitUntil    time.Time // the end of --wait; zero: no limit
-	givenUntil   time.Time // the same, but zero if only a schedule limits the wait
+	armedAt      time.Time    // when the arming for the present grant began
+	wait         waiting.Wait // for the lock; that of an election is endless
 
 	allowsUnusedFence bool
 	commandSucceeded  bool // the last command has exited with 0, whatever the checks then made of it
@@ -174,7 +174,7 @@ func (j *job) connect(ctx context.Context, s backend.Settings) (retry bool, err 
 	for announced := false; ; announced = true {
 		j.conn, retry, err = j.service.Connect(ctx, s)
 		retry = j.serviceOutage.mayEnd(err, j.host.now()) || retry
-		late := !j.waitUntil.IsZero() && j.host.now().After(j.waitUntil)
+		late := !j.wait.Until.IsZero() && j.host.now().After(j.wait.Until)
 		if !errors.Is(err, pgsetup.ErrRestoring) || late || !j.host.sleep(ctx, redialPause) {
 			return retry, err
 		}

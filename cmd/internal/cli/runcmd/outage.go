@@ -77,19 +77,19 @@ func (o *outage) describe(err error) string {
 
 // awaitGates is [job.openGates], which it repeats within the wait while an HTTP gate or a gate's
 // database is away.
-func (r *runRequest) awaitGates(cmd *cobra.Command, f *jobFlags, permits int) (closeGates func(), err error) {
-	r.startWait()
-	ctx, interrupted, stop := r.host.interrupts(cmd.Context())
+func (a *acquisition) awaitGates(cmd *cobra.Command, f *jobFlags, permits int) (closeGates func(), err error) {
+	a.startWait()
+	ctx, interrupted, stop := a.host.interrupts(cmd.Context())
 	defer stop()
-	httpWait := r.newHTTPWait()
-	closeGates, err = r.openGates(ctx, cmd, f, permits)
-	for err != nil && (httpWait.retriesOpen(ctx, err) || r.waitsOutGate(ctx, err)) {
-		if r.wait > 0 {
-			r.wait = max(r.waitUntil.Sub(r.host.now()).Round(time.Millisecond), time.Millisecond)
-		}
-		closeGates, err = r.openGates(ctx, cmd, f, permits)
+	httpWait := a.newHTTPWait()
+	closeGates, err = a.openGates(ctx, cmd, f, permits)
+	if err == nil {
+		a.startWait() // only an outage counts against the wait
 	}
-	r.gateOutage = outage{}
+	for err != nil && (httpWait.retriesOpen(ctx, err) || a.waitsOutGate(ctx, err)) {
+		closeGates, err = a.openGates(ctx, cmd, f, permits)
+	}
+	a.gateOutage = outage{}
 	if signaled := endedBy(interrupted()); signaled != nil {
 		if err == nil {
 			closeGates()
@@ -101,28 +101,28 @@ func (r *runRequest) awaitGates(cmd *cobra.Command, f *jobFlags, permits int) (c
 
 // waitsOutGate pauses after a failure to open a gate's database, and reports whether to try again. A
 // run without a limit on its wait does not, as it does not wait for its service.
-func (r *runRequest) waitsOutGate(ctx context.Context, err error) bool {
-	o, now := &r.gateOutage, r.host.now()
-	if !isGateOutage(err) || ctx.Err() != nil || r.wait == 0 || !now.Before(r.waitUntil) || !o.mayEnd(err, now) {
+func (a *acquisition) waitsOutGate(ctx context.Context, err error) bool {
+	o, now := &a.gateOutage, a.host.now()
+	if !isGateOutage(err) || ctx.Err() != nil || !a.wait.IsBounded() || a.wait.IsOver(now) || !o.mayEnd(err, now) {
 		return false
 	}
-	r.reportGateOutage(err)
-	return r.host.sleep(ctx, min(o.pause(now), r.waitUntil.Sub(now)))
+	a.reportGateOutage(err)
+	return a.host.sleep(ctx, a.wait.Clip(now, o.pause(now)))
 }
 
-func (r *runRequest) reportGateOutage(err error) {
-	if o := &r.gateOutage; !o.reported {
+func (a *acquisition) reportGateOutage(err error) {
+	if o := &a.gateOutage; !o.reported {
 		o.reported = true
-		r.sayStillTrying(o, err)
+		a.sayStillTrying(o, err)
 	}
 }
 
-func (r *runRequest) sayStillTrying(o *outage, err error) {
-	limit := "within --wait " + r.wait.String()
-	if r.waitsForNextOccurrence() {
+func (a *acquisition) sayStillTrying(o *outage, err error) {
+	limit := "within --wait " + a.waitLength.String()
+	if a.waitsForNextOccurrence() {
 		limit = "until the next occurrence"
 	}
-	r.stderr.Printf("still trying, %s: %s", limit, o.describe(err))
+	a.stderr.Printf("still trying, %s: %s", limit, o.describe(err))
 }
 
 // awaitGates is [job.openGates], which it repeats while an HTTP gate or a gate's database is away.

@@ -25,30 +25,30 @@ const (
 )
 
 // takeTurn waits until this job may connect. It ends the job's previous turn.
-func (r *runRequest) takeTurn(ctx context.Context) {
-	r.endTurn()
-	if !r.isQuiet() || !r.service.Traits().InDatabase {
+func (a *acquisition) takeTurn(ctx context.Context) {
+	a.endTurn()
+	if !a.isQuiet() || !a.service.Traits().InDatabase {
 		return
 	}
 	limit := maxStartDelay
-	if !r.acquire.Try {
-		limit = min(maxTurnWait, r.wait/2)
+	if !a.acquire.Try {
+		limit = min(maxTurnWait, a.wait.Until.Sub(a.host.now())/2)
 	}
-	if remember := r.acquire.Remember; remember > 0 {
-		limit = min(limit, remember/4) // see [runRequest.lookPause]
+	if remember := a.acquire.Remember; remember > 0 {
+		limit = min(limit, remember/4) // see [acquisition.lookPause]
 	}
-	for deadline := r.host.now().Add(limit); ; {
-		r.turn = r.host.tryTurn(fmt.Sprint(r.host.name, r.target.Engine))
-		if r.turn != nil || r.host.now().After(deadline) || !r.host.sleep(ctx, turnPause+rand.N(2*turnPause)) {
+	for deadline := a.host.now().Add(limit); ; {
+		a.turn = a.host.tryTurn(fmt.Sprint(a.host.name, a.target.Engine))
+		if a.turn != nil || a.host.now().After(deadline) || !a.host.sleep(ctx, turnPause+rand.N(2*turnPause)) {
 			return
 		}
 	}
 }
 
 // endTurn is called when the job has its lock, is queued, or has disconnected. It may be repeated.
-func (r *runRequest) endTurn() {
-	if r.turn != nil {
-		r.turn()
+func (a *acquisition) endTurn() {
+	if a.turn != nil {
+		a.turn()
 	}
 }
 

@@ -7,13 +7,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"holdfast"
 	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/render"
 	"holdfast/engine/cluster"
+	"holdfast/internal/client/waiting"
 )
 
 const (
@@ -46,42 +46,43 @@ func (f *waitFlags) check(cmd *cobra.Command) error {
 	return nil
 }
 
-// startWait makes the wait begin now, and returns that time.
-func (r *runRequest) startWait() time.Time {
-	start := r.host.now()
-	if r.schedule != nil && !r.acquire.Try {
-		r.wait = r.schedule.LimitWait(r.wait, start)
+// startWait makes the wait begin now.
+func (a *acquisition) startWait() {
+	now := a.host.now()
+	a.wait = waiting.Wait{Persistent: true, AwaitsKey: true}
+	a.waitLength = a.givenWait
+	switch {
+	case a.acquire.Try:
+		a.wait.Limit = waiting.Once
+	case a.givenWait > 0:
+		a.wait.Limit = waiting.Given
+	case a.schedule != nil:
+		a.wait.Limit = waiting.Scheduled
+	default:
+		return
 	}
-	if r.wait > 0 || r.acquire.Try {
-		r.waitUntil = start.Add(r.wait)
+	if a.schedule != nil && !a.acquire.Try {
+		a.waitLength = a.schedule.LimitWait(a.givenWait, now)
 	}
-	if r.schedule == nil || r.schedule.waitGiven || r.acquire.Try {
-		r.givenUntil = r.waitUntil
-	}
-	return start
+	a.wait.Until = now.Add(a.waitLength)
 }
 
 // dial connects. The first attempt has its own timeout, however short --wait is. Further
-// attempts follow until --wait expires.
-func (r *runRequest) dial(ctx context.Context) (*acquisition, error) {
-	a := &acquisition{runRequest: r}
-	start := r.startWait()
-	wait, cancel := context.WithTimeout(ctx, r.wait)
-	defer cancel()
-	settings := backend.Settings{Warn: r.stderr.Printf}
+// attempts follow for as long as the wait outlasts an outage.
+func (a *acquisition) dial(ctx context.Context) error {
+	settings := backend.Settings{Warn: a.stderr.Printf}
 	retry, err := a.dialOnce(ctx, settings)
 	settings.DialTimeout = redialTimeout
-	for retry && r.host.sleep(wait, redialPause) {
+	wait, cancel := context.WithDeadline(ctx, a.wait.OutageEnd())
+	defer cancel()
+	for retry && a.host.sleep(wait, redialPause) {
 		a.reportOutage(err)
-		a.spent = r.host.now().Sub(start)
 		var next error
 		if retry, next = a.dialOnce(wait, settings); next == nil || wait.Err() == nil {
 			err = next // an interrupted attempt says less than the one before it
 		}
-		// A long attempt has used up part of the wait, but the acquire still needs time for an answer.
-		a.spent = max(a.spent, r.host.now().Sub(start)-holdfast.DefaultOpenTimeout)
 	}
-	return a, err
+	return err
 }
 
 // dialOnce connects in the job's turn, or reports whether a later attempt could succeed.
@@ -102,32 +103,41 @@ func (a *acquisition) reportOutage(err error) {
 	a.outage = err
 }
 
+// reportNoRoom is [acquisition.reportOutage] for a refusal that the end of another job may lift.
+func (a *acquisition) reportNoRoom(refusal error) {
+	if a.noRoom == nil && a.announcesWait() {
+		a.sayStillTrying(&outage{}, refusal)
+	}
+	a.noRoom = refusal
+	a.endTurn()
+}
+
 // waitsForNextOccurrence reports whether the schedule ends the wait, rather than --wait.
-func (r *runRequest) waitsForNextOccurrence() bool {
-	return r.schedule != nil && r.schedule.Occurrence.Next.Sub(r.waitUntil) < time.Second
+func (a *acquisition) waitsForNextOccurrence() bool {
+	return a.schedule != nil && a.schedule.Occurrence.Next.Sub(a.wait.Until) < time.Second
 }
 
 // waitLimit completes "was not granted".
-func (r *runRequest) waitLimit() string {
-	if r.waitsForNextOccurrence() {
+func (a *acquisition) waitLimit() string {
+	if a.waitsForNextOccurrence() {
 		return "before the next occurrence"
 	}
-	return "within " + r.wait.String()
+	return "within " + a.waitLength.String()
 }
 
 // isQuiet reports whether the wait may end in a success without output. Cron mails any output,
 // so only a person at a terminal is then told how the wait goes.
-func (r *runRequest) isQuiet() bool { return r.schedule != nil && !r.host.atTerminal }
+func (a *acquisition) isQuiet() bool { return a.schedule != nil && !a.host.atTerminal }
 
 // note reports a step of the wait that needs no action.
-func (r *runRequest) note(format string, args ...any) {
-	if !r.isQuiet() {
-		r.stderr.Printf(format, args...)
+func (a *acquisition) note(format string, args ...any) {
+	if !a.isQuiet() {
+		a.stderr.Printf(format, args...)
 	}
 }
 
 // announcesWait is false if the wait may end in a quiet skip.
-func (r *runRequest) announcesWait() bool { return r.conflictCode != exit.OK && !r.isQuiet() }
+func (a *acquisition) announcesWait() bool { return a.conflictCode != exit.OK && !a.isQuiet() }
 
 // announceWait tells the user what a queued request waits for, if it stays queued for long.
 func (a *acquisition) announceWait(ctx context.Context) {
@@ -149,8 +159,8 @@ func (a *acquisition) announceWait(ctx context.Context) {
 }
 
 // onlyAwaitsOutcome reports whether a running --once-for key can only keep this start waiting.
-func (r *runRequest) onlyAwaitsOutcome() bool {
-	return r.acquire.OnceFor != "" && r.schedule == nil && !r.acquire.RetryFailed && !r.acquire.Try
+func (a *acquisition) onlyAwaitsOutcome() bool {
+	return a.acquire.OnceFor != "" && a.schedule == nil && !a.acquire.RetryFailed && !a.acquire.Try
 }
 
 // announceRun says once that this start waits for the run of its key. With --once-for it does so even
