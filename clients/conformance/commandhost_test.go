@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,6 +32,9 @@ func (h *commandHost) begin(kind callKind) {
 		electionCall: {"elect", "--stop-on-success"},
 		oncePerCall:  {"run", wait, "--once-per", "1h"},
 	}[kind]
+	if h.s.hostWait == withoutWait {
+		args = slices.Delete(args, 1, 2)
+	}
 	if h.gate != "" {
 		kind, _, _ := strings.Cut(h.gate, ":")
 		args = append(args, "--arm", kind+"="+h.gate)

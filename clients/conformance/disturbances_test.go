@@ -33,6 +33,7 @@ type disturbance struct {
 	contended bool
 	wait      time.Duration // of each call; 0 means hostWait
 	states    []clientState // nil means all
+	calls     []callKind    // nil means all
 }
 
 // outage is well above the 5 s for which clients try to connect, or wait for a pool, in one attempt.
@@ -40,6 +41,10 @@ const outage = 8 * time.Second
 
 var disturbances = []disturbance{
 	{name: "ServiceRestart", target: serviceTarget, prepare: restartService, lasts: outage},
+	{
+		name: "JobWithoutAWait", target: serviceTarget, prepare: restartService, lasts: outage,
+		wait: withoutWait, calls: []callKind{jobCall}, states: []clientState{idle, queued},
+	},
 	{name: "GateRestart", target: gateTarget, prepare: restartGate, lasts: outage},
 	{name: "BusyPool", target: poolTarget, prepare: busyPool},
 	{name: "StuckPool", target: poolTarget, prepare: stuckPool, lasts: outage},

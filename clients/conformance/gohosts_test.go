@@ -120,7 +120,11 @@ func (h *goHost) run(kind callKind, wait time.Duration, work func(context.Contex
 	case lockCall:
 		return false, locker.Run(ctx, lock, work, h.arm[lock], holdfast.WaitAtMost(wait))
 	case jobCall:
-		result, err := locker.RunOnceFor(ctx, lock, jobKey, work, h.arm[lock], holdfast.WaitAtMost(wait))
+		opts := []holdfast.AcquireOption{h.arm[lock]}
+		if wait > 0 {
+			opts = append(opts, holdfast.WaitAtMost(wait))
+		}
+		result, err := locker.RunOnceFor(ctx, lock, jobKey, work, opts...)
 		return result.Skipped != "", err
 	case electionCall:
 		elector, err := elect.New(locker, lock, &elect.Options{Acquire: []holdfast.AcquireOption{h.arm[lock]}, StopOnReturn: true, Logger: slog.Default()})

@@ -38,7 +38,7 @@ type hostCommand struct {
 	Locks   []string `json:"locks,omitempty"` // only a set takes more than the first
 
 	Call   callKind `json:"call,omitempty"`
-	WaitMs int      `json:"waitMs,omitempty"` // an election takes no wait
+	WaitMs int      `json:"waitMs,omitempty"` // only a job may have none; an election ignores it
 	SQL    string   `json:"sql,omitempty"`
 }
 
@@ -57,6 +57,8 @@ const (
 	poolSize = 2
 	// hostWait is the explicit wait of every call.
 	hostWait = 10 * time.Minute
+	// withoutWait replaces it for jobs that are given none.
+	withoutWait time.Duration = -1
 )
 
 // A host makes one call at a time.

@@ -45,6 +45,9 @@ func (c waitCase) existsIn(d disturbance) bool {
 	if d.states != nil && !slices.Contains(d.states, c.state) {
 		return false
 	}
+	if d.calls != nil && !slices.Contains(d.calls, c.call) {
+		return false
+	}
 	if c.caller.name == runCommand { // it has no sets, and shares its connections with nobody
 		return c.state != idle && c.call != setCall && d.target != poolTarget
 	}

@@ -13,7 +13,7 @@ import { createInterface } from "node:readline";
  * @property {string} [gate]
  * @property {[string, ...string[]]} locks
  * @property {string} call
- * @property {number} waitMs
+ * @property {number} [waitMs]
  * @property {string} sql
  */
 

@@ -35,6 +35,10 @@ def emit(event: str, id: int, error: Exception | None = None) -> None:
         print(json.dumps(message), flush=True)
 
 
+def wait_of(command: Message) -> float | None:
+    return command["waitMs"] / 1000 if "waitMs" in command else None
+
+
 @functools.cache
 def mysql_engine(url: str) -> Engine:
     """Return the pool of a MySQL URL, which both APIs use with a blocking driver."""
@@ -60,7 +64,7 @@ class Host:
         elif "gate" in command:
             self.gates.append(HttpGate(command["gate"]))
 
-    def block(self, call: str, wait: float) -> Any:
+    def block(self, call: str, wait: float | None) -> Any:
         if call == "set":
             return self.client.lock_all(self.locks, wait=wait, arm=self.gates)
         period = HOUR if call == "once-per" else None
@@ -72,7 +76,7 @@ class Host:
     async def work_async(self, held: object) -> None:
         self.work(held)
 
-    def call(self, call: str, wait: float) -> None:
+    def call(self, call: str, wait: float | None) -> None:
         emit("calling", self.id)
         ran = True
         try:
@@ -90,7 +94,7 @@ class Host:
         else:
             emit("returned" if ran else "skipped", self.id)
 
-    async def call_async(self, call: str, wait: float) -> None:
+    async def call_async(self, call: str, wait: float | None) -> None:
         emit("calling", self.id)
         ran = True
         try:
@@ -131,7 +135,7 @@ def serve() -> None:
             hosts[id] = Host(command, pools.get(url))
             emit("opened", id)
         elif op == "call":
-            start(hosts[id].call, command["call"], command["waitMs"] / 1000)
+            start(hosts[id].call, command["call"], wait_of(command))
         else:
             start(query, pools[url], command["sql"])
 
@@ -159,7 +163,7 @@ async def serve_async() -> None:
                 hosts[id] = Host(command, pools.get(url))
                 emit("opened", id)
             elif op == "call":
-                wait = command["waitMs"] / 1000
+                wait = wait_of(command)
                 tasks.create_task(hosts[id].call_async(command["call"], wait))
             else:
                 tasks.create_task(query(pools[url], command["sql"]))

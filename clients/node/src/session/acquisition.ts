@@ -68,6 +68,8 @@ class Acquisition implements Caller {
   #outage: OutageError | undefined;
   /** When the caller gives up, if that kind of outage goes on. */
   #outageEndsAt = Infinity;
+  /** When the caller began, or last lost an open session. */
+  #absentSince = monotonicMs();
 
   constructor(
     private readonly sessions: Sessions,
@@ -84,6 +86,7 @@ class Acquisition implements Caller {
   }
 
   connected(): void {
+    if (this.#attempt.session.isConnected) this.sessions.hasReachedService = true;
     if (this.budget.totalMs === Infinity || this.#stopTimer) return;
     const remainingMs = this.budget.remainingMs();
     if (!this.#attempt.waits) return;
@@ -123,12 +126,16 @@ class Acquisition implements Caller {
     const time = monotonicMs();
     this.#quickRetries = time - this.#retriedAt < this.sessions.settings.timing.intervalMs ? this.#quickRetries + 1 : 0;
     this.#retriedAt = time;
+    this.#absentSince = time;
     if (this.#quickRetries < maxQuickRetries) return this.#restart();
     this.#fail(new CallError("unavailable", "the service keeps ending the sessions or grants of this client").toPublic(this.terms.lock));
   }
 
   #outlasts(outage: OutageError): boolean {
-    return this.budget.totalMs === Infinity ? outage.provesAddress : this.budget.outlastsOutage();
+    if (this.budget.totalMs !== Infinity) return this.budget.outlastsOutage();
+    // A job that gives up may never run, so it tries a known service for one TTL.
+    const isPatient = this.terms.onceFor !== undefined && this.sessions.hasReachedService;
+    return outage.provesAddress || (isPatient && monotonicMs() < this.#absentSince + this.sessions.settings.timing.ttlMs);
   }
 
   #mayWait(): boolean {

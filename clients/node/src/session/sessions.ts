@@ -35,6 +35,8 @@ function forgetAtExit(session: Session): void {
 export class Sessions {
   /** How many requests of the client wait in a queue. */
   waits = 0;
+  /** Whether a request has had an open session, so that the address is right. */
+  hasReachedService = false;
   readonly #unfinished = new Set<Session>();
   readonly #peeks = new Map<string, Promise<LockMessage | undefined>>();
   #current: Session | undefined;

@@ -121,6 +121,8 @@ func (a *acquisition) sayStillTrying(o *outage, err error) {
 	limit := "within --wait " + a.waitLength.String()
 	if a.waitsForNextOccurrence() {
 		limit = "until the next occurrence"
+	} else if !a.wait.IsBounded() {
+		limit = "for " + a.options.TTL.String()
 	}
 	a.stderr.Printf("still trying, %s: %s", limit, o.describe(err))
 }

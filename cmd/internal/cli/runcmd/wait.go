@@ -50,6 +50,9 @@ func (f *waitFlags) check(cmd *cobra.Command) error {
 func (a *acquisition) startWait() {
 	now := a.host.now()
 	a.wait = waiting.Wait{Persistent: true, AwaitsKey: true}
+	if a.acquire.OnceFor != "" {
+		a.wait.Patience = a.options.TTL // a job that gives up may never run
+	}
 	a.waitLength = a.givenWait
 	switch {
 	case a.acquire.Try:

@@ -56,6 +56,7 @@ class Request:
         self._requester = requester
         self._signal: Signal | None = signal
         self._started_at = 0.0
+        self._absent_since = 0.0  # when it began, or last lost an open session
         self._is_pending = False
         self._may_wait = wait > 0
         self._over_limit = False  # whether max_waits keeps it from waiting
@@ -102,7 +103,8 @@ class Request:
     def start(self, shortcut: Shortcut | None) -> None:
         """Begin the request. With a shortcut, the caller sends its first acquire."""
         state, self._shortcut = self._state, shortcut
-        self._is_pending, self._started_at = True, now()
+        self._is_pending = True
+        self._started_at = self._absent_since = now()
         if self._wait and (limit := state.settings.max_waits):
             self._over_limit = len(state.waiting) >= limit
             if not self._over_limit:
@@ -135,6 +137,7 @@ class Request:
         if shortcut and shortcut.session is not session:
             shortcut = None
         if session.is_open:
+            self._state.has_reached_service = True
             waits = self._wants_to_wait() and session.waits < MAX_WAITS
             has_deadline = 0 < self._wait < math.inf
             self._ask = Ask(session, self._want, waits, has_deadline, self._answered)
@@ -166,9 +169,11 @@ class Request:
             return
         self._ask, self._is_withdrawing = None, False
         self._open_failure = session.failure
+        if not session.failure:
+            self._absent_since = now()
         # A wait without a limit is the default, and must not hide a wrong address.
         may_outlast = self._wait < math.inf or session.met_installer()
-        awaits_server = self._may_wait and may_outlast
+        awaits_server = self._may_wait and (may_outlast or self._is_patient())
         if self.holds:
             self._check_members()
         elif session.failure and awaits_server and session.met_standby():
@@ -181,6 +186,13 @@ class Request:
             del session.requests[self]
             self.session = None
             self.ask()
+
+    def _is_patient(self) -> bool:
+        """A job that gives up may never run, so it tries a known service for a TTL."""
+        state = self._state
+        if not state.has_reached_service or "onceFor" not in self._want.fields:
+            return False
+        return now() < self._absent_since + state.settings.ttl
 
     def _await_promotion(self, session: Session) -> None:
         if self._standby_since is None:

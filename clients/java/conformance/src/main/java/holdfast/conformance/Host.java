@@ -40,7 +40,8 @@ final class Host {
   /** Returns false if the call has skipped its work. */
   private boolean run(String call, Duration wait) throws InterruptedException {
     String lock = locks.get(0);
-    LockOptions options = LockOptions.waitAtMost(wait).arm(gates);
+    LockOptions limit = wait.isZero() ? LockOptions.defaults() : LockOptions.waitAtMost(wait);
+    LockOptions options = limit.arm(gates);
     switch (call) {
       case "job" -> {
         return client.runOnceFor(lock, "monday", options.skipRunning(), grant -> work());
