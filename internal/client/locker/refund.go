@@ -56,10 +56,10 @@ func (h *Handle) requestRefund(ctx context.Context) refundResult {
 		return refunded
 	}
 	h.s.c.cfg.Logger.Warn("failed to refund the key or period of an unused grant", "lock", h.lock, "error", err)
-	if kind := driver.KindOf(err); kind == driver.Unsupported || kind == driver.Denied {
-		return cannotRefund
+	if waiting.MayHaveRefunded(err) {
+		return refundFailed
 	}
-	return refundFailed
+	return cannotRefund
 }
 
 // releaseUnused releases a grant that its caller never received. No work was done, so the

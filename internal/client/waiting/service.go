@@ -12,3 +12,11 @@ func KindOfRun(run *driver.Run) Kind {
 	}
 	return KeyUndone
 }
+
+// MayHaveRefunded reports whether the refund of a key or a period may have taken effect although it
+// has failed with err. Its grant must then not be used, and the refund is repeated. Otherwise the
+// service has no refunds.
+func MayHaveRefunded(err error) bool {
+	kind := driver.KindOf(err)
+	return err != nil && kind != driver.Unsupported && kind != driver.Denied
+}

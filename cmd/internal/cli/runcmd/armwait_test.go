@@ -52,13 +52,16 @@ func TestEachUnusedGrantIsRefunded(t *testing.T) {
 	})
 }
 
-func TestRefundIsRepeatedWhileTheServiceIsAway(t *testing.T) {
-	inWorld(t, "", func(w *world) {
-		w.blockGate(arming.Unreachable, time.Millisecond)
-		w.refundOutage = 5 * waiting.Pause / 2
-		w.run("--once-for=k --wait=1m", exit.OK, "still trying")
-		w.took("acquire refund refund refund refund " + ranOnce)
-	})
+// Only an outage made run repeat a refund, so any other failure could use up its key.
+func TestRefundIsRepeatedWhileItsOutcomeIsUnknown(t *testing.T) {
+	for _, kind := range []driver.Kind{driver.Unavailable, driver.Overloaded, driver.Internal} {
+		inWorld(t, kind.String(), func(w *world) {
+			w.blockGate(arming.Unreachable, time.Millisecond)
+			w.refundOutage, w.refundFailure = 5*waiting.Pause/2, kind
+			w.run("--once-for=k --wait=1m", exit.OK, "still trying")
+			w.took("acquire refund refund refund refund " + ranOnce)
+		})
+	}
 }
 
 // The gate of a store got a minute, however long --wait was.
