@@ -12,6 +12,7 @@ import (
 	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/gateopen"
+	"holdfast/engine/cluster"
 	"holdfast/fence"
 	"holdfast/internal/base/arming"
 	"holdfast/internal/client/waiting"
@@ -91,9 +92,11 @@ func TestEndOfAStartThatCouldNotArm(t *testing.T) {
 		"another host has begun":     {facts{err: used(running)}, true, awaitOutcome},
 		"another host has succeeded": {facts{err: used(succeeded), now: waitEnd}, true, skip},
 		"another host has failed":    {facts{err: used(failed)}, true, skip},
-		"its own grant used the key": {facts{err: used(failed)}, false, fail},
+		"its own grant used the key": {facts{err: used(&cluster.Run{Outcome: cluster.RunFailed, Grant: 7})}, false, fail},
+		// It blamed its gate for any failed run, unless it knew that its refund had worked.
+		"another has failed after an unknown refund": {facts{err: used(failed)}, false, skip},
 	} {
-		c.facts.unarmed, c.facts.refunded, c.facts.givenBack = unarmed, c.refunded, 7
+		c.facts.unarmed = unarmed
 		wait := waitOf(keyed, c.facts)
 		wait.Next(waiting.Event{Kind: waiting.GaveBack, Grant: 7, Refunded: c.refunded})
 		if v := decide(keyed.zero(), wait, c.facts); v.action != c.want || errors.Is(v.why, unarmed) != (c.want == fail) {

@@ -104,7 +104,6 @@ func (a *acquisition) judge(ctx context.Context, lock heldLock, f facts) (heldLo
 // complete adds what the start remembers to the facts.
 func (a *acquisition) complete(f facts) facts {
 	f.outage, f.noRoom, f.unarmed = a.outage, a.noRoom, a.unarmed
-	f.refunded, f.givenBack = a.refunded, a.givenBack
 	f.now, f.jitter = a.host.now(), rand.Float64()
 	return f
 }
