@@ -84,3 +84,25 @@ func TestRefundOutlastsAnOutage(t *testing.T) {
 		s.wantWork(h)
 	})
 }
+
+// A host saw only the waiters of its last renewal, and so soon took the lock from the others again.
+func TestHostThatHadToQueueYieldsForLonger(t *testing.T) {
+	const attempt = time.Second
+	eachCaller(t, func(s *stage, hosts fleet) {
+		gate := s.stallGate(true)
+		h := hosts.open(s, waitingTTL, s.lock, gate.url)
+		holder := s.rivalHolds()
+		h.begin(jobCall)
+		s.until("the call to queue", func() bool { return len(s.waiters(s.lock)) > 0 })
+		<-time.After(attempt) // a client's first request may move to its multiplexed connection
+		holder.release()
+		s.await("the first attempt to arm", gate.met)
+		<-time.After(attempt)
+		failed := time.Now()
+		gate.resume()
+		s.wantWork(h)
+		if pause := time.Since(failed); pause < 10*attempt {
+			s.Errorf("the call has left the lock to others for only %v", pause)
+		}
+	})
+}

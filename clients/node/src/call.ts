@@ -47,6 +47,8 @@ export class Call {
   /** By the positions of the lock and the gate in the plan. */
   #series: Map<string, Series> | undefined;
   #failures = 0;
+  /** Whether this round had to queue, so that others use the lock even if none of them waits now. */
+  #wasQueued = false;
   #interruption: Interruption | undefined;
 
   constructor(sessions: Sessions, plan: Plan, closed: Cancellation) {
@@ -116,6 +118,7 @@ export class Call {
   /** Returns nothing once all gates are armed. */
   async #armAll(holdings: readonly Holding[], cancellation: Cancellation): Promise<Interruption | undefined> {
     this.#series ??= new Map();
+    this.#wasQueued = holdings.some((holding) => holding.wasQueued);
     for (const [lockIndex, holding] of holdings.entries()) {
       const held = new HeldLock(holding);
       for (const [gateIndex, gate] of this.#plan.wants[lockIndex]!.gates.entries()) {
@@ -169,7 +172,7 @@ export class Call {
       lastedMs: time - series.since[obstacle],
       attemptMs: time - began,
       failures: this.#failures,
-      isContended: held.contended,
+      isContended: this.#wasQueued || held.contended,
       isElection: terms.candidate === true,
     };
     const step = nextStep(setback, Math.random());

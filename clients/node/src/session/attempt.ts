@@ -95,6 +95,7 @@ export class Attempt implements Request<"Acquire">, Admissible {
     if (this.session.remainingMs() === 0 || this.#state !== "open") return;
     const holding = this.session.hold(this.terms, grant);
     if (this.caller && !ended && !holding.lost) {
+      holding.wasQueued = this.placed;
       this.#settle(true);
       return this.caller.granted(holding);
     }

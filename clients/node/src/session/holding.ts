@@ -28,6 +28,8 @@ export class Holding {
   /** Whether the grant came with a key that stays unused until `ConfirmRun`. */
   readonly unconfirmed: boolean;
   readonly #confirmByFrame: boolean;
+  /** Whether its request has waited behind another holder. */
+  wasQueued = false;
   /** Whether a loss is certain to be reported in another way than by a warning. */
   reported = false;
   /** Whether a callback runs under it, whose call rejects after a loss. */

@@ -26,6 +26,7 @@ const firstGrantPatience = 5 * time.Second
 type armPolicy struct {
 	rule        arming.Retry // each gate starts with a copy
 	consequence string       // ends the message of a failure
+	wasQueued   bool         // so others use the lock, even if none of them is waiting now
 	// keepFor returns how much longer the lock is kept after an attempt that would give it back. It may be nil.
 	keepFor func(arming.Attempt) time.Duration
 	// refund leaves the key or period of the grant unused. It returns false if the service has no refunds.
@@ -58,7 +59,7 @@ func (a *acquisition) armRule() arming.Retry {
 
 func (a *acquisition) armPolicy(lock heldLock, consequence string) armPolicy {
 	return armPolicy{
-		rule: a.armRule(), consequence: consequence,
+		rule: a.armRule(), consequence: consequence, wasQueued: a.wasQueued,
 		keepFor:      a.keepFirstGrant(),
 		refund:       func(ctx context.Context) bool { return a.tryRefund(ctx, lock) },
 		reportOutage: a.reportGateOutage,
@@ -114,7 +115,7 @@ func (j *job) armGate(ctx context.Context, grant *holdfast.Grant, p armPolicy, i
 			return nil
 		}
 		attempt.Obstacle, err = classify(reported(), markOutage(err))
-		attempt.Ended, attempt.Contended = j.host.now(), len(grant.Contended()) > 0
+		attempt.Ended, attempt.Contended = j.host.now(), p.wasQueued || len(grant.Contended()) > 0
 		action, pause := j.nextStep(w, attempt, err, attempt.Ended.Sub(start))
 		if action == arming.Fail || ctx.Err() != nil {
 			return err

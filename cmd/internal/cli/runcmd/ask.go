@@ -63,11 +63,13 @@ func (a *acquisition) request(queued chan<- struct{}) backend.Request {
 func (a *acquisition) attempt(ctx context.Context) (_ heldLock, left bool, _ error) {
 	ctx, cancel := context.WithCancel(ctx)
 	queued := make(chan struct{}, 1)
+	a.wasQueued = false
 	var whileQueued sync.WaitGroup
 	whileQueued.Go(func() {
 		select {
 		case <-ctx.Done():
 		case <-queued:
+			a.wasQueued = true
 		}
 		a.endTurn()
 		whileQueued.Go(func() { a.announceWait(ctx) })
@@ -79,6 +81,7 @@ func (a *acquisition) attempt(ctx context.Context) (_ heldLock, left bool, _ err
 	lock, err := a.conn.Acquire(ctx, a.request(queued))
 	cancel()
 	whileQueued.Wait()
+	a.wasQueued = a.wasQueued || len(queued) > 0
 	return lock, left, err
 }
 

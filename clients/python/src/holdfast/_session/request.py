@@ -47,6 +47,7 @@ class Request:
         self.holds: list[Hold] = []
         self.error: HoldfastError | None = None
         self.session: Session | None = None
+        self.has_queued = False  # whether it has waited behind another holder
         self.try_only = _NO_LOCKS  # locks for which it must not wait
         self._state = state
         self._wants = wants
@@ -242,6 +243,7 @@ class Request:
 
     def _answered(self, result: Result) -> None:
         assert self.session and self._ask
+        self.has_queued |= self._ask.queued
         waited, self._ask = self._ask.waits, None
         if isinstance(result, HoldfastError):
             return self._refused(result, waited)

@@ -124,7 +124,9 @@ public final class GateAttempt {
     boolean isFirstSilence =
         obstacle == Obstacle.UNREACHABLE && retry.noteFirstSilence(now - began, longestSilence);
     boolean contended =
-        !isFirstSilence && holds.stream().anyMatch(hold -> hold.session.lease.isContended(hold));
+        !isFirstSilence
+            && holds.stream()
+                .anyMatch(hold -> hold.wasQueued || hold.session.lease.isContended(hold));
     GateRetry.Decision decision = retry.decide(obstacle, began, now, canRefund, contended);
     if (decision.action() == GateRetry.Action.FAIL) {
       throw error;

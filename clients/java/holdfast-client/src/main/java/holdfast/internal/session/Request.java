@@ -254,7 +254,9 @@ final class Request {
         reply = call.reply().get();
       }
       if (reply != null) {
-        return accept(session, attempt, reply);
+        Hold hold = accept(session, attempt, reply);
+        hold.wasQueued = call.wasQueued();
+        return hold;
       }
     } finally {
       attempt.withdrawUnlessSettled();
