@@ -53,6 +53,8 @@ func (h *commandHost) begin(kind callKind) {
 	})
 }
 
+func (h *commandHost) runsIn() *proc.Process { return h.process }
+
 // progress counts a command as begun once it has said what it is waiting for.
 func (h *commandHost) progress() progress {
 	var p progress

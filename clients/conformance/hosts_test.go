@@ -66,6 +66,8 @@ type host interface {
 	begin(callKind)
 	// progress describes the latest call.
 	progress() progress
+	// runsIn returns the process of the latest call.
+	runsIn() *proc.Process
 }
 
 // A progress is what has become of a call.
@@ -225,6 +227,8 @@ func (h *clientHost) send(c hostCommand) {
 func (h *clientHost) begin(kind callKind) {
 	h.send(hostCommand{Op: "call", Call: kind, WaitMs: int(cmp.Or(h.s.hostWait, hostWait).Milliseconds())})
 }
+
+func (h *clientHost) runsIn() *proc.Process { return h.adapter.process }
 
 func (h *clientHost) progress() progress {
 	if !h.adapter.process.Running() {

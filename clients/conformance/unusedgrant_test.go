@@ -106,3 +106,19 @@ func TestHostThatHadToQueueYieldsForLonger(t *testing.T) {
 		}
 	})
 }
+
+// Without a wait, a program's job was lost if its host stalled between the grant and the work.
+func TestJobAsksAgainAfterItsGrantHasExpired(t *testing.T) {
+	eachCaller(t, func(s *stage, hosts fleet) {
+		s.hostWait = withoutWait
+		gate := s.stallGate(false)
+		h := hosts.open(s, shortTTL, s.lock, gate.url)
+		h.begin(jobCall)
+		s.await("the first attempt to arm", gate.met)
+		check(s, h.runsIn().Pause(s.ctx))
+		s.awaitFree()
+		gate.resume()
+		check(s, h.runsIn().Resume())
+		s.wantWork(h)
+	})
+}

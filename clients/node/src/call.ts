@@ -191,10 +191,11 @@ export class Call {
     return interruption;
   }
 
-  /** An explicit wait outlasts an outage of the service that costs a grant before the work has started. */
+  /** An explicit wait outlasts a lease that ends before the work has started. So does a job, which might otherwise never run. */
   #afterLoss(error: LockLostError, holdings: readonly Holding[]): Interruption {
-    const isOutage = error.reason === "unreachable" && holdings.some((holding) => holding.lost);
-    if (!isOutage || holdings.some((holding) => holding.needsRefund) || !this.#budget.outlastsOutage()) throw error;
+    const hasExpired = (error.reason === "unreachable" || error.reason === "expired") && holdings.some((holding) => holding.lost);
+    const isEndlessJob = this.#budget.totalMs === Infinity && this.#plan.wants[0]!.terms.onceFor !== undefined;
+    if (!hasExpired || holdings.some((holding) => holding.needsRefund) || !(isEndlessJob || this.#budget.outlastsOutage())) throw error;
     return { error, pauseMs: 0, endsAt: monotonicMs() + this.#budget.remainingMs() };
   }
 

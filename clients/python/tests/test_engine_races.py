@@ -52,8 +52,7 @@ def test_a_run_that_was_lost_while_arming_does_not_start(lockdb, client, other):
             assert other.run_once_for("a", "monday", runs.append)
 
     runs = []
-    with pytest.raises(holdfast.LockLost):
-        client.run_once_for("a", "monday", runs.append, arm=[Overtaken()])
+    assert not client.run_once_for("a", "monday", runs.append, arm=[Overtaken()])
     assert len(runs) == 1
 
 

@@ -112,12 +112,15 @@ func refusal(ctx context.Context, err error) waiting.Event {
 
 // afterGrant classifies the error of a grant whose work has not started.
 func (e *effort) afterGrant(ctx context.Context, h *Handle, err error) waiting.Event {
+	// After a pause of the process, a gate may run out of time before the loss interrupts it.
+	hasLostSession := errors.Is(err, ErrSessionLost) || errors.Is(h.Loss(), ErrSessionLost)
 	switch {
+	case errors.Is(err, errVanished):
 	case e.due != nil && e.due.isOutdated():
 		return waiting.Event{Kind: waiting.PlanChanged}
 	case e.givesBack:
 		return e.setback.event(waiting.GaveBack)
-	case errors.Is(err, ErrSessionLost) && ctx.Err() == nil && !e.c.isClosed() && e.wait.IsBounded():
+	case hasLostSession && ctx.Err() == nil && !e.c.isClosed():
 		e.setback = &setback{grant: h, cause: cmp.Or(h.Loss(), ErrSessionLost)}
 		return e.setback.event(waiting.GrantExpired)
 	}

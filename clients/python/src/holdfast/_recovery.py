@@ -60,7 +60,9 @@ class Recovery:
         is_lost = isinstance(error, LockLost) and error.cause in _OUTAGE_LOSSES
         if not is_lost and not isinstance(error, Unavailable):
             return None
-        setback = Setback(error, Obstacle.SERVICE_AWAY)
+        # A job that gives up may never run, so it asks again even without a wait.
+        is_job = is_lost and "onceFor" in self._want.fields
+        setback = Setback(error, Obstacle.SERVICE_AWAY, math.inf if is_job else 0.0)
         return self.after_setback(setback, None, now(), False)
 
     def after_refusal(self, error: Exception) -> Retry | None:

@@ -130,7 +130,7 @@ class RunOnceForTest extends ClientFixture {
             arming.complete(grant);
             grant.awaitLoss();
           };
-      LockOptions armed = DEFAULTS.arm(stuck);
+      LockOptions armed = LockOptions.noWait().arm(stuck); // or it would ask again
       var first = new Background<>(() -> holder.runOnceFor(name, "monday", armed, Grant::check));
       Grant grant = arming.get();
       var second = new Background<>(() -> caller.runOnceFor(name, "monday", Grant::check));

@@ -115,7 +115,9 @@ final class Acquisition {
       grants.forEach(Grant::check);
       return grants;
     } catch (LockLostException e) {
-      if (!wait.isExplicit() || hasWaitEnded() || !isLostByOutage(holds)) {
+      // A job that gives up may never run, so it asks again even without a wait.
+      boolean isEndlessJob = wait.isEndless() && wants.get(0).options().getOnceFor().isPresent();
+      if (!(wait.isExplicit() || isEndlessJob) || hasWaitEnded() || !isLostByOutage(holds)) {
         throw e;
       }
       pools.dropSpare();
