@@ -3,10 +3,12 @@
 package conformance
 
 import (
+	"crypto/rand"
 	"fmt"
 	"net/http"
 	"time"
 
+	"holdfast"
 	"holdfast/internal/testkit/faultproxy"
 )
 
@@ -39,11 +41,22 @@ type disturbance struct {
 // outage is well above the 5 s for which clients try to connect, or wait for a pool, in one attempt.
 const outage = 8 * time.Second
 
+// waitingCalls are those that take a wait.
+var waitingCalls = []callKind{lockCall, jobCall, oncePerCall, setCall}
+
 var disturbances = []disturbance{
 	{name: "ServiceRestart", target: serviceTarget, prepare: restartService, lasts: outage},
 	{
 		name: "JobWithoutAWait", target: serviceTarget, prepare: restartService, lasts: outage,
 		wait: withoutWait, calls: []callKind{jobCall}, states: []clientState{idle, queued},
+	},
+	{
+		name: "FullSessionsQuota", target: serviceTarget, prepare: fillQuota("sessions"), lasts: outage,
+		calls: waitingCalls, states: []clientState{firstCall},
+	},
+	{
+		name: "FullLocksQuota", target: serviceTarget, prepare: fillQuota("locks"), lasts: outage,
+		calls: waitingCalls, states: []clientState{firstCall},
 	},
 	{name: "GateRestart", target: gateTarget, prepare: restartGate, lasts: outage},
 	{name: "BusyPool", target: poolTarget, prepare: busyPool},
@@ -64,6 +77,24 @@ func restartService(sc *scene) {
 	sc.damage = sc.cluster.KillAll
 	sc.repair = func() { check(sc, sc.cluster.Start(sc.ctx, sc.cluster.Nodes...)) }
 	sc.hasMet = func(*stage) bool { return !sc.cluster.Nodes[0].Running() }
+}
+
+// fillQuota lets another holder use up a quota of the hosts, which have no credentials. A full quota
+// ended a program's call at once, however long its wait was.
+func fillQuota(name string) func(*scene) {
+	return func(sc *scene) {
+		const text = `
+roles: {all: [{allow: [lock, operate], locks: ["*"]}], app: [{allow: [lock], locks: ["*"]}]}
+identities: {admin: {roles: [all], tokens: [%s]}, anonymous: {roles: [app], quotas: {%s}}}`
+		admin, anonymous := rand.Text()+rand.Text(), *sc.stage
+		apply := func(quotas string) { must(sc.rival.ApplyPolicy(sc.ctx, fmt.Sprintf(text, admin, quotas), "test"))(sc) }
+		apply(name + ": 1")
+		sc.use(sc.cluster, admin)
+		sc.gateOf = func(string) string { return "" }
+		sc.damage = func() { anonymous.rivalHolds(holdfast.UntilClose()) }
+		sc.repair = func() { apply("") }
+		sc.hasMet = func(*stage) bool { return true } // any request meets it
+	}
 }
 
 // restartGate kills the process of an HTTP gate, and starts it again.

@@ -80,10 +80,12 @@ func (e *effort) afterRefusal(ctx context.Context, err error) waiting.Event {
 	event := refusal(ctx, err)
 	switch {
 	case event.Kind == waiting.Interrupted || driver.RunOf(err) != nil:
-	case e.due != nil && driver.KindOf(err) == driver.Limit && e.due.start.ShortenTTL(ctx):
+	case e.due != nil && event.Kind != waiting.NoRoom && errors.Is(err, ErrLimit) && e.due.start.ShortenTTL(ctx):
 		event.Kind = waiting.PlanChanged
 	case e.expired == nil && e.wait.IsOver(event.At):
 		event.Kind = waiting.Expired
+	case errors.Is(err, ErrOverloaded) && !e.wait.IsBounded():
+		event.Kind = waiting.Outage // a job without a wait must not be lost to a brief overload
 	}
 	return event
 }
@@ -104,8 +106,10 @@ func refusal(ctx context.Context, err error) waiting.Event {
 		event.Kind = waiting.SessionLost
 	case errors.Is(err, ErrLost):
 		event.Kind = waiting.Revoked
-	case errors.Is(err, ErrUnavailable), errors.Is(err, ErrOverloaded):
+	case errors.Is(err, ErrUnavailable):
 		event.Kind = waiting.Outage
+	case driver.LacksRoom(err), errors.Is(err, ErrOverloaded):
+		event.Kind = waiting.NoRoom
 	}
 	return event
 }

@@ -31,6 +31,11 @@ export class CallError extends Error {
     return retryable.has(this.kind) || this.info.outcome === "unknown";
   }
 
+  /** Whether a quota is full only until other holders end. */
+  get lacksRoom(): boolean {
+    return this.kind === "limit" && (this.info.quota === "sessions" || this.info.quota === "locks");
+  }
+
   /** Whether other credentials might succeed. */
   get rejectsCredentials(): boolean {
     return this.kind === "denied" || this.kind === "handshake" || this.kind === "certificate-rejected";

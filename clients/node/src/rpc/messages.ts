@@ -95,6 +95,7 @@ export interface ErrorInfo {
   readonly outcome?: string;
   readonly holder?: { readonly label?: string; readonly host?: string };
   readonly opensInMs?: string;
+  readonly quota?: string;
   readonly message?: string;
   readonly run?: RunMessage;
   readonly leaderAddress?: string;

@@ -14,6 +14,9 @@ import type { Sessions } from "./sessions.js";
 const graceMs = 1000;
 /** How many attempts in a row may end with their session or grant right after they were made. */
 const maxQuickRetries = 5;
+/** The pauses of a caller that waits for room in a quota double from the first to the longest. */
+const firstRoomPauseMs = 200;
+const maxRoomPauseMs = 5000;
 
 /** The time that a call may spend waiting. It starts to run when the client is connected, or has failed to connect. */
 export class WaitBudget {
@@ -64,6 +67,7 @@ class Acquisition implements Caller {
   #ending = false;
   #retriedAt = -Infinity;
   #quickRetries = 0;
+  #roomPauseMs = 0;
   /** Why the last session could not be opened. */
   #outage: OutageError | undefined;
   /** When the caller gives up, if that kind of outage goes on. */
@@ -115,6 +119,7 @@ class Acquisition implements Caller {
       this.#outage = error;
       return monotonicMs() < this.#outageEndsAt ? this.#restart() : this.#fail(error.toPublic(lock));
     }
+    if (error.lacksRoom && this.budget.outlastsOutage()) return this.#awaitRoom();
     // With time left, the request was a try only because of maxWaits.
     if (this.#attempt.waits || this.budget.spent || !failedAs(error, "busy", "held-by-you", "closed")) return this.#fail(error.toPublic(lock));
     if (this.#mayWait()) return this.#restart();
@@ -129,6 +134,16 @@ class Acquisition implements Caller {
     this.#absentSince = time;
     if (this.#quickRetries < maxQuickRetries) return this.#restart();
     this.#fail(new CallError("unavailable", "the service keeps ending the sessions or grants of this client").toPublic(this.terms.lock));
+  }
+
+  /** Backs off, and asks again. At the end of the wait, that request is a try. */
+  #awaitRoom(): void {
+    this.#roomPauseMs = Math.min(Math.max(2 * this.#roomPauseMs, firstRoomPauseMs), maxRoomPauseMs);
+    const pauseMs = Math.min(this.#roomPauseMs * (0.5 + Math.random() / 2), this.budget.remainingMs());
+    void this.#attempt.withdraw();
+    this.#expired = true; // The wait's timer may have fired already, and must not end the refused attempt.
+    this.#stopTimer?.();
+    this.#stopTimer = startTimeout(pauseMs, () => this.#restart());
   }
 
   #outlasts(outage: OutageError): boolean {

@@ -4,15 +4,16 @@ import math
 from collections.abc import Callable, Hashable
 
 from ._arming.attempt import Obstacle, Setback
-from ._arming.retries import Retries, Retry
+from ._arming.retries import FIRST_PAUSE_SECONDS, Retries, Retry
 from ._runtime.callbacks import warn
-from ._runtime.time import now
+from ._runtime.time import Backoff, now
 from ._want import Want
-from .errors import Busy, Closed, LockLost, Unavailable
+from .errors import Busy, Closed, Limit, LockLost, Unavailable
 
 # The other causes are decisions of an operator or of the application.
 _OUTAGE_LOSSES = ("unreachable", "expired", "session-ended")
 _LONG_QUEUE_SECONDS = 60.0
+_MAX_ROOM_PAUSE_SECONDS = 5.0
 
 
 class Recovery:
@@ -30,6 +31,8 @@ class Recovery:
         self._last: tuple[Setback, Hashable] | None = None  # with its step
         self._seconds = math.inf  # for the next attempt at that step
         self._has_warned = False
+        self._room_pauses = Backoff(_MAX_ROOM_PAUSE_SECONDS, first=FIRST_PAUSE_SECONDS)
+        self._no_room: Limit | None = None  # the latest refusal by a full quota
 
     def seconds_for(self, step: Hashable) -> float:
         """Return the most that the next attempt at a step may take."""
@@ -72,6 +75,8 @@ class Recovery:
         """
         if isinstance(error, LockLost):  # an earlier member of a set
             return self.after_outage(error)
+        if isinstance(error, Limit) and error._lacks_room:
+            return self._after_full_quota(error)
         if self._last is None or not isinstance(error, (Busy, Closed)):
             return None
         if isinstance(error, Closed) and self._is_done_elsewhere(error):
@@ -87,6 +92,16 @@ class Recovery:
         """Raise the last error if the call was stopped during a pause."""
         if self._last and self._is_stopped():
             raise self._last[0].error
+        if self._no_room and self._is_stopped():
+            raise self._no_room
+
+    def _after_full_quota(self, error: Limit) -> Retry | None:
+        """Back off within an explicit wait. The default must not hide a low quota."""
+        left = self._wait_until - now()
+        if not 0 < left < math.inf or self._is_stopped():
+            return None
+        self._no_room = error
+        return Retry(True, min(self._room_pauses.next_pause(), left), math.inf)
 
     def _is_done_elsewhere(self, error: Closed) -> bool:
         """Report whether another caller's work is what closes the lock."""

@@ -114,6 +114,8 @@ def error_of(server: object, info: Message) -> errors.HoldfastError:
         error.holder = holder = holder_of(info["holder"])
         if "held by" not in text:  # only unary errors say so themselves
             error.args = (f"{text}; held by {holder.label!r} on {holder.host}",)
+    elif isinstance(error, errors.Limit):
+        error._lacks_room = info.get("quota") in ("sessions", "locks")
     elif kind not in _ERRORS:
         error.kind = kind
     return error

@@ -89,7 +89,9 @@ class Session:
             error = Unavailable(f"{service} did not answer within the wait")
         if isinstance(error, Unavailable):
             return Unavailable(str(error))
-        return type(error)(*error.args)  # several callers may share the failure
+        own = type(error)(*error.args)  # several callers may share the failure
+        vars(own).update(vars(error))
+        return own
 
     def may_open_later(self) -> bool:
         """Report whether the opening failed for lack of a server, not for a mistake."""

@@ -167,6 +167,11 @@ public final class RpcException extends Exception {
     return nature == Nature.FINAL && (kind.equals("busy") || kind.equals("held-by-you"));
   }
 
+  /** Returns whether a quota is full only until other holders end. */
+  public boolean lacksRoom() {
+    return kind.equals("limit") && List.of("sessions", "locks").contains(info.text("quota"));
+  }
+
   /** Returns whether the attempt ran out of time, so that the next one should get more. */
   public boolean isTimeout() {
     return getCause() instanceof SocketTimeoutException;

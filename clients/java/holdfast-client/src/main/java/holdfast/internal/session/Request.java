@@ -26,6 +26,8 @@ final class Request {
   private static final long MAX_OPEN_WAIT = 30 * Clock.SECOND;
   private static final long MIN_JOB_WAIT = 5 * Clock.SECOND;
   private static final long POLL = 500 * Clock.MILLISECOND;
+  private static final long FIRST_ROOM_PAUSE = 200 * Clock.MILLISECOND;
+  private static final long MAX_ROOM_PAUSE = 5 * Clock.SECOND;
   private static final long LONG_WAIT = 10 * Clock.SECOND;
 
   private final Sessions sessions;
@@ -49,6 +51,15 @@ final class Request {
     private static final long serialVersionUID = 1L;
 
     AskAgain() {
+      super(null, null, /* enableSuppression= */ false, /* writableStackTrace= */ false);
+    }
+  }
+
+  /** Ends an attempt that a full quota has refused. */
+  private static final class NoRoom extends Exception {
+    private static final long serialVersionUID = 1L;
+
+    NoRoom() {
       super(null, null, /* enableSuppression= */ false, /* writableStackTrace= */ false);
     }
   }
@@ -109,6 +120,7 @@ final class Request {
               ? sessions.retain(want.options().getMinTtl())
               : sessions.retainForTerm(want.term());
       boolean opened = false;
+      long pause;
       try {
         awaitOpening(session);
         opened = true;
@@ -118,10 +130,14 @@ final class Request {
           lostSession = true;
           absentSince = Clock.now();
         }
-        sessions.pause(Backoff.after(attempt, settings.maxBackoff()));
+        pause = Backoff.after(attempt, settings.maxBackoff());
+      } catch (NoRoom e) {
+        long backoff = Backoff.after(attempt, FIRST_ROOM_PAUSE, MAX_ROOM_PAUSE);
+        pause = Math.min(backoff, deadline - Clock.now());
       } finally {
         session.discharge();
       }
+      sessions.pause(pause);
     }
   }
 
@@ -160,7 +176,7 @@ final class Request {
     return outcome.get();
   }
 
-  private void awaitOpening(Session session) throws InterruptedException, AskAgain {
+  private void awaitOpening(Session session) throws InterruptedException, AskAgain, NoRoom {
     Boolean open =
         wait.outage() == null
             ? session.opened.await(answerDeadline(MIN_OPEN_WAIT) - Clock.now())
@@ -174,6 +190,7 @@ final class Request {
       throw new AskAgain();
     }
     if (failure != null) {
+      checkRoom(failure);
       throw failure.toPublic(want.name());
     }
     throw unavailable("no server answered within the wait");
@@ -188,7 +205,7 @@ final class Request {
     return failure.isTransient() && !failure.isMisconfigured() && now < serviceDeadline();
   }
 
-  private Hold ask(Session session) throws InterruptedException, AskAgain {
+  private Hold ask(Session session) throws InterruptedException, AskAgain, NoRoom {
     if (noWait) {
       return tryOnce(session, answerDeadline(settings.patience()));
     }
@@ -230,7 +247,8 @@ final class Request {
     return call;
   }
 
-  private Hold tryOnce(Session session, long giveUpAt) throws InterruptedException, AskAgain {
+  private Hold tryOnce(Session session, long giveUpAt)
+      throws InterruptedException, AskAgain, NoRoom {
     Attempt attempt = new Attempt(session, want, false);
     try {
       Call call = submit(attempt);
@@ -244,7 +262,7 @@ final class Request {
     }
   }
 
-  private Hold waitInQueue(Session session) throws InterruptedException, AskAgain {
+  private Hold waitInQueue(Session session) throws InterruptedException, AskAgain, NoRoom {
     Attempt attempt = new Attempt(session, want, true);
     Call call;
     try {
@@ -331,7 +349,7 @@ final class Request {
   }
 
   /** An attempt that this does not settle is withdrawn: an earlier copy may have been queued. */
-  private Hold accept(Session session, Attempt attempt, Call.Reply reply) throws AskAgain {
+  private Hold accept(Session session, Attempt attempt, Call.Reply reply) throws AskAgain, NoRoom {
     RpcException error = reply.error();
     if (error != null) {
       throw refuse(attempt, error);
@@ -347,7 +365,7 @@ final class Request {
     return hold;
   }
 
-  private HoldfastException refuse(Attempt attempt, RpcException error) throws AskAgain {
+  private HoldfastException refuse(Attempt attempt, RpcException error) throws AskAgain, NoRoom {
     if (error.isSessionLost()) {
       attempt.settle();
       throw new AskAgain();
@@ -357,7 +375,15 @@ final class Request {
       return error.toPublic(want.name());
     }
     sessions.checkOpen();
+    checkRoom(error);
     return error.toPublic(want.name());
+  }
+
+  /** Only an explicit wait outlasts a full quota. The default must not hide one that is too low. */
+  private void checkRoom(RpcException refusal) throws NoRoom {
+    if (refusal.lacksRoom() && wait.isExplicit() && Clock.now() < deadline) {
+      throw new NoRoom();
+    }
   }
 
   /** Throws if the caller is interrupted, or the client closed, or an earlier member lost. */
