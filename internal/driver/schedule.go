@@ -4,8 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"time"
-
-	"holdfast/fence"
 )
 
 // A Schedule names the keys of a job. Package schedule implements it, so that a program without
@@ -36,9 +34,9 @@ type Start interface {
 	Plan() Plan
 	// ShortenTTL follows a refusal for a limit. It reports whether the plan has another TTL.
 	ShortenTTL(ctx context.Context) bool
-	// Arm makes the start a gate, which sees each grant before its key is used up. It fails only
-	// if the plan has changed to another key.
-	Arm(ctx context.Context, t fence.Token) error
+	// Accept follows each grant, before its gates are armed. It returns false if the plan has
+	// changed to another key.
+	Accept(ctx context.Context) bool
 	// CheckSkip returns an error if a run of the key, which is running or has succeeded, does other
 	// work than this call. It then reports the job as failed.
 	CheckSkip(ctx context.Context, run *Run) error

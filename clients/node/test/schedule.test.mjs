@@ -73,7 +73,8 @@ test("that host runs it while the call is queued", async (t) => {
   const blocker = await server.client(t).acquire("queued");
   const line = lineWorks("queued", otherRules, "--wait=5m");
   await server.untilWaiters("queued", 1);
-  const program = withoutTtl(t).runOnceFor("queued", yearly, succeed);
+  const arm = [{ arm: () => assert.fail("a gate was armed before the look at the other runs") }];
+  const program = withoutTtl(t).runOnceFor("queued", yearly, { arm }, succeed);
   await server.untilWaiters("queued", 2);
   await blocker.release();
   assert.deepEqual(await Promise.all([line, program]), [true, false]);

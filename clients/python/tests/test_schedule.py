@@ -7,6 +7,7 @@ import os
 import sys
 import time
 from datetime import datetime
+from types import SimpleNamespace
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -277,12 +278,15 @@ def test_a_host_with_other_rules_has_run_the_occurrence(client, name):
 def test_that_host_runs_it_while_the_call_is_queued(
     server, client, name, pool, is_async
 ):
+    armed = []  # the call armed its gates before it looked at the other runs
+    arm = [SimpleNamespace(arm=armed.append)]
     with holdfast.Client(ttl=300) as other, other.lock(name):
         line = pool.submit(line_works, name, "--wait=5m", **OTHER_RULES)
         server.await_waiters(name, 1)
-        program = pool.submit(call, client, name, YEARLY, is_async=is_async)
+        program = pool.submit(call, client, name, YEARLY, is_async=is_async, arm=arm)
         server.await_waiters(name, 2)
     assert line.result(PATIENCE) and not program.result(PATIENCE)
+    assert not armed
 
 
 def test_the_lock_right_and_a_short_ttl_quota_are_enough(tmp_path, monkeypatch, pool):

@@ -17,6 +17,7 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/engine/pglock"
+	"holdfast/fence"
 	"holdfast/internal/driver"
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/testbin"
@@ -90,6 +91,14 @@ func dueNow(t *testing.T) (hourly, daily string) {
 	return fmt.Sprintf("%d * * * *", at.Minute()), fmt.Sprintf("%d %d * * *", at.Minute(), at.Hour())
 }
 
+// An unwantedGate belongs to a call that must skip. Arming it would fence the host that did the work.
+type unwantedGate struct{ *testing.T }
+
+func (g unwantedGate) Arm(context.Context, fence.Token) error {
+	g.Error("the gate was armed")
+	return nil
+}
+
 var scheduledCases = map[string]func(j scheduledJob){
 	"before-the-command": func(j scheduledJob) {
 		if !j.run(yearly, succeed).Ran || j.lineWorks() {
@@ -156,7 +165,7 @@ var scheduledCases = map[string]func(j scheduledJob){
 			<-queued
 			_ = blocker.Release(context.Background())
 		}()
-		if j.run(yearly, succeed, holdfast.Queued(queued)).Skipped != holdfast.SkippedSucceeded {
+		if j.run(yearly, succeed, holdfast.Queued(queued), holdfast.Arm(unwantedGate{j.T})).Skipped != holdfast.SkippedSucceeded {
 			j.Error("only the command should run")
 		}
 		testutil.Check(j.T, line.Wait())

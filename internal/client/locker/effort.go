@@ -69,6 +69,10 @@ func (e *effort) use(ctx context.Context, h *Handle) error {
 		h.releaseUnused(ctx)
 		return errVanished
 	}
+	if e.due != nil && !e.due.start.Accept(ctx) {
+		h.releaseUnused(ctx)
+		return errOtherKey
+	}
 	if err := e.armOrRelease(ctx, h, e.req.Gates); err != nil {
 		return err
 	}
@@ -120,7 +124,7 @@ func (e *effort) afterGrant(ctx context.Context, h *Handle, err error) waiting.E
 	hasLostSession := errors.Is(err, ErrSessionLost) || errors.Is(h.Loss(), ErrSessionLost)
 	switch {
 	case errors.Is(err, errVanished):
-	case e.due != nil && e.due.isOutdated():
+	case errors.Is(err, errOtherKey):
 		return waiting.Event{Kind: waiting.PlanChanged}
 	case e.givesBack:
 		return e.setback.event(waiting.GaveBack)

@@ -3,6 +3,7 @@ package locker
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"math"
 	"slices"
@@ -18,7 +19,6 @@ func (c *Client) AcquireOccurrence(ctx context.Context, req Request, s driver.Sc
 		return nil, nil, Wrap("run", req.Lock, err, nil)
 	}
 	start := s.Begin(ctx, c.describeCall(req))
-	req.Gates = append(slices.Clip(req.Gates), start)
 	e := effort{due: &occurrence{client: c, req: req, start: start}}
 	h, run, err := e.runJob(ctx)
 	if h == nil && run != nil {
@@ -26,6 +26,8 @@ func (c *Client) AcquireOccurrence(ctx context.Context, req Request, s driver.Sc
 	}
 	return h, run, err
 }
+
+var errOtherKey = errors.New("another host has started this occurrence under another key")
 
 // An occurrence is the part of an [effort] that has a schedule.
 type occurrence struct {

@@ -20,7 +20,7 @@ const lookMs = 5000;
 /** Another host has started this occurrence under another key. */
 class KeyChanged extends Error {}
 
-/** One call of `runOnceFor`, whose options are in `plan`. It is also the call's last gate, and so sees each grant before its key is used up. */
+/** One call of `runOnceFor`, whose options are in `plan`. It is also the call's first gate, and so sees each grant before any other is armed. */
 export class ScheduledCall implements Gate {
   readonly #due: Occurrence;
   readonly #lock: string;
@@ -85,7 +85,7 @@ export class ScheduledCall implements Gate {
     const own = { onceFor: this.#key, schedule: this.#due.calendar.toString(), rememberMs: this.#due.rememberMs(terms.rememberMs) };
     return {
       ...this.plan,
-      wants: [{ terms: { ...terms, ...own }, gates: [...gates, this] }],
+      wants: [{ terms: { ...terms, ...own }, gates: [this, ...gates] }],
       waitMs: waitMs === 0 ? 0 : Math.max(Math.ceil(this.#waitEndsAt - monotonicMs()), 1),
       whileRunning: whileRunning === "skip" ? "skip" : "await",
       ttlMs: this.#ttlMs,

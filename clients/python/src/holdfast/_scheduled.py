@@ -47,7 +47,7 @@ class _KeyChanged(Exception):
 class ScheduledCall:
     """One call of `run_once_for` with a schedule. `block` has its options.
 
-    It is also the call's last gate, and so sees each grant before its key is used up.
+    It is also the call's first gate, and so sees each grant before any other is armed.
     """
 
     def __init__(
@@ -121,7 +121,7 @@ class ScheduledCall:
 
     def _once(self) -> OnceCall:
         want = copy.copy(self._want)
-        want.gates = [*want.gates, self]
+        want.gates = [self, *want.gates]
         schedule = str(self._due.schedule)
         want.fields = want.fields | {"onceFor": self._key, "schedule": schedule}
         if remember_ms := self._remember_ms():
