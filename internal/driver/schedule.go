@@ -40,6 +40,9 @@ type Start interface {
 	// CheckSkip returns an error if a run of the key, which is running or has succeeded, does other
 	// work than this call. It then reports the job as failed.
 	CheckSkip(ctx context.Context, run *Run) error
+	// ReportBusy follows a wait that has ended behind another holder. It reports the job as failed,
+	// unless its key has a run.
+	ReportBusy(ctx context.Context)
 }
 
 // A Plan is the request of a [Start].

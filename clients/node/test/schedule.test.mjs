@@ -80,6 +80,16 @@ test("that host runs it while the call is queued", async (t) => {
   assert.deepEqual(await Promise.all([line, program]), [true, false]);
 });
 
+test("an occurrence behind other work counts as failed", async (t) => {
+  const other = await server.client(t).acquire("behind");
+  const client = withoutTtl(t);
+  await assert.rejects(client.runOnceFor("behind", yearly, { waitMs: 1000 }, succeed), BusyError);
+  assert.ok(job("behind").includes('"failed_key_count":1'), job("behind"));
+  await other.release();
+  assert.equal(await client.runOnceFor("behind", yearly, succeed), true);
+  assert.ok(job("behind").includes('"failed_key_count":0'), job("behind"));
+});
+
 test("only the scheduled call has another TTL", async (t) => {
   const client = withoutTtl(t);
   await client.runOnceFor("ttl", yearly, async (grant) => {

@@ -289,6 +289,17 @@ def test_that_host_runs_it_while_the_call_is_queued(
     assert not armed
 
 
+@on_services
+@both_styles
+def test_an_occurrence_behind_other_work_counts_as_failed(client, name, is_async):
+    with holdfast.Client(ttl=300) as other, other.lock(name):
+        with pytest.raises(holdfast.Busy):
+            call(client, name, YEARLY, is_async=is_async, wait=1)
+    assert '"failed_key_count":1' in job(name)
+    assert call(client, name, YEARLY)
+    assert '"failed_key_count":0' in job(name)
+
+
 def test_the_lock_right_and_a_short_ttl_quota_are_enough(tmp_path, monkeypatch, pool):
     for identity in ("ops", "cron"):
         (tmp_path / identity).write_text(f"{identity}-0123456789abcdef")

@@ -133,6 +133,21 @@ var scheduledCases = map[string]func(j scheduledJob){
 		})
 		j.wantJob(`"failed_key_count":1`, "(skipped)")
 	},
+	// Only the command recorded this, so no alert told of a program's lost occurrence.
+	"behind-other-work": func(j scheduledJob) {
+		other := testutil.Must(j.locker.Acquire(j.Context(), j.name))(j.T)
+		s := testutil.Must(schedule.Parse(yearly, zone))(j.T)
+		_, err := j.locker.RunOnceForSchedule(j.Context(), j.name, s, succeed, holdfast.WaitAtMost(time.Second))
+		if !errors.Is(err, holdfast.ErrBusy) {
+			j.Errorf("got %v", err)
+		}
+		j.wantJob(`"failed_key_count":1`)
+		testutil.Check(j.T, other.Release(j.Context()))
+		if !j.run(yearly, succeed).Ran {
+			j.Error("the key should have stayed free")
+		}
+		j.wantJob(`"failed_key_count":0`)
+	},
 	"edited": func(j scheduledJob) {
 		j.run(yearly, succeed)
 		j.run("*/10 * * * *", fail)

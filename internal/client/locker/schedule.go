@@ -21,8 +21,11 @@ func (c *Client) AcquireOccurrence(ctx context.Context, req Request, s driver.Sc
 	start := s.Begin(ctx, c.describeCall(req))
 	e := effort{due: &occurrence{client: c, req: req, start: start}}
 	h, run, err := e.runJob(ctx)
-	if h == nil && run != nil {
+	switch {
+	case h == nil && run != nil:
 		err = c.checkSkip(ctx, e.req, start, run, err)
+	case e.job != nil && isBusy(err) && ctx.Err() == nil:
+		start.ReportBusy(ctx)
 	}
 	return h, run, err
 }

@@ -15,6 +15,9 @@ import (
 // maxTTL bounds the time for which a dead host keeps the lock of a scheduled job.
 const maxTTL = 5 * time.Minute
 
+// BusyReason is recorded for an occurrence that has no run, because its wait has ended behind another holder.
+const BusyReason = "its lock was held for other work"
+
 // A Start is a schedule, with the occurrence that one start of its job belongs to.
 type Start struct {
 	Calendar   *calendar.Calendar

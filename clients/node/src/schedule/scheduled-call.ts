@@ -2,7 +2,7 @@
 import { Cancellation } from "../cancellation.js";
 import { monotonicMs } from "../clock.js";
 import { defaultTtlMs } from "../config/settings.js";
-import { ClosedError, LimitError, messageOf } from "../errors.js";
+import { BusyError, ClosedError, LimitError, messageOf } from "../errors.js";
 import type { Gate } from "../gates/gate.js";
 import { type OncePlan, refuseOwnCommand } from "../options.js";
 import { CallError, failedAs } from "../rpc/call-error.js";
@@ -61,6 +61,9 @@ export class ScheduledCall implements Gate {
         break;
       } catch (error) {
         if (error instanceof KeyChanged) continue;
+        if (error instanceof BusyError && !error.run && !this.#wasGranted) {
+          await this.#look((cancellation) => this.#afterBusy(cancellation));
+        }
         if (!(error instanceof LimitError) || this.#wasGranted) throw error;
         const refusedTtlMs = this.#ttlMs;
         await this.#look((cancellation) => this.#afterLimit(cancellation));
@@ -122,28 +125,31 @@ export class ScheduledCall implements Gate {
     const advice = "give each schedule's job a name of its own, and take a shared lock inside its function";
     const text = `${skip}; the work is not done: ${advice}`;
     this.#warn(text);
-    await this.#reportSkip(cancellation).catch((error: unknown) => {
-      this.#warn(`could not be reported as failed: ${messageOf(error)}`);
-    });
+    const reason = "its host has started other work under this name for the same occurrence";
+    await this.#reportFailure(`${this.#key} (skipped)`, reason, cancellation); // The other run's success leaves this key.
     if (run.outcome !== "succeeded") return; // skipRunning accepts a running key.
     const { key, outcome, attempts, label = "", host = "" } = run;
     const details = { lock: this.#lock, run: { key, outcome, attempts, label, host } };
     throw new ClosedError(`job ${JSON.stringify(this.#lock)} ${text}`, details);
   }
 
-  async #reportSkip(cancellation: Cancellation): Promise<void> {
+  /** Reports an occurrence that has no run, because other work held the lock. */
+  async #afterBusy(cancellation: Cancellation): Promise<void> {
+    const runs = await this.#newestRuns(cancellation).catch(() => []);
+    if (runs.some(({ key }) => key === this.#key)) return;
+    await this.#reportFailure(this.#key, "its lock was held for other work", cancellation);
+  }
+
+  async #reportFailure(key: string, reason: string, cancellation: Cancellation): Promise<void> {
     const { transport, settings } = this.sessions;
-    const { jobs } = await transport.call("ListJobs", { lock: this.#lock }, cancellation);
-    if (jobs?.[0]?.retired) return;
-    const failure = {
-      lock: this.#lock,
-      key: `${this.#key} (skipped)`, // The other run's success leaves this key.
-      label: settings.label,
-      host: settings.host,
-      reason: "its host has started other work under this name for the same occurrence",
-      rememberMs: this.#due.rememberMs(this.plan.wants[0]!.terms.rememberMs) ?? 1000 * defaultRemember,
-    };
-    await transport.call("ReportStartFailure", failure, cancellation);
+    const rememberMs = this.#due.rememberMs(this.plan.wants[0]!.terms.rememberMs) ?? 1000 * defaultRemember;
+    const failure = { lock: this.#lock, key, label: settings.label, host: settings.host, reason, rememberMs };
+    try {
+      const { jobs } = await transport.call("ListJobs", { lock: this.#lock }, cancellation);
+      if (!jobs?.[0]?.retired) await transport.call("ReportStartFailure", failure, cancellation);
+    } catch (error) {
+      this.#warn(`could not be reported as failed: ${messageOf(error)}`);
+    }
   }
 
   async #afterGrant(cancellation: Cancellation): Promise<void> {

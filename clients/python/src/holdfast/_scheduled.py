@@ -24,7 +24,7 @@ from ._schedule import Schedule
 from ._session.process import Query
 from ._session.states import States
 from ._work import check_work
-from .errors import Closed, Denied, HoldfastError, Limit, Unavailable
+from .errors import Busy, Closed, Denied, HoldfastError, Limit, Unavailable
 
 S = TypeVar("S", bound=Signal)
 T = TypeVar("T")
@@ -33,6 +33,7 @@ T = TypeVar("T")
 # without their answers.
 _LOOK_SECONDS = 5.0
 
+_BUSY = "its lock was held for other work"
 _DISPLACED = "its host has started other work under this name for the same occurrence"
 
 # Yields the method and the fields of each call, and is sent the response or thrown
@@ -84,6 +85,9 @@ class ScheduledCall:
                 break
             except _KeyChanged:
                 pass
+            except Busy as error:
+                self._converse(self._after_busy(error))
+                raise
             except Limit:
                 refused_ttl = self._ttl
                 self._converse(self._after_limit())
@@ -103,6 +107,9 @@ class ScheduledCall:
                 break
             except _KeyChanged:
                 pass
+            except Busy as error:
+                await self._converse_async(self._after_busy(error))
+                raise
             except Limit:
                 refused_ttl = self._ttl
                 await self._converse_async(self._after_limit())
@@ -167,24 +174,35 @@ class ScheduledCall:
             self._undone = Closed(f"job {self._want.name!r} {text}")
             self._undone.lock = self._want.name
             self._undone.run = run_of(run)
-        try:
-            yield from self._report_skip(settings.label or default_label(), run["host"])
-        except HoldfastError as error:
-            self._warn(f"could not be reported as failed: {error}")
+        # The other run's success leaves this key.
+        yield from self._report_failure(f"{self._key} (skipped)", _DISPLACED)
 
-    def _report_skip(self, label: str, host: str) -> Dialogue[None]:
-        listed = yield "ListJobs", {"lock": self._want.name}
-        if any(job.get("retired") for job in listed.get("jobs", ())):
+    def _after_busy(self, error: Busy) -> Dialogue[None]:
+        """Report an occurrence that has no run, because other work held the lock."""
+        if self._was_granted or error.run:  # in the first case, the work has raised it
             return
+        with contextlib.suppress(HoldfastError):
+            runs = yield from self._newest_runs()
+            if any(run["key"] == self._key for run in runs):
+                return
+        yield from self._report_failure(self._key, _BUSY)
+
+    def _report_failure(self, key: str, reason: str) -> Dialogue[None]:
+        settings = self._states.current().settings
         failure = {
             "lock": self._want.name,
-            "key": f"{self._key} (skipped)",  # the other run's success leaves this key
-            "label": label,
-            "host": host,
-            "reason": _DISPLACED,
+            "key": key,
+            "label": settings.label or default_label(),
+            "host": settings.host,
+            "reason": reason,
             "rememberMs": self._remember_ms() or 1000 * DEFAULT_REMEMBER,
         }
-        yield "ReportStartFailure", failure
+        try:
+            listed = yield "ListJobs", {"lock": self._want.name}
+            if not any(job.get("retired") for job in listed.get("jobs", ())):
+                yield "ReportStartFailure", failure
+        except HoldfastError as error:
+            self._warn(f"could not be reported as failed: {error}")
 
     def _before_acquire(self) -> Dialogue[None]:
         """Look early, because a key that is given back counts as a failure to start.
