@@ -84,7 +84,8 @@ def decode(address: Address, response: Response) -> Message:
     if not kind:
         raise _foreign(address, response)
     text = message.get("message", kind)
-    raise error_of(address, {**info, "kind": kind, "message": text})
+    info = {**info, "kind": kind, "message": text}
+    raise error_of(address, info, names_holder=True)
 
 
 def _error_info(body: Message) -> Message:
@@ -94,8 +95,13 @@ def _error_info(body: Message) -> Message:
     return {}
 
 
-def error_of(server: object, info: Message) -> errors.HoldfastError:
-    """Return the exception for the API's ErrorInfo."""
+def error_of(
+    server: object, info: Message, names_holder: bool = False
+) -> errors.HoldfastError:
+    """Return the exception for the API's ErrorInfo.
+
+    Only the message of a unary error names the lock's holder itself.
+    """
     kind = info.get("kind", "internal")
     text = str(info.get("message", kind))
     if info.get("outcome") == "unknown" or kind in ("unavailable", "overloaded"):
@@ -112,7 +118,7 @@ def error_of(server: object, info: Message) -> errors.HoldfastError:
     error = _ERRORS.get(kind, errors.HoldfastError)(text)
     if isinstance(error, errors.Busy) and "holder" in info:
         error.holder = holder = holder_of(info["holder"])
-        if "held by" not in text:  # only unary errors say so themselves
+        if not names_holder:
             error.args = (f"{text}; held by {holder.label!r} on {holder.host}",)
     elif isinstance(error, errors.Limit):
         error._lacks_room = info.get("quota") in ("sessions", "locks")

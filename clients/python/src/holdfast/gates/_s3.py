@@ -30,7 +30,6 @@ _REMEMBERED_WRITES = 16
 _MAX_OBJECT_BYTES = 64 << 20
 _MAX_STORED_BYTES = 65 << 20  # arming adds marks to the largest object
 _OUTAGE_STATUSES = (500, 502, 503, 504)
-_NO_IF_MATCH = "the store rejects If-Match"
 _KEPT_ATTRIBUTES = (
     "CacheControl",
     "ContentDisposition",
@@ -146,12 +145,15 @@ class S3Gate:
                 raise failure
         if not may_have_landed and not is_buried:
             cause = f"other writers kept changing {self._name}"
-            if envelope.writes[0] == base and _was_refused(failure, 412):
+            rejects_etag = envelope.writes[0] == base and _was_refused(failure, 412)
+            if rejects_etag:
                 cause = (
-                    f"{_NO_IF_MATCH} with the current ETag of {self._name}"
+                    f"the store rejects If-Match with the current ETag of {self._name}"
                     ", and may not accept quoted ETags"
                 )
-            raise Refused("undrained", f"{cause}; nothing was written") from failure
+            refusal = Refused("undrained", f"{cause}; nothing was written")
+            refusal._is_final = rejects_etag
+            raise refusal from failure
         raise OutcomeUnknown(
             f"the put of {self._name} may have taken effect: {failure}"
         ) from failure
@@ -251,7 +253,7 @@ class S3Gate:
 
 def _classify(error: Exception) -> Setback:
     """Arming keeps the payload, so it may be repeated after an unknown outcome."""
-    if isinstance(error, Refused) and _NO_IF_MATCH in str(error):
+    if isinstance(error, Refused) and error._is_final:
         return Setback(error, None)
     cause = error.__cause__ if isinstance(error, OutcomeUnknown) else error
     if isinstance(cause, ClientError):

@@ -130,7 +130,7 @@ class Transaction(Block):
         )
         # The pool's next connection may have been killed too.
         answer = await self._ask(work) or await self._ask(work)
-        if isinstance(answer, Invalid) and errors.ENDED in str(answer):
+        if isinstance(answer, Invalid) and answer._has_ended_block:
             return answer  # a refusal would promise that nothing was written
         if isinstance(answer, Refused) and answer.kind == "stale":
             return answer if conflict or _is_aborted(failure) else failure
