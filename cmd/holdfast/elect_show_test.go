@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"testing"
 
+	"holdfast/cmd/internal/cli/electcmd"
 	"holdfast/cmd/internal/cli/exit"
-	"holdfast/cmd/internal/cli/runcmd"
 )
 
 func TestElectShowsThePrimaryOnEngines(t *testing.T) {
@@ -26,7 +26,7 @@ func TestElectShowsThePrimaryOnEngines(t *testing.T) {
 
 			primary := start(t, env, "elect", "office", "--label", "10.0.0.7:8080", "--", "sh", "-c", `echo "$HOLDFAST_TOKEN"; exec sleep 1000`)
 			eventually(t, "a primary", func() bool { return strings.HasSuffix(primary.stdout.String(), "\n") })
-			var shown runcmd.PrimaryJSON
+			var shown electcmd.PrimaryJSON
 			noError(t, json.Unmarshal([]byte(run(t, 0, env, "elect", "office", "--show", "-o", "json").stdout.String()), &shown))
 			host, _ := os.Hostname()
 			if !shown.Primary || shown.Label != "10.0.0.7:8080" || shown.Host != host || shown.Token+"\n" != primary.stdout.String() || shown.Value != nil {

@@ -16,10 +16,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/cmd/internal/cli/electcmd"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
-	"holdfast/cmd/internal/cli/runcmd"
 	"holdfast/fence"
 	"holdfast/internal/harness/port"
 )
@@ -110,7 +110,7 @@ func TestElectHandsOver(t *testing.T) {
 			t.Errorf("--show printed %q, want %q in it", shown, want)
 		}
 	}
-	var p runcmd.PrimaryJSON
+	var p electcmd.PrimaryJSON
 	if err := json.Unmarshal([]byte(run(t, 0, s.on(), "elect", "office", "--show", "-o", "json").stdout.String()), &p); err != nil {
 		t.Fatal(err)
 	}
@@ -244,7 +244,7 @@ func TestElectPrefer(t *testing.T) {
 }
 
 // probe asks a candidate's probe.
-func probe(t *testing.T, address, path string) (code int, h runcmd.HealthJSON) {
+func probe(t *testing.T, address, path string) (code int, h electcmd.HealthJSON) {
 	t.Helper()
 	client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
 	res, err := client.Get("http://" + address + path)

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/cmd/internal/cli/electcmd"
 	"holdfast/cmd/internal/cli/remote"
-	"holdfast/cmd/internal/cli/runcmd"
 	"holdfast/engine/cluster"
 	"holdfast/fence"
 )
@@ -96,7 +96,7 @@ func TestCasebookC32_ElectionThroughLeadersDeaths(t *testing.T) {
 		if a.ended() || b.ended() || !alive(pid) {
 			t.Fatalf("death %d: a: %s; b: %s", round, a.stderr, b.stderr)
 		}
-		var shown runcmd.PrimaryJSON
+		var shown electcmd.PrimaryJSON
 		if err := json.Unmarshal([]byte(run(t, 0, env, "elect", "office", "--show", "-o", "json").stdout.String()), &shown); err != nil {
 			t.Fatal(err)
 		}

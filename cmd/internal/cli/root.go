@@ -18,10 +18,12 @@ import (
 	"holdfast/cmd/internal/cli/clustercmd"
 	"holdfast/cmd/internal/cli/croncmd"
 	"holdfast/cmd/internal/cli/drillcmd"
+	"holdfast/cmd/internal/cli/electcmd"
 	"holdfast/cmd/internal/cli/enginecmd"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/gatecmd"
+	"holdfast/cmd/internal/cli/holdcmd"
 	"holdfast/cmd/internal/cli/initcmd"
 	"holdfast/cmd/internal/cli/jobcmd"
 	"holdfast/cmd/internal/cli/labcmd"
@@ -94,8 +96,8 @@ Some commands have more; see their --help.`
 }
 
 func addAllCommands(root *cobra.Command) {
-	addGroup(root, "Locks", runcmd.NewRun(), croncmd.New(), runcmd.NewElect(),
-		lockcmd.New(runcmd.HoldCommands()...), jobcmd.New(), valuecmd.New(), sessioncmd.New())
+	addGroup(root, "Locks", runcmd.NewRun(), croncmd.New(), electcmd.New(),
+		lockcmd.New(holdcmd.Commands()...), jobcmd.New(), valuecmd.New(), sessioncmd.New())
 	addGroup(root, "Fencing", gatecmd.New(), tokencmd.NewToken(), tokencmd.NewSequencer(), auditcmd.NewRefusals())
 	addGroup(root, "Operations", servecmd.NewServe(), clustercmd.New(), enginecmd.New(), authcmd.New(), topcmd.New(), auditcmd.NewAudit(),
 		backupcmd.NewBackup(), backupcmd.NewRestore(), backupcmd.NewRecover())

@@ -11,52 +11,10 @@ import (
 	"holdfast"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/gateopen"
-	"holdfast/engine/cluster"
 	"holdfast/fence"
 	"holdfast/internal/base/arming"
 	"holdfast/internal/testkit/testutil"
-	"holdfast/internal/testkit/waitcases"
 )
-
-func TestSharedTableOfPauses(t *testing.T) {
-	for _, c := range waitcases.Pauses(t, "../../../..") {
-		if c.Obstacle == "pool-full" && c.Wait == nil {
-			continue // the command shares its connections with nobody, and has no default wait for them
-		}
-		inWorld(t, c.Name, func(w *world) {
-			r := &acquisition{job: job{host: w.host}}
-			if c.Wait != nil {
-				r.givenWait = c.Wait.Duration()
-				r.acquire.Try = r.givenWait == 0
-			}
-			r.startWait()
-			series := &gateWait{retry: r.armRule()}
-			series.retry.Candidate = c.Election
-			var action arming.Action
-			var pause time.Duration
-			for _, attempt := range c.Attempts(w.began) {
-				action, pause = r.nextStep(series, attempt, &gateopen.Outage{Err: errors.New("away")}, 0)
-			}
-			c.Check(w, action, pause)
-		})
-	}
-}
-
-// A long outage slows the attempts down, which must not use up the end of the wait.
-func TestLongOutageLeavesHalfOfTheWait(t *testing.T) {
-	inWorld(t, "", func(w *world) {
-		r := &acquisition{job: job{host: w.host}}
-		r.givenWait = 10 * time.Minute
-		r.startWait()
-		r.gateOutage.since = w.began
-		now := w.began.Add(r.givenWait - 2*time.Second)
-		attempt := arming.Attempt{Obstacle: arming.StoreDown, Began: now, Ended: now}
-		action, pause := r.nextStep(&gateWait{retry: r.armRule()}, attempt, &gateopen.Outage{Err: errors.New("away")}, 0)
-		if action != arming.GiveBack || pause != time.Second {
-			w.Errorf("got the action %v and a pause of %v, want another attempt after 1s", action, pause)
-		}
-	})
-}
 
 // A restart of the gate sent each queued run to the end of the queue.
 func TestFirstGrantIsKeptThroughABriefFailure(t *testing.T) {
@@ -116,13 +74,6 @@ func TestCutOffRunDelaysItsQueueOnlyOnce(t *testing.T) {
 			w.run("--wait=1m", exit.Failure, "no route")
 			<-done
 		})
-	}
-}
-
-func TestRunWithAPeriodKeepsNoGrant(t *testing.T) {
-	r := &acquisition{acquire: cluster.AcquireOptions{OncePer: time.Hour}}
-	if r.keepFirstGrant() != nil {
-		t.Error("it would make other hosts skip their jobs meanwhile")
 	}
 }
 

@@ -2,9 +2,7 @@ package runcmd
 
 import (
 	"context"
-	"errors"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -12,7 +10,6 @@ import (
 	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/gateopen"
-	"holdfast/engine/cluster"
 	"holdfast/fence"
 	"holdfast/internal/base/arming"
 	"holdfast/internal/client/waiting"
@@ -76,41 +73,6 @@ func TestWaitForAnOlderWriteToAStore(t *testing.T) {
 				w.Errorf("ended after %v, want %v", w.elapsed(), ends)
 			}
 		})
-	}
-}
-
-func TestEndOfAStartThatCouldNotArm(t *testing.T) {
-	unarmed := exit.WithCode(exit.Failure, errors.New("the gate"))
-	busy := timedOut(holdfast.ErrBusy, "held by Ada", nil)
-	for name, c := range map[string]struct {
-		facts    facts
-		refunded bool
-		want     action
-	}{
-		"the lock stays busy":        {busy, true, fail},
-		"its key is still running":   {facts{err: used(running), now: waitEnd}, true, fail},
-		"another host has begun":     {facts{err: used(running)}, true, awaitOutcome},
-		"another host has succeeded": {facts{err: used(succeeded), now: waitEnd}, true, skip},
-		"another host has failed":    {facts{err: used(failed)}, true, skip},
-		"its own grant used the key": {facts{err: used(&cluster.Run{Outcome: cluster.RunFailed, Grant: 7})}, false, fail},
-		// It blamed its gate for any failed run, unless it knew that its refund had worked.
-		"another has failed after an unknown refund": {facts{err: used(failed)}, false, skip},
-	} {
-		c.facts.unarmed = unarmed
-		wait := waitOf(keyed, c.facts)
-		wait.Next(waiting.Event{Kind: waiting.GaveBack, Grant: 7, Refunded: c.refunded})
-		if v := decide(keyed.zero(), wait, c.facts); v.action != c.want || errors.Is(v.why, unarmed) != (c.want == fail) {
-			t.Errorf("%s: got %q and %v", name, v.action, v.why)
-		}
-	}
-}
-
-// With exit code 0, a key that might never run looked like a success.
-func TestKeyThatIsHeldUnarmedIsReported(t *testing.T) {
-	f := timedOut(holdfast.ErrBusy, "held by Ada", nil)
-	f.own = backend.Look{Run: running}
-	if v := decide(keyed.zero(), waitOf(keyed, f), f); exit.Code(v.why) != exit.Conflict || !strings.Contains(v.why.Error(), "has not ended") {
-		t.Errorf("got %q and %v", v.action, v.why)
 	}
 }
 

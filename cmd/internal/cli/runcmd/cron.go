@@ -12,6 +12,7 @@ import (
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/gateopen"
+	"holdfast/cmd/internal/cli/holder"
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/internal/base/calendar"
 )
@@ -39,34 +40,34 @@ type CronJob struct {
 // Check refuses a command line of run, with --schedule, that would fail at every occurrence. It opens
 // the gates once, and does not contact the lock service.
 func (f *CronFlags) Check(ctx context.Context, cmd *cobra.Command, stderr *diag.AsyncWriter) (CronJob, error) {
-	r, err := f.run.request(cmd, cmd.Flags().Args(), thisHost(), stderr)
+	r, err := f.run.request(cmd, cmd.Flags().Args(), holder.ThisHost(), stderr)
 	if err != nil {
 		return CronJob{}, err
 	}
-	if err := r.findCommand(); err != nil {
+	if err := r.FindCommand(); err != nil {
 		return CronJob{}, err
 	}
 	if err := r.openOutput(ctx, &f.run); err != nil {
 		return CronJob{}, err
 	}
-	closeGates, err := r.openGates(ctx, cmd, &f.run.jobFlags, f.run.limit)
+	closeGates, err := r.OpenGates(ctx, cmd, &f.run.Flags, f.run.limit)
 	switch {
 	case err == nil:
 		closeGates()
-	case ctx.Err() == nil && (isGateOutage(err) || gateopen.IsUnreachable(err)): // a replica may boot before its gates
-		stderr.Printf("warning: a gate could not be checked: %s", new(outage).describe(err))
+	case ctx.Err() == nil && (holder.IsGateOutage(err) || gateopen.IsUnreachable(err)): // a replica may boot before its gates
+		stderr.Printf("warning: a gate could not be checked: %s", new(holder.Outage).Describe(err))
 	default:
 		return CronJob{}, err
 	}
 	return CronJob{
-		Name: r.name, Calendar: r.schedule.Calendar, Service: r.service,
-		Wait: f.run.wait, NoWait: f.run.noWait, RetryFailed: f.run.retryFailed,
+		Name: r.Name, Calendar: r.Schedule.Calendar, Service: r.Service,
+		Wait: f.run.Wait, NoWait: f.run.NoWait, RetryFailed: f.run.retryFailed,
 	}, nil
 }
 
 // host returns this host, as a run sees it that cron may have started.
-func (f *runFlags) host() (host, error) {
-	h := thisHost()
+func (f *runFlags) host() (holder.Host, error) {
+	h := holder.ThisHost()
 	if !f.startedByCron {
 		return h, nil
 	}
@@ -75,28 +76,28 @@ func (f *runFlags) host() (host, error) {
 		return h, exit.WithCode(exit.Usage, err)
 	}
 	f.order = &link.Order
-	h.starter = cronStarter{h.starter, link}
-	h.atTerminal = false // it is a scheduler's start, whoever reads its messages
+	h.Starter = cronStarter{h.Starter, link}
+	h.AtTerminal = false // it is a scheduler's start, whoever reads its messages
 	return h, nil
 }
 
 // A cronStarter keeps cron informed, and lets it end the wait.
 type cronStarter struct {
-	starter
+	holder.Starter
 	link *cronlink.Child
 }
 
-func (s cronStarter) start(c supervise.Command) supervise.Result {
-	end := s.starter.start(c)
+func (s cronStarter) Start(c supervise.Command) supervise.Result {
+	end := s.Starter.Start(c)
 	if end.Err == nil {
 		s.link.ReportStart()
 	}
 	return end
 }
 
-// interrupts takes the end of cron for a SIGTERM.
-func (s cronStarter) interrupts(ctx context.Context) (context.Context, func() syscall.Signal, func()) {
-	ctx, signaled, stop := s.starter.interrupts(ctx)
+// Interrupts takes the end of cron for a SIGTERM.
+func (s cronStarter) Interrupts(ctx context.Context) (context.Context, func() syscall.Signal, func()) {
+	ctx, signaled, stop := s.Starter.Interrupts(ctx)
 	ctx, cancel := context.WithCancel(ctx)
 	stopWatching := context.AfterFunc(s.link.Wanted, cancel)
 	first := func() syscall.Signal {

@@ -15,7 +15,7 @@ import (
 func TestEntryOfAnotherUser(t *testing.T) {
 	inWorld(t, "unreadable", func(w *world) {
 		w.skip("elsewhere", midnight, 0, "")
-		dir := string(w.host.starts)
+		dir := string(w.starts)
 		files, _ := filepath.Glob(dir + "/*")
 		for path, mode := range map[string]os.FileMode{filepath.Dir(dir): 0o755, dir: 0o755, files[0]: 0} {
 			if err := os.Chmod(path, mode); err != nil {
@@ -30,7 +30,7 @@ func TestEntryOfAnotherUser(t *testing.T) {
 		defer func() { _ = unix.Setfsuid(os.Geteuid()) }()
 
 		w.skip("elsewhere", midnight, exit.Conflict, "another command")
-		w.host.atTerminal = true
+		w.host.AtTerminal = true
 		w.skip("elsewhere", midnight, 0, "has already run")
 		w.skip("here", "--schedule=@hourly --time-zone=UTC", exit.Conflict, "another command")
 	})

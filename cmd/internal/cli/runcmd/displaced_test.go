@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/cmd/internal/cli/acquisition"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/engine/cluster"
 )
@@ -41,9 +42,9 @@ func TestTwoCommandsThatBothSkip(t *testing.T) {
 	} {
 		inWorld(t, name, func(w *world) {
 			w.skip("elsewhere", midnight, 0, "")
-			w.host.sleep(w.Context(), c.after)
-			w.host.name = c.host
-			w.host.uptime = c.uptime
+			w.host.Sleep(w.Context(), c.after)
+			w.host.Name = c.host
+			w.host.Uptime = c.uptime
 			w.command = c.command
 			if output := w.skip("elsewhere", midnight, c.code, c.says); c.code == 0 && strings.Contains(output, "\n") {
 				w.Errorf("want at most one line: %q", output)
@@ -58,15 +59,15 @@ func TestOneCommandInTwoDirectories(t *testing.T) {
 		w.skip("elsewhere", midnight, 0, "")
 		w.Chdir(w.TempDir())
 		w.skip("elsewhere", midnight, exit.Conflict, "another command")
-		w.host.atTerminal = true
+		w.host.AtTerminal = true
 		w.skip("elsewhere", midnight, 0, "has already run")
 	})
 	// The person's directory was compared with cron's, whose start then failed.
 	inWorld(t, "a person starts it first", func(w *world) {
-		w.host.atTerminal = true
+		w.host.AtTerminal = true
 		w.skip("elsewhere", midnight, 0, "has already run")
 		w.Chdir(w.TempDir())
-		w.host.atTerminal = false
+		w.host.AtTerminal = false
 		w.skip("elsewhere", midnight, 0, "")
 		w.command = "other"
 		w.skip("elsewhere", midnight, exit.Conflict, "another command")
@@ -77,7 +78,7 @@ func TestOneCommandInTwoDirectories(t *testing.T) {
 func TestAnotherScheduleWithoutAnEntry(t *testing.T) {
 	inWorld(t, "no log", func(w *world) {
 		const hourly = "--schedule=@hourly --time-zone=UTC"
-		w.host.starts = startLog(filepath.Join(w.TempDir(), "missing"))
+		w.starts = acquisition.StartLog(filepath.Join(w.TempDir(), "missing"))
 		w.skip("here", midnight, 0, "")
 		w.skip("elsewhere", hourly, 0, "")
 		w.skip("here", hourly, exit.Conflict, "another command")
@@ -89,9 +90,9 @@ func TestStartLogKeepsOneUnreadableEntryForAJob(t *testing.T) {
 		w.command = "s3cret"
 		for range 3 {
 			w.run(midnight, 0, "")
-			w.host.sleep(w.Context(), 24*time.Hour)
+			w.host.Sleep(w.Context(), 24*time.Hour)
 		}
-		files, _ := filepath.Glob(string(w.host.starts) + "/*")
+		files, _ := filepath.Glob(string(w.starts) + "/*")
 		if len(files) != 1 {
 			w.Fatalf("got %q", files)
 		}

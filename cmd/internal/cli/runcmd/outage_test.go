@@ -44,9 +44,11 @@ func TestWaitForAPromotion(t *testing.T) {
 
 type gateFunc func() error
 
-func (g gateFunc) Arm(context.Context, fence.Token) error  { return g() }
+func (g gateFunc) Arm(context.Context, fence.Token) error { return g() }
+
 func (gateFunc) Show(context.Context) (fence.State, error) { return fence.State{}, nil }
-func (gateFunc) Move(context.Context, fence.Move) error    { return nil }
+
+func (gateFunc) Move(context.Context, fence.Move) error { return nil }
 
 func TestWaitForTheDatabaseOfAGate(t *testing.T) {
 	const s, m = time.Second, time.Minute
@@ -77,7 +79,7 @@ func TestWaitForTheDatabaseOfAGate(t *testing.T) {
 				return nil
 			})}}
 			w.run(c.flags, c.code, c.err.Error())
-			if late := (w.elapsed() - c.ends).Round(s); late < 0 || late > maxOutagePause || c.ends == 0 && attempts != 1 || attempts > 300 {
+			if late := (w.elapsed() - c.ends).Round(s); late < 0 || late > outagePause || c.ends == 0 && attempts != 1 || attempts > 300 {
 				w.Errorf("ended after %v and %d attempts, want %v", w.elapsed(), attempts, c.ends)
 			}
 		})

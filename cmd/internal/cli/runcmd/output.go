@@ -12,6 +12,7 @@ import (
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/gateopen"
+	"holdfast/cmd/internal/cli/holder"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/fence"
@@ -42,14 +43,14 @@ func (r *runRequest) openOutput(ctx context.Context, f *runFlags) error {
 		return exit.Usagef("--output needs the name of a file; if that is %s, put ./ before it", output.Quote(path))
 	case f.shared || f.limit > 1:
 		return exit.Usagef("--output cannot be combined with --shared or --limit: the holders would overwrite each other")
-	case !r.service.Traits().Fenced:
-		return exit.Usagef("--output: %s has no fencing tokens, so a stale write cannot be rejected", r.service.Traits().Name)
+	case !r.Service.Traits().Fenced:
+		return exit.Usagef("--output: %s has no fencing tokens, so a stale write cannot be rejected", r.Service.Traits().Name)
 	}
-	named, err := gateopen.CreateFile(ctx, path, r.name)
+	named, err := gateopen.CreateFile(ctx, path, r.Name)
 	if err != nil {
 		return exit.WithCode(exit.Failure, fmt.Errorf("--output %s: %w; nothing was acquired", output.Printable(path), err))
 	}
-	r.gates = append(r.gates, named)
+	r.Gates = append(r.Gates, named)
 	r.output = &outputFile{path, named.Gate.(*filegate.Gate), named.Watch}
 	return nil
 }
@@ -58,7 +59,7 @@ var errCommandFailed = errors.New("the command failed")
 
 // executeAndPublish is execute, with the command's standard output in the file of --output,
 // if any. The error is a failure of the run that the command's result does not show.
-func (r *runRequest) executeAndPublish(lock heldLock, c supervise.Command) (supervise.Result, error) {
+func (r *runRequest) executeAndPublish(lock holder.Lock, c supervise.Command) (supervise.Result, error) {
 	c.AllowsLeftovers = r.allowsLeftovers
 	c.LetsFinish = r.letsFinish
 	execute := func() supervise.Result {
@@ -85,7 +86,7 @@ func (r *runRequest) executeAndPublish(lock heldLock, c supervise.Command) (supe
 		}
 		c.Stdout = stdout.writeEnd
 		end, executed = execute(), true
-		if err := checkComplete(end, stdout.finish(r.grace)); err != nil {
+		if err := checkComplete(end, stdout.finish(r.Grace)); err != nil {
 			return err
 		}
 		if lock.Deadline() <= 0 { // after a pause, the context may not be canceled yet
@@ -100,7 +101,7 @@ func (r *runRequest) executeAndPublish(lock heldLock, c supervise.Command) (supe
 	case err == nil || errors.Is(err, errCommandFailed):
 		return end, nil
 	case !executed:
-		err = fmt.Errorf("--output %s: %w; %s", output.Printable(r.output.path), err, notStarted)
+		err = fmt.Errorf("--output %s: %w; %s", output.Printable(r.output.path), err, holder.NotStarted)
 		return supervise.Result{Err: err, Lost: context.Cause(lock.Context())}, nil
 	}
 	err = r.output.explain(lock, err)
@@ -126,14 +127,14 @@ func checkComplete(end supervise.Result, captureErr error) error {
 }
 
 // explain adds the state of the file and the exit code to the error of a publication.
-func (o *outputFile) explain(lock heldLock, err error) error {
+func (o *outputFile) explain(lock holder.Lock, err error) error {
 	path, lost := output.Printable(o.path), context.Cause(lock.Context())
 	switch {
 	case errors.Is(err, filegate.ErrOutcomeUnknown):
 		return exit.WithCode(exit.Failure, fmt.Errorf("--output %s: %w", path, err))
 	case lost != nil || errors.Is(err, holdfast.ErrLost) || fence.KindOf(err) == fence.KindStale:
 		cause := exit.LossCause(cmp.Or(lost, err))
-		return exit.WithCode(exit.Lost, fmt.Errorf("%s was not replaced, because lock %q was lost: %w; %s", path, lock.Lock(), cause, tokenText(lock)))
+		return exit.WithCode(exit.Lost, fmt.Errorf("%s was not replaced, because lock %q was lost: %w; %s", path, lock.Lock(), cause, holder.TokenText(lock)))
 	}
 	return exit.WithCode(exit.Failure, fmt.Errorf("%s was not replaced: %w", path, err))
 }

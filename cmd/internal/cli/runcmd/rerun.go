@@ -27,7 +27,7 @@ func (r *runRequest) rerunNote(client *cluster.Client, grant *holdfast.Grant) st
 	}
 	isOwnOrLater := func(e cluster.Event) bool { return e.Kind == "granted" && e.Token.Number >= grant.Token().Number }
 	var events []cluster.Event
-	for batch, err := range client.Watch(ctx, cluster.WatchOptions{Lock: r.name, After: &after}) {
+	for batch, err := range client.Watch(ctx, cluster.WatchOptions{Lock: r.Name, After: &after}) {
 		if err != nil {
 			return ""
 		}
@@ -36,7 +36,7 @@ func (r *runRequest) rerunNote(client *cluster.Client, grant *holdfast.Grant) st
 			break
 		}
 	}
-	return earlierRun(events, grant.Token().Number, r.acquire.OncePer)
+	return earlierRun(events, grant.Token().Number, r.Acquire.OncePer)
 }
 
 // earlierRun describes the period's last run before the grant.

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/cmd/internal/cli/holder"
 	"holdfast/engine/cluster"
 	"holdfast/fence"
 	"holdfast/internal/state/core"
@@ -12,9 +13,9 @@ import (
 
 func TestLimitsAreTheServices(t *testing.T) {
 	t.Parallel()
-	if maxLimit != core.MaxPermits || maxValue != core.MaxValue || maxPeriod > core.MaxPeriod {
+	if maxLimit != core.MaxPermits || holder.MaxValue != core.MaxValue || maxPeriod > core.MaxPeriod {
 		t.Errorf("limits %d, %d and %v: want those of the service, %d, %d and at most %v",
-			maxLimit, maxValue, maxPeriod, core.MaxPermits, core.MaxValue, core.MaxPeriod)
+			maxLimit, holder.MaxValue, maxPeriod, core.MaxPermits, core.MaxValue, core.MaxPeriod)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/holder"
 	"holdfast/internal/driver"
 )
 
@@ -24,7 +25,7 @@ func TestOccurrenceIsNamedAtATerminal(t *testing.T) {
 		"no schedule":   {"--once-for=k", true, ""},
 	} {
 		inWorld(t, name, func(w *world) {
-			w.host.atTerminal = c.terminal
+			w.host.AtTerminal = c.terminal
 			w.run(c.flags, 0, c.says)
 		})
 	}
@@ -32,9 +33,9 @@ func TestOccurrenceIsNamedAtATerminal(t *testing.T) {
 
 func TestOccurrenceThatCannotBeginIsNotAnnounced(t *testing.T) {
 	inWorld(t, "outage", func(w *world) {
-		w.host.atTerminal = true
+		w.host.AtTerminal = true
 		w.confirmErr = []error{&driver.Error{Kind: driver.Unavailable}}
-		if output := w.run(nightly, exit.Failure, notStarted); strings.Contains(output, midnightRun) {
+		if output := w.run(nightly, exit.Failure, holder.NotStarted); strings.Contains(output, midnightRun) {
 			w.Errorf("got %q, although nothing ran", output)
 		}
 	})

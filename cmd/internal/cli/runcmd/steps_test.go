@@ -8,6 +8,7 @@ import (
 	"holdfast"
 	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/holder"
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/internal/driver"
 )
@@ -25,10 +26,10 @@ func TestCommandStartsOnlyWithAConfirmedKey(t *testing.T) {
 		code        int
 		says, steps string
 	}{
-		"outage":             {"", driver.Unavailable, exit.Failure, notStarted, "acquire confirm refund"},
-		"revoked":            {"", driver.NotHeld, exit.Lost, notStarted, "acquire confirm refund"},
+		"outage":             {"", driver.Unavailable, exit.Failure, holder.NotStarted, "acquire confirm refund"},
+		"revoked":            {"", driver.NotHeld, exit.Lost, holder.NotStarted, "acquire confirm refund"},
 		"expired":            {"", driver.SessionLost, exit.OK, "", "acquire confirm refund " + ranOnce},
-		"expired, --no-wait": {"--no-wait", driver.SessionLost, exit.Lost, notStarted, "acquire confirm refund"},
+		"expired, --no-wait": {"--no-wait", driver.SessionLost, exit.Lost, holder.NotStarted, "acquire confirm refund"},
 	} {
 		inWorld(t, name, func(w *world) {
 			w.confirmErr = []error{&driver.Error{Kind: c.kind}}

@@ -1,7 +1,6 @@
 package runcmd
 
 import (
-	"crypto/rand"
 	"sync"
 	"testing"
 	"time"
@@ -10,34 +9,13 @@ import (
 	"holdfast/cmd/internal/cli/exit"
 )
 
-func TestTurnsOfAHostAreLimited(t *testing.T) {
-	take := func(group string, want bool) (end func()) {
-		t.Helper()
-		if end = tryTurn(group); (end != nil) != want {
-			t.Fatalf("got a turn: %v, want %v", !want, want)
-		} else if want {
-			t.Cleanup(end)
-		}
-		return end
-	}
-	group := rand.Text()
-	endFirst := take(group, true)
-	for range turnsPerHost - 1 {
-		take(group, true)
-	}
-	take(group, false)
-	take("another "+group, true)
-	endFirst()
-	take(group, true)
-}
-
 func TestJobRunsWithoutATurn(t *testing.T) {
 	inWorld(t, "all taken", func(w *world) {
 		w.traits.InDatabase = true
-		w.host.tryTurn = func(string) func() { return nil }
+		w.tryTurn = func(string) func() { return nil }
 		w.run(nightly, exit.OK, "")
 		w.took(ranOnce)
-		if d := w.elapsed(); d < maxTurnWait || d > maxTurnWait+maxStartDelay+time.Second {
+		if d := w.elapsed(); d < turnWait || d > turnWait+startDelay+time.Second {
 			w.Errorf("started after %v", d)
 		}
 	})
@@ -48,7 +26,7 @@ func TestWaitingJobKeepsNoTurn(t *testing.T) {
 		w.changesAt(time.Minute, confirmedRun, backend.Look{Timeline: confirmedRun.Timeline})
 		w.refusals = []error{errStaysQueued}
 		taken, ended := 0, 0
-		w.host.tryTurn = func(string) func() {
+		w.tryTurn = func(string) func() {
 			taken++
 			since := time.Now()
 			return sync.OnceFunc(func() {

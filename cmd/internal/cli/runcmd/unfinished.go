@@ -22,7 +22,7 @@ var errLeftovers = errors.New("processes that outlived the command were terminat
 // checkFinished returns an error if a command has exited with 0, but may not have done its work.
 func (r *runRequest) checkFinished(end supervise.Result) error {
 	// A success would keep every other host from doing the work.
-	hasOutcome := r.acquire.OnceFor != "" || r.acquire.RetryFailed
+	hasOutcome := r.Acquire.OnceFor != "" || r.Acquire.RetryFailed
 	switch {
 	case end.Code != 0 || end.Lost != nil || end.Err != nil:
 		return nil

@@ -65,7 +65,7 @@ func TestWhatAWaiterFinds(t *testing.T) {
 			w.changesAt(time.Minute, c.before, c.after)
 			w.run(c.flags, c.code, c.says)
 			w.took(c.steps)
-			if w.elapsed() > 24*time.Hour+maxStartDelay+time.Millisecond {
+			if w.elapsed() > 24*time.Hour+startDelay+time.Millisecond {
 				w.Errorf("waited for %v", w.elapsed())
 			}
 		})
@@ -116,7 +116,7 @@ func TestOnlyCronsStartsOnADatabaseAreSpread(t *testing.T) {
 		"key":        {"--once-for=k", true, false, 0},
 	} {
 		inWorld(t, name, func(w *world) {
-			w.traits.InDatabase, w.host.atTerminal = c.database, c.terminal
+			w.traits.InDatabase, w.host.AtTerminal = c.database, c.terminal
 			says := ""
 			if c.terminal {
 				says = "running the occurrence"
