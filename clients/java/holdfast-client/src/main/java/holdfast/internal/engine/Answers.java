@@ -28,6 +28,11 @@ final class Answers {
     return Json.EMPTY.with("ended", ended);
   }
 
+  /** Returns an entry of a lock's history. */
+  static Json ending(String number, String cause) {
+    return Json.EMPTY.with("event", Json.EMPTY.with("tokenNumber", number).with("cause", cause));
+  }
+
   /** Converts a holder of the query "read lock". */
   static Json listedHolder(String lock, Json holder) {
     return heldUnder(lock, holder.text("TokenPrefix"))

@@ -193,13 +193,19 @@ public final class DatabaseEngine implements Engine {
 
   /**
    * The database keeps no history. A lock's last number still tells whether a grant has a
-   * successor, but every earlier holder may have lost the lock.
+   * successor, but every earlier holder may have lost the lock. An operator's revocation stays
+   * listed after its grant has ended.
    */
   private Json inspect(String name, long timeout) throws RpcException {
     Json lock = read(name, timeout);
     Json last = calls.ask(Queries.of("read last number", Map.of("lock", name)), timeout);
-    Json event = Json.EMPTY.with("tokenNumber", last.number("number")).with("cause", "unknown");
-    return Json.EMPTY.with("lock", lock).with("ended", List.of(Json.EMPTY.with("event", event)));
+    List<Json> ended = new ArrayList<>(List.of(Answers.ending(last.text("number"), "unknown")));
+    Json found = readOptional("read revocations", Map.of("lock", name), timeout);
+    Json revocations = found == null ? Json.EMPTY : found.object("Revocations");
+    for (String number : revocations.names()) {
+      ended.add(Answers.ending(number, revocations.object(number).text("Cause")));
+    }
+    return Json.EMPTY.with("lock", lock).with("ended", ended);
   }
 
   /** Reads a lock. That installs nothing. */

@@ -7,6 +7,7 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import org.jspecify.annotations.Nullable;
 import tools.jackson.core.JacksonException;
 import tools.jackson.core.JsonParser;
@@ -64,6 +65,11 @@ public final class Json {
   /** Returns whether the field is present. */
   public boolean has(String name) {
     return fields.containsKey(name);
+  }
+
+  /** Returns the names of the fields. */
+  public Set<String> names() {
+    return Set.copyOf(fields.keySet());
   }
 
   /** Returns a field's text. */

@@ -61,11 +61,18 @@ final class RevocationLookup {
       }
     }
     for (Json ended : inspection.objects("ended")) {
-      if (ended.object("event").number("grant") == hold.number) {
+      if (isOwn(ended.object("event"))) {
         noteRevocation(ended, ended.object("event").text("cause"));
       }
     }
     return true;
+  }
+
+  /** The engine knows an ended grant only by its token. */
+  private boolean isOwn(Json event) {
+    return client.onEngine
+        ? event.number("tokenNumber") == hold.tokenNumber
+        : event.number("grant") == hold.number;
   }
 
   private void noteRevocation(Json grant, String cause) {
