@@ -12,6 +12,11 @@
 
   <artifactId>holdfast-boot4-app</artifactId>
 
+  <properties>
+    <engine.tests>ExpiryTest, KeepAliveTest, OtherLocksTest, ScheduledJobTest</engine.tests>
+    <engine.excludedGroups>server</engine.excludedGroups>
+  </properties>
+
   <dependencyManagement>
     <dependencies>
       <dependency>
@@ -109,4 +114,61 @@
       <scope>test</scope>
     </dependency>
   </dependencies>
+
+  <profiles>
+    <!-- Repeats some tests on the PostgreSQL engine. For any other: -Dtest=NAME -Dtests.engine=true -->
+    <profile>
+      <id>engine</id>
+      <activation>
+        <property>
+          <name>!test</name>
+        </property>
+      </activation>
+      <build>
+        <plugins>
+          <plugin>
+            <artifactId>maven-surefire-plugin</artifactId>
+            <executions>
+              <execution>
+                <id>engine</id>
+                <goals>
+                  <goal>test</goal>
+                </goals>
+                <configuration>
+                  <failIfNoTests>true</failIfNoTests>
+                  <reportNameSuffix>engine</reportNameSuffix>
+                  <systemPropertyVariables>
+                    <tests.engine>true</tests.engine>
+                  </systemPropertyVariables>
+                  <excludedGroups>${engine.excludedGroups}</excludedGroups>
+                  <includes>
+                    <include>${engine.tests}</include>
+                  </includes>
+                  <!-- These choose their service themselves. -->
+                  <excludes>
+                    <exclude>DefaultServerTest, DepositsTest, EndOfJobTest, EngineTest, InMemoryTest</exclude>
+                    <exclude>MoveToEngineTest, MySqlTest, OutageTest, PausedProcessTest, RollingUpgradeTest</exclude>
+                    <exclude>SpringIntegrationTest, StarterTest, StartTest, **/*$*</exclude>
+                  </excludes>
+                </configuration>
+              </execution>
+            </executions>
+          </plugin>
+        </plugins>
+      </build>
+    </profile>
+
+    <profile>
+      <id>required-tier</id>
+      <activation>
+        <property>
+          <name>env.HOLDFAST_TEST_TIER</name>
+          <value>required</value>
+        </property>
+      </activation>
+      <properties>
+        <engine.excludedGroups>server, full</engine.excludedGroups>
+      </properties>
+    </profile>
+  </profiles>
 </project>
