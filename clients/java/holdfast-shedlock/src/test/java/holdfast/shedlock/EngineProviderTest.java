@@ -63,7 +63,7 @@ class EngineProviderTest {
   @ParameterizedTest
   @ValueSource(ints = {0, 1})
   void jobCostsTwoStatements(int minimumHours) {
-    int jobs = 100;
+    long jobs = 100;
     try (SecureDatabase counted = new SecureDatabase();
         HoldfastClient own =
             HoldfastClient.builder()

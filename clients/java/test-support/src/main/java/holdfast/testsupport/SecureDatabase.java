@@ -54,8 +54,10 @@ public final class SecureDatabase implements AutoCloseable {
 
   /** Returns how many statements this database has run that contain a text without quotes. */
   public long calls(String text) {
-    String sum = "SELECT coalesce(sum(calls), 0) FROM %s AND strpos(query, '%s') > 0";
-    return Long.parseLong(administer(sum.formatted(ownStatements(), text)).getFirst());
+    String sum =
+        "SELECT coalesce(sum(calls), 0) FROM %s AND strpos(query, '%s') > 0"
+            .formatted(ownStatements(), text);
+    return Long.parseLong(administer(sum).getFirst());
   }
 
   private String ownStatements() {
