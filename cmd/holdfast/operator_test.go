@@ -46,6 +46,14 @@ var operatorCases = map[string]func(t *testing.T, k runKeeper){
 		k.jobCommand(0, "check").quiet()
 		k.start("--once-for", "c", "--", "true").expect(exit.Conflict)
 	},
+	"the list calls no dismissed run failed": func(t *testing.T, k runKeeper) {
+		for i, end := range [][]string{{"dismiss", "0"}, {"dismiss", "--all"}, {"retire"}} {
+			k.start("--once-for", fmt.Sprint(i), "--", "false").expect(1)
+			k.lockCommand(0, "list").prints("free, last run failed")
+			k.jobCommand(0, end[0], end[1:]...)
+			k.lockCommand(0, "list").prints(" ago, dismissed")
+		}
+	},
 	"the rule for failures": func(t *testing.T, k runKeeper) {
 		k.start("--once-for", "a", "--", "false").expect(1)
 		k.start("--once-for", "b", "--", "true").expect(0)

@@ -51,6 +51,9 @@ type Lock struct {
 	// ForgottenEarly counts the keys that the lock forgot before their time, because it had
 	// too many. They can run again.
 	ForgottenEarly int
+	// LastRunDismissed reports that the newest run failed or was lost, but no longer counts,
+	// because an operator has dismissed it or retired the job.
+	LastRunDismissed bool
 }
 
 // Holder is one holder of a lock.
@@ -163,6 +166,7 @@ func (d *decoder) lock(m *holdfastv1.Lock, r *holdfastv1.ReadInfo) Lock {
 	for _, run := range m.GetRuns() {
 		l.Runs = append(l.Runs, *mux.DecodeRun(run))
 	}
+	l.LastRunDismissed = len(l.Runs) > 0 && m.GetRuns()[0].GetDismissed()
 	if by := m.GetClosedBy(); by != nil {
 		l.ClosedBy = &Closer{SessionID: by.GetSessionId(), Label: by.GetLabel(), Host: by.GetHost()}
 	}

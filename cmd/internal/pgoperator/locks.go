@@ -62,6 +62,11 @@ func describeLock(name string, found pgruns.Lock) (*cluster.Lock, error) {
 	if found.Limit > 1 {
 		l.Limit = found.Limit
 	}
+	if len(l.Runs) > 0 {
+		last := l.Runs[0]
+		failed := last.Outcome == driver.RunFailed || last.Outcome == driver.RunLost
+		l.LastRunDismissed = failed && last.Grant <= found.LastDismissed
+	}
 	for _, h := range found.Holders {
 		token, err := pgruns.Token(name, h.TokenPrefix)
 		if err != nil {
@@ -70,7 +75,7 @@ func describeLock(name string, found pgruns.Lock) (*cluster.Lock, error) {
 		revocation, isRevoked := found.Revocations[h.Number]
 		l.Holders = append(l.Holders, cluster.Holder{
 			Grant: h.Number, Token: token, Shared: token.Mode == fence.Shared, Label: h.Label, Host: h.Host,
-			Held: h.Held, LastHeard: &h.LastHeard, TTLLeft: h.TTL - h.LastHeard,
+			Since: h.Since, Held: h.Held, LastHeard: &h.LastHeard, TTLLeft: h.TTL - h.LastHeard,
 			Revoked: isRevoked, RevokeWhy: revocation.Cause, RevokeBy: revocation.By,
 		})
 	}
@@ -123,6 +128,7 @@ func (c Client) Revoke(ctx context.Context, name string, grant uint64, o cluster
 		Number              uint64
 		Slot                uint32
 		Domain, Incarnation string
+		Unchanged           bool
 	}
 	err := c.change(ctx, &found, `SELECT @.holdfast_job_revoke($1::text, $2::bigint, $3::text, $4::boolean)`, name, grant, o.By, o.Now)
 	if err != nil {
@@ -132,7 +138,7 @@ func (c Client) Revoke(ctx context.Context, name string, grant uint64, o cluster
 		return nil, refuse(driver.NotHeld, "grant %d does not hold lock %q", grant, name)
 	}
 	token, err := pgruns.Token(name, fmt.Sprintf("%d@%s.%s.%s%d.", found.Number, found.Domain, found.Incarnation, fence.Revocation, found.Slot))
-	return &cluster.Revoked{Token: token}, err
+	return &cluster.Revoked{Token: token, Unchanged: found.Unchanged}, err
 }
 
 // ClearRun forgets the ended run of a key, and returns it.

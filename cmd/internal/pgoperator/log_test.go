@@ -98,6 +98,7 @@ func TestDatabaseLogsEachLossOnce(t *testing.T) {
 		keepalive = `SELECT @.holdfast_lock_keepalive('s')`
 		end       = `SELECT @.holdfast_lock_end('s')`
 		revoke    = `SELECT @.holdfast_job_revoke('job', 1, 'ann', false)`
+		free      = `SELECT @.holdfast_job_revoke('job', 1, 'bob', true)`
 		limit     = `SELECT @.holdfast_job_limit_hold('job', 1, 3600000)`
 		reach     = `UPDATE @.holdfast_job_revocation SET due = now()`
 		openOther = `SELECT @.holdfast_lock_open('other', 3600000, 'c', '', '')`
@@ -121,6 +122,7 @@ func TestDatabaseLogsEachLossOnce(t *testing.T) {
 		{"an expiry of a waiter", "session expired me here", []string{openOther, takeOver, acquire, expireAll + ` WHERE id = 's'`, end}},
 		{"a revocation", "revoked me here job 1 ann", []string{starting, confirm, revoke, revoke, keepalive, fail, keepalive, end}},
 		{"a revocation at once", "revoked me here job 1 ann", []string{acquire, strings.Replace(revoke, "false", "true", 1), keepalive}},
+		{"a second operator", "revoked me here job 1 ann freed me here job 1 bob", []string{acquire, revoke, free, free}},
 		{"a maximum hold", "maximum hold reached me here job 1", []string{starting, confirm, limit, reach, keepalive, keepalive, fail}},
 		{"a failure", "run failed me here job 1 k exit 3", []string{starting, confirm, fail, fail}},
 		{"a failure to start", "run did not start me here job k no file", []string{

@@ -44,3 +44,22 @@ func TestRevocationDoesNotWaitForTheMaximumHold(t *testing.T) {
 		t.Errorf("got %+v, want a holder that an operator has revoked", lock.Holders)
 	}
 }
+
+// A repeated revoke was reported like the first, and "since" was worked out anew from each read.
+func TestRepeatedRevocationChangesNothing(t *testing.T) {
+	t.Parallel()
+	d, ctx := olderDatabase(t), t.Context()
+	g := d.acquire(d.open("postgres", ""), "k")
+	defer func() { _ = g.Release(ctx) }() // it is lost
+	holder := func() cluster.Holder { return testutil.Must(d.Get(ctx, "job", cluster.GetOptions{}))(t).Holders[0] }
+	since := holder().Since
+	for _, by := range []string{"ann", "bob"} {
+		got := testutil.Must(d.Revoke(ctx, "job", g.Token().Number, cluster.RevokeOptions{By: by}))(t)
+		if got.Unchanged != (by == "bob") {
+			t.Errorf("the call of %s: got %+v", by, got)
+		}
+	}
+	if h := holder(); h.RevokeBy != "ann" || since.IsZero() || !h.Since.Equal(since) {
+		t.Errorf("got %+v, want one that ann has revoked, and that holds since %v", h, since)
+	}
+}

@@ -39,6 +39,8 @@ type Lock struct {
 	Runs        []driver.Run // the newest first
 	RunCount    int
 	LastSuccess *driver.Run
+	// LastDismissed is the number of the newest run that does not count if it has failed, or 0.
+	LastDismissed uint64
 }
 
 // Holder is a holder of a [Lock].
@@ -46,6 +48,7 @@ type Holder struct {
 	Label, Host          string
 	Number               uint64 // of the grant; readers share the token of the first
 	TokenPrefix          string // see [Token]
+	Since                time.Time
 	Held, LastHeard, TTL time.Duration
 }
 
@@ -78,7 +81,7 @@ func (s Store) Locks(ctx context.Context, a Access, names []string, limit int) (
 	// Each part selects some of the fields of a Lock.
 	parts := []string{SQL("query/lock")}
 	if a.ReadsJobs {
-		parts = append(parts, SQL("query/revocation"))
+		parts = append(parts, SQL("query/revocation"), SQL("query/dismissed"))
 	}
 	if a.HasRuns {
 		parts = append(parts, a.describing("query/runs"))

@@ -249,7 +249,9 @@ func ReopenCommand(l *cluster.Lock, servers string) string {
 // LockRow returns a lock's cells in the table of "lock list".
 func LockRow(l *cluster.Lock) []string {
 	state, grant, identity, holder, held, renewed := "free", "", "", "", "", ""
-	if len(l.Runs) > 0 {
+	if l.LastRunDismissed {
+		state += ", last run " + output.Duration(l.Runs[0].EndedAgo) + " ago, dismissed"
+	} else if len(l.Runs) > 0 {
 		state += ", last run " + output.Printable(l.Runs[0].Outcome) + " " + output.Duration(l.Runs[0].EndedAgo) + " ago"
 	}
 	if l.Closed {

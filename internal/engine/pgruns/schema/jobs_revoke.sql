@@ -29,7 +29,8 @@ BEGIN
 	SET due = excluded.due,
 		cause = excluded.cause,
 		revoked_by = excluded.revoked_by
-	WHERE excluded.due < existing.due; -- a revocation is never postponed
+	WHERE excluded.due < existing.due -- a revocation is never postponed
+		AND existing.fence IS NULL; -- nor does a second operator replace the first
 
 	-- No index finds the rows to delete. A larger table is searched less often, so that a call reads
 	-- a tenth of a page on average.
@@ -79,6 +80,8 @@ DECLARE
 	revocation @.holdfast_job_revocation;
 	domain_row @.holdfast_lock_domain; -- null if the grant has ended
 	slot int;
+	held boolean;
+	change text; -- the event for the log; null if an earlier call has done it all
 	log_records json[];
 BEGIN
 	-- A mistyped name leaves no row.
@@ -98,11 +101,13 @@ BEGIN
 		RETURN NULL;
 	END IF;
 
-	IF (SELECT state IN ('waiting', 'held') FROM @.holdfast_lock_request
-		WHERE (session, lane, n) = (revocation.session, revocation.lane, revocation.n))
-	THEN
+	held := (
+		SELECT state IN ('waiting', 'held') FROM @.holdfast_lock_request
+		WHERE (session, lane, n) = (revocation.session, revocation.lane, revocation.n));
+	IF held THEN
 		{{schema/read_domain}}
 	END IF;
+	change := CASE WHEN revocation.fence IS NULL THEN 'revoked' WHEN at_once AND held THEN 'freed' END;
 
 	-- The token is made while the grant is held, so that it is below the successor's. It is made again
 	-- after a new base, because gates take the same number with another incarnation for a fork.
@@ -124,10 +129,12 @@ BEGIN
 		WHERE lock = of_lock
 			AND number = of_number;
 		{{schema/seal}}
+	END IF;
 
+	IF change IS NOT NULL THEN
 		log_records := ARRAY(
 			SELECT json_build_object(
-				'event', 'revoked',
+				'event', change,
 				'time', clock_timestamp(),
 				'lock', of_lock,
 				'token', CASE WHEN r.state = 'waiting' THEN r.incarnation::json->>'token' ELSE of_number::text END,
@@ -148,7 +155,12 @@ BEGIN
 		PERFORM @.holdfast_lock_drop(revocation.session, revocation.lane, revocation.n);
 	END IF;
 	RETURN (
-		SELECT json_build_object('Number', revocation.fence, 'Slot', (revocation.fence - of_number - 1) % 1000, 'Domain', domain, 'Incarnation', incarnation)
+		SELECT json_build_object(
+			'Number', revocation.fence,
+			'Slot', (revocation.fence - of_number - 1) % 1000,
+			'Domain', domain,
+			'Incarnation', incarnation,
+			'Unchanged', change IS NULL)
 		FROM @.holdfast_lock_domain);
 END
 $body$;
