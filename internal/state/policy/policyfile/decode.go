@@ -49,6 +49,9 @@ var (
 
 // explain rewrites a YAML error without Go types, and without values, which may be secrets.
 func explain(err error) error {
+	if strings.Contains(err.Error(), "` as a !!") {
+		return errors.New("a value does not fit its YAML tag: remove the tag, which starts with !!")
+	}
 	types, ok := errors.AsType[*yaml.TypeError](err)
 	if !ok {
 		if strings.Contains(err.Error(), "anchor") {
@@ -60,6 +63,9 @@ func explain(err error) error {
 	line, _, _ := strings.Cut(first, ":")
 	if m := unknownField().FindStringSubmatch(first); m != nil {
 		return fmt.Errorf("%s: unknown field %.16q: the fields here are %s", line, m[1], wanted[m[2]])
+	}
+	if strings.HasSuffix(first, "!!map into string") {
+		return fmt.Errorf("%s: want a single value: put one that has a colon or a brace in quotes", line)
 	}
 	if m := wrongType().FindStringSubmatch(first); m != nil {
 		if want, ok := wanted[m[1]]; ok {

@@ -37,6 +37,18 @@ identities:
 	}
 }
 
+// The library wraps lines by default, which would upset a diff with an earlier release's output.
+func TestFormatKeepsAListOnOneLine(t *testing.T) {
+	locks := "locks: [" + strings.Repeat("a", 100) + ", " + strings.Repeat("b", 100) + "]"
+	p, err := Parse("roles: {a: [{allow: read, "+locks+"}]}", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if shown, err := Format(p); err != nil || !strings.Contains(shown, "\n      "+locks+"\n") {
+		t.Errorf("got %s, %v", shown, err)
+	}
+}
+
 func TestBadFiles(t *testing.T) {
 	for _, c := range [][2]string{
 		{"# nothing", "is empty"},
@@ -49,12 +61,14 @@ func TestBadFiles(t *testing.T) {
 		{"roles: {a: [{allow: read}]}", "locks or keys"},
 		{"roles: {a: [{allow: all, locks: a}]}", `role "a": rule 1: unknown right "all"`},
 		{"roles: {a: [{allow: read, locks: [*]}]}", "in quotes"},
+		{"roles: {a: [{allow: read, locks: [billing:]}]}", "put one that has a colon or a brace in quotes"},
 		{"roles: {a: [{allow: read, locks: team/*/jobs}]}", "invalid prefix"},
 		{`roles: {a: [{allow: read, keys: ""}]}`, "invalid prefix"},
 		{`roles: {a: [{allow: read, locks: "a\tb"}]}`, "rule 1"},
 		{"roles: {a: [{allow: operate, locks: a}]}\nidentities: {anonymous: {roles: a}}", "operate right"},
 		{"identities: {a: hunter2}", "want roles, certificates"},
 		{"identities: {a: {password: *hunter2}}", "in quotes"},
+		{"identities: {a: {password: !!int hunter2}}", "does not fit its YAML tag"},
 		{"identities: {a: {password:hunter2}}", "unknown field"},
 		{"identities: {a: {roles: b}}", `role "b" is not defined`},
 		{"identities: {a: {tokens: hunter2}}", "16 to 512"},

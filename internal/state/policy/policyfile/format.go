@@ -1,7 +1,6 @@
 package policyfile
 
 import (
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -37,11 +36,8 @@ func Format(p *policy.Policy) (string, error) {
 }
 
 func encode(f file) (string, error) {
-	var out strings.Builder
-	e := yaml.NewEncoder(&out)
-	e.SetIndent(2)
-	err := errors.Join(e.Encode(f), e.Close())
-	return out.String(), err
+	text, err := yaml.Dump(f, yaml.WithV3Defaults(), yaml.WithIndent(2), yaml.WithLineWidth(-1))
+	return string(text), err
 }
 
 func formatSetting(d *time.Duration) quotaText {
