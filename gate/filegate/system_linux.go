@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-
-	"holdfast/internal/base/platform"
 )
 
 func supported() error { return nil }
@@ -97,11 +95,26 @@ func checkMagic(magic uint32) error {
 	}
 	if name, ok := weak[magic]; ok {
 		err := cannot("the file is on %s (%#x), where flock may not exclude all writers: use a local disk", name, magic)
-		return &platform.UntrustedLocks{Err: err, Condition: "if it does"}
+		return untrustedError{cause: err, condition: "if it does"}
 	}
 	err := cannot("unknown file system (%#x): use ext4, XFS, Btrfs or ZFS on a local disk", magic)
-	return &platform.UntrustedLocks{Err: err, Condition: "if flock excludes all writers"}
+	return untrustedError{cause: err, condition: "if flock excludes all writers"}
 }
+
+// An untrustedError refuses a file system whose locks may not exclude all writers.
+type untrustedError struct {
+	cause     error  // ends with the remedy that needs no trust
+	condition string // under which the locks may be trusted
+}
+
+// Error implements error.
+func (e untrustedError) Error() string { return e.cause.Error() + ", or set TrustLocks " + e.condition }
+
+// Unwrap returns the cause.
+func (e untrustedError) Unwrap() error { return e.cause }
+
+// TrustCondition lets the command name its own flag in place of TrustLocks.
+func (e untrustedError) TrustCondition() string { return e.condition }
 
 // checkMount refuses a file that was mounted by itself, as into a container: it
 // cannot be replaced by a rename, and whoever sees it elsewhere sees another

@@ -9,7 +9,6 @@ import (
 
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/gate/filegate"
-	"holdfast/internal/base/platform"
 )
 
 func openFile(ctx context.Context, p Config) (Gate, func(), error) {
@@ -25,17 +24,24 @@ func openFile(ctx context.Context, p Config) (Gate, func(), error) {
 	return g, func() {}, nil
 }
 
+// An untrustedError is the file gate's refusal of a file system whose locks may not exclude all writers.
+type untrustedError interface {
+	error
+	Unwrap() error // the refusal without the advice to trust them
+	TrustCondition() string
+}
+
 // adaptTrustAdvice replaces the library's advice to set TrustLocks with the command's flag, or
 // drops it if the command has none.
 func adaptTrustAdvice(err error, hasFlag bool) error {
-	untrusted, ok := errors.AsType[*platform.UntrustedLocks](err)
+	untrusted, ok := errors.AsType[untrustedError](err)
 	switch {
 	case !ok:
 		return err
 	case hasFlag:
-		return fmt.Errorf("%w, or give --trust-locks %s", untrusted.Err, untrusted.Condition)
+		return fmt.Errorf("%w, or give --trust-locks %s", untrusted.Unwrap(), untrusted.TrustCondition())
 	}
-	return untrusted.Err
+	return untrusted.Unwrap()
 }
 
 // CreateFile opens or creates the gate of a file.
