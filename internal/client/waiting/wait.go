@@ -160,13 +160,14 @@ func (w *Wait) BlamesGate(e Event) bool {
 		return false
 	}
 	isOwnRun := e.Grant != 0 && e.Grant == w.setback.Grant // the refund of the key has failed
+	isLastRequest := w.Limit == Once || w.IsOver(e.At)
 	switch e.Kind {
 	case Interrupted:
 		return true
 	case Busy:
-		return w.IsOver(e.At) // the holder may be failing too, and then all hosts would report a skip
+		return isLastRequest // the holder may be failing too, and then all hosts would report a skip
 	case KeyRunning:
-		return w.IsOver(e.At) || isOwnRun
+		return isLastRequest || isOwnRun
 	case KeyUndone:
 		return isOwnRun
 	case Closed:

@@ -98,6 +98,8 @@ var cases = map[string]struct {
 	"then an interruption":     {minute, []Event{gaveBack, at(2*s, Interrupted)}, blame},
 	"then a holder to the end": {minute, []Event{gaveBack, at(60*s, Busy)}, blame},
 	"then a run to the end":    {awaits, []Event{gaveBack, at(60*s, KeyRunning).of(8)}, blame},
+	"then a holder, for a try": {tryRun, []Event{gaveBack, at(2*s, Busy)}, blame},
+	"then a run, for a try":    {tryRun, []Event{gaveBack, at(2*s, KeyRunning).of(8)}, blame},
 	"then another host's run":  {awaits, []Event{gaveBack, at(2*s, KeyRunning).of(8)}, Step{Action: AwaitOutcome}},
 	"then its success":         {awaits, []Event{gaveBack, at(60*s, KeySucceeded).of(8)}, end},
 	"then its failure":         {awaits, []Event{gaveBack, at(2*s, KeyUndone).of(8)}, end},

@@ -7,6 +7,7 @@ import (
 
 	"holdfast"
 	"holdfast/cmd/internal/cli/exit"
+	"holdfast/internal/base/arming"
 	"holdfast/internal/client/waiting"
 )
 
@@ -31,6 +32,21 @@ func TestJobWithoutAWaitOutlastsAnOutageForOneTTL(t *testing.T) {
 			if w.elapsed() != c.ends {
 				w.Errorf("ended after %v, want %v", w.elapsed(), c.ends)
 			}
+		})
+	}
+}
+
+// The other holder may be failing at the same gate, and then every host would report a skip.
+func TestTryThatCouldNotArmDoesNotSkip(t *testing.T) {
+	for flags, refusal := range map[string]error{
+		"":             holdfast.ErrBusy,
+		"--once-for=k": used(running),
+		nightly:        used(running),
+	} {
+		inWorld(t, flags, func(w *world) {
+			w.blockGate(arming.Silent, time.Hour)
+			w.refusals = []error{nil, refusal}
+			w.run(flags+" --no-wait --conflict-exit-code=0", exit.Failure, "the obstacle")
 		})
 	}
 }
