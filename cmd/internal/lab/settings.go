@@ -3,12 +3,13 @@ package lab
 import (
 	"cmp"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"holdfast/internal/base/lazyregexp"
 )
 
 // The two workers of a world.
@@ -95,7 +96,7 @@ func (b settingsBody) apply(s settings) (settings, error) {
 
 // joiners matches the invisible characters that emoji and some scripts need, with the one before
 // them: a joiner after a visible character, and the tags of a flag.
-var joiners = regexp.MustCompile(`([^\pC\pZ])[\x{200C}\x{200D}]|(\x{1F3F4})[\x{E0020}-\x{E007F}]+`)
+var joiners = lazyregexp.New(`([^\pC\pZ])[\x{200C}\x{200D}]|(\x{1F3F4})[\x{E0020}-\x{E007F}]+`)
 
 // checkValue refuses what cannot be shown as one line of text. What looks like
 // markup is text.
@@ -107,7 +108,7 @@ func checkValue(v string) error {
 	case n > maxValue:
 		return badf("the value has %d characters: "+rule, n, maxValue)
 	}
-	for _, r := range joiners.ReplaceAllString(v, "$1$2") {
+	for _, r := range joiners().ReplaceAllString(v, "$1$2") {
 		// U+FFFD stands for what was no character when it was sent.
 		if !unicode.IsGraphic(r) || r == utf8.RuneError {
 			return badf("the value has the character %U: "+rule, r, maxValue)
