@@ -1,5 +1,7 @@
 """Rare orders of events in the PostgreSQL engine, and sessions that it shares."""
 
+import asyncio
+
 import pytest
 from postgres import PgBouncer, sql
 
@@ -29,6 +31,20 @@ def test_a_released_run_is_forgotten(lockdb, connect, monkeypatch):
         confirmation = {"token": str(grant.token)}
         assert isinstance(calls.begin("ConfirmRun", confirmation), Step)
     assert not isinstance(calls.begin("ConfirmRun", confirmation), Step)
+
+
+def test_a_duplicate_that_was_never_sent_is_forgotten(lockdb, connect, monkeypatch):
+    calls = Calls("")
+    monkeypatch.setattr(transport, "Calls", lambda origin: calls)
+    client = connect()
+    assert client.run_once_for("a", "monday", id)
+
+    async def duplicates():
+        run = client.run_once_for_async
+        return await asyncio.gather(*[run("a", "monday", id) for _ in range(100)])
+
+    assert asyncio.run(duplicates()) == [False] * 100
+    assert calls.claims == {}
 
 
 def test_a_grant_that_a_keepalive_saw_first_is_kept(lockdb, connect, monkeypatch):

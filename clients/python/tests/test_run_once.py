@@ -250,6 +250,36 @@ def test_duplicates_wait_outside_the_queue_and_share_their_calls(
     assert queries.count("runs") < 250  # a burst takes a few, unless this thread stalls
 
 
+def test_duplicates_that_stop_waiting_share_their_transactions(
+    lockdb, client, other, pool, monkeypatch, caplog
+):
+    """One that had never had its turn was withdrawn in a transaction of its own."""
+    submit, drops = Pool.submit, []
+
+    def record(self, statement):
+        if statement.arguments.get("action") == "drop":
+            drops.append((statement.subject, statement.is_isolated))
+        submit(self, statement)
+
+    async def duplicates():
+        run = client.run_once_for_async
+        calls = [run("a", KEY, pytest.fail, wait=PATIENCE) for _ in range(20)]
+        tasks = [asyncio.create_task(each) for each in calls]
+        await asyncio.to_thread(until, lambda: awaits_logged(caplog, "'a'") == 21)
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    with other.lock("a", once_for=KEY):
+        first = pool.submit(call, client, False, "a", pytest.fail, wait=PATIENCE)
+        until(lambda: awaits_logged(caplog, "'a'") == 1)
+        monkeypatch.setattr(Pool, "submit", record)
+        asyncio.run(duplicates())
+        until(lambda: drops)
+        assert set(drops) == {("a", False)}
+    assert first.result(PATIENCE) is False
+
+
 def test_a_waiter_learns_that_the_holder_has_died(lockdb, client, other, pool, caplog):
     grant = other.acquire("a", once_for=KEY)
     waiter = pool.submit(call, client, False, "a", pytest.fail, wait=PATIENCE)
