@@ -5,7 +5,6 @@ import asyncio
 import pytest
 from postgres import PgBouncer, sql
 
-import holdfast
 from holdfast._engine import transport
 from holdfast._engine.calls import Calls, Claim, Step
 from holdfast._engine.schedule import Schedule, Statement, Transaction
