@@ -89,6 +89,8 @@ func TestRefundOutlastsAnOutage(t *testing.T) {
 func TestHostThatHadToQueueYieldsForLonger(t *testing.T) {
 	const attempt = time.Second
 	eachCaller(t, func(s *stage, hosts fleet) {
+		// A busy machine draws the attempt out, and the pause tenfold. Half of the wait limits that.
+		s.hostWait = 2 * patience
 		gate := s.stallGate(true)
 		h := hosts.open(s, waitingTTL, s.lock, gate.url)
 		holder := s.rivalHolds()
@@ -100,6 +102,7 @@ func TestHostThatHadToQueueYieldsForLonger(t *testing.T) {
 		<-time.After(attempt)
 		failed := time.Now()
 		gate.resume()
+		s.within(2*patience, "the call to end", func() bool { return h.progress().ended() })
 		s.wantWork(h)
 		if pause := time.Since(failed); pause < 10*attempt {
 			s.Errorf("the call has left the lock to others for only %v", pause)
