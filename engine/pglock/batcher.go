@@ -14,6 +14,8 @@ const (
 	// patience is how long calls for other locks wait for a transaction. It is also how long a
 	// batch waits for a row, while it keeps other rows locked.
 	patience = 200 * time.Millisecond
+	// gatherTime is how long a call waits for company, if recent transactions were large.
+	gatherTime = time.Millisecond
 )
 
 // A batcher decides which calls share a transaction, and so its round trip and its sync. Calls that
@@ -22,11 +24,11 @@ const (
 //
 // Keepalives never come here. The zero value is ready for use.
 type batcher struct {
-	mu       sync.Mutex
-	locks    map[string]*lockCalls // those with a transaction, or in ready
-	ready    []*lockCalls          // those without a transaction, oldest first
-	awaited  int                   // calls in the transactions that others wait for
-	lastSize int                   // of the transaction that has ended last
+	mu         sync.Mutex
+	locks      map[string]*lockCalls // those with a transaction, or in ready
+	ready      []*lockCalls          // those without a transaction, oldest first
+	awaited    int                   // calls in the transactions that others wait for, and 1 during gatherTime
+	recentSize int                   // of the transactions that have ended last; each halves the earlier sizes
 }
 
 // lockCalls are the calls for one lock that have not been sent, oldest first.
@@ -94,9 +96,24 @@ func (b *batcher) add(c *pendingCall) {
 		l = &lockCalls{lock: c.lock}
 		b.locks[c.lock] = l
 		b.ready = append(b.ready, l)
+		if b.awaited == 0 && b.recentSize > fewCalls {
+			b.gather()
+		}
 	}
 	l.waiting = append(l.waiting, c)
 	b.dispatch()
+}
+
+// gather keeps calls back as a brief transaction would. The callers of a large batch come back one by
+// one, and the first would otherwise get a transaction of its own. It requires b.mu.
+func (b *batcher) gather() {
+	b.awaited++
+	time.AfterFunc(gatherTime, func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.awaited--
+		b.dispatch()
+	})
 }
 
 // advance moves a transaction to a later state. It does nothing if that has been reached.
@@ -112,7 +129,7 @@ func (b *batcher) advance(t *transaction, to transactionState) {
 	t.state = to
 	if to == ended {
 		t.timer.Stop()
-		b.lastSize = len(t.calls)
+		b.recentSize = max(len(t.calls), b.recentSize/2)
 		for _, l := range t.locks {
 			b.putBack(l)
 		}
@@ -132,8 +149,7 @@ func (b *batcher) putBack(l *lockCalls) {
 // dispatch begins the transactions that should not wait. It requires b.mu.
 func (b *batcher) dispatch() {
 	for len(b.ready) > 0 {
-		// The callers of a large batch come back one by one, and the first are not as few as they seem.
-		areFew := b.awaited+len(b.ready) <= fewCalls && b.lastSize <= fewCalls
+		areFew := b.awaited+len(b.ready) <= fewCalls && b.recentSize <= fewCalls
 		if b.awaited > 0 && !areFew && len(b.ready) < maxBatch {
 			return
 		}

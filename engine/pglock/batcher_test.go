@@ -51,10 +51,23 @@ func TestOnlyAFewCallsRunSideBySide(t *testing.T) {
 	})
 }
 
+func TestCallsWaitForCompanyOnlyAfterALargeBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := batcher{recentSize: 2 * fewCalls}
+		first := addCall(t.Context(), &b, "first")
+		addCall(t.Context(), &b, "second")
+		wantSize(t, first, 0)
+		<-time.After(gatherTime)
+		b.advance(wantSize(t, first, 2), ended)
+		b.advance(wantSize(t, addCall(t.Context(), &b, "alone"), 1), ended)
+	})
+}
+
 func TestSlowTransactionKeepsOnlyItsOwnLocksBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := batcher{lastSize: maxBatch}
+		var b batcher
 		stuck := wantSize(t, addCall(t.Context(), &b, "stuck"), 1)
+		b.recentSize = maxBatch
 		abandoned, cancel := context.WithCancel(t.Context())
 		gone := addCall(abandoned, &b, "stuck")
 		same := addCall(t.Context(), &b, "stuck")
