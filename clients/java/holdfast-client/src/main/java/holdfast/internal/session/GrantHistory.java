@@ -36,6 +36,9 @@ public final class GrantHistory {
    * A client that gives up a grant at its time limit reports that as a failure.
    */
   public boolean followsLoss() {
+    if (client.onEngine) {
+      return hasHistory(); // the database does not record how a grant has ended
+    }
     return inspect()
         .flatMap(inspection -> endings(inspection).findFirst())
         .filter(latest -> !latest.text("cause").equals("released") || latest.flag("failed"))
@@ -46,13 +49,18 @@ public final class GrantHistory {
     return inspection.objects("ended").stream().map(ended -> ended.object("event"));
   }
 
+  /**
+   * The permits of a semaphore do not succeed each other. On the engine, each reader takes a
+   * number, and so would look like a successor.
+   */
+  private boolean hasHistory() {
+    return hold.want.options().getLimit() <= 1
+        && !(client.onEngine && hold.want.options().isShared());
+  }
+
   private Optional<Json> inspect() {
-    // The permits of a semaphore do not succeed each other. An outage must not delay every call.
-    if (hold.want.options().getLimit() > 1 || Clock.now() < retryAt) {
-      return Optional.empty();
-    }
-    // On the engine, each reader takes a number, and so would look like a successor.
-    if (client.onEngine && hold.want.options().isShared()) {
+    // An outage must not delay every call.
+    if (!hasHistory() || Clock.now() < retryAt) {
       return Optional.empty();
     }
     String request = "{\"lock\":" + Json.quote(hold.want.name()) + "}";
