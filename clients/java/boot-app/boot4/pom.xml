@@ -13,7 +13,7 @@
   <artifactId>holdfast-boot4-app</artifactId>
 
   <properties>
-    <engine.tests>ExpiryTest, KeepAliveTest, OtherLocksTest, ScheduledJobTest</engine.tests>
+    <engine.tests>*Test</engine.tests>
     <engine.excludedGroups>server</engine.excludedGroups>
   </properties>
 
@@ -116,7 +116,7 @@
   </dependencies>
 
   <profiles>
-    <!-- Repeats some tests on the PostgreSQL engine. For any other: -Dtest=NAME -Dtests.engine=true -->
+    <!-- Repeats the tests on the PostgreSQL engine. For one of them: -Dtest=NAME -Dtests.engine=true -->
     <profile>
       <id>engine</id>
       <activation>
@@ -149,6 +149,8 @@
                     <exclude>DefaultServerTest, DepositsTest, EndOfJobTest, EngineTest, InMemoryTest</exclude>
                     <exclude>MoveToEngineTest, MySqlTest, OutageTest, PausedProcessTest, RollingUpgradeTest</exclude>
                     <exclude>SpringIntegrationTest, StarterTest, StartTest, **/*$*</exclude>
+                    <!-- These have not been tried on the engine. -->
+                    <exclude>TakeoversTest, TaskProceduresTest, UnusedPoolsTest</exclude>
                   </excludes>
                 </configuration>
               </execution>
@@ -167,6 +169,7 @@
         </property>
       </activation>
       <properties>
+        <engine.tests>ExpiryTest, KeepAliveTest, OtherLocksTest, ScheduledJobTest</engine.tests>
         <engine.excludedGroups>server, full</engine.excludedGroups>
       </properties>
     </profile>
