@@ -71,3 +71,11 @@ test("a missing gate names the client's own installers", async (t) => {
   t.after(() => pool.end());
   await assert.rejects(engine.client(t).acquire("a", { arm: [new PostgresGate(pool)] }), /postgresInstallSql\(\).*engineInstallSql\(\{ jobRoles/);
 });
+
+// The refused confirmation was taken for an operator's revocation.
+test("a job whose session ends while it arms is told so", async (t) => {
+  const engine = await cluster.engine();
+  const client = engine.client(t, { ttlMs: 3_600_000 });
+  const gate = { arm: () => engine.sql("SELECT holdfast.holdfast_lock_end(id) FROM holdfast.holdfast_lock_session") };
+  await assert.rejects(client.runOnceFor("a", "monday", { arm: [gate] }, assert.fail), { reason: "session-ended" });
+});
