@@ -119,6 +119,27 @@ class EngineHostsTest extends EngineFixture {
     assertThrows(DeniedException.class, () -> wrong.acquire(name, WAIT));
   }
 
+  // A login at a frozen primary takes as long as the rest of the lease.
+  @Test
+  void loginsAvoidTheHostThatHasFailed() throws Exception {
+    try (TestRelay first = new TestRelay(database.address());
+        TestRelay second = new TestRelay(database.address())) {
+      String hosts = first.address() + "," + second.address();
+      String url = database.jdbcUrlThrough(first).replace(first.address(), hosts);
+      first.cut();
+      Grant held = connect(builder(url).ttl(Duration.ofMinutes(1))).acquire(name, WAIT);
+      int refused = first.connections();
+      assertTrue(Renewals.awaitNext(held));
+      assertEquals(refused, first.connections(), "the keepalives' login has not followed");
+
+      first.forwardTo(database.address());
+      int accepted = second.connections();
+      second.silence();
+      assertTrue(Renewals.awaitNext(held));
+      assertEquals(accepted, second.connections(), "the silent host was tried first");
+    }
+  }
+
   private void assertWaitedOut(HoldfastClient tested, String cause) {
     assertTrue(timeToFail(tested, SHORT_WAIT, cause).compareTo(SHORT_WAIT.minusSeconds(1)) >= 0);
   }

@@ -136,8 +136,9 @@ final class Link {
       return work.run(open);
     } catch (SQLException e) {
       RpcException error = classifier.apply(e);
-      if (error.isTimeout() && direct) {
-        abandonedBackend = server.text("backend");
+      if (error.isTimeout()) {
+        login.tryLast(host);
+        abandonedBackend = direct ? server.text("backend") : "";
       }
       if (Failures.breaksConnection(e)) {
         disconnect();
@@ -249,7 +250,7 @@ final class Link {
    * The cases are in the conformance suite's postgresql-read-only.json.
    */
   private Connection findPrimary(long timeout) throws RpcException {
-    int first = host;
+    int first = login.firstHost();
     int readOnlyHost = -1;
     RpcException failure = null;
     absentHost = null;
@@ -259,7 +260,7 @@ final class Link {
         Connection open = visit(candidate, timeout);
         boolean isPrimary = !server.flag("is_standby");
         if (isPrimary && (!server.flag("is_read_only") || login.hostCount() == 1)) {
-          host = candidate;
+          login.tryFirst(candidate);
           return open;
         }
         if (isPrimary && readOnlyHost < 0) {
@@ -292,6 +293,7 @@ final class Link {
       checkOpen();
       Connection open = login.connect(candidate, timeout);
       connection = open;
+      host = candidate;
       checkOpen(); // closing may not have seen this connection
       prefix = TRANSACTION_SETTINGS;
       server = transact(open, Queries.of("describe", Map.of())).answer();

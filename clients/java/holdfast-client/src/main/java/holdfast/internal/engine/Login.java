@@ -12,6 +12,7 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.List;
 import java.util.Properties;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Supplier;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
@@ -45,6 +46,7 @@ public final class Login {
   private final List<String> urls; // one for each host
   private final Supplier<Properties> properties;
   private final Driver driver;
+  private final AtomicInteger firstHost = new AtomicInteger();
   private volatile String schema = "";
 
   /** Checks the URL, and finds its driver. */
@@ -69,6 +71,20 @@ public final class Login {
 
   int hostCount() {
     return urls.size();
+  }
+
+  /** Returns the host that the next login of any connection tries first. */
+  int firstHost() {
+    return firstHost.get();
+  }
+
+  void tryFirst(int host) {
+    firstHost.set(host);
+  }
+
+  /** Puts off a silent host, because a login there could use up the rest of a lease. */
+  void tryLast(int host) {
+    firstHost.compareAndSet(host, (host + 1) % urls.size());
   }
 
   /** Returns the application's schema as of the latest login, or "" if its search path tells. */
