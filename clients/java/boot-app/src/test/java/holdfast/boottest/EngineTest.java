@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
+import com.zaxxer.hikari.util.Credentials;
 import holdfast.Grant;
 import holdfast.HoldfastClient;
 import holdfast.bank.BankJobs;
@@ -142,6 +143,23 @@ class EngineTest {
       assertThat(failureOf(withoutJobs(() -> wrong)))
           .contains("password authentication failed")
           .doesNotContain("wrong-one");
+    }
+  }
+
+  // Since Hikari 6, this is how a subclass supplies a token, such as that of an IAM login.
+  @Test
+  void passwordMayComeFromASubclassOfThePool() {
+    try (SecureDatabase secure = new SecureDatabase()) {
+      var pool =
+          new HikariDataSource() {
+            @Override
+            public Credentials getCredentials() {
+              return Credentials.of(secure.role, secure.properties().getProperty("password"));
+            }
+          };
+      pool.setJdbcUrl(secure.jdbcUrl());
+      new JdbcTemplate(pool).execute(PostgresGate.installSql());
+      withJobs(() -> pool).run(context -> assertTrue(runs(context)));
     }
   }
 

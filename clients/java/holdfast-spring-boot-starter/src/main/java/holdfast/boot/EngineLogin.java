@@ -95,6 +95,9 @@ final class EngineLogin {
 
   /** This class is loaded only if the application has Hikari. */
   private static final class Hikari {
+    private static final String USES_GETTERS =
+        "com.zaxxer.hikari.legacy.supportUserPassDataSourceOverride";
+
     static @Nullable Source sourceOf(DataSource dataSource) {
       HikariDataSource pool = DataSourceUnwrapper.unwrap(dataSource, HikariDataSource.class);
       if (pool == null) {
@@ -115,13 +118,21 @@ final class EngineLogin {
       return login;
     }
 
-    /** Returns the object with the user and the password. Only Hikari 7 has a provider of them. */
+    /**
+     * Returns the object from which the pool takes its user and password. Hikari 7 may have a
+     * provider. Since Hikari 6, a subclass overrides getCredentials instead of the two getters.
+     */
     private static Object accountOf(HikariDataSource pool) {
-      boolean mayHaveProvider =
-          ClassUtils.hasMethod(HikariDataSource.class, "getCredentialsProvider");
-      return mayHaveProvider && pool.getCredentialsProvider() != null
-          ? pool.getCredentialsProvider().getCredentials()
+      if (hasMethod("getCredentialsProvider") && pool.getCredentialsProvider() != null) {
+        return pool.getCredentialsProvider().getCredentials();
+      }
+      return hasMethod("getCredentials") && !Boolean.getBoolean(USES_GETTERS)
+          ? pool.getCredentials()
           : pool;
+    }
+
+    private static boolean hasMethod(String name) {
+      return ClassUtils.hasMethod(HikariDataSource.class, name);
     }
   }
 }
