@@ -151,9 +151,9 @@ class S3Gate:
                     f"the store rejects If-Match with the current ETag of {self._name}"
                     ", and may not accept quoted ETags"
                 )
-            refusal = Refused("undrained", f"{cause}; nothing was written")
-            refusal._is_final = rejects_etag
-            raise refusal from failure
+            undrained = Refused("undrained", f"{cause}; nothing was written")
+            undrained._is_final = rejects_etag
+            raise undrained from failure
         raise OutcomeUnknown(
             f"the put of {self._name} may have taken effect: {failure}"
         ) from failure
