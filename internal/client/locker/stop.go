@@ -54,8 +54,24 @@ func (c *Client) stopWork(ctx context.Context, sessions []*session) (running []*
 func (h *Handle) awaitStop(limit <-chan struct{}) {
 	select {
 	case <-h.stopped:
+		h.awaitFailureRecorded(limit)
 	case <-h.s.finished:
 	case <-limit:
+	}
+}
+
+// awaitFailureRecorded waits a bounded time for the release of a job that has stopped. The end of
+// its session could overtake that release, and the run would then count as lost.
+func (h *Handle) awaitFailureRecorded(limit <-chan struct{}) {
+	select {
+	case <-limit: // the waits of many jobs must not add up in an outage
+		return
+	default:
+	}
+	h.s.mu.Lock()
+	defer h.s.mu.Unlock()
+	if h.hasOutcome && !h.released && !h.s.mu.machine.Finished() {
+		h.awaitAnswer()
 	}
 }
 
