@@ -10,6 +10,8 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import holdfast.Gate;
 import holdfast.Grant;
 import holdfast.HoldfastClient;
+import holdfast.internal.session.DefaultGrant;
+import holdfast.internal.session.GrantHistory;
 import holdfast.testsupport.SecureDatabase;
 import holdfast.testsupport.TestDatabase;
 import holdfast.testsupport.TestServer;
@@ -79,8 +81,9 @@ class EngineProviderTest {
         var limits = new LockConfiguration(Instant.now(), name + i, DAY, minimum);
         locks.lock(limits).orElseThrow().unlock();
       }
-      // A lease covers its term for a second. The first renewal also needs a login.
-      long renewals = 5 + Duration.ofNanos(System.nanoTime() - start).toSeconds();
+      // A job renews the lease every half second, and the next job may do so again before the
+      // answer. The first renewal also needs a login.
+      long renewals = 6 + Duration.ofNanos(System.nanoTime() - start).toMillis() / 500;
       long statements = counted.calls("") - before;
       assertTrue(
           statements >= 2 * jobs && statements <= 2 * jobs + 2 * renewals,
@@ -117,6 +120,21 @@ class EngineProviderTest {
     assertFalse(isFree());
     lock.unlock();
     assertTrue(isFree());
+  }
+
+  // Spring lets a job that has lost its lease go on, but ends its connections if it has a
+  // successor.
+  @Test
+  void minimumIsNoSuccessorOfItsJob() {
+    SimpleLock lock = provider.withEarlyTakeover(_ -> true).lock(limits(DAY, HOUR)).orElseThrow();
+    GrantHistory history = ((DefaultGrant) Grant.current(name)).history();
+    pass(Duration.ofMinutes(31));
+    assertFalse(isFree());
+    assertEquals(Optional.of(false), history.hasSuccessor());
+    pass(Duration.ofMinutes(30));
+    new HoldfastLockProvider(otherClient).lock(limits(DAY, HOUR)).orElseThrow().unlock();
+    assertEquals(Optional.of(true), history.hasSuccessor());
+    lock.unlock();
   }
 
   @Test
