@@ -36,6 +36,16 @@ identities:
 		run(t, 0, env, "lock", "release", "--handle", handle)
 		waiter.expect(0).says(quota + " quota").prints("done")
 	}
+
+	// The run's own session filled its quota, so it took any other limit for that one, and waited.
+	as := func(identity string) []string {
+		return append(s.on(), "HOLDFAST_AUTH_TOKEN_FILE="+filepath.Join(dir, identity))
+	}
+	run(t, 0, as("locks"), acquireHold("mutex", "1h", filepath.Join(dir, "mutex.handle"))...)
+	refused := run(t, exit.Conflict, as("sessions"), "run", "mutex", "--limit=2", "--wait=20s", "--", "true")
+	if text := refused.says("in use with limit 1").stderr.String(); strings.Contains(text, "still trying") {
+		t.Errorf("it has waited: %s", text)
+	}
 }
 
 // The wait ended before the session was open, and run exited with 75 although the lock was free.

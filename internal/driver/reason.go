@@ -34,11 +34,8 @@ func (e *Error) Is(target error) bool { return e.Reason != "" && target == e.Rea
 // LacksRoom reports whether a quota has refused a call that may succeed once other holders have ended.
 func LacksRoom(err error) bool {
 	e, ok := errors.AsType[*Error](err)
-	return ok && e.Kind == Limit && IsRoomQuota(e.Quota)
+	return ok && e.Kind == Limit && (e.Quota == "sessions" || e.Quota == "locks")
 }
-
-// IsRoomQuota reports whether the quota of this name counts what other holders give back.
-func IsRoomQuota(name string) bool { return name == "sessions" || name == "locks" }
 
 // An Obstacle adds a [Reason] to an error, and leaves its text and its kind as they are.
 type Obstacle struct {

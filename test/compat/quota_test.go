@@ -22,26 +22,31 @@ func TestRunWaitsForRoomOnTheLastRelease(t *testing.T) {
 			Size: 1, Dir: t.TempDir(), Command: []string{r.binary(t), "serve"}, Timeout: testwait.Timeout,
 		}))(t)
 		t.Cleanup(c.Close)
-		writeFiles(t, dir, map[string]string{"token": "team-0123456789abcdef", "policy": `
+		writeFiles(t, dir, map[string]string{
+			"sessions": "sessions-0123456789abcdef", "locks": "locks-0123456789abcdef", "policy": `
 roles: {admin: [{allow: operate, locks: "*"}], team: [{allow: lock, locks: "*"}]}
 identities:
   ops: {roles: admin, tokens: ops-0123456789abcdef}
-  team: {roles: team, tokens: team-0123456789abcdef, quotas: {sessions: 1}}
+  sessions: {roles: team, tokens: sessions-0123456789abcdef, quotas: {sessions: 1}}
+  locks: {roles: team, tokens: locks-0123456789abcdef, quotas: {locks: 1}}
 `})
 		testwait.Until(t, "the policy", func() bool {
 			apply := proc.Program{Args: []string{command, "auth", "apply", dir + "/policy", "--server", c.Endpoints()}}
 			return apply.Run() == nil // the cluster's version rises soon after its start
 		})
-		asTeam := func(args ...string) []string {
-			flags := []string{"--server", c.Endpoints(), "--auth-token-file", filepath.Join(dir, "token")}
+		as := func(identity string, args ...string) []string {
+			flags := []string{"--server", c.Endpoints(), "--auth-token-file", filepath.Join(dir, identity)}
 			return slices.Concat([]string{command}, args, flags)
 		}
-		run(t, nil, asTeam("lock", "acquire", "other", "--for", "1h", "--handle", dir+"/handle")...)
-		waiter := proc.Program{Args: append(asTeam("run", "job", "--wait", "10m"), "--", "echo", "worked")}
-		check(t, waiter.Start())
-		t.Cleanup(waiter.Kill)
-		must(waiter.AwaitOutput(regexp.MustCompile("still trying.*sessions quota")))(t)
-		run(t, nil, asTeam("lock", "release", "--handle", dir+"/handle")...)
-		must(waiter.AwaitOutput(regexp.MustCompile("worked")))(t)
+		for _, quota := range []string{"sessions", "locks"} {
+			handle := filepath.Join(dir, quota+".handle")
+			run(t, nil, as(quota, "lock", "acquire", "other", "--for", "1h", "--handle", handle)...)
+			waiter := proc.Program{Args: append(as(quota, "run", "job", "--wait", "10m"), "--", "echo", "worked")}
+			check(t, waiter.Start())
+			t.Cleanup(waiter.Kill)
+			must(waiter.AwaitOutput(regexp.MustCompile("still trying.*" + quota + " quota")))(t)
+			run(t, nil, as(quota, "lock", "release", "--handle", handle)...)
+			must(waiter.AwaitOutput(regexp.MustCompile("worked")))(t)
+		}
 	})
 }
