@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"holdfast/cmd/internal/cli/cronlink"
+	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/runcmd"
 	"holdfast/internal/base/calendar"
@@ -43,6 +44,12 @@ type result struct {
 	err        error  // why there was no run
 }
 
+// hadTurn reports whether the command may have run, here or elsewhere. Other results, such as an
+// outage, leave that to the occurrence's key.
+func (r result) hadTurn() bool {
+	return r.err == nil && (r.hasStarted || r.killedBy != "" || r.code == exit.OK || r.code == exit.Conflict)
+}
+
 // A scheduler starts the occurrences of one job, one at a time.
 type scheduler struct {
 	runcmd.CronJob
@@ -51,6 +58,8 @@ type scheduler struct {
 	// start returns when the run has ended. The end of its context ends only a run that still waits.
 	start func(context.Context, start) result
 	logf  func(format string, args ...any)
+
+	history history
 }
 
 // serve runs the job until ctx ends. It fails only if the service refuses the first look.
@@ -62,7 +71,7 @@ func (s *scheduler) serve(ctx context.Context) error {
 	for ctx.Err() == nil {
 		switch now := s.clock.now(); {
 		case now.Before(last.At):
-			// Waiting for the old time could stall the job for years. A key refuses whatever has already run.
+			// Waiting for the old time could stall the job for years.
 			last = s.latest(now)
 			s.logf("job %q: the clock has gone back; the next occurrence is at %s", s.Name, s.format(last.Next))
 		case now.Before(last.Next):
@@ -95,20 +104,25 @@ func (s *scheduler) reportPassed(first time.Time, due calendar.Occurrence) {
 	s.logf("job %q: %s passed over here, because a later one is already due", s.Name, passed)
 }
 
-// runOccurrence starts an occurrence unless it is too late, and logs the outcome.
+// runOccurrence starts an occurrence unless it is too late or has had its turn, and logs the outcome.
 func (s *scheduler) runOccurrence(ctx context.Context, o calendar.Occurrence, catchesUp bool) {
 	began := s.clock.now()
 	late := began.Sub(o.At)
 	// A start in the minute of its occurrence is on time, as that of any other scheduler would be.
 	isOnTime := !catchesUp && o.IsDueAt(began)
 	outcome := "was not started here, because it is " + output.Duration(late) + " late, which is more than the wait"
-	if isOnTime || (s.Wait == 0 && !s.NoWait) || late < s.Wait {
+	if s.history.has(o) {
+		outcome = "was not started again after the clock had gone back"
+	} else if isOnTime || (s.Wait == 0 && !s.NoWait) || late < s.Wait {
 		request := start{noWait: s.NoWait, wait: s.Wait}
 		request.Order = cronlink.Order{Occurrence: o, Zone: s.Calendar.Zone(), CatchesUp: catchesUp}
 		if s.Wait > 0 {
 			request.wait = max(s.Wait-late.Truncate(time.Second), min(s.Wait, time.Second))
 		}
 		end := s.start(ctx, request)
+		if end.hadTurn() {
+			s.history.add(o)
+		}
 		outcome = end.describe(s.clock.now().Sub(began), ctx.Err() != nil)
 	}
 	s.logf("job %q: the occurrence of %s %s; %s", s.Name, s.format(o.At), outcome, s.describeNext(ctx, o))

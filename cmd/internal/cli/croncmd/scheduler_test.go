@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/cmd/internal/cli/exit"
 	"holdfast/engine/memlock"
 	"holdfast/internal/base/sleep"
 	"holdfast/internal/testkit/testutil"
@@ -100,15 +101,45 @@ func TestClockJumpsBack(t *testing.T) {
 	r.stayUp("06-01 12:00:00", "01-02 03:00:00").
 		started("01-02 02:00:00 at 01-02 02:00:00").logged("gone back; the next occurrence is at 2000-01-02 02:00 UTC")
 
-	// The occurrence comes again under the same key, which refuses it.
-	r = newReplica(t, nightly)
-	r.jumps = []jump{{"01-01 02:00:31", "01-01 01:30:31"}}
-	r.stayUp("01-01 01:00:00", "01-01 03:00:00").
-		started("01-01 02:00:00 at 01-01 02:00:00", "01-01 02:00:00 at 01-01 02:00:00")
-
 	r = newReplica(t, nightly)
 	r.jumps = []jump{{"01-01 02:30:01", "01-01 02:10:01"}}
 	r.stayUp("01-01 01:00:00", "01-01 03:00:00").started("01-01 02:00:00 at 01-01 02:00:00")
+}
+
+// Only its key kept an occurrence from running again, and the service may have forgotten that.
+func TestOccurrenceIsNotStartedAgainAfterAJumpBack(t *testing.T) {
+	const night = "01-01 02:00:00 at 01-01 02:00:00"
+	for end, starts := range map[result]int{
+		{hasStarted: true}:             1,
+		{hasStarted: true, code: 3}:    1,
+		{killedBy: "SIGKILL"}:          1,
+		{code: exit.OK}:                1,
+		{code: exit.Conflict}:          1,
+		{code: exit.Unreachable}:       2,
+		{err: errors.New("no memory")}: 2,
+	} {
+		r := newReplica(t, nightly)
+		r.work = func(start) result { return end }
+		r.jumps = []jump{{"01-01 02:00:31", "01-01 01:30:31"}}
+		r.stayUp("01-01 01:00:00", "01-01 03:00:00").started(slices.Repeat([]string{night}, starts)...)
+	}
+
+	// A clock that was ahead for a while has left out a night, which runs when it comes.
+	r := newReplica(t, nightly)
+	r.jumps = []jump{{"01-02 12:00:01", "01-04 09:00:01"}, {"01-04 12:00:01", "01-01 01:00:01"}}
+	r.stayUp("01-01 01:00:00", "01-05 03:00:00").
+		started(night, "01-02 02:00:00 at 01-02 02:00:00", "01-04 02:00:00 at 01-04 09:00:10",
+			"01-03 02:00:00 at 01-03 02:00:00", "01-05 02:00:00 at 01-05 02:00:00").
+		logged("of 2000-01-04 02:00 UTC was not started again")
+}
+
+func TestHistoryIsBounded(t *testing.T) {
+	r := newReplica(t, "* * * * *")
+	r.work = func(start) result { return result{code: exit.Unreachable * (len(r.starts) % 2)} }
+	r.stayUp("01-01 00:00:30", "01-02 00:00:00")
+	if len(r.history) != maxSpans {
+		t.Errorf("it has %d spans", len(r.history))
+	}
 }
 
 // overrunning returns an hourly job whose first run takes two and a half hours.

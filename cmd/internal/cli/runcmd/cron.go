@@ -2,6 +2,7 @@ package runcmd
 
 import (
 	"context"
+	"fmt"
 	"syscall"
 	"time"
 
@@ -79,6 +80,22 @@ func (f *runFlags) host() (holder.Host, error) {
 	h.Starter = cronStarter{h.Starter, link}
 	h.AtTerminal = false // it is a scheduler's start, whoever reads its messages
 	return h, nil
+}
+
+// checkClock refuses to start an occurrence of cron's if the clock has jumped past the next one, which
+// cron starts instead. The wait's timer follows neither a jump nor a suspension of the host.
+func (r *runRequest) checkClock() error {
+	if !r.isUnderCron {
+		return nil
+	}
+	now := r.Host.Now().Round(0) // only the time of day
+	jump := now.Sub(r.Began) - time.Since(r.Began)
+	// Without a jump, a run that has got its lock at the end of its wait may start a little late.
+	if jump <= calendar.Skew || now.Before(r.Schedule.Occurrence.Next) {
+		return nil
+	}
+	return exit.WithCode(exit.Conflict,
+		fmt.Errorf("lock %q: the command was not started, because the clock has jumped to a later occurrence", r.Name))
 }
 
 // A cronStarter keeps cron informed, and lets it end the wait.
