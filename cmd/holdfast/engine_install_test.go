@@ -151,7 +151,13 @@ func TestOneCommandCuresARefusal(t *testing.T) {
 	} {
 		c.createDatabase(database)
 		prepare(database)
-		c.follow(c.run(exit.Failure, "app", database, job), "owner", database)
+		refused := c.run(exit.Failure, "app", database, job)
+		for line := range strings.Lines(refused.stderr.String()) {
+			if strings.Count(line, "run: holdfast") > 1 {
+				t.Errorf("%s: want only one remedy in: %s", database, line)
+			}
+		}
+		c.follow(refused, "owner", database)
 		c.run(0, "app", database, job).quiet()
 		c.follow(c.run(exit.Failure, "monitor", database, "job check"), "owner", database)
 		c.run(0, "monitor", database, "job check").quiet()

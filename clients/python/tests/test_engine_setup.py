@@ -225,10 +225,11 @@ def test_a_denied_system_object_names_its_grant(lockdb, connect, right):
     client.acquire("a").release()
 
 
+@both_drivers
 def test_missing_rights_are_named(lockdb, connect, other):
     client = connect(engine=lockdb.entrance.url(lockdb.database, f"app:{PASSWORD}"))
     assert client.inspect("a") == holdfast.LockInfo("a")
-    with pytest.raises(holdfast.Denied, match="engine install --job-role"):
+    with pytest.raises(holdfast.Denied, match="engine install --job-role.*can replace"):
         client.acquire("a")
     other.acquire("a").release()
     with pytest.raises(holdfast.Denied, match="engine install --job-role") as caught:

@@ -43,7 +43,8 @@ def verdict_of(error):
 
 @pytest.mark.parametrize("case", cases("errors", "at", "message"))
 def test_errors(case):
-    failure = Failure(case["message"], case.get("sqlstate", ""))
+    sqlstate, constraint = case.get("sqlstate", ""), case.get("constraint", "")
+    failure = Failure(case["message"], sqlstate, constraint)
     match case["at"]:
         case "connect":
             error = errors.of_login("db", failure)
@@ -54,6 +55,8 @@ def test_errors(case):
         case "probe":
             error = errors.of_probe("db", failure)
     assert verdict_of(error) == case["verdict"]
+    if "advice" in case:
+        assert (errors.SET_UP in str(error)) == (case["advice"] == "set-up")
 
 
 @pytest.mark.parametrize(

@@ -52,7 +52,7 @@ BEGIN
 		IF shut_out IS NOT NULL THEN
 			-- Without the grant option, GRANT would only warn.
 			IF NOT has_schema_privilege(place, 'USAGE WITH GRANT OPTION') THEN
-				RAISE insufficient_privilege USING MESSAGE = format(
+				RAISE insufficient_privilege USING CONSTRAINT = 'holdfast_has_remedy', MESSAGE = format(
 					'nothing was changed, because new tables in schema %1$s would make pg_dump fail for %2$s; as %3$s, run: GRANT USAGE ON SCHEMA %1$s TO %2$s',
 					place, shut_out, (SELECT nspowner::regrole FROM pg_namespace WHERE oid = place));
 			END IF;

@@ -3,7 +3,6 @@ package pgruns
 import (
 	"cmp"
 	"errors"
-	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -22,10 +21,17 @@ func isLoginError(err error) bool {
 	return ok
 }
 
+// HasRemedy reports whether err is an installer's refusal for lack of rights, which names its own
+// remedy. That keeps the SQLSTATE of any missing right, and has a mark in place of a constraint's name.
+func HasRemedy(err error) bool {
+	said, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && said.ConstraintName == "holdfast_has_remedy"
+}
+
 // SetupAdvice returns what to append to an error of [LacksSetup]: a semicolon and the remedy. It is
 // empty for other errors, and for the installer's refusals, which have their own remedy.
 func SetupAdvice(err error, schema, role string) string {
-	if !LacksSetup(err) || strings.Contains(serverMessage(err), "nothing was changed") {
+	if !LacksSetup(err) || HasRemedy(err) {
 		return ""
 	}
 	return "; " + cmp.Or(pgsetup.CatalogAdvice(err), JobAdvice(schema, role))

@@ -25,6 +25,7 @@ func TestSharedTableOfErrors(t *testing.T) {
 	var table struct {
 		Cases []struct {
 			At, Cause, SQLState, Message, Verdict string
+			Constraint, Advice                    string
 			Differs                               map[string]struct{ Verdict string }
 		}
 	}
@@ -34,7 +35,9 @@ func TestSharedTableOfErrors(t *testing.T) {
 		t.Fatal("the table has no cases")
 	}
 	for _, c := range table.Cases {
-		var err error = &pgconn.PgError{Severity: "FATAL", Code: c.SQLState, Message: c.Message}
+		var err error = &pgconn.PgError{
+			Severity: "FATAL", Code: c.SQLState, Message: c.Message, ConstraintName: c.Constraint,
+		}
 		if c.At == "connect" {
 			err = connectionError(t, c.Cause)
 		} else if c.SQLState == "" {
@@ -58,6 +61,9 @@ func TestSharedTableOfErrors(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("%s: %v is %s, want %s", c.At, err, got, want)
+		}
+		if advice := SetupAdvice(err, "holdfast", ""); c.Advice != "" && (advice == "") != (c.Advice == "own") {
+			t.Errorf("%v has the advice %q, want %s", err, advice, c.Advice)
 		}
 	}
 }

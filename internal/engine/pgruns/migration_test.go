@@ -74,6 +74,9 @@ func TestAClientThatMayNotUpgradeNamesTheRoleAndTheCommand(t *testing.T) {
 	d.exec(pgtest.RemoveJobs)
 	for role, command := range map[string]string{"{a}": "holdfast engine install (", "{b}": "holdfast engine install --job-role {b} ("} {
 		err := d.as(role).Install(t.Context())
+		if !pgruns.HasRemedy(err) {
+			t.Errorf("%v is not marked as having a remedy", err)
+		}
 		for _, want := range []string{"revision 6", "role " + role + " cannot install it", "as postgres, run: " + command} {
 			if err == nil || !strings.Contains(err.Error(), d.fill(want)) {
 				t.Errorf("got %v, want %q", err, d.fill(want))

@@ -96,7 +96,8 @@ func TestNoTablesThatWouldStopABackup(t *testing.T) {
 	d.exec(shop + readAll + `CREATE SCHEMA holdfast; GRANT USAGE, CREATE ON SCHEMA holdfast TO {a}`)
 	const remedy = "GRANT USAGE ON SCHEMA holdfast TO {b}"
 	app := d.as("{a}")
-	if err := app.Install(t.Context()); err == nil || !strings.Contains(err.Error(), d.fill("as postgres, run: "+remedy)) {
+	err := app.Install(t.Context())
+	if !pgruns.HasRemedy(err) || !strings.Contains(err.Error(), d.fill("as postgres, run: "+remedy)) {
 		t.Fatalf("got %v", err)
 	}
 	d.dump("{b}")

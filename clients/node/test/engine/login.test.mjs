@@ -187,7 +187,7 @@ describe("the installation", { concurrency: true }, () => {
     const [job, monitor] = ["job's $install$ \\ {{gate}} $& ü", "monitor"];
     await fresh.sql(`CREATE ROLE owner LOGIN; CREATE ROLE "${job}" LOGIN; CREATE ROLE ${monitor} LOGIN; ALTER DATABASE ${fresh.database} OWNER TO owner`);
     const [client, reader] = [job, monitor].map((role) => fresh.client(t, { engine: fresh.url({ login: encodeURIComponent(role) }) }));
-    await assert.rejects(client.acquire("a", { waitMs: 600_000 }), fails("denied", /role "job.* cannot install.*engine install --job-role.*engineInstallSql/));
+    await assert.rejects(client.acquire("a", { waitMs: 600_000 }), fails("denied", /role "job.* cannot install.*engine install --job-role.*engineInstallSql.*can replace/));
     const script = engineInstallSql({ jobRoles: [job], readRoles: [monitor] });
     for (let repeats = 0; repeats < 2; repeats++) await sql(fresh.url({ login: "owner" }), script);
     const work = async (grant) => assert.equal((await reader.inspect("a")).holders[0].token, grant.token);

@@ -107,10 +107,13 @@ function verdictOf(error) {
 
 test("errors agree with the shared cases", () => {
   // The driver has no error for a missing password: it asks the client for one.
-  for (const { at, cause, sqlstate, message, verdict } of sharedCases("postgresql-errors").filter((each) => each.cause !== "no-password")) {
+  const cases = sharedCases("postgresql-errors").filter((each) => each.cause !== "no-password");
+  for (const { at, cause, sqlstate, constraint, message, verdict, advice } of cases) {
     assert.ok(at !== "connect" || driverErrors[cause], cause);
     const error = at === "connect" ? { message, ...driverErrors[cause] } : { message, ...(sqlstate && { code: sqlstate, severity: "ERROR" }) };
-    assert.equal(verdictOf(classify("db", at === "connect" ? "login" : at, error)), verdict, `${at}: ${message}`);
+    const classified = classify("db", at === "connect" ? "login" : at, { ...error, constraint });
+    assert.equal(verdictOf(classified), verdict, `${at}: ${message}`);
+    if (advice) assert.equal(classified.message.includes("--job-role ROLE"), advice === "set-up", message);
   }
 });
 

@@ -15,9 +15,10 @@ from ..errors import Invalid
 class Failure(Exception):
     """A driver's error, without its references to the connection and the password."""
 
-    def __init__(self, text: str, sqlstate: str = "") -> None:
+    def __init__(self, text: str, sqlstate: str = "", constraint: str = "") -> None:
         super().__init__(" ".join(text.split()))
         self.sqlstate = sqlstate
+        self.constraint = constraint
 
 
 class Progress(enum.IntEnum):
@@ -127,7 +128,12 @@ class Psycopg:
         fields = self._pq.DiagnosticField
         text = result.error_field(fields.MESSAGE_PRIMARY) or result.error_message
         sqlstate = result.error_field(fields.SQLSTATE) or b""
-        return Failure(text.decode(errors="replace"), sqlstate.decode())
+        constraint = result.error_field(fields.CONSTRAINT_NAME) or b""
+        return Failure(
+            text.decode(errors="replace"),
+            sqlstate.decode(),
+            constraint.decode(errors="replace"),
+        )
 
     def _connection_failure(self) -> Failure:
         return Failure(self._connection.error_message.decode(errors="replace"))
@@ -184,7 +190,8 @@ class Psycopg2:
 
     @staticmethod
     def _failure(error: Any) -> Failure:
-        return Failure(error.diag.message_primary or str(error), error.pgcode or "")
+        text = error.diag.message_primary or str(error)
+        return Failure(text, error.pgcode or "", error.diag.constraint_name or "")
 
 
 # The package requires neither, because installing psycopg makes Django switch to it.

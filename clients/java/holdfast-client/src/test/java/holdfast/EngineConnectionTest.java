@@ -167,7 +167,7 @@ class EngineConnectionTest extends EngineFixture {
       HoldfastClient limited = connect(builder(url).engine(url, () -> login));
       assertFails(
           DeniedException.class,
-          "holdfast engine install",
+          "can replace holdfast engine install",
           () -> limited.acquire(name, LockOptions.waitAtMost(HOUR)));
       own.execute(PostgresEngine.installSql(List.of(role), List.of()));
       assertTrue(limited.runOnceFor(name, "monday", WAIT.maxHold(HOUR), _ -> {}));

@@ -7,6 +7,7 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Objects;
 
 /**
  * Asks PostgreSQL's driver about a connection. It is optional, so its interfaces are found by name.
@@ -44,6 +45,18 @@ public final class PostgresDriver {
       throw new SQLException("no notifications could be read", e);
     } catch (ReflectiveOperationException e) {
       throw new InvalidException("notifications need PostgreSQL's JDBC driver", e);
+    }
+  }
+
+  /** Returns the constraint that the server names in an error, or an empty string. */
+  public static String constraintOf(SQLException error) {
+    try {
+      Object fields = error.getClass().getMethod("getServerErrorMessage").invoke(error);
+      return fields == null
+          ? ""
+          : Objects.toString(fields.getClass().getMethod("getConstraint").invoke(fields), "");
+    } catch (ReflectiveOperationException _) {
+      return ""; // the error is not the driver's
     }
   }
 

@@ -12,6 +12,8 @@ import java.util.stream.Stream;
 import org.junit.jupiter.api.Named;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
+import org.postgresql.util.PSQLException;
+import org.postgresql.util.ServerErrorMessage;
 
 /** Runs the table of errors that all clients share. The driver's own errors need a real login. */
 class FailuresTest {
@@ -27,7 +29,7 @@ class FailuresTest {
   @MethodSource("cases")
   void verdict(Json row) {
     Failures failures = new Failures("db");
-    var cause = new SQLException("FATAL: " + row.text("message"), row.text("sqlstate"));
+    SQLException cause = errorOf(row);
     RpcException error =
         switch (row.text("at")) {
           case "login" -> failures.ofLogin(cause);
@@ -37,6 +39,20 @@ class FailuresTest {
     boolean logsInAgain = Failures.breaksConnection(cause) && error.isTransient();
     boolean isReadOnly = row.text("verdict").equals("read-only") && logsInAgain;
     assertEquals(row.text("verdict"), isReadOnly ? "read-only" : verdictOf(error));
+    if (!row.text("advice").isEmpty()) {
+      assertEquals(
+          row.text("advice").equals("set-up"), error.getMessage().contains(Failures.SET_UP));
+    }
+  }
+
+  private static SQLException errorOf(Json row) {
+    if (row.text("constraint").isEmpty()) {
+      return new SQLException("FATAL: " + row.text("message"), row.text("sqlstate"));
+    }
+    String fields =
+        "SERROR\0C%s\0M%s\0n%s\0"
+            .formatted(row.text("sqlstate"), row.text("message"), row.text("constraint"));
+    return new PSQLException(new ServerErrorMessage(fields));
   }
 
   private static String verdictOf(RpcException error) {
