@@ -120,7 +120,7 @@ func TestEfficiencyThroughPgBouncer(t *testing.T) {
 }
 
 var claims = drivertest.Claims{
-	Engine: "pglock", RunsOn: "PostgreSQL (tested: 13, 15, 18), also through a pooler", Queue: true, Looks: 13, FreeTTLs: 1.1, FreePlus: time.Second,
+	Engine: "pglock", RunsOn: "PostgreSQL, also through a pooler", Queue: true, Looks: 13, FreeTTLs: 1.1, FreePlus: time.Second,
 	Failover: "locks are kept if replication is synchronous",
 }
 
