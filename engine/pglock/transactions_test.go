@@ -61,7 +61,11 @@ var innerFunctions = []string{
 func TestEveryChangeCommitsDurably(t *testing.T) {
 	t.Parallel()
 	db := newBusyJob(t)
+	// A poll may record a lost run, and the calls that share its transaction rely on that commit.
+	const poll = `holdfast_run_acquire('b', 1, 1, 'job', false, 'next', false, false, true, 3600000, '')`
+	testutil.Must(db.Exec(`SELECT holdfast.` + poll))(t)
 	calls := append([]string{
+		poll,
 		`holdfast_lock_open('c', 1000, '', '', '')`,
 		`holdfast_lock_keepalive('a')`,
 		`holdfast_lock_acquire('b', 0, 1, 'free', false)`, // the grant of a free lock returns early
