@@ -149,8 +149,6 @@
                     <exclude>DefaultServerTest, DepositsTest, EndOfJobTest, EngineTest, InMemoryTest</exclude>
                     <exclude>MoveToEngineTest, MySqlTest, OutageTest, PausedProcessTest, RollingUpgradeTest</exclude>
                     <exclude>SpringIntegrationTest, StarterTest, StartTest, **/*$*</exclude>
-                    <!-- These have not been tried on the engine. -->
-                    <exclude>TakeoversTest, TaskProceduresTest, UnusedPoolsTest</exclude>
                   </excludes>
                 </configuration>
               </execution>

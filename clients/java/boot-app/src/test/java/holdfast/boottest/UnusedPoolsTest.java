@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import holdfast.boottest.Node.Database;
+import holdfast.testsupport.TestLocks;
 import holdfast.testsupport.TestServer;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -44,7 +45,8 @@ class UnusedPoolsTest {
         node -> {
           node.job(() -> node.write("a"));
           node.job(() -> node.write("b"));
-          assertEquals(0, borrowed.get());
+          // The engine records no takeovers, so there every run arms the other databases.
+          assertEquals(node.holdfast && TestLocks.ON_ENGINE, borrowed.get() > 0);
         });
   }
 
