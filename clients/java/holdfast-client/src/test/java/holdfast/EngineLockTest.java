@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.junit.jupiter.api.Assertions.fail;
 
 import holdfast.ClientFixture.Background;
 import holdfast.internal.session.DefaultGrant;
@@ -239,6 +240,47 @@ class EngineLockTest extends EngineFixture {
         IllegalStateException.class,
         () -> client.runOnceFor(name, "monday", WAIT.arm(broken), _ -> {}));
     assertTrue(other.runOnceFor(name, "monday", WAIT, _ -> {}));
+  }
+
+  // The refused confirmation was taken for an operator's revocation.
+  @Test
+  void jobWhoseSessionEndsWhileItArmsIsToldSo() {
+    LockOptions options = LockOptions.noWait().arm(_ -> endHoldersSession());
+    var error =
+        assertThrows(
+            LockLostException.class, () -> client.runOnceFor(name, "monday", options, _ -> fail()));
+    assertEquals(LossReason.SESSION_ENDED, error.reason());
+  }
+
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void jobAsksAgainIfItsSessionEndsWhileItArms(boolean hasWait) throws Exception {
+    Gate gate =
+        grant -> {
+          if (grant.tokenNumber() == 1) {
+            endHoldersSession();
+          }
+        };
+    LockOptions options = (hasWait ? WAIT : LockOptions.defaults()).arm(gate);
+    List<Long> runs = new ArrayList<>();
+    assertTrue(client.runOnceFor(name, "monday", options, grant -> runs.add(grant.tokenNumber())));
+    assertEquals(List.of(2L), runs);
+  }
+
+  @Test
+  void jobThatIsRevokedWhileItArmsDoesNotAskAgain() {
+    LockOptions options =
+        WAIT.arm(grant -> database.cli("lock", "revoke", name, "--now", "--token", grant.token()));
+    var error =
+        assertThrows(
+            LockLostException.class, () -> client.runOnceFor(name, "monday", options, _ -> fail()));
+    assertEquals(LossReason.REVOKED, error.reason());
+  }
+
+  private void endHoldersSession() {
+    database.execute(
+        "SELECT holdfast.holdfast_lock_end(session) FROM holdfast.holdfast_lock_request WHERE state = 'held' AND lock = '%s'"
+            .formatted(name));
   }
 
   @Test

@@ -134,6 +134,8 @@ final class EngineSession {
     var arguments =
         Map.of("action", "confirm", "lock", claim.lock, "number", claim.number, "used", used);
     if (!link.ask(Queries.of("runs", arguments), timeout).text("state").equals("recorded")) {
+      // A keepalive fails if the grant has ended with its session.
+      link.ask(Queries.of("keepalive", Map.of("session", id)), timeout);
       throw Answers.notHeld();
     }
     if (!used) {

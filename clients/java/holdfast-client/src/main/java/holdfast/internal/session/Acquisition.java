@@ -76,7 +76,7 @@ final class Acquisition {
       while (true) {
         List<Hold> holds = new ArrayList<>(wants.size());
         try {
-          return confirm(acquireAndArm(holds));
+          return confirm(acquireAndArm(holds), holds);
         } catch (NextRound next) {
           startReleases(holds);
           failure = next.error;
@@ -115,23 +115,39 @@ final class Acquisition {
       grants.forEach(Grant::check);
       return grants;
     } catch (LockLostException e) {
-      // A job that gives up may never run, so it asks again even without a wait.
-      boolean isEndlessJob = wait.isEndless() && wants.get(0).options().getOnceFor().isPresent();
-      if (!(wait.isExplicit() || isEndlessJob) || hasWaitEnded() || !isLostByOutage(holds)) {
-        throw e;
-      }
-      pools.dropSpare();
-      throw new NextRound(e, Backoff.after(1, sessions.settings.maxBackoff()));
+      throw roundAfterLoss(e, holds);
     }
   }
 
-  /** A confirmation may take effect without an answer, so no round follows it. */
-  private List<DefaultGrant> confirm(List<DefaultGrant> grants) throws InterruptedException {
-    for (DefaultGrant grant : grants) {
-      grant.confirmRun(wait.isExplicit() ? wait.end() : 0);
-      grant.check();
+  /**
+   * A confirmation may take effect without an answer, so a round follows only if the service has
+   * ended the session. The next request then finds out whether the key is used.
+   */
+  private List<DefaultGrant> confirm(List<DefaultGrant> grants, List<Hold> holds)
+      throws InterruptedException, NextRound {
+    try {
+      for (DefaultGrant grant : grants) {
+        grant.confirmRun(wait.isExplicit() ? wait.end() : 0);
+        grant.check();
+      }
+      return grants;
+    } catch (LockLostException e) {
+      if (e.reason() != LossReason.SESSION_ENDED) {
+        throw e;
+      }
+      throw roundAfterLoss(e, holds);
     }
-    return grants;
+  }
+
+  /** Returns the round that follows a loss before the work, or else throws the loss. */
+  private NextRound roundAfterLoss(LockLostException loss, List<Hold> holds) {
+    // A job that gives up may never run, so it asks again even without a wait.
+    boolean isEndlessJob = wait.isEndless() && wants.get(0).options().getOnceFor().isPresent();
+    if (!(wait.isExplicit() || isEndlessJob) || hasWaitEnded() || !isLostByOutage(holds)) {
+      throw loss;
+    }
+    pools.dropSpare();
+    return new NextRound(loss, Backoff.after(1, sessions.settings.maxBackoff()));
   }
 
   private void request(List<Hold> holds) throws InterruptedException, NextRound {
