@@ -22,6 +22,8 @@ const shortestAttemptMs = 1000;
 const warningIntervalMs = 60_000;
 /** After a longer time behind other holders, a call without an explicit wait forgets its failed attempts. */
 const longQueueMs = 60_000;
+/** The other losses are decisions of an operator or of the application. */
+const outageLosses = new Set<LockLostError["reason"]>(["unreachable", "expired", "session-ended"]);
 
 /** When a warning last named each obstacle of a gate. Many calls can share the gate. */
 const warnedAt = new WeakMap<Gate, Partial<Record<Obstacle, number>>>();
@@ -107,8 +109,8 @@ export class Call {
       return holdings;
     } catch (error) {
       await releaseHoldings(holdings, "unused");
-      // An unanswered confirmation may have used up the key.
-      if (isConfirming) throw error;
+      // An unanswered confirmation may have used up the key. Once the session has ended, the next request finds that out.
+      if (isConfirming && !(error instanceof LockLostError && error.reason === "session-ended")) throw error;
       return error instanceof LockLostError ? this.#afterLoss(error, holdings) : await this.#afterRefusal(error);
     } finally {
       for (const cleanup of cleanups) cleanup();
@@ -193,7 +195,7 @@ export class Call {
 
   /** An explicit wait outlasts a lease that ends before the work has started. So does a job, which might otherwise never run. */
   #afterLoss(error: LockLostError, holdings: readonly Holding[]): Interruption {
-    const hasExpired = (error.reason === "unreachable" || error.reason === "expired") && holdings.some((holding) => holding.lost);
+    const hasExpired = outageLosses.has(error.reason) && holdings.some((holding) => holding.lost);
     const isEndlessJob = this.#budget.totalMs === Infinity && this.#plan.wants[0]!.terms.onceFor !== undefined;
     if (!hasExpired || holdings.some((holding) => holding.needsRefund) || !(isEndlessJob || this.#budget.outlastsOutage())) throw error;
     return { error, pauseMs: 0, endsAt: monotonicMs() + this.#budget.remainingMs() };

@@ -1,5 +1,6 @@
 // What the client does with the tables of jobs.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { after, describe, test } from "node:test";
 import { PostgresGate, engineInstallSql } from "holdfast-client";
 import pg from "pg";
@@ -77,5 +78,21 @@ test("a job whose session ends while it arms is told so", async (t) => {
   const engine = await cluster.engine();
   const client = engine.client(t, { ttlMs: 3_600_000 });
   const gate = { arm: () => engine.sql("SELECT holdfast.holdfast_lock_end(id) FROM holdfast.holdfast_lock_session") };
-  await assert.rejects(client.runOnceFor("a", "monday", { arm: [gate] }, assert.fail), { reason: "session-ended" });
+  await assert.rejects(client.runOnceFor("a", "monday", { arm: [gate], waitMs: 0 }, assert.fail), { reason: "session-ended" });
 });
+
+// With the short TTL, a keepalive finds the end of the session. Otherwise the confirmation does.
+for (const [when, ttlMs] of [["at its confirmation", 3_600_000], ["while it arms", 30_000]]) {
+  test(`a job asks again if it learns ${when} that its session has ended`, async (t) => {
+    const engine = await cluster.engine();
+    let armings = 0;
+    const arm = async ({ signal }) => {
+      if (++armings > 1) return;
+      await engine.sql("SELECT holdfast.holdfast_lock_end(id) FROM holdfast.holdfast_lock_session");
+      if (when === "while it arms" && !signal.aborted) await once(signal, "abort");
+    };
+    const work = t.mock.fn();
+    assert.equal(await engine.client(t, { ttlMs }).runOnceFor("a", "monday", { arm: [{ arm }] }, work), true);
+    assert.deepEqual([armings, work.mock.callCount()], [2, 1]);
+  });
+}
