@@ -140,6 +140,21 @@ class EngineConnectionTest extends EngineFixture {
   }
 
   @Test
+  void keepaliveNeedNotListAGrantThatIsNewerThanItsAnswer() throws Exception {
+    try (TestDatabase own = TestDatabase.create()) {
+      HoldfastClient attentive = attentiveClient(own.jdbcUrl());
+      Grant older = attentive.acquire(name + "/older", WAIT);
+      Grant newer;
+      try (var pause = new CommitPause(own, "UPDATE ON holdfast.holdfast_lock_session")) {
+        pause.awaitTransaction();
+        newer = attentive.acquire(name, WAIT);
+      }
+      assertTrue(Renewals.awaitNext(older));
+      assertTrue(Renewals.awaitNext(newer));
+    }
+  }
+
+  @Test
   void droppedTablesEndTheLeaseAndAreInstalledAgain() throws Exception {
     try (TestDatabase own = TestDatabase.create()) {
       HoldfastClient attentive = attentiveClient(own.jdbcUrl());
