@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -11,7 +12,10 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster/internal/fakeserver"
 	"holdfast/internal/client/locker"
+	"holdfast/internal/server"
+	"holdfast/internal/state/core"
 	"holdfast/internal/testkit/testutil"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/internal/testkit/virtual"
 	"holdfast/internal/wire"
 	"holdfast/internal/wire/holdfastv1"
@@ -72,5 +76,46 @@ func TestClusterThatIsStillElectingIsAwaited(t *testing.T) {
 			t.Errorf("granted after %v, below the lowest version", took)
 		}
 		testutil.Check(t, g.Release(t.Context()))
+	})
+}
+
+// The members of such a cluster do not accept a confirmation on the session's stream.
+func TestJobRunsOnAClusterOfTheReleaseBefore(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		s := startService(t, func(c *server.Config) { c.Hooks.Supports = core.RenewalVersion - 1 })
+		l := newClient(t, s.addr, nil).Locker()
+		runs := 0
+		for range 2 {
+			testutil.Must(l.RunOnceFor(t.Context(), "job", "monday", func(context.Context, *holdfast.Grant) error {
+				runs++
+				return nil
+			}))(t)
+		}
+		if runs != 1 {
+			t.Errorf("the key ran %d times", runs)
+		}
+	})
+}
+
+// A unary confirmation would halve the rate of jobs.
+func TestJobsMakeNoUnaryCallOnACurrentCluster(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		const jobs = 20
+		s := startService(t)
+		c := newClient(t, s.addr, nil)
+		testwait.Until(t, "the newest version", func() bool {
+			status := testutil.Must(c.ClusterStatus(t.Context(), ClusterStatusOptions{}))(t)
+			return status.ClusterVersion == core.NewestVersion()
+		})
+		before := s.counter("api_calls_total")
+		work := func(context.Context, *holdfast.Grant) error { return nil }
+		for key := range jobs {
+			testutil.Must(c.Locker().RunOnceFor(t.Context(), "job", strconv.Itoa(key), work))(t)
+		}
+		if calls := s.counter("api_calls_total") - before; calls >= jobs {
+			t.Errorf("%d jobs made %v calls", jobs, calls)
+		}
 	})
 }

@@ -130,6 +130,29 @@ func TestBatchesOfSeveralClientsExcludeEachOther(t *testing.T) {
 	})
 }
 
+// In any other order, the batches of two clients could each wait for a row that the other has locked.
+func TestBatchTakesItsLocksInByteOrder(t *testing.T) {
+	t.Parallel()
+	d := newCountedDatabase(t)
+	l := connect(t, d.address, patient)
+	testutil.Check(t, l.Run(t.Context(), "first", succeed))
+	statements(t, d.db, "holdfast")(
+		`CREATE TABLE @.taken (step serial, xact bigint DEFAULT txid_current(), lock text COLLATE "C")`,
+		`CREATE FUNCTION @.note() RETURNS trigger LANGUAGE plpgsql
+			AS 'BEGIN INSERT INTO @.taken (lock) VALUES (NEW.name); RETURN NULL; END'`,
+		`CREATE TRIGGER note AFTER INSERT OR UPDATE ON @.holdfast_lock FOR EACH ROW EXECUTE FUNCTION @.note()`)
+	initials := []string{"a", "B", "é", "_"}
+	together(t, 5, func(caller, _ int) error {
+		return l.Run(t.Context(), fmt.Sprint(initials[caller%len(initials)], caller), succeed)
+	})
+	const pairs = `SELECT count(*) FROM @.taken AS a JOIN @.taken AS b USING (xact) WHERE a.step < b.step`
+	ascending := number(t, d.db, pairs+` AND a.lock < b.lock`)
+	descending := number(t, d.db, pairs+` AND a.lock > b.lock`)
+	if ascending == 0 || descending > 0 {
+		t.Errorf("transactions took %d pairs of locks in order, and %d out of order", ascending, descending)
+	}
+}
+
 // The calls for one row filled the pool, and a batch with one of them would keep all its calls waiting.
 func TestLockedRowDelaysOnlyItsOwnCalls(t *testing.T) {
 	t.Parallel()
