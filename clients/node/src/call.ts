@@ -109,7 +109,7 @@ export class Call {
       return holdings;
     } catch (error) {
       await releaseHoldings(holdings, "unused");
-      // An unanswered confirmation may have used up the key. Once the session has ended, the next request finds that out.
+      // An unanswered confirmation may have used up the key. If the session has ended, the next request will tell.
       if (isConfirming && !(error instanceof LockLostError && error.reason === "session-ended")) throw error;
       return error instanceof LockLostError ? this.#afterLoss(error, holdings) : await this.#afterRefusal(error);
     } finally {
