@@ -178,11 +178,15 @@ class EngineTest {
     String role = "r" + UUID.randomUUID().toString().replace("-", "");
     try (TestDatabase database = TestDatabase.create()) {
       database.execute("CREATE ROLE " + role + " LOGIN NOINHERIT IN ROLE postgres");
-      String url = database.jdbcUrl().replace("user=postgres", "user=" + role);
-      assertThat(failureOf(withoutJobs(() -> pool(url)))).contains("EngineMigration");
-      HikariDataSource switching = pool(url);
-      switching.setConnectionInitSql("SET ROLE postgres");
-      assertEquals("", failureOf(withoutJobs(() -> switching)));
+      try {
+        String url = database.jdbcUrl().replace("user=postgres", "user=" + role);
+        assertThat(failureOf(withoutJobs(() -> pool(url)))).contains("EngineMigration");
+        HikariDataSource switching = pool(url);
+        switching.setConnectionInitSql("SET ROLE postgres");
+        assertEquals("", failureOf(withoutJobs(() -> switching)));
+      } finally {
+        database.execute("DROP ROLE " + role); // it has its rights in every database
+      }
     }
   }
 
