@@ -6,13 +6,14 @@ import contextlib
 import gc
 import queue
 import threading
+from unittest import mock
 
 import anyio.to_thread
 import pytest
 from support import PATIENCE, finish, start_python, until
 
 import holdfast
-from holdfast._session import frameworks
+from holdfast._session import frameworks, nesting
 
 pytestmark = pytest.mark.backends
 
@@ -185,6 +186,26 @@ def test_nesting_is_reported_through_wrappers(client, name, pool):
 
     pool.submit(nest).result(PATIENCE)
     pool.submit(asyncio.run, nest_async()).result(PATIENCE)
+
+
+def test_tasks_of_a_holder_are_reviewed_once(client, name, monkeypatch):
+    """Each woke again and again, so that 10,000 of them kept the loop busy."""
+    monkeypatch.setattr(nesting, "REVIEW_SECONDS", 0.001)
+    review = mock.Mock(wraps=nesting.review)
+    monkeypatch.setattr(nesting, "review", review)
+
+    async def take():
+        async with client.lock(name):
+            pass
+
+    async def main():
+        async with client.lock(name):
+            tasks = [asyncio.create_task(take()) for _ in range(20)]
+            await asyncio.to_thread(until, lambda: review.call_count >= len(tasks))
+        await asyncio.gather(*tasks)
+
+    asyncio.run(main())
+    assert review.call_count == 20
 
 
 def test_possible_nesting_waits_and_is_logged(client, name, pool, caplog, monkeypatch):
