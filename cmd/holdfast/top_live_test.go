@@ -65,6 +65,7 @@ func TestTopMembers(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := topOn(t, 140, 20, s.on())
+	r.shows("[1 locks]")
 	r.keys("3")
 	r.shows("[3 members]", "n2", "learner", "NOT REACHED", "127.0.0.1:2", "leader", "ready", "BEHIND")
 	r.keys("q")

@@ -110,6 +110,17 @@ func TestTopEndsOnAStuckTerminal(t *testing.T) {
 	}
 }
 
+// selectsSessions first repeats another key, because a read that tcell began before a suspension can take one.
+func (r *topRun) selectsSessions() {
+	r.t.Helper()
+	eventually(r.t, "the view of the members", func() bool {
+		r.keys("3")
+		return strings.Contains(r.vt.text(), "[3 members]")
+	})
+	r.keys("2")
+	r.shows("[2 sessions]")
+}
+
 // Ctrl-Z gives the terminal to the shell, fg gives it back.
 func TestTopJobControl(t *testing.T) {
 	t.Parallel()
@@ -125,8 +136,7 @@ func TestTopJobControl(t *testing.T) {
 	r.shows("shell has 42")
 	r.keys("fg\n")
 	r.shows("[1 locks]", "connected")
-	r.keys("2")
-	r.shows("[2 sessions]")
+	r.selectsSessions()
 	top := groupOf(t, r.cmd.Process.Pid, "holdfast.test")
 	if len(top) != 1 {
 		t.Fatalf("%d processes of top", len(top))
@@ -139,6 +149,7 @@ func TestTopJobControl(t *testing.T) {
 	r.shows("[2 sessions]")
 	r.keys("q")
 	r.hasShellScreen()
+	eventually(t, "the prompt", func() bool { return strings.HasSuffix(strings.TrimSpace(r.vt.text()), "ready>") })
 	r.keys("echo code $?; exit 3\n")
 	r.shows("code 0")
 	r.exitCode()
@@ -156,8 +167,7 @@ func TestTopStopWithoutShell(t *testing.T) {
 		defer r.vt.mu.Unlock()
 		return strings.Count(string(r.vt.raw), "\x1b[?1049h") > 1
 	})
-	r.keys("2")
-	r.shows("[2 sessions]")
+	r.selectsSessions()
 	r.keys("q")
 	r.ends(0)
 }

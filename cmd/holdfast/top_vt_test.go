@@ -42,7 +42,7 @@ type vt struct {
 
 // vtIgnored matches sequences that change no cell: character sets, keypad and
 // keyboard modes, mouse reporting, the title stack and synchronized output.
-var vtIgnored = regexp.MustCompile(`^\x1b(\(B|[=>]|\]8;;\x1b\\|\[(\?(1|12|100[0-6]|2004|2026|9001)[hl]|2[23];[0-9;]+t|[<>][0-9;]*[mu]))`)
+var vtIgnored = regexp.MustCompile(`^\x1b(\(B|\)0|[=>]|\]8;;\x1b\\|\[(\?(1|12|10[01][0-6]|2004|2026|9001)[hl]|2[23];[0-9;]+t|[<>][0-9;]*[mu]))`)
 
 func newVT(w, h int) *vt {
 	v := &vt{w: w, h: h}
@@ -168,7 +168,7 @@ func (v *vt) sequence(args string, final byte) {
 		for i := from; i < v.w; i++ {
 			v.cells[v.row][i] = " "
 		}
-	case final == 'J' && args == "2":
+	case final == 'J' && (args == "2" || args == "" && v.row == 0 && v.col == 0):
 		v.clear()
 	case final == 'm':
 		v.look = args
