@@ -131,7 +131,7 @@ rules.set("a batch locks names in byte order, and a failing call fails alone", a
   forwarder.delayMs = 0;
   await busy;
   assert.deepEqual(results.map(({ reason }) => reason?.code), [undefined, "invalid", undefined]);
-  assert.ok(forwarder.queries(/'bad'.*\uFF5E.*\u{1F600}/su).length > 0);
+  assert.ok(forwarder.queries(/"bad".*\uFF5E.*\u{1F600}/su).length > 0);
 });
 
 rules.set("a stuck row costs no lease, and its acquires keep their order", async (t, engine) => {
