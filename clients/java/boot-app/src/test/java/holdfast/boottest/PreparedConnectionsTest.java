@@ -14,7 +14,6 @@ import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Tag;
-import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -205,9 +204,13 @@ class PreparedConnectionsTest {
   }
 
   @Tag("full")
-  @Test
-  void borrowingAgainDoesNotCommitAUnitOfWork() throws SQLException {
-    String url = Database.POSTGRES.url();
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void borrowingAgainDoesNotCommitAUnitOfWork(boolean carriesToken) throws SQLException {
+    String url = Database.POSTGRES.create();
+    if (carriesToken) {
+      RightsTest.createUser(Database.POSTGRES, url, ""); // it cannot end the job's connection
+    }
     try (Connection unit = DriverManager.getConnection(url)) {
       unit.setAutoCommit(false);
       unit.setTransactionIsolation(Connection.TRANSACTION_REPEATABLE_READ);
