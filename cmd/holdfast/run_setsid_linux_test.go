@@ -39,9 +39,13 @@ func TestRunAwaitsTheProgramOfSetsid(t *testing.T) {
 
 	// A script may still leave a daemon behind.
 	const script = `setsid -f sh -c 'echo $$ >"$0"; exec sleep 1000' "$0" >/dev/null 2>&1; until [ -s "$0" ]; do sleep 0.02; done`
-	for name, prefix := range map[string][]string{"plain": nil, "forking": {"setsid"}, "waiting": {"setsid", "-w"}} {
+	// The guardian sees the end of setsid only when the daemon runs too.
+	late := []string{"sh", "-c", `export GUARDIAN=$PPID; kill -STOP $GUARDIAN; exec "$@"`, "sh", "setsid"}
+	prefixes := map[string][]string{"plain": nil, "forking": {"setsid"}, "waiting": {"setsid", "-w"}, "late": late}
+	for name, prefix := range prefixes {
 		pidFile = filepath.Join(dir, name)
-		run(t, 0, s.on(), slices.Concat([]string{"run", "job", "--"}, prefix, []string{"sh", "-c", script, pidFile})...)
+		command := []string{"sh", "-c", script + `; [ -z "$GUARDIAN" ] || kill -CONT $GUARDIAN`, pidFile}
+		run(t, 0, s.on(), slices.Concat([]string{"run", "job", "--"}, prefix, command)...)
 		daemon := pidFrom(t, pidFile)
 		killAtEnd(t, daemon)
 		if !alive(daemon) {

@@ -40,15 +40,27 @@ func isSetsid(pid int) bool {
 	return ok && p.Command == "setsid"
 }
 
+// namesSetsid reports whether setsid is an argument of its own, and not part of a script.
+func namesSetsid(args []string) bool {
+	return slices.ContainsFunc(args, func(arg string) bool {
+		return arg == "setsid" || strings.HasSuffix(arg, "/setsid") && !strings.Contains(arg, " ")
+	})
+}
+
 // forkOfSetsid returns the process that setsid(1) has forked, or 0. The command must have exited,
-// so that this process has adopted its children.
-func forkOfSetsid(command int) int {
-	for _, pid := range slices.Backward(proctable.Children(os.Getpid())) {
+// so that this process has adopted its children. Daemons look the same: a script may have started
+// some before setsid, and the fork may have started some since.
+func (g *guardian) forkOfSetsid() int {
+	var fork proctable.Process
+	for _, pid := range proctable.Children(os.Getpid()) {
 		p, ok := proctable.Get(pid)
 		// The fork may not have started its session yet.
-		if ok && pid != command && (p.Session == pid || p.Command == "setsid") {
-			return pid
+		if !ok || pid == g.pgid || p.Session != pid && p.Command != "setsid" {
+			continue
+		}
+		if fork.PID == 0 || !g.namesSetsid || p.StartedBefore(fork) {
+			fork = p
 		}
 	}
-	return 0
+	return fork.PID
 }
