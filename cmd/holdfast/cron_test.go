@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"holdfast/cmd/internal/cli/cronlink"
 	"holdfast/cmd/internal/cli/exit"
