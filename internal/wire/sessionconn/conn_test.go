@@ -45,6 +45,7 @@ func randomValue(r *rand.Rand, kind protoreflect.Kind, empty protoreflect.Value)
 		protoreflect.BoolKind: true, protoreflect.StringKind: text, protoreflect.BytesKind: []byte(text),
 		protoreflect.Uint32Kind: r.Uint32() >> r.IntN(32), protoreflect.Uint64Kind: r.Uint64() >> r.IntN(64),
 		protoreflect.EnumKind: protoreflect.EnumNumber(1), protoreflect.Int32Kind: int32(r.Uint32()),
+		protoreflect.Int64Kind: int64(r.Uint64()) >> r.IntN(64),
 	}[kind])
 }
 
