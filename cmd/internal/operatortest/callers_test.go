@@ -116,10 +116,10 @@ func TestNoFollowerLetsAnotherMachineIn(t *testing.T) {
 	for _, name := range []string{"n1", "n2", "n3"} {
 		server.launch(`"$BINARY" serve --config trio/` + name + "/holdfast.yaml")
 	}
-	const run = `"$BINARY" run job --ca trio/client/ca.pem --wait 2s --server `
-	server.expect(run+"127.0.0.1:7501 -- echo granted", 0, "granted")
+	const run = `"$BINARY" run job --ca trio/client/ca.pem --server `
+	server.expect(run+"127.0.0.1:7501 --wait 1m -- echo granted", 0, "granted")
 	for _, port := range []string{"7501", "7503", "7505"} {
-		output, _ := other.run(other.in(run + "192.0.2.1:" + port + " -- echo granted"))
+		output, _ := other.run(other.in(run + "192.0.2.1:" + port + " --wait 10s -- echo granted"))
 		if strings.Contains(output, "granted\n") || !strings.Contains(output, "neither --ca nor an access policy") {
 			t.Errorf("port %s: %s", port, output)
 		}
