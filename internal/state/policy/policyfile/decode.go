@@ -50,17 +50,17 @@ var (
 // explain rewrites a YAML error without Go types, and without values, which may be secrets.
 func explain(err error) error {
 	if strings.Contains(err.Error(), "` as a !!") {
-		return errors.New("a value does not fit its YAML tag: remove the tag, which starts with !!")
+		return errors.New("a value does not fit its YAML tag: remove the word that starts with !! before it")
 	}
-	types, ok := errors.AsType[*yaml.TypeError](err)
+	types, ok := errors.AsType[*yaml.LoadErrors](err)
 	if !ok {
 		if strings.Contains(err.Error(), "anchor") {
 			return errors.New("invalid YAML alias: put a value that starts with * or & in quotes")
 		}
 		return fmt.Errorf("%.200s", yamlfile.Problem(err))
 	}
-	first := types.Errors[0]
-	line, _, _ := strings.Cut(first, ":")
+	first := types.Errors[0].Message
+	line := fmt.Sprint("line ", types.Errors[0].Mark.Line)
 	if m := unknownField().FindStringSubmatch(first); m != nil {
 		return fmt.Errorf("%s: unknown field %.16q: the fields here are %s", line, m[1], wanted[m[2]])
 	}
@@ -73,7 +73,7 @@ func explain(err error) error {
 		}
 		return fmt.Errorf("%s: want a mapping with names as keys", line)
 	}
-	return fmt.Errorf("%.200s", first)
+	return fmt.Errorf("%s: %.190s", line, first)
 }
 
 // layout is what decoding loses: how values were written.
