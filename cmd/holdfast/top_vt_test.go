@@ -168,7 +168,7 @@ func (v *vt) sequence(args string, final byte) {
 		for i := from; i < v.w; i++ {
 			v.cells[v.row][i] = " "
 		}
-	case final == 'J' && (args == "2" || args == "" && v.row == 0 && v.col == 0):
+	case final == 'J' && args == "2", final == 'J' && args == "" && v.row == 0 && v.col == 0:
 		v.clear()
 	case final == 'm':
 		v.look = args

@@ -43,7 +43,7 @@ func isSetsid(pid int) bool {
 // namesSetsid reports whether setsid is an argument of its own, and not part of a script.
 func namesSetsid(args []string) bool {
 	return slices.ContainsFunc(args, func(arg string) bool {
-		return arg == "setsid" || strings.HasSuffix(arg, "/setsid") && !strings.Contains(arg, " ")
+		return arg == "setsid" || (strings.HasSuffix(arg, "/setsid") && !strings.Contains(arg, " "))
 	})
 }
 
@@ -55,7 +55,8 @@ func (g *guardian) forkOfSetsid() int {
 	for _, pid := range proctable.Children(os.Getpid()) {
 		p, ok := proctable.Get(pid)
 		// The fork may not have started its session yet.
-		if !ok || pid == g.pgid || p.Session != pid && p.Command != "setsid" {
+		mayBeFork := p.Session == pid || p.Command == "setsid"
+		if !ok || pid == g.pgid || !mayBeFork {
 			continue
 		}
 		if fork.PID == 0 || !g.namesSetsid || p.StartedBefore(fork) {
