@@ -32,6 +32,7 @@ const (
 	connectionRefused
 	refusedOrSilent
 	databaseStopping
+	loginRefused
 	noLeader
 )
 
@@ -39,13 +40,15 @@ const (
 var timeoutText = lazyregexp.New(`(?i)timeout|timed out|deadline exceeded|context canceled`)
 
 func symptomOf(err error) symptom {
-	const operatorIntervention, queryCanceled = "57", "57014"
+	const invalidAuthorization, operatorIntervention, queryCanceled = "28", "57", "57014"
 	said, isFromDatabase := errors.AsType[*pgconn.PgError](err)
 	isRefused := errors.Is(err, platform.ErrConnRefused) || strings.Contains(err.Error(), "connection refused")
 	isSilent := errors.Is(err, driver.SilentAddress) || strings.Contains(err.Error(), "i/o timeout")
 	switch {
 	case errors.Is(err, driver.NoLeader):
 		return noLeader
+	case isFromDatabase && pgruns.InClass(err, invalidAuthorization):
+		return loginRefused
 	case isFromDatabase && pgruns.InClass(err, operatorIntervention) && said.Code != queryCanceled:
 		return databaseStopping
 	case isFromDatabase:
@@ -76,6 +79,8 @@ func (s symptom) describe(peer string) string {
 		return "some addresses of " + peer + " refused connections, and others did not answer"
 	case databaseStopping:
 		return "the database ended or refused the connection, as when it shuts down or starts"
+	case loginRefused:
+		return "the database refused the login"
 	case noLeader:
 		return "a server answered but knew no leader, as when the cluster has lost its majority"
 	}

@@ -26,6 +26,8 @@ func TestReasonOfALapse(t *testing.T) {
 		refused    = fmt.Errorf("dial:\n\t%w", platform.ErrConnRefused)
 		leaderless = driver.Because(driver.NoLeader, errors.New("timed out"))
 		stopping   = &pgconn.PgError{Code: "57P03", Message: "the database system is shutting down"}
+		terminated = &pgconn.PgError{Code: "57P01", Message: "terminating connection"}
+		badLogin   = &pgconn.PgError{Code: "28P01", Message: "password authentication failed"}
 		full       = &pgconn.PgError{Code: "53300", Message: "too many clients"}
 	)
 	for _, c := range []struct {
@@ -39,6 +41,9 @@ func TestReasonOfALapse(t *testing.T) {
 		}},
 		{"a lost majority", "knew no leader", "did not answer", []attempt{{2, refused}, {5, leaderless}, {8, timeout}}},
 		{"a shutdown", "as when it shuts down", "paused", []attempt{{2, stopping}, {5, refused}, {8, refused}}},
+		{"a new password", "refused the login (: password", "57P01", []attempt{
+			{2, terminated}, {5, badLogin}, {8, timeout},
+		}},
 		{"another error", "failed (: too many clients", "stopped", []attempt{{2, full}, {5, full}, {8, timeout}}},
 		{"a pause", "paused, and tried no renewal for 10s", "answer", nil},
 		{"a pause during an attempt", "paused", "answer", []attempt{{9, timeout}}},
