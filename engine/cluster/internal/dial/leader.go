@@ -67,7 +67,7 @@ func (d *Dialer) knowsSuccessor(ctx context.Context, endpoint string, old *Conn,
 func hasLeaderAfter(s *status, term uint64) bool { return s.GetLeaderId() != 0 && s.GetTerm() > term }
 
 // awaitLeader returns the server's status once it knows a leader after the given term, or
-// after about a second. It returns nil if the call fails. Older servers answer at once, so
+// after about a second. It returns nil if the call fails. A stopping server answers at once, so
 // an answer without news is held back until atLeast has passed.
 func (l *link) awaitLeader(ctx context.Context, term uint64, atLeast time.Duration) *status {
 	began := time.Now()
