@@ -17,7 +17,7 @@ import (
 
 // The procedures that were corrected after release 0.12.0 have kept their revisions.
 const correctedSQL = `SELECT COUNT(*) FROM information_schema.ROUTINES WHERE routine_schema = DATABASE() AND (
-  routine_name IN ('holdfast_arm', 'holdfast_arm_copy') AND routine_definition LIKE '%LOCK IN SHARE MODE%'
+  routine_name = 'holdfast_arm' AND routine_definition LIKE '%LOCK IN SHARE MODE%'
   OR routine_name = 'holdfast_guard' AND routine_definition LIKE '%IF seen IS NULL%'
   OR routine_name = 'holdfast_outcome' AND routine_definition LIKE '%UNTIL expired IS NULL%')`
 
@@ -60,8 +60,8 @@ func (g uncorrectedGate) countCorrected(t *testing.T) (corrected int) {
 }
 
 func (g uncorrectedGate) wantCorrected(t *testing.T) {
-	if corrected := g.countCorrected(t); corrected != 4 {
-		t.Errorf("%d procedures are corrected, want 4", corrected)
+	if corrected := g.countCorrected(t); corrected != 3 {
+		t.Errorf("%d procedures are corrected, want 3", corrected)
 	}
 	withoutWarnings := openDB(t, "mysql", g.dsn+"?max_error_count=0")
 	for _, lock := range mysqlLocks {

@@ -138,7 +138,7 @@ func TestMySQLAdministratorsUpgradeKeepsTheOwnersBackup(t *testing.T) {
 		owner.sh(recordedScripts["0.8.0"]).expect(0)
 		owner.administrator().install()
 		owner.want(correctedSQL, "3")
-		owner.sh(mysqldump+`--routines`).expect(0, "holdfast_arm_copy")
+		owner.sh(mysqldump+`--routines`).expect(0, "holdfast_find_suspect_copy")
 	})
 }
 

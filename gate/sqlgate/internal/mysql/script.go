@@ -55,27 +55,21 @@ func InstallScript() Script {
 		Script{"CALL holdfast_check(TRUE)"},
 		withSettings(inspect, read("evidence"), mariadb.Tables(),
 			read("tables", "judge", "carry", "guard", "kill", "evict", "move", "adopt", "promise"),
-			copyOf("suspect", "holdfast_find_suspect"), copyOf("arm", armProcedure),
+			suspectCopy(),
 			read("arm", "suspect", "join", "relay", "block")),
 	)
 }
 
-const (
-	armProcedure = "holdfast_arm"
-	copySuffix   = "_copy"
-)
+const armProcedure = "holdfast_arm"
 
-// copyOf defines the last procedure of a file again, under a name that release 0.8.0 does not know.
-//
-// That release's script must pass on this gate, so the revision stays 5, and its installers may put their own
-// procedures back. Those work, but wait after every killed run, and only in the application's database.
-// Its Node.js client replaces holdfast_find_suspect on MariaDB, so holdfast_arm calls the copy. Its script and
-// its Go client also replace holdfast_arm, and the Go client of 0.13.0 then calls the copy of that.
-func copyOf(file, procedure string) Script {
-	statements := read(file)
-	_, definition, _ := strings.Cut(statements[len(statements)-1], createProcedure+procedure)
+// suspectCopy defines holdfast_find_suspect again, under the name by which holdfast_arm calls it. The last
+// release's installer compares the body of holdfast_arm, and would have to replace one that calls the original.
+func suspectCopy() Script {
+	const create = createProcedure + "holdfast_find_suspect"
+	statements := read("suspect")
+	_, definition, _ := strings.Cut(statements[len(statements)-1], create)
 	definition = strings.Replace(definition, "COMMENT 'holdfast revision 5'\n", "", 1)
-	return replacing("-- A copy of " + procedure + ", which the installers of 0.8.0 do not replace.\n" + createProcedure + procedure + copySuffix + definition)
+	return replacing("-- The copy of holdfast_find_suspect that holdfast_arm calls.\n" + create + "_copy" + definition)
 }
 
 const restoreSettings = "SET sql_mode = @holdfast_mode, lock_wait_timeout = @holdfast_wait"
@@ -96,7 +90,7 @@ func withSettings(parts ...Script) Script {
 // MariaDB replaces a procedure atomically, and keeps its grants. MySQL must drop it first, and a
 // script cannot make that conditional. It therefore drops only those that have a revision in
 // their comment, or a correction. A release that changes a procedure gives it the next revision, also in
-// InstallScript, unless the last release's script must still pass: see copyOf and correctionOf.
+// InstallScript, unless the last release's script must still pass: see correctionOf.
 const (
 	createProcedure = "CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ "
 	dropProcedure   = "/*!80029 DROP PROCEDURE IF EXISTS "
