@@ -15,10 +15,11 @@ var raceFlags = []string{
 }
 
 // These end a package in which a test hangs, and print its goroutines. A test in the
-// background gets little processor time, so it always has the longer one.
+// background gets little processor time, so it always has the longer one. All of pytest is one
+// test, which takes over half an hour on a slow machine.
 const (
-	requiredTimeout = "-timeout=30m"
-	fullTimeout     = "-timeout=90m"
+	requiredTimeout = "-timeout=60m"
+	fullTimeout     = "-timeout=180m"
 )
 
 // smallPackage is the most tests that a package may have to share a go test with others.

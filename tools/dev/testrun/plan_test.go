@@ -37,7 +37,7 @@ func TestEachPlanRunsItsTests(t *testing.T) {
 		}
 		var got []string
 		for _, j := range c.plan.tests {
-			if slices.Contains(j[0].args, "-timeout=30m") != (c.plan.required && !j[0].background) {
+			if slices.Contains(j[0].args, requiredTimeout) != (c.plan.required && !j[0].background) {
 				t.Errorf("%s: the wrong timeout in %q", name, j[0].args)
 			}
 			got = append(got, slices.DeleteFunc(j[0].args, func(arg string) bool { return !strings.HasPrefix(arg, "-run=") })...)
