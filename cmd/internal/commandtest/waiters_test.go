@@ -7,17 +7,34 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 )
 
 // awaitOneConnectionEach waits until n requests are queued, and only they and the holder's are connected.
-func (s *shop) awaitOneConnectionEach(n, ofHolder int) {
+// None of the commands may end meanwhile.
+func (s *shop) awaitOneConnectionEach(n, ofHolder int, commands ...command) {
 	s.t.Helper()
-	testwait.Until(s.t, fmt.Sprint(n, " waiters with one connection each"), func() bool {
-		return s.query(`SELECT (SELECT count(*) FROM holdfast.holdfast_lock_request WHERE state = 'waiting') || ' ' || count(*)
-FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid() AND backend_type = 'client backend'`) == fmt.Sprint(n, n+ofHolder)
+	const others = `FROM pg_stat_activity
+WHERE datname = current_database() AND pid <> pg_backend_pid() AND backend_type = 'client backend'`
+	const waiters = `SELECT count(*) FROM holdfast.holdfast_lock_request WHERE state = 'waiting'`
+	var counts string
+	defer func() {
+		if s.t.Failed() {
+			s.t.Logf("waiters and connections: %s\n%s", counts,
+				s.query(`SELECT string_agg(concat_ws(' ', state, wait_event, left(query, 80)), E'\n') `+others))
+		}
+	}()
+	testwait.Within(s.t, 5*time.Minute, fmt.Sprint(n, " waiters with one connection each"), func() bool {
+		for _, c := range commands {
+			if !c.Running() {
+				s.t.Fatalf("a command has ended:\n%s", c.Output())
+			}
+		}
+		counts = s.query(`SELECT (` + waiters + `) || ' ' || count(*) ` + others)
+		return counts == fmt.Sprint(n, n+ofHolder)
 	})
 }
 
@@ -33,7 +50,7 @@ func TestFiftyReplicasMigrate(t *testing.T) {
 	testwait.Until(t, "the engine's tables", func() bool {
 		return s.query("SELECT to_regclass('holdfast.holdfast_lock_request') IS NOT NULL") == "true"
 	})
-	s.awaitOneConnectionEach(replicas-1, 2) // the holder's session and claim
+	s.awaitOneConnectionEach(replicas-1, 2, commands...) // the holder's session and claim
 	s.signal("end")
 	for _, c := range commands {
 		c.expect(0)
@@ -62,7 +79,7 @@ func TestWaitersListenOnTheirOnlyConnection(t *testing.T) {
 				s.run("true", "--ttl", "24h", "--once-for", "k", "--retry-failed"),
 				s.start(binary, "elect", s.name, "--ttl", "24h", "--stop-on-success", "--", "true"),
 			}
-			s.awaitOneConnectionEach(len(waiters), 1)
+			s.awaitOneConnectionEach(len(waiters), 1, waiters...)
 			s.exec(disturb)
 			s.signal("end")
 			for _, c := range append(waiters, holder) {
