@@ -89,13 +89,21 @@ DECLARE
 	newest_run @.holdfast_run;
 	new_success @.holdfast_run;
 	zone_and_cron text[];
-	last_ended bigint := @.holdfast_job_last_ended(of_lock);
+	last_ended bigint;
 BEGIN
 	SELECT * INTO newest_run
 	FROM @.holdfast_run
 	WHERE lock = of_lock
 	ORDER BY number DESC
 	LIMIT 1;
+
+	-- Many locks with keys have no row, and only a schedule would give them one.
+	IF newest_run.schedule = ''
+		AND NOT EXISTS (SELECT FROM @.holdfast_job WHERE lock = of_lock)
+	THEN
+		RETURN;
+	END IF;
+	last_ended := @.holdfast_job_last_ended(of_lock);
 
 	-- A scheduled run declares its job.
 	zone_and_cron := regexp_match(newest_run.schedule, '^TZ=([^ ]+) (.+)');
