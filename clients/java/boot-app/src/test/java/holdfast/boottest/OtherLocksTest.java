@@ -25,9 +25,11 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.ThrowingConsumer;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.transaction.support.TransactionTemplate;
 
 /** Locks from the client, whose writes were unfenced in silence. */
 class OtherLocksTest {
@@ -144,6 +146,30 @@ class OtherLocksTest {
                       () -> client.runOnceFor(node.lock, key, optOut, _ -> node.write(key)));
           node.transact(() -> List.of("a", "b", "c").forEach(run));
           node.assertNotes("a", "b", "c");
+        });
+  }
+
+  // The run failed with its key used, because it waited for a second connection to arm the gate.
+  @Test
+  void optionalRunInAReadOnlyTransactionNeedsNoOtherConnection() {
+    String url = Database.POSTGRES.url();
+    Node.run(
+        true,
+        url,
+        () -> Node.hikari(url, 1),
+        runner -> runner.withPropertyValues("holdfast.fencing.optional=*"),
+        node -> {
+          var reads = new AtomicInteger();
+          Runnable read = () -> reads.addAndGet(1 + node.count());
+          var manager = new JdbcTransactionManager(node.jdbc.getDataSource());
+          var readOnly = new TransactionTemplate(manager);
+          readOnly.setReadOnly(true);
+          readOnly.executeWithoutResult(
+              _ -> {
+                read.run();
+                runOnce(node, "report", read);
+              });
+          assertEquals(2, reads.get());
         });
   }
 
