@@ -285,7 +285,7 @@ def test_tables_of_another_version_are_refused(lockdb, client, other):
     [
         "SCHEMA holdfast CASCADE",
         # A renewal calls the first, and an acquire the second.
-        "FUNCTION holdfast.holdfast_lock_durably, holdfast.holdfast_lock_home",
+        "FUNCTION holdfast.holdfast_lock_durably, holdfast.holdfast_lock_acquire",
     ],
 )
 def test_a_repair_waits_for_a_restore(lockdb, client, damage):

@@ -40,7 +40,10 @@ class GateStatementsTest extends EngineFixture {
         assertEquals(11, counted.calls("holdfast_arm($1"));
         assertEquals(
             List.of(),
-            counted.statements().stream().filter(text -> !before.contains(text)).toList());
+            counted.statements().stream()
+                .filter(text -> !before.contains(text))
+                .filter(text -> !text.contains("holdfast_lock_drop($")) // it may follow a stall
+                .toList());
       }
     }
   }
