@@ -12,9 +12,9 @@ import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.Executors;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
-import java.util.concurrent.locks.LockSupport;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
@@ -91,7 +91,8 @@ class InterruptTest extends ClientFixture {
       ThreadLocalRandom random = ThreadLocalRandom.current();
       while ((abandoned.get() < INTERRUPTS || granted.get() < 20) && failures.isEmpty()) {
         // The pauses grow until some calls succeed, however slow the machine is.
-        LockSupport.parkNanos(random.nextLong(2_000_000L * (1 + abandoned.get() / 250)));
+        int steps = 1 + abandoned.get() / 250 + Math.max(0, abandoned.get() - INTERRUPTS);
+        TimeUnit.NANOSECONDS.sleep(random.nextLong(2_000_000L * steps));
         threads.get(random.nextInt(threads.size())).interrupt();
       }
       stop.set(true);
