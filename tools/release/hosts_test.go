@@ -135,7 +135,8 @@ func followProductionPage(t *testing.T, dist string) {
 	s.awaitOnAdmin(status, `n[12].* leads in term`)
 	s.addHost(4)
 	s.onAdmin(asOperator + remove)
-	s.onHost(4, start)
+	s.onHost(4, start) // unlike systemd, the test's systemctl does not wait for the node
+	s.awaitOnAdmin("(: </dev/tcp/10.0.0.4/7434) && echo listening; ", "^listening")
 	s.onAdmin(asOperator + add)
 	s.awaitOnAdmin(status, `\bn4 .*(leader|voter)`)
 	// The other two members would hide an outdated address.
