@@ -16,9 +16,9 @@ var raceFlags = []string{
 
 // These end a package in which a test hangs, and print its goroutines. A test in the
 // background gets little processor time, so it always has the longer one. All of pytest is one
-// test, which takes over half an hour on a slow machine.
+// test, which can take most of an hour on a slow machine.
 const (
-	requiredTimeout = "-timeout=60m"
+	requiredTimeout = "-timeout=90m"
 	fullTimeout     = "-timeout=180m"
 )
 
