@@ -129,7 +129,7 @@ func printLock(w io.Writer, l *cluster.Lock, job *cluster.Job, servers string) e
 		p.Line("permits", fmt.Sprintf("%d of %d in use", len(l.Holders), l.Limit))
 	}
 	if l.Sealed {
-		p.Line("sealed", "a shared holder was revoked, or the engine's database has restarted: "+
+		p.Line("sealed", "a shared holder was revoked, or the engine's database has had a restart or a VACUUM FULL: "+
 			"new requests wait until all current holders have released the lock")
 	}
 	if l.Closed {
