@@ -4,8 +4,8 @@ import static holdfast.boottest.Bank.NEW;
 import static holdfast.boottest.Bank.NORTH;
 import static holdfast.boottest.Bank.OLD;
 import static holdfast.boottest.Bank.inSouth;
-import static holdfast.boottest.Bank.onAnotherThread;
 import static holdfast.boottest.Bank.takePostings;
+import static holdfast.boottest.Threads.onAnotherThread;
 import static holdfast.testsupport.TestServer.until;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
@@ -320,7 +320,7 @@ class ComparisonTest {
 
   @Test
   void staleJobCommitsOnlyInAnUnfencedScope() {
-    var executor = new TaskExecutorAdapter(Bank::onAnotherThread);
+    var executor = new TaskExecutorAdapter(Threads::onAnotherThread);
     executor.setTaskDecorator(Fencing.taskDecorator());
     Runnable stale = () -> NEW.insert("stale");
     NEW.jobs.interest(

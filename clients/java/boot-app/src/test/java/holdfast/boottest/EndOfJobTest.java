@@ -49,7 +49,7 @@ class EndOfJobTest {
                     submitWrite(node);
                     String token = Grant.allCurrent().get(0).token();
                     server.cli("lock", "revoke", node.lock, "--now", "--token", token);
-                    Bank.onAnotherThread(() -> node.job(() -> node.write("next")));
+                    Threads.onAnotherThread(() -> node.job(() -> node.write("next")));
                     assertStale(() -> node.write("refused"));
                     server.pause(); // the unlock gives up waiting, and continues in the background
                   });
@@ -210,7 +210,7 @@ class EndOfJobTest {
           node.job(
               () -> {
                 Node.overrun();
-                Bank.onAnotherThread(Fencing.taskDecorator().decorate(() -> submitWrite(node)));
+                Threads.onAnotherThread(Fencing.taskDecorator().decorate(() -> submitWrite(node)));
                 if (takenOver) {
                   node.nextRun();
                 }

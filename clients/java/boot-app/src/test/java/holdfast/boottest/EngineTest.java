@@ -82,10 +82,10 @@ class EngineTest {
         .fees(
             () -> {
               audit(first, "first");
-              Bank.onAnotherThread(() -> assertFalse(runs(second, "skipped")));
+              Threads.onAnotherThread(() -> assertFalse(runs(second, "skipped")));
               // The first node hears of this only at its next keepalive, as if it were paused.
               database.cli("lock", "revoke", LOCK, "--now", "--token", Grant.current(LOCK).token());
-              Bank.onAnotherThread(() -> assertTrue(runs(second, "second")));
+              Threads.onAnotherThread(() -> assertTrue(runs(second, "second")));
               ComparisonTest.assertStale(() -> audit(first, "late"));
             });
   }

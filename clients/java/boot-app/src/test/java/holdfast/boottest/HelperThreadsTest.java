@@ -109,7 +109,8 @@ class HelperThreadsTest {
     OtherLocksTest.onNode(
         node -> {
           Consumer<String> write =
-              note -> Bank.onAnotherThread(() -> Bank.onAnotherThread(() -> node.write(note)));
+              note ->
+                  Threads.onAnotherThread(() -> Threads.onAnotherThread(() -> node.write(note)));
           node.job(
               () -> {
                 write.accept("a");
@@ -169,7 +170,7 @@ class HelperThreadsTest {
   @SuppressWarnings("UnnecessaryMethodReference") // it hides the class
   void taskThatCannotBeWrappedMayOnlyRead() {
     String url = Database.POSTGRES.url();
-    Executor executor = Bank::asRequest;
+    Executor executor = Threads::asRequest;
     Node.run(
         true,
         url,
@@ -224,10 +225,10 @@ class HelperThreadsTest {
                       node.lock,
                       "monday",
                       grant -> {
-                        Bank.onAnotherThread(() -> node.write("a"));
+                        Threads.onAnotherThread(() -> node.write("a"));
                         grant.expireAfter(Duration.ZERO);
                         node.nextRun();
-                        node.stale(() -> Bank.onAnotherThread(() -> node.write("late")));
+                        node.stale(() -> Threads.onAnotherThread(() -> node.write("late")));
                       }));
           node.assertNotes("a");
         });

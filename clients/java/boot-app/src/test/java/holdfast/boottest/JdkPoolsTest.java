@@ -157,7 +157,7 @@ class JdkPoolsTest {
                     default -> late = CompletableFuture.runAsync(() -> node.write("late"), pool);
                   }
                   node.takeOver();
-                  Bank.asRequest(left.get(0));
+                  Threads.asRequest(left.get(0));
                   node.stale(late::join);
                 }));
   }

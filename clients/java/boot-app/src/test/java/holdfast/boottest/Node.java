@@ -207,7 +207,7 @@ final class Node {
   }
 
   void nextRun() {
-    Bank.onAnotherThread(() -> job(() -> {}));
+    Threads.onAnotherThread(() -> job(() -> {}));
   }
 
   /** Runs work that only the control lets through. */

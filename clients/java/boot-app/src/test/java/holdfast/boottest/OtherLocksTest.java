@@ -50,7 +50,7 @@ class OtherLocksTest {
                         node.write("a");
                         TestLocks.cli(
                             "lock", "revoke", node.lock, "--now", "--token", grant.token());
-                        Bank.onAnotherThread(successor);
+                        Threads.onAnotherThread(successor);
                         node.stale(() -> node.write("late"));
                       }));
           node.write("b");
@@ -85,7 +85,7 @@ class OtherLocksTest {
     onNode(
         node -> {
           Grant grant = node.context.getBean(HoldfastClient.class).acquire(node.lock, armed(node));
-          Bank.onAnotherThread(
+          Threads.onAnotherThread(
               () -> {
                 try (Grant.Scope scope = grant.makeCurrent()) {
                   node.write("a");
@@ -216,11 +216,11 @@ class OtherLocksTest {
         node -> {
           node.job(
               () -> {
-                Bank.onAnotherThread(() -> runLocked(node, keyed, () -> node.write("healthy")));
+                Threads.onAnotherThread(() -> runLocked(node, keyed, () -> node.write("healthy")));
                 Node.overrun();
                 node.nextRun();
                 Runnable late = () -> node.stale(() -> node.write("late"));
-                Bank.onAnotherThread(() -> runLocked(node, keyed, late));
+                Threads.onAnotherThread(() -> runLocked(node, keyed, late));
               });
           node.assertNotes("healthy");
         });

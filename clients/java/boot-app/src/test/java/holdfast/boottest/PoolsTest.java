@@ -93,11 +93,11 @@ class PoolsTest {
           node.job(
               () -> {
                 node.write("a");
-                Bank.asRequest(() -> node.write("b"));
+                Threads.asRequest(() -> node.write("b"));
                 node.transact(() -> node.write("c"));
                 node.takeOver();
                 node.stale(() -> node.write("late"));
-                Bank.asRequest(() -> node.write("d"));
+                Threads.asRequest(() -> node.write("d"));
                 Fencing.runUnfenced(() -> node.write("e"));
               });
           node.assertNotesUnlessLate("a", "b", "c", "d", "e");
@@ -121,13 +121,13 @@ class PoolsTest {
                 UnaryOperator.identity(),
                 node -> {
                   Runnable takeOver =
-                      () -> Bank.onAnotherThread(() -> successor.job(node.lock, () -> {}));
+                      () -> Threads.onAnotherThread(() -> successor.job(node.lock, () -> {}));
                   node.job(
                       () -> {
                         node.write("a");
                         Node.overrun();
                         takeOver.run(); // ends the connection in its pool
-                        Bank.asRequest(() -> node.write("b"));
+                        Threads.asRequest(() -> node.write("b"));
                       });
                   node.job(
                       () ->

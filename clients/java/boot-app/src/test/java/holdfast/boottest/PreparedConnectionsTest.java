@@ -90,7 +90,7 @@ class PreparedConnectionsTest {
           node.transact(
               () -> {
                 node.jdbc.update("INSERT INTO public.note VALUES ('request')");
-                Bank.onAnotherThread(() -> other.job(node.lock, () -> {}));
+                Threads.onAnotherThread(() -> other.job(node.lock, () -> {}));
               });
           node.assertNotes("job", "request");
         });
@@ -142,14 +142,14 @@ class PreparedConnectionsTest {
                 node.transact(
                     () -> {
                       node.write("request");
-                      Bank.onAnotherThread(() -> other.job(node.lock, () -> {}));
+                      Threads.onAnotherThread(() -> other.job(node.lock, () -> {}));
                     });
               };
           node.job(
               () -> {
                 node.transact(() -> node.write("job"));
                 Node.overrun();
-                Bank.asRequest(request);
+                Threads.asRequest(request);
               });
           node.assertNotes("job", "request");
         });
@@ -171,8 +171,8 @@ class PreparedConnectionsTest {
               () -> {
                 node.write("job");
                 Node.overrun();
-                Bank.onAnotherThread(() -> other.job(node.lock, () -> {}));
-                Bank.asRequest(() -> node.write("request"));
+                Threads.onAnotherThread(() -> other.job(node.lock, () -> {}));
+                Threads.asRequest(() -> node.write("request"));
               });
           node.assertNotes("job", "request");
         });

@@ -55,7 +55,7 @@ class RightsTest {
               jdbc -> {
                 jdbc.update(LedgerFixture.insert("a"));
                 Node.overrun();
-                Bank.onAnotherThread(() -> other.job(node.lock, () -> other.write("next")));
+                Threads.onAnotherThread(() -> other.job(node.lock, () -> other.write("next")));
                 jdbc.update(LedgerFixture.insert("late"));
               };
           Runnable job =

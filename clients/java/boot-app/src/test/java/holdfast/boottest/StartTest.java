@@ -182,7 +182,7 @@ class StartTest {
                     "--now",
                     "--token",
                     Grant.current("plain/fees").token());
-            Bank.onAnotherThread(() -> jobs.fees(() -> jdbc.update(insert("next"))));
+            Threads.onAnotherThread(() -> jobs.fees(() -> jdbc.update(insert("next"))));
             ComparisonTest.assertStale(() -> jdbc.update(insert("late")));
           });
       assertEquals(List.of("a", "next"), LedgerFixture.notes(jdbc));

@@ -79,7 +79,7 @@ class TasksTest {
         runner ->
             withAsync(runner)
                 .withBean(ThreadPerTask.class)
-                .withBean(Executor.class, () -> Bank::onAnotherThread)
+                .withBean(Executor.class, () -> Threads::onAnotherThread)
                 .withBean(ExecutorService.class, Executors::newCachedThreadPool),
         node -> {
           List<Executor> executors =
@@ -250,7 +250,7 @@ class TasksTest {
   @Test
   void finalGettersOfExecutorsWork() {
     ThreadFactory threads = Thread::new;
-    Executor inner = Bank::onAnotherThread;
+    Executor inner = Threads::onAnotherThread;
     Node.onBoth(
         Database.POSTGRES,
         runner ->
