@@ -173,6 +173,37 @@ class OtherLocksTest {
         });
   }
 
+  // The gate that is added to each run for a key overruled the one that the caller had named.
+  @Test
+  void optionalRunThatNamesTheGateIsFencedInAReadOnlyTransaction() {
+    String url = Database.POSTGRES.url();
+    Node.run(
+        true,
+        url,
+        () -> Node.hikari(url, 4),
+        runner -> runner.withPropertyValues("holdfast.fencing.optional=*"),
+        node -> {
+          HoldfastClient client = node.context.getBean(HoldfastClient.class);
+          var manager = new JdbcTransactionManager(node.jdbc.getDataSource());
+          var readOnly = new TransactionTemplate(manager);
+          readOnly.setReadOnly(true);
+          var apart = new TransactionTemplate(manager);
+          apart.setPropagationBehavior(TransactionTemplate.PROPAGATION_REQUIRES_NEW);
+          Runnable work =
+              () -> {
+                apart.executeWithoutResult(_ -> node.write("a"));
+                node.takeOver();
+                node.stale(() -> apart.executeWithoutResult(_ -> node.write("late")));
+              };
+          readOnly.executeWithoutResult(
+              _ ->
+                  assertThrows(
+                      LockLostException.class,
+                      () -> client.runOnceFor(node.lock, "report", armed(node), _ -> work.run())));
+          node.assertNotes("a");
+        });
+  }
+
   @Test
   void listenerOfAFinishedTransactionMayStartARun() {
     onNode(
