@@ -163,6 +163,13 @@ func slowHandshakes(s *stage) {
 	for _, m := range meters {
 		m.relay.Reset()
 	}
+	if s.language.unary {
+		// If Node's HTTP agent sees a reset before the client does, it gives the next call a new
+		// connection, whose handshake ends with that call. So let the event loop turn twice: once
+		// for a last response, and once for the reset behind it.
+		s.wantError(held.check(), "")
+		s.wantError(held.check(), "")
+	}
 	call := held.begin(command{}).granted()
 
 	for n, m := range meters {
