@@ -8,7 +8,8 @@
     <dependency>
       <groupId>io.etcd</groupId>
       <artifactId>jetcd-core</artifactId>
-      <version>0.8.8</version>
+      <!-- 0.8.8 needs vertx-grpc 4.5.32, which some mirrors lack. -->
+      <version>0.8.7</version>
     </dependency>
   </dependencies>
   <build>
