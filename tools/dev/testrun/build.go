@@ -77,7 +77,7 @@ func (b build) splitTests(p testPackage, tests []string, timeout string) (comman
 	if len(realTime) == 0 {
 		return commands
 	}
-	if backgroundPackages.has(p.path) {
+	if backgroundPackages.has(p.path) && !slices.Contains(realTime, packagedClusterTest) {
 		c := b.test(p, realTime, fullTimeout)
 		c.background = true
 		return append(commands, c)

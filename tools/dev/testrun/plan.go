@@ -44,6 +44,9 @@ var (
 	}
 )
 
+// packagedClusterTest takes its package out of the background, where its servers would time out.
+const packagedClusterTest = "TestDist"
+
 // What jobs need of each other, besides the compiled tests of their own build.
 const (
 	installed = "the installed programs"
