@@ -12,6 +12,10 @@ var raceFlags = []string{
 	"-gcflags=modernc.org/...=-N -l -dwarf=false -d=checkptr=0",
 	"-gcflags=modernc.org/sqlite/lib=-N -l -dwarf=false -race=false",
 	"-gcflags=crypto/internal/fips140/...=-dwarf=false -race=false",
+	// Those packages would use Go's specialized allocators, which do not tell the detector that
+	// memory is new. It then reports races with the previous object at the same address.
+	// This replaces the Makefile's -toolexec. In the environment, it would reach the tests' own builds.
+	"-toolexec=env GOGC=off GOMEMLIMIT=2GiB GOEXPERIMENT=nosizespecializedmalloc",
 }
 
 // These end a package in which a test hangs, and print its goroutines. A test in the
