@@ -41,7 +41,7 @@ import (
 // "lost" when the client signals a loss. The Go adapter also prints "queued" when the client
 // learns that the acquire of a single lock is queued. With HOLDFAST_TEST_DOUBLE=1, an adapter
 // uses its client's test double. HOLDFAST_TEST_GRACE_MS sets the grace of a shutdown, except in Go.
-// With HOLDFAST_TEST_JDBC_URL, Java keeps its locks in that database. An adapter ends with its input.
+// With the result of engineVariables, a client keeps its locks in PostgreSQL. An adapter ends with its input.
 type command struct {
 	Op string `json:"op"`
 	ID int    `json:"id"` // of the acquire that the command belongs to
@@ -131,7 +131,7 @@ func (s *stage) start(ttl time.Duration) *actor {
 	case s.language.double:
 		return s.startWith(ttl, nil, "HOLDFAST_TEST_DOUBLE=1")
 	case s.engine != nil:
-		return s.startWith(ttl, nil, s.engine.variable())
+		return s.startWith(ttl, nil, engineVariables(s.engine.address)...)
 	case !s.language.json:
 		return s.startWith(ttl, nil, "HOLDFAST_SERVER="+s.cluster.Endpoints())
 	}

@@ -11,7 +11,7 @@ import (
 // beside the work. Work that ignores the close keeps its lock until it returns or its process ends,
 // and the client does not delay that end. A handle has no work that could return, and is freed.
 func workOutlastsClose(s *stage) {
-	a := s.startWith(shortTTL, nil, s.routeVariable(), "HOLDFAST_TEST_GRACE_MS=500")
+	a := s.startWith(shortTTL, nil, append(s.routeVariables(), "HOLDFAST_TEST_GRACE_MS=500")...)
 	returning := a.hold(command{Function: true})
 	endless := a.hold(command{Lock: s.lock + "/endless", Function: true, Daemon: true})
 	handle := a.hold(command{Lock: s.lock + "/handle", Handle: true})

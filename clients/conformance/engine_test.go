@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"os/exec"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -66,10 +67,24 @@ func newEngine(s *stage) *engine {
 	return e
 }
 
-// variable points an adapter at the database.
-func (e *engine) variable() string {
-	address := must(url.Parse(e.address))(e.s)
-	return fmt.Sprintf("HOLDFAST_TEST_JDBC_URL=jdbc:postgresql://%s%s?user=postgres", address.Host, address.Path)
+// engineVariable holds the URL of the database in which an adapter keeps its locks.
+const engineVariable = "HOLDFAST_TEST_ENGINE"
+
+// engineVariables make any adapter keep its locks at a postgres:// URL, which names a user and may list several hosts.
+func engineVariables(address string) []string {
+	// Package url refuses some lists of hosts.
+	_, rest, _ := strings.Cut(address, "://")
+	login, rest, _ := strings.Cut(rest, "@")
+	database, query, _ := strings.Cut(rest, "?")
+	user, password, hasPassword := strings.Cut(login, ":")
+	jdbc := "jdbc:postgresql://" + database + "?user=" + user
+	if hasPassword {
+		jdbc += "&password=" + password
+	}
+	if query != "" {
+		jdbc += "&" + query
+	}
+	return []string{engineVariable + "=" + address, "HOLDFAST_TEST_JDBC_URL=" + jdbc}
 }
 
 // A queueEntry is a request that holds or awaits a lock, or a session without any.
@@ -165,10 +180,10 @@ func (s *stage) rivalLocker() *holdfast.FencedLocker {
 	return s.rival.Locker()
 }
 
-// routeVariable points an adapter at the engine, or else at the stage's route.
-func (s *stage) routeVariable() string {
+// routeVariables point an adapter at the engine, or else at the stage's route.
+func (s *stage) routeVariables() []string {
 	if s.engine != nil {
-		return s.engine.variable()
+		return engineVariables(s.engine.address)
 	}
-	return "HOLDFAST_SERVER=" + s.route()
+	return []string{"HOLDFAST_SERVER=" + s.route()}
 }

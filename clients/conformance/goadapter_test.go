@@ -18,6 +18,7 @@ import (
 	"holdfast"
 	"holdfast/elect"
 	"holdfast/engine/cluster"
+	"holdfast/engine/pglock"
 	"holdfast/fence"
 	"holdfast/gate/httpgate"
 	"holdfast/gate/sqlgate"
@@ -35,7 +36,8 @@ type goAdapter struct {
 	options cluster.Options
 
 	mu     sync.Mutex
-	client *cluster.Client
+	client *cluster.Client // nil on the engine
+	locker *holdfast.FencedLocker
 	gates  map[string]holdfast.Gate
 }
 
@@ -82,9 +84,7 @@ func runGoAdapter() {
 		case "shutdown":
 			go a.shutDown(c)
 		case "close":
-			if client, err := a.dial(); err == nil {
-				_ = client.Close(context.Background()) // the test checks that the session ends
-			}
+			_ = a.close() // the test checks that the session ends
 			return
 		default:
 			inboxes[c.ID] <- c
@@ -95,13 +95,31 @@ func runGoAdapter() {
 func milliseconds(n int) time.Duration { return time.Duration(n) * time.Millisecond }
 
 // dial connects on first use, as the other clients do.
-func (a *goAdapter) dial() (client *cluster.Client, err error) {
+func (a *goAdapter) dial() (_ *holdfast.FencedLocker, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.client == nil {
-		a.client, err = cluster.DialEnv(context.Background(), &a.options)
+	if a.locker != nil {
+		return a.locker, nil
 	}
-	return a.client, err
+	if address := os.Getenv(engineVariable); address != "" {
+		o := a.options
+		options := holdfast.Options{TTL: o.TTL, Margin: o.Margin, KeepaliveInterval: o.KeepaliveInterval, Label: o.Label}
+		a.locker, err = pglock.Connect(context.Background(), address, &pglock.Options{Options: options})
+	} else if a.client, err = cluster.DialEnv(context.Background(), &a.options); err == nil {
+		a.locker = a.client.Locker()
+	}
+	return a.locker, err
+}
+
+func (a *goAdapter) close() error {
+	l, err := a.dial()
+	switch {
+	case err != nil:
+		return err
+	case a.client != nil:
+		return a.client.Close(context.Background())
+	}
+	return l.Close(context.Background())
 }
 
 func (a *goAdapter) gate(url, lock string) (holdfast.Gate, error) {
@@ -125,7 +143,7 @@ func (a *goAdapter) gate(url, lock string) (holdfast.Gate, error) {
 }
 
 func (a *goAdapter) acquire(ctx context.Context, c command) (*holdfast.Grant, []holdfast.Gate, error) {
-	client, err := a.dial()
+	l, err := a.dial()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -136,18 +154,30 @@ func (a *goAdapter) acquire(ctx context.Context, c command) (*holdfast.Grant, []
 		}
 	}
 	options := cluster.AcquireOptions{
-		Try: c.WaitMs != nil && *c.WaitMs == 0, Shared: c.Shared, Limit: c.Limit, RetryFailed: c.RetryFailed, OnceFor: c.OnceFor,
+		Shared: c.Shared, Limit: c.Limit, RetryFailed: c.RetryFailed, OnceFor: c.OnceFor,
 		LockDelay: milliseconds(c.LockDelayMs), OncePer: milliseconds(c.OncePerMs), MaxHold: milliseconds(c.MaxHoldMs),
 	}
 	if c.Value != "" {
 		options.Value = []byte(c.Value)
 	}
-	if c.WaitMs != nil && !options.Try {
+	terms, err := options.Option()
+	if err != nil {
+		return nil, nil, err
+	}
+	queued, returned := make(chan struct{}, 1), make(chan struct{})
+	opts := []holdfast.AcquireOption{terms, holdfast.Arm(gates...), holdfast.Queued(queued), locker.ReportsOutcome}
+	acquire := l.Acquire
+	switch {
+	case c.WaitMs == nil:
+	case *c.WaitMs == 0:
+		acquire = l.TryAcquire
+	case a.client == nil: // unlike a deadline, this option outlasts an outage of the database
+		opts = append(opts, holdfast.WaitAtMost(milliseconds(*c.WaitMs)))
+	default:
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, milliseconds(*c.WaitMs))
 		defer cancel()
 	}
-	queued, returned := make(chan struct{}, 1), make(chan struct{})
 	defer close(returned)
 	go func() {
 		select {
@@ -156,7 +186,7 @@ func (a *goAdapter) acquire(ctx context.Context, c command) (*holdfast.Grant, []
 		case <-returned:
 		}
 	}()
-	g, err := client.Acquire(ctx, c.Lock, options, holdfast.Arm(gates...), holdfast.Queued(queued), locker.ReportsOutcome)
+	g, err := acquire(ctx, c.Lock, opts...)
 	return g, gates, err
 }
 
@@ -212,9 +242,9 @@ func (a *goAdapter) holdSet(ctx context.Context, c command, inbox <-chan command
 		wants = append(wants, holdfast.Named(name))
 	}
 	result := event{Event: "failed", ID: c.ID}
-	client, err := a.dial()
+	l, err := a.dial()
 	if err == nil {
-		err = client.Locker().RunAll(ctx, wants, func(_ context.Context, set *holdfast.Set) error {
+		err = l.RunAll(ctx, wants, func(_ context.Context, set *holdfast.Set) error {
 			granted := event{Event: "granted", ID: c.ID}
 			for _, name := range c.Locks {
 				granted.Tokens = append(granted.Tokens, set.Token(name).String())
@@ -231,9 +261,9 @@ func (a *goAdapter) holdSet(ctx context.Context, c command, inbox <-chan command
 // holdInFunction serves an acquire with Run. Its function ignores the end of its context.
 func (a *goAdapter) holdInFunction(ctx context.Context, c command, inbox <-chan command) {
 	result := event{Event: "failed", ID: c.ID}
-	client, err := a.dial()
+	l, err := a.dial()
 	if err == nil {
-		err = client.Locker().Run(ctx, c.Lock, func(ctx context.Context, g *holdfast.Grant) error {
+		err = l.Run(ctx, c.Lock, func(ctx context.Context, g *holdfast.Grant) error {
 			emit(event{Event: "granted", ID: c.ID, Tokens: []string{g.Token().String()}}, nil)
 			defer context.AfterFunc(ctx, func() { emit(event{Event: "lost", ID: c.ID}, g.Err()) })()
 			for (<-inbox).Op == "check" {
@@ -247,19 +277,19 @@ func (a *goAdapter) holdInFunction(ctx context.Context, c command, inbox <-chan 
 }
 
 func (a *goAdapter) shutDown(c command) {
-	client, err := a.dial()
-	if err == nil {
-		err = client.Close(context.Background())
-	}
-	emit(event{Event: "closed", ID: c.ID}, err)
+	emit(event{Event: "closed", ID: c.ID}, a.close())
 }
 
 // campaign stays in an election until the process ends.
 func (a *goAdapter) campaign(c command) {
-	client, err := a.dial()
+	l, err := a.dial()
 	var elector *elect.Elector
 	if err == nil {
-		elector, err = elect.New(client.Locker(), c.Lock, &elect.Options{Board: client.Board(), Value: []byte(c.Value)})
+		options := &elect.Options{}
+		if a.client != nil {
+			options.Board, options.Value = a.client.Board(), []byte(c.Value)
+		}
+		elector, err = elect.New(l, c.Lock, options)
 	}
 	if err == nil {
 		err = elector.Run(context.Background(), func(ctx context.Context, g *holdfast.Grant) error {
@@ -275,10 +305,13 @@ func (a *goAdapter) campaign(c command) {
 // inspect reports only the value of a lock.
 func (a *goAdapter) inspect(c command) {
 	e := event{Event: "inspected", ID: c.ID}
-	client, err := a.dial()
+	_, err := a.dial()
+	if err == nil && a.client == nil {
+		err = errors.New("a locker on the engine cannot inspect")
+	}
 	if err == nil {
 		var lock *cluster.Lock
-		if lock, err = client.Get(context.Background(), c.Lock, cluster.GetOptions{}); err == nil {
+		if lock, err = a.client.Get(context.Background(), c.Lock, cluster.GetOptions{}); err == nil {
 			e.Value = string(lock.Value)
 		}
 	}

@@ -1,6 +1,7 @@
 // Drives the Node.js client for the conformance suite. See actor_test.go.
 // Usage: node adapter.mjs TTL_MS LABEL
 // With HOLDFAST_TEST_DOUBLE=1 it uses the package's test double in place of a server.
+// With HOLDFAST_TEST_ENGINE it keeps its locks in that PostgreSQL database.
 import { execFileSync } from "node:child_process";
 import { closeSync, constants, mkdtempSync, open, openSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -49,7 +50,7 @@ const { TestService } = require("holdfast-client/testing");
 const clientOptions = { ttlMs: Number(process.argv[2]), label: process.argv[3] };
 const graceMs = process.env.HOLDFAST_TEST_GRACE_MS ? Number(process.env.HOLDFAST_TEST_GRACE_MS) : undefined;
 const double = process.env.HOLDFAST_TEST_DOUBLE === "1" ? new TestService() : undefined;
-const client = double?.client(clientOptions) ?? new holdfast.Client(clientOptions);
+const client = double?.client(clientOptions) ?? new holdfast.Client({ ...clientOptions, engine: process.env.HOLDFAST_TEST_ENGINE });
 
 class WorkFailedError extends Error {
   /** @override */

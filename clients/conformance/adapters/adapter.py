@@ -455,6 +455,8 @@ def main() -> None:
     mode, ttl_ms, label = sys.argv[1:]
     uses_double = os.environ.get("HOLDFAST_TEST_DOUBLE") == "1"
     connect: Any = double.client if uses_double else holdfast.Client
+    if engine := os.environ.get("HOLDFAST_TEST_ENGINE"):
+        connect = functools.partial(holdfast.Client, engine=engine)
     client = connect(ttl=int(ttl_ms) / 1000, label=label)
     if mode == "sync":
         SyncAdapter(client).run()
