@@ -24,6 +24,7 @@ import (
 // label. Addresses and credentials are in the usual environment variables.
 //
 //	acquire   take Lock, or the set Locks, and enter the block   granted or failed
+//	job       acquire with the run-once call, for OnceFor        granted, skipped or failed
 //	campaign  join the election Lock, with Value                 granted, in each term
 //	abandon   interrupt the acquire, in the language's own way   (no event of its own)
 //	check     check the grant                                    checked
@@ -63,7 +64,7 @@ type command struct {
 	Abandonable bool `json:"abandonable,omitempty"`
 	// Handle acquires without a block. A client with threads releases on another one.
 	Handle bool `json:"handle,omitempty"`
-	// Function makes the Go adapter, which otherwise uses handles, call Run. It supports check and release.
+	// Function makes the Go adapter, which otherwise uses handles, call Run, with the wait as an option.
 	Function bool `json:"function,omitempty"`
 	// Daemon runs the block where it does not keep the process alive. Only Python's would.
 	Daemon bool `json:"daemon,omitempty"`

@@ -38,7 +38,8 @@ type goAdapter struct {
 	mu     sync.Mutex
 	client *cluster.Client // nil on the engine
 	locker *holdfast.FencedLocker
-	gates  map[string]holdfast.Gate
+	pools  map[string]*sql.DB
+	gates  map[[2]string]holdfast.Gate // by URL and lock
 }
 
 func runGoAdapter() {
@@ -46,13 +47,18 @@ func runGoAdapter() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	a := &goAdapter{options: cluster.Options{TTL: milliseconds(ttlMs), Label: os.Args[2]}, gates: map[string]holdfast.Gate{}}
+	a := &goAdapter{options: cluster.Options{TTL: milliseconds(ttlMs), Label: os.Args[2]}}
+	a.pools = map[string]*sql.DB{}
+	a.gates = map[[2]string]holdfast.Gate{}
 	if os.Getenv(runTimingVariable) != "" {
 		timing, _, err := holdfast.RunTiming(a.options.TTL, 0)
 		if err != nil {
 			log.Fatal(err)
 		}
 		a.options.Margin, a.options.KeepaliveInterval = timing.Margin, timing.KeepaliveInterval
+	}
+	if os.Getenv(engineVariable) != "" {
+		_, _ = a.dial() // Connect waits out no outage, so a program calls it at its start. Each call repeats a failed one.
 	}
 	inboxes, cancels := map[int]chan command{}, map[int]context.CancelFunc{}
 	emit(event{Event: "ready"}, nil)
@@ -64,19 +70,20 @@ func runGoAdapter() {
 			log.Fatal(err)
 		}
 		switch c.Op {
-		case "acquire":
+		case "acquire", "job":
 			ctx, cancel := context.WithCancel(context.Background())
 			inboxes[c.ID], cancels[c.ID] = make(chan command, 4), cancel
 			switch {
 			case c.Locks != nil:
 				go a.holdSet(ctx, c, inboxes[c.ID])
-			case c.Function:
+			case c.Function || c.Op == "job":
 				go a.holdInFunction(ctx, c, inboxes[c.ID])
 			default:
 				go a.hold(ctx, c, inboxes[c.ID])
 			}
 		case "campaign":
-			go a.campaign(c)
+			inboxes[c.ID] = make(chan command, 4)
+			go a.campaign(c, inboxes[c.ID])
 		case "inspect":
 			go a.inspect(c)
 		case "abandon":
@@ -128,30 +135,39 @@ func (a *goAdapter) gate(url, lock string) (holdfast.Gate, error) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.gates[url] == nil {
+	if a.pools[url] == nil {
 		db, err := sql.Open("pgx", url)
 		if err != nil {
 			return nil, err
 		}
-		gate, err := sqlgate.NewPostgres(context.Background(), db, sqlgate.Config{Lock: lock, Bound: 10 * time.Second})
-		if err != nil {
-			return nil, errors.Join(err, db.Close())
-		}
-		a.gates[url] = gate
+		a.pools[url] = db
 	}
-	return a.gates[url], nil
+	id := [2]string{url, lock}
+	if a.gates[id] == nil {
+		config := sqlgate.Config{Lock: lock, Bound: 10 * time.Second}
+		gate, err := sqlgate.NewPostgres(context.Background(), a.pools[url], config)
+		if err != nil {
+			return nil, err
+		}
+		a.gates[id] = gate
+	}
+	return a.gates[id], nil
 }
 
-func (a *goAdapter) acquire(ctx context.Context, c command) (*holdfast.Grant, []holdfast.Gate, error) {
-	l, err := a.dial()
-	if err != nil {
-		return nil, nil, err
-	}
-	gates := make([]holdfast.Gate, len(c.Arm))
+// acquireOptions returns a command's options except its wait, and its gates.
+func (a *goAdapter) acquireOptions(c command) (_ []holdfast.AcquireOption, gates []holdfast.Gate, err error) {
+	gates = make([]holdfast.Gate, len(c.Arm))
 	for i, url := range c.Arm {
 		if gates[i], err = a.gate(url, c.Lock); err != nil {
 			return nil, nil, err
 		}
+	}
+	if c.Op == "job" { // RunOnceFor takes the key as an argument
+		opts := []holdfast.AcquireOption{holdfast.Arm(gates...)}
+		if c.RetryFailed {
+			opts = append(opts, holdfast.RetryFailed())
+		}
+		return opts, gates, nil
 	}
 	options := cluster.AcquireOptions{
 		Shared: c.Shared, Limit: c.Limit, RetryFailed: c.RetryFailed, OnceFor: c.OnceFor,
@@ -161,11 +177,20 @@ func (a *goAdapter) acquire(ctx context.Context, c command) (*holdfast.Grant, []
 		options.Value = []byte(c.Value)
 	}
 	terms, err := options.Option()
+	return []holdfast.AcquireOption{terms, holdfast.Arm(gates...)}, gates, err
+}
+
+func (a *goAdapter) acquire(ctx context.Context, c command) (*holdfast.Grant, []holdfast.Gate, error) {
+	l, err := a.dial()
+	if err != nil {
+		return nil, nil, err
+	}
+	opts, gates, err := a.acquireOptions(c)
 	if err != nil {
 		return nil, nil, err
 	}
 	queued, returned := make(chan struct{}, 1), make(chan struct{})
-	opts := []holdfast.AcquireOption{terms, holdfast.Arm(gates...), holdfast.Queued(queued), locker.ReportsOutcome}
+	opts = append(opts, holdfast.Queued(queued), locker.ReportsOutcome)
 	acquire := l.Acquire
 	switch {
 	case c.WaitMs == nil:
@@ -203,9 +228,24 @@ func (a *goAdapter) hold(ctx context.Context, c command, inbox <-chan command) {
 			emit(event{Event: "lost", ID: c.ID}, lost)
 		}
 	})
-	contended, isJob := false, c.OnceFor != ""
-	for c := range inbox {
-		switch c.Op {
+	release := serveUntilRelease(g, gates, inbox)
+	err = g.Err()
+	var options []holdfast.ReleaseOption
+	if release.Fail {
+		err, options = errWorkFailed, append(options, holdfast.Failed())
+	}
+	// For other locks, the test checks that they are freed.
+	if unconfirmed := g.Release(context.Background(), options...); err == nil && c.OnceFor != "" {
+		err = unconfirmed
+	}
+	emit(event{Event: "released", ID: c.ID}, err)
+}
+
+// serveUntilRelease runs the commands for a grant, and returns the one that releases it.
+func serveUntilRelease(g *holdfast.Grant, gates []holdfast.Gate, inbox <-chan command) command {
+	contended := false
+	for {
+		switch c := <-inbox; c.Op {
 		case "check":
 			select {
 			case <-g.Contended():
@@ -221,16 +261,7 @@ func (a *goAdapter) hold(ctx context.Context, c command, inbox <-chan command) {
 			if c.Exit {
 				os.Exit(0)
 			}
-			err, options := g.Err(), []holdfast.ReleaseOption(nil)
-			if c.Fail {
-				err, options = errWorkFailed, append(options, holdfast.Failed())
-			}
-			// For other locks, the test checks that they are freed.
-			if unconfirmed := g.Release(context.Background(), options...); err == nil && isJob {
-				err = unconfirmed
-			}
-			emit(event{Event: "released", ID: c.ID}, err)
-			return
+			return c
 		}
 	}
 }
@@ -258,20 +289,41 @@ func (a *goAdapter) holdSet(ctx context.Context, c command, inbox <-chan command
 	emit(result, err)
 }
 
-// holdInFunction serves an acquire with Run. Its function ignores the end of its context.
+// holdInFunction serves an acquire with Run, or a job with RunOnceFor. Its function ignores the end of its context.
 func (a *goAdapter) holdInFunction(ctx context.Context, c command, inbox <-chan command) {
 	result := event{Event: "failed", ID: c.ID}
 	l, err := a.dial()
-	if err == nil {
-		err = l.Run(ctx, c.Lock, func(ctx context.Context, g *holdfast.Grant) error {
-			emit(event{Event: "granted", ID: c.ID, Tokens: []string{g.Token().String()}}, nil)
-			defer context.AfterFunc(ctx, func() { emit(event{Event: "lost", ID: c.ID}, g.Err()) })()
-			for (<-inbox).Op == "check" {
-				emit(event{Event: "checked", ID: c.ID}, g.Err())
-			}
-			result.Event = "released"
-			return nil
-		})
+	if err != nil {
+		emit(result, err)
+		return
+	}
+	opts, gates, err := a.acquireOptions(c)
+	if err != nil {
+		emit(result, err)
+		return
+	}
+	if c.WaitMs != nil {
+		opts = append(opts, holdfast.WaitAtMost(milliseconds(*c.WaitMs)))
+	}
+	work := func(ctx context.Context, g *holdfast.Grant) error {
+		result.Event = "released"
+		emit(event{Event: "granted", ID: c.ID, Tokens: []string{g.Token().String()}}, nil)
+		defer context.AfterFunc(ctx, func() { emit(event{Event: "lost", ID: c.ID}, g.Err()) })()
+		if serveUntilRelease(g, gates, inbox).Fail {
+			return errWorkFailed
+		}
+		return nil
+	}
+	if c.Op != "job" {
+		err = l.Run(ctx, c.Lock, work, opts...)
+		emit(result, err)
+		return
+	}
+	run, err := l.RunOnceFor(ctx, c.Lock, c.OnceFor, work, opts...)
+	if run.Skipped != "" {
+		result.Event = "skipped"
+	} else if err == nil {
+		result.Event = "released"
 	}
 	emit(result, err)
 }
@@ -280,8 +332,13 @@ func (a *goAdapter) shutDown(c command) {
 	emit(event{Event: "closed", ID: c.ID}, a.close())
 }
 
-// campaign stays in an election until the process ends.
-func (a *goAdapter) campaign(c command) {
+// campaign stays in an election until its only other command, which is release.
+func (a *goAdapter) campaign(c command, inbox <-chan command) {
+	campaigning, resign := context.WithCancel(context.Background())
+	go func() {
+		<-inbox
+		resign()
+	}()
 	l, err := a.dial()
 	var elector *elect.Elector
 	if err == nil {
@@ -292,12 +349,18 @@ func (a *goAdapter) campaign(c command) {
 		elector, err = elect.New(l, c.Lock, options)
 	}
 	if err == nil {
-		err = elector.Run(context.Background(), func(ctx context.Context, g *holdfast.Grant) error {
+		err = elector.Run(campaigning, func(ctx context.Context, g *holdfast.Grant) error {
 			emit(event{Event: "granted", ID: c.ID, Tokens: []string{g.Token().String()}}, nil)
 			<-ctx.Done()
-			emit(event{Event: "lost", ID: c.ID}, g.Err())
+			if campaigning.Err() == nil {
+				emit(event{Event: "lost", ID: c.ID}, g.Err())
+			}
 			return nil
 		})
+	}
+	if campaigning.Err() != nil {
+		emit(event{Event: "released", ID: c.ID}, nil)
+		return
 	}
 	emit(event{Event: "failed", ID: c.ID}, err)
 }

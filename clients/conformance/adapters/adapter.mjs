@@ -143,6 +143,17 @@ class Request {
     }
   }
 
+  async job() {
+    const { id, lock, onceFor = "", waitMs, retryFailed } = this.command;
+    const options = { waitMs, retryFailed, arm: this.gates, signal: this.controller.signal };
+    try {
+      const ran = await client.runOnceFor(lock, onceFor, options, (grant) => this.block(grant.signal, this.enter(grant)));
+      emit(ran ? "released" : "skipped", id);
+    } catch (error) {
+      emit(this.leave ? "released" : "failed", id, error);
+    }
+  }
+
   async campaign() {
     const { id, lock, value } = this.command;
     /** @param {Grant} grant */
@@ -288,10 +299,10 @@ emit("ready", 0);
 for await (const line of createInterface({ input: process.stdin })) {
   /** @type {Command} */
   const command = JSON.parse(line);
-  if (command.op === "acquire" || command.op === "campaign") {
+  if (command.op === "acquire" || command.op === "job" || command.op === "campaign") {
     const request = new Request(command);
     requests.set(command.id, request);
-    void (command.op === "acquire" ? request.hold() : request.campaign());
+    void (command.op === "acquire" ? request.hold() : request[command.op]());
   } else if (command.op === "drop") {
     void requests.get(command.id)?.drop();
   } else if (command.op === "inspect") {

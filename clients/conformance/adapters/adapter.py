@@ -122,6 +122,14 @@ class Request:
             return client.lock_all(self.command["locks"], **self.options())
         return client.lock(self.command["lock"], **self.options())
 
+    def run_job(self, run_once_for: Any, work: Any) -> Any:
+        options = self.options()
+        key = options.pop("once_for")
+        return run_once_for(self.command["lock"], key, work, **options)
+
+    def exit_job(self, ran: bool) -> None:
+        emit("released" if ran else "skipped", self.id)
+
     def enter(self, held: Any) -> None:
         self.held = held
         if "locks" in self.command:
@@ -217,7 +225,7 @@ class SyncAdapter:
     def read(self) -> None:
         for command in commands():
             op, id = command["op"], command["id"]
-            if op in ("acquire", "campaign"):
+            if op in ("acquire", "job", "campaign"):
                 self.begin(Request(command))
             elif op == "abandon":
                 self.abandon(id)
@@ -231,6 +239,8 @@ class SyncAdapter:
         self.inboxes[request.id] = queue.SimpleQueue()
         if request.command["op"] == "campaign":
             threading.Thread(target=self.campaign, args=[request]).start()
+        elif request.command["op"] == "job":
+            threading.Thread(target=self.job, args=[request]).start()
         elif request.command.get("handle"):
             threading.Thread(target=self.acquire_handle, args=[request]).start()
         elif request.command.get("abandonable"):
@@ -274,6 +284,17 @@ class SyncAdapter:
             request.exit(error)
         else:
             emit("released", request.id)
+
+    def job(self, request: Request) -> None:
+        def work(grant: holdfast.Grant) -> None:
+            request.enter(grant)
+            while request.serve(self.inboxes[request.id].get()):
+                pass
+
+        try:
+            request.exit_job(request.run_job(self.client.run_once_for, work))
+        except Exception as error:
+            request.exit(error)
 
     def acquire_handle(self, request: Request) -> None:
         try:
@@ -368,7 +389,7 @@ class AsyncAdapter:
             self.inboxes[id] = asyncio.Queue()
             block = self.acquire(command)
             threading.Thread(target=asyncio.run, args=[block], daemon=True).start()
-        elif op in ("acquire", "campaign", "inspect", "hog", "shutdown"):
+        elif op in ("acquire", "job", "campaign", "inspect", "hog", "shutdown"):
             self.inboxes[id] = asyncio.Queue()
             method = "handle" if command.get("handle") else op
             self.tasks[id] = asyncio.create_task(getattr(self, method)(command))
@@ -388,6 +409,20 @@ class AsyncAdapter:
             request.exit(error)
         else:
             request.exit(None)
+
+    async def job(self, command: Message) -> None:
+        request = Request(command)
+
+        async def work(grant: holdfast.Grant) -> None:
+            request.enter(grant)
+            await serve_async(request, self.inboxes[request.id])
+
+        try:
+            ran = await request.run_job(self.client.run_once_for_async, work)
+        except (Exception, asyncio.CancelledError) as error:
+            request.exit(error)
+        else:
+            request.exit_job(ran)
 
     async def handle(self, command: Message) -> None:
         request = Request(command)

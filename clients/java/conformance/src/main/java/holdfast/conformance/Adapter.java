@@ -68,7 +68,7 @@ public final class Adapter {
 
   private void dispatch(Json command, long id) {
     switch (command.text("op")) {
-      case "acquire", "campaign" -> {
+      case "acquire", "job", "campaign" -> {
         Request request = new Request(client, command);
         requests.put(id, request);
         request.start();

@@ -61,6 +61,10 @@ final class Request {
       String lock = command.text("lock");
       if (command.text("op").equals("campaign")) {
         client.campaign(lock, options(), this::serveTerm);
+      } else if (command.text("op").equals("job")) {
+        boolean ran = client.runOnceFor(lock, command.text("onceFor"), options(), this::serveBlock);
+        new Event(ran ? "released" : "skipped", id).emit();
+        return;
       } else if (command.flag("handle")) {
         handle = client.acquire(lock, options());
         enter(requireNonNull(handle));
@@ -85,7 +89,9 @@ final class Request {
     options = command.has("value") ? options.value(command.text("value")) : options;
     options = command.has("lockDelayMs") ? options.lockDelay(millis("lockDelayMs")) : options;
     options = command.has("oncePerMs") ? options.oncePer(millis("oncePerMs")) : options;
-    options = command.has("onceFor") ? options.onceFor(command.text("onceFor")) : options;
+    if (command.has("onceFor") && !command.text("op").equals("job")) {
+      options = options.onceFor(command.text("onceFor"));
+    }
     options = command.has("rememberMs") ? options.remember(millis("rememberMs")) : options;
     options = command.flag("retryFailed") ? options.retryFailed() : options;
     return command.has("maxHoldMs") ? options.maxHold(millis("maxHoldMs")) : options;
