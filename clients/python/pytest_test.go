@@ -4,11 +4,13 @@
 package python_test
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"os"
-	"regexp"
+	"os/exec"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -24,25 +26,29 @@ import (
 
 var serve = flag.Bool("serve", false, "do not run pytest, but print the variables for it and wait for the end of the input")
 
-var onlyDeselected = regexp.MustCompile(`(?m)^\d+ deselected in `)
+// noTestsCollected is pytest's exit code if it has deselected every test.
+const noTestsCollected = 5
 
 func TestMain(m *testing.M) {
 	os.Exit(mariatest.Main(func() int { return pgtest.Main(m) }))
 }
 
 // TestPytest starts the resources that the gates guard, and runs pytest with their
-// addresses. PYTEST_ADDOPTS selects tests, as in "-k fork". When pytest is run directly,
-// it starts this test with -serve.
+// addresses. Go's flag -parallel sets the number of workers. PYTEST_ADDOPTS selects tests,
+// as in "-k fork". When pytest is run directly, it starts this test with -serve.
 func TestPytest(t *testing.T) {
-	s3, err := s3test.Start("shop")
-	testutil.Check(t, err)
-
+	workers := flag.Lookup("test.parallel").Value.(flag.Getter).Get().(int)
+	var redis, s3 []string // one for each worker
+	for range workers {
+		redis = append(redis, "redis://"+redistest.Start(t).Addr)
+		s3 = append(s3, "http://"+testutil.Must(s3test.Start("shop"))(t))
+	}
 	env := []string{
 		"HOLDFAST_TEST_BINARY=" + testbin.Holdfast(t),
 		"HOLDFAST_TEST_MYSQL=" + mariatest.SharedMySQL(t).URL(""),
 		"HOLDFAST_TEST_POSTGRES=" + pgtest.Shared(t).TCP("postgres"),
-		"HOLDFAST_TEST_REDIS=redis://" + redistest.Start(t).Addr,
-		"HOLDFAST_TEST_S3=http://" + s3,
+		"HOLDFAST_TEST_REDIS=" + strings.Join(redis, " "),
+		"HOLDFAST_TEST_S3=" + strings.Join(s3, " "),
 	}
 	if *serve {
 		fmt.Printf("%s\nready\n", strings.Join(env, "\n"))
@@ -51,15 +57,16 @@ func TestPytest(t *testing.T) {
 	}
 	// The test runner reads the output as it comes, to report each failure at once.
 	var output proc.Buffer
-	args := []string{testutil.Must(venv.Python())(t), "-m", "pytest", "-q", "-p", "no:cacheprovider"}
+	args := []string{testutil.Must(venv.Python())(t), "-m", "pytest", "-q", "-p", "no:cacheprovider", "-n", strconv.Itoa(workers)}
 	pytest := proc.Program{Args: args, Env: env, LogWriter: io.MultiWriter(&output, t.Output())}
 	required := os.Getenv("HOLDFAST_TEST_TIER") == "required"
 	if required {
 		pytest.Args = append(pytest.Args, "-m", "not full")
 	}
 	testutil.Check(t, pytest.Start())
-	err = pytest.Process().Wait()
-	if required && os.Getenv("PYTEST_ADDOPTS") != "" && onlyDeselected.MatchString(output.String()) {
+	err := pytest.Process().Wait()
+	exit, failed := errors.AsType[*exec.ExitError](err)
+	if required && os.Getenv("PYTEST_ADDOPTS") != "" && failed && exit.ExitCode() == noTestsCollected {
 		t.Log("all selected tests are in the full tier")
 		return
 	}

@@ -1,12 +1,13 @@
 import concurrent.futures
 import contextlib
+import faulthandler
 import functools
 import http.server
 import os
 import secrets
 import subprocess
+import tempfile
 import threading
-from collections.abc import Iterator
 
 import page
 import psycopg
@@ -26,13 +27,34 @@ SELECT_BACKEND = """import functools, holdfast._engine.drivers as drivers
 drivers._DRIVERS = {{{driver!r}: drivers._DRIVERS[{driver!r}]}}
 holdfast.Client = functools.partial(holdfast.Client, engine={address!r})
 """
+STDERR = pytest.StashKey[int]()
+
+
+def pytest_configure(config):
+    config.stash[STDERR] = os.dup(2)  # pytest captures the original during a test
+    config.add_cleanup(functools.partial(os.close, config.stash[STDERR]))
+
+
+def pytest_xdist_setupnodes(config, specs):
+    """Start the resources once, so that all workers inherit their addresses."""
+    cleanup = contextlib.ExitStack()
+    config.add_cleanup(cleanup.close)
+    cleanup.enter_context(running_resources(workers=len(specs)))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_teardown(item):
+    """Limit the time again, because pytest cancels its timeout when a test fails."""
+    if timeout := float(item.config.getini("faulthandler_timeout")):
+        stderr = item.config.stash[STDERR]
+        faulthandler.dump_traceback_later(timeout, file=stderr, exit=True)
 
 
 def pytest_runtest_logreport(report):
     """Names a failure at once. pytest itself does so only at the end."""
     if report.failed:
         crash = getattr(report.longrepr, "reprcrash", None)
-        cause = crash.message.partition("\n")[0] if crash else ""
+        cause = (crash.message if crash else str(report.longrepr)).partition("\n")[0]
         print(f"\nFAILED {report.nodeid} - {cause}", flush=True)
 
 
@@ -52,32 +74,38 @@ def pytest_generate_tests(metafunc):
         metafunc.parametrize("backend", ["server", *required, *in_full_tier(*others)])
 
 
-@pytest.fixture(scope="session", autouse=True)
-def resources(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+@contextlib.contextmanager
+def running_resources(workers):
     """Have the Go test build holdfast and start the databases, unless it runs us."""
     if "HOLDFAST_TEST_BINARY" in os.environ:
         yield
         return
-    program = tmp_path_factory.mktemp("go") / "resources"
-    build = ["go", "test", "-tags", "integration", "-vet=off", "-c", "-o", str(program)]
-    subprocess.run(build, cwd=PACKAGE, check=True)
-    # The program stops its servers when its input is closed.
-    with subprocess.Popen(
-        [program, "-test.run=^TestPytest$", "-serve"],
-        cwd=PACKAGE,
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        text=True,
-        start_new_session=True,  # Ctrl-C must not keep it from cleaning up
-    ) as process:
-        assert process.stdout
-        lines: list[str] = []
-        while (line := process.stdout.readline()) != "ready\n":
-            assert line, "the test servers did not start:\n" + "\n".join(lines)
-            lines.append(line.rstrip("\n"))
-        os.environ.update(line.split("=", 1) for line in lines)
+    with tempfile.TemporaryDirectory() as directory:
+        program = f"{directory}/resources"
+        build = ["go", "test", "-tags", "integration", "-vet=off", "-c", "-o", program]
+        subprocess.run(build, cwd=PACKAGE, check=True)
+        # The program stops its servers when its input is closed.
+        with subprocess.Popen(
+            [program, "-test.run=^TestPytest$", f"-test.parallel={workers}", "-serve"],
+            cwd=PACKAGE,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+            start_new_session=True,  # Ctrl-C must not keep it from cleaning up
+        ) as process:
+            lines = []
+            while (line := process.stdout.readline()) != "ready\n":
+                assert line, "the test servers did not start:\n" + "\n".join(lines)
+                lines.append(line.rstrip("\n"))
+            os.environ.update(line.split("=", 1) for line in lines)
+            yield
+            process.communicate()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def resources():
+    with running_resources(workers=1):
         yield
-        process.communicate()
 
 
 @pytest.fixture(scope="session")
@@ -93,6 +121,7 @@ def node(resources, tmp_path_factory):
 
 @pytest.fixture(scope="session")
 def cluster():
+    """This worker's own PostgreSQL, which a test may crash and reconfigure."""
     with Postgres() as running:
         sql(running.url(), f"CREATE ROLE app LOGIN PASSWORD '{PASSWORD}'")
         yield running
@@ -227,12 +256,17 @@ def tls(tmp_path_factory):
 
 
 @pytest.fixture
-def database():
+def postgres_url():
+    """The server of `database`. All workers share it, so no test may reconfigure it."""
+    return resource("POSTGRES")
+
+
+@pytest.fixture
+def database(postgres_url):
     """The DSN of a new database with the tables invoice and account."""
     name = f"test_{secrets.token_hex(4)}"
-    with psycopg.connect(resource("POSTGRES"), autocommit=True) as admin:
-        admin.execute(f"CREATE DATABASE {name}")
-    head, _, query = resource("POSTGRES").partition("?")
+    sql(postgres_url, f"CREATE DATABASE {name}")
+    head, _, query = postgres_url.partition("?")
     dsn = f"{head.rpartition('/')[0]}/{name}?{query}"
     with psycopg.connect(dsn) as connection:
         connection.execute(

@@ -25,8 +25,15 @@ PATIENCE = 120  # seconds; reached only by tests that fail
 
 
 def resource(name):
-    """Return the address or path of something that the Go test provides."""
-    return os.environ[f"HOLDFAST_TEST_{name}"]
+    """Return the address or path of something that the Go test provides.
+
+    Each worker has its own Redis and S3, because the manual's examples use fixed keys.
+    """
+    value = os.environ[f"HOLDFAST_TEST_{name}"]
+    if name in ("REDIS", "S3"):
+        worker = os.getenv("PYTEST_XDIST_WORKER", "gw0")
+        return value.split()[int(worker.removeprefix("gw"))]
+    return value
 
 
 def until(condition):
