@@ -6,7 +6,7 @@
 
   <groupId>holdfast</groupId>
   <artifactId>holdfast-parent</artifactId>
-  <version>0.15.0</version>
+  <version>0.16.0</version>
   <packaging>pom</packaging>
   <name>Holdfast for Java</name>
   <description>Locks with fencing tokens, from a Holdfast service</description>

@@ -7,7 +7,7 @@
   <parent>
     <groupId>holdfast</groupId>
     <artifactId>holdfast-boot-app</artifactId>
-    <version>0.15.0</version>
+    <version>0.16.0</version>
   </parent>
 
   <artifactId>holdfast-boot4-app</artifactId>

@@ -12,7 +12,7 @@ import (
 
 // Release is the number of this tree. The Makefile reads it, and the packages and the Helm
 // chart carry the same.
-const Release = "v0.15.0"
+const Release = "v0.16.0"
 
 // Version is the name of a build that the Makefile made, set by package main.
 var Version string
