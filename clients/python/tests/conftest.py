@@ -30,6 +30,14 @@ holdfast.Client = functools.partial(holdfast.Client, engine={address!r})
 STDERR = pytest.StashKey[int]()
 
 
+def pytest_addoption(parser):
+    parser.addoption(
+        "--all-variants",
+        action="store_true",
+        help="run the engine's tests on both drivers, with and without PgBouncer",
+    )
+
+
 def pytest_configure(config):
     config.stash[STDERR] = os.dup(2)  # pytest captures the original during a test
     config.add_cleanup(functools.partial(os.close, config.stash[STDERR]))
@@ -65,13 +73,28 @@ def pytest_generate_tests(metafunc):
         return
     shared = test.get_closest_marker("backends")
     if "lockdb" in metafunc.fixturenames:
-        metafunc.parametrize("backend", [VARIANTS[0], *in_full_tier(*VARIANTS[1:])])
+        required = [VARIANTS[0]]
     elif "service" in metafunc.fixturenames:
-        metafunc.parametrize("backend", ["server", "double", *in_full_tier(*VARIANTS)])
+        required = ["server", "double"]
     elif shared and not test.get_closest_marker("needs_server"):
-        required = shared.args  # the engine's variants in the required tier
-        others = [variant for variant in VARIANTS if variant not in required]
-        metafunc.parametrize("backend", ["server", *required, *in_full_tier(*others)])
+        required = ["server", *shared.args]
+    else:
+        return
+    others = [each for each in variants_of(metafunc, required) if each not in required]
+    metafunc.parametrize("backend", [*required, *in_full_tier(*others)])
+
+
+def variants_of(metafunc, required):
+    """Return the engine's first variant and one more.
+
+    A file's tests take turns by their position in it, which no selection changes.
+    """
+    if metafunc.config.getoption("all_variants"):
+        return VARIANTS
+    first, *others = VARIANTS
+    tests = [name for name in vars(metafunc.module) if name.startswith("test_")]
+    turn = tests.index(metafunc.definition.name) % len(others)
+    return [first, next((each for each in others if each in required), others[turn])]
 
 
 @contextlib.contextmanager

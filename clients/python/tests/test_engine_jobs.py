@@ -4,7 +4,7 @@ import signal
 
 import psycopg
 import pytest
-from support import PATIENCE, finish, start_python, until
+from support import PATIENCE, finish, in_full_tier, start_python, until
 
 import holdfast
 
@@ -70,6 +70,9 @@ def test_a_skip_fails_if_the_schemas_cannot_be_compared(lockdb, client):
         client.run_once_for("billing", "monday", pytest.fail)
 
 
+@pytest.mark.parametrize(
+    "backend", ["psycopg", *in_full_tier("psycopg-pooled", "psycopg2-pooled")]
+)
 def test_a_search_path_that_a_pooler_has_kept_is_no_other_schema(lockdb, connect):
     assert connect().run_once_for("billing", "monday", id)
     with psycopg.connect(lockdb.address, autocommit=True) as stranger:

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import psycopg
 import pytest
+from engine import VARIANTS
 from postgres import PASSWORD, Postgres, sql
 from support import PATIENCE, cli, finish, in_full_tier, start_python
 
@@ -244,7 +245,10 @@ def test_missing_rights_are_named(lockdb, connect, other):
     assert client.run_once_for("a", "tuesday", print)
 
 
+@pytest.mark.parametrize("backend", [VARIANTS[0], *in_full_tier(*VARIANTS[1:])])
 def test_concurrent_first_use_with_strict_defaults(lockdb, connect, pool):
+    """Each driver, and PgBouncer too, handles the encoding and quoting in its way."""
+
     def work(number):
         # Different addresses share no connection, like different processes.
         client = connect(engine=f"{lockdb.address}?application_name={number}")
