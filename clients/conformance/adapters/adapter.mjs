@@ -50,7 +50,8 @@ const { TestService } = require("holdfast-client/testing");
 const clientOptions = { ttlMs: Number(process.argv[2]), label: process.argv[3] };
 const graceMs = process.env.HOLDFAST_TEST_GRACE_MS ? Number(process.env.HOLDFAST_TEST_GRACE_MS) : undefined;
 const double = process.env.HOLDFAST_TEST_DOUBLE === "1" ? new TestService() : undefined;
-const client = double?.client(clientOptions) ?? new holdfast.Client({ ...clientOptions, engine: process.env.HOLDFAST_TEST_ENGINE });
+const engine = process.env.HOLDFAST_TEST_ENGINE;
+const client = double?.client(clientOptions) ?? new holdfast.Client(engine ? { ...clientOptions, engine } : clientOptions);
 
 class WorkFailedError extends Error {
   /** @override */
