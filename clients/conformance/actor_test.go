@@ -153,7 +153,7 @@ func (s *stage) startWith(ttl time.Duration, p *proxy, env ...string) *actor {
 		process.Kill()
 		input.Close()
 		output.Close()
-		if s.Failed() {
+		if s.Failed() && !s.omitsLogs {
 			s.Logf("standard error of %s:\n%s", a.label, a.stderr.String())
 		}
 	})

@@ -46,6 +46,8 @@ type stage struct {
 	actors []*actor
 	// hostWait replaces the constant of that name for the calls of hosts, unless it is 0.
 	hostWait time.Duration
+	// omitsLogs keeps the adapters' standard error out of a failure's output.
+	omitsLogs bool
 	// wrapper precedes the command of each adapter.
 	wrapper []string
 	// started lets another stage start. It is called when the first adapter is ready.
