@@ -131,11 +131,8 @@ func TestMain(m *testing.M) {
 }
 
 func run(m *testing.M) (int, error) {
-	flag.Parse() // first, because the test runner passes its own -parallel
 	// The scenarios mostly wait, so many run at once. More would starve each other.
-	if err := flag.Set("test.parallel", "32"); err != nil {
-		return 0, err
-	}
+	testutil.RunInParallel(32)
 	dir, err := os.MkdirTemp("", "holdfast-conformance-")
 	if err != nil {
 		return 0, err

@@ -24,7 +24,10 @@ import (
 
 var goals = flag.String("mvn", "verify", `arguments of Maven, such as "-pl holdfast-client -am test"`)
 
-func TestMain(m *testing.M) { os.Exit(mariatest.Main(func() int { return pgtest.Main(m) })) }
+func TestMain(m *testing.M) {
+	testutil.RunInParallel(8) // as in the modules' junit-platform.properties
+	os.Exit(mariatest.Main(func() int { return pgtest.Main(m) }))
+}
 
 // startReplica starts a standby of the shared server. Each DROP DATABASE forces a checkpoint there,
 // which by default removes WAL that the standby has not received yet, and so stops it for good.

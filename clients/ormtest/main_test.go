@@ -5,7 +5,6 @@ package ormtest
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io/fs"
 	"os"
@@ -112,11 +111,8 @@ func TestMain(m *testing.M) {
 		runGoRunner(os.Args[1])
 		return
 	}
-	flag.Parse() // first, because the test runner passes its own -parallel
 	// The rows mostly wait, so many run at once.
-	if err := flag.Set("test.parallel", "12"); err != nil {
-		panic(err)
-	}
+	testutil.RunInParallel(12)
 	os.Exit(m.Run())
 }
 

@@ -30,6 +30,7 @@ var serve = flag.Bool("serve", false, "do not run pytest, but print the variable
 const noTestsCollected = 5
 
 func TestMain(m *testing.M) {
+	testutil.RunInParallel(6) // the tests mostly wait
 	os.Exit(mariatest.Main(func() int { return pgtest.Main(m) }))
 }
 

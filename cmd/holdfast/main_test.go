@@ -1,7 +1,6 @@
 package main
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,6 +13,7 @@ import (
 
 	"holdfast/internal/base/platform/proctable"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -52,10 +52,7 @@ func TestMain(m *testing.M) {
 	heedSignals()
 	// The tests wait for leases and other processes, but more than this many starting
 	// programs at a time would be late for leases of a second.
-	flag.Parse()
-	if parallel := flag.Lookup("test.parallel"); parallel.Value.String() == parallel.DefValue {
-		_ = parallel.Value.Set("3")
-	}
+	testutil.RunInParallel(3)
 	os.Exit(racesOfPrograms(func() int { return withServers(m.Run) }))
 }
 

@@ -5,7 +5,6 @@ package etcdlock
 import (
 	"context"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"os"
 	"testing"
@@ -21,6 +20,7 @@ import (
 	"holdfast/internal/driver"
 	"holdfast/internal/testkit/drivertest"
 	"holdfast/internal/testkit/etcdtest"
+	"holdfast/internal/testkit/testutil"
 )
 
 // testPrefix is where the tests' locks are.
@@ -40,10 +40,7 @@ func TestMain(m *testing.M) {
 
 func run(m *testing.M) (code int, err error) {
 	// These tests wait for time to pass far more than they compute.
-	flag.Parse()
-	if err := flag.Set("test.parallel", "4"); err != nil {
-		return 1, err
-	}
+	testutil.RunInParallel(4)
 	dir, err := os.MkdirTemp("", "etcdlock-")
 	if err != nil {
 		return 1, err

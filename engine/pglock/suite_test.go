@@ -4,7 +4,6 @@ package pglock_test
 
 import (
 	"database/sql"
-	"flag"
 	"fmt"
 	"os"
 	"strings"
@@ -19,10 +18,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	flag.Parse()
-	if err := flag.Set("test.parallel", "8"); err != nil { // many wait for leases, but others start servers or apply load
-		panic(err)
-	}
+	testutil.RunInParallel(8) // many wait for leases, but others start servers or apply load
 	os.Exit(pgtest.Main(m))
 }
 

@@ -8,9 +8,13 @@ import (
 
 	"holdfast/engine/internal/majoritytest"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/testutil"
 )
 
-func TestMain(m *testing.M) { majoritytest.Main(m) }
+func TestMain(m *testing.M) {
+	testutil.RunInParallel(12) // the tests mostly wait for leases to expire
+	majoritytest.Main(m)
+}
 
 var claims = drivertest.Claims{
 	Engine: "redislock", RunsOn: "Redis (tested: 7.0, 8.8) or Valkey (9.1), also in cluster mode", FreeTTLs: 1, FreePlus: 100 * time.Millisecond,

@@ -8,9 +8,13 @@ import (
 
 	"holdfast/engine/internal/majoritytest"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/testutil"
 )
 
-func TestMain(m *testing.M) { majoritytest.Main(m) }
+func TestMain(m *testing.M) {
+	testutil.RunInParallel(12) // the tests mostly wait for leases to expire
+	majoritytest.Main(m)
+}
 
 var claims = drivertest.Claims{
 	Engine: "redlock", RunsOn: "five independent Redis servers", FreeTTLs: 1, FreePlus: 100 * time.Millisecond,

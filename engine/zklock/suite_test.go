@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"sync"
@@ -17,6 +16,7 @@ import (
 
 	"holdfast/internal/driver"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/zktest"
 )
 
@@ -29,10 +29,7 @@ var shared struct {
 
 func TestMain(m *testing.M) {
 	// These tests wait for time to pass far more than they compute.
-	flag.Parse()
-	if err := flag.Set("test.parallel", "8"); err != nil {
-		panic(err)
-	}
+	testutil.RunInParallel(8)
 	code := m.Run()
 	if shared.ensemble != nil {
 		if err := shared.ensemble.Stop(); err != nil {

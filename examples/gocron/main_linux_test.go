@@ -21,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) {
 	exampletest.RunIfChild(main)
-	testutil.RunMoreInParallel()
+	testutil.RunInParallel(5) // the tests mostly wait
 	os.Exit(m.Run())
 }
 

@@ -40,7 +40,7 @@ func TestMain(m *testing.M) {
 			<-time.After(time.Second)
 		}
 	})
-	testutil.RunMoreInParallel()
+	testutil.RunInParallel(5) // the tests mostly wait
 	os.Exit(m.Run())
 }
 

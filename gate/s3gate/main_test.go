@@ -7,6 +7,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testutil.RunMoreInParallel()
+	testutil.RunInParallel(5) // the tests mostly wait
 	m.Run()
 }

@@ -10,6 +10,6 @@ import (
 
 func TestMain(m *testing.M) {
 	runIfChild(child)
-	testutil.RunMoreInParallel()
+	testutil.RunInParallel(5) // the tests mostly wait
 	m.Run()
 }

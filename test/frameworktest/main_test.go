@@ -4,7 +4,6 @@ package frameworktest
 
 import (
 	"context"
-	"flag"
 	"log"
 	"log/slog"
 	"net"
@@ -41,12 +40,9 @@ func TestMain(m *testing.M) {
 		runOldHolder()
 		return
 	}
-	flag.Parse()
-	err := flag.Set("test.parallel", "6") // the cases mostly wait
-	if err == nil {
-		programs, err = os.MkdirTemp("", "holdfast-frameworks-")
-	}
-	if err != nil {
+	testutil.RunInParallel(6) // the cases mostly wait
+	var err error
+	if programs, err = os.MkdirTemp("", "holdfast-frameworks-"); err != nil {
 		log.Fatal(err)
 	}
 	code := mariatest.Main(func() int { return pgtest.Main(m) })

@@ -5,7 +5,6 @@ package foreign
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"strings"
 	"testing"
@@ -18,10 +17,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	flag.Parse()
-	if err := flag.Set("test.parallel", "2"); err != nil { // this process relays all traffic of each test's servers
-		panic(err)
-	}
+	testutil.RunInParallel(2) // this process relays all traffic of each test's servers
 	drivertest.UseTestResolver()
 	m.Run()
 }

@@ -4,7 +4,6 @@ package majoritytest
 
 import (
 	"context"
-	"flag"
 	"testing"
 	"time"
 
@@ -31,10 +30,6 @@ var Timing = drivertest.Timing{TTL: 3 * time.Second, Slack: 3 * time.Second}
 
 // Main runs the tests and checks that no goroutine is left.
 func Main(m *testing.M) {
-	flag.Parse()
-	if err := flag.Set("test.parallel", "12"); err != nil { // the tests mostly wait for leases to expire
-		panic(err)
-	}
 	redis.SetLogger(&logging.VoidLogger{}) // it would report each killed server
 	// The redial loop of go-redis sleeps for up to a second before it sees that its pool is closed.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial"))

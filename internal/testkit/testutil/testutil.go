@@ -6,7 +6,6 @@ import (
 	"database/sql"
 	"flag"
 	"os"
-	"runtime"
 	"runtime/debug"
 	"strconv"
 	"strings"
@@ -57,12 +56,14 @@ func MemoryDir(t T) string {
 // CollectLess trades memory for time, in a process whose tests allocate much and keep little.
 var CollectLess = sync.OnceFunc(func() { debug.SetGCPercent(800) })
 
-// RunMoreInParallel raises the default of -parallel, for a package whose tests mostly wait.
-// Call it from TestMain.
-func RunMoreInParallel() {
+// RunInParallel makes n the default of -parallel, for a package whose tests mostly wait. Call it from
+// TestMain with a literal number, which the test runner reads and counts against its slots.
+func RunInParallel(n int) {
 	flag.Parse()
-	if parallel := flag.Lookup("test.parallel"); parallel.Value.String() == parallel.DefValue {
-		_ = parallel.Value.Set(strconv.Itoa(max(5, runtime.GOMAXPROCS(0))))
+	isSet := false
+	flag.Visit(func(f *flag.Flag) { isSet = isSet || f.Name == "test.parallel" })
+	if !isSet {
+		_ = flag.Set("test.parallel", strconv.Itoa(n))
 	}
 }
 

@@ -43,7 +43,7 @@ func choosePlan(args []string, raceAll bool) ([]phase, error) {
 	}
 	switch {
 	case len(args) > 0 && args[0] == "integration":
-		return (&plan{tiers: tiers, selected: args[1:], raceAll: raceAll}).integration()
+		return (&plan{tiers: tiers, selected: selectStages(args[1:]), raceAll: raceAll}).integration()
 	case len(args) > 0 && args[0] == "required":
 		for _, setting := range requiredEnv {
 			name, value, _ := strings.Cut(setting, "=")
@@ -51,7 +51,7 @@ func choosePlan(args []string, raceAll bool) ([]phase, error) {
 				return nil, err
 			}
 		}
-		return (&plan{tiers: tiers, selected: args[1:], required: true}).integration()
+		return (&plan{tiers: tiers, selected: selectStages(args[1:]), required: true}).integration()
 	case len(args) >= 3 && args[0] == "stress":
 		return stressPlan(args[1], args[2], args[3:])
 	case len(args) == 2 && args[0] == "affected":

@@ -28,6 +28,8 @@ type testPackage struct {
 	runsPrograms bool
 	// parallel means that some of its tests may run at the same time.
 	parallel bool
+	// width is how many of its tests run at once, if it says so with testutil.RunInParallel. Otherwise it is 0.
+	width int
 }
 
 // listed is a package as go list describes it.

@@ -1,10 +1,16 @@
 package main
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // testsPerCore is how many tests run at once for each core. They often wait, but with more of
 // them the servers that they start miss short leases.
 const testsPerCore = 2
+
+// waitingTestsPerSlot is how many tests count as one, in a package that declares that they mostly wait.
+const waitingTestsPerSlot = 3
 
 // concurrency returns how many jobs with parallel tests run at once, and how many tests each
 // may run. A job runs on each core, and fewer jobs get more parallel tests.
@@ -17,6 +23,8 @@ func concurrency(cores, jobs int) (workers, parallel int) {
 type queues struct {
 	waiting  []job
 	parallel int
+	// realTimeSlots is the size of that queue.
+	realTimeSlots int
 	// free has the unused slots of each queue, by the attribute background.
 	free map[bool]int
 	// missing has what the jobs provide, until they have succeeded. Anything else already exists.
@@ -36,16 +44,31 @@ func newQueues(jobs []job, cores int) *queues {
 	}
 	workers, parallel := concurrency(cores, realTime)
 	q.parallel = parallel
-	q.free = map[bool]int{false: workers * parallel, true: max(cores, 2)}
+	q.realTimeSlots = workers * parallel
+	q.free = map[bool]int{false: q.realTimeSlots, true: max(cores, 2)}
 	return q
 }
 
-// slots returns a job's share of its queue: one for each real-time test that it may run at once.
+// slots returns a job's share of its queue, which in real time follows from how many tests it runs at once.
+// A job with too many for the queue runs alone.
 func (q *queues) slots(j job) int {
-	if j[0].background || !slices.ContainsFunc(j, func(c command) bool { return !c.serial }) {
-		return 1
+	slots := 1
+	for _, c := range j {
+		if !j[0].background && !c.serial {
+			slots = max(slots, q.parallel, c.slotsForWidth())
+		}
 	}
-	return q.parallel
+	return min(slots, q.realTimeSlots)
+}
+
+func (c command) slotsForWidth() int { return (c.width + waitingTestsPerSlot - 1) / waitingTestsPerSlot }
+
+// widestFirst moves the jobs that need more slots than usual to the front. Other jobs would keep taking the
+// slots that they wait for. They would then run last, with nothing left in the background to use their idle time.
+func widestFirst(jobs []job) []job {
+	slots := func(j job) int { return max(j[0].slotsForWidth(), testsPerCore) }
+	slices.SortStableFunc(jobs, func(a, b job) int { return cmp.Compare(slots(b), slots(a)) })
+	return jobs
 }
 
 // next removes and returns the first job that can start, or nil.
@@ -83,7 +106,8 @@ func shareCommands(jobs []job) (merged []job) {
 }
 
 func (c command) canShare(other command) bool {
-	sameQueue := c.background == other.background && c.serial == other.serial && slices.Equal(c.needs, other.needs)
+	sameSlots := c.serial == other.serial && c.width == other.width
+	sameQueue := c.background == other.background && sameSlots && slices.Equal(c.needs, other.needs)
 	sameFlags := slices.Equal(without(c.args, []string{c.pkg}), without(other.args, []string{other.pkg}))
 	return c.small && other.small && c.stage == other.stage && sameQueue && sameFlags
 }

@@ -85,3 +85,41 @@ func TestSharedCommandsKeepTheirFlagsAndTheirOneSlot(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+// Packages raised their own -parallel, so over forty tests ran at once in a queue with four slots.
+func TestAPackagesOwnParallelismTakesSlots(t *testing.T) {
+	wide := func(name string, width int) job { return job{{name: name, pkg: name, width: width}} }
+	jobs := []job{{{name: "plain"}}, wide("five", 5), {{name: "serial", serial: true}}, wide("eight", 8), wide("many", 32)}
+	q, running := newQueues(widestFirst(jobs), 2), map[string]job{}
+	for _, step := range []struct{ ends, starts string }{
+		{"", "many"}, {"many", "eight serial"}, {"serial", ""}, {"eight", "plain five"},
+	} {
+		if step.ends != "" {
+			q.finish(running[step.ends], true)
+		}
+		var started []string
+		for j := q.next(); j != nil; j = q.next() {
+			running[j[0].name] = j
+			started = append(started, j[0].name)
+		}
+		if got := strings.Join(started, " "); got != step.starts {
+			t.Fatalf("after %q, %q started, want %q", step.ends, got, step.starts)
+		}
+	}
+	if args := running["many"][0].commandLine(2); !slices.Contains(args, "-parallel=32") {
+		t.Errorf("the package runs with %q", args)
+	}
+}
+
+func TestTheRunnerKnowsEachPackagesParallelism(t *testing.T) {
+	t.Chdir(root)
+	overrides, err := git("grep", "-l", "-E", `test\.parallel|RunInParallel\([^0-9]`, "--", "*.go", ":!tools/dev/testrun")
+	// The first file only reads the flag.
+	if want := "clients/python/pytest_test.go\ninternal/testkit/testutil/testutil.go"; strings.TrimSpace(overrides) != want {
+		t.Errorf("call testutil.RunInParallel with a number, instead of setting the flag (%v):\n%s", err, overrides)
+	}
+	var p testPackage
+	if err := p.findTests("clients/conformance", []string{"main_test.go"}); err != nil || p.width < 2 {
+		t.Errorf("the conformance suite has the width %d: %v", p.width, err)
+	}
+}

@@ -40,6 +40,8 @@ type command struct {
 	provides string
 	// serial means that its tests run one at a time.
 	serial bool
+	// width is how many of its tests run at once, if the runner does not choose that. Otherwise it is 0.
+	width int
 	// small means that the package may share a go test with others, which shared then lists.
 	small  bool
 	shared []command
@@ -113,6 +115,8 @@ func (c command) commandLine(parallel int) []string {
 	}
 	if c.serial {
 		parallel = 1
+	} else if c.width != 0 {
+		parallel = c.width
 	}
 	if c.pkg != "" {
 		args = append(args, fmt.Sprint("-parallel=", parallel))

@@ -4,13 +4,15 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 )
 
 // findTests notes the top-level tests in a package's files, those of them that enter virtual
-// time, directly or through a function in these files, and whether any is parallel.
+// time, directly or through a function in these files, and how they run in parallel.
 func (p *testPackage) findTests(dir string, files []string) error {
 	calls := map[string][]string{}
 	for _, file := range files {
@@ -21,6 +23,7 @@ func (p *testPackage) findTests(dir string, files []string) error {
 		if slices.Contains(callees(f), "Parallel") {
 			p.parallel = true
 		}
+		p.width = max(p.width, declaredWidth(f))
 		for _, d := range f.Decls {
 			if fn, ok := d.(*ast.FuncDecl); ok {
 				calls[fn.Name.Name] = append(calls[fn.Name.Name], callees(fn)...)
@@ -36,6 +39,17 @@ func (p *testPackage) findTests(dir string, files []string) error {
 		}
 	}
 	return nil
+}
+
+// declaredWidth returns the argument of a file's call of testutil.RunInParallel, or 0.
+func declaredWidth(f *ast.File) (width int) {
+	for n := range ast.Preorder(f) {
+		call, isCall := n.(*ast.CallExpr)
+		if isCall && types.ExprString(call.Fun) == "testutil.RunInParallel" {
+			width, _ = strconv.Atoi(types.ExprString(call.Args[0])) // a test demands a number
+		}
+	}
+	return width
 }
 
 func isTest(name string) bool {

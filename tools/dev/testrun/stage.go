@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -38,8 +39,27 @@ var stages = []stage{
 	{"other", nil},
 }
 
+// groups divide the stages into three runs, so that each part of the full tier fits into one job of CI.
+var groups = map[string][]string{
+	"service":      {"check", "core", "server", "go", "compat", "release"},
+	"clients":      {"python", "node", "java", "spring", "conformance", "orms"},
+	"integrations": {"gates", "engines", "cli", "other"},
+}
+
 // A selection holds names of stages. An empty one selects all.
 type selection []string
+
+// selectStages replaces each name of a group with its stages.
+func selectStages(names []string) (s selection) {
+	for _, name := range names {
+		if stages, isGroup := groups[name]; isGroup {
+			s = append(s, stages...)
+		} else {
+			s = append(s, name)
+		}
+	}
+	return s
+}
 
 func (s selection) has(name string) bool { return len(s) == 0 || slices.Contains(s, name) }
 
@@ -56,7 +76,8 @@ func stageOf(importPath string) string {
 func (s selection) validate() error {
 	for _, name := range s {
 		if !slices.Contains(stageNames(), name) {
-			return fmt.Errorf("unknown stage %q: the integration tests have %s", name, strings.Join(stageNames(), ", "))
+			return fmt.Errorf("unknown stage %q: the integration tests have %s, and the groups %s",
+				name, strings.Join(stageNames(), ", "), strings.Join(slices.Sorted(maps.Keys(groups)), ", "))
 		}
 	}
 	return nil

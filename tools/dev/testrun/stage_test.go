@@ -44,3 +44,14 @@ func TestWorkflowRunsEveryStageOfBothTiers(t *testing.T) {
 		t.Errorf("the workflow runs %q, want %q", got, want)
 	}
 }
+
+// A stage that no group has would be missing from the full tier.
+func TestTheGroupsHaveEachStageOnce(t *testing.T) {
+	got := selectStages([]string{"service", "clients", "integrations"})
+	if !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(stageNames()))) {
+		t.Errorf("the groups have %q, want %q", got, stageNames())
+	}
+	if got := selectStages([]string{"gates", "go"}); !slices.Equal(got, selection{"gates", "go"}) {
+		t.Errorf("two stages became %q", got)
+	}
+}

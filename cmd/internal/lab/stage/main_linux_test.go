@@ -4,7 +4,6 @@ package stage
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -34,10 +33,7 @@ func TestMain(m *testing.M) {
 	}
 	os.Setenv(reexecVariable, "1")
 	// The tests wait for leases and processes more than they compute.
-	flag.Parse()
-	if parallel := flag.Lookup("test.parallel"); parallel.Value.String() == parallel.DefValue {
-		_ = parallel.Value.Set("5")
-	}
+	testutil.RunInParallel(5)
 	code := m.Run()
 	if code == 0 {
 		code = leaks()
