@@ -129,6 +129,7 @@ func TestMySQLMistakesAreFoundBeforeTheCommand(t *testing.T) {
 		url := s.url("mysql")
 		refused(url+"&socket=/run/mysqld.sock", 64, "Unix socket")
 		refused("app:hunter2@unix(/run/mysqld.sock)/shop", 64, "Unix socket")
+		refused(url+"&ssl-cert=/client.pem", 64, "ssl-cert")
 		refused(strings.Replace(url, "VERIFY_CA", "VERIFY_IDENTITY", 1), 64, "VERIFY_CA")
 		refused(strings.Replace(url, "/"+s.database, "/", 1), 64, "no database")
 		refused("mysql://app:hunter2/x@localhost/shop", 64, "percent-encode")

@@ -9,6 +9,28 @@ import (
 	"testing"
 )
 
+// A statement that waits for a row outlives its client, and a paused or killed run cannot end it.
+func TestMySQLTakeoverEndsTheOldStatement(t *testing.T) {
+	t.Parallel()
+	for name, halt := range map[string]func(*mysqlShop, command) error{
+		"paused": func(s *mysqlShop, run command) error { return run.Process().Pause(s.t.Context()) },
+		"killed": func(_ *mysqlShop, run command) error { return run.Signal(syscall.SIGKILL) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBoth(t, func(s *mysqlShop) {
+				insert, release := s.brake()
+				defer release()
+				old, revoke := s.stubborn(`exec `+mysql+`-e "`+patient+insert+`"`, "--fence=MYSQL_HOST")
+				s.awaitSession("info LIKE 'INSERT INTO item%'")
+				check(s.t, halt(s, old))
+				revoke()
+				const left = `-e "SELECT CONCAT(COUNT(*), ' left') FROM information_schema.PROCESSLIST WHERE info LIKE 'INSERT INTO item%'"`
+				s.client(mysql+left).expect(0, "0 left")
+			})
+		})
+	}
+}
+
 // The restore has erased the record of the waiting INSERT, and the killed run cannot end it.
 func TestMySQLKilledAfterARestore(t *testing.T) {
 	eachFlavor(t, func(t *testing.T, f *flavor) {
