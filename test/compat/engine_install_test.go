@@ -142,8 +142,7 @@ func quietRun(ctx context.Context, binary, dsn, args, want string) error {
 func TestClientsChangeNothingThatIsSafe(t *testing.T) {
 	current, dsn := testbin.Holdfast(t), lastRelease().engineDatabase(t)
 	installEverything(t, lastRelease().binary(t), dsn)
-	// The last release's functions are not safe. These are, and differ from the current ones.
-	installEngine(t, current, dsn)
+	// The last release's functions are safe. This makes them differ from the current ones.
 	must(openDB(t, "pgx", dsn).Exec(`UPDATE pg_proc SET prosrc = prosrc || '-- older' WHERE starts_with(proname, 'holdfast_lock')`))(t)
 	released := definitions(t, dsn)
 	dir := t.TempDir()

@@ -4,18 +4,44 @@ package compat
 
 import (
 	"fmt"
+	"regexp"
+	"strings"
 	"testing"
 
 	"holdfast"
 	"holdfast/engine/cluster"
+	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testwait"
 )
+
+func TestFixturePglockPermits(t *testing.T) { withPermits.andLater(t, testFixturePglockPermits) }
+
+func testFixturePglockPermits(t *testing.T, r release) {
+	binary := testbin.Holdfast(t)
+	dsn := r.fixturePostgres(t, "pglock-permits", func(t *testing.T, dsn string) {
+		const full, report = "full --limit 2", "report --shared"
+		for _, lock := range []string{full, full, "roomy --limit 2", report, report} {
+			args := append([]string{binary, "run", "--ttl", "1h", "--engine", dsn}, strings.Fields(lock)...)
+			holder := &proc.Program{Args: append(args, "--", "sh", "-c", "echo held; exec sleep 100")}
+			check(t, holder.Start())
+			t.Cleanup(holder.Kill)
+			must(holder.AwaitOutput(regexp.MustCompile("held")))(t)
+		}
+		// The fixture must outlast every lease.
+		must(openDB(t, "pgx", dsn).Exec(`UPDATE holdfast.holdfast_lock_session SET ttl = interval '100 years'`))(t)
+	})
+	expectOnEngine(t, binary, dsn, "run full --limit 2 --no-wait -- true", 75, "")
+	expectOnEngine(t, binary, dsn, "run roomy --limit 2 --no-wait -- true", 0, "^$")
+	expectOnEngine(t, binary, dsn, "lock get report", 0, ", shared")
+	expectOnEngine(t, binary, dsn, "run report --no-wait -- true", 75, "")
+}
 
 // A new column or state would make the upgrade wait for the dump, and stop all renewals behind it.
 func TestTheUpgradeToPermitsRunsBesideAHolderAndADump(t *testing.T) {
 	t.Parallel()
 	s := newEngineSite(t, engineRevisionFile(5))
-	renewed, finish := s.hold(s.address("postgres"))
+	renew, finish := s.hold(s.address("postgres"))
 	defer finish()
 	dump := must(s.db.Begin())(t)
 	defer dump.Rollback()
@@ -28,7 +54,7 @@ func TestTheUpgradeToPermitsRunsBesideAHolderAndADump(t *testing.T) {
 	installEngine(t, s.current, s.dsn)
 	expectOnEngine(t, s.current, s.address(s.name), "run partner --limit 2 -- true", 0, "^$")
 	expectOnEngine(t, s.current, s.dsn, "run kept --shared --no-wait -- true", 75, "")
-	renewed()
+	renew()
 }
 
 func TestReleasedClientsNeverHoldBesideAPermitOrAReader(t *testing.T) {

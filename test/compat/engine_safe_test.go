@@ -7,7 +7,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -73,36 +72,39 @@ func (s *engineSite) connect(address string) (*holdfast.FencedLocker, error) {
 	return l, err
 }
 
-// hold starts the last release's command, which installs only the tables for locks. renewed waits for
-// its next renewal. finish checks that it has kept its lock.
-func (s *engineSite) hold(address string) (renewed, finish func()) {
-	t, stopFile := s.t, filepath.Join(s.t.TempDir(), "stop")
-	holder := exec.CommandContext(t.Context(), lastRelease().binary(t), "run", "kept", "--engine", address, "--wait", "5m",
-		"--ttl", "1m", "--", "sh", "-c", `until [ -e "$0" ]; do sleep 0.1; done`, stopFile)
-	var output strings.Builder
-	holder.Stderr = &output
-	check(t, holder.Start())
-	const session = `SELECT heard FROM holdfast.holdfast_lock_request JOIN holdfast.holdfast_lock_session ON id = session WHERE lock = 'kept' AND state = 'held'`
-	heardAfter := func(since time.Time) func() bool {
-		return func() bool {
-			var heard time.Time
-			return s.db.QueryRow(session).Scan(&heard) == nil && heard.After(since)
-		}
+// hold takes a lock through the engine's functions, because every supported client would first upgrade them.
+// renew checks that a renewal reports the grant. finish also checks that the lock excludes a client.
+func (s *engineSite) hold(address string) (renew, finish func()) {
+	query := func(statement string) string {
+		return string(run(s.t, nil, "psql", "--no-psqlrc", "-Atc", statement, address))
 	}
-	testwait.Until(t, "the holder's grant", heardAfter(time.Time{}))
-	renewed = func() { testwait.Until(t, "a renewal", heardAfter(time.Now())) }
-	return renewed, func() {
-		expectOnEngine(t, s.current, s.dsn, "run kept --no-wait -- true", 75, "")
-		check(t, os.WriteFile(stopFile, nil, 0o644))
-		if err := holder.Wait(); err != nil {
-			t.Errorf("the holder: %v: %s", err, &output)
-		}
+	query(`SELECT holdfast.holdfast_lock_open('holder', 3600000, 'channel', '', '');
+SELECT holdfast.holdfast_lock_acquire('holder', 0, 1, 'kept', true)`)
+	renew = func() {
+		wantText(s.t, query(`SELECT holdfast.holdfast_lock_keepalive('holder')->'held'->0->>'grant'`), "0.1\n")
+	}
+	return renew, func() {
+		expectOnEngine(s.t, s.current, s.dsn, "run kept --no-wait -- true", 75, "")
+		renew()
 	}
 }
 
 // recordedEngines returns the paths of all the releases' dumps of the engine.
 func recordedEngines(t *testing.T) []string {
 	return must(filepath.Glob("testdata/*/pglock*.pgdump"))(t)
+}
+
+// withSafeEngine is the first release whose SQL has [pgruns.SafeRevision].
+const withSafeEngine = withPermits
+
+// wantRefusal checks that the command and the Go client refuse the SQL, and name the remedy.
+func (s *engineSite) wantRefusal(address string) {
+	const remedy = "holdfast engine install"
+	refusal := "role " + s.name + " cannot install it.*as postgres, run: " + remedy
+	expectOnEngine(s.t, s.current, address, "run new -- true", 1, refusal)
+	if _, err := s.connect(address); !errors.Is(err, holdfast.ErrDenied) || !strings.Contains(err.Error(), remedy) {
+		s.t.Errorf("the job role's locker: %v", err)
+	}
 }
 
 // On the SQL of 0.12.0, two commands ran under one lock, and clients used that SQL in silence.
@@ -115,13 +117,14 @@ func TestClientsUpgradeOrRefuseEveryRecordedEngine(t *testing.T) {
 			owner, jobRole := s.address("postgres"), s.address(s.name)
 			_, finish := s.hold(owner)
 			defer finish()
-			if s.isSafe() {
-				t.Fatal("the dump is safe")
+			wantSafe := release(filepath.Base(filepath.Dir(dump))).has(withSafeEngine)
+			if s.isSafe() != wantSafe {
+				t.Fatalf("the dump is safe: %t, want %t", !wantSafe, wantSafe)
 			}
-			refusal := "role " + s.name + " cannot install it.*as postgres, run: holdfast engine install"
-			expectOnEngine(t, s.current, jobRole, "run new -- true", 1, refusal)
-			if _, err := s.connect(jobRole); !errors.Is(err, holdfast.ErrDenied) || !strings.Contains(err.Error(), "holdfast engine install") {
-				t.Errorf("the job role's locker: %v", err)
+			if wantSafe {
+				expectOnEngine(t, s.current, jobRole, "run new --wait 5m -- true", 0, "^$")
+			} else {
+				s.wantRefusal(jobRole)
 			}
 			if i%4 < 2 {
 				expectOnEngine(t, s.current, owner, "run new --wait 5m -- true", 0, "^$")
@@ -212,10 +215,10 @@ func TestClientsOfBothReleasesStartAtOnce(t *testing.T) {
 // The printed SQL blocked all renewals from its own end until the migration's commit.
 func TestAHolderOutlastsAMigration(t *testing.T) {
 	t.Parallel()
-	s := newEngineSite(t, "")
+	s := newEngineSite(t, engineRevisionFile(pgruns.SafeRevision-1))
 	s.pooled = true
 	address := s.address("postgres")
-	renewed, finish := s.hold(address)
+	renew, finish := s.hold(address)
 	defer finish()
 	migration := must(s.db.Begin())(t)
 	defer migration.Rollback()
@@ -230,6 +233,8 @@ func TestAHolderOutlastsAMigration(t *testing.T) {
 		})
 	}
 	defer waiters.Wait()
-	renewed()
+	// This wait also gives the waiters time to fill the pooler.
+	expectOnEngine(t, s.current, address, "run new --wait 10s -- true", 69, "perhaps a migration")
+	renew()
 	check(t, migration.Commit())
 }

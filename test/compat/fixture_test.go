@@ -70,6 +70,9 @@ const withRevisions release = "309e8e5d"
 // withEngineRevision2 is the first release whose engine deletes a maximum hold with its grant.
 const withEngineRevision2 release = "73811f15"
 
+// withPermits is the first release with cluster version 12, and with permits and readers on the PostgreSQL engine.
+const withPermits release = "b2808135"
+
 // lastFullRecord is the last release that has a fixture of every format.
 const lastFullRecord release = "974a51a5"
 
@@ -81,6 +84,11 @@ var newFormats = map[release][]string{
 		"TestFixtureServer", "TestFixtureVersion8", "TestFixtureVersion10", "TestFixturePglockJobs",
 		"TestFixturePostgresGates", "TestFixturePostgresGuards", "TestFixtureInstaller",
 		"TestFixtureMariaDB", "TestFixtureMySQLGuards",
+	},
+	"b2808135": { // cluster version 12, the engine's revision 6 with its longer tokens, and the SQL gates' installers
+		"TestFixtureServer", "TestFixtureVersion8", "TestFixtureVersion9", "TestFixtureVersion10", "TestFixtureVersion12",
+		"TestFixturePglock", "TestFixturePglockJobs", "TestFixturePglockPermits",
+		"TestFixturePostgresGuards", "TestFixtureInstaller", "TestFixtureMySQLGuards",
 	},
 }
 

@@ -14,11 +14,13 @@ from support import PATIENCE, in_full_tier, until
 
 import holdfast
 
-# No release has safe SQL. The required tier has one dump of each shape.
-UNSAFE = releases.recorded("pglock*.pgdump")
-SAFE = UNSAFE[0].parent.parent / "engine-revision-6.pgdump"
-REQUIRED = [UNSAFE[0], releases.recorded("pglock-runs.pgdump")[0], UNSAFE[-1], SAFE]
-OTHERS = [dump for dump in UNSAFE if dump not in REQUIRED]
+DUMPS = releases.recorded("pglock*.pgdump")
+# Release 0.15.0 is the first with safe SQL.
+FIRST_SAFE = [dump.parent.name for dump in DUMPS].index("b2808135")
+UNSAFE, SAFE = DUMPS[:FIRST_SAFE], DUMPS[FIRST_SAFE:]
+# The required tier has one dump of each shape.
+REQUIRED = [UNSAFE[0], releases.recorded("pglock-runs.pgdump")[0], UNSAFE[-1], SAFE[0]]
+OTHERS = [dump for dump in DUMPS if dump not in REQUIRED]
 APP = f"app:{PASSWORD}"
 GRANT = """GRANT USAGE ON SCHEMA holdfast TO app;
     GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO app"""
@@ -26,11 +28,11 @@ FUNCTIONS = """SELECT xmin::text FROM pg_proc
     WHERE pronamespace = 'holdfast'::regnamespace ORDER BY oid"""
 REVISION = """SELECT min(coalesce(substring(prosrc FROM 'revision ([0-9]+)')::int, 0))
     FROM pg_proc WHERE pronamespace = 'holdfast'::regnamespace"""
-HEARD = "SELECT heard FROM holdfast.holdfast_lock_session WHERE label = 'released'"
+HEARD = "SELECT heard FROM holdfast.holdfast_lock_session WHERE label = 'holder'"
 HOLDER = """import sys, holdfast
-with holdfast.Client(engine=sys.argv[1], ttl=600, label="released") as client:
-    with client.lock("held") as grant:
-        print(grant.token, flush=True)
+with holdfast.Client(engine=sys.argv[1], ttl=600, label="holder") as client:
+    with client.lock("held"):
+        print("held", flush=True)
         for _ in sys.stdin:
             client._state().current._renewal.renew_now()"""
 
@@ -54,11 +56,25 @@ def released_holder(lockdb):
     command = [sys.executable, "-c", HOLDER, lockdb.address]
     pipes = dict(stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
     with subprocess.Popen(command, env=env, **pipes) as holder:
-        yield holder.stdout.readline().strip()
+        assert holder.stdout.readline() == "held\n"
+        yield
         heard = lockdb.sql(HEARD)
         print(file=holder.stdin, flush=True)
         until(lambda: lockdb.sql(HEARD) > heard)
     assert holder.returncode == 0
+
+
+@contextlib.contextmanager
+def holder_in_sql(lockdb):
+    """Like released_holder, for SQL that every supported client would upgrade."""
+    for call in (
+        "open('holder', 3600000, 'channel', 'holder', '')",
+        "acquire('holder', 0, 1, 'held', true)",
+    ):
+        sql(lockdb.address, f"SELECT holdfast.holdfast_lock_{call}")
+    yield
+    renewal = "SELECT holdfast.holdfast_lock_keepalive('holder')->'held'->0->>'grant'"
+    assert sql(lockdb.address, renewal) == ["0.1"]
 
 
 @both_routes
@@ -69,10 +85,11 @@ def test_the_owner_upgrades_what_a_job_role_refuses(lockdb, connect, dump):
     restore(lockdb, dump)
     lockdb.sql(GRANT)
     job = connect(engine=lockdb.entrance.url(lockdb.database, APP))
-    with released_holder(lockdb) as token:
-        functions = lockdb.sql(FUNCTIONS)
-        assert job.inspect("held").holder.token == token
-        if dump != SAFE:
+    functions = lockdb.sql(FUNCTIONS)
+    with released_holder(lockdb) if dump in SAFE else holder_in_sql(lockdb):
+        holder = job.inspect("held").holder
+        assert holder.label == "holder"
+        if dump in UNSAFE:
             remedy = "role app cannot.*as postgres, run: holdfast engine install"
             with pytest.raises(holdfast.Denied, match=remedy):
                 job.acquire("new", wait=3600)
@@ -80,9 +97,9 @@ def test_the_owner_upgrades_what_a_job_role_refuses(lockdb, connect, dump):
         for client in (connect(), job):
             with pytest.raises(holdfast.Busy) as caught:
                 client.acquire("held", wait=0)
-            assert caught.value.holder.token == token
+            assert caught.value.holder.token == holder.token
         assert is_safe(lockdb)
-        assert (lockdb.sql(FUNCTIONS) == functions) == (dump == SAFE)
+        assert (lockdb.sql(FUNCTIONS) == functions) == (dump in SAFE)
         assert job.run_once_for("new", "monday", id, max_hold=3600)
 
 
@@ -102,7 +119,7 @@ def test_waiting_for_a_migration_takes_no_connection(lockdb, connect, pool, capl
     """The waiting clients filled the pooler, and the holders could not renew."""
     restore(lockdb, UNSAFE[-1])
     with PgBouncer(lockdb.cluster, pool_size=1) as lockdb.entrance:
-        with released_holder(lockdb), psycopg.connect(lockdb.direct) as migration:
+        with holder_in_sql(lockdb), psycopg.connect(lockdb.direct) as migration:
             migration.execute(holdfast.engine_install_sql())
             client = connect(engine=lockdb.address)
             waits = [

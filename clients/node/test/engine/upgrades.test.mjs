@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { join } from "node:path";
 import { after, test } from "node:test";
 import { engineInstallSql } from "holdfast-client";
 import { Cluster, routes, sql, startPooler } from "../support/engine.mjs";
@@ -14,10 +13,11 @@ import { warning } from "../support/warnings.mjs";
 const [cluster, released, dumps] = await Promise.all([Cluster.start(), releasedBinary(), recorded(/^pglock.*\.pgdump$/)]);
 after(() => cluster.stop());
 await cluster.sql("CREATE ROLE app LOGIN");
-// No release has safe SQL. The required tier has one dump of each shape.
-const newestUnsafe = dumps.at(-1);
-const safeDump = join(newestUnsafe, "../../engine-revision-6.pgdump");
-const required = [dumps[0], dumps.find((dump) => dump.endsWith("-runs.pgdump")), newestUnsafe, safeDump];
+// Release 0.15.0 is the first with safe SQL.
+const firstSafe = dumps.findIndex((dump) => nameOf(dump).startsWith("b2808135/"));
+const newestUnsafe = dumps[firstSafe - 1];
+// The required tier has one dump of each shape.
+const required = [dumps[0], dumps.find((dump) => dump.endsWith("-runs.pgdump")), newestUnsafe, dumps[firstSafe]];
 const waitMs = 3_600_000;
 const ofEngine = "FROM pg_proc WHERE pronamespace = 'holdfast'::regnamespace";
 
@@ -53,34 +53,38 @@ async function besideReleasedHolder(engine, address, work) {
   assert.deepEqual(await exited, [0, null]);
 }
 
+/** Like `besideReleasedHolder`, for SQL that every supported client refuses. */
+async function besideHolderInSql(engine, address, work) {
+  const call = (text) => sql(engine.url({ address, login: "app" }), `SELECT holdfast.holdfast_lock_${text}`);
+  await call("open('holder', 3600000, 'channel', '', '')");
+  await call("acquire('holder', 0, 1, 'held', true)");
+  await work((await engine.lock("held")).holders[0].token);
+  assert.deepEqual(await call("keepalive('holder')->'held'->0->>'grant'"), ["0.1"]);
+}
+
 async function upgradeBesideHolder(t, route, dump) {
   const engine = await cluster.emptyEngine(route);
   await restore(engine, dump);
+  const wasSafe = dumps.indexOf(dump) >= firstSafe;
   const functions = async () => String(await engine.sql(`SELECT xmin ${ofEngine} ORDER BY oid`));
-  const upgrade = async (token) => {
-    const before = await functions();
+  const before = await functions();
+  const besideHolder = wasSafe ? besideReleasedHolder : besideHolderInSql;
+  await besideHolder(engine, engine.address, async (token) => {
     const job = engine.client(t, { engine: engine.url({ login: "app" }) });
-    assert.equal((await job.inspect("held")).holders[0]?.token, token);
-    if (dump !== safeDump) {
+    assert.equal((await job.inspect("held")).holders[0].token, token);
+    if (!wasSafe) {
       await assert.rejects(job.acquire("new", { waitMs }), { code: "denied", message: /role app cannot.*as postgres, run: holdfast engine install/ });
       assert.equal(await functions(), before);
     }
-    for (const client of [engine.client(t), job]) {
-      const grant = await client.tryAcquire("held");
-      assert.equal(grant === null, token !== undefined);
-      await grant?.release();
-    }
+    for (const client of [engine.client(t), job]) assert.equal(await client.tryAcquire("held"), null);
     assert.ok(await isSafe(engine));
-    assert.equal((await functions()) === before, dump === safeDump);
+    assert.equal((await functions()) === before, wasSafe);
     assert.equal(await job.runOnceFor("new", "monday", { maxHoldMs: waitMs }, () => {}), true);
-  };
-  // The last release refuses most of the older dumps too.
-  if (dump === newestUnsafe || dump === safeDump) await besideReleasedHolder(engine, engine.address, upgrade);
-  else await upgrade(undefined);
+  });
 }
 
 test("the owner upgrades what a job role refuses", { concurrency: 8 }, async (t) => {
-  const cases = routes.flatMap((route) => (inFullTier ? [...dumps, safeDump] : required).map((dump) => [route, dump]));
+  const cases = routes.flatMap((route) => (inFullTier ? dumps : required).map((dump) => [route, dump]));
   await Promise.all(cases.map(([route, dump]) => t.test(`${nameOf(dump)}: ${route}`, (t) => upgradeBesideHolder(t, route, dump))));
 });
 
@@ -127,7 +131,7 @@ test("waiting for a migration takes no connection", async (t) => {
   const migration = await engine.connect(t);
   t.after(pooler.stop);
   let waits;
-  await besideReleasedHolder(engine, pooler.address, async () => {
+  await besideHolderInSql(engine, pooler.address, async () => {
     await migration.query(`BEGIN; ${engineInstallSql()}`);
     waits = Promise.all([{}, { waitMs }].map((options, index) => client.runOnceFor(`job ${index}`, "monday", options, () => {})));
     const giveUp = (limitMs) => assert.rejects(client.acquire("new", { waitMs: limitMs }), { code: "unavailable", message: /perhaps a migration/ });
