@@ -1,8 +1,8 @@
 # Runs that are started by hand.
 
-.PHONY: chaos-cluster chaos-engine
-chaos: ## run chaos-cluster, then chaos-engine
-	@$(MAKE) --no-print-directory -j1 chaos-cluster chaos-engine
+.PHONY: chaos-cluster chaos-clients
+chaos: ## run chaos-cluster, then chaos-clients
+	@$(MAKE) --no-print-directory -j1 chaos-cluster chaos-clients
 
 chaos-cluster: build ## inject faults into 3- and 5-node clusters for CHAOSTIME (3m); some faults need root
 	@tools/dev/require 'make chaos' ip=iproute2 nft=nftables strace=strace initdb=postgresql
@@ -12,13 +12,8 @@ chaos-cluster: build ## inject faults into 3- and 5-node clusters for CHAOSTIME 
 	@echo "== gates on: the checkers must find no violation"
 	bin/chaos -for $(CHAOSTIME)
 
-chaos-engine: ## inject CHAOSFAULTS (100) faults into the PostgreSQL engine (13 minutes)
-	@tools/dev/require 'make chaos' initdb=postgresql pgbouncer=pgbouncer
-	$(GO) build -o bin/chaos ./cmd/chaos
-	@echo "== control run with gates off and paused clients: the checkers must find late writes"
-	bin/chaos -engine -no-gate -faults 10
-	@echo "== gates on: the checkers must find no violation"
-	bin/chaos -engine -faults $(CHAOSFAULTS)
+chaos-clients: required-deps ## search all clients on the engine and on a server, with SEEDS (25) seeds from SEED (20 minutes)
+	@$(INTEGRATION) -timeout 0 -count 1 -v -run '^TestSearch$$' ./clients/conformance -search.from $(or $(SEED),1) -search.seeds $(SEEDS) | grep --line-buffered -v '^=== '
 
 .PHONY: soak-postgres
 soak-postgres: venv ## take 100,000 order locks with each client on the PostgreSQL engine; PGSOAKFLAGS has the flags (40 minutes)

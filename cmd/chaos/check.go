@@ -23,25 +23,9 @@ type evidence struct {
 	// events are those that a watcher was told, in their order; nil if it
 	// missed some.
 	events []grantEvent
-	// engine says that the PostgreSQL engine kept the locks. It has no events, and its
-	// numbers rise for each lock separately.
-	engine bool
 
-	// grantOf has the number of each grant, as far as it is known. The engine tells a reader
-	// only the number of its generation, which then stands for it.
+	// grantOf has the number of each grant, as far as it is known.
 	grantOf map[*hold]uint64
-}
-
-// mayShareANumber reports whether grantOf may have the same number for two grants.
-func (e *evidence) mayShareANumber(a, b *hold) bool { return e.engine && a.shared && b.shared }
-
-// revokesOf returns the revocations that may have been meant for a grant.
-func (e *evidence) revokesOf(o *hold) []*revoke {
-	id := grantID{o.lock, e.grantOf[o]}
-	if e.engine && o.shared {
-		return e.history.byGeneration[id]
-	}
-	return e.history.byGrant[id]
 }
 
 // A judge collects what is wrong.
@@ -67,7 +51,6 @@ func (e *evidence) judgeAll(j *judge) {
 	e.ledgersHold(j)
 	e.revokedAreStopped(j)
 	e.lawfulAreNotRefused(j)
-	e.keysRunOnce(j)
 	for _, p := range e.problems {
 		j.object("ledger", "%s", p)
 	}
@@ -80,11 +63,9 @@ func (e *evidence) judgeAll(j *judge) {
 func (e *evidence) grantsAreKnown(j *judge) {
 	e.grantOf = map[*hold]uint64{}
 	if e.events == nil {
-		if !e.engine {
-			j.undecided = append(j.undecided, "whether the watcher saw every grant: it missed some events")
-		}
+		j.undecided = append(j.undecided, "whether the watcher saw every grant: it missed some events")
 		for _, o := range e.history.holds {
-			if o.granted != 0 && (!o.shared || e.engine) {
+			if o.granted != 0 && !o.shared {
 				e.grantOf[o] = o.number // only a reader's token has another number than its grant
 			}
 		}
@@ -116,30 +97,16 @@ func (e *evidence) grantsAreKnown(j *judge) {
 }
 
 // tokensRise checks that each number was granted once, and that a try that
-// began after another had its grant gets a higher one. On a cluster that holds across locks.
+// began after another had its grant gets a higher one. That holds across locks.
 func (e *evidence) tokensRise(j *judge) {
-	if !e.engine {
-		e.tokensRiseAmong(e.history.holds, j)
-		return
-	}
-	byLock := map[string][]*hold{}
-	for _, o := range e.history.holds {
-		byLock[o.lock] = append(byLock[o.lock], o)
-	}
-	for _, holds := range byLock {
-		e.tokensRiseAmong(holds, j)
-	}
-}
-
-func (e *evidence) tokensRiseAmong(holds []*hold, j *judge) {
 	byNumber := map[uint64]*hold{}
 	var asked, granted []*hold
-	for _, o := range holds {
+	for _, o := range e.history.holds {
 		n := e.grantOf[o]
 		if o.granted == 0 || n == 0 {
 			continue
 		}
-		if other := byNumber[n]; other != nil && !e.mayShareANumber(other, o) {
+		if other := byNumber[n]; other != nil {
 			j.object("tokens rise", "number %d was granted twice: %s and %s", n, other.op, o.op)
 		}
 		byNumber[n] = o
@@ -177,7 +144,7 @@ func (e *evidence) entitled(o *hold) (from, to int64) {
 	if e.grantOf[o] == 0 {
 		return o.granted, o.granted // it is not known who revoked it
 	}
-	for _, v := range e.revokesOf(o) {
+	for _, v := range e.history.byGrant[grantID{o.lock, e.grantOf[o]}] {
 		if v.now {
 			to = min(to, v.asked)
 		}

@@ -17,7 +17,7 @@ import (
 	"holdfast/internal/harness/localcluster"
 )
 
-// clusterState is the part of a run that only a cluster's faults use.
+// clusterState is the part of a run that describes its cluster.
 type clusterState struct {
 	cluster *localcluster.Cluster
 	tls     *tlsfiles.Set
@@ -25,34 +25,28 @@ type clusterState struct {
 	moves   int // of servers to new addresses
 }
 
-// clusterBackend keeps the locks in a cluster of Holdfast servers. It takes ready from the run.
-type clusterBackend struct{ *run }
-
-func (c clusterBackend) start(ctx context.Context) (err error) {
-	if err := c.newServers(); err != nil {
+func (r *run) startCluster(ctx context.Context) (err error) {
+	if err := r.newServers(); err != nil {
 		return err
 	}
-	if err := c.mount(); err != nil {
+	if err := r.mount(); err != nil {
 		return err
 	}
-	if err := c.cluster.Start(ctx, c.cluster.Nodes...); err != nil {
+	if err := r.cluster.Start(ctx, r.cluster.Nodes...); err != nil {
 		return err
 	}
-	for _, s := range c.net.sites[c.settings.servers:] {
-		if err := c.cluster.CA.Issue(s.name, s.name, s.ip, 24*time.Hour); err != nil {
+	for _, s := range r.net.sites[r.settings.servers:] {
+		if err := r.cluster.CA.Issue(s.name, s.name, s.ip, 24*time.Hour); err != nil {
 			return err
 		}
 	}
-	c.watcher, err = c.newWatcher(ctx)
+	r.watcher, err = r.newWatcher(ctx)
 	return err
 }
 
-func (c clusterBackend) address(_ int, spec *workerSpec) {
-	spec.Endpoints, spec.Certs = c.cluster.Endpoints(), c.dir
-}
-
-func (c clusterBackend) supervise(j *judge) {
-	for _, v := range c.servers {
+// superviseServers objects to servers that have exited without a fault. The caller holds the mutex.
+func (r *run) superviseServers(j *judge) {
+	for _, v := range r.servers {
 		if !v.Running() && !v.claimed.Load() {
 			j.object("processes", "server %s exited unexpectedly: %s", v.name, v.Tail())
 			if err := v.Start(); err != nil {
@@ -63,29 +57,28 @@ func (c clusterBackend) supervise(j *judge) {
 }
 
 // collect compares the servers' states, and adds the watcher's events.
-func (c clusterBackend) collect(ctx context.Context, e *evidence) (logs string, err error) {
-	if err := c.sameStates(ctx); err != nil {
-		c.judge.object("equal states", "%v", err)
+func (r *run) collect(ctx context.Context, e *evidence) (logs string, err error) {
+	if err := r.sameStates(ctx); err != nil {
+		r.judge.object("equal states", "%v", err)
 	}
-	if e.events, err = c.watcher.end(ctx); err != nil {
-		c.judge.object("grants", "the watcher: %v", err)
+	if e.events, err = r.watcher.end(ctx); err != nil {
+		r.judge.object("grants", "the watcher: %v", err)
 	}
 	var output []string
-	for _, v := range c.servers {
+	for _, v := range r.servers {
 		output = append(output, v.Output())
 	}
-	return countTelltales(clusterTelltales, output), c.keepEvents(e.events)
+	return countTelltales(clusterTelltales, output), r.keepEvents(e.events)
 }
 
-func (c clusterBackend) close() error {
-	if c.watcher != nil {
-		c.watcher.stop()
-		<-c.watcher.done
+func (r *run) closeCluster() {
+	if r.watcher != nil {
+		r.watcher.stop()
+		<-r.watcher.done
 	}
-	if c.cluster != nil {
-		c.cluster.Close()
+	if r.cluster != nil {
+		r.cluster.Close()
 	}
-	return nil
 }
 
 // keepEvents writes what the watcher was told, for a look at a run that is kept.

@@ -1,5 +1,5 @@
-// Command chaos injects faults into a cluster of real processes, or into the
-// PostgreSQL engine, and checks the results from outside. Run it with make chaos;
+// Command chaos injects faults into a cluster of real processes, and checks
+// the results from outside. Run it with make chaos-cluster;
 // README.md describes the faults and the checks.
 //
 // It starts three and then five servers, and several clients, each in its own network
@@ -10,19 +10,14 @@
 // histories, the ledger, the events that a watcher received and the servers' state
 // hashes.
 //
-// With -engine, a PostgreSQL primary and its synchronous standby keep the locks instead,
-// and the clients also run jobs with keys. The run reaches either through the interface
-// backend, and a client through a lockClient.
-//
 // The files have these jobs:
 //
 //   - main.go, run.go: the flags, and one run from setup to report.
-//   - cluster.go, postgres.go: the two backends.
+//   - cluster.go: starting the servers, and comparing them at the end.
 //   - network.go, cable.go, process.go, server.go, output.go, disk.go: the parts of
 //     the cluster, and the means of breaking them.
 //   - faults.go, faults_load.go, faults_net.go, faults_state.go: each fault, and how
 //     it is undone. rounds.go applies them in turn.
-//   - faults_postgres.go: the faults of the PostgreSQL engine.
 //   - faults_members.go: replacing members, and changing their addresses.
 //   - faults_lasting.go, witness.go, progress.go: the lasting faults, the healthy
 //     clients that must be served meanwhile, and the checks of their progress.
@@ -30,7 +25,7 @@
 //     is this program run as "chaos worker SPEC".
 //   - history.go, watch.go, readback.go: collecting the clients' histories, the
 //     service's events and the resources' contents.
-//   - check.go, check_ledger.go, check_keys.go, story.go, linear.go: the checks, which
+//   - check.go, check_ledger.go, story.go, linear.go: the checks, which
 //     are pure functions of what was collected.
 //   - table.go, summary.go, telltale.go: the report.
 //

@@ -95,7 +95,7 @@ func (b *blow) over() {
 
 const halfOfClients = "SIGSTOP: half of the clients"
 
-// A faultPlan has the kinds of faults of one backend.
+// A faultPlan has the kinds of faults.
 type faultPlan struct {
 	drawn []fault // by weight, and sometimes two at once
 	// These take turns, and come alone.
@@ -104,7 +104,6 @@ type faultPlan struct {
 
 var clusterPlan = faultPlan{slices.Concat(clientFaults, clusterFaults), lastingFaults, memberFaults}
 
-// clientFaults apply to every backend.
 var clientFaults = []fault{
 	{"kill -9: a client", 3, false, killClient},
 	{"SIGSTOP: one client", 5, false, func(ctx context.Context, b *blow) error { return b.stopClients(ctx, 1) }},

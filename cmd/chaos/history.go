@@ -22,11 +22,6 @@ type record struct {
 	Lock string `json:"lock,omitempty"`
 	// Shared: the lock is asked for to read.
 	Shared bool `json:"shared,omitempty"`
-	// Key is the request's run-once key.
-	Key string `json:"key,omitempty"`
-	// Succeeded says that the service reported a success of the key: that of this grant for a
-	// release, and that of the grant Number for a refusal.
-	Succeeded bool `json:"succeeded,omitempty"`
 	// Number and Slot are the token's: of the grant, or of the revocation.
 	Number uint64 `json:"number,omitempty"`
 	Slot   uint32 `json:"slot,omitempty"`
@@ -41,8 +36,6 @@ type record struct {
 	// Grant is the one to revoke, Now says that it is to be free at once.
 	Grant uint64 `json:"grant,omitempty"`
 	Now   bool   `json:"now,omitempty"`
-	// Generation is the number in the token of the grant to revoke, if that is a reader's.
-	Generation uint64 `json:"generation,omitempty"`
 	// Result is done, refused, failed (nothing was written) or unknown.
 	Result string `json:"result,omitempty"`
 	Text   string `json:"text,omitempty"` // for people
@@ -53,7 +46,6 @@ const (
 	kindAcquire  = "acquire"  // asked for
 	kindGranted  = "granted"  // and got, armed
 	kindFailed   = "failed"   // or did not; the service may have granted it all the same
-	kindUsed     = "used"     // or was refused, because its key has run
 	kindWrite    = "write"    // begins
 	kindWrote    = "wrote"    // ended
 	kindSaw      = "saw"      // the resource was read by one who holds the lock to read
@@ -88,9 +80,6 @@ type hold struct {
 	released       int64
 	result         string // of the release
 	saw            []sight
-	key            string
-	used           bool   // it was refused, because its key has run
-	success        uint64 // the grant whose run of the key was reported as a success, or 0
 }
 
 // A write is one write in a hold.
@@ -124,7 +113,7 @@ type revoke struct {
 	armed    int64 // 0: the gate was not told
 }
 
-// A grantID names a grant. The PostgreSQL engine numbers each lock's grants separately.
+// A grantID names a grant.
 type grantID struct {
 	lock   string
 	number uint64
@@ -136,20 +125,19 @@ type history struct {
 	reads   []*read
 	revokes []*revoke
 
-	byOp         map[string]*hold
-	byRead       map[string]*read
-	byWrite      map[string]*write
-	byRevoke     map[string]*revoke
-	byGrant      map[grantID][]*revoke // of that grant
-	byGeneration map[grantID][]*revoke // of any reader whose token has that number
-	latest       map[string]int64      // task → the instant of its last grant
-	grants       []int64               // instants, in no order
+	byOp     map[string]*hold
+	byRead   map[string]*read
+	byWrite  map[string]*write
+	byRevoke map[string]*revoke
+	byGrant  map[grantID][]*revoke // of that grant
+	latest   map[string]int64      // task → the instant of its last grant
+	grants   []int64               // instants, in no order
 }
 
 func newHistory() *history {
 	return &history{
 		byOp: map[string]*hold{}, byRead: map[string]*read{}, byWrite: map[string]*write{}, byRevoke: map[string]*revoke{},
-		byGrant: map[grantID][]*revoke{}, byGeneration: map[grantID][]*revoke{}, latest: map[string]int64{},
+		byGrant: map[grantID][]*revoke{}, latest: map[string]int64{},
 	}
 }
 
@@ -157,7 +145,7 @@ func newHistory() *history {
 func (h *history) add(r record) error {
 	switch r.Kind {
 	case kindAcquire:
-		o := &hold{op: r.Op, task: r.Task, lock: r.Lock, shared: r.Shared, key: r.Key, asked: r.At, result: resultUnknown}
+		o := &hold{op: r.Op, task: r.Task, lock: r.Lock, shared: r.Shared, asked: r.At, result: resultUnknown}
 		if h.byOp[r.Op] != nil {
 			return fmt.Errorf("two attempts are named %s", r.Op)
 		}
@@ -206,14 +194,6 @@ func (h *history) follow(o *hold, r record) {
 		o.release = r.At
 	case kindReleased:
 		o.released, o.result = r.At, r.Result
-		if r.Succeeded {
-			o.success = o.number
-		}
-	case kindUsed:
-		o.used = true
-		if r.Succeeded {
-			o.success = r.Number
-		}
 	}
 }
 
@@ -225,10 +205,6 @@ func (h *history) followRevoke(r record) {
 		h.byRevoke[r.Op] = v
 		id := grantID{r.Lock, r.Grant}
 		h.byGrant[id] = append(h.byGrant[id], v)
-		if r.Generation != 0 {
-			id.number = r.Generation
-			h.byGeneration[id] = append(h.byGeneration[id], v)
-		}
 		return
 	}
 	v := h.byRevoke[r.Op]

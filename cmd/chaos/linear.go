@@ -95,9 +95,6 @@ func (s *story) model() porcupine.Model {
 
 // linearizable checks each lock, for so long at most.
 func (e *evidence) linearizable(j *judge, patience time.Duration) (decided int) {
-	if e.engine {
-		return 0 // the search needs the order of the events
-	}
 	if e.events == nil {
 		j.undecided = append(j.undecided, "linearizability: the watcher missed some events")
 		return 0

@@ -18,19 +18,6 @@ var clusterLocks = []string{
 	locksPrefix + "pg/plain", locksPrefix + "pg/shared", locksPrefix + "pg/permits", locksPrefix + "file/plain", locksPrefix + "file/shared",
 }
 
-// engineLocks are those of the PostgreSQL engine. The last two run a job once for each key, and
-// the last one repeats a key until it has succeeded.
-var engineLocks = []string{
-	locksPrefix + "pg/plain", locksPrefix + "pg/shared", locksPrefix + "pg/permits", locksPrefix + "file/plain",
-	locksPrefix + "pg/once", locksPrefix + "pg/retry",
-}
-
-// hasKeys reports whether each request for the lock has a run-once key.
-func hasKeys(lock string) bool { return strings.HasSuffix(lock, "/once") || retriesFailed(lock) }
-
-// retriesFailed reports whether a key of the lock may run again after a run that did not succeed.
-func retriesFailed(lock string) bool { return strings.HasSuffix(lock, "/retry") }
-
 // isFile says which of the two kinds of resource a lock guards.
 func isFile(lock string) bool { return strings.HasPrefix(lock, locksPrefix+"file/") }
 

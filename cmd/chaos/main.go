@@ -42,12 +42,11 @@ func childProcess(args []string) func() error {
 	return nil
 }
 
-// chaos reads the flags, and runs the engine or each size of cluster.
+// chaos reads the flags, and runs each size of cluster.
 func chaos() error {
 	s := settings{prefix: prefixOf(os.Getpid()), out: os.Stdout, unlock: 10 * time.Second}
 	flag.DurationVar(&s.lasts, "for", 3*time.Minute, "total duration")
 	flag.IntVar(&s.faults, "faults", 0, "end each run after this many faults, instead of after a duration")
-	flag.BoolVar(&s.engine, "engine", false, "keep the locks in the PostgreSQL engine, instead of a cluster")
 	flag.BoolVar(&s.inTurn, "in-turn", false, "inject one kind of fault after the other, instead of drawing them")
 	flag.IntVar(&s.clients, "clients", 4, "number of client processes")
 	flag.Uint64Var(&s.seed, "seed", rand.Uint64N(1e9), "seed for the faults and their durations")
@@ -64,10 +63,10 @@ func chaos() error {
 	if s.binary, err = filepath.Abs(*binary); err != nil {
 		return err
 	}
-	if s.only, err = matchingFaults(s.engine, *only); err != nil {
+	if s.only, err = matchingFaults(*only); err != nil {
 		return err
 	}
-	s.gated, s.real = !*noGate, os.Getuid() == 0 && !s.engine
+	s.gated, s.real = !*noGate, os.Getuid() == 0
 	if *noGate {
 		s.only = []string{halfOfClients}
 	}
@@ -81,7 +80,7 @@ func chaos() error {
 		return fmt.Errorf("cleaning up after an earlier run: %w", err)
 	}
 	fmt.Printf("chaos: seed %d\n", s.seed)
-	if !s.real && !s.engine {
+	if !s.real {
 		fmt.Println("not running as root: skipping namespaces, network faults and disk faults")
 	}
 	var t table
@@ -100,15 +99,11 @@ func chaos() error {
 }
 
 // matchingFaults returns the kinds whose names contain one of the comma-separated texts, or nil for all.
-func matchingFaults(engine bool, texts string) (kinds []string, err error) {
+func matchingFaults(texts string) (kinds []string, err error) {
 	if texts == "" {
 		return nil, nil
 	}
-	plan := clusterPlan
-	if engine {
-		plan = new(postgresBackend).faultPlan()
-	}
-	for _, f := range slices.Concat(plan.drawn, plan.lasting, plan.changes) {
+	for _, f := range slices.Concat(clusterPlan.drawn, clusterPlan.lasting, clusterPlan.changes) {
 		if slices.ContainsFunc(strings.Split(texts, ","), func(text string) bool { return strings.Contains(f.kind, text) }) {
 			kinds = append(kinds, f.kind)
 		}
@@ -119,11 +114,8 @@ func matchingFaults(engine bool, texts string) (kinds []string, err error) {
 	return kinds, nil
 }
 
-// eachSize returns the settings for each size of cluster, which share the time. The engine has one run.
+// eachSize returns the settings for each size of cluster, which share the time.
 func (s settings) eachSize(sizes string) (runs []settings, err error) {
-	if s.engine {
-		return []settings{s}, nil
-	}
 	list := strings.Split(sizes, ",")
 	s.lasts /= time.Duration(len(list))
 	for _, text := range list {
@@ -137,17 +129,14 @@ func (s settings) eachSize(sizes string) (runs []settings, err error) {
 
 // heading describes a run.
 func (s settings) heading() string {
-	keeper, length := fmt.Sprint(s.servers, " servers"), s.lasts.String()
-	if s.engine {
-		keeper = "PostgreSQL engine"
-	}
+	length := s.lasts.String()
 	if s.faults > 0 {
 		length = fmt.Sprint(s.faults, " faults")
 	}
-	return fmt.Sprintf("%s, %d clients, for %s", keeper, s.clients, length)
+	return fmt.Sprintf("%d servers, %d clients, for %s", s.servers, s.clients, length)
 }
 
-// once is one backend from its start to its end.
+// once is one cluster from its start to its end.
 func once(ctx context.Context, s settings, keep bool) (*run, error) {
 	fmt.Fprintln(s.out, s.heading())
 	r, err := newRun(ctx, s)

@@ -34,7 +34,7 @@ const lastingEvery = 4
 // must be served again.
 func (r *run) rounds(ctx context.Context) {
 	rng := rand.New(rand.NewPCG(r.seed, uint64(r.settings.servers)))
-	all, lasting, changes := r.selected(r.plan.drawn), r.selected(r.plan.lasting), r.selected(r.plan.changes)
+	all, lasting, changes := r.selected(clusterPlan.drawn), r.selected(clusterPlan.lasting), r.selected(clusterPlan.changes)
 	if r.inTurn {
 		all, lasting, changes = nil, nil, slices.Concat(all, lasting, changes)
 	}
@@ -160,9 +160,9 @@ func (r *run) finish(ctx context.Context) error {
 		}
 	}
 	r.look()
-	e := evidence{history: r.history, ledgers: map[string][]entry{}, problems: r.view.wrong, engine: r.engine}
+	e := evidence{history: r.history, ledgers: map[string][]entry{}, problems: r.view.wrong}
 	var err error
-	if r.tells, err = r.backend.collect(ctx, &e); err != nil {
+	if r.tells, err = r.collect(ctx, &e); err != nil {
 		return err
 	}
 	if err := readPostgres(ctx, r.db, e.ledgers); err != nil {

@@ -12,7 +12,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
@@ -25,7 +24,6 @@ import (
 type settings struct {
 	binary  string // holdfast
 	prefix  string // of all that is made
-	engine  bool   // the PostgreSQL engine keeps the locks, instead of a cluster
 	servers int
 	clients int
 	lasts   time.Duration
@@ -42,33 +40,15 @@ type settings struct {
 // patience is how long after a fault it may take until everybody is served again.
 const patience = 40 * time.Second
 
-// A backend keeps the locks of a run: a Holdfast cluster, or the PostgreSQL engine.
-type backend interface {
-	start(context.Context) error
-	// address tells the i-th client how to reach the backend.
-	address(i int, spec *workerSpec)
-	// supervise objects to processes that have exited without a fault. The caller holds the run's mutex.
-	supervise(*judge)
-	// ready waits until the backend has recovered from a fault.
-	ready(ctx context.Context, patience time.Duration) error
-	// collect adds what only the backend knows, after the clients have ended. It returns the
-	// report's line about the logs.
-	collect(context.Context, *evidence) (logs string, err error)
-	close() error
-}
-
-// A run is one backend with its clients, and what is done to them.
+// A run is one cluster with its clients, and what is done to them.
 type run struct {
 	settings
 	clusterState
-	backend backend
-	locks   []string
-	plan    faultPlan
 	dir     string
 	net     *network
 	pg      *pgtest.Cluster // has the ledgers, and suffers no faults
 	db      *sql.DB
-	servers []*server // of a cluster
+	servers []*server
 	clients []*client
 	began   int64
 
@@ -90,12 +70,6 @@ const observeEvery = 100 * time.Millisecond
 // newRun starts everything. After an error the caller closes what there is.
 func newRun(ctx context.Context, s settings) (r *run, err error) {
 	r = &run{settings: s, history: newHistory()}
-	if s.engine {
-		p := &postgresBackend{run: r}
-		r.backend, r.locks, r.plan = p, engineLocks, p.faultPlan()
-	} else {
-		r.backend, r.locks, r.plan = clusterBackend{r}, clusterLocks, clusterPlan
-	}
 	if r.dir, err = os.MkdirTemp("", s.prefix); err != nil {
 		return r, err
 	}
@@ -122,9 +96,9 @@ func newRun(ctx context.Context, s settings) (r *run, err error) {
 	return r, r.populate(ctx)
 }
 
-// populate starts the backend and the clients.
+// populate starts the servers and the clients.
 func (r *run) populate(ctx context.Context) error {
-	if err := r.backend.start(ctx); err != nil {
+	if err := r.startCluster(ctx); err != nil {
 		return err
 	}
 	for _, s := range r.net.sites[r.settings.servers:] {
@@ -152,7 +126,7 @@ func (r *run) openLedger(ctx context.Context) (err error) {
 	if _, err := r.db.ExecContext(ctx, ledgerTables); err != nil {
 		return err
 	}
-	for _, lock := range r.locks {
+	for _, lock := range clusterLocks {
 		for slot := range permits(lock) {
 			if _, err := r.db.ExecContext(ctx, `INSERT INTO head VALUES ($1, 0)`, resource(lock, slot)); err != nil {
 				return err
@@ -176,10 +150,10 @@ func (r *run) begin(c *client) error {
 	name := fmt.Sprintf("%s.%d", c.name, c.life)
 	spec := workerSpec{
 		Name: name, Notes: filepath.Join(r.dir, "notes", name+".jsonl"), Site: c.name,
-		DSN: r.pg.DSN("postgres"), Dir: filepath.Join(r.dir, "ledger"), Locks: r.locks, TTL: ttl, Gated: r.gated, Seed: rand.Uint64(),
+		DSN: r.pg.DSN("postgres"), Dir: filepath.Join(r.dir, "ledger"), Locks: clusterLocks, TTL: ttl, Gated: r.gated, Seed: rand.Uint64(),
+		Endpoints: r.cluster.Endpoints(), Certs: r.dir,
 		AcquireTimeout: 10 * ttl, Last: 10 * time.Second,
 	}
-	r.backend.address(slices.Index(r.clients, c), &spec)
 	text, err := json.Marshal(spec)
 	if err != nil {
 		return err
@@ -206,10 +180,10 @@ func (r *run) look() {
 	if err := r.tail.read(r.history); err != nil {
 		r.judge.object("notes", "%v", err)
 	}
-	if err := r.view.look(r.locks); err != nil {
+	if err := r.view.look(clusterLocks); err != nil {
 		r.judge.object("ledger", "%v", err)
 	}
-	r.backend.supervise(&r.judge)
+	r.superviseServers(&r.judge)
 }
 
 // served waits until every task had a grant after an instant, and every server
@@ -223,7 +197,7 @@ func (r *run) served(ctx context.Context, since int64, patience time.Duration) (
 		took = 0
 		r.mu.Lock()
 		for _, c := range r.clients {
-			for i := range r.locks {
+			for i := range clusterLocks {
 				name := fmt.Sprintf("%s/%d", c.name, i)
 				at := r.history.latest[name]
 				if at <= since {
@@ -240,7 +214,7 @@ func (r *run) served(ctx context.Context, since int64, patience time.Duration) (
 			return 0, fmt.Errorf("without a grant for %v:%s", patience, late)
 		}
 	}
-	return time.Duration(took), r.backend.ready(ctx, patience)
+	return time.Duration(took), r.ready(ctx, patience)
 }
 
 // close ends and removes everything.
@@ -249,7 +223,7 @@ func (r *run) close() error {
 	for _, c := range r.clients {
 		all = errors.Join(all, c.Stop())
 	}
-	all = errors.Join(all, r.backend.close())
+	r.closeCluster()
 	if r.db != nil {
 		all = errors.Join(all, r.db.Close())
 	}

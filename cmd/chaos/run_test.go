@@ -54,47 +54,6 @@ func TestAShortRun(t *testing.T) {
 	wantNothingLeft(t, s)
 }
 
-// The engine suffers one fault of each sort. Whether a lease survives one depends on the
-// machine's load, so this asserts only safety and recovery.
-func TestAShortRunOnTheEngine(t *testing.T) {
-	only := []string{
-		halfOfClients, "connections: terminated", "crash: the primary", "PgBouncer: kill -9", "promotion: with unreplicated commits",
-	}
-	var said bytes.Buffer
-	s := settings{
-		engine: true, prefix: prefixOf(os.Getpid()), clients: 2, faults: len(only), only: only, inTurn: true, seed: 5, gated: true, out: &said,
-	}
-	r, err := once(t.Context(), s, false)
-	if err != nil {
-		t.Fatalf("%v\n%s", err, &said)
-	}
-	var tab table
-	tab.add(r)
-	tab.print(&said)
-	t.Logf("%s", &said)
-	if err := tab.verdict(s); err != nil || len(tab.of) != len(only) {
-		t.Errorf("%v, with %d kinds of faults", err, len(tab.of))
-	}
-	if keys := r.history.countKeys(); keys.succeeded == 0 || keys.refusals == 0 {
-		t.Errorf("the check of keys had too little to look at: %+v", keys)
-	}
-	for _, want := range []string{"1 crash recoveries", "1 promotions"} {
-		if !strings.Contains(r.tells, want) {
-			t.Errorf("the logs lack %s", want)
-		}
-	}
-	wantNothingLeft(t, s)
-}
-
-func TestControlOnTheEngineNeedsALateWrite(t *testing.T) {
-	for check, passes := range map[string]bool{lateWrite: true, "lost update": false} {
-		tab := table{violations: []violation{{check: check}}}
-		if err := tab.verdict(settings{engine: true}); (err == nil) != passes {
-			t.Errorf("%s: %v", check, err)
-		}
-	}
-}
-
 func wantNothingLeft(t *testing.T, s settings) {
 	t.Helper()
 	for _, pattern := range []string{filepath.Join(netnsDir, s.prefix+"*"), filepath.Join(os.TempDir(), s.prefix+"*")} {

@@ -43,7 +43,7 @@ func (r *run) revokes() string {
 	return fmt.Sprintf("%d immediate revokes, %d graceful ones, %d armed at gates", immediate, graceful, armed)
 }
 
-// sharedAndDecided is the report's line about what only a cluster has.
+// sharedAndDecided is the report's line about readers, permits and the checks of linearizability.
 func (r *run) sharedAndDecided() string {
 	readers, shares, freed := 0, 0, 0
 	for _, o := range r.history.holds {
@@ -63,31 +63,6 @@ func (r *run) sharedAndDecided() string {
 		}
 	}
 	return fmt.Sprintf("%d shared grants, %d permits, %d unacknowledged revokes; %d histories checked", readers, shares, freed, r.decided)
-}
-
-// keyCounts says how much the check of run-once keys had to look at.
-type keyCounts struct{ ran, succeeded, retried, refusals int }
-
-func (h *history) countKeys() (n keyCounts) {
-	for _, k := range h.runsByKey() {
-		n.ran += min(len(k.runs), 1)
-		n.succeeded += min(len(k.successes), 1)
-		if len(k.runs) > 1 {
-			n.retried++
-		}
-	}
-	for _, o := range h.holds {
-		if o.used {
-			n.refusals++
-		}
-	}
-	return n
-}
-
-// keys is the report's line about run-once keys.
-func (r *run) keys() string {
-	n := r.history.countKeys()
-	return fmt.Sprintf("%d keys ran, %d succeeded, %d were retried; %d requests refused for a used key", n.ran, n.succeeded, n.retried, n.refusals)
 }
 
 // acceptedAfter counts the accepted writes that began after an instant.

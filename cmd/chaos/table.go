@@ -57,13 +57,9 @@ func (t *table) add(r *run) {
 		f.gap = append(f.gap, longestGap(r.history.grants, s.from, s.next))
 		f.served = append(f.served, s.served)
 	}
-	if r.engine {
-		t.lines = append(t.lines, "PostgreSQL engine: "+r.operations(), "  "+r.keys(), "  "+r.revokes())
-	} else {
-		t.lines = append(t.lines,
-			fmt.Sprintf("%d servers: %s; %d sessions' grants expired", r.settings.servers, r.operations(), r.watcher.expired),
-			"  "+r.revokes(), "  "+r.sharedAndDecided())
-	}
+	t.lines = append(t.lines,
+		fmt.Sprintf("%d servers: %s; %d sessions' grants expired", r.settings.servers, r.operations(), r.watcher.expired),
+		"  "+r.revokes(), "  "+r.sharedAndDecided())
 	t.lines = append(t.lines, fmt.Sprintf("  at least %d writes accepted after each round of faults", r.leastProgress()), "  in the servers' logs: "+r.tells)
 	t.violations = append(t.violations, r.judge.violations...)
 	t.undecided = append(t.undecided, r.judge.undecided...)
@@ -103,9 +99,6 @@ func (t *table) print(w io.Writer) {
 // verdict is an error if something was violated; without gates, if no data was damaged.
 func (t *table) verdict(s settings) error {
 	damage := []string{lateWrite, "lost update", "ledger", "readers"}
-	if s.engine {
-		damage = []string{lateWrite}
-	}
 	switch {
 	case s.gated && len(t.violations) > 0:
 		return errors.New("violated")

@@ -23,7 +23,6 @@ type task struct {
 	ledger     ledger
 	rng        *rand.Rand
 	tries      int
-	lastKey    string // of its latest grant
 }
 
 func (w *worker) task(ctx context.Context, db *sql.DB, i int, lock string) (err error) {
@@ -70,9 +69,6 @@ func (t *task) begin(kind string) record {
 func (t *task) try(ctx context.Context) error {
 	r := t.begin(kindAcquire)
 	r.Shared = isShared(t.lock) && t.rng.IntN(2) == 0
-	if hasKeys(t.lock) {
-		r.Key = t.drawKey()
-	}
 	if err := t.note(r); err != nil {
 		return err
 	}
@@ -81,18 +77,15 @@ func (t *task) try(ctx context.Context) error {
 		opts = append(opts, holdfast.Arm(g))
 	}
 	asking, cancel := context.WithTimeout(ctx, t.AcquireTimeout)
-	g, err := t.client.acquire(asking, r, opts)
+	terms := cluster.AcquireOptions{Shared: r.Shared, Limit: permits(r.Lock), Value: []byte(r.Op)}
+	g, err := t.client.Acquire(asking, r.Lock, terms, opts...)
 	cancel()
-	if run := cluster.RunOf(err); run != nil {
-		return t.note(record{Kind: kindUsed, Op: r.Op, Number: run.Grant, Succeeded: run.Outcome == cluster.RunSucceeded})
-	}
 	if err != nil {
 		return t.note(record{Kind: kindFailed, Op: r.Op, Text: err.Error()})
 	}
 	if err := t.note(record{Kind: kindGranted, Op: r.Op, Number: g.Token().Number, Slot: g.Token().Slot, Until: believes(g)}); err != nil {
 		return err
 	}
-	t.lastKey = r.Key
 	if t.rng.IntN(50) == 0 { // some take their time, and do not listen when they are asked to stop
 		sleep.For(ctx, t.TTL/2+time.Duration(t.rng.Int64N(int64(t.TTL*3/2))))
 	}
@@ -107,42 +100,17 @@ func (t *task) try(ctx context.Context) error {
 	return t.release(r, g)
 }
 
-// keyPeriod is how often a job has a new key. All clients have the same schedule.
-const keyPeriod = 200 * time.Millisecond
-
-// drawKey returns the current key, a recent one, or the task's last one, whose outcome a crash
-// or a promotion is the most likely to have lost.
-func (t *task) drawKey() string {
-	occurrence := now() / int64(keyPeriod)
-	switch t.rng.IntN(4) {
-	case 0:
-		if t.lastKey != "" {
-			return t.lastKey
-		}
-	case 1:
-		occurrence -= t.rng.Int64N(50)
-	}
-	return fmt.Sprint(occurrence)
-}
-
-// release ends the grant of a request. One job in three reports a failure.
+// release ends the grant of a request.
 func (t *task) release(request record, g *holdfast.Grant) error {
 	if err := t.note(record{Kind: kindRelease, Op: request.Op, Until: believes(g)}); err != nil {
 		return err
 	}
-	succeeds := request.Key != ""
-	var opts []holdfast.ReleaseOption
-	if succeeds && t.rng.IntN(3) == 0 {
-		succeeds, opts = false, append(opts, holdfast.Failed())
-	}
-	err := g.Release(context.Background(), opts...)
+	err := g.Release(context.Background())
 	r := record{Kind: kindReleased, Op: request.Op, Result: resultUnknown, Text: text(err)}
 	// Of a grant that was lost only the service knows how long it held on.
 	if g.State() == holdfast.StateReleased {
 		r.Result = resultDone
 	}
-	// This is how a program learns that its success was recorded.
-	r.Succeeded = succeeds && err == nil && g.Cause() == nil
 	return t.note(r)
 }
 
@@ -254,9 +222,6 @@ func (t *task) revoke(ctx context.Context) error {
 	r := t.begin(kindRevoke)
 	holder := all[t.rng.IntN(len(all))]
 	r.Grant, r.Now = holder.Grant, t.rng.IntN(3) == 0
-	if holder.Shared {
-		r.Generation = holder.Token.Number
-	}
 	if err := t.note(r); err != nil {
 		return err
 	}

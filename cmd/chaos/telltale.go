@@ -27,16 +27,6 @@ var clusterTelltales = []telltale{
 
 const snapshotSent = "a snapshot was sent"
 
-var postgresTelltales = []telltale{
-	{"crash recoveries", []string{"automatic recovery in progress"}},
-	{"promotions", []string{"selected new timeline"}},
-	{"connections terminated", []string{"terminating connection due to administrator command"}},
-	{"statements canceled", []string{"canceling statement due to user request"}},
-	{"waits for the standby canceled", []string{"canceling", "wait for synchronous replication"}},
-	{"deadlocks", []string{"deadlock detected"}},
-	{"crashes of PgBouncer by itself", []string{"FATAL @src/"}},
-}
-
 // countTelltales returns a line of the report.
 func countTelltales(telltales []telltale, logs []string) string {
 	var all []string

@@ -12,13 +12,14 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"holdfast/engine/cluster"
 )
 
 // A workerSpec says what a client process is to do.
 type workerSpec struct {
 	Name, Notes          string // Notes is the file for its records
 	Endpoints            string // of a cluster
-	Engine               string // the PostgreSQL engine's address, instead
 	Certs                string // directory; its own certificate is called as Site
 	Site                 string
 	DSN, Dir             string // of the ledgers
@@ -33,7 +34,7 @@ type workerSpec struct {
 // lock.
 type worker struct {
 	workerSpec
-	client *lockClient
+	client *cluster.Client
 	notes  *os.File
 	mu     sync.Mutex // of notes
 }
@@ -68,7 +69,7 @@ func runWorker(text string) error {
 	all.Wait()
 	last, cancel := context.WithTimeout(context.Background(), w.Last)
 	defer cancel()
-	_ = w.client.close(last) // what is left ends with its session
+	_ = w.client.Close(last) // what is left ends with its session
 	return errors.Join(fails...)
 }
 

@@ -27,6 +27,7 @@ var wrongs = []struct {
 	{"readers of two generations", "overlapping leases", func(s *scene) { s.at(kindGranted, "q1").Number = 11 }},
 	{"two with one permit", "overlapping leases", func(s *scene) { s.at(kindGranted, "y1").Slot = 0 }},
 	{"a polite revoke that breaks the promise", "overlapping leases", func(s *scene) { s.at(kindRevoke, "v2").Now = false }},
+	{"a slot above the limit", "too many permits", func(s *scene) { s.at(kindGranted, "y1").Slot = 2 }},
 	{"deadlines that make no sense", "harness", func(s *scene) {
 		for i := range s.records {
 			s.records[i].Until = min(s.records[i].Until, 1)

@@ -1,0 +1,119 @@
+package history
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// A Rule names something that must not happen.
+type Rule string
+
+// The rules of holds and tokens, of work, and of answers.
+const (
+	Overlap    Rule = "overlapping holds"
+	TokenOrder Rule = "tokens out of order"
+	WrongToken Rule = "a token for other terms"
+
+	MissingWork Rule = "missing work"
+	LateWrite   Rule = "a late write"
+	KeyRanAgain Rule = "a key ran again"
+
+	Unexplained Rule = "an unexplained answer"
+	GaveUpEarly Rule = "a wait ended early"
+	IdleWait    Rule = "a wait for nothing"
+)
+
+// A Violation is a broken rule, with the calls that show it.
+type Violation struct {
+	Rule  Rule
+	Text  string
+	Calls []*Call
+}
+
+// A judge collects the violations of one history.
+type judge struct {
+	*History
+	byLock map[string][]*Call
+	// outages has the times of each host's faults, in order and apart.
+	outages    map[string][]span
+	violations []Violation
+}
+
+// Judge returns the violations of a history in which every call has its answer.
+func (h *History) Judge() []Violation {
+	j := &judge{History: h, byLock: map[string][]*Call{}, outages: map[string][]span{}}
+	for _, c := range h.Calls {
+		for _, lock := range c.Locks {
+			j.byLock[lock] = append(j.byLock[lock], c)
+		}
+	}
+	for _, f := range h.Faults {
+		j.outages[f.Host] = merged(append(j.outages[f.Host], span{f.From, f.To}))
+	}
+	j.checkLedger()
+	for _, c := range h.Calls {
+		j.checkHolds(c)
+		j.checkWork(c)
+		j.checkAnswer(c)
+		j.checkWait(c)
+	}
+	return j.violations
+}
+
+func (j *judge) object(rule Rule, calls []*Call, format string, args ...any) {
+	j.violations = append(j.violations, Violation{rule, fmt.Sprintf(format, args...), calls})
+}
+
+// neighbors returns the other calls that name one of c's locks.
+func (j *judge) neighbors(c *Call) (others []*Call) {
+	for _, lock := range c.Locks {
+		for _, other := range j.byLock[lock] {
+			if other != c && !slices.Contains(others, other) {
+				others = append(others, other)
+			}
+		}
+	}
+	return others
+}
+
+// context returns c, and the latest of the calls that can have caused its answer.
+func (j *judge) context(c *Call) []*Call {
+	const most = 6
+	calls := slices.DeleteFunc(j.neighbors(c), func(other *Call) bool {
+		isOtherKey := other.Key != c.Key && (c.Answer == Skipped || c.Answer == Closed)
+		return other.Asked > c.Answered || isOtherKey
+	})
+	slices.SortFunc(calls, func(a, b *Call) int { return cmp.Compare(b.Asked, a.Asked) })
+	return append(calls[:min(len(calls), most)], c)
+}
+
+// disturbed reports whether a fault has hit a client during a span.
+func (j *judge) disturbed(client *Client, during span) bool {
+	return slices.ContainsFunc(j.outages[client.Host], during.overlaps)
+}
+
+// leaseMayEnd reports whether the lease under a call may have run out, although its client is correct.
+// A long lease ends only after a fault that took a large part of it.
+func (j *judge) leaseMayEnd(c *Call) bool {
+	if c.Client.TTL < LongTTL {
+		return true
+	}
+	recent := span{c.Asked - c.Client.TTL, c.Answered}
+	return slices.ContainsFunc(j.outages[c.Client.Host], func(outage span) bool {
+		return outage.overlaps(recent) && outage.to-outage.from > c.Client.TTL/3
+	})
+}
+
+// revocationsOf returns the attempts to revoke a call's grant.
+func (j *judge) revocationsOf(c *Call) (found []Revocation) {
+	for _, r := range j.Revocations {
+		if slices.Contains(c.Tokens, r.Token) {
+			found = append(found, r)
+		}
+	}
+	return found
+}
+
+// mayLose reports whether a correct client can have lost the call's grant.
+func (j *judge) mayLose(c *Call) bool { return j.leaseMayEnd(c) || len(j.revocationsOf(c)) > 0 }
