@@ -46,6 +46,9 @@ final class Request {
 
   private boolean lostSession;
 
+  /** Why the previous session could not be opened. The next may not have been refused yet. */
+  private @Nullable RpcException earlierOpenFailure;
+
   /** The session has ended, or the grant had ended before it arrived. */
   private static final class AskAgain extends Exception {
     private static final long serialVersionUID = 1L;
@@ -182,16 +185,21 @@ final class Request {
             ? session.opened.await(answerDeadline(MIN_OPEN_WAIT) - Clock.now())
             : awaitForJob(session.opened);
     if (open != null && open) {
+      earlierOpenFailure = null;
       return;
     }
     sessions.checkOpen();
     RpcException failure = session.openFailure;
     if (open != null && (failure == null || shouldOpenAgain(failure))) {
+      earlierOpenFailure = failure;
       throw new AskAgain();
     }
     if (failure != null) {
       checkRoom(failure);
       throw failure.toPublic(want.name());
+    }
+    if (earlierOpenFailure != null) {
+      throw earlierOpenFailure.toPublic(want.name());
     }
     throw unavailable("no server answered within the wait");
   }
