@@ -50,22 +50,44 @@ func TestEngineScenarios(t *testing.T) {
 
 // An engine is a database that replaces a stage's cluster. It describes its state as a cluster would.
 type engine struct {
-	s       *stage
-	address string
-	db      *sql.DB
-	rival   *holdfast.FencedLocker
+	s        *stage
+	server   *pgtest.Cluster
+	database string
+	// Adapters use address, which a scenario may change. The test itself uses direct.
+	address, direct string
+	db              *sql.DB
+	rival           *holdfast.FencedLocker
 }
 
-func newEngine(s *stage) *engine {
-	server := pgtest.Shared(s)
-	name := must(url.Parse(server.Database(s)))(s).Path[1:]
-	e := &engine{s: s, address: server.TCP(name)}
-	e.db = testutil.OpenDB(s, "pgx", e.address)
-	options := holdfast.Options{TTL: 10 * time.Minute, KeepaliveInterval: 10 * time.Second, Label: "rival"}
-	e.rival = must(pglock.Connect(s.ctx, e.address, &pglock.Options{Options: options}))(s)
+// observerName is the application_name of the test's own connections.
+const observerName = "observer"
+
+func newEngine(s *stage) *engine { return newEngineOn(s, pgtest.Shared(s)) }
+
+func newEngineOn(s *stage, server *pgtest.Cluster) *engine {
+	e := &engine{s: s, database: must(url.Parse(server.Database(s)))(s).Path[1:]}
+	e.observeAt(server)
+	e.address = e.direct
+	options := &pglock.Options{Options: holdfast.Options{
+		TTL: 10 * time.Minute, KeepaliveInterval: 10 * time.Second, OpenTimeout: patience, Label: "rival",
+	}}
+	e.rival = must(pglock.Connect(s.ctx, e.direct+"?application_name="+observerName, options))(s)
 	s.Cleanup(func() { _ = e.rival.Close(context.Background()) })
 	return e
 }
+
+// observeAt gives the test new connections, as it needs after a restart or a failover. The rival keeps its address.
+func (e *engine) observeAt(server *pgtest.Cluster) {
+	if e.db != nil {
+		check(e.s, e.db.Close())
+	}
+	e.server = server
+	e.direct = server.TCP(e.database)
+	e.db = testutil.OpenDB(e.s, "pgx", e.direct+"?application_name="+observerName)
+}
+
+// at returns the address of the engine's database at other hosts.
+func (e *engine) at(hosts string) string { return "postgres://postgres@" + hosts + "/" + e.database }
 
 // engineVariable holds the URL of the database in which an adapter keeps its locks.
 const engineVariable = "HOLDFAST_TEST_ENGINE"
@@ -92,16 +114,6 @@ type queueEntry struct {
 	session, label, lock string
 	tokenPrefix          string // empty while it waits
 }
-
-const queueQuery = `
-SELECT s.id, s.label, coalesce(r.lock, ''), CASE
-	WHEN r.number IS NULL THEN ''
-	WHEN r.state = 'waiting' THEN r.incarnation::json->>'token_prefix'
-	ELSE concat(r.number, '@', d.domain, '.', r.incarnation, '.x0.') END
-FROM holdfast.holdfast_lock_domain AS d, holdfast.holdfast_lock_session AS s
-LEFT JOIN holdfast.holdfast_lock_request AS r ON r.session = s.id AND r.state IN ('waiting', 'held')
-WHERE now() - s.heard <= s.ttl
-ORDER BY r.place`
 
 func (e *engine) entries() (all []queueEntry) {
 	rows := must(e.db.QueryContext(e.s.ctx, queueQuery))(e.s)
@@ -158,7 +170,7 @@ func (e *engine) sessions(label string) (found []*cluster.Session) {
 func (e *engine) revoke(token fence.Token, now bool) {
 	args := []string{"lock", "revoke", token.Lock, "--token", token.String(), fmt.Sprint("--now=", now)}
 	cmd := exec.CommandContext(e.s.ctx, *holdfastProgram, args...)
-	cmd.Env = append(proc.Environ(), "HOLDFAST_ENGINE="+e.address)
+	cmd.Env = append(proc.Environ(), "HOLDFAST_ENGINE="+e.direct)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		e.s.Fatalf("holdfast %q: %v\n%s", args, err, out)
 	}

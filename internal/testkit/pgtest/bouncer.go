@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"holdfast/internal/harness/port"
@@ -21,8 +22,11 @@ type Bouncer struct {
 }
 
 // StartBouncer starts a PgBouncer in transaction mode, which gives consecutive transactions
-// different sessions and reconnects at once after an outage. The caller calls Close.
-func (c *Cluster) StartBouncer() (*Bouncer, error) { return c.startOnLoopback("") }
+// different sessions and reconnects at once after an outage. Each setting is a further line of its
+// configuration. The caller calls Close.
+func (c *Cluster) StartBouncer(settings ...string) (*Bouncer, error) {
+	return c.startOnLoopback(strings.Join(settings, "\n"))
+}
 
 // StartSecureBouncer is StartBouncer after [Cluster.Secure]. Its TCP connections need TLS, with the
 // server's certificate.
