@@ -97,7 +97,7 @@ class Postgres(_Server):
         super().__init__()
         data = self.directory / "data"
         self.command = ["postgres", "-FD", data, "-p", self.port, "-k", self.directory]
-        self.command += ["-h127.0.0.1", "-B16MB", "--track_commit_timestamp=on"]
+        self.command += ["-h127.0.0.1", "-B16MB"]
         if primary:
             self.run("pg_basebackup", "-ND", data, "-cfast", "-d", primary.url())
             self.run("touch", data / "standby.signal")

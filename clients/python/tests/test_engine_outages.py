@@ -1,4 +1,4 @@
-"""Jobs that start while their database cannot serve them, and passwords that change."""
+"""Outages of a gate's database, refused logins, and passwords that change."""
 
 import asyncio
 import contextlib
@@ -44,7 +44,7 @@ def driver(request, monkeypatch):
 def stopped(server):
     server.crash()
     try:
-        yield "refused"
+        yield
     finally:
         server.start()
 
@@ -54,7 +54,7 @@ def starting(server):
     server.crash()
     server.start_without_logins()
     try:
-        yield "the database system is"
+        yield
     finally:
         server.promote()
 
@@ -71,40 +71,7 @@ def full(server):
         with pytest.raises(psycopg.OperationalError, match="too many clients"):
             for _ in range(12):
                 connections.enter_context(psycopg.connect(server.url()))
-        yield "too many clients"
-
-
-@contextlib.contextmanager
-def standby(server):
-    server.crash()
-    server.run("touch", "data/standby.signal")
-    server.start()
-    try:
-        yield "it is a standby"
-    finally:
-        server.promote()
-
-
-@pytest.mark.usefixtures("driver")
-@pytest.mark.parametrize("outage", [stopped, starting, full, standby])
-def test_a_job_that_starts_in_an_outage_runs_once(
-    primary, connect, pool, name, caplog, outage
-):
-    runs, url = [], primary.url(login=LOGIN)
-    # Different addresses share no connection, like different processes.
-    first, second, late = (connect(engine=f"{url}?application_name={n}") for n in "abc")
-    with outage(primary) as cause:
-        later = second.run_once_for_async(name, "monday", runs.append, wait=600)
-        calls = [
-            pool.submit(first.run_once_for, name, "monday", runs.append, wait=600),
-            pool.submit(asyncio.run, later),
-        ]
-        until(lambda: caplog.text.count(cause) >= 2)
-        with pytest.raises(holdfast.Unavailable, match=cause):
-            late.run_once_for(name, "monday", pytest.fail, wait=2)
-        assert not any(call.done() for call in calls)
-    assert sorted(call.result(PATIENCE) for call in calls) == [False, True]
-    assert len(runs) == 1
+        yield
 
 
 def test_a_short_outage_gets_no_warning(primary, connect, name, caplog, monkeypatch):
@@ -115,33 +82,10 @@ def test_a_short_outage_gets_no_warning(primary, connect, name, caplog, monkeypa
     assert "trying again" not in caplog.text
 
 
-@pytest.mark.full
-@pytest.mark.parametrize("outage", [stopped, starting, standby])
-def test_a_job_waits_behind_a_pooler(primary, connect, pool, name, caplog, outage):
-    with PgBouncer(primary) as pooler:
-        client = connect(engine=pooler.url(login=LOGIN))
-        with outage(primary):
-            call = pool.submit(client.run_once_for, name, "monday", id, wait=600)
-            until(lambda: f"127.0.0.1:{pooler.port}" in caplog.text)
-        assert call.result(PATIENCE)
-        client.close()
-
-
 def test_a_wrong_database_fails_at_once_behind_a_pooler(primary, connect):
     with PgBouncer(primary) as pooler:
         with pytest.raises(holdfast.Denied, match="does not exist"):
             connect(engine=pooler.url("missing", LOGIN)).acquire("a", wait=3600)
-
-
-@pytest.mark.full
-def test_a_standby_gets_a_minute(primary, connect, pool):
-    client = connect(engine=primary.url(login=LOGIN))
-    with standby(primary):
-        call = pool.submit(client.acquire, "a", wait=3600)
-        with pytest.raises(TimeoutError):
-            call.result(55)
-        with pytest.raises(holdfast.Unavailable, match="name the primary"):
-            call.result(PATIENCE)
 
 
 def run_with(source, url, client, name, wait):

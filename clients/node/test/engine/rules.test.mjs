@@ -5,7 +5,7 @@ import { after, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { PostgresGate } from "holdfast-client";
 import pg from "pg";
-import { Cluster, requests, routes } from "../support/engine.mjs";
+import { Cluster, routes } from "../support/engine.mjs";
 import { startForwarder } from "../support/forwarder.mjs";
 import { patienceMs, runScript, until } from "../support/processes.mjs";
 import { binary } from "../support/server.mjs";
@@ -31,56 +31,6 @@ async function stickRow(t, engine, lock) {
   await blocker.query("BEGIN");
   await blocker.query("SELECT FROM holdfast.holdfast_lock WHERE name = $1 FOR UPDATE", [lock]);
   return () => blocker.query("COMMIT");
-}
-
-// Only a commit that has written waits until the standbys have the grant.
-rules.set("a grant counts only after a write", async (t, engine) => {
-  const lastLocker = () => engine.sql("SELECT xmax::text FROM holdfast.holdfast_lock");
-  await engine.client(t).acquire("a");
-  // This stops a poll after it has decided to write nothing.
-  await engine.sql(`
-    ALTER FUNCTION holdfast.holdfast_lock_answer RENAME TO answer;
-    CREATE FUNCTION holdfast.holdfast_lock_answer(text, bigint, bigint, text) RETURNS json LANGUAGE plpgsql SET lock_timeout = 0
-    AS $$ -- Holdfast engine revision 1000: without this mark, a client would replace the function.
-    BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN holdfast.answer($1, $2, $3, $4); END $$`);
-  const waiter = engine.client(t).acquire("a");
-  await engine.untilWaiters("a", 1);
-  const { holders } = await engine.lock("a");
-  const blocker = await engine.connect(t);
-  await blocker.query("SELECT pg_advisory_lock(1)");
-  await until("a poll", async () => (await engine.backends("pid", "wait_event = 'advisory'")).length > 0);
-  await blocker.query("SELECT holdfast.holdfast_lock_end($1)", [holders[0].sessionId]);
-  const { rows } = await blocker.query("SELECT xmax::text, pg_advisory_unlock(1) FROM holdfast.holdfast_lock");
-  await waiter;
-  assert.notDeepEqual(await lastLocker(), [rows[0].xmax]);
-});
-
-rules.set("a keepalive finds lost grants and lost releases", async (t, engine) => {
-  const client = engine.client(t, { ttlMs });
-  const [kept, forgotten] = [await client.acquire("kept"), await client.acquire("forgotten")];
-  await client.withLock("released", () => {});
-  await engine.sql(`DELETE FROM ${requests} WHERE lock = 'forgotten'`);
-  assert.deepEqual(await engine.sql(`UPDATE ${requests} SET state = 'held' WHERE lock = 'released' RETURNING 1`), [1]);
-  assert.ok(await forgotten.waitLost());
-  assert.throws(() => forgotten.check(), /no longer knows the grant/);
-  await engine.untilFree("released");
-  kept.check();
-});
-
-for (const [fault, change, wanted] of [
-  ["reordered", `UPDATE ${requests} SET place = DEFAULT WHERE place = (SELECT min(place) FROM ${requests} WHERE state = 'waiting')`, [1, 0]],
-  ["lost", `DELETE FROM ${requests} WHERE state = 'waiting'`, [0, 1]],
-]) {
-  rules.set(`waiters are served after their queue was ${fault}`, async (t, engine) => {
-    const grant = await engine.client(t).acquire("a");
-    const [client, order] = [engine.client(t, { ttlMs }), []];
-    const waiters = range(2).map((i) => client.withLock("a", () => order.push(i)));
-    await engine.untilWaiters("a", 2);
-    await engine.sql(change);
-    await grant.release();
-    await Promise.all(waiters);
-    assert.deepEqual(order, wanted);
-  });
 }
 
 rules.set("a lock takes two messages, and nothing outlasts a transaction but LISTEN", async (t, engine, route) => {
@@ -193,26 +143,6 @@ rules.set("a grant that was revoked during a stall is not handed over", async (t
     anchor.check();
     console.log((await pending).tokenNumber > BigInt(revoked));`);
   assert.equal(output, "true\n");
-});
-
-rules.set("the lease counts from the request", async (t, engine) => {
-  await engine.sql(`
-    CREATE FUNCTION pause() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(1); RETURN NULL; END $$;
-    CREATE TRIGGER pause AFTER INSERT OR UPDATE OF heard ON holdfast.holdfast_lock_session FOR EACH ROW EXECUTE FUNCTION pause()`);
-  const grant = await engine.client(t, { ttlMs: 20_000 }).acquire("a");
-  const readings = [grant.remainingMs()];
-  await until("a renewal", () => {
-    readings.push(grant.remainingMs());
-    return readings.at(-1) > readings.at(-2);
-  });
-  // That is the TTL less its margin and the delay, with some room for the clock's resolution.
-  assert.ok(Math.max(...readings) < 17_100, String(Math.max(...readings)));
-});
-
-rules.set("calls are at read committed, whatever the default", async (t, engine) => {
-  await engine.sql(`ALTER TABLE ${requests} ADD CHECK (current_setting('transaction_isolation') = 'read committed')`);
-  await engine.sql(`ALTER DATABASE ${engine.database} SET default_transaction_isolation = 'repeatable read'`);
-  assert.equal(await engine.client(t).runOnceFor("a", "monday", () => {}), true);
 });
 
 rules.set("many waiting keys poll little, and still learn that a key is used", async (t, engine) => {

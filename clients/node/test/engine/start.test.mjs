@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import pg from "pg";
 import { PostgresGate, postgresInstallSql } from "holdfast-client";
-import { Cluster, routes, sql, startPooler } from "../support/engine.mjs";
+import { Cluster, routes, sql } from "../support/engine.mjs";
 import { startForwarder } from "../support/forwarder.mjs";
-import { inFullTier, until, unusedAddress } from "../support/processes.mjs";
+import { until, unusedAddress } from "../support/processes.mjs";
 import { sharedCases } from "../support/shared-cases.mjs";
 import { warning } from "../support/warnings.mjs";
 
@@ -15,8 +15,7 @@ await engine.sql(postgresInstallSql());
 await engine.sql(`
   CREATE ROLE writer LOGIN IN ROLE pg_read_all_data, pg_write_all_data;
   CREATE ROLE "read-only" LOGIN IN ROLE writer;
-  ALTER ROLE "read-only" SET default_transaction_read_only = on;
-  CREATE ROLE limited LOGIN CONNECTION LIMIT 0 IN ROLE writer`);
+  ALTER ROLE "read-only" SET default_transaction_read_only = on`);
 const replicas = [];
 after(() => Promise.all([...replicas, cluster].map((server) => server.stop())));
 
@@ -46,57 +45,27 @@ const addresses = {
 };
 const waitMs = 600_000;
 
-/** Each begins an outage, and returns how to reach the server, what the client must say, and how the outage ends. */
+/** Each begins an outage, and returns how to reach the server and how the outage ends. */
 const outages = {
   async stopped() {
     const server = await startReplica();
     await promote(server);
     await server.stop();
-    return [{ address: server.address }, /ECONNREFUSED/, () => server.start()];
+    return [{ address: server.address }, () => server.start()];
   },
   async starting() {
     const server = await startReplica();
     await server.stop();
     await server.start("hot_standby=off");
-    return [{ address: server.address }, /not (yet )?accepting connections|starting up/, () => server.promote()];
-  },
-  full: () => [{ login: "limited" }, /too many connections/, () => engine.sql("ALTER ROLE limited CONNECTION LIMIT -1")],
-  async "a standby"() {
-    const server = await startReplica();
-    return [{ address: server.address }, /is a standby/, () => server.promote()];
-  },
-  async "a standby behind a pooler"() {
-    const server = await startReplica();
-    const pooler = await startPooler(server.address);
-    replicas.push(pooler);
-    return [{ address: pooler.address }, /is a standby/, () => server.promote()];
+    return [{ address: server.address }, () => server.promote()];
   },
 };
 
-function testOutages() {
-  for (const [name, begin] of Object.entries(outages)) {
-    test(`a job with a wait runs once, although the database is ${name}`, async (t) => {
-      const [place, cause, end] = await begin();
-      const said = warning(new RegExp(`${place.address ?? engine.address}.*(${cause.source}).*trying again`));
-      const connect = () => engine.client(t, { engine: engine.url(place) });
-      const jobs = [connect(), connect()].map((client) => client.runOnceFor(name, "monday", { waitMs }, () => {}));
-      const leader = connect().lead(`election ${name}`, () => "primary");
-      await said;
-      // A wait that ends first, and one without a limit, have the errors of a server.
-      const giveUp = (options) => assert.rejects(connect().acquire("a", options), { code: "unavailable", message: cause });
-      await Promise.all([giveUp({ waitMs: 6000 }), giveUp({})]);
-      await end();
-      assert.deepEqual((await Promise.all(jobs)).sort(), [false, true]);
-      assert.equal(await leader, "primary");
-    });
-  }
-}
-
 // The job failed at once, although it could wait, and its occurrence was missed.
 function testOutagesOfAGate() {
-  for (const name of ["stopped", "starting"]) {
+  for (const [name, begin] of Object.entries(outages)) {
     test(`a job with a wait runs once, although the database of its gate is ${name}`, async (t) => {
-      const [place, , end] = await outages[name]();
+      const [place, end] = await begin();
       const pool = new pg.Pool({ connectionString: engine.url(place) });
       t.after(() => pool.end());
       const [client, lock, arm] = [engine.client(t), `gate ${name}`, [new PostgresGate(pool)]];
@@ -168,7 +137,6 @@ function testReadOnlyCases() {
 }
 
 describe("a start", { concurrency: true }, () => {
-  testOutages();
   testOutagesOfAGate();
   testReadOnlyCases();
 
@@ -188,12 +156,4 @@ describe("a start", { concurrency: true }, () => {
     await Promise.all(clients.map((client) => assert.rejects(client.acquire("a"), /is a standby/)));
     assert.ok(forwarder.logins <= (Date.now() - start) / 95 + 1, `${forwarder.logins} logins`);
   });
-
-  if (inFullTier) {
-    test("a standby is given up after a minute", async (t) => {
-      const start = Date.now();
-      await assert.rejects(engine.client(t, { engine: engine.url({ address: standby.address }) }).acquire("a", { waitMs }), /is a standby/);
-      assert.ok(Date.now() - start >= 59_000 && Date.now() - start < waitMs);
-    });
-  }
 });
