@@ -80,7 +80,7 @@ func TestClusterThatIsStillElectingIsAwaited(t *testing.T) {
 }
 
 // The members of such a cluster do not accept a confirmation on the session's stream.
-func TestJobRunsOnAClusterOfTheReleaseBefore(t *testing.T) {
+func TestJobRunsBelowClusterVersion12(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		s := startService(t, func(c *server.Config) { c.Hooks.Supports = core.RenewalVersion - 1 })

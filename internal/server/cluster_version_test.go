@@ -18,7 +18,7 @@ import (
 
 const (
 	tooOld       = core.LowestVersion - 1
-	tooOldRemedy = "upgrade all members to 0.14.0 first, or stop all members and start them all on this release"
+	tooOldRemedy = "upgrade all members to 0.15.0 first, or stop all members and start them all on this release"
 )
 
 func pretendTooOld(c *node.Config) { c.Hooks.Supports = tooOld }
@@ -45,8 +45,8 @@ func TestTooOldPeersAreRefused(t *testing.T) {
 
 		first.upgrade()
 		r.start(first)
-		first.says("the caller supports cluster versions up to 9, but this release needs 11: " + tooOldRemedy)
-		first.says(":7434 supports cluster versions up to 9, but this release needs 11: " + tooOldRemedy)
+		first.says("the caller supports cluster versions up to 9, but this release needs 12: " + tooOldRemedy)
+		first.says(":7434 supports cluster versions up to 9, but this release needs 12: " + tooOldRemedy)
 		second.says(tooOldRemedy)
 		r.leaderAmong(second, last)
 		before := r.acquire(session, 1, "a")
@@ -86,7 +86,8 @@ func TestNoClusterIsFoundedWithATooOldNode(t *testing.T) {
 func TestNodeDoesNotJoinATooOldCluster(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		end := newCluster(t, 3, pretendTooOld).joiner().waitsFor(tooOldRemedy)
+		beforeTheLastRelease := func(c *node.Config) { c.Hooks.Supports = core.RenewalVersion - 1 }
+		end := newCluster(t, 3, beforeTheLastRelease).joiner().waitsFor(tooOldRemedy)
 		if err := end(); !errors.Is(err, context.Canceled) {
 			t.Errorf("the start ended with %v", err)
 		}

@@ -22,7 +22,7 @@ func frameConfirm(session uint64, token string) *holdfastv1.ClientFrame {
 	return &holdfastv1.ClientFrame{Body: &holdfastv1.ClientFrame_ConfirmRun{ConfirmRun: m}}
 }
 
-// A member of the release before would end a stream that carries the frame.
+// The frame's command needs cluster version 12. Older data stays below that while a member is down.
 func TestOlderClusterOffersNoConfirmationFrame(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		s := start(t, func(c *Config) { c.Hooks.Supports = core.RenewalVersion - 1 }).overFrames()

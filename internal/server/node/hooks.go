@@ -59,7 +59,7 @@ func (c *Config) newestVersion() uint32 { return cmp.Or(c.Hooks.Supports, core.N
 func (c *Config) lowestVersion() uint32 { return min(core.LowestVersion, c.newestVersion()) }
 
 // lowestPeerVersion returns the cluster version that the node's peers must support: that of the last release.
-func (c *Config) lowestPeerVersion() uint32 { return min(core.LargeArchiveVersion, c.newestVersion()) }
+func (c *Config) lowestPeerVersion() uint32 { return min(core.RenewalVersion, c.newestVersion()) }
 
 // Queued returns the number of requests that the loop has not taken yet.
 func (n *Node) Queued() int {

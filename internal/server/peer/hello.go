@@ -187,7 +187,7 @@ func (s Self) check(h Hello, removed []uint64) *Refusal {
 // and what to do.
 func TooOld(who string, supports, lowest uint32) string {
 	return fmt.Sprintf("%s supports cluster versions up to %d, but this release needs %d: "+
-		"upgrade all members to 0.14.0 first, or stop all members and start them all on this release", who, supports, lowest)
+		"upgrade all members to 0.15.0 first, or stop all members and start them all on this release", who, supports, lowest)
 }
 
 // encode gives the JSON of a control message, which is one of ours and can be

@@ -88,7 +88,7 @@ function holders(lock, live, operate) {
   ]), "No client holds this lock."));
 }
 
-/** A leader of the previous release sends only the age of a grant. @param {Holder} holder @param {boolean} live */
+/** Until a leader has logged the time of day, a grant has only an age. @param {Holder} holder @param {boolean} live */
 function since({ grantedUnixMs, heldMs }, live) {
   if (grantedUnixMs) return `since ${time(Number(grantedUnixMs))}`;
   return live && `since about ${time(serverTime() - Number(heldMs ?? 0))}`;
