@@ -35,6 +35,7 @@ import org.junit.jupiter.api.io.TempDir;
 @TestInstance(TestInstance.Lifecycle.PER_CLASS)
 class PageTest {
   private static final Path CLIENT = Path.of("..").toAbsolutePath().normalize();
+  private static final Path DOCS = CLIENT.resolve("../../docs");
   private static final String PAGES = "clients/java.md clients/spring.md guides/whole-job.md";
 
   private static final String RELEASED_PAGES =
@@ -61,7 +62,7 @@ class PageTest {
   @Timeout(value = 10, unit = MINUTES)
   void buildProject(@TempDir Path temporary) throws Exception {
     directory = temporary;
-    page = shell(CLIENT.resolve("../../docs"), "cat " + PAGES);
+    page = shell(DOCS, "cat " + PAGES);
     prepareEnvironment();
     copyCheckout();
     // This builds the folder of make dist, whose own test checks the Javadoc.
@@ -106,7 +107,7 @@ class PageTest {
         TestDatabase database = TestDatabase.create()) {
       use(server, database);
       environment.remove("HOLDFAST_SERVER"); // only the example without a database needs it
-      List<String> shown = shownOutput("clients/java.md");
+      List<String> shown = shownOutput(DOCS.resolve("clients/java.md"));
       String first = java(project, "target/classes:$LIBRARIES", "FirstLock");
       assertLinesMatch(shown.subList(0, 1), first.lines().toList());
       // Flyway installs the gate.
@@ -120,16 +121,15 @@ class PageTest {
       String output = runPlainExamples(project, "target/classes:$LIBRARIES", database);
       assertPrints(shown.subList(1, shown.size()), output);
       assertPrints(
-          shownOutput("clients/spring.md"),
+          shownOutput(DOCS.resolve("clients/spring.md")),
           java(project, "target/classes:$WITH_STARTER", "example.TakeoverExample"));
       assertEquals(List.of("0"), database.execute("SELECT count(*) FROM invoice WHERE paid"));
     }
   }
 
   /** Returns a pattern for each line of a page's output. Dates and tokens may differ. */
-  private static List<String> shownOutput(String name) throws IOException {
-    String text = Files.readString(CLIENT.resolve("../../docs").resolve(name));
-    return blocks(text, "text")
+  private static List<String> shownOutput(Path file) throws IOException {
+    return blocks(Files.readString(file), "text")
         .flatMap(String::lines)
         .map(Pattern::quote)
         .map(line -> DATE_OR_TOKEN.matcher(line).replaceAll("\\\\E[-0-9]+\\\\Q"))
@@ -148,6 +148,7 @@ class PageTest {
     environment.put("TOOLS", System.getProperty("java.class.path"));
     Releases.unpackLast(tree);
     String releasedPage = shell(tree, "cat " + RELEASED_PAGES);
+    List<String> shown = shownOutput(tree.resolve("docs/clients/java.md"));
     writeExamples(releasedPage, tree);
     Files.writeString(
         tree.resolve("Examples.java"),
@@ -160,12 +161,12 @@ class PageTest {
       try (TestServer server = TestServer.start();
           TestDatabase database = TestDatabase.create()) {
         use(server, database);
+        environment.remove("HOLDFAST_SERVER"); // the pages keep their locks in the database
         shell(directory, commands(releasedPage, "holdfast"));
-        runSpringExamples(tree, classPath, "example.SpringExamples");
+        runSpringExamples(
+            tree, classPath, "-Dholdfast.engine-data-source=dataSource example.SpringExamples");
         String output = runPlainExamples(tree, classPath, database);
-        for (String line : List.of("billing ", "primary is 10.0.0.7:8080")) {
-          assertTrue(output.contains(line), output);
-        }
+        assertPrints(shown.subList(1, shown.size()), output);
       }
     }
     runBesideANewNode(tree, /* guarded= */ false, /* pooler= */ false);
