@@ -27,7 +27,7 @@ var (
 
 const (
 	// searchLanes is how many locks are contended at once.
-	searchLanes = 10
+	searchLanes = 16
 	// faultsPerRun lets three consecutive seeds cover every fault of a service.
 	faultsPerRun = 4
 	// storiesShown limits the violations that a run prints.
@@ -57,6 +57,8 @@ type search struct {
 	seed    int
 	service searchedService
 	seats   []*seat
+	// witness suffers no mishaps, and only shows when the machine is too busy.
+	witness *seat
 	// The ledger is in a database that suffers no faults, so a stale holder can always try to write.
 	ledger    *sql.DB
 	ledgerURL string
@@ -64,6 +66,7 @@ type search struct {
 	began time.Time
 	// faultsEnded is closed after the service's last fault, and episodesEnded after the last episode.
 	faultsEnded, episodesEnded chan struct{}
+	lastFault                  history.Instant // when faultsEnded was closed
 	// serviceFault is held during a fault of the service, and shared by those who need it healthy.
 	serviceFault sync.RWMutex
 	mishaps      sync.WaitGroup
@@ -87,6 +90,7 @@ func newSearch(t *testing.T, seed int, service searchedService) *search {
 			s.seats = append(s.seats, s.newSeat(l, ttl))
 		}
 	}
+	s.witness = s.newSeat(languages[0], 10*history.LongTTL)
 	return s
 }
 
@@ -108,6 +112,7 @@ func (s *search) run() {
 	for _, seat := range s.seats {
 		starts.Go(seat.startClient)
 	}
+	starts.Go(s.witness.startClient)
 	starts.Wait()
 	if s.Failed() {
 		return
@@ -115,10 +120,12 @@ func (s *search) run() {
 	for _, seat := range s.seats {
 		anchors.Go(seat.keepAnchor)
 	}
+	anchors.Go(s.recordStalls)
 	for lane := range searchLanes {
 		lanes.Go(func() { s.runLane(lane) })
 	}
 	s.breakService()
+	s.lastFault = s.now()
 	close(s.faultsEnded)
 	s.watchServiceDuring(func() {
 		lanes.Wait()

@@ -54,6 +54,7 @@ func (c *conversation) command() command {
 		Op: "acquire", Lock: c.Locks[0], Shared: c.Shared, Limit: uint32(c.Limit), OnceFor: c.Key, RetryFailed: c.RetryFailed,
 		Handle: c.style == withHandle, Function: c.style == inBlock, Abandonable: c.abandonAfter != 0,
 	}
+	cmd.MaxHoldMs = int(c.MaxHold.Milliseconds())
 	if c.Key != "" {
 		cmd.Op = "job"
 	}
@@ -108,11 +109,7 @@ func (c *conversation) doWork() bool {
 	if c.within != nil {
 		c.within()
 	}
-	for end := time.Now().Add(c.holdFor); c.isAnchored() || time.Now().Before(end); {
-		pause := checkInterval
-		if !c.isAnchor {
-			pause = min(pause, time.Until(end))
-		}
+	for pause := c.nextPause(); pause > 0; pause = c.nextPause() {
 		<-time.After(pause)
 		if !c.checkLease() {
 			return false
@@ -121,9 +118,18 @@ func (c *conversation) doWork() bool {
 	return c.work == noWrite || c.write()
 }
 
-func (c *conversation) isAnchored() bool {
-	isNeeded := !isClosed(c.caller.retired) && !isClosed(c.search.episodesEnded)
-	return c.isAnchor && isNeeded && c.search.now() < c.call.Promised
+// nextPause returns how long the work goes on before its next check. It is not positive if the work is over.
+func (c *conversation) nextPause() time.Duration {
+	planned := min(checkInterval, c.call.Granted+c.holdFor-c.search.now())
+	if c.stay == asPlanned || c.call.Warned != 0 || isClosed(c.caller.retired) {
+		return planned
+	}
+	// A fault can explain why no warning has come, so the time for it counts from the last one.
+	hasOverstayed := isClosed(c.search.faultsEnded) && c.search.now() > max(c.call.Granted, c.search.lastFault)+longWait
+	if isClosed(c.search.episodesEnded) || (c.stay == pastMaxHold && hasOverstayed) {
+		return planned
+	}
+	return checkInterval
 }
 
 // checkLease notes the deadline that the client gives. The adapters cannot ask a set.
@@ -135,6 +141,8 @@ func (c *conversation) checkLease() bool {
 	e, goesOn := c.exchange(command{Op: "check"}, "checked")
 	if goesOn && e.Error == "" {
 		c.call.Promised = max(c.call.Promised, asked+time.Duration(e.RemainingMs*float64(time.Millisecond)))
+	} else if goesOn && c.call.Warned == 0 {
+		c.call.Warned = asked
 	}
 	return goesOn
 }

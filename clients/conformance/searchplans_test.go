@@ -26,8 +26,7 @@ type plan struct {
 	style        style
 	work         work
 	fails        bool
-	// isAnchor makes the work last until the lock is lost, or the client or the run ends.
-	isAnchor bool
+	stay         stay
 	// within is called during the work, unless it is nil.
 	within func()
 	mishap mishap
@@ -39,6 +38,17 @@ type style int
 const (
 	inBlock style = iota
 	withHandle
+)
+
+// A stay says how long a holder works.
+type stay int
+
+const (
+	asPlanned stay = iota
+	// asAnchor lasts until the lock is lost, or the client or the run ends.
+	asAnchor
+	// pastMaxHold lasts until the client reports the loss.
+	pastMaxHold
 )
 
 // A work is what a holder does with the ledger.
@@ -84,8 +94,7 @@ func (s *search) runLane(lane int) {
 		e := s.drawEpisode(random, fmt.Sprintf("lane%d/%d", lane, n))
 		for range 1 + random.IntN(3) {
 			var calls sync.WaitGroup
-			for range 1 + random.IntN(5) {
-				p := e.drawCall()
+			for _, p := range e.drawWave() {
 				calls.Go(func() { s.perform(p) })
 			}
 			calls.Wait()
@@ -96,10 +105,10 @@ func (s *search) runLane(lane int) {
 
 func (s *search) drawEpisode(random *rand.Rand, name string) *episode {
 	e := &episode{random: random, locks: []string{name}, terms: func(*plan) {}}
-	// A fragile lease explains many answers, so most episodes have none. Some have a single client.
+	// A fragile lease explains many answers, so most episodes have none.
 	steady := slices.DeleteFunc(slices.Clone(s.seats), (*seat).isFragile)
-	e.seats = oneOf(random, s.seats, s.seats, steady, steady, []*seat{oneOf(random, steady...)})
-	switch oneOf(random, "lock", "permits", "readers", "keys", "keys", "sets") {
+	e.seats = oneOf(random, s.seats, s.seats, steady, steady, steady)
+	switch oneOf(random, "lock", "permits", "readers", "keys", "keys", "sets", "maximum holds") {
 	case "permits":
 		e.limit = 2 + random.IntN(2)
 		e.terms = func(p *plan) { p.Limit = e.limit }
@@ -108,9 +117,16 @@ func (s *search) drawEpisode(random *rand.Rand, name string) *episode {
 		e.terms = func(p *plan) { p.Shared = !hasWriters || !oneIn(random, 3) }
 	case "keys":
 		e.terms = func(p *plan) {
-			p.Key = oneOf(random, "monday", "tuesday", "wednesday")
+			p.Key = oneOf(random, "monday", "monday", "monday", "tuesday")
 			p.RetryFailed = oneIn(random, 3)
-			p.fails = oneIn(random, 3)
+			p.fails = oneIn(random, 2)
+		}
+	case "maximum holds":
+		hasReaders := !oneIn(random, 3)
+		e.terms = func(p *plan) {
+			p.Shared = hasReaders
+			p.MaxHold = time.Second
+			p.stay = oneOf(random, asPlanned, asPlanned, pastMaxHold)
 		}
 	case "sets":
 		e.locks = []string{name + "/a", name + "/b", name + "/c"}
@@ -123,13 +139,33 @@ func (s *search) drawEpisode(random *rand.Rand, name string) *episode {
 	return e
 }
 
-func (e *episode) drawCall() plan {
+// drawWave returns calls that run at the same time. In a burst, one client makes them all at once and
+// with one wait, as a program's workers do. A client may then combine them.
+func (e *episode) drawWave() (wave []plan) {
+	isBurst, first := oneIn(e.random, 2), e.drawCaller()
+	for range 1 + e.random.IntN(5) {
+		p := first
+		if !isBurst {
+			p = e.drawCaller()
+		}
+		wave = append(wave, e.drawCall(p))
+	}
+	return wave
+}
+
+// drawCaller decides who calls, when, and with what wait.
+func (e *episode) drawCaller() plan {
 	random := e.random
 	p := oneOf(random, e.seats...).plainCall(e.locks[0])
 	p.delay = between(random, 0, 300*time.Millisecond)
-	p.holdFor = oneOf(random, 0, between(random, 0, 300*time.Millisecond))
 	shortWait := between(random, time.Millisecond, oneOf(random, 30*time.Millisecond, 400*time.Millisecond))
 	p.Wait = oneOf(random, 0, shortWait, longWait, longWait, history.Forever)
+	return p
+}
+
+func (e *episode) drawCall(p plan) plan {
+	random := e.random
+	p.holdFor = oneOf(random, 0, between(random, 0, 300*time.Millisecond))
 	p.style = oneOf(random, inBlock, inBlock, inBlock, withHandle)
 	p.work = oneOf(random, noWrite, noWrite, checkedWrite, uncheckedWrite)
 	p.fails = oneIn(random, 10)

@@ -146,7 +146,7 @@ func (s *seat) endFault(f history.Fault) {
 func (s *seat) keepAnchor() {
 	for n := 1; !isClosed(s.search.episodesEnded); n++ {
 		p := s.plainCall(fmt.Sprint("anchor/", s.name, "/", n))
-		p.isAnchor = true
+		p.stay = asAnchor
 		s.search.perform(p)
 		<-time.After(100 * time.Millisecond)
 	}

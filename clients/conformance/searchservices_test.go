@@ -93,6 +93,24 @@ func (s *search) watchServiceDuring(f func()) {
 	}
 }
 
+// recordStalls records a fault for everybody whenever the witness is not served within a second. On an overloaded
+// machine no process need stall for long, and yet so many are slow that calls keep timing out.
+func (s *search) recordStalls() {
+	const slow = time.Second
+	for ; !isClosed(s.episodesEnded); <-time.After(slow / 4) {
+		call := s.witness.call(s.witness.plainCall("witness"))
+		if call.Answered-call.Asked < slow && call.Answer == history.Succeeded {
+			continue
+		}
+		s.record(func(h *history.History) {
+			for _, seat := range s.seats {
+				f := history.Fault{Kind: "the service is slow", Host: seat.name, From: call.Asked, To: call.Answered + slow}
+				h.Faults = append(h.Faults, f)
+			}
+		})
+	}
+}
+
 type searchedEngine struct{ *pgfaults.Servers }
 
 func startSearchedEngine(t *testing.T) searchedService {

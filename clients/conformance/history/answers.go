@@ -125,6 +125,9 @@ func (j *judge) checkWait(c *Call) {
 	if gaveUp && c.hasFiniteWait() && waiting.to-waiting.from < c.Wait*9/10 {
 		j.object(GaveUpEarly, []*Call{c}, "the answer %s came before the wait of %v had ended", c.Answer, c.Wait)
 	}
+	if c.Client.TTL < LongTTL {
+		return // its sessions may keep ending before they are served
+	}
 	// Another waiter is no reason to wait, because both may be behind a lock that has leaked.
 	reasons := slices.Clone(j.outages[c.Client.Host])
 	for _, other := range j.neighbors(c) {

@@ -58,8 +58,10 @@ type Call struct {
 	Tokens []fence.Token // in the order of Locks
 	// Promised is the latest deadline that the client has given for the grant.
 	Promised Instant
-	Write    Write
-	Wrote    Instant // when the write's result arrived
+	// Warned is when the work first found that its grant was lost.
+	Warned Instant
+	Write  Write
+	Wrote  Instant // when the write's result arrived
 	// Failed means that the work ended with an error.
 	Failed  bool
 	Answer  Answer
@@ -74,6 +76,7 @@ type Request struct {
 	Limit       int // 0, unless it asks for a permit
 	Key         string
 	RetryFailed bool
+	MaxHold     time.Duration
 }
 
 // A Write says what became of the work's write to the ledger.

@@ -1,6 +1,11 @@
 package history
 
-import "holdfast/fence"
+import (
+	"cmp"
+	"slices"
+
+	"holdfast/fence"
+)
 
 // held returns the time in which a call's work was entitled to its locks.
 func (j *judge) held(c *Call) span {
@@ -37,6 +42,17 @@ func (j *judge) checkHolds(c *Call) {
 				j.checkSuccession(earlier, c, old, token)
 			}
 		}
+	}
+}
+
+// checkMaxHold checks that a holder learns of the end of its maximum hold at its next keepalive.
+func (j *judge) checkMaxHold(c *Call) {
+	if c.MaxHold == 0 || c.Granted == 0 {
+		return
+	}
+	unaware := span{c.Granted + c.MaxHold, cmp.Or(c.Warned, c.Leaving)}
+	if gap := longestGap(unaware, slices.Clone(j.outages[c.Client.Host])); gap.to-gap.from > Stall+c.Client.TTL/6 {
+		j.object(Overstay, j.context(c), "call %d still had a valid grant at %s", c.ID, format(gap.to))
 	}
 }
 

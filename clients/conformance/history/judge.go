@@ -22,6 +22,7 @@ const (
 	Unexplained Rule = "an unexplained answer"
 	GaveUpEarly Rule = "a wait ended early"
 	IdleWait    Rule = "a wait for nothing"
+	Overstay    Rule = "a maximum hold without effect"
 )
 
 // A Violation is a broken rule, with the calls that show it.
@@ -54,6 +55,7 @@ func (h *History) Judge() []Violation {
 	j.checkLedger()
 	for _, c := range h.Calls {
 		j.checkHolds(c)
+		j.checkMaxHold(c)
 		j.checkWork(c)
 		j.checkAnswer(c)
 		j.checkWait(c)
@@ -116,4 +118,8 @@ func (j *judge) revocationsOf(c *Call) (found []Revocation) {
 }
 
 // mayLose reports whether a correct client can have lost the call's grant.
-func (j *judge) mayLose(c *Call) bool { return j.leaseMayEnd(c) || len(j.revocationsOf(c)) > 0 }
+func (j *judge) mayLose(c *Call) bool { return j.leaseMayEnd(c) || j.mayBeRevoked(c) }
+
+func (j *judge) mayBeRevoked(c *Call) bool {
+	return len(j.revocationsOf(c)) > 0 || (c.MaxHold != 0 && c.Answered-c.Asked >= c.MaxHold)
+}

@@ -217,6 +217,16 @@ var scenes = map[string]struct {
 		reader(s.ask(4, 5, Busy))
 		return func() { restart.StopsReaders = false }
 	}},
+	"a maximum hold that ends": {Overstay, func(s *scene) func() {
+		c := lost(s.hold(1, 40, 1), 20)
+		c.MaxHold, c.Warned = time.Second, at(7)
+		return func() { c.Warned = at(39) }
+	}},
+	"a maximum hold that ends early": {Unexplained, func(s *scene) func() {
+		c := lost(s.hold(1, 3, 1), 20)
+		c.MaxHold = time.Second
+		return func() { c.MaxHold = time.Minute }
+	}},
 	"a lost lease": {Unexplained, func(s *scene) func() {
 		outage := s.fault(lost(s.hold(1, 40, 1), 20), 2, 39)
 		return func() { outage.To = at(5) }

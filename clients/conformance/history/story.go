@@ -24,7 +24,8 @@ func (h *History) Story(v Violation) string {
 		name := fmt.Sprintf("call %d of %s", c.ID, c.Client.Host)
 		add(c.Asked, "%s (TTL %v) asks for %s", name, c.Client.TTL, c.Request)
 		add(c.Abandoned, "%s is abandoned", name)
-		add(c.Granted, "%s is granted %s, promised until %s", name, numbers(c), format(c.Promised))
+		add(c.Granted, "%s is granted %s", name, describeGrant(c))
+		add(c.Warned, "%s finds its grant lost", name)
 		add(c.Wrote, "%s has its write %s", name, c.Write)
 		add(c.Leaving, "%s ends its work (failed: %t)", name, c.Failed)
 		add(c.Answered, "%s: %s", name, strings.TrimSpace(string(c.Answer)+" "+c.Message))
@@ -53,12 +54,16 @@ func (h *History) Story(v Violation) string {
 
 func format(at Instant) string { return fmt.Sprintf("%.3f s", at.Seconds()) }
 
-func numbers(c *Call) string {
+func describeGrant(c *Call) string {
 	var all []string
 	for _, token := range c.Tokens {
 		all = append(all, fmt.Sprintf("number %d in slot %d", token.Number, token.Slot))
 	}
-	return strings.Join(all, " and ")
+	text := strings.Join(all, " and ")
+	if c.Promised != 0 {
+		text += ", promised until " + format(c.Promised)
+	}
+	return text
 }
 
 // String lists the locks, and the options that are set.
@@ -72,6 +77,9 @@ func (r Request) String() string {
 	}
 	if r.Limit != 0 {
 		parts = append(parts, fmt.Sprint("limit ", r.Limit))
+	}
+	if r.MaxHold != 0 {
+		parts = append(parts, fmt.Sprint("maximum hold ", r.MaxHold))
 	}
 	if r.Key != "" {
 		parts = append(parts, "key "+r.Key)

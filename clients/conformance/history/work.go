@@ -32,7 +32,7 @@ func (j *judge) checkWork(c *Call) {
 		j.object(MissingWork, alone, "the ledger lacks a write that was reported as accepted")
 	case c.Write == Refused && j.inLedger(c):
 		j.object(LateWrite, alone, "the ledger has a write that was reported as refused")
-	case c.Write == Refused && c.Wrote < j.held(c).to && !c.metClose() && len(j.revocationsOf(c)) == 0:
+	case c.Write == Refused && c.Wrote < j.held(c).to && !c.metClose() && !j.mayBeRevoked(c):
 		j.object(Unexplained, alone, "the write of a valid holder was refused")
 	}
 	if c.Key == "" || c.Granted == 0 {
