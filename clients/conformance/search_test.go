@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/clients/conformance/history"
+	"holdfast/clients/conformance/internal/history"
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"holdfast/clients/conformance/history"
+	"holdfast/clients/conformance/internal/history"
 	"holdfast/fence"
 )
 

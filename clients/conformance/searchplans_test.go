@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/clients/conformance/history"
+	"holdfast/clients/conformance/internal/history"
 )
 
 // longWait runs out only if something is wrong.

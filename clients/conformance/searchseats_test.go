@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/clients/conformance/history"
+	"holdfast/clients/conformance/internal/history"
 )
 
 // fragileTTL is for the clients whose leases the search lets run out.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/clients/conformance/history"
+	"holdfast/clients/conformance/internal/history"
 	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/testkit/pgfaults"
 )
