@@ -5,7 +5,6 @@ import os
 import re
 import signal
 import subprocess
-import sys
 import time
 from pathlib import Path
 
@@ -14,7 +13,7 @@ import psycopg
 import pytest
 from postgres import PASSWORD
 from support import PATIENCE, REPOSITORY, resource, until
-from test_page import OFFLINE, checkout, install  # noqa: F401
+from test_page import installed_wheel, wheel  # noqa: F401
 
 import holdfast
 
@@ -103,11 +102,8 @@ def calls_of(day):
 
 
 @pytest.fixture
-def examples(checkout, lockdb, backend):  # noqa: F811
+def examples(installed_wheel, lockdb, backend):  # noqa: F811
     """Install the package, the examples and the gate. Return their variables."""
-    source = "checkout/clients/python"
-    page.run(sys.executable, "-m", "pip", "wheel", "--no-deps", *OFFLINE, source)
-    install(*Path().glob("holdfast_client-*.whl"))
     text = TEXT
     for written, changed in CHANGES.items():
         assert written in text

@@ -66,12 +66,31 @@ def install(source):
     assert "License-Expression: Apache-2.0" in metadata.read_text()
 
 
+def copy_package(target):
+    ignored = shutil.ignore_patterns("__pycache__", "build", "*.egg-info", ".*")
+    return shutil.copytree(PACKAGE, target, ignore=ignored)
+
+
 @pytest.fixture
 def checkout(monkeypatch):
     monkeypatch.delenv("PYTHONPATH", raising=False)
-    ignored = shutil.ignore_patterns("__pycache__", "build", "*.egg-info", ".*")
-    shutil.copytree(PACKAGE, "checkout/clients/python", ignore=ignored)
+    copy_package("checkout/clients/python")
     return Path("checkout").resolve()
+
+
+@pytest.fixture(scope="module")
+def wheel(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("wheel")
+    build = ("wheel", "--no-deps", "--wheel-dir", directory, *OFFLINE)
+    run(sys.executable, "-m", "pip", *build, copy_package(directory / "source"))
+    (path,) = directory.glob("holdfast_client-*.whl")
+    return path
+
+
+@pytest.fixture
+def installed_wheel(wheel, monkeypatch):
+    monkeypatch.delenv("PYTHONPATH", raising=False)
+    install(wheel)
 
 
 @pytest.mark.full
@@ -126,13 +145,9 @@ def test_the_example_of_a_lost_lock(monkeypatch):
 
 @pytest.mark.parametrize("manual", ["current", "released"])
 def test_the_wheel_runs_every_example(
-    manual, checkout, database, http_gate, monkeypatch, tmp_path
+    manual, installed_wheel, database, http_gate, monkeypatch, tmp_path
 ):
     text = page.TEXT if manual == "current" else page.text_in(releases.tree())
-    source = checkout / "clients/python"
-    run(sys.executable, "-m", "pip", "wheel", "--no-deps", *OFFLINE, source)
-    install(*Path().glob("holdfast_client-*.whl"))
-
     shop, bodies = http_gate("invoices")
     monkeypatch.setenv("SHOP_URL", shop)
     monkeypatch.setenv("DATABASE_URL", page.plain_url(database))
