@@ -4,7 +4,10 @@ package conformance
 
 import (
 	"slices"
+	"strings"
 	"time"
+
+	"holdfast/engine/cluster"
 )
 
 // workOutlastsClose: a client freed its locks when the grace was over, and the next holder started
@@ -40,4 +43,23 @@ func workOutlastsClose(s *stage) {
 	check(s, a.process.Wait())
 	afterExit.granted().release()
 	s.actors = nil // it has nothing left to close
+}
+
+// closeAwaitsAnOutcome: a job succeeds in an outage, and its client closes. Closing waits for other releases only
+// briefly, but this one must get through while the lease lasts, or the key would count as lost.
+func closeAwaitsAnOutcome(s *stage) {
+	p := newProxy(s, "127.0.0.1")
+	a := s.startWith(longTTL, p, "HOLDFAST_SERVER="+strings.Join(p.addrs, ","), "HOLDFAST_TEST_GRACE_MS=100")
+	job := a.hold(jobFor("monday"))
+	p.on("Release", func(*call, int) *response { return unavailable })
+	job.send(command{Op: "release", ID: job.id})
+	s.until("a release", func() bool { return len(p.seen("Release")) > 0 })
+	closing := a.begin(command{Op: "shutdown"})
+	<-time.After(longTTL * 2 / 5) // longer than closing waits for other releases
+	p.heal()
+	s.wantError(job.receive(job.replies, "released"), "")
+	a.receive(closing.replies, "closed")
+	if runs := s.get(s.lock).Runs; len(runs) != 1 || runs[0].Outcome != cluster.RunSucceeded {
+		s.Errorf("the lock has the runs %+v, want one success", runs)
+	}
 }

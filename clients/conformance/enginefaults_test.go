@@ -58,6 +58,9 @@ var engineFaults = []engineFault{
 	{name: "LostCommits", run: lostCommits, requiredPooled: inNode},
 	{name: "SlowSessions", run: slowSessions, requiredPooled: inNode},
 	{name: "GrantDuringAPoll", run: grantDuringAPoll, requiredPooled: inNode},
+	{name: "LostMaxHold", run: lostMaxHold, onlyRoute: "direct"},
+	{name: "LostReleaseReply", run: lostReleaseReply, onlyRoute: "direct"},
+	{name: "RetryBesideRefusals", run: retryBesideRefusals, onlyRoute: "direct"},
 	{name: "Restore", run: restoreUnderAClient},
 	{name: "StrictIsolation", run: strictIsolation, requiredPooled: inNode},
 }

@@ -61,3 +61,17 @@ const (
 	delayNextGrantSQL = `UPDATE late_grant SET request = NULL, keepalives = 0, outlasts_listing = $1`
 	lateNumberQuery   = `SELECT answer->>'number' FROM late_grant`
 )
+
+// breakFirstMaxHoldSQL ends the first connection that records a maximum hold. A sequence outlasts the rollback.
+const breakFirstMaxHoldSQL = `
+CREATE SEQUENCE public.max_hold_attempts;
+CREATE FUNCTION break_once() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+	IF nextval('public.max_hold_attempts') = 1 THEN
+		PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(60);
+	END IF;
+	RETURN NULL;
+END $$;
+CREATE TRIGGER break_once AFTER INSERT ON holdfast.holdfast_job_revocation FOR EACH ROW EXECUTE FUNCTION break_once()`
+
+const maxHoldAttemptsQuery = `SELECT last_value::text FROM public.max_hold_attempts`

@@ -5,6 +5,7 @@ package conformance
 import (
 	"slices"
 	"sync/atomic"
+	"time"
 )
 
 // loseFirstReply returns a rule that breaks the connection instead of delivering the
@@ -176,6 +177,23 @@ func failedRelease(s *stage) {
 	next.granted().release()
 	anchor.valid()
 	anchor.release()
+}
+
+// failedCancel: the withdrawal of a wait fails for longer than a TTL, while the session lives on.
+func failedCancel(s *stage) {
+	a := s.start(shortTTL)
+	anchor := a.anchor()
+	holder := s.rivalHolds()
+	waiter := a.queue(command{Abandonable: true})
+	a.proxy.on("Cancel", func(*call, int) *response { return unavailable })
+	waiter.abandon()
+	s.until("a withdrawal", func() bool { return len(a.proxy.seen("Cancel")) > 0 })
+	<-time.After(shortTTL * 5 / 4)
+	a.proxy.heal()
+	waiter.fails("Abandoned")
+	s.until("the waiter to leave", func() bool { return len(s.waiters(s.lock)) == 0 })
+	holder.release()
+	s.wantError(anchor.leave(), "", "LockLost") // a stall can end so short a lease
 }
 
 // oldRelease: the retry of a release arrives after the client has the lock again.

@@ -123,6 +123,16 @@ func maxHold(s *stage) {
 	g.releaseLost()
 }
 
+// readersOfOneClient: two readers have one token. The one that stays must still learn of its revocation.
+func readersOfOneClient(s *stage) {
+	a := s.start(longTTL)
+	first := a.hold(command{Shared: true})
+	second := a.hold(command{Shared: true, MaxHoldMs: 5000})
+	first.release()
+	second.lost("max-hold")
+	second.releaseLost()
+}
+
 // expelledHolder: an operator ends the session. The client reports it and opens another.
 func expelledHolder(s *stage) {
 	a := s.start(longTTL)

@@ -62,6 +62,7 @@ var scenarios = []scenario{
 	{name: "EndedGrantIsRequestedAgain", run: endedGrant, jsonOnly: true},
 	{name: "LaneWaitsForCancel", run: laneWaitsForCancel, jsonOnly: true, scheduling: true},
 	{name: "C26_CancelAtEveryStep", run: cancelAtEveryStep, jsonOnly: true, scheduling: true},
+	{name: "C26_FailedCancelIsRetried", run: failedCancel, jsonOnly: true},
 	{name: "C28_FailedReleaseIsRetried", run: failedRelease, jsonOnly: true},
 	{name: "C29_OldReleaseSparesNewGrant", run: oldRelease, jsonOnly: true},
 	{name: "C41_FailedWaitKeepsPlace", run: failedWait, jsonOnly: true},
@@ -81,6 +82,7 @@ var scenarios = []scenario{
 	{name: "RevokeAtOnce", run: revokeAtOnce},
 	{name: "RevokeOvertakesGrant", run: revokeOvertakesGrant, jsonOnly: true},
 	{name: "MaxHold", run: maxHold},
+	{name: "ReadersOfOneClient", run: readersOfOneClient},
 	{name: "ExpelledHolder", run: expelledHolder},
 
 	{name: "Gates", run: gatesAreArmedInOrder},
@@ -127,6 +129,7 @@ var scenarios = []scenario{
 	{name: "S9_CloseDuringConfirmation", run: closeDuringConfirmation, jsonOnly: true},
 	{name: "S9_CloseIsBounded", run: closeIsBounded, jsonOnly: true, scheduling: true},
 	{name: "S9_WorkOutlastsClose", run: workOutlastsClose},
+	{name: "S10_CloseAwaitsAnOutcome", run: closeAwaitsAnOutcome, jsonOnly: true},
 	{name: "S12_NoLeader", run: connectionsWithoutLeader, ownCluster: true},
 	{name: "S12_SlowHandshakes", run: slowHandshakes, ownCluster: true},
 }

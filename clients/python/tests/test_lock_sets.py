@@ -7,6 +7,7 @@ from support import PATIENCE
 
 import holdfast
 from holdfast import Want
+from holdfast._session import queues
 
 pytestmark = pytest.mark.backends
 
@@ -25,6 +26,16 @@ class Recorder:
         if grant.name == self.fail_at:
             raise OSError("no disk")
         self.armed.append(grant.name)
+
+
+def test_sets_use_up_no_places_for_waiting(client, names, pool, monkeypatch):
+    def take_sets():
+        for _ in range(3):
+            with client.lock_all(names):
+                pass
+
+    monkeypatch.setattr(queues, "_MAX_WAITS_PER_LOCK", 2)
+    pool.submit(take_sets).result(PATIENCE)
 
 
 def test_members_are_sorted_merged_and_armed(client, server, names):
