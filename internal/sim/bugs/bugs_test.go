@@ -113,7 +113,8 @@ func catchByTest(t *testing.T, b table.Bug) {
 		t.Fatal(err)
 	}
 	run := func(bug string) ([]byte, error) {
-		args := []string{"test", "./" + b.TestDir, "-vet=off", "-count=1", "-failfast", "-run=^" + b.Test + "$"}
+		dir, pattern := root, "^"+strings.ReplaceAll(b.Test, "/", "$/^")+"$"
+		args := []string{"test", "./" + b.TestDir, "-vet=off", "-count=1", "-failfast", "-timeout=60m", "-run=" + pattern}
 		// Some searches run a sample in the required tier, which must be enough to catch the bug.
 		env := []string{planted.Env + "=" + bug, "HOLDFAST_TEST_TIER=required"}
 		switch {
@@ -121,13 +122,16 @@ func catchByTest(t *testing.T, b table.Bug) {
 			args = append(args, "-overlay=bin/planted/overlay.json")
 		case bug == "":
 			args = append(args, "-tags=integration")
+		case strings.HasPrefix(b.Edits[0].File, "clients/"):
+			args = append(args, "-tags=integration")
+			dir = copyWith(t, root, b)
 		default:
 			args = append(args, "-tags=integration")
 			// Unlike an argument, this also reaches the program that the test builds.
 			env = append(env, "GOFLAGS="+os.Getenv("GOFLAGS")+" '-overlay="+filepath.Join(root, "bin/planted", bug, "overlay.json")+"'")
 		}
 		cmd := exec.CommandContext(t.Context(), "go", args...)
-		cmd.Dir = root
+		cmd.Dir = dir
 		cmd.Env = append(cmd.Environ(), env...)
 		return cmd.CombinedOutput()
 	}

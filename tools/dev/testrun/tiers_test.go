@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -72,7 +73,8 @@ func TestPlantedBugsHaveRequiredTests(t *testing.T) {
 			if err = pkg.findTests("", sources); err != nil {
 				t.Fatal(err)
 			}
-			if required, err := all.requiredTests(pkg); !slices.Contains(required, m[2]) {
+			includes := func(test string) bool { return strings.HasPrefix(m[2]+"/", test+"/") }
+			if required, err := all.requiredTests(pkg); !slices.ContainsFunc(required, includes) {
 				t.Errorf("the required tier lacks some or all of %s in %s (%v)", m[2], m[1], err)
 			}
 		}

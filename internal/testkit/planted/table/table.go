@@ -20,7 +20,8 @@
 // the packages that its file imports. To try an entry, run make sim-planted BUG=NAME.
 //
 // If "in" names no function, the bug edits the text of any file, such as embedded SQL or Lua.
-// "-" is then any text that occurs once in the file, and the test may be an integration test.
+// "-" is then any text that occurs once in the file, and the test may be an integration test
+// or one of its subtests. A bug in the folder clients is tried in a copy of the repository.
 package table
 
 import (

@@ -34,6 +34,7 @@ func TestTableMatchesTheSource(t *testing.T) {
 }
 
 func hasTest(repository fs.FS, dir, name string) bool {
+	name, _, _ = strings.Cut(name, "/")
 	paths, _ := fs.Glob(repository, dir+"/*_test.go")
 	return slices.ContainsFunc(paths, func(path string) bool {
 		text, err := fs.ReadFile(repository, path)
