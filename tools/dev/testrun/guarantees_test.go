@@ -34,8 +34,15 @@ func (x tierIndex) addGo(t *testing.T, all tiers, dir string) {
 	}
 	for _, name := range tests {
 		x.add(name, slices.ContainsFunc(required, func(r string) bool { return strings.HasPrefix(r+"/", name+"/") }))
+		x.add(name+"/*", slices.Contains(required, name))
+	}
+	for _, row := range without(required, tests) {
+		x.add(row, true)
 	}
 }
+
+// isRequired also takes a row of a test, which counts if the tier has that row or all of them.
+func (x tierIndex) isRequired(name string) bool { return x[name] || x[topLevel(name)+"/*"] }
 
 var (
 	pythonTest = regexp.MustCompile(`(?m)^((?:@.*\n(?:[ )].*\n)*)*)(?:async )?def (test_\w+)`)
@@ -73,7 +80,7 @@ func indexTests(t *testing.T) tierIndex {
 	return x
 }
 
-var testName = regexp.MustCompile("`((?:Test|test_)\\w+)")
+var testName = regexp.MustCompile("`((?:Test|test_)[\\w/.-]+)")
 
 // uncovered returns the guarantees of a page that name no required test. Each is a row of a table,
 // or another line that names tests.
@@ -81,7 +88,7 @@ func (x tierIndex) uncovered(page string) (lines []string) {
 	for line := range strings.Lines(page) {
 		names := testName.FindAllStringSubmatch(line, -1)
 		isRow := strings.HasPrefix(line, "| ") && !strings.HasPrefix(line, "| Guarantee |")
-		if (isRow || len(names) > 0) && !slices.ContainsFunc(names, func(m []string) bool { return x[m[1]] }) {
+		if (isRow || len(names) > 0) && !slices.ContainsFunc(names, func(m []string) bool { return x.isRequired(m[1]) }) {
 			lines = append(lines, strings.TrimSpace(line))
 		}
 	}
@@ -101,7 +108,7 @@ func TestEachGuaranteeHasARequiredTest(t *testing.T) {
 }
 
 func TestUncoveredGuaranteesAreFound(t *testing.T) {
-	x := tierIndex{"TestRequired": true, "TestFull": false}
+	x := tierIndex{"TestRequired": true, "TestFull": false, "TestRequired/*": true, "TestRows/first": true}
 	x.add("TestTwice", false)
 	x.add("TestTwice", true)
 	x.addPython(`
@@ -121,6 +128,7 @@ async def test_plain(): ...
 `)
 	for tests, covered := range map[string]bool{
 		"`TestRequired`": true, "`TestFull`, `TestRequired`": true, "`test_one_row`": true, "`test_plain`": true,
+		"`TestRequired/any`": true, "`TestRows/first`": true, "`TestRows/second`": false,
 		"`TestFull`": false, "`TestGone`": false, "`TestTwice`": false, "`test_marked`": false, "`test_all_rows`": false, "none": false,
 	} {
 		if got := x.uncovered("| Guarantee | Test |\n|---|---|\n| A rule | " + tests + " |\n"); (len(got) == 0) != covered {
