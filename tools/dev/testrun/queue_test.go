@@ -111,6 +111,17 @@ func TestAPackagesOwnParallelismTakesSlots(t *testing.T) {
 	}
 }
 
+// The Go files of the Python and Java suites declare a width, but never call t.Parallel.
+func TestAWidthCountsWithoutParallelTests(t *testing.T) {
+	c := build{dir: "."}.test(testPackage{path: "suite", width: 8}, nil)
+	if args := c.commandLine(2); !slices.Contains(args, "-parallel=8") {
+		t.Errorf("the package runs with %q", args)
+	}
+	if got := newQueues([]job{{c}}, 2).slots(job{c}); got < c.slotsForWidth() {
+		t.Errorf("the package takes %d slots, want at least %d", got, c.slotsForWidth())
+	}
+}
+
 func TestTheRunnerKnowsEachPackagesParallelism(t *testing.T) {
 	t.Chdir(root)
 	overrides, err := git("grep", "-l", "-E", `test\.parallel|RunInParallel\([^0-9]`, "--", "*.go", ":!tools/dev/testrun")

@@ -145,6 +145,15 @@ var scenes = map[string]struct {
 		first, _ := s.hold(1, 2, 1), s.hold(3, 4, 2)
 		return func() { first.Tokens[0].Number = 3 }
 	}},
+	"a falling number for a waiter": {TokenOrder, func(s *scene) func() {
+		first, second := s.hold(1, 2, 1), waiting(s.hold(3, 4, 2), 10)
+		second.Asked = at(0.5)
+		return func() { first.Tokens[0].Number = 3 }
+	}},
+	"a falling number in another slot": {TokenOrder, func(s *scene) func() {
+		first, _ := permit(s.hold(1, 4, 1), 0), permit(s.hold(2, 3, 2), 1)
+		return func() { first.Tokens[0].Number = 3 }
+	}},
 	"a number twice": {TokenOrder, func(s *scene) func() {
 		first, _ := s.hold(1, 2, 1), s.hold(3, 4, 2)
 		return func() { first.Tokens[0].Number = 2 }
@@ -230,6 +239,10 @@ var scenes = map[string]struct {
 	"a lost lease": {Unexplained, func(s *scene) func() {
 		outage := s.fault(lost(s.hold(1, 40, 1), 20), 2, 39)
 		return func() { outage.To = at(5) }
+	}},
+	"a lost lease after an outage": {Unexplained, func(s *scene) func() {
+		outage := s.fault(lost(s.hold(100, 101, 1), 100.5), 70, 99)
+		return func() { outage.From, outage.To = at(10), at(39) }
 	}},
 	"an outage": {Unexplained, func(s *scene) func() {
 		s.fault(s.ask(1, 2, Unavailable), 1, 2)
