@@ -61,7 +61,9 @@ func (q *queues) slots(j job) int {
 	return min(slots, q.realTimeSlots)
 }
 
-func (c command) slotsForWidth() int { return (c.width + waitingTestsPerSlot - 1) / waitingTestsPerSlot }
+func (c command) slotsForWidth() int {
+	return (c.width + waitingTestsPerSlot - 1) / waitingTestsPerSlot
+}
 
 // widestFirst moves the jobs that need more slots than usual to the front. Other jobs would keep taking the
 // slots that they wait for. They would then run last, with nothing left in the background to use their idle time.
