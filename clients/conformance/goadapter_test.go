@@ -401,8 +401,8 @@ var errorNames = []struct {
 	{errWorkFailed, "WorkFailed"}, {holdfast.ErrLost, "LockLost"}, {holdfast.ErrSessionLost, "SessionLost"},
 	{fence.ErrRefused, "Refused"}, {context.Canceled, "Abandoned"}, {holdfast.ErrHeldByYou, "HeldByYou"},
 	{holdfast.ErrBusy, "Busy"}, {holdfast.ErrClosed, "Closed"}, {holdfast.ErrDenied, "Denied"},
-	{holdfast.ErrInvalid, "Invalid"}, {holdfast.ErrUnavailable, "Unavailable"}, {holdfast.ErrReleasePending, "ReleasePending"},
-	{context.DeadlineExceeded, "Busy"},
+	{holdfast.ErrInvalid, "Invalid"}, {holdfast.ErrUnavailable, "Unavailable"},
+	{holdfast.ErrReleasePending, "ReleasePending"}, {context.DeadlineExceeded, "Busy"},
 }
 
 // emit prints an event. One write to a file is atomic among goroutines.

@@ -168,14 +168,17 @@ func (s *search) judge() {
 // summarize logs what the run has tried, and fails it if that proves nothing.
 func (s *search) summarize() {
 	answers, faults := map[history.Answer]int{}, map[string]int{}
+	writes := map[history.Write]int{}
 	for _, c := range s.history.Calls {
 		answers[c.Answer]++
+		writes[c.Write]++
 	}
 	for _, f := range s.history.Faults {
 		faults[f.Kind]++
 	}
-	s.Logf("%d calls, %d writes, %d revocations in %v\nanswers: %v\nfaults, counted for each host: %v",
-		len(s.history.Calls), len(s.history.Ledger), len(s.history.Revocations), s.now().Round(time.Second), answers, faults)
+	s.Logf("%d calls, %d writes, %d refused writes and %d revocations in %v\nanswers: %v\nfaults, counted for each host: %v",
+		len(s.history.Calls), len(s.history.Ledger), writes[history.Refused], len(s.history.Revocations),
+		s.now().Round(time.Second), answers, faults)
 	if answers[history.Succeeded] == 0 || answers[history.Busy] == 0 || len(s.history.Ledger) == 0 {
 		s.Error("the calls lack a success, a refusal or a write")
 	}

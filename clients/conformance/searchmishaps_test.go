@@ -74,6 +74,9 @@ func (p *plan) drawMishap(random *rand.Rand) {
 	if m.step == afterGrant {
 		p.holdFor = between(random, m.lasts/2, m.lasts*5/4)
 	}
+	if m.step == afterGrant && p.work == checkedWrite {
+		p.work = uncheckedWrite // its lease may end, and the gate must then stop it
+	}
 }
 
 // suffer begins the call's mishap if this is its step, and the seat has no other.
@@ -148,7 +151,7 @@ func (c *conversation) closeClient() (end func()) {
 	}
 	seat.mu.Lock()
 	defer seat.mu.Unlock()
-	if seat.caller.handles > 0 { // the manual says that closing frees those grants
+	if seat.caller.needOpen > 0 {
 		resumeFaults()
 		return nil
 	}

@@ -60,9 +60,12 @@ const (
 	uncheckedWrite // only the gate can refuse it
 )
 
-// holdsHandle reports whether closing the client would free the call's lock. Java's adapter acquires its sets.
-func (p plan) holdsHandle() bool {
-	return p.style == withHandle || (len(p.Locks) > 1 && p.seat.language.name == "java")
+// forbidsClose reports whether the client must stay open during the call. The manual says that closing
+// frees a handle, as which Java's adapter also takes its sets. A call within the work would wait for the next
+// client, which starts only after that work.
+func (p plan) forbidsClose() bool {
+	isJavaSet := len(p.Locks) > 1 && p.seat.language.name == "java"
+	return p.style == withHandle || isJavaSet || p.within != nil
 }
 
 func (s *seat) plainCall(lock string) plan {

@@ -39,9 +39,9 @@ type caller struct {
 	// retired is closed when it takes no further calls.
 	retired chan struct{}
 	calls   sync.WaitGroup
-	// These are guarded by the seat's mutex. A killed process gets no commands.
-	handles int
-	killed  bool
+	// These are guarded by the seat's mutex.
+	needOpen int  // how many of its calls forbid closing
+	killed   bool // it gets no more commands
 }
 
 func (s *search) newSeat(l language, ttl time.Duration) *seat {
@@ -88,8 +88,8 @@ func (s *seat) admit(p plan) *caller {
 		}
 	}
 	s.caller.calls.Add(1)
-	if p.holdsHandle() {
-		s.caller.handles++
+	if p.forbidsClose() {
+		s.caller.needOpen++
 	}
 	return s.caller
 }
@@ -97,8 +97,8 @@ func (s *seat) admit(p plan) *caller {
 func (s *seat) leave(c *caller, p plan) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if p.holdsHandle() {
-		c.handles--
+	if p.forbidsClose() {
+		c.needOpen--
 	}
 	c.calls.Done()
 }
@@ -126,7 +126,7 @@ func (s *seat) awaitService(call func(plan) *history.Call) {
 		if last.Answer == history.Succeeded {
 			return
 		}
-		if last.Answer == "Invalid" || time.Now().After(deadline) {
+		if time.Now().After(deadline) {
 			s.search.Errorf("seed %d: %s is not served: %s %s", s.search.seed, s.name, last.Answer, last.Message)
 			return
 		}

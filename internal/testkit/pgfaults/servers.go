@@ -86,7 +86,8 @@ func (s *Servers) RestartCrashedPooler() (restarted bool, err error) {
 
 // awaitStandby waits until the standby is synchronous and has everything that was committed before the call.
 func (s *Servers) awaitStandby(ctx context.Context) error {
-	if err := await(ctx, s.primary, `SELECT EXISTS (SELECT FROM pg_stat_replication WHERE sync_state = 'sync')`); err != nil {
+	const isSynchronous = `SELECT EXISTS (SELECT FROM pg_stat_replication WHERE sync_state = 'sync')`
+	if err := await(ctx, s.primary, isSynchronous); err != nil {
 		return err
 	}
 	// Commits wait for the standby only once the checkpointer has read the setting.

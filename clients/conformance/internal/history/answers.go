@@ -130,7 +130,7 @@ func (j *judge) checkWait(c *Call) {
 	}
 	// Another waiter is no reason to wait, because both may be behind a lock that has leaked.
 	reasons := slices.Clone(j.outages[c.Client.Host])
-	for _, other := range j.neighbors(c) {
+	for _, other := range j.linked(c) {
 		reasons = append(reasons, j.outages[other.Client.Host]...)
 		if other.Granted != 0 && j.conflict(other, c) {
 			reasons = append(reasons, span{other.Granted, j.cleanedUp(other)})

@@ -79,6 +79,19 @@ func (j *judge) neighbors(c *Call) (others []*Call) {
 	return others
 }
 
+// linked returns the neighbors of c, theirs, and so on. A set that holds one lock may be waiting for another.
+func (j *judge) linked(c *Call) []*Call {
+	all := []*Call{c}
+	for i := 0; i < len(all); i++ {
+		for _, other := range j.neighbors(all[i]) {
+			if !slices.Contains(all, other) {
+				all = append(all, other)
+			}
+		}
+	}
+	return all[1:]
+}
+
 // context returns c, and the latest of the calls that can have caused its answer.
 func (j *judge) context(c *Call) []*Call {
 	const most = 6
@@ -110,7 +123,9 @@ func (j *judge) leaseMayEnd(c *Call) bool {
 // revocationsOf returns the attempts to revoke a call's grant.
 func (j *judge) revocationsOf(c *Call) (found []Revocation) {
 	for _, r := range j.Revocations {
-		if slices.Contains(c.Tokens, r.Token) {
+		// A reader can learn that its generation is revoked before its caller has seen the token.
+		mayHaveJoined := c.Shared && c.Granted == 0 && c.Locks[0] == r.Token.Lock && r.At < c.Answered
+		if mayHaveJoined || slices.Contains(c.Tokens, r.Token) {
 			found = append(found, r)
 		}
 	}

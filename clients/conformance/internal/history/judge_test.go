@@ -236,6 +236,19 @@ var scenes = map[string]struct {
 		c.MaxHold = time.Second
 		return func() { c.MaxHold = time.Minute }
 	}},
+	"a reader that is revoked before its work": {Unexplained, func(s *scene) func() {
+		s.revoke(lost(reader(s.hold(1, 5, 1)), 20), 2, false)
+		reader(s.ask(1.5, 3, LockLost))
+		return func() { s.Revocations[0].At = at(4) }
+	}},
+	"a wait behind a set that waits": {IdleWait, func(s *scene) func() {
+		holder := s.hold(1, 40, 1)
+		holder.Locks[0], holder.Tokens[0].Lock = "m", "m"
+		set := waiting(s.ask(2, 32, Busy), 30)
+		set.Locks = []string{"l", "m"}
+		waiting(s.ask(3, 31, Busy), 28)
+		return func() { holder.Leaving, holder.Answered = at(3), at(3.1) }
+	}},
 	"a lost lease": {Unexplained, func(s *scene) func() {
 		outage := s.fault(lost(s.hold(1, 40, 1), 20), 2, 39)
 		return func() { outage.To = at(5) }
