@@ -25,6 +25,8 @@ type engineFault struct {
 	onlyRoute string
 	// requiredPooled lists the languages whose pooled route is in the required tier.
 	requiredPooled []string
+	// requiredAsync is set if the required tier also has Python's async API, and with it both drivers.
+	requiredAsync  bool
 	poolerSettings []string
 	// notInGo is set for a rule that the Go library does not have.
 	notInGo bool
@@ -34,7 +36,7 @@ type engineFault struct {
 
 var (
 	inNode = []string{"node"}
-	inAll  = []string{"go", "python-sync", "node", "java"}
+	inAll  = []string{"go", "python-sync", "python-async", "node", "java"}
 )
 
 // The slowest scenarios come first.
@@ -43,7 +45,7 @@ var engineFaults = []engineFault{
 		name: "StandbyForAMinute", run: standbyForAMinute, ownServer: true, onlyRoute: "direct",
 		notInGo: true, full: true,
 	},
-	{name: "MissingStandby", run: missingStandby, ownServer: true, requiredPooled: inAll},
+	{name: "MissingStandby", run: missingStandby, ownServer: true, requiredPooled: inAll, requiredAsync: true},
 	{name: "Failover", run: lossyFailover, ownServer: true, onlyRoute: "direct"},
 	{name: "LateRevocation", run: lateRevocation},
 	{
@@ -51,10 +53,10 @@ var engineFaults = []engineFault{
 		poolerSettings: []string{"default_pool_size = 1"},
 	},
 	{name: "Crash", run: crash, ownServer: true, requiredPooled: inNode},
-	{name: "StartWhileStopped", run: startWhileStopped, ownServer: true},
-	{name: "StartDuringRecovery", run: startDuringRecovery, ownServer: true},
-	{name: "StartOnAStandby", run: startOnAStandby, ownServer: true, requiredPooled: inNode},
-	{name: "StartWithoutConnections", run: startWithoutConnections, onlyRoute: "direct"},
+	{name: "StartWhileStopped", run: startWhileStopped, ownServer: true, requiredAsync: true},
+	{name: "StartDuringRecovery", run: startDuringRecovery, ownServer: true, requiredAsync: true},
+	{name: "StartOnAStandby", run: startOnAStandby, ownServer: true, requiredPooled: inNode, requiredAsync: true},
+	{name: "StartWithoutConnections", run: startWithoutConnections, onlyRoute: "direct", requiredAsync: true},
 	{name: "LostCommits", run: lostCommits, requiredPooled: inNode},
 	{name: "SlowSessions", run: slowSessions, requiredPooled: inNode},
 	{name: "GrantDuringAPoll", run: grantDuringAPoll, requiredPooled: inNode},
@@ -68,7 +70,7 @@ var engineFaults = []engineFault{
 // TestEngineFaults runs the scenarios that the required tier has.
 func TestEngineFaults(t *testing.T) { runEngineFaults(t, true) }
 
-// TestEngineFaultsInOtherSetups runs the rest: Python's async API, and most clients through PgBouncer.
+// TestEngineFaultsInOtherSetups runs the rest: most of Python's async API, and most clients through PgBouncer.
 func TestEngineFaultsInOtherSetups(t *testing.T) { runEngineFaults(t, false) }
 
 func runEngineFaults(t *testing.T, required bool) {
@@ -120,9 +122,9 @@ func (fault engineFault) setups(required bool) (all []engineSetup) {
 			continue
 		}
 		for _, route := range []string{"direct", "pooled"} {
-			isRequired := !l.secondAPI
+			isRequired := !l.secondAPI || fault.requiredAsync
 			if route == "pooled" {
-				isRequired = slices.Contains(fault.requiredPooled, l.name)
+				isRequired = isRequired && slices.Contains(fault.requiredPooled, l.name)
 			}
 			applies := fault.onlyRoute == "" || fault.onlyRoute == route
 			if applies && required == (isRequired && !fault.full) {

@@ -203,7 +203,7 @@ func startWithoutConnections(s *faultStage) {
 	s.startInOutage("too many connections", begin, end)
 }
 
-// startInOutage makes a client's first calls while the database cannot serve them. Two callers of a job
+// startInOutage makes clients' first calls while the database cannot serve them. Two clients with one job
 // and a candidate wait, and the job runs once. A call with a short wait, or without any, names the cause.
 func (s *faultStage) startInOutage(cause string, begin, end func() error) {
 	// A pooler that cannot log in stays silent, so its clients learn no cause and take it for slow.
@@ -211,11 +211,11 @@ func (s *faultStage) startInOutage(cause string, begin, end func() error) {
 	if isHidden {
 		cause = ""
 	}
-	a := s.start(quietTTL)
+	a, other := s.start(quietTTL), s.start(quietTTL)
 	s.together(begin)
 	job := jobFor("monday")
 	job.WaitMs = endlessWait
-	one, two := a.begin(job), a.begin(job)
+	one, two := a.begin(job), other.begin(job)
 	candidate := a.begin(command{Op: "campaign", Lock: s.lock + "/election"})
 	if !isHidden {
 		s.until("a call without a wait to name the cause", func() bool { // a busy machine can delay the first refusal
