@@ -58,7 +58,8 @@ func TestPytest(t *testing.T) {
 	}
 	// The test runner reads the output as it comes, to report each failure at once.
 	var output proc.Buffer
-	args := []string{testutil.Must(venv.Python())(t), "-m", "pytest", "-q", "-p", "no:cacheprovider", "-n", strconv.Itoa(workers)}
+	args := []string{testutil.Must(venv.Python())(t), "-m", "pytest", "-q", "-p", "no:cacheprovider"}
+	args = append(args, "-n", strconv.Itoa(workers))
 	pytest := proc.Program{Args: args, Env: env, LogWriter: io.MultiWriter(&output, t.Output())}
 	required := os.Getenv("HOLDFAST_TEST_TIER") == "required"
 	if required {

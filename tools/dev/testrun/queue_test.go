@@ -126,7 +126,7 @@ func TestTheRunnerKnowsEachPackagesParallelism(t *testing.T) {
 	t.Chdir(root)
 	overrides, err := git("grep", "-l", "-E", `test\.parallel|RunInParallel\([^0-9]`, "--", "*.go", ":!tools/dev/testrun")
 	// The first file only reads the flag.
-	if want := "clients/python/pytest_test.go\ninternal/testkit/testutil/testutil.go"; strings.TrimSpace(overrides) != want {
+	if overrides != "clients/python/pytest_test.go\ninternal/testkit/testutil/testutil.go\n" {
 		t.Errorf("call testutil.RunInParallel with a number, instead of setting the flag (%v):\n%s", err, overrides)
 	}
 	var p testPackage
