@@ -189,13 +189,18 @@ type link struct {
 }
 
 // newLinks returns a link for each address. They replace the addresses that servers advertise by
-// their own, or the client would go around them.
+// their own, or the client would go around them. A client that asks a follower to forward names the
+// leader, so requests get the reverse change.
 func newLinks(t *testing.T, addrs []string) []*link {
 	links := make([]*link, len(addrs))
-	rename := func(data []byte) []byte {
+	rename := func(d faultproxy.Direction, data []byte) []byte {
 		for i, l := range links {
-			if len(l.Addr()) == len(addrs[i]) { // the frames have lengths
-				data = bytes.ReplaceAll(data, []byte(addrs[i]), []byte(l.Addr()))
+			from, to := []byte(addrs[i]), []byte(l.Addr())
+			if d == faultproxy.ToServer {
+				from, to = to, from
+			}
+			if len(from) == len(to) { // the frames have lengths
+				data = bytes.ReplaceAll(data, from, to)
 			}
 		}
 		return data
@@ -205,14 +210,12 @@ func newLinks(t *testing.T, addrs []string) []*link {
 		l.Proxy = faultproxy.For(t, faultproxy.Config{Target: addr, NewFilter: func(conn *faultproxy.Conn) faultproxy.Filter {
 			openedDuring := l.detained.Load()
 			return func(d faultproxy.Direction, data []byte) []byte {
-				if d == faultproxy.ToClient {
-					return rename(data)
-				}
-				if detained := l.detained.Load(); detained != nil && detained != openedDuring {
+				detained := l.detained.Load()
+				if d == faultproxy.ToServer && detained != nil && detained != openedDuring {
 					conn.Client.Close()
 					<-*detained
 				}
-				return data
+				return rename(d, data)
 			}
 		}})
 		links[i] = l

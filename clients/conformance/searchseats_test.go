@@ -135,6 +135,7 @@ func (s *seat) awaitService(call func(plan) *history.Call) {
 
 // endFault records a fault, which has lasted until the seat is served again.
 func (s *seat) endFault(f history.Fault) {
+	f.Undone = s.search.now()
 	s.awaitService(s.call)
 	f.Host = s.name
 	f.To = s.search.now()

@@ -104,7 +104,8 @@ func (s *search) recordStalls() {
 		}
 		s.record(func(h *history.History) {
 			for _, seat := range s.seats {
-				f := history.Fault{Kind: "the service is slow", Host: seat.name, From: call.Asked, To: call.Answered + slow}
+				end := call.Answered + slow
+				f := history.Fault{Kind: "the service is slow", Host: seat.name, From: call.Asked, Undone: end, To: end}
 				h.Faults = append(h.Faults, f)
 			}
 		})

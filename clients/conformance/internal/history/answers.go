@@ -144,6 +144,28 @@ func (j *judge) checkWait(c *Call) {
 	}
 }
 
+// checkRecovery keeps a client's own slowness from passing as part of a fault, which explains much.
+func (j *judge) checkRecovery(f Fault) {
+	var causes []span
+	for _, other := range j.Faults {
+		if other.Host == f.Host {
+			causes = append(causes, span{other.From, other.Undone})
+		}
+	}
+	idle := longestGap(span{f.Undone, f.To}, causes)
+	if idle.to-idle.from <= Stall {
+		return
+	}
+	waited := slices.DeleteFunc(slices.Clone(j.Calls), func(c *Call) bool {
+		return c.Client.Host != f.Host || !c.waiting().overlaps(idle)
+	})
+	// A fragile client's sessions may keep ending before they are served.
+	if len(waited) > 0 && waited[0].Client.TTL >= LongTTL {
+		j.object(SlowRecovery, waited[:min(len(waited), callsShown)], "%s was not served from %s to %s, after this fault: %s",
+			f.Host, format(idle.from), format(idle.to), f.Kind)
+	}
+}
+
 // longestGap returns the longest part of whole that none of the spans covers.
 func longestGap(whole span, spans []span) (longest span) {
 	from := whole.from

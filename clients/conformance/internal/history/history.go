@@ -118,6 +118,8 @@ type Fault struct {
 	Kind     string
 	Host     string
 	From, To Instant
+	// Undone is when its cause was removed. The rest of its time is the client's recovery.
+	Undone Instant
 	// StopsReaders means that no new reader can join the readers that were there before it.
 	StopsReaders bool
 }

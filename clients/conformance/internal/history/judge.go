@@ -19,10 +19,11 @@ const (
 	LateWrite   Rule = "a late write"
 	KeyRanAgain Rule = "a key ran again"
 
-	Unexplained Rule = "an unexplained answer"
-	GaveUpEarly Rule = "a wait ended early"
-	IdleWait    Rule = "a wait for nothing"
-	Overstay    Rule = "a maximum hold without effect"
+	Unexplained  Rule = "an unexplained answer"
+	GaveUpEarly  Rule = "a wait ended early"
+	IdleWait     Rule = "a wait for nothing"
+	SlowRecovery Rule = "a slow recovery"
+	Overstay     Rule = "a maximum hold without effect"
 )
 
 // A Violation is a broken rule, with the calls that show it.
@@ -31,6 +32,9 @@ type Violation struct {
 	Text  string
 	Calls []*Call
 }
+
+// callsShown limits the other calls in a violation.
+const callsShown = 6
 
 // A judge collects the violations of one history.
 type judge struct {
@@ -59,6 +63,9 @@ func (h *History) Judge() []Violation {
 		j.checkWork(c)
 		j.checkAnswer(c)
 		j.checkWait(c)
+	}
+	for _, f := range h.Faults {
+		j.checkRecovery(f)
 	}
 	return j.violations
 }
@@ -94,13 +101,12 @@ func (j *judge) linked(c *Call) []*Call {
 
 // context returns c, and the latest of the calls that can have caused its answer.
 func (j *judge) context(c *Call) []*Call {
-	const most = 6
 	calls := slices.DeleteFunc(j.neighbors(c), func(other *Call) bool {
 		isOtherKey := other.Key != c.Key && (c.Answer == Skipped || c.Answer == Closed)
 		return other.Asked > c.Answered || isOtherKey
 	})
 	slices.SortFunc(calls, func(a, b *Call) int { return cmp.Compare(b.Asked, a.Asked) })
-	return append(calls[:min(len(calls), most)], c)
+	return append(calls[:min(len(calls), callsShown)], c)
 }
 
 // disturbed reports whether a fault has hit a client during a span.

@@ -47,7 +47,7 @@ func (s *scene) run(from, to float64, number uint64) *Call {
 }
 
 func (s *scene) fault(c *Call, from, to float64) *Fault {
-	s.Faults = append(s.Faults, Fault{Kind: "a cut", Host: c.Client.Host, From: at(from), To: at(to)})
+	s.Faults = append(s.Faults, Fault{Kind: "a cut", Host: c.Client.Host, From: at(from), Undone: at(to), To: at(to)})
 	return &s.Faults[len(s.Faults)-1]
 }
 
@@ -249,9 +249,13 @@ var scenes = map[string]struct {
 		waiting(s.ask(3, 31, Busy), 28)
 		return func() { holder.Leaving, holder.Answered = at(3), at(3.1) }
 	}},
+	"a long fault": {SlowRecovery, func(s *scene) func() {
+		outage := s.fault(waiting(s.ask(1, 31, Unavailable), 30), 1, 40)
+		return func() { outage.Undone = at(2) }
+	}},
 	"a lost lease": {Unexplained, func(s *scene) func() {
 		outage := s.fault(lost(s.hold(1, 40, 1), 20), 2, 39)
-		return func() { outage.To = at(5) }
+		return func() { outage.Undone, outage.To = at(5), at(5) }
 	}},
 	"a lost lease after an outage": {Unexplained, func(s *scene) func() {
 		outage := s.fault(lost(s.hold(100, 101, 1), 100.5), 70, 99)
