@@ -311,6 +311,9 @@ func (a *actor) finish() {
 	a.input.Close()
 	check(a.s, a.process.WaitOrKill(patience))
 	check(a.s, a.process.Wait())
+	if a.leavesSession && a.ttl == quietTTL {
+		return // it would take an hour to expire
+	}
 	a.s.until("the session of "+a.label+" to end", func() bool { return len(a.s.sessions(a.label)) == 0 })
 	if a.proxy != nil && a.ttl >= longTTL && !a.leavesSession {
 		a.proxy.checkSessionsEnded()

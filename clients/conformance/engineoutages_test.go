@@ -212,6 +212,9 @@ func (s *faultStage) startInOutage(cause string, begin, end func() error) {
 		cause = ""
 	}
 	a, other := s.start(quietTTL), s.start(quietTTL)
+	// An attempt to open a session can time out just as the outage ends, and still open an empty one.
+	a.leavesSession = true
+	other.leavesSession = true
 	s.together(begin)
 	job := jobFor("monday")
 	job.WaitMs = endlessWait
