@@ -173,9 +173,5 @@ func (c *Call) tokenOf(lock string) (fence.Token, bool) {
 	return c.Tokens[i], true
 }
 
-func (c *Call) sharesALock(other *Call) bool {
-	return slices.ContainsFunc(c.Locks, func(lock string) bool { return slices.Contains(other.Locks, lock) })
-}
-
 // metClose reports whether the client began to close before the call returned.
 func (c *Call) metClose() bool { return c.Client.Closing != 0 && c.Client.Closing < c.Answered }
