@@ -90,8 +90,10 @@ class EngineProviderTest {
       // answer. The first renewal also needs a login.
       long renewals = 6 + Duration.ofNanos(System.nanoTime() - start).toMillis() / 500;
       long statements = counted.calls("") - before;
+      // A renewal can list a grant that has just been released, which the client then drops again.
+      long repeatedDrops = Math.min(counted.calls("holdfast_lock_keepalive"), 2 * renewals);
       assertTrue(
-          statements >= 2 * jobs && statements <= 2 * jobs + 2 * renewals,
+          statements >= 2 * jobs && statements <= 2 * jobs + 2 * renewals + repeatedDrops,
           statements + " statements");
     }
   }
