@@ -166,8 +166,12 @@ func restoreUnderAClient(s *faultStage) {
 	s.wantLater(last, next)
 	next.release()
 
-	restore("--schema-only")
-	a.begin(jobFor("monday")).granted().release()
+	last = restore("--schema-only")
+	next = a.begin(jobFor("monday")).granted()
+	if next.token().Domain == last.token().Domain {
+		s.Errorf("the token %v has the domain of the engine whose rows are gone", next.token())
+	}
+	next.release()
 	a.hold(command{}).release()
 }
 
