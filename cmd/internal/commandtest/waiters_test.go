@@ -21,16 +21,23 @@ func (s *shop) awaitOneConnectionEach(n, ofHolder int, commands ...command) {
 WHERE datname = current_database() AND pid <> pg_backend_pid() AND backend_type = 'client backend'`
 	const waiters = `SELECT count(*) FROM holdfast.holdfast_lock_request WHERE state = 'waiting'`
 	var counts string
+	var ended command
+	defer func() { // prints last, because a long log is cut to its end
+		if ended.Program != nil {
+			s.t.Logf("the command's exit code is %d, and its output:\n%s", ended.wait(), ended.Output())
+		}
+	}()
 	defer func() {
 		if s.t.Failed() {
-			s.t.Logf("waiters and connections: %s\n%s", counts,
-				s.query(`SELECT string_agg(concat_ws(' ', state, wait_event, left(query, 80)), E'\n') `+others))
+			const list = `SELECT coalesce(string_agg(concat_ws(' ', state, wait_event, left(query, 80)), E'\n'), '') `
+			s.t.Logf("waiters and connections: %s\n%s", counts, s.query(list+others))
 		}
 	}()
 	testwait.Within(s.t, 5*time.Minute, fmt.Sprint(n, " waiters with one connection each"), func() bool {
 		for _, c := range commands {
 			if !c.Running() {
-				s.t.Fatalf("a command has ended:\n%s", c.Output())
+				ended = c
+				s.t.Fatal("a command has ended")
 			}
 		}
 		counts = s.query(`SELECT (` + waiters + `) || ' ' || count(*) ` + others)
