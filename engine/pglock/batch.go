@@ -56,7 +56,7 @@ func (e *engine) callInTurn(ctx context.Context, c call) (result, error) {
 		if pgsetup.SQLState(t.err) == "" && !errors.Is(t.err, errNotEncoded) {
 			return t.results[own], e.explainBatch(t.err)
 		}
-		// The server has refused the batch, perhaps for the sake of one call or one locked row.
+		// The server has refused the batch, perhaps for the sake of one call or one busy mutex.
 		// Such an error may also come from a pooler that has lost the answer.
 		c.repeated = c.repeated || pgruns.IsUnavailable(t.err)
 	}
@@ -80,7 +80,7 @@ func (e *engine) runBatch(t *transaction, end func()) {
 		t.err = e.gotNoTurn(err)
 		return
 	}
-	// All clients lock rows in the byte order of their names, which prevents deadlocks.
+	// All clients take mutexes in the byte order of their locks, which prevents deadlocks.
 	calls := slices.DeleteFunc(slices.Clone(t.calls), func(c *pendingCall) bool { return c.ctx.Err() != nil })
 	slices.SortStableFunc(calls, func(a, b *pendingCall) int { return strings.Compare(a.lock, b.lock) })
 	text, args, err := e.batchStatement(calls)
@@ -113,10 +113,8 @@ func limitOf(calls []*pendingCall) time.Duration {
 }
 
 // batchSQL makes the calls in $1 in order. Each is an array of its kind and its arguments. The text depends
-// only on the kinds that occur, so batches add few entries to pg_stat_statements. Each call may log as much
-// as if it were alone.
-const batchSQL = `SELECT json_agg(CASE WHEN set_config('holdfast.log_records', '0', true) IS NOT NULL ` +
-	`THEN CASE c->>0%s END END)::text` + outcomeColumns +
+// only on the kinds that occur, so batches add few entries to pg_stat_statements.
+const batchSQL = `SELECT json_agg(CASE c->>0%s END)::text` + outcomeColumns +
 	` FROM set_config('lock_timeout', $2::text, true), jsonb_array_elements($1::text::jsonb) AS c`
 
 // batchStatement returns the text that makes the calls, and its arguments.
@@ -129,10 +127,7 @@ func (e *engine) batchStatement(calls []*pendingCall) (string, []any, error) {
 		if branches[kind] != "" {
 			continue
 		}
-		text, set := callText(c.function, c.args, func(i int) string { return fmt.Sprintf("(c->>%d)", i+1) })
-		if set != "" {
-			text = fmt.Sprintf("CASE WHEN %s IS NOT NULL THEN %s END", set, text)
-		}
+		text := callText(c.function, c.args, func(i int) string { return fmt.Sprintf("(c->>%d)", i+1) })
 		branches[kind] = fmt.Sprintf(" WHEN '%s' THEN %s", kind, text)
 	}
 	encoded, err := json.Marshal(rows)

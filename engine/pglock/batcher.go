@@ -12,7 +12,7 @@ const (
 	// fewCalls is how many calls run side by side before further ones wait for a batch.
 	fewCalls = 4
 	// patience is how long calls for other locks wait for a transaction. It is also how long a
-	// batch waits for a row, while it keeps other rows locked.
+	// batch waits for a mutex, while it has others.
 	patience = 200 * time.Millisecond
 	// gatherTime is how long a call waits for company, if recent transactions were large.
 	gatherTime = time.Millisecond
@@ -20,7 +20,7 @@ const (
 
 // A batcher decides which calls share a transaction, and so its round trip and its sync. Calls that
 // arrive during a transaction wait for it, and share the next one. A lock has one transaction at a
-// time, so a row that stays locked occupies one connection, however many callers want it.
+// time, so a mutex that stays locked occupies one connection, however many callers want it.
 //
 // Keepalives never come here. The zero value is ready for use.
 type batcher struct {

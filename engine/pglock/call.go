@@ -17,7 +17,7 @@ import (
 type call struct {
 	function string
 	args     []any
-	// lock is the only lock whose row the call waits for. Without it, the call shares no transaction.
+	// lock is the only lock whose mutex the call waits for. Without it, the call shares no transaction.
 	lock string
 	// limit starts when it is the call's turn, unless it is 0. Otherwise each call of a long burst would
 	// get its turn just before its time is up, and queue again while the database holds its grant.
@@ -124,6 +124,7 @@ func (e *engine) query(ctx context.Context, leave func(), text string, args []an
 		uncount := e.share.count()
 		err := withConn(inner, via.db, func(conn *pgx.Conn) (err error) {
 			connected.Store(true)
+			e.unsynced.noteConnection(conn, e.id)
 			r, err = e.commit(inner, conn, text, args)
 			return err
 		})

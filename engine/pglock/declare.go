@@ -16,17 +16,8 @@ func (e *engine) NewestRuns(ctx context.Context, lock string) ([]Run, error) {
 }
 
 // EnsureJob implements [driver.Jobs].
-func (e *engine) EnsureJob(ctx context.Context, lock string, d driver.Declaration, _ string) (job driver.Job, err error) {
-	store := e.store()
-	err = store.Query(ctx, &job, pgruns.SQL("query/job_declaration"), lock)
-	if err != nil || job.Schedule != nil || job.Retired {
-		return job, err
-	}
-	if err := store.Declare(ctx, lock, d, true, true); err != nil {
-		return job, err
-	}
-	err = store.Query(ctx, &job, pgruns.SQL("query/job_declaration"), lock)
-	return job, err
+func (e *engine) EnsureJob(ctx context.Context, lock string, d driver.Declaration, _ string) (driver.Job, error) {
+	return e.store().Ensure(ctx, lock, d)
 }
 
 // ReplaceJob implements [driver.Jobs].

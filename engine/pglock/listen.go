@@ -100,7 +100,7 @@ func (b *bell) subscribe(ctx context.Context, conn *pgx.Conn) error {
 		if pid != conn.PgConn().PID() {
 			return errPooler // a pooler answered our greeting, and a session of its own our question
 		}
-		if _, err := conn.Exec(ctx, "LISTEN "+b.channel); err != nil {
+		if _, err := conn.Exec(ctx, b.listenSQL, pgx.QueryExecModeExec, b.channel); err != nil {
 			return err
 		}
 		marks[b.channel] = true

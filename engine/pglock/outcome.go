@@ -13,8 +13,7 @@ import (
 // outcomePause is the time between two reads of a running key, for all of its callers.
 const outcomePause = time.Second
 
-const isRunningSQL = `SELECT to_json((@.holdfast_run_describe($1::text, $2::text,
-	(SELECT max(attempt) FROM @.holdfast_run WHERE lock = $1::text AND key = $2::text))->>'Outcome' = 'running') IS TRUE)`
+const isRunningSQL = `SELECT to_json(@.holdfast_runs_elsewhere('', 0, 0, $1::text, $2::text))`
 
 type lockKey struct{ lock, key string }
 

@@ -14,7 +14,7 @@ const (
 	// maxGap is the longest time between two answers in which the lock is taken to have had waiters.
 	// The time without any says nothing about its holds.
 	maxGap = time.Second
-	// maxGrants is the largest step of a token number that is not taken for a failover's.
+	// maxGrants is the largest step of a ticket that counts.
 	maxGrants = 1 << 20
 	// restPerPlace and maxRest limit the pause of a waiter that is far back. See [pace.rest].
 	restPerPlace = 25 * time.Millisecond
@@ -25,23 +25,23 @@ const (
 // waiter polls, so a waiter polls early if its grant is near. A wrong estimate only changes when the
 // grant is noticed. The cases are in clients/conformance/testdata/poll-pauses.json.
 type pace struct {
-	number  uint64        // of the holder's grant
-	since   time.Time     // when that was made
+	ticket  uint64        // the holder's; a lock's tickets count its requests since it was last idle
+	since   time.Time     // when it got the lock
 	seen    time.Time     // when the last answer came
 	waiters int           // of all clients
 	average time.Duration // from one grant to the next; 0 until the lock has changed hands
 }
 
 // after returns the pace after an answer.
-func (p pace) after(number uint64, held time.Duration, waiters int, now time.Time) pace {
-	isRecent := p.number != 0 && now.Sub(p.seen) <= maxGap
+func (p pace) after(ticket uint64, held time.Duration, waiters int, now time.Time) pace {
+	isRecent := p.ticket != 0 && now.Sub(p.seen) <= maxGap
 	p.seen = now
 	p.waiters = waiters
-	if number == p.number {
+	if ticket == p.ticket {
 		return p
 	}
 	since := now.Add(-held)
-	if grants := time.Duration(number - p.number); isRecent && grants > 0 && grants <= maxGrants {
+	if grants := time.Duration(ticket - p.ticket); isRecent && grants > 0 && grants <= maxGrants {
 		took := min(max(since.Sub(p.since), time.Millisecond), grants*slowPace)
 		var weight time.Duration
 		if p.average > 0 {
@@ -49,19 +49,19 @@ func (p pace) after(number uint64, held time.Duration, waiters int, now time.Tim
 		}
 		p.average = max((weight*p.average+took)/(weight+grants), 1)
 	}
-	p.number = number
+	p.ticket = ticket
 	p.since = since
 	return p
 }
 
-// pause returns half of the expected wait, and at most unheard. turn is the number that the
-// request's grant was to have when it was queued, and locks is how many locks are awaited.
-func (p pace) pause(turn uint64, locks int, now time.Time) time.Duration {
+// pause returns half of the expected wait, and at most unheard. ticket is the waiter's own,
+// and locks is how many locks are awaited.
+func (p pace) pause(ticket uint64, locks int, now time.Time) time.Duration {
 	if p.average == 0 {
 		return unheard
 	}
-	place := int64(turn - p.number)
-	if place < 0 || place > int64(p.waiters) { // the numbers have jumped, or waiters have left
+	place := int64(ticket - p.ticket)
+	if place < 0 || place > int64(p.waiters) { // the tickets have begun again, or waiters have left
 		place = int64(p.waiters)
 	}
 	// A long hold says nothing about the later ones. Its holder may not have noticed the grant yet.

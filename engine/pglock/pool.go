@@ -60,7 +60,7 @@ func (e *engine) shrinkPool(limit int) {
 
 // isUnanswered reports whether a failed call has waited for so long that its connection may be silent.
 func isUnanswered(ctx context.Context, function string, waited time.Duration) bool {
-	if function == "lock_keepalive" { // with a short TTL, it has less time than a slow statement
+	if function == "keepalive" { // with a short TTL, it has less time than a slow statement
 		return ctx.Err() != nil && waited >= slowStatement/5
 	}
 	return waited >= slowStatement

@@ -135,9 +135,8 @@ func (e *engine) search() {
 		defer e.searching.Store(false)
 		ctx, cancel := context.WithTimeout(e.open, searchTimeout)
 		defer cancel()
-		// The row lock changes nothing but is logged, so this commit fails on a
-		// standby and hangs on a primary that has lost its synchronous standby.
-		write := pgruns.InSchema(`SELECT @.holdfast_lock_durably() FROM @.holdfast_lock_domain FOR KEY SHARE`, e.schema)
+		// This commit fails on a standby, and hangs on a primary that has lost its synchronous standby.
+		write := pgruns.InSchema(`SELECT @.holdfast_touch()`, e.schema)
 		_ = e.findPrimary(ctx, func(ctx context.Context, c *pgx.Conn) error { // the next failed statement searches again
 			_, err := c.Exec(ctx, write)
 			return err

@@ -30,8 +30,7 @@ type RunOptions struct {
 // Pass it to Run, whose function decides the outcome. Acquire refuses it. A run whose session ends
 // is lost. An acquire that fails leaves the key unused.
 //
-// The first use creates the table holdfast_run, which requires CREATE on the engine's schema. A
-// nil o selects the defaults.
+// A nil o selects the defaults.
 func OnceFor(key string, o *RunOptions) holdfast.HoldOption {
 	if o == nil {
 		o = &RunOptions{}
@@ -41,7 +40,7 @@ func OnceFor(key string, o *RunOptions) holdfast.HoldOption {
 }
 
 // A Run is the latest attempt at one key of a lock. It is the same type as in package cluster,
-// but has no SessionID or Cause here. [holdfast.Run] lists the fields.
+// but has no SessionID here. [holdfast.Run] lists the fields.
 type Run = driver.Run
 
 // RunOf returns the run because of which an acquire was refused with [holdfast.ErrClosed], or

@@ -63,7 +63,7 @@ func shareOf(db *sql.DB) (s *share, leave func()) {
 func (s *share) enter(ctx context.Context, function string) (leave func(), err error) {
 	places := s.takes
 	switch {
-	case function == "lock_keepalive":
+	case function == "keepalive":
 		places = nil
 	case isAboutGrant(function):
 		places = s.gives
@@ -85,7 +85,7 @@ func (s *share) enter(ctx context.Context, function string) (leave func(), err e
 // isAboutGrant reports whether the calls of a function belong to a share's gives.
 func isAboutGrant(function string) bool {
 	switch function {
-	case "lock_drop", "lock_end", "run_confirm", "run_release", "job_limit_hold":
+	case "release", "end", "confirm":
 		return true
 	}
 	return false
@@ -94,7 +94,7 @@ func isAboutGrant(function string) bool {
 // maxYield keeps a release that hangs from stopping the acquires.
 const maxYield = 250 * time.Millisecond
 
-// yield lets the waiting calls about grants go before an acquire. A job makes up to three of them,
+// yield lets the waiting calls about grants go before an acquire. A job makes two of them,
 // so in a burst their queue would grow until releases time out in it.
 func (s *share) yield(ctx context.Context) {
 	select {

@@ -2,7 +2,7 @@ package pglock
 
 import (
 	"fmt"
-	"strconv"
+	"time"
 
 	"holdfast/fence"
 	"holdfast/internal/base/jobtime"
@@ -31,13 +31,17 @@ func checkTerms(req driver.AcquireRequest) error {
 // hasCompany reports whether a request may hold its lock together with others.
 func hasCompany(t driver.Terms) bool { return t.Shared || t.Limit > 1 }
 
-// termsOf tells holdfast_lock_acquire that a request is for a permit or a shared lock.
-func termsOf(t driver.Terms) setting {
-	if t.Shared {
-		return setting{"holdfast.terms", "shared"}
+// acquireArgs returns the arguments of holdfast_acquire up to those of a run.
+func (s *session) acquireArgs(req driver.AcquireRequest) []any {
+	t := req.Terms
+	return []any{
+		s.id, int64(req.ID.Lane), int64(req.ID.N), req.Lock, req.Try,
+		int32(max(t.Limit, 1)), t.Shared, false, unlessZero(ceilMilliseconds(t.MaxHold)), "plain",
 	}
-	return setting{"holdfast.terms", strconv.FormatUint(uint64(t.Limit), 10)}
 }
+
+// ceilMilliseconds rounds up, because a maximum hold of 0 would be none.
+func ceilMilliseconds(d time.Duration) int64 { return (d + time.Millisecond - 1).Milliseconds() }
 
 // isShared reports whether a token is a reader's.
 func isShared(lock, tokenPrefix string) bool {

@@ -124,9 +124,8 @@ func (p *postgres) open(ctx context.Context, place string, o *holdfast.Options) 
 	if place == "" { // the application may need the database's other connections
 		db.SetMaxIdleConns(1)
 		store.Sharing = new(pgruns.Sharing)
-		store.Shortcuts = new(pgruns.Shortcuts)
 		ctx = pgruns.CommandOptions{
-			Origin: p.origin, Created: store.Created, Sharing: store.Sharing, Shortcuts: store.Shortcuts,
+			Origin: p.origin, Created: store.Created, Sharing: store.Sharing,
 			OwnPool: true, OneServer: p.oneServer(ctx),
 		}.Attach(ctx)
 	}

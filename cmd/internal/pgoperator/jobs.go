@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"context"
 	"iter"
-	"strings"
 	"time"
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/base/jobtime"
 	"holdfast/internal/driver"
-	"holdfast/internal/engine/pgruns"
 	"holdfast/internal/state/core"
 	"holdfast/internal/state/jobhealth"
 )
@@ -18,7 +16,7 @@ import (
 // Jobs lists jobs by name. An error ends the sequence.
 func (c Client) Jobs(ctx context.Context, f cluster.JobFilter) iter.Seq2[*cluster.Job, error] {
 	return func(yield func(*cluster.Job, error) bool) {
-		more, err := c.prepare(ctx, false)
+		more, err := c.Store.Exists(ctx)
 		for after := ""; more && err == nil; {
 			var page []namedStatus
 			page, err = c.page(ctx, f, after)
@@ -47,7 +45,8 @@ type namedStatus struct {
 
 // retiredStatus returns the status of a job of which only its retirement is left, or nil.
 func (c Client) retiredStatus(ctx context.Context, name string) (s *status, err error) {
-	const query = `SELECT json_build_object('Job', j, 'Now', now()) FROM @.holdfast_job AS j WHERE lock = $1::text AND retired IS NOT NULL`
+	const query = `SELECT json_build_object('Job', json_build_object('retired', retired), 'Now', now())
+FROM @.holdfast_jobs WHERE lock = $1::text AND retired IS NOT NULL`
 	err = c.Store.Query(ctx, &s, query, name)
 	return s, err
 }
@@ -61,21 +60,21 @@ func (c Client) page(ctx context.Context, f cluster.JobFilter, after string) (pa
 		return []namedStatus{{f.Name, s}}, err
 	}
 	if f.Declared {
-		err = c.Store.QueryPage(ctx, &page, pgruns.SQL("query/jobs_declared"), f.Prefix, after, jobhealth.FailuresListed)
+		const query = `SELECT @.holdfast_list_declared_jobs($1::text, $2::text, $3::int)`
+		err = c.Store.Query(ctx, &page, query, f.Prefix, after, jobhealth.FailuresListed)
 		return page, err
 	}
 	fewestRuns := 1
 	if f.Unhealthy {
 		fewestRuns = jobtime.MinEstimatedRuns
 	}
-	query := strings.Replace(pgruns.SQL("query/jobs"), "{{plain status}}", pgruns.SQL("query/job_plain_status"), 1)
-	query = strings.ReplaceAll(query, "{{describe}}", pgruns.SQL("query/describe"))
-	err = c.Store.QueryPage(ctx, &page, query, f.Prefix, after, jobhealth.FailuresListed, fewestRuns)
+	const query = `SELECT @.holdfast_list_jobs($1::text, $2::text, $3::int, $4::int)`
+	err = c.Store.Query(ctx, &page, query, f.Prefix, after, jobhealth.FailuresListed, fewestRuns)
 	return page, err
 }
 
 func (c Client) status(ctx context.Context, name string, failures int) (s *status, err error) {
-	err = c.Store.Query(ctx, &s, `SELECT @.holdfast_job_status($1::text, $2::int)`, name, failures)
+	err = c.Store.Query(ctx, &s, `SELECT @.holdfast_read_job($1::text, $2::int)`, name, failures)
 	return s, err
 }
 
@@ -90,8 +89,7 @@ func (c Client) SetJob(ctx context.Context, name string, s cluster.Schedule, _ s
 		return nil, nil, err
 	}
 	health := cmp.Or(before, &status{}).judge()
-	cmd.Restart = health.Restarts(cmd.Schedule)
-	if err := c.declare(ctx, cmd); err != nil {
+	if err := c.Store.Declare(ctx, name, declarationOf(cmd), false, health.Restarts(cmd.Schedule)); err != nil {
 		return nil, nil, err
 	}
 	after, err := c.status(ctx, name, jobhealth.FailuresListed)
@@ -108,17 +106,8 @@ func (c Client) EnsureJob(ctx context.Context, name string, s cluster.Schedule, 
 	if err != nil {
 		return nil, err
 	}
-	var row jobRow
-	read := func() error {
-		return c.Store.Query(ctx, &row, `SELECT to_json(j) FROM @.holdfast_job AS j WHERE lock = $1::text`, name)
-	}
-	if err = read(); err == nil && row.schedule() == nil && row.Retired == nil {
-		cmd.IfNew, cmd.Restart = true, true
-		if err = c.declare(ctx, cmd); err == nil {
-			err = read()
-		}
-	}
-	return &cluster.Job{Name: name, Schedule: row.schedule(), Retired: row.Retired != nil}, err
+	job, err := c.Store.Ensure(ctx, name, declarationOf(cmd))
+	return &cluster.Job{Name: name, Schedule: (*cluster.Schedule)(job.Schedule), Retired: job.Retired}, err
 }
 
 func (c Client) prepareDeclaration(ctx context.Context, name string, s cluster.Schedule) (core.DeclareJob, []time.Time, error) {
@@ -127,19 +116,19 @@ func (c Client) prepareDeclaration(ctx context.Context, name string, s cluster.S
 	if err != nil {
 		return cmd, nil, refuse(driver.Invalid, "%v", err)
 	}
-	return cmd, upcoming, c.Store.RequireJobs(ctx, true)
+	return cmd, upcoming, c.Store.Require(ctx)
 }
 
-func (c Client) declare(ctx context.Context, cmd core.DeclareJob) error {
+func declarationOf(cmd core.DeclareJob) driver.Declaration {
 	s := cmd.Schedule
-	d := driver.Declaration{Cron: s.Cron, TimeZone: s.TimeZone, Every: s.Every, Grace: s.Grace, Failures: jobhealth.FailureRuleNames[cmd.Failures]}
-	return c.Store.Declare(ctx, cmd.Lock, d, cmd.IfNew, cmd.Restart)
+	failures := jobhealth.FailureRuleNames[cmd.Failures]
+	return driver.Declaration{Cron: s.Cron, TimeZone: s.TimeZone, Every: s.Every, Grace: s.Grace, Failures: failures}
 }
 
 // RetireJob removes a job's schedule, and ends its alerts.
 func (c Client) RetireJob(ctx context.Context, name, _ string) error {
 	var found bool
-	if err := c.change(ctx, &found, `SELECT to_json(@.holdfast_job_retire($1::text))`, name); err != nil || found {
+	if err := c.change(ctx, &found, `SELECT to_json(@.holdfast_retire($1::text))`, name); err != nil || found {
 		return err
 	}
 	return noJob(name)
@@ -148,7 +137,7 @@ func (c Client) RetireJob(ctx context.Context, name, _ string) error {
 // DismissFailures stops reporting a failed key, or all if key is nil, and returns their number.
 func (c Client) DismissFailures(ctx context.Context, name string, key *string, _ string) (int, error) {
 	var n *int
-	err := c.change(ctx, &n, `SELECT @.holdfast_job_dismiss($1::text, $2::text)`, name, *cmp.Or(key, new("")))
+	err := c.change(ctx, &n, `SELECT @.holdfast_dismiss($1::text, $2::text)`, name, *cmp.Or(key, new("")))
 	switch {
 	case err != nil:
 		return 0, err

@@ -10,7 +10,7 @@ import (
 	"holdfast/internal/state/jobhealth"
 )
 
-// jobRow is a row of holdfast_job.
+// jobRow is a job's declaration.
 type jobRow struct {
 	Cron             string
 	TimeZone         string `json:"time_zone"`
@@ -37,7 +37,7 @@ func storedForm(s cluster.Schedule) core.Schedule {
 	return core.Schedule{Cron: s.Cron, TimeZone: s.TimeZone, Every: s.Every, Grace: s.Grace}
 }
 
-// status is the result of holdfast_job_status.
+// status is the result of holdfast_read_job.
 type status struct {
 	Job    jobRow
 	Now    time.Time  // by the database's clock, like all the other times

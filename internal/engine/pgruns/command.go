@@ -4,10 +4,9 @@ import "context"
 
 // CommandOptions are the engine's settings for the command line, which its public options leave out.
 type CommandOptions struct {
-	// Origin, Created and Shortcuts are as in [Store].
-	Origin    string
-	Created   func()
-	Shortcuts *Shortcuts
+	// Origin and Created are as in [Store].
+	Origin  string
+	Created func()
 	// Sharing, if not nil, makes a waiter listen on the pool's idle connection, instead of a second one.
 	Sharing *Sharing
 	// OneServer says that the address leads to one server, so a slow login is no reason to open

@@ -73,17 +73,8 @@ func containsAny(text string, parts ...string) bool {
 // IsRefusal reports whether [Store.Install] has failed for a reason that only an administrator can
 // remove, other than a missing right. The installer itself and event triggers raise class P0.
 func IsRefusal(err error) bool {
-	return errors.Is(err, pgsetup.ErrPublished) || errors.Is(err, ErrVersion) || InClass(err, "P0")
+	return errors.Is(err, pgsetup.ErrPublished) || InClass(err, "P0")
 }
-
-// RefusesName reports whether the database's encoding cannot hold a name, or another form of it is stored.
-func RefusesName(err error) bool {
-	return pgsetup.IsUntranslatable(err) || pgsetup.SQLState(err) == "ZHE02"
-}
-
-// RefusesProbe reports whether a primary lacks or forbids the functions that tokens are made from.
-// Aurora's code for that means an outage anywhere else.
-func RefusesProbe(err error) bool { return InClass(err, "0A", "42", "55", "XX") }
 
 // classify gives the error of a call without a session its kind, unless it has one.
 func classify(err error) error {
@@ -96,7 +87,7 @@ func classify(err error) error {
 		e.Kind = driver.Denied
 	} else if IsUnavailable(err) {
 		e.Kind = driver.Unavailable
-	} else if RefusesName(err) {
+	} else if pgsetup.IsUntranslatable(err) {
 		e.Kind = driver.Invalid
 	}
 	return e

@@ -15,10 +15,17 @@ import (
 // Its errors are not classified. It refuses a standby, whose copy may be of any age, and closes the
 // connection to it, so that the pool looks for the primary again.
 func ReadHolder(ctx context.Context, conn *pgconn.PgConn, schema, lock string) (driver.ObservedHolder, error) {
-	query := `SELECT pg_is_in_recovery(), (` + InSchema(SQL("query/lock"), schema) + `)`
+	query := InSchema(`SELECT pg_is_in_recovery(), @.holdfast_read_lock($1::text)`, schema)
 	row, err := ReadCommitted(ctx, conn, query, []any{lock})
+	if IsMissing(err) {
+		row, err = ReadCommitted(ctx, conn, PresenceSQL("$1"), []any{schema})
+		if err == nil && Presence(row[0]) == Old {
+			err = needsMigration(schema)
+		}
+		return driver.ObservedHolder{}, err
+	}
 	if err != nil {
-		return driver.ObservedHolder{}, ignoreMissing(err)
+		return driver.ObservedHolder{}, err
 	}
 	isStandby, text := string(row[0]) == "t", row[1]
 	if isStandby {

@@ -1,6 +1,7 @@
 package pgruns
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -24,46 +25,40 @@ const (
 	stateTablesInUse = "55P03"
 	statePublished   = "ZHE01"
 	stateNotOurTurn  = "55ZHE"
+	stateOldClients  = "55ZHF"
 )
 
-// IsSafe reports whether the schema has the whole engine, in [SafeRevision] or later.
-func (s Store) IsSafe(ctx context.Context) (bool, error) { return s.holds(ctx, SafeSQL("$1")) }
-
-// IsUsed reports whether the schema has any of the engine's objects.
-func (s Store) IsUsed(ctx context.Context) (bool, error) {
-	return s.holds(ctx, "SELECT EXISTS ("+objectsSQL("$1")+")")
-}
-
-// holds evaluates a condition on the catalogue, whose first parameter is the schema.
-func (s Store) holds(ctx context.Context, query string, args ...any) (holds bool, err error) {
-	defer s.Sharing.Reserve()()
-	args = append([]any{pgx.QueryExecModeExec, s.Schema}, args...)
-	err = s.DB.QueryRowContext(ctx, query, args...).Scan(&holds)
-	return holds, err
-}
-
-// ErrVersion is wrapped by the error for tables that are not of [Version].
-var ErrVersion = errors.New("use another schema, or a matching release")
-
-// isReady reports whether the engine is safe and has the row of its domain, which a dump of only the
-// structure lacks.
-func (s Store) isReady(ctx context.Context) (bool, error) {
-	isSafe, err := s.seemsSafe(ctx)
-	if err != nil || !isSafe {
+// IsUsable reports whether a client can use the engine as it is. It fails if the role lacks a right
+// on it. Its errors are not classified.
+func (s Store) IsUsable(ctx context.Context) (isUsable bool, _ error) {
+	// The server would log the error about a missing function.
+	if p, err := s.Presence(ctx); err != nil || p != Installed {
 		return false, err
 	}
-	var version int
-	err = s.DB.QueryRowContext(ctx, InSchema(`SELECT version FROM @.holdfast_lock_domain`, s.Schema), pgx.QueryExecModeExec).Scan(&version)
-	switch {
-	case errors.Is(err, sql.ErrNoRows), IsMissing(err):
+	defer s.Sharing.Reserve()()
+	query := InSchema(`SELECT @.holdfast_is_usable($1::int)`, s.Schema)
+	err := s.DB.QueryRowContext(ctx, query, pgx.QueryExecModeExec, Protocol).Scan(&isUsable)
+	if IsMissing(err) {
 		return false, nil
-	case err == nil && version != Version:
-		return false, fmt.Errorf("the tables of schema %s have version %d, but this program supports %d: %w", s.Schema, version, Version, ErrVersion)
 	}
-	return err == nil, err
+	return isUsable, err
 }
 
-// Install installs, repairs or upgrades the engine, unless it is ready for use. It holds no connection
+// Require is [Store.Install] for a call without a session. Its errors have the kinds of package driver.
+func (s Store) Require(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
+	defer cancel()
+	err := s.Install(ctx)
+	if !IsRefusal(err) && !LacksSetup(err) {
+		return classify(err)
+	}
+	var role string
+	_ = s.Query(ctx, &role, `SELECT to_json(current_user)`) // the advice can do without it
+	cause := cmp.Or(serverMessage(err), err.Error())
+	return unsupported("cannot use the engine in schema %s: %s%s", s.Schema, cause, SetupAdvice(err, s.Schema, role))
+}
+
+// Install installs, repairs or upgrades the engine, unless it is usable. It holds no connection
 // while another installer has its turn.
 func (s Store) Install(ctx context.Context) error {
 	var busy error
@@ -82,7 +77,7 @@ func (s Store) Install(ctx context.Context) error {
 
 func (s Store) tryInstall(ctx context.Context) error {
 	defer s.Sharing.Reserve()()
-	if ready, err := s.isReady(ctx); err != nil || ready {
+	if isUsable, err := s.IsUsable(ctx); err != nil || isUsable {
 		return err
 	}
 	created, err := s.runInstaller(ctx, InSchema(TurnSQL(), s.Schema), clientSQL(s.Schema))
@@ -92,10 +87,22 @@ func (s Store) tryInstall(ctx context.Context) error {
 	return err
 }
 
-// Upgrade installs or upgrades the engine in one transaction, and grants the rights that o names.
-// Its errors have the kinds of package driver.
+// ErrOldClients is matched by the refusal of a migration while programs of 0.15.0 or earlier use the engine.
+var ErrOldClients = errors.New("programs of an earlier release are using the engine")
+
+// An oldClientsError is a refusal that matches [ErrOldClients].
+type oldClientsError struct{ refusal error }
+
+// Error implements error.
+func (e oldClientsError) Error() string { return e.refusal.Error() }
+
+// Unwrap returns the refusal and [ErrOldClients].
+func (e oldClientsError) Unwrap() []error { return []error{e.refusal, ErrOldClients} }
+
+// Upgrade installs, upgrades or migrates the engine in one transaction, and grants the rights that o
+// names. Its errors have the kinds of package driver.
 func (s Store) Upgrade(ctx context.Context, o UpgradeOptions) error {
-	_, err := s.runInstaller(ctx, "", UpgradeSQL(s.Schema, o))
+	_, err := s.runInstaller(ctx, InSchema(idleSQL(), s.Schema), UpgradeSQL(s.Schema, o))
 	if errors.Is(err, pgsetup.ErrPublished) {
 		return unsupported("%v", err)
 	}
@@ -116,6 +123,11 @@ func (s Store) Upgrade(ctx context.Context, o UpgradeOptions) error {
 			return refuse(driver.Denied, said.Message)
 		case stateTablesInUse:
 			return refuse(driver.Busy, said.Message)
+		case stateOldClients:
+			return oldClientsError{refuse(driver.Busy, said.Message)}
+		}
+		if IsRefusal(err) {
+			return unsupported("%s", said.Message)
 		}
 	}
 	return classify(err)

@@ -3,7 +3,9 @@ package pgruns
 import (
 	"cmp"
 	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,12 +22,12 @@ type UpgradeOptions struct {
 	Gate      string   // the gate's install script for the same schema
 }
 
-// UpgradeSQL returns one statement that installs or upgrades the engine in a schema.
+// UpgradeSQL returns one statement that installs, upgrades or migrates the engine in a schema.
 func UpgradeSQL(schema string, o UpgradeOptions) string {
 	return script(schema, true, o)
 }
 
-// clientSQL returns one statement that makes the engine safe to use, unless it is.
+// clientSQL returns one statement that makes the engine usable, unless it is.
 func clientSQL(schema string) string {
 	return script(schema, false, UpgradeOptions{})
 }
@@ -34,6 +36,7 @@ func clientSQL(schema string) string {
 func script(schema string, upgrades bool, o UpgradeOptions) string {
 	return strings.NewReplacer(
 		"{{upgrades}}", strconv.FormatBool(upgrades),
+		"{{migrates}}", strconv.FormatBool(upgrades),
 		// A Go program's first use may be a job that starts during a restore of other tables.
 		"{{avoids_restores}}", strconv.FormatBool(upgrades),
 		"{{job_roles}}", literals(o.JobRoles),
@@ -64,76 +67,74 @@ func literals(texts []string) string {
 // and the choices that README.md lists.
 func Installer() string { return installer() }
 
-var installer = sync.OnceValue(func() string {
-	// Of the files that it includes, only this one has directives of its own.
-	return assemble(strings.Replace(source("install/install"), "{{install/attach}}", source("install/attach"), 1))
-})
+var installer = sync.OnceValue(func() string { return assemble("install/install") })
 
 // TurnSQL returns the statement that a client sends before the installer. It lacks only the schema.
-func TurnSQL() string { return assemble(source("install/turn")) }
+func TurnSQL() string { return assemble("install/turn") }
+
+// idleSQL returns the statement that the command sends before the installer. It lacks only the schema.
+func idleSQL() string { return assemble("install/idle") }
+
+// codeFiles are the files of schema/, each after those whose objects it needs in order to be created.
+var codeFiles = []string{
+	"calls", "usable", "tokens", "verdicts", "views", "origins", "run_reports", "lock_reports", "job_reports",
+	"leases", "queue", "history", "outcomes", "runs", "answers", "acquire", "release", "revoke", "sessions", "jobs",
+	"plans", "marker",
+}
+
+var (
+	// The groups are the mark of a file whose objects may exist, and the file.
+	inclusion = lazyregexp.New(`\{\{(missing )?(\w+/\w+)\}\}`)
+	// The last group of each is the name.
+	relation = lazyregexp.New(`(?:CREATE (?:TABLE|SEQUENCE|OR REPLACE VIEW) @\.|INDEX |ADD CONSTRAINT )(holdfast_\w+)`)
+	function = lazyregexp.New(`CREATE OR REPLACE FUNCTION @\.(\w+)`)
+)
 
 // assemble fills in the files and values that a script names.
-func assemble(template string) string {
-	var checksums []string
-	text := directive().ReplaceAllStringFunc(template, func(match string) string {
-		fields := directive().FindStringSubmatch(match)
-		switch file := source(fields[2]); fields[1] {
-		case "missing ":
-			return strings.TrimSpace(pgsetup.SkipExisting(file + "\n"))
-		case "functions ":
-			guarded, rows := guardFunctions(pgsetup.IncludeForms(includeBlocks(file)))
-			checksums = append(checksums, rows...)
-			return guarded
-		default:
-			return pgsetup.IncludeForms(file)
-		}
-	})
-	values := []string{
+func assemble(name string) string {
+	var parts []string
+	for _, file := range codeFiles {
+		parts = append(parts, source("schema/"+file))
+	}
+	code := strings.Join(parts, "\n\n")
+	objects := source("migration/3_tables") + code + source("install/version")
+	checksum := sha256.Sum256([]byte(code))
+
+	return strings.NewReplacer(
+		"{{code}}", code,
+		"{{checksum}}", hex.EncodeToString(checksum[:8]),
+		"{{relations}}", namesIn(objects, relation()),
+		"{{functions}}", namesIn(objects, function()),
+		"{{migration}}", strconv.Itoa(Migration),
 		"{{revision}}", strconv.Itoa(Revision),
-		"{{version}}", strconv.Itoa(Version),
-		"{{checksums}}", strings.Join(checksums, ",\n\t\t\t"),
+		"{{protocol}}", strconv.Itoa(Protocol),
+		"{{needs migration}}", NeedsMigration,
 		"{{published}}", pgsetup.PublishedTables,
 		"{{restorer}}", pgsetup.Restorer,
 		"{{own tables}}", pgsetup.OwnTables,
 		"{{keep readers}}", strings.TrimSpace(pgsetup.KeepReaders),
-		"{{safe}}", SafeSQL("schema_name"),
-		"{{safe revision}}", strconv.Itoa(SafeRevision),
-		"{{objects}}", objectsSQL("schema_name"),
-		"{{part sizes}}", fmt.Sprintf("('lock', %d), ('run', %d), ('job', %d)", lockObjects, runObjects, jobObjects),
-	}
-	return strings.NewReplacer(values...).Replace(text) + "\n"
+	).Replace(pgsetup.IncludeForms(withInclusions(name))) + "\n"
 }
 
-var (
-	directive = lazyregexp.New(`\{\{(missing |functions |)(\w+/\w+)\}\}`)
-	// The groups are the indentation and the file.
-	blockDirective = lazyregexp.New(`(?m)^(\t+)\{\{(\w+/\w+)\}\}$`)
-	// The groups are the header, the name and the body.
-	definition = lazyregexp.New(`(?ms)^(CREATE OR REPLACE FUNCTION @\.(\w+)\(.*?)\$body\$(.*?)\$body\$;`)
-)
+// withInclusions returns a file with the files that it names.
+func withInclusions(name string) string {
+	return inclusion().ReplaceAllStringFunc(source(name), func(match string) string {
+		groups := inclusion().FindStringSubmatch(match)
+		text := withInclusions(groups[2])
+		if groups[1] != "" {
+			return strings.TrimSpace(pgsetup.SkipExisting(text + "\n"))
+		}
+		return text
+	})
+}
+
+// namesIn returns an SQL array of the objects that a script creates.
+func namesIn(script string, definition *regexp.Regexp) string {
+	var names []string
+	for _, match := range definition.FindAllStringSubmatch(script, -1) {
+		names = append(names, match[1])
+	}
+	return "'{" + strings.Join(names, ",") + "}'::text[]"
+}
 
 func source(name string) string { return strings.TrimSpace(strings.ReplaceAll(SQL(name), "\r", "")) }
-
-// includeBlocks copies shared code into the functions of a file. It cannot be a function of its own,
-// because the schema must get no further object.
-func includeBlocks(file string) string {
-	return blockDirective().ReplaceAllStringFunc(file, func(match string) string {
-		fields := blockDirective().FindStringSubmatch(match)
-		indent := fields[1]
-		return indent + strings.ReplaceAll(source(fields[2]), "\n", "\n"+indent)
-	})
-}
-
-// guardFunctions puts the revision into each function of a file, and makes its definition depend
-// on plan.sql. It also returns the rows by which plan.sql recognizes the functions.
-func guardFunctions(file string) (guarded string, rows []string) {
-	guarded = definition().ReplaceAllStringFunc(file, func(match string) string {
-		fields := definition().FindStringSubmatch(match)
-		header, name := fields[1], fields[2]
-		body := fmt.Sprintf("\n-- Holdfast engine revision %d%s", Revision, fields[3])
-		checksum := sha256.Sum256([]byte(strings.ReplaceAll(body, "@", "")))
-		rows = append(rows, fmt.Sprintf("('%s', '%x')", name, checksum[:8]))
-		return fmt.Sprintf("IF '%s' = ANY (functions_to_write) THEN\n%s$body$%s$body$;\nEND IF;", name, header, body)
-	})
-	return guarded, rows
-}

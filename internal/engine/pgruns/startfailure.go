@@ -11,10 +11,10 @@ import (
 
 // ReportStartFailure makes a key count as failed, unless it has succeeded. The key stays free.
 func (s Store) ReportStartFailure(ctx context.Context, name string, f driver.StartFailure) error {
-	if err := s.RequireJobs(ctx, true); err != nil {
+	if err := s.Require(ctx); err != nil {
 		return err
 	}
-	statement := SQL("query/job_start_failed")
+	const statement = `SELECT @.holdfast_start_failed($1::text, $2::text, $3::text, $4::text, $5::text, $6::bigint)`
 	remember := cmp.Or(f.Remember, jobtime.DefaultRemember).Milliseconds()
 	err := s.Query(ctx, nil, statement, name, f.Key, f.Label, f.Host, f.Reason, remember)
 	if pgsetup.IsUntranslatable(err) {

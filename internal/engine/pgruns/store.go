@@ -4,9 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"holdfast/fence"
@@ -25,22 +22,19 @@ type Store struct {
 	Created func()
 	// Sharing is the engine's, if it uses DB too. See [CommandOptions].
 	Sharing *Sharing
-	// Shortcuts is nil, except in a command that is about to open a session.
-	Shortcuts *Shortcuts
 }
 
 // Lock describes a lock with its runs.
 type Lock struct {
-	Holders     []Holder              // by slot
-	Revocations map[uint64]Revocation // by the number of the grant, which may have ended
-	Limit       uint32                // 0 without a holder or a waiter
-	Sealed      bool                  // no reader may join the holders
+	Holders     []Holder // by slot
+	Limit       uint32   // 0 without a holder or a waiter
+	Sealed      bool     // no reader may join the holders
 	Waiters     int
 	Runs        []driver.Run // the newest first
 	RunCount    int
 	LastSuccess *driver.Run
-	// LastDismissed is the number of the newest run that does not count if it has failed, or 0.
-	LastDismissed uint64
+	// LastRunDismissed is true if the newest run has failed, but does not count as a failure.
+	LastRunDismissed bool
 }
 
 // Holder is a holder of a [Lock].
@@ -50,15 +44,15 @@ type Holder struct {
 	TokenPrefix          string // see [Token]
 	Since                time.Time
 	Held, LastHeard, TTL time.Duration
+	// RevokeCause is empty unless the holder must stop. RevokedBy is the operator, if there is one.
+	RevokeCause, RevokedBy string
 }
-
-// A Revocation says why a holder must stop.
-type Revocation struct{ Cause, By string }
 
 // A Waiter is a client in the queue of a lock.
 type Waiter struct {
-	Label, Host string
-	Shared      bool
+	Label, Host, Key string
+	Shared           bool
+	Waited           time.Duration
 }
 
 // Token returns the token of a grant. prefix is its text up to the lock's name, as the SQL gives it.
@@ -71,46 +65,30 @@ func Token(lock, prefix string) (fence.Token, error) {
 	return t, nil
 }
 
-// Locks reads the named locks in one query, each with at most limit runs. It counts all their keys,
-// so frequent callers use [Store.Newest].
-func (s Store) Locks(ctx context.Context, a Access, names []string, limit int) ([]Lock, error) {
-	locks := make([]Lock, len(names))
-	if !a.HasLocks {
-		return locks, nil
-	}
-	// Each part selects some of the fields of a Lock.
-	parts := []string{SQL("query/lock")}
-	if a.ReadsJobs {
-		parts = append(parts, SQL("query/revocation"), SQL("query/dismissed"))
-	}
-	if a.HasRuns {
-		parts = append(parts, a.describing("query/runs"))
-	}
-	columns := "(" + strings.Join(parts, ")::json, (") + ")::json"
-	columns = strings.NewReplacer("$1", "page.name", "$2", strconv.Itoa(limit), "$3", "true").Replace(columns)
-	query := `SELECT json_agg(json_build_array(` + columns + `) ORDER BY page.place)
+const locksSQL = `SELECT json_agg(
+	@.holdfast_read_lock(name)::jsonb || @.holdfast_read_runs(name, $2::bigint, true)::jsonb ORDER BY place)
 FROM json_array_elements_text($1::json) WITH ORDINALITY AS page (name, place)`
+
+// Locks reads the named locks of an engine that exists, each with at most limit runs. It counts all
+// their keys, so frequent callers use [Store.Newest].
+func (s Store) Locks(ctx context.Context, names []string, limit int) (locks []Lock, _ error) {
 	list, err := json.Marshal(names)
 	if err != nil {
 		return nil, err
 	}
-	var rows [][]json.RawMessage
-	if err := ignoreMissing(s.QueryPage(ctx, &rows, query, string(list))); err != nil {
-		return nil, err
-	}
-	for i, row := range rows {
-		for _, part := range row {
-			if err := json.Unmarshal(part, &locks[i]); err != nil {
-				return nil, err
-			}
-		}
-	}
-	return locks, nil
+	err = s.Query(ctx, &locks, locksSQL, string(list), limit)
+	return locks, err
 }
 
-// Queue returns the first waiters of a lock, at most limit.
+const queueSQL = `SELECT json_agg(json_build_object(
+	'Label', label, 'Host', host, 'Key', key, 'Shared', is_shared,
+	'Waited', @.holdfast_nanoseconds(now() - since)) ORDER BY place)
+FROM @.holdfast_waiters
+WHERE lock = $1::text AND place <= $2::bigint`
+
+// Queue returns the first waiters of a lock in an engine that exists, at most limit.
 func (s Store) Queue(ctx context.Context, name string, limit uint32) (waiters []Waiter, err error) {
-	err = s.queryExisting(ctx, &waiters, SQL("query/queue"), name, limit)
+	err = s.Query(ctx, &waiters, queueSQL, name, limit)
 	return waiters, err
 }
 
@@ -120,55 +98,57 @@ const RunsSearched = 8
 // Newest returns the newest runs of a lock, at most limit.
 func (s Store) Newest(ctx context.Context, name string, limit int) ([]driver.Run, error) {
 	var l Lock
-	err := s.queryExisting(ctx, &l, SQL("query/runs"), name, limit, false)
-	if err != nil || !slices.ContainsFunc(l.Runs, func(r driver.Run) bool { return r.Outcome == "lost" }) {
-		return l.Runs, err
-	}
-	// Only the tables of jobs know when and why a run was lost.
-	a, err := s.Access(ctx)
-	if err == nil && a.ReadsJobs {
-		l = Lock{}
-		err = s.queryExisting(ctx, &l, a.describing("query/runs"), name, limit, false)
-	}
+	err := s.Read(ctx, &l, `SELECT @.holdfast_read_runs($1::text, $2::bigint)`, name, limit)
 	return l.Runs, err
+}
+
+// Declaration returns what a start needs to know about its job, in an engine that exists.
+func (s Store) Declaration(ctx context.Context, name string) (driver.Job, error) {
+	var found struct {
+		driver.Job
+		Schedule *struct {
+			driver.Declaration
+			EveryMs, GraceMs int64
+		}
+	}
+	err := s.Query(ctx, &found, `SELECT @.holdfast_read_declaration($1::text)`, name)
+	if d := found.Schedule; d != nil {
+		d.Every = time.Duration(d.EveryMs) * time.Millisecond
+		d.Grace = time.Duration(d.GraceMs) * time.Millisecond
+		found.Job.Schedule = &d.Declaration
+	}
+	return found.Job, err
 }
 
 // Declare stores a job's schedule. With ifNew, it leaves a declared or retired job as it is. With
 // restart, earlier occurrences are not expected.
 func (s Store) Declare(ctx context.Context, name string, d driver.Declaration, ifNew, restart bool) error {
-	return s.Query(ctx, nil, SQL("query/job_declare"), name, d.Cron, d.TimeZone, d.Every.Milliseconds(), d.Grace.Milliseconds(), d.Failures, ifNew, restart)
+	const statement = `SELECT @.holdfast_declare(
+	$1::text, $2::text, $3::text, $4::bigint, $5::bigint, $6::text, $7::boolean, $8::boolean)`
+	return s.Query(ctx, nil, statement,
+		name, d.Cron, d.TimeZone, d.Every.Milliseconds(), d.Grace.Milliseconds(), d.Failures, ifNew, restart)
 }
 
-// Clear forgets a key unless it is running, and returns its run. That is nil if there is none.
-func (s Store) Clear(ctx context.Context, name, key string) (run *driver.Run, err error) {
-	isUsed, err := s.IsUsed(ctx)
-	if err != nil || !isUsed {
-		return nil, classify(err)
+// Ensure declares a job unless it is declared or retired, and returns its declaration.
+func (s Store) Ensure(ctx context.Context, name string, d driver.Declaration) (driver.Job, error) {
+	job, err := s.Declaration(ctx, name)
+	if err != nil || job.Schedule != nil || job.Retired {
+		return job, err
 	}
-	if err := s.requireSafe(ctx); err != nil {
-		return nil, err
+	if err := s.Declare(ctx, name, d, true, true); err != nil {
+		return job, err
 	}
-	err = s.Query(ctx, &run, `SELECT coalesce(@.holdfast_run_clear($1::text, $2::text)::text, 'null')`, name, key)
-	return run, err
+	return s.Declaration(ctx, name)
 }
 
-// Names returns the sorted names with a prefix that may have a holder, a waiter or a run.
-func (s Store) Names(ctx context.Context, a Access, prefix string) (_ []string, err error) {
-	var inUse, withRuns []string
-	if a.HasLocks {
-		err = s.Query(ctx, &inUse, SQL("query/locks_in_use"), prefix)
-	}
-	if err == nil && a.HasRuns {
-		err = s.Query(ctx, &withRuns, SQL("query/locks_with_runs"), prefix)
-	}
-	return slices.Compact(slices.Sorted(slices.Values(append(inUse, withRuns...)))), err
-}
+// The lower bound can use the indexes.
+const namesSQL = `SELECT json_agg(lock ORDER BY lock) FROM (
+	SELECT lock FROM @.holdfast_locks WHERE lock >= $1::text AND starts_with(lock, $1::text)
+	UNION
+	SELECT lock FROM @.holdfast_runs WHERE lock >= $1::text AND starts_with(lock, $1::text) AND attempt > 0) AS names`
 
-// describing returns a query with the best description of runs that the role can use.
-func (a Access) describing(name string) string {
-	if !a.ReadsJobs {
-		return SQL(name)
-	}
-	return strings.NewReplacer("@.holdfast_run_describe(lock, key, attempt)", SQL("query/describe"),
-		"holdfast_run_describe", "holdfast_job_describe").Replace(SQL(name))
+// Names returns the sorted names with a prefix that have a holder, a waiter or a run.
+func (s Store) Names(ctx context.Context, prefix string) (names []string, err error) {
+	err = s.Read(ctx, &names, namesSQL, prefix)
+	return names, err
 }

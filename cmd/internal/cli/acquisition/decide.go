@@ -98,8 +98,8 @@ func decide(t terms, w *waiting.Wait, f facts) verdict {
 		event := f.event()
 		v = t.follow(w.Next(event), event.Kind, f)
 	}
-	if (v.action == skip || v.action == awaitOutcome) && f.own.RunSchema != f.own.OwnSchema {
-		return failWith(exit.Failure, fmt.Errorf("lock %q: %w", t.lock, pgruns.OtherSchemaError(t.key, f.own.RunSchema, f.own.OwnSchema)))
+	if err := f.own.Schemas.Check(t.key); err != nil && (v.action == skip || v.action == awaitOutcome) {
+		return failWith(exit.Failure, fmt.Errorf("lock %q: %w", t.lock, err))
 	}
 	if run := cmp.Or(cluster.RunOf(f.err), f.own.Run); v.action == skip && run != nil {
 		if run.Outcome == cluster.RunRunning || run.Outcome == cluster.RunSucceeded {
@@ -178,8 +178,8 @@ func (t terms) afterLook(w *waiting.Wait, f facts) (_ verdict, isSettled bool) {
 		return verdict{action: awaitOutcome}, true
 	case f.err != nil:
 		return verdict{action: askForLock}, true // the acquire reports what is wrong
-	case run == nil && f.seen.Run != nil && f.seen.Timeline != f.own.Timeline && !t.retryFailed:
-		// Both are needed as proof. A run also vanishes if its command never starts, or if an
+	case run == nil && f.seen.Run != nil && f.seen.ServerStart != f.own.ServerStart && !f.own.NotStarted && !t.retryFailed:
+		// The restart is needed as proof. A run also vanishes if its command never starts, or if an
 		// operator clears it, and then the key is rightly free.
 		return skipWith(t.undoneCode(), fmt.Errorf("lock %q: the run of key %q by %s was lost in a failover or recovery of the database, perhaps after its work was done; to repeat it, add --retry-failed",
 			t.lock, t.key, output.HolderText(f.seen.Run.Label, f.seen.Run.Host, "another host"))), true

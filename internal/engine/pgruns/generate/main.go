@@ -9,7 +9,6 @@ import (
 	"strings"
 	"text/template"
 
-	"holdfast/internal/base/jobtime"
 	"holdfast/internal/engine/pgruns"
 )
 
@@ -45,7 +44,8 @@ func copies() (map[string]string, error) {
 		return nil, err
 	}
 	javaText, err := queries(source + javaSource)
-	installer := pgruns.InSchema(pgruns.Installer(), schema)
+	// A library's SQL may run at each start of a program, so it must not lock out the older ones.
+	installer := strings.Replace(pgruns.InSchema(pgruns.Installer(), schema), "{{migrates}}", "false", 1)
 	return map[string]string{
 		pythonFolder + "engine.sql":       text,
 		pythonFolder + "install.sql":      installer,
@@ -57,26 +57,16 @@ func copies() (map[string]string, error) {
 }
 
 func queries(templateText string) (string, error) {
-	t, err := template.New("engine").Funcs(template.FuncMap{
-		"file":   include,
-		"origin": pgruns.OriginSQL,
-	}).Parse(templateText)
+	t, err := template.New("engine").Parse(templateText)
 	if err != nil {
 		return "", err
 	}
 	var text strings.Builder
 	err = t.Execute(&text, map[string]any{
-		"Schema":     "'" + schema + "'",
-		"Safe":       pgruns.SafeSQL("'" + schema + "'"),
-		"Turn":       strings.TrimSpace(pgruns.TurnSQL()),
-		"Version":    pgruns.Version,
-		"RememberMs": jobtime.DefaultRemember.Milliseconds(),
+		"Presence": pgruns.PresenceSQL("'" + schema + "'"),
+		"Protocol": pgruns.Protocol,
+		"Begin":    strings.TrimSpace(pgruns.SQL("install/begin")),
+		"Turn":     strings.TrimSpace(pgruns.TurnSQL()),
 	})
 	return pgruns.InSchema(text.String(), schema), err
-}
-
-// include returns one of the engine's files. The further arguments are pairs of a parameter and
-// the expression that replaces it.
-func include(name string, replacements ...string) string {
-	return strings.NewReplacer(replacements...).Replace(strings.TrimSpace(pgruns.SQL(name)))
 }

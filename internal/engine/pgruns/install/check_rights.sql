@@ -3,7 +3,7 @@ DECLARE
 	command text := 'holdfast engine install';
 	refusal text := CASE WHEN upgrades THEN 'nothing was changed' ELSE format(
 		'schema %s lacks the whole engine in revision %s or later, and role %I cannot install it: nothing was changed',
-		schema_name, {{safe revision}}, current_user) END;
+		schema_name, {{protocol}}, current_user) END;
 	schema_owner regrole := (SELECT nspowner FROM pg_namespace WHERE oid = schema_id);
 	all_owners text;
 	other_owners text;
@@ -30,7 +30,7 @@ BEGIN
 			AND NOT EXISTS (
 				SELECT FROM pg_class
 				WHERE relnamespace = schema_id
-					AND relname = 'holdfast_lock_request'
+					AND relname IN ('holdfast_request', 'holdfast_lock_request')
 					AND has_table_privilege(oid, 'SELECT'))
 		UNION ALL SELECT 'read-role', unnest(read_roles)
 	) AS flags (flag, given);

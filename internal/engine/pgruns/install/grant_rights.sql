@@ -2,8 +2,8 @@
 DECLARE
 	role_name text;
 	is_own_schema boolean := starts_with(schema_name, 'holdfast'); -- it has no tables of the application
-	owner_role regrole := (SELECT relowner FROM pg_class WHERE oid = to_regclass('@.holdfast_lock_request'));
-	own_functions text := (
+	owner_role regrole := (SELECT relowner FROM pg_class WHERE oid = to_regclass('@.holdfast_request'));
+	functions text := (
 		SELECT string_agg(oid::regprocedure::text, ', ') FROM pg_proc
 		WHERE pronamespace = schema_id
 			AND proname ~ own_names);
@@ -11,6 +11,11 @@ DECLARE
 		SELECT string_agg(oid::regclass::text, ', ') FROM pg_class
 		WHERE relnamespace = schema_id
 			AND relkind = 'r'
+			AND relname ~ own_names);
+	own_views text := (
+		SELECT string_agg(oid::regclass::text, ', ') FROM pg_class
+		WHERE relnamespace = schema_id
+			AND relkind = 'v'
 			AND relname ~ own_names);
 	-- pg_dump also reads the sequences, and the tables of Holdfast's other components.
 	dumped_relations text := (
@@ -26,11 +31,13 @@ BEGIN
 			EXECUTE format('GRANT USAGE ON SCHEMA @ TO %I', role_name);
 		END IF;
 		-- The functions give a role no more than its rights on the tables do.
-		EXECUTE format('GRANT EXECUTE ON ROUTINE %s TO %I', own_functions, role_name);
+		EXECUTE format('GRANT EXECUTE ON ROUTINE %s TO %I', functions, role_name);
+		EXECUTE format('GRANT SELECT ON %s TO %I', own_views, role_name);
 	END LOOP;
 
 	FOREACH role_name IN ARRAY job_roles LOOP
 		EXECUTE format('GRANT SELECT, INSERT, UPDATE, DELETE ON %s TO %I', own_tables, role_name);
+		EXECUTE format('GRANT SELECT, UPDATE ON SEQUENCE @.holdfast_token TO %I', role_name);
 	END LOOP;
 
 	FOREACH role_name IN ARRAY read_roles LOOP

@@ -1,26 +1,17 @@
 -- Gives new objects the rights and the owner of the older ones, whichever role has created them. So
 -- applications and backups need no new grant, and one role can still upgrade everything.
 DECLARE
-	model pg_class;
 	created record;
 	inherited record;
 BEGIN
-	SELECT * INTO model
-	FROM pg_class
-	WHERE oid = ANY (existing_relations)
-		AND (relname = 'holdfast_lock_request'
-			-- The engine of a first use belongs to its creator, whoever owns the gate.
-			OR (relname = 'holdfast_gate_mark'
-				AND upgrades))
-	ORDER BY relname DESC -- the engine's table, if there is one
-	LIMIT 1;
-
 	FOR created IN
-		SELECT CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END AS kind, oid::regclass::text AS object_name, false AS is_definer
+		SELECT CASE relkind WHEN 'S' THEN 'SEQUENCE' WHEN 'v' THEN 'VIEW' ELSE 'TABLE' END AS kind,
+			oid::regclass::text AS object_name,
+			false AS is_definer
 		FROM pg_class
 		WHERE model.oid IS NOT NULL
 			AND relnamespace = schema_id
-			AND relkind IN ('r', 'S')
+			AND relkind IN ('r', 'S', 'v')
 			AND relname ~ own_names
 			AND oid <> ALL (existing_relations)
 		UNION ALL
@@ -30,7 +21,6 @@ BEGIN
 			AND pronamespace = schema_id
 			AND proname ~ own_names
 			AND oid <> ALL (existing_functions)
-		ORDER BY kind -- a sequence gets its rights before it follows its table to the owner
 	LOOP
 		FOR inherited IN
 			SELECT privilege_type, grantee
@@ -38,22 +28,21 @@ BEGIN
 			WHERE CASE
 				WHEN created.kind = 'ROUTINE' THEN false
 				WHEN privilege_type = 'SELECT' THEN true -- pg_dump fails unless it can read everything
-				WHEN created.kind = 'SEQUENCE' THEN false
+				WHEN created.kind = 'VIEW' THEN false
 				WHEN model.relname = 'holdfast_gate_mark' THEN false -- the gate's users need not be the engine's
-				ELSE privilege_type <> 'TRIGGER' -- a trigger could run with the rights of the functions' owner
+				WHEN created.kind = 'SEQUENCE' THEN privilege_type = 'UPDATE' -- which allows nextval and setval
+				ELSE privilege_type <> 'TRIGGER' -- a trigger could run with the rights of the gate's owner
 			END
 			UNION ALL
 			SELECT privilege_type, grantee
-			FROM pg_proc, aclexplode(coalesce(proacl, acldefault('f', proowner)))
+			FROM aclexplode(coalesce(model_function.proacl, acldefault('f', model_function.proowner)))
 			WHERE created.kind = 'ROUTINE'
-				AND oid = ANY (existing_functions)
-				AND proname = 'holdfast_lock_acquire'
 		LOOP
-			EXECUTE format('GRANT %s ON %s %s TO %s', inherited.privilege_type, created.kind, created.object_name,
+			EXECUTE format('GRANT %s ON %s %s TO %s',
+				inherited.privilege_type, replace(created.kind, 'VIEW', 'TABLE'), created.object_name,
 				CASE inherited.grantee WHEN 0 THEN 'PUBLIC' ELSE inherited.grantee::regrole::text END);
 		END LOOP;
 
-		CONTINUE WHEN created.kind = 'SEQUENCE';
 		CONTINUE WHEN NOT pg_has_role(model.relowner, 'USAGE'); -- this role would lose its own rights
 		BEGIN
 			EXECUTE format('ALTER %s %s OWNER TO %s', created.kind, created.object_name, model.relowner::regrole);

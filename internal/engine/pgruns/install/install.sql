@@ -1,29 +1,26 @@
 DO $install$
 -- Installs revision {{revision}} of Holdfast's PostgreSQL engine. This is one statement, and it can be repeated.
 DECLARE
-	-- The caller's choices.
-	upgrades boolean := {{upgrades}}; -- false for a client, which leaves alone the gate, and an engine that is safe
-	avoids_restores boolean := {{avoids_restores}}; -- add nothing while pg_restore is connected
-	job_roles text[] := ARRAY[{{job_roles}}]::text[];
-	read_roles text[] := ARRAY[{{read_roles}}]::text[];
+-- The caller's choices.
+upgrades boolean := {{upgrades}}; -- false for a client, which leaves alone the gate, and an engine that it can use
+migrates boolean := {{migrates}}; -- a used engine of 0.15.0 or earlier, whose clients can then no longer use it
+avoids_restores boolean := {{avoids_restores}}; -- add nothing while pg_restore is connected
+job_roles text[] := ARRAY[{{job_roles}}]::text[];
+read_roles text[] := ARRAY[{{read_roles}}]::text[];
 
-	schema_name text := btrim('@', '"');
-	-- Matches the tables and functions of the engine and the gate. Others may share the schema.
-	own_names text := CASE
-		WHEN upgrades THEN '^holdfast_(lock|run|job|gate|guard|join|evict|arm|carry|fence|leave|unguarded)'
-		ELSE '^holdfast_(lock|run|job)'
-	END;
-	previous_timeout text := current_setting('lock_timeout');
-	schema_id oid;
-	existing_relations oid[];
-	existing_functions oid[];
-	earlier_tables oid[];
-	writes boolean;
-	lock_objects int;
-	is_damaged boolean; -- a part has only some of its objects
-	incomplete_parts text[];
-	functions_to_write text[];
-	published_before int;
+{{install/variables}}
+previous_timeout text := current_setting('lock_timeout');
+-- What plan.sql finds.
+existing_relations oid[];
+existing_functions oid[];
+earlier_tables oid[];
+published_before int;
+model pg_class; -- new objects get this table's owner and rights
+model_function pg_proc;
+is_new boolean;
+is_damaged boolean; -- it has only some of its objects
+last_migration int;
+writes_code boolean;
 BEGIN
 -- Installers of all releases take turns under these locks. The second is the gate's.
 PERFORM set_config('lock_timeout', '1min', true);
@@ -33,8 +30,12 @@ IF upgrades THEN
 END IF;
 PERFORM set_config('lock_timeout', '3s', true); -- clients queue behind a wait for a table
 
-schema_id := (SELECT oid FROM pg_namespace WHERE nspname = schema_name);
-writes := upgrades OR NOT ({{safe}});
+{{install/inspect}}
+IF is_usable THEN
+	PERFORM set_config('holdfast.created', 'false', true);
+	PERFORM set_config('lock_timeout', previous_timeout, true);
+	RETURN;
+END IF;
 IF upgrades THEN -- a client has had this check in turn.sql
 {{install/check_rights}}
 END IF;
@@ -45,6 +46,20 @@ END IF;
 IF schema_id IS NULL THEN
 	CREATE SCHEMA IF NOT EXISTS @;
 	schema_id := (SELECT oid FROM pg_namespace WHERE nspname = schema_name);
+END IF;
+
+-- The numbered migrations. Each creates only what is missing, so they also repair an interrupted restore.
+IF old_tables IS NOT NULL THEN
+{{migration/3_stop}}
+{{migration/3_convert}}
+END IF;
+IF last_migration < 3
+	OR is_damaged
+THEN
+{{missing migration/3_tables}}
+END IF;
+IF old_tables IS NOT NULL THEN
+{{migration/3_carry}}
 END IF;
 
 -- A gate is added only for roles that run jobs, because pg_restore --clean fails on a schema that has
@@ -59,45 +74,13 @@ PERFORM set_config('holdfast.records_revision', 'on', true); -- even if the gate
 {{gate}}
 END IF;
 
-IF 'lock' = ANY (incomplete_parts) THEN
-{{missing schema/locks_tables}}
+IF writes_code THEN
+{{code}}
+
+{{install/version}}
 END IF;
-{{functions schema/locks}}
-{{functions schema/locks_sessions}}
+
 {{install/domain}}
-
-IF 'run' = ANY (incomplete_parts) THEN
-{{missing schema/runs_tables}}
-END IF;
-{{functions schema/runs}}
--- If most locks have one run, the planner expects one row for any lock, and may search a key by reading all
--- of its lock's runs. These statements block no client, and wait for no dump.
-IF writes
-	AND (SELECT attoptions IS NULL FROM pg_attribute WHERE attrelid = to_regclass('@.holdfast_run') AND attname = 'lock')
-THEN
-	BEGIN
-		ALTER TABLE @.holdfast_run ALTER lock SET (n_distinct = 10);
-		IF EXISTS (SELECT FROM pg_stats WHERE schemaname = schema_name AND tablename = 'holdfast_run') THEN
-			ANALYZE @.holdfast_run (lock); -- or the earlier estimate would stay
-		END IF;
-	EXCEPTION WHEN lock_not_available THEN
-		NULL; -- a long VACUUM must not stop the upgrade, and the next install tries again
-	END;
-END IF;
-
-IF 'job' = ANY (incomplete_parts) THEN
-{{missing schema/jobs_tables}}
-END IF;
-{{functions schema/jobs}}
-{{functions schema/jobs_status}}
-{{functions schema/jobs_revoke}}
-{{functions schema/jobs_triggers}}
-IF 'job' = ANY (incomplete_parts) THEN
--- Every holder must learn of a revocation, even one that is later granted only the older functions.
-GRANT EXECUTE ON FUNCTION @.holdfast_job_revoked TO PUBLIC;
-END IF;
-
-{{install/rename}}
 
 {{install/inherit_rights}}
 
@@ -118,10 +101,8 @@ BEGIN
 	END IF;
 END;
 
-{{install/attach}}
-
 -- A client tells its user about a new schema, because backups must include it.
-PERFORM set_config('holdfast.created', (lock_objects = 0)::text, true);
+PERFORM set_config('holdfast.created', is_new::text, true);
 PERFORM set_config('lock_timeout', previous_timeout, true);
 END
 $install$;

@@ -1,26 +1,55 @@
 -- Finds what exists, and decides what to write.
 DECLARE
+	installed_revision int := 0;
+	installed_checksum text;
+	installed_objects text[];
+	present_count int;
+	is_whole boolean;
 	restorer int;
-	later_revision int;
 BEGIN
 	existing_relations := ARRAY(SELECT oid FROM pg_class WHERE relnamespace = schema_id);
 	existing_functions := ARRAY(SELECT oid FROM pg_proc WHERE pronamespace = schema_id);
 	published_before := (SELECT total FROM ({{published}}) AS published (total, example));
 	earlier_tables := {{own tables}};
 
-	SELECT coalesce(array_agg(part) FILTER (WHERE existing < when_complete), '{}'),
-		bool_or(existing BETWEEN 1 AND when_complete - 1),
-		max(existing) FILTER (WHERE part = 'lock')
-	INTO incomplete_parts, is_damaged, lock_objects
-	FROM (VALUES {{part sizes}}) AS complete (part, when_complete),
-		LATERAL (SELECT count(*) FROM ({{objects}}) AS listed WHERE listed.part = complete.part) AS counted (existing);
+	SELECT * INTO model
+	FROM pg_class
+	WHERE relnamespace = schema_id
+		AND (relname IN ('holdfast_request', 'holdfast_lock_request')
+			-- The engine of a first use belongs to its creator, whoever owns the gate.
+			OR (relname = 'holdfast_gate_mark'
+				AND upgrades))
+	ORDER BY relname DESC -- the engine's table, if there is one
+	LIMIT 1;
+	SELECT * INTO model_function
+	FROM pg_proc
+	WHERE pronamespace = schema_id
+		AND proname IN ('holdfast_acquire', 'holdfast_lock_acquire');
+
+	-- Unlike the catalogue's tables, a lookup by name shows the last installer's work at any isolation level.
+	last_migration := 0;
+	installed_objects := own_relations || own_functions;
+	IF to_regproc('@.holdfast_version') IS NOT NULL THEN
+		SELECT migration, revision, checksum, relations || functions
+		INTO last_migration, installed_revision, installed_checksum, installed_objects
+		FROM @.holdfast_version();
+		own_names := own_names || '|^(' || array_to_string(installed_objects, '|') || ')$';
+	END IF;
+	present_count := (
+		SELECT count(*) FROM unnest(installed_objects) AS name
+		WHERE coalesce(to_regclass('@.' || name)::oid, to_regproc('@.' || name)::oid) IS NOT NULL);
+	is_whole := present_count = cardinality(installed_objects);
+	is_new := present_count = 0 AND old_tables IS NULL;
+	is_damaged := NOT is_whole AND NOT is_new AND old_tables IS NULL;
 
 	-- Creating an object before a restore does would make the restore fail.
 	restorer := ({{restorer}});
-	IF (is_damaged
-			AND restorer <> 0)
+	IF (restorer <> 0
+			AND (is_damaged
+				OR (old_tables IS NOT NULL
+					AND to_regclass('@.holdfast_lock_queue') IS NULL)))
 		OR (avoids_restores
-			AND cardinality(incomplete_parts) > 0
+			AND NOT is_whole
 			AND EXISTS (
 				SELECT FROM pg_stat_activity
 				WHERE datname = current_database()
@@ -29,34 +58,17 @@ BEGIN
 		RAISE object_in_use USING MESSAGE = format('the lock tables are incomplete, and session %s may be restoring them', restorer);
 	END IF;
 
-	IF to_regclass('@.holdfast_lock_domain') IS NOT NULL THEN
-		IF EXISTS (SELECT FROM @.holdfast_lock_domain WHERE version <> {{version}}) THEN
-			RAISE 'the lock tables do not have version {{version}}: use a release that matches them';
-		END IF;
-	END IF;
-
-	-- Unlike pg_proc, pg_get_functiondef shows the last installer's work at any isolation level.
-	WITH installed AS (
-		SELECT function_name, checksum, definition,
-			coalesce(substring(definition FROM '-- Holdfast engine revision ([0-9]+)')::int, 0) AS revision,
-			replace(replace(split_part(definition, '$function$', 2), '@', ''), chr(13), '') AS body
-		FROM (VALUES
-			{{checksums}}
-		) AS known (function_name, checksum),
-			pg_get_functiondef(to_regproc('@.' || function_name)) AS definition
-	)
-	SELECT max(revision) FILTER (WHERE revision > {{revision}}),
-		array_agg(function_name) FILTER (WHERE CASE
-			WHEN definition IS NULL THEN true
-			WHEN revision > {{revision}} THEN false -- no installer lowers a revision
-			ELSE writes AND NOT starts_with(encode(sha256(convert_to(body, 'UTF8')), 'hex'), checksum)
-		END)
-	INTO later_revision, functions_to_write
-	FROM installed;
-
-	IF upgrades
-		AND later_revision IS NOT NULL
+	-- No installer lowers a revision.
+	IF installed_revision > {{revision}}
+		AND is_damaged
 	THEN
-		RAISE WARNING 'holdfast: a later release has installed revision % of the engine, so its functions stay', later_revision;
+		RAISE 'the engine in schema % is incomplete, and only the later release that has installed its revision % can '
+			'repair it: run that release''s holdfast engine install', schema_name, installed_revision;
+	ELSIF installed_revision > {{revision}} THEN
+		RAISE WARNING 'holdfast: a later release has installed revision % of the engine, so its functions stay',
+			installed_revision;
 	END IF;
+	writes_code := installed_revision <= {{revision}}
+		AND (NOT is_whole
+			OR (installed_revision, installed_checksum) <> ({{revision}}, '{{checksum}}'));
 END;

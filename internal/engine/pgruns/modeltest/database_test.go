@@ -61,7 +61,9 @@ func (d *database) prepareTables() {
 	var times map[string][]string
 	d.query(&times, `SELECT json_object_agg(table_name, columns) FROM (
 		SELECT table_name, json_agg(column_name) FILTER (WHERE data_type = 'timestamp with time zone') AS columns
-		FROM information_schema.columns WHERE table_schema = $1 AND table_name <> 'holdfast_lock_domain' GROUP BY table_name) AS tables`, schema)
+		FROM information_schema.columns JOIN information_schema.tables USING (table_schema, table_name)
+		WHERE table_schema = $1 AND table_type = 'BASE TABLE' AND table_name <> 'holdfast_epoch'
+		GROUP BY table_name) AS tables`, schema)
 	for table, columns := range times {
 		d.emptying += fmt.Sprintf("DELETE FROM @.%s;", table)
 		d.tables = append(d.tables, table)
@@ -75,10 +77,10 @@ func (d *database) prepareTables() {
 	}
 }
 
-// reset empties the tables, without the triggers that would fill them again.
+// reset empties the tables.
 func (d *database) reset() {
 	d.err, d.notified = nil, map[string]bool{}
-	d.exec("SET LOCAL session_replication_role = replica;" + d.emptying)
+	d.exec(d.emptying)
 	if d.resets++; d.resets%vacuumEvery == 0 {
 		d.exec(`VACUUM @.` + strings.Join(d.tables, ", @."))
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/internal/engine/pgruns"
 	"holdfast/internal/state/core"
 )
 
@@ -16,8 +17,8 @@ import (
 //
 //   - The engine has no lock-delay, once-per period or values, so no history asks for them.
 //     An expired holder's lock passes on at once, as on a server without a lock-delay.
-//   - The server numbers the grants of all locks with one counter, and the engine has one for each
-//     lock. Grants are compared by their requests, and [engine.noteToken] checks that tokens rise.
+//   - The engine's numbers begin at a base that comes from the time.
+//     Grants are compared by their requests, and [engine.noteToken] checks that tokens rise.
 //
 // The other differences follow, numbered.
 
@@ -73,7 +74,7 @@ func (s *server) cancelWaits(expired []core.SessionView) {
 // 3. The server's leader ends an expired session. In the engine, the session lasts until another
 // call comes across it. Until then, it can renew its lease, and its waits make a lock contended.
 //
-// reapBefore opens another session before a step that could tell, which deletes the expired ones.
+// reapBefore opens another session before a step that could tell, which ends the expired ones.
 func (e *engine) reapBefore(s step) {
 	caller := max(s.session, s.id.owner)
 	reap := caller != 0 && s.action != openSession && s.action != revoke && !e.reference.alive(caller)
@@ -83,15 +84,15 @@ func (e *engine) reapBefore(s step) {
 		}
 	}
 	if reap {
-		e.call("lock_open", "bystander", time.Minute.Milliseconds(), channel, "", "")
-		e.call("lock_end", "bystander")
+		e.call("open", pgruns.Protocol, "bystander", time.Minute.Milliseconds(), channel, "", "")
+		e.call("end", "bystander")
 	}
 }
 
 // 4. The engine remembers a lost run from the moment at which a later call records the loss, and so
 // for longer than the server. recordLosses is called before time passes.
 func (e *engine) recordLosses() {
-	e.db.exec(`SELECT @.holdfast_job_enter(name) FROM @.holdfast_lock`)
+	e.db.exec(`SELECT @.holdfast_enter(lock) FROM unnest($1::text[]) AS lock`, locks)
 }
 
 // 5. The server keeps a job's last success beyond its time while the job has other runs. The engine

@@ -3,7 +3,6 @@
 package modeltest
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -43,7 +42,6 @@ type reply struct {
 	Number           uint64
 	TokenPrefix      string `json:"token_prefix"`
 	LimitInUse       uint32 `json:"limit_in_use"`
-	Slot             uint32 // of a revocation token
 	Waiters, Attempt int
 	Run              *driver.Run
 	Holder           struct{ Number uint64 }
@@ -68,27 +66,31 @@ func (e *engine) take(s step) (answer, map[requestID]answer) {
 	switch s.action {
 	case openSession:
 		name := sessionName(s.session)
-		a.state = e.call("lock_open", name, s.ttl.Milliseconds(), channel, name, hostOf(name)).State
+		a.state = e.call("open", pgruns.Protocol, name, s.ttl.Milliseconds(), channel, name, hostOf(name)).State
 	case keepalive:
 		a = e.keepalive(s.session)
 	case endSession:
-		e.call("lock_end", sessionName(s.session))
+		e.call("end", sessionName(s.session))
 	case passTime:
 		e.recordLosses()
 		e.db.exec(e.db.aging)
 	case acquire, repeat:
 		a = e.acquire(s.request)
-	case cancel, cancelEarly:
-		e.call("lock_drop", owner, s.id.lane, s.id.n)
+	case cancel:
+		e.call("release", owner, s.id.lane, s.id.n, s.lock)
+	case cancelEarly:
+		e.call("release", owner, s.id.lane, s.id.n, nil) // the client need not know the lock
 	case confirm:
-		a.state = e.call("run_confirm", s.lock, number, true).State
+		a.state = e.call("confirm", s.lock, number, true).State
 	case refund:
-		e.call("run_confirm", s.lock, number, false)
+		e.call("confirm", s.lock, number, false)
 	case release:
 		if s.key == "" {
-			e.call("lock_drop", owner, s.id.lane, s.id.n)
+			e.call("release", owner, s.id.lane, s.id.n, s.lock, number)
+		} else if s.failed {
+			a.state = e.call("release", owner, s.id.lane, s.id.n, s.lock, number, "failed", 1, "").State
 		} else {
-			a.state = e.call("run_release", owner, s.id.lane, s.id.n, s.lock, number, s.failed, when(s.failed, "1"), "").State
+			a.state = e.call("release", owner, s.id.lane, s.id.n, s.lock, number, "succeeded").State
 		}
 	default:
 		a = e.operate(s)
@@ -97,23 +99,22 @@ func (e *engine) take(s step) (answer, map[requestID]answer) {
 }
 
 func (e *engine) acquire(r request) answer {
-	function, args := "lock_acquire", []any{sessionName(r.id.owner), r.id.lane, r.id.n, r.lock, r.try}
+	var maxHold *int64
+	if r.maxHold > 0 {
+		maxHold = new(r.maxHold.Milliseconds())
+	}
+	args := []any{
+		sessionName(r.id.owner), r.id.lane, r.id.n, r.lock, r.try, max(r.limit, 1), r.shared, false, maxHold, "plain",
+	}
 	if r.key != "" {
-		function, args = "run_acquire", append(args, r.key, r.retryFailed, r.awaitOutcome, r.willConfirm, r.remember.Milliseconds(), r.schedule)
+		args = append(args, r.key, r.retryFailed, r.awaitOutcome, r.willConfirm, r.remember.Milliseconds(), r.schedule)
 	}
-	if r.shared || r.limit > 0 {
-		e.db.exec(`SELECT set_config('holdfast.terms', $1, false)`, cmp.Or(when(r.shared, "shared"), fmt.Sprint(r.limit)))
-		defer e.db.exec(`RESET holdfast.terms`)
-	}
-	got, names := e.call(function, args...), e.names[r.lock]
+	got, names := e.call("acquire", args...), e.names[r.lock]
 	switch got.State {
 	case "held":
 		if names[got.Number] != r.id {
 			e.noteToken(r.lock, got.Number)
 			names[got.Number] = r.id
-		}
-		if r.maxHold > 0 {
-			e.call("job_limit_hold", r.lock, got.Number, r.maxHold.Milliseconds())
 		}
 		token := e.token(r.lock, got.TokenPrefix)
 		e.slots[r.id] = token.Slot
@@ -144,7 +145,7 @@ func (e *engine) noteToken(lock string, number uint64) {
 }
 
 func (e *engine) keepalive(session int) answer {
-	got := e.call("lock_keepalive", sessionName(session))
+	got := e.call("keepalive", sessionName(session))
 	var grants []string
 	for _, r := range e.clients.calls {
 		if r.id.owner != session {
@@ -164,10 +165,14 @@ func (e *engine) keepalive(session int) answer {
 func (e *engine) operate(s step) answer {
 	switch s.action {
 	case revoke:
-		got := e.call("job_revoke", s.lock, e.names[s.lock].numberOf(s.id), operator, s.atOnce)
-		token := got.Number
-		if token != 0 && got.Slot != e.slots[s.id] {
-			e.db.fail("the revocation token has slot %d, but the grant had %d", got.Slot, e.slots[s.id])
+		got := e.call("revoke", s.lock, e.names[s.lock].numberOf(s.id), operator, s.atOnce)
+		var token uint64
+		if got.TokenPrefix != "" {
+			t := e.token(s.lock, got.TokenPrefix)
+			token = t.Number
+			if t.Mode != fence.Revocation || t.Slot != e.slots[s.id] {
+				e.db.fail("the revocation token is %v, but the grant had slot %d", t, e.slots[s.id])
+			}
 		}
 		if first := e.fences[s.id]; token != 0 && first == 0 {
 			e.fences[s.id] = token
@@ -178,7 +183,7 @@ func (e *engine) operate(s step) answer {
 		return foundIf(token != 0)
 	case clearKey:
 		var run *driver.Run
-		e.db.call(&run, "run_clear", s.lock, s.key)
+		e.db.call(&run, "clear", s.lock, s.key)
 		if run == nil {
 			return foundIf(false)
 		}
@@ -187,21 +192,21 @@ func (e *engine) operate(s step) answer {
 		}
 		return answer{"cleared", e.names[s.lock].brief(run)}
 	case declare:
-		e.db.exec(`SELECT @.holdfast_job_declare($1, '', '', $2, 0, $3, $4, NULL) FROM @.holdfast_job_enter($1)`,
+		e.db.exec(`SELECT @.holdfast_declare($1, '', '', $2, 0, $3, $4, false)`,
 			s.lock, tick.Milliseconds(), jobhealth.FailureRuleNames[s.rule], s.ifNew)
 	case retire:
 		var found bool
-		e.db.call(&found, "job_retire", s.lock)
+		e.db.call(&found, "retire", s.lock)
 		return foundIf(found)
 	case dismiss:
 		var count *int
-		e.db.call(&count, "job_dismiss", s.lock, s.key)
+		e.db.call(&count, "dismiss", s.lock, s.key)
 		if count == nil {
 			return foundIf(false)
 		}
 		return answer{"dismissed", fmt.Sprint(*count, " keys")}
 	case startFailed:
-		e.db.exec(`SELECT @.holdfast_job_start_failed($1, $2, $3, $4, '', $5::bigint * interval '1 ms') FROM @.holdfast_job_enter($1)`,
+		e.db.exec(`SELECT @.holdfast_start_failed($1, $2, $3, $4, '', $5)`,
 			s.lock, s.key, operator, hostOf(operator), s.remember.Milliseconds())
 	}
 	return answer{}

@@ -4,7 +4,6 @@ package modeltest
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"holdfast/fence"
@@ -13,17 +12,16 @@ import (
 	"holdfast/internal/state/core"
 )
 
-// viewQuery reads a lock with the operator's queries. These only count the waiters, so it adds the queue.
-var viewQuery = `SELECT (` + pgruns.SQL("query/lock") + `)::jsonb
-|| (` + strings.ReplaceAll(pgruns.SQL("query/runs"), "holdfast_run_describe", "holdfast_job_describe") + `)::jsonb
-|| (` + pgruns.SQL("query/revocation") + `)::jsonb
+// viewQuery reads a lock with the operator's functions. These only count the waiters, so it adds the queue.
+const viewQuery = `SELECT @.holdfast_read_lock($1)::jsonb
+|| @.holdfast_read_runs($1, $2::int, true)::jsonb
 || jsonb_build_object(
-	'Status', @.holdfast_job_status($1::text, $2::int),
-	'Queue', (SELECT json_agg(concat_ws('.', session, lane, n) ORDER BY place)
-		FROM @.holdfast_lock_request JOIN @.holdfast_lock_session ON id = session
-		WHERE lock = $1::text AND state = 'waiting' AND number IS NULL AND now() - heard <= ttl))`
+	'Status', @.holdfast_read_job($1, $2::int),
+	'Queue', (SELECT json_agg(concat_ws('.', (r).session, (r).lane, (r).n) ORDER BY (r).ticket)
+		FROM @.holdfast_leased
+		WHERE lock = $1 AND state = 'waiting' AND lost_at IS NULL))`
 
-// jobStatus is the result of holdfast_job_status.
+// jobStatus is the result of holdfast_read_job.
 type jobStatus struct {
 	Job struct {
 		Cron, Failures string
@@ -46,12 +44,12 @@ func (e *engine) view(lock string) lockView {
 		Status *jobStatus
 		Queue  []string
 	}
-	e.db.query(&found, viewQuery, lock, len(keys), true)
+	e.db.query(&found, viewQuery, lock, len(keys))
 	v := lockView{runs: found.Runs, keyCount: found.RunCount, lastSuccess: found.LastSuccess}
 	v.limit = found.Limit
 	for _, h := range found.Holders {
 		t := e.token(lock, h.TokenPrefix)
-		v.holders = append(v.holders, holderView{h.Number, t.Number, t.Slot, t.Mode == fence.Shared, h.Held, found.Revocations[h.Number].Cause})
+		v.holders = append(v.holders, holderView{h.Number, t.Number, t.Slot, t.Mode == fence.Shared, h.Held, h.RevokeCause})
 	}
 	for _, name := range found.Queue {
 		i := slices.IndexFunc(e.clients.calls, func(r *call) bool { return r.id.String() == name })

@@ -3,4 +3,4 @@ SELECT to_json(encode(sha256(convert_to(string_agg(prosrc, '' ORDER BY oid), 'UT
 FROM pg_proc
 WHERE pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = $1::text)
 	AND starts_with(proname, 'holdfast_')
-HAVING bool_or(starts_with(proname, 'holdfast_lock'))
+HAVING bool_or(proname IN ('holdfast_acquire', 'holdfast_lock_acquire'))

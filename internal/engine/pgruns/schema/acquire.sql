@@ -1,0 +1,186 @@
+-- Asks for a lock: an exclusive one, a permit, a shared one, or the run of a job's key.
+--
+-- A request is named by its session, a lane, and a number n that increases on that lane. Any message can arrive
+-- late or twice, so a request is new only if it raises its lane's n. The client repeats the call while the state
+-- is 'waiting', and a notification tells it when that is worthwhile. The other states are final:
+--
+--   held     The caller has the lock. With a key, its run has begun.
+--   refused  The lock is busy and the caller will not wait, or it is in use with another limit.
+--   used     Another run has the key.
+--   over     The request was cancelled, or its grant has ended.
+--   settled  The client has made a later request on the lane.
+--   lost     The session has ended.
+CREATE OR REPLACE FUNCTION @.holdfast_acquire(
+	of_session text,
+	of_lane bigint,
+	of_n bigint,
+	of_lock text,
+	only_try boolean,
+	of_permits int DEFAULT 1,
+	shared boolean DEFAULT false,
+	awaits_limit boolean DEFAULT false, -- queue even if the semaphore is in use with another limit
+	max_hold_ms bigint DEFAULT NULL,
+	of_kind text DEFAULT 'plain',
+	-- The rest is for a run. holdfast_check_key explains the two flags after the key.
+	of_key text DEFAULT NULL,
+	retry_failed boolean DEFAULT false,
+	await_outcome boolean DEFAULT false,
+	will_confirm boolean DEFAULT true, -- the key stays free until holdfast_confirm
+	remember_ms bigint DEFAULT NULL, -- how long the key stays used; null for 45 days
+	of_schedule text DEFAULT '',
+	of_origin text DEFAULT NULL)
+RETURNS json LANGUAGE plpgsql AS $body$
+DECLARE
+	own @.holdfast_request;
+	is_new boolean;
+	must_queue boolean;
+	key_refusal json;
+	limit_in_use int;
+BEGIN
+	IF of_permits NOT BETWEEN 1 AND 1000 -- each grant reads all holders
+		OR (of_permits > 1)::int + shared::int + (of_key IS NOT NULL)::int > 1
+	THEN
+		RAISE invalid_parameter_value USING
+			MESSAGE = 'holdfast: want 1 to 1000 permits, and only one of a limit, a shared lock and a key';
+	END IF;
+	PERFORM @.holdfast_begin(); -- checks the isolation level, and makes the commit durable
+
+	-- 1. Take the lock's mutex. A plain waiter's poll does not queue for it, because whoever has it does step 2.
+	IF NOT pg_try_advisory_xact_lock(@.holdfast_mutex(of_lock)) THEN
+		SELECT * INTO own FROM @.holdfast_request WHERE (session, lane, n) = (of_session, of_lane, of_n);
+		IF own.state = 'waiting'
+			AND own.key IS NULL
+		THEN
+			RETURN @.holdfast_answer(own);
+		END IF;
+		PERFORM pg_advisory_xact_lock(@.holdfast_mutex(of_lock));
+	END IF;
+
+	-- 2. Remove dead holders, and serve the earlier waiters. This may grant the caller's own waiting request.
+	must_queue := @.holdfast_settle(of_lock, concat_ws('.', of_session, of_lane, of_n));
+	IF NOT @.holdfast_is_alive(of_session) THEN
+		RETURN json_build_object('state', 'lost');
+	END IF;
+
+	-- 3. Find the request, or make it. A new one is stored only in step 6, so a refusal leaves no row.
+	SELECT * INTO own FROM @.holdfast_request WHERE (session, lane, n) = (of_session, of_lane, of_n);
+	is_new := NOT FOUND;
+	IF is_new THEN
+		IF NOT @.holdfast_raise_lane(of_session, of_lane, of_n) THEN
+			RETURN @.holdfast_repeat_answer(of_session, of_lane, of_n, of_lock, of_key, of_origin);
+		END IF;
+		own.session := of_session;
+		own.lane := of_lane;
+		own.n := of_n;
+		own.lock := of_lock;
+		own.state := 'waiting';
+		own.kind := of_kind;
+		own.permits := of_permits;
+		own.is_shared := shared;
+		own.max_hold := max_hold_ms * interval '1 ms';
+		IF of_key IS NOT NULL THEN
+			own.key := of_key;
+			own.remember := coalesce(remember_ms * interval '1 ms', @.holdfast_default_remember());
+			own.schedule := of_schedule;
+			own.origin := of_origin;
+		END IF;
+	ELSIF own.state = 'freed'
+		OR own.lock <> of_lock
+	THEN
+		RETURN json_build_object('state', 'over');
+	END IF;
+
+	-- 4. Refuse a used key. Each poll checks again, until the caller's own run has begun.
+	IF own.key IS NOT NULL
+		AND own.stage IS NULL
+	THEN
+		key_refusal := @.holdfast_check_key(own, only_try, retry_failed, await_outcome);
+		IF key_refusal IS NOT NULL THEN
+			PERFORM @.holdfast_note_refusal(own, 'used');
+			IF NOT is_new THEN
+				DELETE FROM @.holdfast_request WHERE (session, lane, n) = (of_session, of_lane, of_n);
+				PERFORM @.holdfast_settle(of_lock);
+			END IF;
+			RETURN key_refusal;
+		END IF;
+	END IF;
+
+	-- 5. Grant a new request if nobody is ahead of it and it fits beside the holders. Otherwise refuse or queue it.
+	IF is_new
+		AND NOT must_queue
+	THEN
+		own := @.holdfast_admit(own);
+	END IF;
+	IF is_new
+		AND own.state = 'waiting'
+	THEN
+		-- The holders' limit, if it differs. One semaphore may wait for another to drain, but a 1 is a mistake.
+		limit_in_use := (
+			SELECT nullif(permits, of_permits) FROM @.holdfast_request
+			WHERE lock = of_lock
+				AND state = 'held'
+			LIMIT 1);
+		IF only_try
+			OR (limit_in_use IS NOT NULL
+				AND NOT (awaits_limit AND least(limit_in_use, of_permits) > 1))
+		THEN
+			PERFORM @.holdfast_note_refusal(own, 'refused', limit_in_use);
+			RETURN @.holdfast_describe_refusal(of_session, of_lock, limit_in_use);
+		END IF;
+		own.since := clock_timestamp();
+		own.ticket := 1 + coalesce(
+			@.holdfast_last_ticket(of_lock, 'waiting'),
+			@.holdfast_last_ticket(of_lock, 'held'),
+			0);
+	END IF;
+
+	-- 6. Store the request. A run begins only when its client learns of the grant, so a dead waiter uses no key.
+	IF own.state = 'held'
+		AND own.key IS NOT NULL
+		AND own.stage IS NULL
+	THEN
+		own := @.holdfast_begin_run(own, will_confirm);
+	END IF;
+	IF is_new THEN
+		INSERT INTO @.holdfast_request SELECT own.*;
+	ELSIF own.state = 'held' THEN
+		-- This writes even if nothing changes. The transaction that made the grant may not have waited for the
+		-- disk or the standbys, and this one's commit does.
+		UPDATE @.holdfast_request
+		SET stage = own.stage,
+			attempt = own.attempt,
+			started = own.started
+		WHERE (session, lane, n) = (of_session, of_lane, of_n);
+		IF NOT FOUND THEN
+			RETURN json_build_object('state', 'lost'); -- its session has just ended
+		END IF;
+	END IF;
+	RETURN @.holdfast_answer(own, with_queue => own.state = 'waiting' OR NOT is_new);
+END
+$body$;
+
+-- Notes a request on its lane, and reports whether it is new.
+CREATE OR REPLACE FUNCTION @.holdfast_raise_lane(of_session text, of_lane bigint, of_n bigint)
+RETURNS boolean LANGUAGE plpgsql AS $body$
+BEGIN
+	INSERT INTO @.holdfast_lane AS last (session, lane, n)
+	VALUES (of_session, of_lane, of_n)
+	ON CONFLICT (session, lane) DO UPDATE
+	SET n = of_n,
+		refusal = NULL,
+		limit_in_use = NULL
+	WHERE last.n < of_n;
+	RETURN FOUND;
+END
+$body$;
+
+-- Notes a refusal on the request's lane, so that a repeated call gets the same answer.
+CREATE OR REPLACE FUNCTION @.holdfast_note_refusal(r @.holdfast_request, answer text, other_limit int DEFAULT NULL)
+RETURNS void LANGUAGE plpgsql AS $body$
+BEGIN
+	UPDATE @.holdfast_lane
+	SET refusal = answer,
+		limit_in_use = other_limit
+	WHERE (session, lane, n) = (r.session, r.lane, r.n);
+END
+$body$;

@@ -1,0 +1,75 @@
+-- Numbers the grants of all locks with one sequence. A failover or a restore can lose its last numbers, so
+-- whenever that may have happened, the sequence jumps to a new base, which comes from the time.
+
+-- Changes with each start of the server, and so with each failover and each restored disk snapshot. The table's
+-- file changes with a restored dump, with a TRUNCATE, and in a copy of the database.
+CREATE OR REPLACE FUNCTION @.holdfast_home()
+RETURNS text LANGUAGE sql STABLE AS $body$
+	SELECT concat_ws(' ',
+		(date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint,
+		pg_relation_filepath('@.holdfast_epoch'))
+$body$;
+
+-- Moves the sequence above all numbers that may have been lost. The first call also chooses the domain.
+CREATE OR REPLACE FUNCTION @.holdfast_raise_base()
+RETURNS void LANGUAGE plpgsql AS $body$
+DECLARE
+	elapsed_ms bigint := floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint - 1735689600000;
+	-- The days since 2025-01-01 are above 48 bits, and the milliseconds of the day above 21 bits. No database
+	-- grants 2 million locks in a millisecond. Without the 0, a clock that was reset to 1970 would add decades.
+	time_base bigint := greatest((elapsed_ms / 86400000 << 48) + (elapsed_ms % 86400000 << 21), 0);
+	one_minute CONSTANT bigint := 60000::bigint << 21;
+	epoch @.holdfast_epoch;
+BEGIN
+	-- If a restore or a replication has added a row, gates know the older domain.
+	SELECT * INTO epoch FROM @.holdfast_epoch ORDER BY created LIMIT 1;
+	IF NOT FOUND THEN
+		epoch.domain := replace(gen_random_uuid()::text, '-', '');
+		epoch.created := now();
+	END IF;
+
+	-- A base that is ahead of the clock keeps its lead, so that it also passes the later bases that were lost.
+	SELECT greatest(time_base, nextval('@.holdfast_token'), max(base + CASE
+		WHEN time_base > raised_at THEN time_base - raised_at
+		ELSE one_minute -- the clock is behind
+	END))
+	INTO epoch.base
+	FROM @.holdfast_epoch;
+	epoch.raised_at := time_base;
+	epoch.home := @.holdfast_home();
+	epoch.incarnation := left(replace(gen_random_uuid()::text, '-', ''), 16);
+
+	DELETE FROM @.holdfast_epoch WHERE true; -- some servers refuse a DELETE without a condition
+	INSERT INTO @.holdfast_epoch SELECT epoch.*;
+	PERFORM setval('@.holdfast_token', epoch.base);
+END
+$body$;
+
+-- Returns a number above all earlier ones, and the current base. The prefix is the text of a token with that
+-- number, up to its mode.
+CREATE OR REPLACE FUNCTION @.holdfast_next_token(OUT number bigint, OUT base bigint, OUT prefix text)
+LANGUAGE plpgsql AS $body$
+DECLARE
+	is_current boolean;
+	has_turn boolean := false;
+BEGIN
+	LOOP
+		-- The check comes second, because a restore sets the sequence back after it has loaded the tables.
+		number := nextval('@.holdfast_token');
+		SELECT count(*) = 1 AND min(e.home) = @.holdfast_home() AND number > min(e.base),
+			min(e.base),
+			concat(number, chr(64), min(e.domain), '.', min(e.incarnation), '.')
+		INTO is_current, base, prefix
+		FROM @.holdfast_epoch AS e;
+		EXIT WHEN is_current;
+
+		-- Calls take turns, or one could lower the sequence again. Each checks whether the one before it has done it.
+		IF has_turn THEN
+			PERFORM @.holdfast_raise_base();
+		ELSE
+			PERFORM pg_advisory_xact_lock(@.holdfast_mutex('')); -- no lock has this name
+			has_turn := true;
+		END IF;
+	END LOOP;
+END
+$body$;
