@@ -129,6 +129,8 @@ type Error struct {
 	OpensIn time.Duration
 	// Quota names the identity's quota that has refused the call, as the policy does, or is "".
 	Quota string
+	// LimitInUse is the other limit with which the lock is in use, for Limit, or is 0.
+	LimitInUse uint32
 	// Reason tells errors of one kind apart, or is "".
 	Reason Reason
 	// Err is the underlying cause, or nil.

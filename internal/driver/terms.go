@@ -20,6 +20,9 @@ type Terms struct {
 	MaxHold   time.Duration
 	// RetryFailed applies to OncePer. A run has its own.
 	RetryFailed bool
+	// AwaitsLimit queues a request although the lock is in use with another limit, if both are above
+	// 1. The locker sets it, and only after a refusal with [Error.LimitInUse]. A try ignores it.
+	AwaitsLimit bool
 	// Run is nil without a key.
 	Run *RunRequest
 }
@@ -38,7 +41,8 @@ const (
 // IsZero reports whether no field is set.
 func (t *Terms) IsZero() bool {
 	hasDuration := t.LockDelay != 0 || t.OncePer != 0 || t.MaxHold != 0
-	return !t.Shared && t.Limit == 0 && t.Value == nil && !hasDuration && !t.RetryFailed && t.Run == nil
+	hasFlag := t.Shared || t.RetryFailed || t.AwaitsLimit
+	return !hasFlag && t.Limit == 0 && t.Value == nil && !hasDuration && t.Run == nil
 }
 
 // given returns the names of the options that ask for more than a plain lock.
@@ -77,6 +81,7 @@ func MergeTerms(a, b Terms) (Terms, error) {
 		OncePer:     cmp.Or(a.OncePer, b.OncePer),
 		MaxHold:     cmp.Or(a.MaxHold, b.MaxHold),
 		RetryFailed: a.RetryFailed || b.RetryFailed,
+		AwaitsLimit: a.AwaitsLimit || b.AwaitsLimit,
 		Run:         cmp.Or(a.Run, b.Run),
 	}
 	if b.Value != nil {

@@ -9,7 +9,7 @@ import (
 func TestMergeKeepsEachFieldInEitherOrder(t *testing.T) {
 	all := Terms{
 		Shared: true, Limit: 2, Value: []byte{}, LockDelay: time.Second, OncePer: time.Minute, MaxHold: time.Hour,
-		RetryFailed: true, Run: &RunRequest{Key: "k"},
+		RetryFailed: true, AwaitsLimit: true, Run: &RunRequest{Key: "k"},
 	}
 	fields := reflect.ValueOf(all)
 	for i := range fields.NumField() {

@@ -97,6 +97,8 @@ func ErrorInfo(e *driver.Error) *holdfastv1.ErrorInfo {
 		OpensInMs: MillisUp(e.OpensIn),
 		Quota:     e.Quota,
 		Reason:    string(e.Reason),
+
+		LimitInUse: e.LimitInUse,
 	}
 	if r := RemoteOf(e.Err); r != nil {
 		info.Revision, info.LeaderAddress, info.Term = r.Info.GetRevision(), r.Info.GetLeaderAddress(), r.Info.GetTerm()
@@ -128,6 +130,8 @@ func FromErrorInfo(info *holdfastv1.ErrorInfo) *driver.Error {
 		Quota:   info.GetQuota(),
 		Reason:  driver.Reason(info.GetReason()),
 		Err:     &Remote{Info: info},
+
+		LimitInUse: info.GetLimitInUse(),
 	}
 	if h := info.GetHolder(); h != nil {
 		e.Holder = &driver.Holder{

@@ -61,7 +61,7 @@ func Analyze(s *core.State, now core.Clock, readable func(lock string) bool) (r 
 		if readable(head.Lock) {
 			r.add(head, length, time.Duration(now-head.Since))
 			if head.Since <= g.cutoff {
-				g.addLock(head.Lock)
+				g.addLock(head)
 			}
 		}
 		return true

@@ -14,7 +14,7 @@ import (
 // build applies acquires of the form SESSION:LOCK[:OPTION], one per millisecond.
 func build(t *testing.T, script string) *core.State {
 	t.Helper()
-	s, lanes := core.New(core.Config{Incarnation: 1}), map[int]uint32{}
+	s, lanes := core.New(core.Config{Incarnation: 1, Version: core.LimitsVersion}), map[int]uint32{}
 	for i, word := range strings.Fields(script) {
 		parts := strings.Split(word+":", ":")
 		id, _ := strconv.Atoi(parts[0])
@@ -23,6 +23,9 @@ func build(t *testing.T, script string) *core.State {
 		switch parts[2] {
 		case "two":
 			a.Limit = 2
+		case "three":
+			a.Limit = 3
+			a.AwaitsLimit = true
 		case "timed":
 			a.MaxHold = time.Hour
 		case "value":
@@ -55,6 +58,8 @@ func TestDeadlocks(t *testing.T) {
 		{"one permit will be freed", "1:a:two 3:a:two 2:b 1:b 2:a:two", ""},
 		{"one permit will be freed later", "1:a:two 3:a:two 4:c 3:c 2:b 1:b 2:a:two", ""},
 		{"all permits are stuck", "1:a:two 3:a:two 2:b 1:b 3:b 2:a:two", "a1b b2a ;"},
+		{"another limit needs every permit", "1:a:two 3:a:two 2:b 1:b 2:a:three", "a1b b2a ;"},
+		{"a free permit behind another limit", "1:a:two 2:b 3:a:three 2:a:two 1:b", "a1b b2a ;"},
 		{"one reader is stuck", "3:a:shared 1:a:shared 2:b 1:b 2:a", "a1b b2a ;"},
 		{"a reader behind a writer", "1:a:shared 2:b 3:a 2:a:shared 1:b", "a1b b2a ;"},
 		{"an unreadable lock", "1:a 2:secret 1:secret 2:a", ""},

@@ -44,18 +44,23 @@ func (g *graph) exhausted() bool {
 	return g.work > maxWork
 }
 
-func (g *graph) addLock(name string) {
+func (g *graph) addLock(head core.QueuedRequest) {
 	if g.exhausted() {
 		return
 	}
+	name := head.Lock
 	view, _ := g.state.Lock(name, 0)
 	if g.work += len(view.Holders); len(view.Holders) < view.HolderCount {
 		g.incomplete = true
 		return
 	}
 	l := &lockNode{name: name, grants: view.Holders, heldBy: map[core.SessionID]bool{}}
-	// A semaphore needs one free permit. Other locks need all their holders to leave.
-	l.pending = view.HolderCount - int(view.Limit) + 1
+	// A semaphore needs one free permit. Other locks need all their holders to leave, and so does
+	// a head with another limit.
+	l.pending = view.HolderCount
+	if head.Limit == view.Limit {
+		l.pending -= int(view.Limit) - 1
+	}
 	for _, h := range view.Holders {
 		l.heldBy[h.Session] = true
 	}

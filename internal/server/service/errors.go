@@ -120,6 +120,7 @@ func (m Moment) refusal(r *core.Refusal) error {
 		return Refuse(driver.Internal, "refused for reason %d: %s", r.Reason, r.Msg)
 	}
 	e := &driver.Error{Kind: kind, Outcome: driver.No, Lock: r.Lock, Msg: r.Msg, Holder: m.holder(r.Holder), Waiters: r.Waiters}
+	e.LimitInUse = r.LimitInUse
 	if r.Lock != "" {
 		e.Msg = fmt.Sprintf("lock %q: %s", r.Lock, r.Msg)
 	}

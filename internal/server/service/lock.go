@@ -39,6 +39,13 @@ func (r AcquireRequest) Command() (core.Acquire, error) {
 	)
 }
 
+// acquireCommand is [AcquireRequest.Command] at the cluster's version. During a rolling upgrade, a
+// request with another limit is refused for that limit, as the members that are not upgraded refuse it.
+func (s *Service) acquireCommand(r AcquireRequest) (core.Acquire, error) {
+	r.AwaitsLimit = r.AwaitsLimit && s.node.Status().Version >= core.LimitsVersion
+	return r.Command()
+}
+
 // Grant is the result of a successful acquire.
 type Grant struct {
 	Number      uint64
@@ -61,7 +68,7 @@ func (c *Call) Acquire(ctx context.Context, r AcquireRequest, secret Secret) (Gr
 		timeout = time.After(r.Wait)
 	}
 	applied := c.s.node.Policy()
-	cmd, err := r.Command()
+	cmd, err := c.s.acquireCommand(r)
 	if err == nil {
 		err = c.checkOwner(ctx, cmd.Session, secret, false)
 	}

@@ -257,7 +257,7 @@ func (st *Stream) Probe() error {
 
 // Acquire asks for a lock. The wait has no time limit here: the client cancels it.
 func (st *Stream) Acquire(id uint64, r AcquireRequest) error {
-	cmd, err := r.Command()
+	cmd, err := st.call.s.acquireCommand(r)
 	if err := st.enterFor(cmd.Session, cmp.Or(err, checkSessionID(cmd.Session))); err != nil {
 		return err
 	}

@@ -72,6 +72,8 @@ func acquireRequest(m *pb.AcquireRequest) service.AcquireRequest {
 		LockDelay: wire.FromMillis(m.LockDelayMs), OncePer: wire.FromMillis(m.OncePerMs), MaxHold: wire.FromMillis(m.MaxHoldMs),
 		OnceFor: m.GetOnceFor(), Remember: wire.FromMillis(m.RememberMs), InElection: m.Candidate,
 		Run: core.RunTerms{Confirm: m.ConfirmRun, AwaitOutcome: m.AwaitOutcome, Schedule: m.Schedule},
+
+		AwaitsLimit: m.AwaitsLimit,
 	}}
 }
 

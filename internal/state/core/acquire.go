@@ -20,7 +20,8 @@ func (t *step) acquire(c Acquire) Result {
 		return t.settleRefused(c.Session, c.Request, wanted, r)
 	}
 	a := ask{
-		session: c.Session, request: c.Request, asked: wanted, lock: c.Lock, shared: c.Shared, value: bytes.Clone(c.Value), candidate: c.InElection,
+		session: c.Session, request: c.Request, asked: wanted, lock: c.Lock, shared: c.Shared, limit: c.permits(),
+		value: bytes.Clone(c.Value), candidate: c.InElection,
 		terms: terms{lockDelay: c.LockDelay, oncePer: c.OncePer, maxHold: c.MaxHold, retryFailed: c.RetryFailed},
 	}
 	l, ok := t.lock(c.Lock)
@@ -34,12 +35,12 @@ func (t *step) acquire(c Acquire) Result {
 	}
 	next := *l
 	if !l.inUse() {
-		next.limit = max(c.Limit, 1) // fixed for as long as anyone holds or waits
+		next.limit = a.limit
 	}
 	if k := t.cannotAsk(&next, c); k != 0 {
 		return t.settleRefused(c.Session, c.Request, wanted, t.acquireRefusal(k, &next, c))
 	}
-	at, fits := t.room(&next, c.Shared)
+	at, fits := t.room(&next, a.shared, a.limit)
 	if !fits || next.waiters != 0 {
 		// Even a reader that fits must queue, or readers could starve a waiting writer.
 		return t.join(next, a)
@@ -78,12 +79,12 @@ func periodFits(d time.Duration) bool { return d >= 0 && d <= MaxPeriod }
 // granted now nor wait, or 0. What the lock says comes before what the
 // session may still ask for: the first helps more.
 func (t *step) cannotAsk(l *lock, c Acquire) rule {
-	_, room := t.room(l, c.Shared)
+	_, room := t.room(l, c.Shared, c.permits())
 	room = room && l.waiters == 0
 	switch {
 	case t.counterFull():
 		return ruleCounterFull
-	case l.limit != max(c.Limit, 1):
+	case !t.acceptsLimit(l, &c):
 		return ruleLimit
 	case t.noRoomForKey(l.job, c.OnceFor):
 		return ruleArchiveFull

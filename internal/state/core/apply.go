@@ -179,6 +179,8 @@ func VersionOf(c Command) uint32 {
 		return StartVersion
 	case kindPublishingPut, kindSessionConfirmRun:
 		return RenewalVersion
+	case kindLimitAcquire:
+		return LimitsVersion
 	}
 	return 1
 }

@@ -177,11 +177,15 @@ func (s *State) checkLock(l *lock) {
 		x, ok := s.waitsBySess.Get(w)
 		must(ok && x == w, "lock %q: a waiter that its session does not know", name)
 		must(!w.shared || l.limit == 1, "lock %q: a shared waiter at limit %d", name, l.limit)
+		isComparable := s.version >= LimitsVersion && min(w.limit, l.limit) > 1 && w.limit <= MaxPermits
+		must(w.limit == l.limit || isComparable, "lock %q: a waiter with limit %d at limit %d", name, w.limit, l.limit)
 		return true
 	})
 	must(n == l.waiters && n <= MaxWaiters, "lock %q: counts %d waiters, has %d", name, l.waiters, n)
 	if n > 0 {
-		_, ok := s.room(l, s.head(name).shared)
+		head := s.head(name)
+		must(l.holders != 0 || l.limit == head.limit, "lock %q: has no holder, and not the limit of its head", name)
+		_, ok := s.room(l, head.shared, head.limit)
 		must(!ok, "invariant 4: lock %q has room for the head of its queue", name)
 	}
 }

@@ -70,8 +70,9 @@ const (
 	kindStartEpoch
 	kindPublishingPut
 	kindSessionConfirmRun
+	kindLimitAcquire
 
-	lastKind = kindSessionConfirmRun
+	lastKind = kindLimitAcquire
 )
 
 // kindOf returns the kind of a command; 0 for one that this code does not

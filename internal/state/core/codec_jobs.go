@@ -2,6 +2,8 @@ package core
 
 func (c *Acquire) kind() uint64 {
 	switch {
+	case c.AwaitsLimit:
+		return kindLimitAcquire
 	case c.Run != RunTerms{} || c.InElection:
 		return kindTermsAcquire
 	case c.hasJobFields():
@@ -31,14 +33,15 @@ func jobKind(c Command) uint64 {
 // jobCommand is command for the kinds of [JobsVersion] and [ArchiveVersion].
 func (x *codec) jobCommand(kind uint64, c *Command) bool {
 	switch kind {
-	case kindJobAcquire, kindTermsAcquire:
+	case kindJobAcquire, kindTermsAcquire, kindLimitAcquire:
 		pass(x, c, func(x *codec, c *Acquire) {
 			x.acquire(c)
 			x.jobFields(c)
-			if kind == kindTermsAcquire {
+			if kind != kindJobAcquire {
 				x.runTerms(&c.Run, x.rest())
 				x.flag(&c.InElection, "candidate")
 			}
+			c.AwaitsLimit = kind == kindLimitAcquire
 		})
 	case kindConfirmRun, kindSessionConfirmRun:
 		pass(x, c, func(x *codec, c *ConfirmRun) {

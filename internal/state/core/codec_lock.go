@@ -221,7 +221,7 @@ func (x *codec) queueOf(s *State, l *lock) {
 	}
 	last := Revision(0)
 	for i := 0; i < n && x.err == nil; i++ {
-		w := x.oneWait(wait{ask: ask{lock: l.name}}, s)
+		w := x.oneWait(wait{ask: ask{lock: l.name, limit: l.limit}}, s)
 		if x.err != nil {
 			return
 		}
@@ -249,6 +249,9 @@ func (x *codec) oneWait(w wait, s *State) *wait {
 	x.occurrence(&w.ask)
 	if x.format >= ConfirmVersion {
 		x.flag(&w.candidate, "candidate")
+	}
+	if x.format >= LimitsVersion {
+		x.u32(&w.limit, "waiter's limit")
 	}
 	return &w
 }

@@ -25,7 +25,7 @@ import (
 // be derived (indexes, counts) is not in it.
 const (
 	stateMagic  = "HS"
-	stateFormat = 12 // the newest; see stateFormatOf
+	stateFormat = 13 // the newest; see stateFormatOf
 )
 
 // Encode writes the canonical encoding of the state, D8's contents with the

@@ -84,9 +84,12 @@ type Acquire struct {
 	Shared  bool
 	Try     bool
 	// Limit is the number of permits: 0 or 1 is a plain lock, n > 1 gives n
-	// slots. It excludes Shared, and is fixed while the lock is held or
-	// queued (A5).
+	// slots. It excludes Shared, and all holders have the same one (A5).
 	Limit uint32
+	// AwaitsLimit queues the request although the lock is in use with another limit, if both are
+	// above 1. It needs [LimitsVersion], and may differ between copies, because a cluster drops it
+	// until it has upgraded.
+	AwaitsLimit bool
 	// Value is published with the grant and removed when it ends (A6); nil
 	// for none.
 	Value []byte

@@ -34,7 +34,13 @@ func (s *State) GrantEndCost(number uint64, success bool) int {
 	case l.closed() || l.limit == 1 && l.holders > 1:
 		return 0
 	}
-	return s.handOnCost(l, 1)
+	switch head := s.head(l.name); {
+	case head.limit == l.limit:
+		return s.handOnCost(l, 1)
+	case l.holders == 1:
+		return s.handOnCost(l, int(head.limit)) // the lock has drained, so all of the new permits are free
+	}
+	return 0
 }
 
 // RevokeCost is [State.GrantEndCost] for a revoke, which may only mark.

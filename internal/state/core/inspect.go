@@ -9,6 +9,7 @@ import (
 // QueuedRequest is a waiting request, without its place in the queue.
 type QueuedRequest struct {
 	WaitView
+	Limit     uint32
 	HasValue  bool // it will publish a value with its grant
 	Candidate bool // it says that it is in an election, or has a value
 	Standby   bool // it waits to retry the key that is running, in case that run fails
@@ -16,7 +17,13 @@ type QueuedRequest struct {
 
 func (s *State) queuedRequest(w *wait) QueuedRequest {
 	running := s.mustLock(w.lock).job.running()
-	return QueuedRequest{s.waitView(w, s.mustSession(w.session), 0), w.value != nil, w.candidate || w.value != nil, running != nil && running.Key == w.key()}
+	return QueuedRequest{
+		WaitView:  s.waitView(w, s.mustSession(w.session), 0),
+		Limit:     w.limit,
+		HasValue:  w.value != nil,
+		Candidate: w.candidate || w.value != nil,
+		Standby:   running != nil && running.Key == w.key(),
+	}
 }
 
 // EachQueue calls fn for the locks that have waiters, by name, until it returns

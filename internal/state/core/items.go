@@ -78,6 +78,7 @@ type ask struct {
 	asked   asked // for the lane
 	lock    string
 	shared  bool
+	limit   uint32 // at least 1
 	value   []byte // nil for none
 
 	occurrence *occurrence // nil without a key
@@ -143,7 +144,7 @@ type tomb struct {
 type lock struct {
 	name    string
 	created Revision
-	limit   uint32 // permits; 0 while neither held nor queued (A5)
+	limit   uint32 // of the holders, or else of the first waiter; 0 without either (A5)
 	sealed  bool   // nobody joins the shared holders; see invariant 2
 	holders int32  // grants of the lock; counted, not encoded
 	waiters int32  // waits of the lock; counted, not encoded

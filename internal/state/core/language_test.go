@@ -212,7 +212,7 @@ func (a *arguments) lockCommand(verb string) Command {
 			Session: a.session(), Request: a.request(), Lock: a.word(),
 			Shared: a.flag("shared"), Try: a.flag("try"), Limit: uint32(a.number("limit")), Value: a.value("value"),
 			LockDelay: a.duration("delay"), OncePer: a.duration("once"), RetryFailed: a.flag("retry-failed"), MaxHold: a.duration("max"),
-			OnceFor: a.text("for"), Remember: a.duration("remember"),
+			OnceFor: a.text("for"), Remember: a.duration("remember"), AwaitsLimit: a.flag("awaits-limit"),
 		}
 		if c.OnceFor != "" && c.Remember == 0 {
 			c.Remember = time.Hour

@@ -73,7 +73,7 @@ const (
 
 // NewestVersion returns the newest cluster version that this code can apply. It
 // is a function because it rises between releases.
-func NewestVersion() uint32 { return RenewalVersion }
+func NewestVersion() uint32 { return LimitsVersion }
 
 // ValidateLockName returns an error that says what is allowed unless name can
 // be the name of a lock: 1–512 bytes of UTF-8 in Unicode normal form C without

@@ -29,9 +29,12 @@ func (m *model) acquire(c Acquire) Result {
 	}
 	used := len(l.holders)+len(l.queue) > 0
 	free := len(l.queue) == 0 && m.fits(l, c)
+	awaitsLimit := c.AwaitsLimit && !c.Try && c.Limit > 1 && l.limit > 1
 	switch {
-	case used && l.limit != c.Limit:
-		return m.noLock(LimitMismatch, c.Lock)
+	case used && l.limit != c.Limit && !awaitsLimit:
+		r := m.noLock(LimitMismatch, c.Lock)
+		r.Refusal.LimitInUse = l.limit
+		return r
 	case l.closing != 0 && (l.closedBy == CauseOncePer || c.Try):
 		return m.noLock(Closed, c.Lock)
 	case c.Try && !free:
@@ -43,7 +46,6 @@ func (m *model) acquire(c Acquire) Result {
 		}
 		return r
 	}
-	l.limit = c.Limit
 	m.locks[c.Lock] = l
 	if free {
 		r := m.give(l, c, m.clock)
@@ -72,8 +74,11 @@ func (m *model) fits(l *mLock, c Acquire) bool {
 	if len(l.holders) == 0 {
 		return true
 	}
-	if l.limit > 1 {
-		return len(l.holders) < int(l.limit)
+	if c.Limit != l.holders[0].ask.Limit {
+		return false
+	}
+	if c.Limit > 1 {
+		return len(l.holders) < int(c.Limit)
 	}
 	for _, h := range l.holders {
 		if !h.Shared {

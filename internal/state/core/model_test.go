@@ -87,7 +87,12 @@ func (m *model) apply(c Command) (Result, []Notice, []Event) {
 	m.events, m.notices = nil, nil
 	r := m.run(c)
 	for name, l := range m.locks {
-		if len(l.holders)+len(l.queue) == 0 {
+		switch {
+		case len(l.holders) > 0:
+			l.limit = l.holders[0].ask.Limit
+		case len(l.queue) > 0:
+			l.limit = l.queue[0].ask.Limit
+		default:
 			l.limit = 0
 			if !l.hasValue && l.closing == 0 && len(l.runs) == 0 {
 				delete(m.locks, name)
@@ -225,6 +230,7 @@ func question(c Command) Command {
 	switch c := c.(type) {
 	case Acquire:
 		c.Session, c.Request, c.Try, c.UnixMilli = 0, Request{}, false, 0
+		c.AwaitsLimit = false
 		return c
 	case Put:
 		c.Session, c.Request = 0, Request{}

@@ -9,13 +9,16 @@ type spot struct {
 
 // room is the rule of mutual exclusion (invariant 2). It reports whether the lock can
 // take one more holder now, and where. The caller checks whose turn it is.
-func (s *State) room(l *lock, shared bool) (at spot, ok bool) {
+func (s *State) room(l *lock, shared bool, limit uint32) (at spot, ok bool) {
 	switch {
 	case l.closed():
 		// Nobody gets the lock during a lock-delay or a once-per period.
 		return spot{}, false
 	case l.holders == 0:
 		return spot{}, true
+	case l.limit != limit:
+		// A request with another limit waits until all holders have left.
+		return spot{}, false
 	case l.limit > 1:
 		// A semaphore gives each holder a slot of its own.
 		if uint32(l.holders) >= l.limit {
@@ -64,7 +67,8 @@ func (t *step) settle(name string) {
 			return
 		}
 		head := t.head(name)
-		at, ok := t.room(l, head.shared)
+		t.adoptLimit(l, head)
+		at, ok := t.room(l, head.shared, head.limit)
 		switch {
 		case !ok:
 			return

@@ -215,6 +215,7 @@ func (r *refusal) public() *Refusal {
 	}
 	if r.rule == ruleLimit {
 		p.Msg = fmt.Sprintf(about.text, r.limit)
+		p.LimitInUse = r.limit
 	}
 	if r.holder != nil {
 		h := *r.holder

@@ -124,6 +124,8 @@ type Refusal struct {
 	OpensAt  Clock
 	Revision Revision
 	Run      *Run // that has used the key; shared, read only
+
+	LimitInUse uint32 // for LimitMismatch
 }
 
 // Holder says who holds a lock.

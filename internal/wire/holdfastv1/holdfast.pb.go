@@ -591,7 +591,11 @@ type AcquireRequest struct {
 	Schedule string `protobuf:"bytes,17,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	// The caller is a candidate in an election, so a long wait is no stalled queue and no part of
 	// a deadlock. A value says the same.
-	Candidate     bool `protobuf:"varint,18,opt,name=candidate,proto3" json:"candidate,omitempty"`
+	Candidate bool `protobuf:"varint,18,opt,name=candidate,proto3" json:"candidate,omitempty"`
+	// Queue although the lock is in use with another limit, and be granted after its holders have
+	// left. It has no effect without a wait, if either limit is 1, or below cluster version 13: such
+	// a request is refused for its limit, with limit_in_use in ErrorInfo.
+	AwaitsLimit   bool `protobuf:"varint,19,opt,name=awaits_limit,json=awaitsLimit,proto3" json:"awaits_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -748,6 +752,13 @@ func (x *AcquireRequest) GetSchedule() string {
 func (x *AcquireRequest) GetCandidate() bool {
 	if x != nil {
 		return x.Candidate
+	}
+	return false
+}
+
+func (x *AcquireRequest) GetAwaitsLimit() bool {
+	if x != nil {
+		return x.AwaitsLimit
 	}
 	return false
 }
@@ -6619,6 +6630,7 @@ type ErrorInfo struct {
 	// For denied: anonymous, lacks-right, not-operator or host-not-allowed. For
 	// unavailable: other-service. It may be empty, or another name.
 	Reason        string `protobuf:"bytes,13,opt,name=reason,proto3" json:"reason,omitempty"`
+	LimitInUse    uint32 `protobuf:"varint,14,opt,name=limit_in_use,json=limitInUse,proto3" json:"limit_in_use,omitempty"` // for limit: the other limit with which the lock is in use, or 0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6742,6 +6754,13 @@ func (x *ErrorInfo) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *ErrorInfo) GetLimitInUse() uint32 {
+	if x != nil {
+		return x.LimitInUse
+	}
+	return 0
 }
 
 // Closer is the session whose grant closed a lock for a once-per period.
@@ -7203,7 +7222,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x04gone\x18\x05 \x01(\bR\x04gone\"F\n" +
 	"\x11EndSessionRequest\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\"\x14\n" +
-	"\x12EndSessionResponse\"\xed\x04\n" +
+	"\x12EndSessionResponse\"\x90\x05\n" +
 	"\x0eAcquireRequest\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\x120\n" +
 	"\arequest\x18\x02 \x01(\v2\x16.holdfast.v1.RequestIDR\arequest\x12\x12\n" +
@@ -7225,7 +7244,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"confirmRun\x12#\n" +
 	"\rawait_outcome\x18\x10 \x01(\bR\fawaitOutcome\x12\x1a\n" +
 	"\bschedule\x18\x11 \x01(\tR\bschedule\x12\x1c\n" +
-	"\tcandidate\x18\x12 \x01(\bR\tcandidateB\b\n" +
+	"\tcandidate\x18\x12 \x01(\bR\tcandidate\x12!\n" +
+	"\fawaits_limit\x18\x13 \x01(\bR\vawaitsLimitB\b\n" +
 	"\x06_valueB\v\n" +
 	"\t_once_for\"Q\n" +
 	"\x0fAcquireResponse\x12(\n" +
@@ -7726,7 +7746,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x0eDetachedNotice\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xf7\x02\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x99\x03\n" +
 	"\tErrorInfo\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\aoutcome\x18\x02 \x01(\tR\aoutcome\x12\x12\n" +
@@ -7741,7 +7761,9 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	" \x01(\x04R\x04term\x12\"\n" +
 	"\x03run\x18\v \x01(\v2\x10.holdfast.v1.RunR\x03run\x12\x14\n" +
 	"\x05quota\x18\f \x01(\tR\x05quota\x12\x16\n" +
-	"\x06reason\x18\r \x01(\tR\x06reason\"Q\n" +
+	"\x06reason\x18\r \x01(\tR\x06reason\x12 \n" +
+	"\flimit_in_use\x18\x0e \x01(\rR\n" +
+	"limitInUse\"Q\n" +
 	"\x06Closer\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x14\n" +

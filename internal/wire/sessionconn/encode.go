@@ -25,7 +25,7 @@ func (w *Writer) WriteResponse(m *pb.SessionResponse) error {
 }
 
 func appendClientFrame(b []byte, f *pb.ClientFrame) ([]byte, error) {
-	if m := f.GetAcquire(); m != nil && !m.AwaitOutcome && !m.Candidate && m.Schedule == "" {
+	if m := f.GetAcquire(); m != nil && !m.AwaitOutcome && !m.Candidate && !m.AwaitsLimit && m.Schedule == "" {
 		b, start := beginMessage(appendUint(b, 1, f.Id), 5)
 		return endMessage(appendAcquire(b, m), start), nil
 	}
