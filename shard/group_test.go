@@ -7,6 +7,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"holdfast"
 	"holdfast/engine/cluster"
@@ -93,6 +94,24 @@ func TestStandbyTakesOver(t *testing.T) {
 		})
 		a.cancel(nil)
 		f.awaitBalance("b")
+	})
+}
+
+// A deadline lets a call wait for holders with another limit, but a group that runs never drains.
+func TestAnotherCountFailsDespiteADeadline(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		f := newFixture(t, 4)
+		f.start(testWorker{name: "old"})
+		f.awaitBalance("old")
+		other, err := shard.New(f.dial(""), group, 8, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if err := other.Run(ctx, untilCancelled); !errors.Is(err, holdfast.ErrLimit) {
+			t.Errorf("Run returned %v", err)
+		}
 	})
 }
 

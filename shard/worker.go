@@ -12,6 +12,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/base/arming"
 	"holdfast/internal/base/sleep"
+	"holdfast/internal/client/locker"
 )
 
 // leaveTimeout is how long the shards' functions keep running while a departing worker
@@ -98,7 +99,7 @@ func (w *worker) join(ctx context.Context) (*holdfast.Grant, error) {
 		}
 	})
 	o := cluster.AcquireOptions{Limit: uint32(w.count), Value: w.opts.Value}
-	return w.client.Acquire(ctx, membersLock(w.name), o, holdfast.Queued(queued))
+	return w.client.Acquire(ctx, membersLock(w.name), o, holdfast.Queued(queued), locker.FixedLimit())
 }
 
 // countMismatch returns an error if joining failed because the group has another count.

@@ -48,6 +48,26 @@ identities:
 	}
 }
 
+// A deployment that changed --limit had all its new runs refused, despite their --wait.
+func TestWaitOutlastsAnotherLimit(t *testing.T) {
+	t.Parallel()
+	s := dev(t)
+	end := filepath.Join(t.TempDir(), "end")
+	old := start(t, s.on(), "run", "pool", "--limit=3", "--", "bash", "-c", untilFile, "x", end)
+	eventually(t, "a holder", func() bool { l, _ := s.lock(t, "pool"); return len(l.Holders) == 1 })
+	run(t, exit.Conflict, s.on(), "run", "pool", "--limit=5", "--", "true").says("use that limit")
+	run(t, exit.Conflict, s.on(), "run", "pool", "--limit=5", "--wait=1s", "--", "true").says("not granted within 1s")
+
+	next := start(t, s.on(), "run", "pool", "--limit=5", "--wait=10m", "--", "echo", "done")
+	eventually(t, "a waiter", func() bool { l, _ := s.lock(t, "pool"); return l.Waiters == 1 })
+	create(t, end)
+	old.expect(0)
+	next.expect(0).prints("done")
+	if text := next.stderr.String(); strings.Count(text, "in use with limit 3, not 5") != 1 {
+		t.Errorf("want one line with both limits, got: %s", text)
+	}
+}
+
 // The wait ended before the session was open, and run exited with 75 although the lock was free.
 func TestShortWaitGetsAFreeLock(t *testing.T) {
 	t.Parallel()

@@ -20,8 +20,11 @@ type AcquireOptions struct {
 	// Shared acquires the lock in shared mode.
 	Shared bool
 	// Limit is the number of semaphore permits. Each permit has its own slot and its own
-	// mark at the gate; 0 and 1 mean a plain lock. All holders and waiters must use the
-	// same Limit. It cannot be combined with Shared.
+	// mark at the gate; 0 and 1 mean a plain lock. It cannot be combined with Shared.
+	//
+	// All holders have the same Limit, and a call with another one fails with [holdfast.ErrLimit].
+	// If both are above 1 and the call has [holdfast.WaitAtMost] or a context with a deadline, it
+	// logs a warning instead, and queues until those holders have left.
 	Limit uint32
 	// Value is published with the grant, for [Client.Get] and watchers, and
 	// removed when the grant ends; nil for none. At most 4096 bytes.

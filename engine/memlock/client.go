@@ -268,7 +268,7 @@ func (s *Service) failure(lock string, r core.Result) error {
 	if !ok {
 		kind = driver.Internal
 	}
-	e := &driver.Error{Kind: kind, Outcome: driver.No, Lock: lock, Msg: f.Msg, Waiters: f.Waiters}
+	e := &driver.Error{Kind: kind, Outcome: driver.No, Lock: lock, Msg: f.Msg, Waiters: f.Waiters, LimitInUse: f.LimitInUse}
 	if f.Holder != nil {
 		e.Holder = s.holder(f.Holder)
 	}

@@ -22,6 +22,7 @@ func (x *session) acquireCommand(req driver.AcquireRequest) (core.Acquire, error
 	cmd := core.Acquire{
 		Session: x.id, Request: core.Request{Lane: req.ID.Lane, N: req.ID.N}, Lock: req.Lock, Try: req.Try,
 		Shared: t.Shared, Limit: t.Limit, LockDelay: t.LockDelay, OncePer: t.OncePer, MaxHold: t.MaxHold, RetryFailed: t.RetryFailed,
+		AwaitsLimit: t.AwaitsLimit,
 	}
 	err = core.ValidateLockName(req.Lock)
 	if r := t.Run; r != nil && err == nil {

@@ -30,6 +30,10 @@ type Request struct {
 	Promises   Promise
 
 	wait *explicitWait // nil unless the call has a wait apart from its context
+
+	hasFixedLimit bool
+	onOtherLimit  func(limitInUse uint32) // may be nil
+	awaitedLimit  uint32                  // the other limit that has refused it, or 0
 }
 
 // Op returns the name of the operation, for errors.
@@ -130,6 +134,11 @@ func (c *Client) acquire(ctx context.Context, req *Request) (*Handle, error) {
 			restarts++
 			continue
 		}
+		// A request that already awaits the limit was refused by a service that cannot queue it.
+		if req.awaitedLimit == 0 && req.mayAwaitLimit(ctx, err) {
+			c.awaitLimit(req, err)
+			continue
+		}
 		isHeldElsewhere := w.kind == ErrBusy && c.holdsWithOtherTTL(name)
 		if isHeldElsewhere && req.Try {
 			// The service knows only of sessions.
@@ -137,6 +146,7 @@ func (c *Client) acquire(ctx context.Context, req *Request) (*Handle, error) {
 		}
 		failure := Wrap(op, name, w.kind, err)
 		failure.waitedForItself = isHeldElsewhere || (w.kind == ErrBusy && s.holds(name))
+		failure.awaitedLimit = req.awaitedLimit
 		return nil, failure
 	}
 }

@@ -19,7 +19,8 @@ type Error struct {
 	Kind    error
 	Err     error
 
-	waitedForItself bool // the locker that found the lock busy is its holder
+	waitedForItself bool   // the locker that found the lock busy is its holder
+	awaitedLimit    uint32 // the other limit with which the call found the lock in use, or 0
 }
 
 // Error returns the operation, the lock, the cause and any advice.
@@ -50,6 +51,9 @@ func (e *Error) Error() string {
 	if text != "" {
 		b.WriteString(": ")
 		b.WriteString(text)
+	}
+	if e.Kind == ErrBusy && e.awaitedLimit != 0 {
+		fmt.Fprintf(&b, "; it was in use with limit %d", e.awaitedLimit)
 	}
 	if e.OpensIn > 0 {
 		fmt.Fprintf(&b, "; it opens in %v", e.OpensIn.Round(time.Millisecond))

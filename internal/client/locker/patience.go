@@ -51,7 +51,7 @@ func (c *Client) newWait(req *Request, job bool) waiting.Wait {
 func (e *effort) send(ctx context.Context, req Request) (*Handle, error) {
 	switch {
 	case req.wait == nil:
-		return e.c.obtain(ctx, &req)
+		return e.obtain(ctx, req)
 	case req.asksOnce():
 		return e.c.try(ctx, req)
 	case e.expired != nil:
@@ -59,7 +59,14 @@ func (e *effort) send(ctx context.Context, req Request) (*Handle, error) {
 	}
 	ctx, cancel := context.WithDeadline(ctx, e.wait.Until)
 	defer cancel()
-	return e.c.obtain(ctx, &req)
+	return e.obtain(ctx, req)
+}
+
+// obtain keeps what the request learns about the lock's limit, so that a call logs that only once.
+func (e *effort) obtain(ctx context.Context, req Request) (*Handle, error) {
+	h, err := e.c.obtain(ctx, &req)
+	e.req.awaitedLimit = req.awaitedLimit
+	return h, err
 }
 
 // tryLast follows a request that has ended with its wait, and with err.

@@ -149,7 +149,8 @@ func (c *Client) tryTogether(ctx context.Context, reqs []Request) (handles []*Ha
 	for i, w := range waiters {
 		tries.Go(func() {
 			var err error
-			if handles[i], err = s.await(ctx, w); err != nil && !worthWaiting(w) {
+			handles[i], err = s.await(ctx, w)
+			if err != nil && !worthWaiting(w) && !reqs[i].mayAwaitLimit(ctx, err) {
 				errs[i] = Wrap(reqs[i].Op(), reqs[i].Lock, w.kind, err)
 			}
 			refused[i] = err != nil && !w.restartable

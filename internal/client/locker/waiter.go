@@ -76,6 +76,7 @@ func (s *session) begin(ctx context.Context, req *Request) (*waiter, error) {
 	}
 	w.lock, w.terms, w.notifyQueued, w.values, w.try = req.Lock, req.Terms, req.Queued, ctx, req.Try
 	w.candidate = req.Candidate
+	w.terms.AwaitsLimit = req.awaitedLimit != 0 && !req.Try
 	now := s.now()
 	w.begun = now.At
 	id, acts, err := s.mu.machine.Begin(now, req.Try)

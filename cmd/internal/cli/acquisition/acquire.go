@@ -47,6 +47,8 @@ type Acquisition struct {
 	watch      watch
 	turn       func() // see [Acquisition.takeTurn]; nil without one
 	abandoned  bool   // a signal has ended the wait for the release
+
+	hasReportedLimit bool // see [Acquisition.reportOtherLimit]
 }
 
 // Work is what a command does with its lock.

@@ -50,6 +50,7 @@ func (a *Acquisition) step(ctx context.Context) (holder.Lock, verdict) {
 
 func (a *Acquisition) request(queued chan<- struct{}) backend.Request {
 	r := backend.Request{Name: a.Name, AcquireOptions: a.Acquire, Run: a.keyRequest(), Queued: queued}
+	r.OnOtherLimit = a.reportOtherLimit
 	switch {
 	case a.Wait.IsBounded():
 		r.Wait = max(a.Wait.Until.Sub(a.Host.Now()), time.Nanosecond) // 0 would be no limit

@@ -115,6 +115,17 @@ func (a *Acquisition) reportNoRoom(refusal error) {
 	a.endTurn()
 }
 
+// reportOtherLimit says once that the holders have another limit. It does so even before a quiet
+// skip, because nothing else would show a limit that is wrong.
+func (a *Acquisition) reportOtherLimit(limitInUse uint32) {
+	if a.hasReportedLimit {
+		return
+	}
+	a.hasReportedLimit = true
+	a.Stderr.Printf("lock %q is in use with limit %d, not %d; waiting until its holders have left",
+		a.Name, limitInUse, a.Acquire.Limit)
+}
+
 // waitsForNextOccurrence reports whether the schedule ends the wait, rather than --wait.
 func (a *Acquisition) waitsForNextOccurrence() bool {
 	return a.Schedule != nil && a.Schedule.Occurrence.Next.Sub(a.Wait.Until) < time.Second

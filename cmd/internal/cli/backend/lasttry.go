@@ -9,6 +9,7 @@ import (
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/internal/base/sleep"
+	"holdfast/internal/client/locker"
 	"holdfast/internal/driver"
 )
 
@@ -32,7 +33,7 @@ func tryLast(ctx context.Context, ask attempt, r Request, limit time.Duration) (
 		switch {
 		case errors.Is(err, holdfast.ErrHeldByYou): // the request that waited is not canceled yet
 			sleep.For(ctx, cancelPause)
-		case errors.Is(err, holdfast.ErrBusy):
+		case errors.Is(err, holdfast.ErrBusy), locker.AwaitableLimit(r.Limit, err) != 0:
 			return nil, &Timeout{Cause: err, Holder: describeHolder(err)}
 		default:
 			return lock, err

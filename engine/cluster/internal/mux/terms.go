@@ -11,6 +11,7 @@ import (
 // encodeTerms sets the options in a request. Durations are rounded up to the wire's milliseconds.
 func encodeTerms(m *holdfastv1.AcquireRequest, t *driver.Terms) {
 	m.Shared, m.Limit, m.Value, m.RetryFailed = t.Shared, t.Limit, t.Value, t.RetryFailed
+	m.AwaitsLimit = t.AwaitsLimit
 	m.LockDelayMs = wire.MillisUp(t.LockDelay)
 	m.OncePerMs = wire.MillisUp(t.OncePer)
 	m.MaxHoldMs = wire.MillisUp(t.MaxHold)
