@@ -401,7 +401,7 @@ var errorNames = []struct {
 	{errWorkFailed, "WorkFailed"}, {holdfast.ErrLost, "LockLost"}, {holdfast.ErrSessionLost, "SessionLost"},
 	{fence.ErrRefused, "Refused"}, {context.Canceled, "Abandoned"}, {holdfast.ErrHeldByYou, "HeldByYou"},
 	{holdfast.ErrBusy, "Busy"}, {holdfast.ErrClosed, "Closed"}, {holdfast.ErrDenied, "Denied"},
-	{holdfast.ErrInvalid, "Invalid"}, {holdfast.ErrUnavailable, "Unavailable"},
+	{holdfast.ErrInvalid, "Invalid"}, {holdfast.ErrUnavailable, "Unavailable"}, {holdfast.ErrLimit, "Limit"},
 	{holdfast.ErrReleasePending, "ReleasePending"}, {context.DeadlineExceeded, "Busy"},
 }
 

@@ -45,6 +45,8 @@ var scenarios = []scenario{
 	{name: "Grant", run: grantAndBusy, scheduling: true},
 	{name: "Modes", run: modes, alone: true},
 	{name: "ValueAndLockDelay", run: valueAndLockDelay},
+	{name: "OtherLimit", run: otherLimit, alone: true},
+	{name: "OtherLimitOnAnOlderCluster", run: otherLimitOnAnOlderCluster, jsonOnly: true},
 	{name: "OncePer", run: oncePer, alone: true},
 	{name: "OnceFor", run: onceFor},
 	{name: "TooOldServer", run: tooOldServer, jsonOnly: true, only: []string{"python", "node"}},

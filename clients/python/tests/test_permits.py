@@ -41,9 +41,11 @@ def test_waiters_get_the_freed_slots_in_order(client, other, server, name, pool)
 @pytest.mark.parametrize("wait", [0, PATIENCE])
 def test_another_limit_is_refused(client, other, name, wait):
     with other.lock(name, limit=1000):
-        for terms in {"limit": 2}, {"shared": True}, {"once_for": "monday"}, {}:
+        for terms in {"shared": True}, {"once_for": "monday"}, {}:
             with pytest.raises(holdfast.Limit, match="in use with limit 1000"):
                 client.acquire(name, wait=wait, **terms)
+        with pytest.raises(holdfast.Limit, match="in use with limit 1000"):
+            client.acquire(name, limit=2)  # only a finite wait would queue
     with other.lock(name), pytest.raises(holdfast.Limit, match="in use with limit 1:"):
         client.acquire(name, wait=wait, limit=2)
     client.acquire(name, wait=wait, limit=2).release()

@@ -16,6 +16,8 @@ export interface LockTerms {
   readonly lock: string;
   readonly shared?: true | undefined;
   readonly limit?: number | undefined;
+  /** Queues although the lock is in use with another limit. */
+  readonly awaitsLimit?: true | undefined;
   /** In base64. */
   readonly value?: string | undefined;
   readonly lockDelayMs?: number | undefined;
@@ -96,6 +98,7 @@ export interface ErrorInfo {
   readonly holder?: { readonly label?: string; readonly host?: string };
   readonly opensInMs?: string;
   readonly quota?: string;
+  readonly limitInUse?: number;
   readonly message?: string;
   readonly run?: RunMessage;
   readonly leaderAddress?: string;

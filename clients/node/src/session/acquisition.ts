@@ -5,6 +5,7 @@ import { CallError, OutageError, failedAs, heldBy } from "../rpc/call-error.js";
 import type { LockMessage, LockTerms } from "../rpc/messages.js";
 import { setImmediate } from "../runtime.js";
 import { processHold, startTimeout, within } from "../timers.js";
+import { warn } from "../warning.js";
 import { Attempt, type Caller } from "./attempt.js";
 import { enclosingHoldings } from "./callbacks.js";
 import type { Holding } from "./holding.js";
@@ -68,6 +69,8 @@ class Acquisition implements Caller {
   #retriedAt = -Infinity;
   #quickRetries = 0;
   #roomPauseMs = 0;
+  /** The other limit with which it has found the lock in use. */
+  #awaitedLimit: number | undefined;
   /** Why the last session could not be opened. */
   #outage: OutageError | undefined;
   /** When the caller gives up, if that kind of outage goes on. */
@@ -120,6 +123,12 @@ class Acquisition implements Caller {
       return monotonicMs() < this.#outageEndsAt ? this.#restart() : this.#fail(error.toPublic(lock));
     }
     if (error.lacksRoom && this.budget.outlastsOutage()) return this.#awaitRoom();
+    const limitInUse = this.#awaitableLimit(error);
+    if (limitInUse && !this.#attempt.waits) {
+      return this.refused(new CallError("busy", `it is in use with limit ${limitInUse}`, error.info));
+    }
+    // A request that already awaits the limit was refused by a service that cannot queue it.
+    if (limitInUse && !this.#awaitedLimit) return this.#awaitLimit(limitInUse);
     // With time left, the request was a try only because of maxWaits.
     if (this.#attempt.waits || this.budget.spent || !failedAs(error, "busy", "held-by-you", "closed")) return this.#fail(error.toPublic(lock));
     if (this.#mayWait()) return this.#restart();
@@ -146,6 +155,25 @@ class Acquisition implements Caller {
     this.#stopTimer = startTimeout(pauseMs, () => this.#restart());
   }
 
+  /**
+   * Returns the other limit that has refused the request, if it may wait for that to end. A deployment that changes a
+   * limit uses both for a while. An endless wait would hide a limit that is simply wrong.
+   */
+  #awaitableLimit({ kind, info: { limitInUse = 1 } }: CallError): number | undefined {
+    const { limit = 1, candidate } = this.terms;
+    const isFinite = this.budget.totalMs > 0 && this.budget.totalMs < Infinity;
+    return kind === "limit" && isFinite && !candidate && Math.min(limit, limitInUse) > 1 ? limitInUse : undefined;
+  }
+
+  #awaitLimit(limitInUse: number): void {
+    const { lock, limit } = this.terms;
+    this.#awaitedLimit = limitInUse;
+    const cause = `lock ${JSON.stringify(lock)} is in use with limit ${limitInUse}, not ${limit}`;
+    warn(`${cause}; waiting until its holders have left`);
+    void this.#attempt.withdraw();
+    this.#restart();
+  }
+
   #outlasts(outage: OutageError): boolean {
     if (this.budget.totalMs !== Infinity) return this.budget.outlastsOutage();
     // A job that gives up may never run, so it tries a known service for one TTL.
@@ -159,7 +187,9 @@ class Acquisition implements Caller {
 
   #start(): void {
     const session = this.sessions.current();
-    this.#attempt = new Attempt(session, this.terms, !this.budget.spent && this.#mayWait(), this);
+    const waits = !this.budget.spent && this.#mayWait();
+    const terms: LockTerms = waits && this.#awaitedLimit ? { ...this.terms, awaitsLimit: true } : this.terms;
+    this.#attempt = new Attempt(session, terms, waits, this);
     if (this.#attempt.waits) this.sessions.waits++;
     session.submit(this.#attempt);
     // While a lost session is replaced, a wait that has begun keeps running.
@@ -222,7 +252,8 @@ class Acquisition implements Caller {
     if (confirmed && busy && !overload) {
       const first = state?.holders?.[0];
       const holder = first && { label: first.label ?? "", host: first.host ?? "" };
-      return new BusyError(holder ? `${message}; ${heldBy(holder)}` : message, { lock, holder });
+      const cause = this.#awaitedLimit ? `${message}; it was in use with limit ${this.#awaitedLimit}` : message;
+      return new BusyError(holder ? `${cause}; ${heldBy(holder)}` : cause, { lock, holder });
     }
     const cause = overload?.message ?? session.renewalError ?? "it has not confirmed that the lock is busy";
     return new UnavailableError(`${message}, and the Holdfast service is unavailable: ${cause}`, { lock });

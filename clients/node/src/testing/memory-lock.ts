@@ -69,7 +69,6 @@ export class MemoryLock {
   readonly #runs = new Map<string, Run>();
   /** Whether each slot is in use. */
   readonly #slots: boolean[] = [];
-  #limit = 1;
 
   constructor(name: string, issuer: Issuer) {
     this.#name = name;
@@ -82,9 +81,9 @@ export class MemoryLock {
 
   /** Grants, refuses or queues a claim, and reports whether it is queued. */
   claim(claim: Claim): boolean {
-    if (this.holds.size + this.#queue.size === 0) this.#limit = claim.terms.limit ?? 1;
     const free = this.#queue.size === 0 && this.#hasRoom(claim);
-    const refusal = this.#refusal(claim) ?? (free || claim.waits ? undefined : this.#busy(claim));
+    const ruledOut = this.#usedKey(claim) ?? this.#otherLimit(claim) ?? this.#closed(claim);
+    const refusal = ruledOut ?? (free || claim.waits ? undefined : this.#busy(claim));
     if (refusal) this.#refuse(claim, refusal);
     else if (free) this.#grant(claim);
     else this.#queue.add(claim);
@@ -129,11 +128,11 @@ export class MemoryLock {
     if (this.#closures.size > 0) return false;
     const [first] = this.holds.keys();
     if (!first) return true;
-    return terms.shared || first.terms.shared ? terms.shared === first.terms.shared : this.holds.size < this.#limit;
+    if (terms.shared || first.terms.shared) return terms.shared === first.terms.shared;
+    return limitOf(terms) === limitOf(first.terms) && this.holds.size < limitOf(terms);
   }
 
-  /** Returns why a claim may not even wait. */
-  #refusal({ terms, waits }: Claim): CallError | undefined {
+  #usedKey({ terms, waits }: Claim): CallError | undefined {
     const name = `lock ${JSON.stringify(this.#name)}`;
     const run = this.#lastRun(terms.onceFor)?.message;
     const [holder] = this.holds.values();
@@ -142,7 +141,21 @@ export class MemoryLock {
     if (run && !awaitsHolder && (run.outcome === "succeeded" || !terms.retryFailed)) {
       return new CallError("closed", `${name} has already run for ${JSON.stringify(terms.onceFor)}`, { run });
     }
-    if ((terms.limit ?? 1) !== this.#limit) return new CallError("limit", `${name} is in use with a limit of ${this.#limit}`);
+    return undefined;
+  }
+
+  /** The limit in use is that of the holders, or else of the first waiter. */
+  #otherLimit({ terms, waits }: Claim): CallError | undefined {
+    const [first = this.#queue.first] = this.holds.keys();
+    const limitInUse = limitOf(first?.terms ?? terms);
+    const mayQueue = waits && terms.awaitsLimit && Math.min(limitOf(terms), limitInUse) > 1;
+    if (limitOf(terms) === limitInUse || mayQueue) return undefined;
+    const message = `lock ${JSON.stringify(this.#name)} is in use with a limit of ${limitInUse}`;
+    return new CallError("limit", message, { limitInUse });
+  }
+
+  #closed({ waits }: Claim): CallError | undefined {
+    const name = `lock ${JSON.stringify(this.#name)}`;
     if (this.#closures.has("period") || (this.#closures.has("delay") && !waits)) {
       return new CallError("closed", `${name} is closed by a period or lock-delay`, { opensInMs: this.#opensInMs() });
     }
@@ -245,7 +258,7 @@ export class MemoryLock {
 
   #refuseRuledOut(): void {
     for (const claim of this.#queue.toArray()) {
-      const refusal = this.#refusal(claim);
+      const refusal = this.#usedKey(claim) ?? this.#closed(claim);
       if (refusal && this.#queue.delete(claim)) this.#refuse(claim, refusal);
     }
   }
@@ -256,6 +269,10 @@ export class MemoryLock {
       this.#grant(next);
     }
   }
+}
+
+function limitOf({ limit = 1 }: LockTerms): number {
+  return limit;
 }
 
 function describeHolder({ owner, terms }: Claim, { grant, since }: Hold): HolderMessage {

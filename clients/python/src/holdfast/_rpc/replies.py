@@ -122,6 +122,7 @@ def error_of(
             error.args = (f"{text}; held by {holder.label!r} on {holder.host}",)
     elif isinstance(error, errors.Limit):
         error._lacks_room = info.get("quota") in ("sessions", "locks")
+        error._limit_in_use = int(info.get("limitInUse", 0))
     elif kind not in _ERRORS:
         error.kind = kind
     return error

@@ -62,6 +62,7 @@ class Request:
         self._may_wait = wait > 0
         self._over_limit = False  # whether max_waits keeps it from waiting
         self._in_queue = False
+        self._awaits_limit = False  # whether the lock's other limit has refused it
         self._ask: Ask | None = None
         self._shortcut: Shortcut | None = None  # used for the first ask
         self._is_withdrawing = False
@@ -142,6 +143,7 @@ class Request:
             waits = self._wants_to_wait() and session.waits < MAX_WAITS
             has_deadline = 0 < self._wait < math.inf
             self._ask = Ask(session, self._want, waits, has_deadline, self._answered)
+            self._ask.awaits_limit = waits and self._awaits_limit
             self._ask.start(shortcut)
 
     def fail(self, error: HoldfastError) -> None:
@@ -218,6 +220,7 @@ class Request:
         return self._may_wait
 
     def _begin_lock(self) -> None:
+        self._awaits_limit = False
         self._in_queue = self._wants_to_wait()
         if not self._in_queue or self._state.queues.enter(self._want.name, self):
             self.ask()
@@ -265,6 +268,11 @@ class Request:
             self._state.worker.notify(signal)
 
     def _refused(self, error: HoldfastError, waited: bool) -> None:
+        if limit_in_use := self._awaitable_limit(error):
+            if not waited:
+                error = Busy(f"it is in use with limit {limit_in_use}")
+            elif not self._awaits_limit:  # otherwise the service cannot queue it
+                return self._await_limit(limit_in_use)
         run = error.run if isinstance(error, Closed) else None
         is_running = run is not None and run.outcome == "running"
         if is_running and self._want.awaited_run and self._may_wait:
@@ -285,6 +293,28 @@ class Request:
             )
         else:
             self.fail(error)
+
+    def _awaitable_limit(self, error: HoldfastError) -> int:
+        """Return the other limit that has refused it, if it may wait for that to end.
+
+        A deployment that changes a limit uses both for a while. An endless wait would
+        hide a limit that is simply wrong.
+        """
+        want = self._want
+        if not isinstance(error, Limit) or not 0 < self._wait < math.inf:
+            return 0
+        if want.is_candidate or want.name in self.try_only:
+            return 0
+        has_permits = "limit" in want.fields and error._limit_in_use > 1
+        return error._limit_in_use if has_permits else 0
+
+    def _await_limit(self, limit_in_use: int) -> None:
+        self._awaits_limit = True
+        warn(
+            f"lock {self._want.name!r} is in use with limit {limit_in_use}, not "
+            f"{self._want.fields['limit']}; waiting until its holders have left"
+        )
+        self.ask()
 
     def _check_members(self) -> None:
         """Fail if an earlier member of the set is lost."""

@@ -60,6 +60,12 @@ final class Claim {
     return Math.max(1, request.number("limit"));
   }
 
+  /** Returns whether it may hold or await a lock that has this limit. */
+  boolean accepts(long limitInUse) {
+    boolean hasPermits = Math.min(limit(), limitInUse) > 1;
+    return limit() == limitInUse || (hasPermits && waits() && request.flag("awaitsLimit"));
+  }
+
   long nanos(String millisField) {
     return request.number(millisField) * Clock.MILLISECOND;
   }

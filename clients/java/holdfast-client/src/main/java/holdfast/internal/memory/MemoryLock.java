@@ -44,7 +44,6 @@ final class MemoryLock {
   private final BitSet usedSlots = new BitSet();
   private final Deque<Claim> queue = new ArrayDeque<>();
   private final Map<String, KeyRun> runs = new HashMap<>();
-  private long limit = 1;
   private long periodUntil;
   private long delayUntil;
 
@@ -62,10 +61,7 @@ final class MemoryLock {
 
   /** Grants, refuses or queues a claim. */
   void add(Claim claim) {
-    if (holders.isEmpty() && queue.isEmpty()) {
-      limit = claim.limit();
-    }
-    if (refuseIfRuledOut(claim)) {
+    if (refuseIfKeyUsed(claim) || refuseIfOtherLimit(claim) || refuseIfClosed(claim)) {
       return;
     }
     if (queue.isEmpty() && hasRoom(claim)) {
@@ -114,31 +110,51 @@ final class MemoryLock {
     if (holders.isEmpty()) {
       return true;
     }
-    return claim.isShared() == holders.get(0).isShared()
-        && (claim.isShared() || holders.size() < limit);
+    Claim first = holders.get(0);
+    return claim.isShared() == first.isShared()
+        && claim.limit() == first.limit()
+        && (claim.isShared() || holders.size() < claim.limit());
   }
 
   private long closedFor() {
     return Math.max(periodUntil, delayUntil) - Clock.now();
   }
 
-  /** Refuses a claim that may not even wait, and returns whether it did. */
+  /** Refuses a waiter that may no longer wait, and returns whether it did. */
   private boolean refuseIfRuledOut(Claim claim) {
+    return refuseIfKeyUsed(claim) || refuseIfClosed(claim);
+  }
+
+  private boolean refuseIfKeyUsed(Claim claim) {
     KeyRun run = lastRun(claim);
-    long closedFor = closedFor();
-    if (run != null && isRefusedBy(run, claim)) {
-      renewIfDue(run, claim);
-      Json info = Json.EMPTY.with("run", run.message());
-      refuse(claim, "closed", "has already run for " + Checks.quote(claim.key()), info);
-    } else if (claim.limit() != limit) {
-      refuse(claim, "limit", "is in use with a limit of " + limit, Json.EMPTY);
-    } else if (Clock.now() < periodUntil || (closedFor > 0 && !claim.waits())) {
-      Json info = Json.EMPTY.with("opensInMs", closedFor / Clock.MILLISECOND);
-      refuse(claim, "closed", "is closed by a period or a lock-delay", info);
-    } else {
+    if (run == null || !isRefusedBy(run, claim)) {
       return false;
     }
+    renewIfDue(run, claim);
+    Json info = Json.EMPTY.with("run", run.message());
+    refuse(claim, "closed", "has already run for " + Checks.quote(claim.key()), info);
     return true;
+  }
+
+  /** The limit in use is that of the holders, or else of the first waiter. */
+  private boolean refuseIfOtherLimit(Claim claim) {
+    Claim first = holders.isEmpty() ? queue.peek() : holders.get(0);
+    if (first == null || claim.accepts(first.limit())) {
+      return false;
+    }
+    Json info = Json.EMPTY.with("limitInUse", first.limit());
+    refuse(claim, "limit", "is in use with a limit of " + first.limit(), info);
+    return true;
+  }
+
+  private boolean refuseIfClosed(Claim claim) {
+    long closedFor = closedFor();
+    boolean isClosed = Clock.now() < periodUntil || (closedFor > 0 && !claim.waits());
+    if (isClosed) {
+      Json info = Json.EMPTY.with("opensInMs", closedFor / Clock.MILLISECOND);
+      refuse(claim, "closed", "is closed by a period or a lock-delay", info);
+    }
+    return isClosed;
   }
 
   /** A key lasts while it is asked for, unless either side has chosen its own window. */

@@ -172,6 +172,11 @@ public final class RpcException extends Exception {
     return kind.equals("limit") && List.of("sessions", "locks").contains(info.text("quota"));
   }
 
+  /** Returns the other limit with which the lock is in use, or 0 if that is not the cause. */
+  public long limitInUse() {
+    return info.number("limitInUse");
+  }
+
   /** Returns whether the attempt ran out of time, so that the next one should get more. */
   public boolean isTimeout() {
     return getCause() instanceof SocketTimeoutException;
@@ -201,10 +206,15 @@ public final class RpcException extends Exception {
     return String.valueOf(super.getMessage());
   }
 
+  /** Returns the holder that the service has named, if any. */
+  public @Nullable Holder holder() {
+    return info.has("holder") ? holderOf(info.object("holder")) : null;
+  }
+
   /** Returns the exception for a caller that asked about this lock. */
   public HoldfastException toPublic(String lock) {
     String message = getMessage();
-    Holder holder = info.has("holder") ? holderOf(info.object("holder")) : null;
+    Holder holder = holder();
     return switch (kind) {
       case "busy" -> new BusyException(message + describe(holder), lock, holder);
       case "held-by-you" -> new HeldByYouException(message, lock, holder);

@@ -26,8 +26,20 @@ final class Attempt extends Retries.Step {
     lane = session.lanes.take();
   }
 
-  Call submit() {
+  boolean waits() {
+    return waits;
+  }
+
+  /**
+   * Sends the request.
+   *
+   * @param awaitsLimit whether a wait queues although the lock is in use with another limit
+   */
+  Call submit(boolean awaitsLimit) {
     String fields = want.fields(lane, waits);
+    if (waits && awaitsLimit) {
+      fields += ",\"awaitsLimit\":true";
+    }
     call = waits ? session.submitWait(want.name(), fields) : session.submit(Method.ACQUIRE, fields);
     return call;
   }

@@ -4,6 +4,7 @@ import holdfast.BusyException;
 import holdfast.ClosedException;
 import holdfast.Holder;
 import holdfast.HoldfastException;
+import holdfast.LimitException;
 import holdfast.UnavailableException;
 import holdfast.internal.Backoff;
 import holdfast.internal.Checks;
@@ -45,6 +46,11 @@ final class Request {
   private long absentSince = startedAt;
 
   private boolean lostSession;
+
+  /** The other limit that has last refused it, if it may wait for that to end, or else 0. */
+  private long limitInUse;
+
+  private boolean awaitsLimit;
 
   /** Why the previous session could not be opened. The next may not have been refused yet. */
   private @Nullable RpcException earlierOpenFailure;
@@ -230,10 +236,43 @@ final class Request {
     }
     try {
       checkCaller();
-      return waitInQueue(session);
+      return waitAtAnyLimit(session);
     } finally {
       session.waits.release();
     }
+  }
+
+  private Hold waitAtAnyLimit(Session session) throws InterruptedException, AskAgain, NoRoom {
+    try {
+      return waitInQueue(session);
+    } catch (LimitException e) {
+      // A request that already awaits the limit was refused by a service that cannot queue it.
+      if (limitInUse == 0 || awaitsLimit) {
+        throw e;
+      }
+    }
+    awaitsLimit = true;
+    sessions.warn(
+        describeLimit()
+            + ", not "
+            + want.options().getLimit()
+            + "; waiting until its holders have left");
+    return waitInQueue(session);
+  }
+
+  /**
+   * Returns the other limit that has refused the request, if it may wait for that to end, or else
+   * 0. A deployment that changes a limit uses both for a while. An endless wait would hide a limit
+   * that is simply wrong.
+   */
+  private long awaitableLimit(RpcException refusal) {
+    boolean mayWait = wait.isExplicit() && !noWait && !want.candidate();
+    boolean hasPermits = want.options().getLimit() > 1 && refusal.limitInUse() > 1;
+    return mayWait && hasPermits ? refusal.limitInUse() : 0;
+  }
+
+  private String describeLimit() {
+    return "lock " + Checks.quote(want.name()) + " is in use with limit " + limitInUse;
   }
 
   private boolean takeWaitPermit(Session session) throws InterruptedException {
@@ -250,7 +289,7 @@ final class Request {
 
   /** The same request is resent for as long as the caller waits, since it may have been granted. */
   private Call submit(Attempt attempt) {
-    Call call = attempt.submit();
+    Call call = attempt.submit(awaitsLimit);
     call.resendUntil(serviceDeadline());
     return call;
   }
@@ -307,6 +346,9 @@ final class Request {
 
   private BusyException timedOut(@Nullable Holder holder) {
     String message = "lock " + Checks.quote(want.name()) + " was not granted within the wait";
+    if (limitInUse != 0) {
+      message += "; it was in use with limit " + limitInUse;
+    }
     return new BusyException(message + RpcException.describe(holder), want.name(), holder);
   }
 
@@ -384,6 +426,10 @@ final class Request {
     }
     sessions.checkOpen();
     checkRoom(error);
+    limitInUse = awaitableLimit(error);
+    if (limitInUse != 0 && !attempt.waits()) {
+      return new BusyException(describeLimit(), want.name(), error.holder());
+    }
     return error.toPublic(want.name());
   }
 
