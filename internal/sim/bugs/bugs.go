@@ -29,6 +29,8 @@ var searches = map[string]search{
 	"A3-bare-number":       {focus: often(spec.Backup, spec.Copy)},
 	"A4-nothing-above":     {focus: often(spec.Backup, spec.Restore)},
 	"A5-slot-taken":        {within: 50, focus: manyLocks},
+	"A5-limits-meet":       {within: 50, focus: twoLimits},
+	"A5-old-limit-stays":   {within: 50, focus: twoLimits},
 	"A6-stale-token-taken": {within: 50, focus: zombies},
 
 	"I5-last-first": {quick: true},

@@ -107,6 +107,14 @@ func stalls(s *spec.Setup) {
 // manyLocks provides locks of each kind.
 func manyLocks(s *spec.Setup) { s.Clients, s.Locks = 12, 12 }
 
+// twoLimits provides semaphores whose clients disagree on the limit.
+func twoLimits(s *spec.Setup) {
+	s.Clients = 20
+	s.Locks = 8
+	s.Release = core.NewestVersion()
+	s.TwoLimits = true
+}
+
 // impatient combines slow cancels with bursts of requests.
 func impatient(s *spec.Setup) {
 	only(spec.SlowLink, spec.Overload)(s)

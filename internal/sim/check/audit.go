@@ -26,6 +26,7 @@ type audit struct {
 	runs        map[string]*runsModel      // by lock
 	runsUnknown bool                       // a restore has replaced them
 	asked       map[requestID]core.Acquire // the requests with a key
+	limits      map[requestID]int          // of the requests for a permit
 
 	entry entryModel
 }
@@ -69,7 +70,7 @@ type requestID struct {
 func newAudit(ck *Checker) *audit {
 	return &audit{
 		ck: ck, locks: map[string]*lockModel{}, sessions: map[core.SessionID]*sessionModel{}, live: map[core.SessionID]bool{},
-		runs: map[string]*runsModel{}, asked: map[requestID]core.Acquire{},
+		runs: map[string]*runsModel{}, asked: map[requestID]core.Acquire{}, limits: map[requestID]int{},
 	}
 }
 

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -33,6 +34,7 @@ type holder struct {
 	session       core.SessionID
 	request       requestID
 	slot          uint32
+	limit         int
 	shared        bool
 	since         core.Clock
 	revoked       bool
@@ -51,15 +53,18 @@ func (l *lockModel) limit() int {
 	return max(1, int(l.config.Limit))
 }
 
+// limitOf returns the limit of a request for l.
+func (a *audit) limitOf(l *lockModel, at requestID) int { return cmp.Or(a.limits[at], l.limit()) }
+
 // hasRoom reports whether one more holder fits, ignoring the queue.
-func (l *lockModel) hasRoom(shared bool) bool {
+func (l *lockModel) hasRoom(shared bool, limit int) bool {
 	switch {
 	case l.closed:
 		return false
 	case len(l.holders) == 0:
 		return true
-	case l.limit() > 1:
-		return len(l.holders) < l.limit()
+	case limit > 1:
+		return l.holders[0].limit == limit && len(l.holders) < limit
 	}
 	return shared && l.holders[0].shared && !l.sealed
 }
@@ -129,12 +134,14 @@ func (a *audit) granted(e core.Event) {
 	if ck.w.Stopped {
 		return
 	}
-	a.fits(l, e)
+	limit := a.limitOf(l, by)
+	a.fits(l, e, limit)
 	a.runStarts(e, by)
 	l.closingUnknown = false
-	ck.history.logged(e, by, l.limit(), ck.w.Now)
+	ck.history.logged(e, by, limit, ck.w.Now)
 	l.holders = append(l.holders, holder{
 		number: e.Grant, token: e.Token, session: e.Session, request: by, slot: e.Slot, shared: e.Shared, since: e.Clock,
+		limit: limit,
 	})
 	if e.Shared {
 		if a.entry.shared[e.Revision]++; a.entry.shared[e.Revision] == 2 {
@@ -152,12 +159,12 @@ func (a *audit) granted(e core.Event) {
 }
 
 // fits checks that a grant is compatible with the holders, and has the right token.
-func (a *audit) fits(l *lockModel, e core.Event) {
+func (a *audit) fits(l *lockModel, e core.Event, limit int) {
 	token, other := e.Grant, false
 	for _, h := range l.holders {
 		switch {
-		case l.limit() > 1:
-			other = other || h.slot == e.Slot
+		case limit > 1:
+			other = other || h.slot == e.Slot || h.limit != limit
 		case !e.Shared || !h.shared:
 			other = true
 		default:
@@ -165,7 +172,7 @@ func (a *audit) fits(l *lockModel, e core.Event) {
 		}
 	}
 	switch {
-	case other || len(l.holders) >= max(l.limit(), 1) && !e.Shared || int(e.Slot) >= l.limit():
+	case other || len(l.holders) >= limit && !e.Shared || int(e.Slot) >= limit:
 		a.ck.Violate(spec.OneHolder, "grant %d of %s, slot %d, conflicts with %d holders", e.Grant, e.Lock, e.Slot, len(l.holders))
 	case l.sealed:
 		a.ck.Violate(spec.OneHolder, "grant %d of %s joined a revoked generation", e.Grant, e.Lock)
@@ -314,7 +321,7 @@ func (a *audit) settled(l *lockModel) {
 	if l.config != nil && until != l.wantClosedUntil {
 		ck.Violate(spec.Closing, "%s is closed until %v, but should be until %v", l.name, time.Duration(until), time.Duration(l.wantClosedUntil))
 	}
-	if len(l.queue) > 0 && l.hasRoom(l.queue[0].shared) {
+	if len(l.queue) > 0 && l.hasRoom(l.queue[0].shared, a.limitOf(l, l.queue[0].requestID)) {
 		ck.Violate(spec.HeadWaits, "%s has room, but session %d still waits at the head of its queue", l.name, ck.SessionNumber(l.queue[0].session))
 	}
 }

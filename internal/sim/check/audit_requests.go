@@ -51,6 +51,10 @@ func (a *audit) acquire(c core.Acquire, r core.Result) {
 		if c.OnceFor != "" {
 			a.asked[at] = c
 		}
+		delete(a.limits, at) // a restore can bring an ID back
+		if c.Limit > 1 {
+			a.limits[at] = int(c.Limit)
+		}
 		switch r.Status {
 		case core.Waiting:
 			a.entry.joined = append(a.entry.joined, at)

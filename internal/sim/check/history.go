@@ -222,7 +222,7 @@ func (g *grantRecord) fits(records map[uint64]*grantRecord, holders []uint64) bo
 		o := records[n]
 		beside := g.shared && o.shared && g.token == o.token
 		if g.limit > 1 {
-			beside = g.slot != o.slot
+			beside = g.slot != o.slot && g.limit == o.limit
 		}
 		if !beside {
 			return false
@@ -276,5 +276,8 @@ func (ck *Checker) declined(q *workload.Request, a *world.Response) {
 	}
 	ck.Counts.Busy++
 	limit := int(max(l.Limit, 1))
+	if l.OtherLimit != 0 {
+		limit = 1 // a waiter with another limit keeps a try from the free permits
+	}
 	ck.history.observations = append(ck.history.observations, observation{lock: l.Name, from: q.AskedAt, to: ck.w.Now, busy: true, limit: limit})
 }

@@ -47,6 +47,8 @@ type Setup struct {
 	Jobs bool
 	// Confirms makes most runs of a world with Jobs use the terms of cluster version 10.
 	Confirms bool
+	// TwoLimits makes the clients of a semaphore disagree on its limit. It needs a Release of 13 or later.
+	TwoLimits bool
 	// Storm adds faults just after the servers' own steps, delays of every magnitude, and
 	// acquires with a timeout. Deadlines are not checked then. See [StormSeeds].
 	Storm bool
@@ -86,6 +88,7 @@ func Draw(seed uint64) Setup {
 	if isStorm(seed) {
 		s.makeStorm(r)
 	}
+	s.TwoLimits = s.Release >= core.LimitsVersion && random.Stream(seed, "limits").IntN(2) == 0
 	return s
 }
 

@@ -10,6 +10,7 @@ import (
 	"holdfast/internal/sim/random"
 	"holdfast/internal/sim/spec"
 	"holdfast/internal/sim/world"
+	"holdfast/internal/state/core"
 )
 
 // A Lock has the options with which clients acquire it, and a resource for each slot.
@@ -17,6 +18,7 @@ type Lock struct {
 	Name        string
 	Shares      bool
 	Limit       uint32
+	OtherLimit  uint32 // which some requests have instead, or 0
 	Delay       time.Duration
 	OncePer     time.Duration
 	RetryFailed bool
@@ -52,7 +54,10 @@ func (w *Workload) drawLock(i int, r *rand.Rand) *Lock {
 	if l.Job = w.Jobs && i%3 != 2; l.Job {
 		l.Shares, l.Limit, l.OncePer, l.RetryFailed = false, 0, 0, false
 	}
-	for slot := range max(l.Limit, 1) {
+	if w.TwoLimits && w.Release >= core.LimitsVersion && l.Limit > 1 {
+		l.OtherLimit = l.Limit + 1
+	}
+	for slot := range max(l.Limit, l.OtherLimit, 1) {
 		l.Slots = append(l.Slots, &Resource{Process: w.NewProcess(fmt.Sprintf("%s.%d", l.Name, slot), true), w: w, lock: l, slot: slot})
 	}
 	return l

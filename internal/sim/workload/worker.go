@@ -28,6 +28,8 @@ type Request struct {
 	Floor   uint64        // the highest grant number that any client had received before
 	Done    bool
 	occurrence
+
+	hasOtherLimit, awaitsLimit bool
 }
 
 // A Grant is a lock that a client's worker holds.
@@ -73,6 +75,10 @@ func (s *Session) acquire() {
 	if c.rng.IntN(4) == 0 {
 		q.value = []byte(c.Name)
 	}
+	if l.OtherLimit != 0 {
+		q.hasOtherLimit = c.rng.IntN(2) == 0
+		q.awaitsLimit = c.rng.IntN(4) > 0
+	}
 	q.occurrence = c.drawOccurrence(l)
 	if c.w.Storm && !q.try && c.rng.IntN(2) == 0 {
 		q.wait = random.AnyMagnitude(c.rng, time.Millisecond, 2*c.w.TTL)
@@ -108,10 +114,14 @@ func (s *Session) begin(q *Request) {
 
 func (q *Request) command(id core.SessionID, act watchdog.Action) core.Acquire {
 	l := q.Lock
+	limit := l.Limit
+	if q.hasOtherLimit {
+		limit = l.OtherLimit
+	}
 	return core.Acquire{
-		Session: id, Request: core.Request(act.Request), Lock: l.Name, Shared: q.shared, Try: act.Try, Limit: l.Limit,
+		Session: id, Request: core.Request(act.Request), Lock: l.Name, Shared: q.shared, Try: act.Try, Limit: limit,
 		LockDelay: l.Delay, Value: q.value, OncePer: l.OncePer, RetryFailed: l.RetryFailed || q.retryFailed, MaxHold: l.MaxHold,
-		OnceFor: q.key, Remember: q.remember, Run: q.terms,
+		OnceFor: q.key, Remember: q.remember, Run: q.terms, AwaitsLimit: q.awaitsLimit,
 	}
 }
 
