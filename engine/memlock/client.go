@@ -268,7 +268,8 @@ func (s *Service) failure(lock string, r core.Result) error {
 	if !ok {
 		kind = driver.Internal
 	}
-	e := &driver.Error{Kind: kind, Outcome: driver.No, Lock: lock, Msg: f.Msg, Waiters: f.Waiters, LimitInUse: f.LimitInUse}
+	e := &driver.Error{Kind: kind, Outcome: driver.No, Lock: lock, Msg: f.Msg, Waiters: f.Waiters}
+	e.LimitInUse = f.LimitInUse
 	if f.Holder != nil {
 		e.Holder = s.holder(f.Holder)
 	}

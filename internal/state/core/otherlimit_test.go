@@ -39,7 +39,8 @@ func TestModelOfLimits(t *testing.T) {
 
 func (w *world) limitCommand(t *rapid.T) Command {
 	id := drawSession.Draw(t, "session")
-	switch rapid.SampledFrom([]string{"", "", "", "", "release", "release", "cancel", "revoke", "reopen"}).Draw(t, "verb") {
+	verbs := []string{"acquire", "acquire", "acquire", "acquire", "release", "release", "cancel", "revoke", "reopen"}
+	switch rapid.SampledFrom(verbs).Draw(t, "verb") {
 	case "release":
 		number, _, holder := w.grantOf(t)
 		return Release{Session: holder, Grant: number}
@@ -99,7 +100,8 @@ func stored(t *testing.T, path string, want []byte) []byte {
 // A waiter of version 12 is stored without a limit, and must keep that of its lock.
 func TestStoredStateOfVersion13(t *testing.T) {
 	s := testState()
-	do(t, s, "version 12", "open 1", "acquire 1 0/1 pool limit=2", "acquire 1 1/1 pool limit=2", "acquire 1 2/1 pool limit=2")
+	do(t, s, "version 12", "open 1")
+	do(t, s, "acquire 1 0/1 pool limit=2", "acquire 1 1/1 pool limit=2", "acquire 1 2/1 pool limit=2")
 	s, err := Decode(bytes.NewReader(encoded(t, s)))
 	if err != nil {
 		t.Fatal(err)
