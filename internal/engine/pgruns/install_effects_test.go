@@ -12,7 +12,7 @@ import (
 )
 
 const mayWriteEngineTables = `SELECT bool_or(has_table_privilege('{b}', oid, 'INSERT, UPDATE, DELETE')) FROM pg_class
-WHERE relkind = 'r' AND relname ~ '^holdfast_(lock|run|job)'`
+WHERE relkind = 'r' AND relname = ANY ((holdfast.holdfast_version()).relations)`
 
 // pg_dump fails unless it can read every table and sequence.
 func TestReadRoleCanBackUpTheSchema(t *testing.T) {
@@ -44,14 +44,4 @@ func TestUsersOfTheGateCannotWriteTheEnginesTables(t *testing.T) {
 	d.exec(`GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO {b}`)
 	testutil.Check(t, d.Upgrade(t.Context(), d.options("{a}")))
 	d.want("false", mayWriteEngineTables)
-}
-
-// A trigger that always fires would stop a logical replica, and a disabled one would hide failures.
-func TestUpgradeRestoresTheModeOfTriggers(t *testing.T) {
-	d := newDatabase(t)
-	testutil.Check(t, d.Upgrade(t.Context(), d.options()))
-	d.exec(`ALTER TABLE holdfast.holdfast_run ENABLE ALWAYS TRIGGER holdfast_job_runs_added, DISABLE TRIGGER holdfast_job_run_ended;
-ALTER TABLE holdfast.holdfast_lock_session ENABLE ALWAYS TRIGGER holdfast_job_session_ended`)
-	testutil.Check(t, d.Upgrade(t.Context(), d.options()))
-	d.want("O", `SELECT string_agg(DISTINCT tgenabled::text, ' ') FROM pg_trigger WHERE starts_with(tgname, 'holdfast_job')`)
 }

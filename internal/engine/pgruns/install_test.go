@@ -87,55 +87,56 @@ func (d *database) awaitLockWait() {
 // laterRelease returns the script of a release with revision 1000 of the engine and the gate.
 func (d *database) laterRelease() string {
 	script := pgruns.UpgradeSQL(d.Schema, d.options("{a}"))
-	return regexp.MustCompile(`(-- Holdfast engine revision )\d+`).ReplaceAllString(script, "${1}1000") + `
+	return regexp.MustCompile(`(\$body\$\s+SELECT \d+, )\d+,`).ReplaceAllString(script, "${1}1000,") + `
 UPDATE pg_proc SET prosrc = prosrc || '-- later' WHERE proname = 'holdfast_fence';
 UPDATE pg_proc SET prosrc = 'SELECT ''{}''::jsonb -- Holdfast gate revision 1000 of ' || (
 	SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex')
 	FROM pg_proc, replace(prosrc, '"holdfast"', '') AS body
-	WHERE pronamespace = 'holdfast'::regnamespace AND proname !~ '^holdfast_(lock|run|job|gate|guard_saved_options)')
+	WHERE pronamespace = 'holdfast'::regnamespace AND proname !~ '^holdfast_(gate|guard_saved_options)'
+		AND proname <> ALL ((holdfast.holdfast_version()).functions))
 WHERE proname = 'holdfast_guard_saved_options'`
 }
 
 const (
 	// versions changes whenever a function is replaced.
 	versions  = `SELECT md5(string_agg(xmin::text, ' ' ORDER BY oid)) FROM pg_proc WHERE starts_with(proname, 'holdfast')`
-	revisions = `SELECT string_agg(DISTINCT substring(prosrc FROM 'Holdfast (\w+ revision \d+)'), ', ') FROM pg_proc WHERE starts_with(proname, 'holdfast')`
-	owners    = `SELECT string_agg(DISTINCT owner::regrole::text, ' ') FROM (SELECT relname, relowner FROM pg_class UNION SELECT proname, proowner FROM pg_proc) AS o (name, owner)
+	revisions = `SELECT concat('engine revision ', (holdfast.holdfast_version()).revision, ', ',
+	string_agg(DISTINCT substring(prosrc FROM 'Holdfast (gate revision \d+)'), ', '))
+FROM pg_proc WHERE starts_with(proname, 'holdfast')`
+	owners = `SELECT string_agg(DISTINCT owner::regrole::text, ' ') FROM (SELECT relname, relowner FROM pg_class UNION SELECT proname, proowner FROM pg_proc) AS o (name, owner)
 WHERE starts_with(name, 'holdfast')`
 	hasLaterGate = `SELECT strpos(prosrc, '-- later') > 0 FROM pg_proc WHERE proname = 'holdfast_fence'`
 	later        = "engine revision 1000, gate revision 1000"
 )
 
-func (d *database) wantSafe(want bool) {
+func (d *database) wantUsable(want bool) {
 	d.t.Helper()
-	if got := testutil.Must(d.IsSafe(d.t.Context()))(d.t); got != want {
-		d.t.Fatalf("the engine is safe: %t, want %t", got, want)
+	if got := testutil.Must(d.IsUsable(d.t.Context()))(d.t); got != want {
+		d.t.Fatalf("the engine is usable: %t, want %t", got, want)
 	}
 }
 
-func TestAClientReplacesOnlyUnsafeSQL(t *testing.T) {
+func TestAClientReplacesOnlyUnusableSQL(t *testing.T) {
 	d, ctx := newDatabase(t), t.Context()
 	testutil.Check(t, d.Install(ctx))
-	const durably = ` WHERE proname = 'holdfast_lock_durably'`
 	for _, damage := range []string{
-		pgtest.RemoveJobs,
-		`DROP FUNCTION holdfast.holdfast_lock_end`,
-		`DROP INDEX holdfast.holdfast_run_order`,
-		`DROP TRIGGER holdfast_job_session_ended ON holdfast.holdfast_lock_session`,
-		`UPDATE pg_proc SET prosrc = regexp_replace(prosrc, 'revision \d+', 'revision 3')` + durably,
-		`UPDATE pg_proc SET prosrc = 'BEGIN END'` + durably,
+		pgtest.DamageEngine,
+		pgtest.LowerRevision,
+		`DROP FUNCTION holdfast.holdfast_version`,
+		`DROP TABLE holdfast.holdfast_outcome CASCADE`,
+		`DROP SEQUENCE holdfast.holdfast_token`,
+		`ALTER TABLE holdfast.holdfast_lane DROP CONSTRAINT holdfast_lane_pkey`,
 	} {
 		d.exec(damage)
-		d.wantSafe(false)
+		d.wantUsable(false)
 		testutil.Check(t, d.Install(ctx))
-		d.wantSafe(true)
+		d.wantUsable(true)
 	}
 
-	d.exec(`UPDATE pg_proc SET prosrc = prosrc || '-- edited'` + durably + `; DELETE FROM holdfast.holdfast_lock_domain`)
-	const isEdited = `SELECT strpos(prosrc, '-- edited') > 0 FROM pg_proc` + durably
+	d.exec(`UPDATE pg_proc SET prosrc = prosrc || '-- edited' WHERE proname = 'holdfast_begin'`)
+	const isEdited = `SELECT strpos(prosrc, '-- edited') > 0 FROM pg_proc WHERE proname = 'holdfast_begin'`
 	testutil.Check(t, d.Install(ctx))
 	d.want("true", isEdited)
-	d.want("1", `SELECT count(*) FROM holdfast.holdfast_lock_domain`)
 	testutil.Check(t, d.Upgrade(ctx, d.options("{a}")))
 	d.want("false", isEdited)
 	before := d.value(versions)
@@ -146,8 +147,7 @@ func TestAClientReplacesOnlyUnsafeSQL(t *testing.T) {
 func TestNoInstallerLowersARevision(t *testing.T) {
 	d, ctx := newDatabase(t), t.Context()
 	d.exec(d.laterRelease())
-	d.exec(`DROP TRIGGER holdfast_job_run_ended ON holdfast.holdfast_run; DROP INDEX holdfast.holdfast_lock_queue, holdfast.holdfast_run_order`)
-	testutil.Check(t, d.RequireJobs(ctx, true))
+	testutil.Check(t, d.Require(ctx))
 	testutil.Check(t, d.Upgrade(ctx, d.options()))
 	testutil.Check(t, sqlgate.Install(ctx, d.DB, sqlgate.Config{}))
 	d.want(later, revisions)
@@ -157,6 +157,13 @@ func TestNoInstallerLowersARevision(t *testing.T) {
 	d.exec(`UPDATE pg_proc SET prosrc = prosrc || '-- older' WHERE proname = 'holdfast_carry'`)
 	testutil.Check(t, sqlgate.Install(ctx, d.DB, sqlgate.Config{}))
 	d.want("false", `SELECT bool_or(strpos(prosrc, '-- older') > 0) FROM pg_proc`)
+
+	d.exec(pgtest.DamageEngine)
+	for _, err := range []error{d.Require(ctx), d.Upgrade(ctx, d.options())} {
+		if err == nil || !strings.Contains(err.Error(), "only the later release") {
+			t.Errorf("the repair of a later revision: %v", err)
+		}
+	}
 }
 
 // A migration above read committed has its snapshot from before the later release's commit.
@@ -167,7 +174,7 @@ func TestWaitingInstallerLowersNoRevision(t *testing.T) {
 				d := newDatabase(t)
 				testutil.Check(t, d.Upgrade(t.Context(), d.options("{a}")))
 				// Both installers must find something to replace.
-				d.exec(`UPDATE pg_proc SET prosrc = prosrc || ' ' WHERE proname ~ '^holdfast_(lock|run|job|fence)'`)
+				d.exec(pgtest.LowerRevision + `; UPDATE pg_proc SET prosrc = prosrc || ' ' WHERE proname = 'holdfast_fence'`)
 				script := pgruns.UpgradeSQL(d.Schema, d.options())
 				if installer == "gate" {
 					script = d.options().Gate
@@ -189,25 +196,19 @@ func TestWaitingInstallerLowersNoRevision(t *testing.T) {
 	}
 }
 
-// A timeout on the table of sessions was taken for an existing trigger, so jobs stayed incomplete.
-func TestUpgradeGivesWayToClients(t *testing.T) {
+// Clients queue behind an installer's wait for a table, so that must be short.
+func TestRepairGivesWayToClients(t *testing.T) {
 	d, ctx := newDatabase(t), t.Context()
 	testutil.Check(t, d.Install(ctx))
-	d.exec(pgtest.RemoveJobs)
-	client := d.begin(sql.LevelDefault, `SELECT holdfast.holdfast_lock_open('s', 1000000, 'c', '', '')`)
-	if err := d.RequireJobs(ctx, true); err == nil || !strings.Contains(err.Error(), "has locked its tables") {
+	d.exec(pgtest.DamageEngine)
+	client := d.begin(sql.LevelDefault, `DELETE FROM holdfast.holdfast_outcome`)
+	if err := d.Upgrade(ctx, d.options()); driver.KindOf(err) != driver.Busy {
 		t.Fatalf("got %v", err)
 	}
-	done := make(chan error)
-	go func() { done <- d.Upgrade(ctx, d.options()) }()
-	d.awaitLockWait()
-	// The upgrade has the table of runs and wants that of sessions, so this is a deadlock.
-	testutil.Must(client.Exec(`SELECT holdfast.holdfast_run_acquire('s', 0, 1, 'job', false, 'k', false, false, false, 1000, '')`))(t)
+	d.wantUsable(false)
 	testutil.Check(t, client.Commit())
-	testutil.Check(t, <-done)
-	if !testutil.Must(d.Access(ctx))(t).HasJobs {
-		t.Error("jobs are incomplete")
-	}
+	testutil.Check(t, d.Upgrade(ctx, d.options()))
+	d.wantUsable(true)
 }
 
 func TestRoleNamesStayText(t *testing.T) {
@@ -220,7 +221,7 @@ func TestRoleNamesStayText(t *testing.T) {
 	o.ReadRoles = o.JobRoles
 	d.exec(`ALTER DATABASE {database} SET standard_conforming_strings = off`)
 	testutil.Check(t, d.as("postgres").Upgrade(t.Context(), o))
-	const mayWrite = `SELECT has_table_privilege($1::name, 'holdfast.holdfast_run', 'INSERT')`
+	const mayWrite = `SELECT has_table_privilege($1::name, 'holdfast.holdfast_outcome', 'INSERT')`
 	for _, name := range o.JobRoles {
 		d.want("true", mayWrite, name)
 	}
@@ -253,7 +254,7 @@ func TestRefusalsSayWhoMustRunWhat(t *testing.T) {
 	testutil.Check(t, a.Install(ctx))
 	refused(b, "as {a}, run: holdfast engine install --job-role {b}")
 	d.exec(`GRANT USAGE, CREATE ON SCHEMA holdfast TO {b}`)
-	d.exec(`ALTER TABLE holdfast.holdfast_run OWNER TO {b}`)
+	d.exec(`ALTER TABLE holdfast.holdfast_outcome OWNER TO {b}`)
 	refused(a, "GRANT {b} TO {a}, run: holdfast engine install")
 	d.exec(`GRANT {b} TO {a}`)
 	testutil.Check(t, a.Upgrade(ctx, d.options("{b}")))
@@ -269,13 +270,13 @@ func TestNewObjectsFollowTheOlderOnes(t *testing.T) {
 				testutil.Check(t, sqlgate.Install(ctx, a.DB, sqlgate.Config{}))
 			} else {
 				testutil.Check(t, a.Install(ctx))
-				d.exec(pgtest.RemoveJobs)
+				d.exec(`DROP TABLE holdfast.holdfast_outcome CASCADE`)
 			}
 			d.exec(`GRANT SELECT ON ALL TABLES IN SCHEMA holdfast TO {b}; GRANT SELECT ON ALL SEQUENCES IN SCHEMA holdfast TO {b}`)
 			testutil.Check(t, d.Upgrade(ctx, d.options("{a}")))
 			d.want("{a}", owners)
 			d.want("0", unreadable)
-			d.want("false", `SELECT has_table_privilege('{b}', 'holdfast.holdfast_run', 'INSERT')`)
+			d.want("false", `SELECT has_table_privilege('{b}', 'holdfast.holdfast_outcome', 'INSERT')`)
 		})
 	}
 }
@@ -288,8 +289,8 @@ func TestUpgradeInAnApplicationsSchema(t *testing.T) {
 	o.ReadRoles = []string{d.fill("{b}")}
 	testutil.Check(t, d.Upgrade(t.Context(), o))
 	testutil.Check(t, d.Upgrade(t.Context(), o))
-	testutil.Check(t, d.as("{a}").RequireJobs(t.Context(), true))
-	testutil.Check(t, d.as("{b}").RequireJobs(t.Context(), false))
+	testutil.Check(t, d.as("{a}").Require(t.Context()))
+	testutil.Must(d.as("{b}").Names(t.Context(), ""))(t)
 	d.exec(`CREATE TABLE "select".later ()`)
 	d.want("false", `SELECT bool_or(has_table_privilege(r, t, 'SELECT')) FROM unnest(ARRAY['{a}', '{b}']) AS r, unnest(ARRAY['"select".salary', '"select".later']) AS t`)
 }
@@ -308,7 +309,7 @@ func TestFirstUseBesideAnotherRolesGate(t *testing.T) {
 	d.exec(`GRANT CREATE ON DATABASE {database} TO {a}`)
 	testutil.Check(t, sqlgate.Install(ctx, d.as("{a}").DB, sqlgate.Config{}))
 	testutil.Check(t, d.Install(ctx))
-	d.want("postgres", `SELECT relowner::regrole::text FROM pg_class WHERE relname = 'holdfast_lock'`)
+	d.want("postgres", `SELECT relowner::regrole::text FROM pg_class WHERE relname = 'holdfast_request'`)
 }
 
 // Programs repeat the gate's install at each start, also where only migrations may run DDL.

@@ -15,30 +15,26 @@ import (
 	"holdfast/internal/testkit/testwait"
 )
 
-// The installer's triggers locked the table of sessions until the migration's commit, so no lease
-// was renewed meanwhile.
+// An upgrade that locked a table until its migration's commit would stop all renewals meanwhile.
 func TestOpenMigrationLocksNoTableInUse(t *testing.T) {
 	for name, damage := range map[string]string{
-		"partial":          pgtest.RemoveJobs,
-		"older":            pgtest.LowerRevision,
-		"disabled trigger": `ALTER TABLE holdfast.holdfast_lock_session DISABLE TRIGGER holdfast_job_session_ended`,
-		"current":          `SELECT`,
+		"older":   pgtest.LowerRevision,
+		"current": `SELECT`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := newDatabase(t)
 			testutil.Check(t, d.Install(t.Context()))
+			d.exec(`SELECT holdfast.holdfast_open(7, id, 1000000, 'c', '', '') FROM unnest('{s,other}'::text[]) AS id`)
 			d.exec(damage)
-			d.exec(`SELECT holdfast.holdfast_lock_open('s', 1000000, 'c', '', '')`)
 			script := pgruns.UpgradeSQL(d.Schema, d.options("{a}"))
 			// Two migrations may have the script. Django's end by checking their constraints.
 			migration := d.begin(sql.LevelDefault, script+script+d.fill(`SET CONSTRAINTS ALL IMMEDIATE; SET LOCAL ROLE {b}`))
 			d.exec(`BEGIN; SET LOCAL lock_timeout = '1ms';
-SELECT holdfast.holdfast_run_acquire('s', 0, 1, 'job', false, 'k', false, false, false, 1000, '');
-SELECT holdfast.holdfast_lock_keepalive('s'); SELECT holdfast.holdfast_lock_end('s'); COMMIT`)
+SELECT holdfast.holdfast_acquire('s', 0, 1, 'job', false);
+SELECT holdfast.holdfast_acquire('other', 0, 1, 'job', false);
+SELECT holdfast.holdfast_keepalive('s'); SELECT holdfast.holdfast_end('s'); COMMIT`)
 			testutil.Check(t, migration.Commit())
-			d.wantSafe(true)
-			d.want("O", `SELECT string_agg(DISTINCT tgenabled::text, ' ') FROM pg_trigger WHERE starts_with(tgname, 'holdfast_job')`)
-			d.want("0", `SELECT count(*) FROM pg_proc WHERE proname = 'holdfast_attach'`)
+			d.wantUsable(true)
 		})
 	}
 }
@@ -71,17 +67,17 @@ func TestAClientOnlyTriesTheInstallersLock(t *testing.T) {
 func TestAClientThatMayNotUpgradeNamesTheRoleAndTheCommand(t *testing.T) {
 	d := newDatabase(t)
 	testutil.Check(t, d.Upgrade(t.Context(), d.options("{a}")))
-	d.exec(pgtest.RemoveJobs)
+	d.exec(pgtest.DamageEngine)
 	for role, command := range map[string]string{"{a}": "holdfast engine install (", "{b}": "holdfast engine install --job-role {b} ("} {
 		err := d.as(role).Install(t.Context())
 		if !pgruns.HasRemedy(err) {
 			t.Errorf("%v is not marked as having a remedy", err)
 		}
-		for _, want := range []string{"revision 6", "role " + role + " cannot install it", "as postgres, run: " + command} {
+		for _, want := range []string{"revision 7", "role " + role + " cannot install it", "as postgres, run: " + command} {
 			if err == nil || !strings.Contains(err.Error(), d.fill(want)) {
 				t.Errorf("got %v, want %q", err, d.fill(want))
 			}
 		}
 	}
-	d.wantSafe(false)
+	d.wantUsable(false)
 }

@@ -26,19 +26,18 @@ func TestScriptSuitsMigrationTools(t *testing.T) {
 	}
 }
 
-func TestEachFunctionHasOneGuardedDefinition(t *testing.T) {
-	script, seen := Installer(), map[string]bool{}
-	for _, match := range regexp.MustCompile(`CREATE (?:OR REPLACE )?FUNCTION @\.(\w+)`).FindAllStringSubmatch(script, -1) {
-		name := match[1]
-		if name == "holdfast_attach" { // it lasts only until the commit
-			continue
-		}
-		if seen[name] || !strings.Contains(script, "IF '"+name+"' = ANY (functions_to_write) THEN\n"+match[0]) {
-			t.Errorf("%s is defined twice, or without regard to its revision", name)
+// The installer finds a function by its name alone.
+func TestEachFunctionHasOneDefinition(t *testing.T) {
+	seen := map[string]bool{}
+	definition := regexp.MustCompile(`CREATE (OR REPLACE )?FUNCTION @\.(\w+)`)
+	for _, match := range definition.FindAllStringSubmatch(Installer(), -1) {
+		name := match[2]
+		if seen[name] || match[1] == "" {
+			t.Errorf("%s is defined twice, or cannot be replaced", name)
 		}
 		seen[name] = true
 	}
-	if stamped := strings.Count(script, "$body$\n-- Holdfast engine revision "); stamped != len(seen) || stamped == 0 {
-		t.Errorf("%d of %d functions name their revision", stamped, len(seen))
+	if len(seen) == 0 {
+		t.Error("the installer defines no function")
 	}
 }
