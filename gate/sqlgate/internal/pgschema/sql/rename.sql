@@ -9,6 +9,7 @@ DECLARE
 	moved_gates jsonb; -- the tables' own types do not exist yet when a first install is compiled
 	moved_marks jsonb;
 	found_row record;
+	held_name text;
 BEGIN
 	-- Before revision 2, a pool whose encoding is unknown here may have stored wrong forms too.
 	IF (misread_encoding IS NOT NULL OR installed_revision < 2) AND pg_has_role(gate_owner, 'USAGE') THEN
@@ -37,15 +38,19 @@ BEGIN
 	END IF;
 
 	IF wrong_forms <> '{}' THEN
-		IF has_table_privilege(to_regclass('"holdfast".holdfast_lock_request'), 'SELECT') THEN
-			SELECT names.right_name INTO given
+		IF has_table_privilege(to_regclass('"holdfast".holdfast_holders'), 'SELECT') THEN
+			SELECT names.right_name INTO held_name
+			FROM unnest(wrong_forms, right_forms) AS names (wrong_name, right_name)
+			JOIN "holdfast".holdfast_holders AS h ON h.lock IN (wrong_name, right_name);
+		ELSIF has_table_privilege(to_regclass('"holdfast".holdfast_lock_request'), 'SELECT') THEN -- an engine of 0.15.0 or earlier
+			SELECT names.right_name INTO held_name
 			FROM unnest(wrong_forms, right_forms) AS names (wrong_name, right_name)
 			JOIN "holdfast".holdfast_lock_request AS r ON r.lock IN (wrong_name, right_name) AND r.state IN ('waiting', 'held') AND r.number IS NOT NULL
 			JOIN "holdfast".holdfast_lock_session AS s ON s.id = r.session AND clock_timestamp() - s.heard <= s.ttl;
-			IF FOUND THEN
-				RAISE lock_not_available USING MESSAGE = format(
-					'nothing was changed, because lock "%s" is held, and its name is stored in a wrong encoding; stop its holders, and install again', given);
-			END IF;
+		END IF;
+		IF held_name IS NOT NULL THEN
+			RAISE lock_not_available USING MESSAGE = format(
+				'nothing was changed, because lock "%s" is held, and its name is stored in a wrong encoding; stop its holders, and install again', held_name);
 		END IF;
 
 		-- Deleting a mark also stops its holder, if a server keeps the lock. The inserts come afterwards,
