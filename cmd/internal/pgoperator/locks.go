@@ -114,14 +114,25 @@ func (c Client) List(ctx context.Context, prefix string, _ cluster.ListOptions) 
 	}
 }
 
+// A revocation is the answer of holdfast_revoke.
+type revocation struct {
+	TokenPrefix string `json:"token_prefix"`
+	Unchanged   bool
+}
+
 // Revoke revokes a grant. The engine cannot sign its token.
 func (c Client) Revoke(ctx context.Context, name string, grant uint64, o cluster.RevokeOptions) (*cluster.Revoked, error) {
-	var found *struct {
-		TokenPrefix string `json:"token_prefix"`
-		Unchanged   bool
+	isOld, err := c.Store.IsOld(ctx)
+	if err != nil {
+		return nil, err
 	}
-	const statement = `SELECT @.holdfast_revoke($1::text, $2::bigint, $3::text, $4::boolean)`
-	err := c.change(ctx, &found, statement, name, grant, o.By, o.Now)
+	var found *revocation
+	if isOld && o.Now {
+		found, err = c.revokeOnOldEngine(ctx, name, grant, o.By)
+	} else {
+		const statement = `SELECT @.holdfast_revoke($1::text, $2::bigint, $3::text, $4::boolean)`
+		err = c.change(ctx, &found, statement, name, grant, o.By, o.Now)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -87,17 +87,17 @@ func (s Store) tryInstall(ctx context.Context) error {
 	return err
 }
 
-// ErrOldClients is matched by the refusal of a migration while programs of 0.15.0 or earlier use the engine.
-var ErrOldClients = errors.New("programs of an earlier release are using the engine")
-
-// An oldClientsError is a refusal that matches [ErrOldClients].
-type oldClientsError struct{ refusal error }
+// An OldClientsError is the refusal of a migration while programs of 0.15.0 or earlier use the engine.
+type OldClientsError struct {
+	Users   string // describes them in some lines, with the way to remove a dead one
+	refusal error
+}
 
 // Error implements error.
-func (e oldClientsError) Error() string { return e.refusal.Error() }
+func (e *OldClientsError) Error() string { return e.refusal.Error() }
 
-// Unwrap returns the refusal and [ErrOldClients].
-func (e oldClientsError) Unwrap() []error { return []error{e.refusal, ErrOldClients} }
+// Unwrap returns the error of package driver.
+func (e *OldClientsError) Unwrap() error { return e.refusal }
 
 // Upgrade installs, upgrades or migrates the engine in one transaction, and grants the rights that o
 // names. Its errors have the kinds of package driver.
@@ -124,7 +124,7 @@ func (s Store) Upgrade(ctx context.Context, o UpgradeOptions) error {
 		case stateTablesInUse:
 			return refuse(driver.Busy, said.Message)
 		case stateOldClients:
-			return oldClientsError{refuse(driver.Busy, said.Message)}
+			return &OldClientsError{Users: said.Detail, refusal: refuse(driver.Busy, said.Message)}
 		}
 		if IsRefusal(err) {
 			return unsupported("%s", said.Message)

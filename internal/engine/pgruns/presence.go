@@ -30,14 +30,25 @@ func (s Store) Presence(ctx context.Context) (p Presence, err error) {
 // Exists reports whether the schema has an engine, and refuses an old one, whose locks and jobs would
 // otherwise seem absent. Its errors have the kinds of package driver.
 func (s Store) Exists(ctx context.Context) (bool, error) {
-	var p Presence
-	if err := s.Query(ctx, &p, "SELECT to_json(("+PresenceSQL("$1")+"))", s.Schema); err != nil {
+	p, err := s.classifiedPresence(ctx)
+	if err != nil {
 		return false, err
 	}
 	if p == Old {
 		return false, needsMigration(s.Schema)
 	}
 	return p == Installed, nil
+}
+
+// IsOld reports whether the schema has an engine of 0.15.0 or earlier. Its errors have the kinds of package driver.
+func (s Store) IsOld(ctx context.Context) (bool, error) {
+	p, err := s.classifiedPresence(ctx)
+	return p == Old, err
+}
+
+func (s Store) classifiedPresence(ctx context.Context) (p Presence, err error) {
+	err = s.Query(ctx, &p, "SELECT to_json(("+PresenceSQL("$1")+"))", s.Schema)
+	return p, err
 }
 
 func needsMigration(schema string) error {

@@ -88,6 +88,8 @@ var (
 	// The last group of each is the name.
 	relation = lazyregexp.New(`(?:CREATE (?:TABLE|SEQUENCE|OR REPLACE VIEW) @\.|INDEX |ADD CONSTRAINT )(holdfast_\w+)`)
 	function = lazyregexp.New(`CREATE OR REPLACE FUNCTION @\.(\w+)`)
+
+	functionBody = lazyregexp.New(`(?s)\$body\$(.*?)\$body\$`)
 )
 
 // assemble fills in the files and values that a script names.
@@ -103,6 +105,7 @@ func assemble(name string) string {
 	return strings.NewReplacer(
 		"{{code}}", code,
 		"{{checksum}}", hex.EncodeToString(checksum[:8]),
+		"{{checksum of bodies}}", checksumOfBodies(code),
 		"{{relations}}", namesIn(objects, relation()),
 		"{{functions}}", namesIn(objects, function()),
 		"{{migration}}", strconv.Itoa(Migration),
@@ -114,6 +117,15 @@ func assemble(name string) string {
 		"{{own tables}}", pgsetup.OwnTables,
 		"{{keep readers}}", strings.TrimSpace(pgsetup.KeepReaders),
 	).Replace(pgsetup.IncludeForms(withInclusions(name))) + "\n"
+}
+
+// checksumOfBodies returns what install/plan.sql computes if the functions are as the code defines them.
+func checksumOfBodies(code string) string {
+	hash := sha256.New()
+	for _, match := range functionBody().FindAllStringSubmatch(code, -1) {
+		hash.Write([]byte(strings.ReplaceAll(match[1], "@", "")))
+	}
+	return hex.EncodeToString(hash.Sum(nil))
 }
 
 // withInclusions returns a file with the files that it names.

@@ -2,10 +2,11 @@
 package enginecmd
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -18,6 +19,7 @@ import (
 	"holdfast/cmd/internal/foreign"
 	"holdfast/engine/pglock"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/base/sleep"
 	"holdfast/internal/driver"
 	"holdfast/internal/engine/pgruns"
 )
@@ -25,10 +27,18 @@ import (
 // maxRoleBytes is the length of PostgreSQL's longest identifier.
 const maxRoleBytes = 63
 
+// waitInterval is the pause between two attempts under --wait.
+const waitInterval = time.Second
+
 const installHelp = `Installs or upgrades the tables and functions with which PostgreSQL keeps locks and
 jobs, in one transaction. Jobs may run meanwhile. Run it before you upgrade the
 clients, as the role that owns those tables. If another role owns them, the
 command changes nothing and prints what that role must run.
+
+An engine of 0.15 or earlier is migrated, and those releases can then no longer
+use it. Stop all their programs first, including idle ones, and dump the database.
+While one holds or awaits a lock, the command changes nothing and names it. --wait
+waits until none does, as when the lease of a dead one has ended.
 
 It also upgrades the schema's gate. With --job-role it adds the gate that
 'holdfast run --fence' needs, if the database has none.
@@ -41,7 +51,8 @@ Exit codes:
   1        refused or failed; see stderr
   64       invalid flags, or no such role
   69       the database is not reachable
-  75       the tables are locked or being restored; try again later`
+  75       old programs use the engine, or its tables are locked or being
+           restored; try again later`
 
 // New returns the engine command.
 func New() *cobra.Command {
@@ -52,6 +63,7 @@ type installOptions struct {
 	pgruns.UpgradeOptions
 	schema string
 	print  bool
+	wait   time.Duration
 }
 
 func installCmd() *cobra.Command {
@@ -72,6 +84,8 @@ func installCmd() *cobra.Command {
 	f.StringArrayVar(&o.ReadRoles, "read-role", nil, "give this `ROLE` the rights to monitor jobs, and to dump the engine's schema")
 	f.StringVar(&o.schema, "schema", pglock.DefaultSchema, "the schema of the engine's tables; only Go programs can use another one")
 	flags.AddBool(f, &o.print, "print", "print the SQL for a migration, without connecting")
+	f.Var(flags.Duration(&o.wait, 0, 24*time.Hour), "wait",
+		"how long to wait while programs of 0.15 or earlier hold or await locks")
 	remote.AddTLSFlags(cmd)
 	return cmd
 }
@@ -87,6 +101,9 @@ func (o *installOptions) run(cmd *cobra.Command) (err error) {
 	if err != nil || o.schema == "" {
 		return exit.Usagef("--schema: want 1 to 63 characters from a-z, 0-9 and _, not starting with a digit or pg_")
 	}
+	if o.print && o.wait > 0 {
+		return exit.Usagef("--wait cannot be used with --print, because the printed SQL does not wait")
+	}
 	if o.print {
 		_, err := fmt.Fprint(cmd.OutOrStdout(), pgruns.UpgradeSQL(o.schema, o.UpgradeOptions))
 		return err
@@ -99,7 +116,7 @@ func (o *installOptions) run(cmd *cobra.Command) (err error) {
 	var result string
 	err = system.WithRuns(func(store pgruns.Store) (err error) {
 		store.Schema = o.schema
-		result, err = o.install(cmd.Context(), store)
+		result, err = o.install(cmd, store)
 		return err
 	})
 	// Only a failure of the database has a cause. A refusal says all that there is to say.
@@ -112,13 +129,21 @@ func (o *installOptions) run(cmd *cobra.Command) (err error) {
 }
 
 // install returns what has become of the engine, for the report.
-func (o *installOptions) install(ctx context.Context, store pgruns.Store) (result string, _ error) {
+func (o *installOptions) install(cmd *cobra.Command, store pgruns.Store) (result string, _ error) {
+	ctx := cmd.Context()
 	before, err := store.Fingerprint(ctx)
 	if err != nil {
 		return "", err
 	}
-	if err := store.Upgrade(ctx, o.UpgradeOptions); err != nil {
+	wasOld, err := store.IsOld(ctx)
+	if err != nil {
 		return "", err
+	}
+	if err := o.upgradeWhenIdle(cmd, store); err != nil {
+		return "", err
+	}
+	if wasOld {
+		return "was migrated", nil
 	}
 	if before == "" {
 		return "was installed", nil
@@ -128,6 +153,34 @@ func (o *installOptions) install(ctx context.Context, store pgruns.Store) (resul
 		return "was upgraded", err
 	}
 	return "was already up to date", err
+}
+
+// upgradeWhenIdle repeats the upgrade until no old program refuses it, or the wait ends.
+func (o *installOptions) upgradeWhenIdle(cmd *cobra.Command, store pgruns.Store) error {
+	say := diag.Printer(cmd)
+	deadline := time.Now().Add(o.wait)
+	for isFirst := true; ; isFirst = false {
+		err := store.Upgrade(cmd.Context(), o.UpgradeOptions)
+		refusal, isRefused := errors.AsType[*pgruns.OldClientsError](err)
+		if !isRefused {
+			return err
+		}
+		left := time.Until(deadline)
+		if isFirst || left <= 0 {
+			for line := range strings.SplitSeq(refusal.Users, "\n") {
+				say("%s", line)
+			}
+		}
+		if left <= 0 {
+			return err
+		}
+		if isFirst {
+			say("waiting up to %s for these programs of 0.15 or earlier", o.wait)
+		}
+		if !sleep.For(cmd.Context(), min(left, waitInterval)) {
+			return err
+		}
+	}
 }
 
 func selectDatabase(cmd *cobra.Command) (*foreign.System, error) {

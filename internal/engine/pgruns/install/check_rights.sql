@@ -42,11 +42,11 @@ BEGIN
 	FROM (
 		SELECT relowner::regrole FROM pg_class
 		WHERE relnamespace = schema_id
-			AND relname ~ own_names
+			AND (relname = ANY (own_names) OR relname ~ own_pattern)
 		UNION
 		SELECT proowner::regrole FROM pg_proc
 		WHERE pronamespace = schema_id
-			AND proname ~ own_names
+			AND (proname = ANY (own_names) OR proname ~ own_pattern)
 	) AS owners (owner_role);
 
 	IF other_owners IS NOT NULL

@@ -6,17 +6,17 @@ DECLARE
 	functions text := (
 		SELECT string_agg(oid::regprocedure::text, ', ') FROM pg_proc
 		WHERE pronamespace = schema_id
-			AND proname ~ own_names);
+			AND (proname = ANY (own_names) OR proname ~ own_pattern));
 	own_tables text := (
 		SELECT string_agg(oid::regclass::text, ', ') FROM pg_class
 		WHERE relnamespace = schema_id
 			AND relkind = 'r'
-			AND relname ~ own_names);
+			AND (relname = ANY (own_names) OR relname ~ own_pattern));
 	own_views text := (
 		SELECT string_agg(oid::regclass::text, ', ') FROM pg_class
 		WHERE relnamespace = schema_id
 			AND relkind = 'v'
-			AND relname ~ own_names);
+			AND (relname = ANY (own_names) OR relname ~ own_pattern));
 	-- pg_dump also reads the sequences, and the tables of Holdfast's other components.
 	dumped_relations text := (
 		SELECT string_agg(oid::regclass::text, ', ') FROM pg_class

@@ -4,6 +4,10 @@ DO $idle$
 DECLARE
 	schema_name text := btrim('@', '"');
 BEGIN
+-- This comes first, or the reads below would keep another installer from locking the tables.
+PERFORM set_config('lock_timeout', '1min', true);
+PERFORM pg_advisory_xact_lock(hashtext('holdfast_lock'));
+
 IF EXISTS (
 	SELECT FROM pg_class
 	WHERE relname = 'holdfast_lock'

@@ -12,14 +12,14 @@ BEGIN
 		WHERE model.oid IS NOT NULL
 			AND relnamespace = schema_id
 			AND relkind IN ('r', 'S', 'v')
-			AND relname ~ own_names
+			AND (relname = ANY (own_names) OR relname ~ own_pattern)
 			AND oid <> ALL (existing_relations)
 		UNION ALL
 		SELECT 'ROUTINE', oid::regprocedure::text, prosecdef
 		FROM pg_proc
 		WHERE model.oid IS NOT NULL
 			AND pronamespace = schema_id
-			AND proname ~ own_names
+			AND (proname = ANY (own_names) OR proname ~ own_pattern)
 			AND oid <> ALL (existing_functions)
 	LOOP
 		FOR inherited IN

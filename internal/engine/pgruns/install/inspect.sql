@@ -7,7 +7,7 @@ old_tables := (
 	FROM pg_class
 	WHERE relnamespace = schema_id
 		AND relkind = 'r'
-		AND relname ~ old_names);
+		AND relname ~ old_table_names);
 
 IF old_tables IS NOT NULL
 	AND EXISTS (SELECT FROM pg_class WHERE relnamespace = schema_id AND relname = 'holdfast_epoch')

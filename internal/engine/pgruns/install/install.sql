@@ -10,6 +10,8 @@ read_roles text[] := ARRAY[{{read_roles}}]::text[];
 
 {{install/variables}}
 previous_timeout text := current_setting('lock_timeout');
+previous_messages text := current_setting('client_min_messages');
+previous_jit text := current_setting('jit');
 -- What plan.sql finds.
 existing_relations oid[];
 existing_functions oid[];
@@ -39,6 +41,9 @@ END IF;
 IF upgrades THEN -- a client has had this check in turn.sql
 {{install/check_rights}}
 END IF;
+
+PERFORM set_config('client_min_messages', 'warning', true); -- hides the notices about objects that exist
+PERFORM set_config('jit', 'off', true); -- compiling would take longer than the statements
 
 {{install/plan}}
 
@@ -104,5 +109,7 @@ END;
 -- A client tells its user about a new schema, because backups must include it.
 PERFORM set_config('holdfast.created', is_new::text, true);
 PERFORM set_config('lock_timeout', previous_timeout, true);
+PERFORM set_config('client_min_messages', previous_messages, true);
+PERFORM set_config('jit', previous_jit, true);
 END
 $install$;

@@ -3,6 +3,7 @@ DECLARE
 	installed_revision int := 0;
 	installed_checksum text;
 	installed_objects text[];
+	installed_bodies text; -- their checksum, which shows an edit by hand
 	present_count int;
 	is_whole boolean;
 	restorer int;
@@ -33,7 +34,7 @@ BEGIN
 		SELECT migration, revision, checksum, relations || functions
 		INTO last_migration, installed_revision, installed_checksum, installed_objects
 		FROM @.holdfast_version();
-		own_names := own_names || '|^(' || array_to_string(installed_objects, '|') || ')$';
+		own_names := own_names || installed_objects;
 	END IF;
 	present_count := (
 		SELECT count(*) FROM unnest(installed_objects) AS name
@@ -68,7 +69,14 @@ BEGIN
 		RAISE WARNING 'holdfast: a later release has installed revision % of the engine, so its functions stay',
 			installed_revision;
 	END IF;
+	installed_bodies := (
+		SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY place), 'UTF8')), 'hex')
+		FROM unnest(own_functions) WITH ORDINALITY AS functions (name, place),
+			split_part(pg_get_functiondef(to_regproc('@.' || name)), '$function$', 2) AS source_text,
+			replace(replace(source_text, '@', ''), chr(13), '') AS body
+		WHERE name <> 'holdfast_version');
 	writes_code := installed_revision <= {{revision}}
 		AND (NOT is_whole
-			OR (installed_revision, installed_checksum) <> ({{revision}}, '{{checksum}}'));
+			OR (installed_revision, installed_checksum) <> ({{revision}}, '{{checksum}}')
+			OR installed_bodies <> '{{checksum of bodies}}');
 END;

@@ -3,7 +3,10 @@
 IF current_setting('holdfast.subscriber', true) IS DISTINCT FROM 'on' THEN
 	-- The empty home makes the next grant raise the base. The highest number of all marks a renamed lock.
 	INSERT INTO @.holdfast_epoch (domain, created, incarnation, base, raised_at, home)
-	SELECT domain, now(), incarnation,
+	SELECT domain,
+		-- An unused domain gives way to a publisher's, because replayed migrations may be preparing a subscriber.
+		CASE WHEN EXISTS (SELECT FROM @.holdfast_lock WHERE number > 0) THEN now() ELSE 'infinity' END,
+		incarnation,
 		greatest(base, (SELECT max(number) FROM @.holdfast_lock WHERE number < 9223372036854775807)),
 		coalesce(nullif(split_part(home, ';', 2), '')::bigint, base),
 		''
@@ -24,79 +27,20 @@ IF current_setting('holdfast.subscriber', true) IS DISTINCT FROM 'on' THEN
 	JOIN @.holdfast_session ON id = session
 	WHERE state IN ('waiting', 'held');
 
-	-- Every other holder has gone, so a run without an end was lost when its lease ended.
-	UPDATE @.holdfast_outcome AS run
-	SET outcome = CASE outcome WHEN 'starting' THEN 'not-started' ELSE 'lost' END,
-		ended = greatest(started, least(
-			now(),
-			(SELECT lost FROM @.holdfast_job_note WHERE (lock, number) = (run.lock, run.number)),
-			(SELECT heard + ttl FROM @.holdfast_lock_request JOIN @.holdfast_lock_session ON id = session
-			WHERE (lock, state, number) = (run.lock, 'held', run.number)))),
-		forget = now() + remember,
-		cause = (
-			SELECT 'expired' FROM @.holdfast_lock_request
-			WHERE (lock, state, number) = (run.lock, 'held', run.number))
-	WHERE ended IS NULL;
-	UPDATE @.holdfast_outcome AS run
-	SET cause = coalesce(
-		(SELECT cause FROM @.holdfast_job_revocation WHERE (lock, number) = (run.lock, run.number) AND due <= run.ended),
-		(SELECT cause FROM @.holdfast_job_note WHERE (lock, number) = (run.lock, run.number)),
-		cause)
-	WHERE outcome = 'lost';
-
-	-- A failure to start becomes attempt 0. A lost run has replaced an earlier one of its key.
-	WITH unconfirmed AS (DELETE FROM @.holdfast_outcome WHERE outcome = 'not-started' RETURNING *)
-	INSERT INTO @.holdfast_outcome
-		(lock, key, attempt, outcome, cause, is_failing, label, host, schedule, remember, started, ended, forget)
-	SELECT DISTINCT ON (lock, key)
-		lock, key, 0, 'not-started', nullif(reason, ''), true, label, host, '', forget - ended, ended, ended, forget
-	FROM (
-		SELECT lock, key, label, host, reason, ended, forget FROM @.holdfast_job_unstarted
-		UNION ALL
-		SELECT lock, key, label, host, '', ended, forget FROM unconfirmed) AS failure
-	WHERE NOT EXISTS (SELECT FROM @.holdfast_job WHERE lock = failure.lock AND retired IS NOT NULL)
-		AND NOT EXISTS (
-			SELECT FROM @.holdfast_outcome
-			WHERE (lock, key, outcome) = (failure.lock, failure.key, 'lost')
-				AND ended > failure.ended)
-	ORDER BY lock, key, ended DESC;
-
-	UPDATE @.holdfast_outcome AS run
-	SET is_failing = true
-	WHERE outcome IN ('failed', 'lost')
-		AND number > 0
-		AND NOT EXISTS (SELECT FROM @.holdfast_outcome WHERE (lock, key, attempt) = (run.lock, run.key, run.attempt + 1))
-		AND NOT EXISTS (SELECT FROM @.holdfast_job_note WHERE (lock, number) = (run.lock, run.number) AND dismissed)
-		AND NOT EXISTS (
-			SELECT FROM @.holdfast_job
-			WHERE lock = run.lock
-				AND (dismissed >= run.number
-					OR retired IS NOT NULL));
-	UPDATE @.holdfast_outcome SET number = NULL WHERE number = 0; -- the former names of renamed keys
-
-	-- An origin only improves the answer to a duplicate, and writing each one would take as long as copying the runs.
-	UPDATE @.holdfast_outcome AS run
-	SET origin = note.origin
-	FROM (
-		SELECT lock, key, attempt, number FROM @.holdfast_outcome
-		ORDER BY schedule <> '' DESC, started DESC
-		LIMIT 10000) AS newest
-	JOIN @.holdfast_job_note AS note USING (lock, number)
-	WHERE (run.lock, run.key, run.attempt) = (newest.lock, newest.key, newest.attempt)
-		AND note.origin IS NOT NULL;
-
 	INSERT INTO @.holdfast_schedule
 		(lock, cron, time_zone, every_ms, grace_ms, failures, declared, restarted, retired, last_success)
 	SELECT lock, cron, time_zone, every_ms, grace_ms, failures, since, restarted, retired,
-		CASE WHEN since IS NOT NULL THEN coalesce(
-			(SELECT max(ended) FROM @.holdfast_outcome
-			WHERE lock = job.lock
-				AND number > job.followed -- its client's session fired no triggers
-				AND outcome = 'succeeded'
-				AND forget > now()),
-			CASE WHEN succeeded THEN since END)
-		END
-	FROM @.holdfast_job AS job
+		CASE WHEN since IS NOT NULL THEN coalesce(unfollowed.last_success, CASE WHEN succeeded THEN since END) END
+	FROM @.holdfast_job
+	-- A job's row lacks a success whose client's session fired no triggers.
+	LEFT JOIN (
+		SELECT lock, max(ended) AS last_success
+		FROM @.holdfast_outcome
+		JOIN @.holdfast_job USING (lock)
+		WHERE number > followed
+			AND outcome = 'succeeded'
+			AND forget > now()
+		GROUP BY lock) AS unfollowed USING (lock)
 	WHERE since IS NOT NULL
 		OR retired IS NOT NULL;
 
@@ -115,11 +59,7 @@ IF current_setting('holdfast.subscriber', true) IS DISTINCT FROM 'on' THEN
 	END IF;
 
 {{migration/3_misread_names}}
-ELSE
-	-- The publisher's migration sends the ends of these runs. Until then, they must only fit the columns.
-	UPDATE @.holdfast_outcome SET ended = started, forget = now() + remember WHERE ended IS NULL;
 END IF;
-ALTER TABLE @.holdfast_outcome ALTER ended SET NOT NULL, ALTER forget SET NOT NULL;
 
 -- Without CASCADE, a view of the user's on these tables stops the migration, and is not lost.
 DROP TABLE @.holdfast_lock_domain, @.holdfast_lock, @.holdfast_lock_session, @.holdfast_lock_request,

@@ -32,19 +32,25 @@ DROP FUNCTION IF EXISTS @.holdfast_job_observe() CASCADE; -- with its triggers
 
 IF to_regclass('@.holdfast_run') IS NOT NULL THEN
 	DECLARE
+		is_replicated boolean := current_setting('holdfast.publish', true) IS NOT DISTINCT FROM 'on'
+			OR current_setting('holdfast.subscriber', true) IS NOT DISTINCT FROM 'on';
 		old_constraint name;
+		-- The old rows get the column's default without a write. A logical replica would not learn of that.
+		are_most_failing boolean := NOT is_replicated
+			AND (SELECT 2 * count(*) FILTER (WHERE outcome IN ('failed', 'lost')) > count(*) FROM @.holdfast_run);
 	BEGIN
 		existing_relations := array_remove(existing_relations, to_regclass('@.holdfast_run')::oid); -- it gets rights
-		DROP INDEX IF EXISTS @.holdfast_run_order, @.holdfast_job_failed_runs, @.holdfast_job_retried_runs;
-		ALTER INDEX IF EXISTS @.holdfast_run_expiry RENAME TO holdfast_outcome_expiry;
+		DROP INDEX IF EXISTS @.holdfast_run_order, @.holdfast_run_expiry,
+			@.holdfast_job_failed_runs, @.holdfast_job_retried_runs;
 		ALTER TABLE @.holdfast_run RENAME TO holdfast_outcome;
 		ALTER TABLE @.holdfast_outcome
 			DROP CONSTRAINT IF EXISTS holdfast_run_outcome_check,
 			ALTER lock RESET (n_distinct),
 			ALTER number DROP NOT NULL,
 			ADD cause text,
-			ADD origin text,
-			ADD is_failing boolean NOT NULL DEFAULT false;
+			ADD origin text;
+		EXECUTE format('ALTER TABLE @.holdfast_outcome ADD is_failing boolean NOT NULL DEFAULT %L', are_most_failing);
+		ALTER TABLE @.holdfast_outcome ALTER is_failing SET DEFAULT false;
 		FOR old_constraint IN
 			SELECT conname FROM pg_constraint
 			WHERE conrelid = to_regclass('@.holdfast_outcome')
@@ -54,4 +60,12 @@ IF to_regclass('@.holdfast_run') IS NOT NULL THEN
 				old_constraint, replace(old_constraint, 'holdfast_run_', 'holdfast_outcome_'));
 		END LOOP;
 	END;
+
+	IF current_setting('holdfast.subscriber', true) IS DISTINCT FROM 'on' THEN
+{{migration/3_outcomes}}
+	ELSE
+		-- The publisher's migration sends the ends of these runs. Until then, they must only fit the columns.
+		UPDATE @.holdfast_outcome SET ended = started, forget = now() + remember WHERE ended IS NULL;
+	END IF;
+	ALTER TABLE @.holdfast_outcome ALTER ended SET NOT NULL, ALTER forget SET NOT NULL;
 END IF;

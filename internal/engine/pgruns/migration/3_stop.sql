@@ -2,10 +2,14 @@
 DECLARE
 	is_publishing boolean := current_setting('holdfast.publish', true) IS NOT DISTINCT FROM 'on';
 	is_subscribing boolean := current_setting('holdfast.subscriber', true) IS NOT DISTINCT FROM 'on';
-	is_replica boolean := EXISTS (
-		SELECT FROM pg_subscription_rel
-		WHERE srrelid IN (SELECT oid FROM pg_class WHERE relnamespace = schema_id AND relname ~ old_names));
+	is_replica boolean;
+	unsynced text;
 BEGIN
+	SELECT count(*) > 0, string_agg(srrelid::regclass::text, ', ') FILTER (WHERE srsubstate <> 'r')
+	INTO is_replica, unsynced
+	FROM pg_subscription_rel
+	WHERE srrelid IN (SELECT oid FROM pg_class WHERE relnamespace = schema_id AND relname ~ old_table_names);
+
 	-- A replica gets its rows from the publisher. Only its owner knows whether it still is one.
 	IF is_replica
 		AND NOT is_subscribing
@@ -18,8 +22,13 @@ BEGIN
 	THEN
 		RAISE 'nothing was changed, because holdfast.subscriber is on, but no subscription includes the engine''s '
 			'tables; install without that setting';
+	ELSIF unsynced IS NOT NULL THEN
+		-- PostgreSQL would not drop such a table. An old install on a subscriber wrote a domain that conflicts.
+		RAISE 'nothing was changed, because the subscription has not finished its first copy of %; if rows of this '
+			'database conflict with the publisher''s, run here: TRUNCATE %; wait for the copy, and install again',
+			unsynced, unsynced;
 	ELSIF NOT is_publishing
-		AND EXISTS (SELECT FROM pg_publication_tables WHERE schemaname = schema_name AND tablename ~ old_names)
+		AND EXISTS (SELECT FROM pg_publication_tables WHERE schemaname = schema_name AND tablename ~ old_table_names)
 	THEN
 		RAISE USING ERRCODE = 'ZHE01', MESSAGE =
 			'a publication includes the engine''s tables, and a logical replica that lacks the new ones would stop: '

@@ -145,8 +145,8 @@ ALTER TABLE @.holdfast_last_hold ADD CONSTRAINT holdfast_last_hold_pkey PRIMARY 
 CREATE INDEX holdfast_request_queue ON @.holdfast_request (lock, state, ticket);
 -- With this, not even a bug gives a slot two holders.
 CREATE UNIQUE INDEX holdfast_request_slot ON @.holdfast_request (lock, slot) WHERE slot IS NOT NULL;
--- Their conditions keep the search for a key off these two.
+-- Their conditions keep the search for a key off these three. That of the last one always holds.
 CREATE INDEX holdfast_outcome_order ON @.holdfast_outcome (lock, number) WHERE number IS NOT NULL;
 CREATE INDEX holdfast_outcome_failing ON @.holdfast_outcome (lock) WHERE is_failing;
-CREATE INDEX holdfast_outcome_expiry ON @.holdfast_outcome (forget);
+CREATE INDEX holdfast_outcome_expiry ON @.holdfast_outcome (forget) WHERE remember >= '0';
 CREATE INDEX holdfast_ending_order ON @.holdfast_ending (is_loss, ended);

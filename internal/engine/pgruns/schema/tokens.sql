@@ -25,8 +25,8 @@ BEGIN
 	SELECT * INTO epoch FROM @.holdfast_epoch ORDER BY created LIMIT 1;
 	IF NOT FOUND THEN
 		epoch.domain := replace(gen_random_uuid()::text, '-', '');
-		epoch.created := now();
 	END IF;
+	epoch.created := least(epoch.created, now()); -- a migrated domain that was never used has infinity
 
 	-- A base that is ahead of the clock keeps its lead, so that it also passes the later bases that were lost.
 	SELECT greatest(time_base, nextval('@.holdfast_token'), max(base + CASE
