@@ -9,11 +9,9 @@ from support import cli, until
 
 # The driver, and whether it connects through PgBouncer.
 VARIANTS = ["psycopg", "psycopg2-pooled", "psycopg-pooled", "psycopg2"]
-# The row of a permit or a reader has the state 'waiting' too, but it has a number.
-_REQUESTS = """SELECT json_build_object('sessionId', session,
-    'state', CASE WHEN number IS NULL THEN 'waiting' ELSE 'held' END)
-    FROM holdfast.holdfast_lock_request JOIN holdfast.holdfast_lock_session
-    ON id = session WHERE lock = %s AND state IN ('held', 'waiting') ORDER BY place"""
+_REQUESTS = """SELECT json_build_object('sessionId', session, 'state', state)
+    FROM holdfast.holdfast_request JOIN holdfast.holdfast_session ON id = session
+    WHERE lock = %s AND state <> 'freed' AND ended IS NULL ORDER BY ticket"""
 
 
 class Engine:
@@ -59,18 +57,17 @@ class Engine:
         until(lambda: len(self._requests(name, "waiting")) == count)
 
     def sessions(self, label):
-        query = "SELECT id FROM holdfast.holdfast_lock_session WHERE label = %s"
+        query = """SELECT id FROM holdfast.holdfast_session
+            WHERE label = %s AND ended IS NULL"""
         return self.sql(query, label)
 
     def revoke(self, name, now=False):
-        query = """SELECT holdfast.holdfast_job_revoke(lock, number, 'ann', %s)
-            FROM holdfast.holdfast_lock_request
-            WHERE lock = %s AND state IN ('held', 'waiting') AND number IS NOT NULL
-            ORDER BY number LIMIT 1"""
+        query = """SELECT holdfast.holdfast_revoke(lock, number, 'ann', %s)
+            FROM holdfast.holdfast_holders WHERE lock = %s ORDER BY number LIMIT 1"""
         assert self.sql(query, now, name)
 
     def expel(self, session_id):
-        self.sql("SELECT holdfast.holdfast_lock_end(%s)", session_id)
+        self.sql("SELECT holdfast.holdfast_end(%s)", session_id)
 
     def _requests(self, name, state):
         return [row for row in self.sql(_REQUESTS, name) if row["state"] == state]

@@ -13,20 +13,17 @@ from support import PACKAGE, PATIENCE, cli, executable, imports, in_full_tier, u
 
 import holdfast
 
-LOCK_ROWS = "SELECT FROM holdfast.holdfast_lock WHERE starts_with(name, %s) FOR UPDATE"
+MUTEX = "SELECT pg_advisory_xact_lock(holdfast.holdfast_mutex(%s))"
 
 
-@pytest.mark.parametrize("released", [False, *in_full_tier(True)])
 @pytest.mark.parametrize("installer", ["python", "cli"])
-def test_the_cli_and_python_exclude_each_other(
-    lockdb, client, pool, released, installer
-):
+def test_the_cli_and_python_exclude_each_other(lockdb, client, pool, installer):
     name = "größe/'\\\"; $1 %s @ ~!*()+=:,&?#"
     if installer == "python":
         client.run_once_for(name, "monday", print)
     command = ["run", name, "--ttl=5m", "--", "sh", "-c", 'echo "$HOLDFAST_TOKEN"; cat']
     pipes = dict(stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-    with subprocess.Popen([executable(released), *command], **pipes) as holder:
+    with subprocess.Popen([executable(), *command], **pipes) as holder:
         token = holder.stdout.readline().strip()
         with pytest.raises(holdfast.Busy) as caught:
             client.acquire(name, wait=0)
@@ -36,9 +33,9 @@ def test_the_cli_and_python_exclude_each_other(
     grant = waiter.result(PATIENCE)
     assert grant.token_number > int(token.partition("@")[0])
     rival = ("run", name, "--no-wait", "--", "echo", "ran")
-    assert cli(*rival, released=released, check=False).stdout == ""
+    assert cli(*rival, check=False).stdout == ""
     grant.release(failed=False)
-    assert cli(*rival, released=released).stdout == "ran\n"
+    assert cli(*rival).stdout == "ran\n"
 
 
 def test_the_cli_sees_and_controls_runs(lockdb, connect):
@@ -56,7 +53,7 @@ def test_the_cli_sees_and_controls_runs(lockdb, connect):
             assert grant.wait_lost(PATIENCE)
     shown = json.loads(cli("lock", "get", "billing", "-o", "json").stdout)
     assert shown["runs"][0]["outcome"] == "lost"
-    origins = lockdb.sql("SELECT origin FROM holdfast.holdfast_job_note")
+    origins = lockdb.sql("SELECT origin FROM holdfast.holdfast_runs")
     assert origins == lockdb.sql("SHOW search_path")
 
 
@@ -119,7 +116,7 @@ def test_waiters_share_connections_and_stay_in_order(lockdb, forwarder, connect,
     assert order == list(range(count)) and forwarder.most <= 2
 
 
-def test_stuck_rows_stop_neither_other_locks_nor_renewal(
+def test_stuck_mutexes_stop_neither_other_locks_nor_renewal(
     lockdb, forwarder, connect, pool
 ):
     """All clients of the process share four connections even then."""
@@ -130,7 +127,8 @@ def test_stuck_rows_stop_neither_other_locks_nor_renewal(
     holder = connect(engine=forwarder.url, ttl=15)
     with holder.lock("held") as grant:
         with psycopg.connect(lockdb.direct) as blocker:
-            blocker.execute(LOCK_ROWS, ["stuck"])
+            for name in names.values():
+                blocker.execute(MUTEX, [name])
             calls = [pool.submit(client.acquire, names[client]) for client in clients]
             until(lambda: len(lockdb.backends(where="wait_event_type = 'Lock'")) >= 2)
             for client in clients:
@@ -179,7 +177,7 @@ def test_a_counter_stays_right_while_connections_are_killed(
         done.set()
     for worker in workers:
         worker.result(PATIENCE)
-    assert tokens == list(range(1, counter[0] + 1))
+    assert tokens == list(range(tokens[0], tokens[0] + counter[0]))
 
 
 CHILD = """

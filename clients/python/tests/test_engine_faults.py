@@ -9,7 +9,16 @@ from support import PATIENCE, finish, start_python, until
 import holdfast
 from holdfast.gates import PostgresGate
 
-REQUESTS = "holdfast.holdfast_lock_request"
+REQUESTS = "holdfast.holdfast_request"
+# Records how each transaction that ends a request commits.
+RECORD_COMMITS = f"""
+CREATE TABLE commits (lock text, setting text);
+CREATE FUNCTION record() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+    INSERT INTO commits VALUES (OLD.lock, current_setting('synchronous_commit'));
+    RETURN NULL;
+END $$;
+CREATE CONSTRAINT TRIGGER record AFTER DELETE ON {REQUESTS} INITIALLY DEFERRED
+FOR EACH ROW EXECUTE FUNCTION record()"""
 
 
 def borrow(client):
@@ -29,7 +38,7 @@ def test_a_lone_caller_learns_of_losses_and_survives_faults(lockdb, connect):
     with psycopg.connect(lockdb.direct, autocommit=True) as admin:
         for waits_for_keepalive in (True, False):
             grant = borrow(client)
-            admin.execute(f"UPDATE {REQUESTS} SET state = 'over'")
+            admin.execute(f"DELETE FROM {REQUESTS}")
             if waits_for_keepalive:
                 assert grant.wait_lost(PATIENCE)
             else:
@@ -44,6 +53,51 @@ def test_a_lone_caller_learns_of_losses_and_survives_faults(lockdb, connect):
     with pytest.raises(holdfast.LockLost, match="it was released"):
         grant.check()
     until(lambda: lockdb.is_free("a"))
+
+
+def test_a_lone_caller_learns_that_its_session_has_ended(lockdb, client):
+    """An ended session keeps its requests until another call removes them."""
+    grant = borrow(client)
+    expire = "SET ended = now(), end_cause = 'expired'"
+    lockdb.sql(f"UPDATE holdfast.holdfast_session {expire}")
+    with pytest.raises(holdfast.LockLost):
+        grant.release()
+
+
+def test_only_a_plain_release_is_not_synced(lockdb, client, other):
+    lockdb.sql(holdfast.engine_install_sql() + RECORD_COMMITS)
+
+    def commits():
+        return lockdb.sql("DELETE FROM commits WHERE lock <> 'a' RETURNING setting")
+
+    client.acquire("b").release()
+    assert commits() == ["off"]
+    with other.lock("b"):
+        with pytest.raises(holdfast.Busy):
+            client.acquire("b", wait=1)
+        assert until(commits) == ["on"]
+    assert commits() == ["off"]
+    other.close()
+    # A lone caller runs the release itself, also of a grant from before the loan.
+    grant = client.acquire("b")
+    borrow(client).release()
+    grant.release()
+    assert commits() == ["off"]
+
+
+@pytest.mark.parametrize("backend", ["psycopg", "psycopg2"])
+def test_a_grant_that_a_crash_has_brought_back_is_dropped(lockdb, client):
+    """No keepalive is due, so only the reconnect can cause one."""
+    lockdb.sql(holdfast.engine_install_sql() + RECORD_COMMITS)
+    with client.lock("anchor") as anchor:
+        with client.lock("b"):
+            lockdb.sql(f"SELECT * INTO saved FROM {REQUESTS} WHERE lock = 'b'")
+        lockdb.sql(f"INSERT INTO {REQUESTS} TABLE saved; DELETE FROM commits")
+        lockdb.cluster.crash()
+        lockdb.cluster.start()
+        until(lambda: lockdb.is_free("b"))
+        assert lockdb.sql("SELECT setting FROM commits") == ["on"]
+        anchor.check()
 
 
 PAUSED = """

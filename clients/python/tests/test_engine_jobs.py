@@ -8,14 +8,13 @@ from support import PATIENCE, finish, in_full_tier, start_python, until
 
 import holdfast
 
-REVOCATIONS = "holdfast.holdfast_job_revocation"
-LIMIT = f"""SELECT extract(epoch FROM due - since) FROM {REVOCATIONS}
-    JOIN holdfast.holdfast_lock_request USING (lock, number) WHERE lock = 'a'"""
+REQUESTS = "holdfast.holdfast_request"
+LIMIT = f"SELECT extract(epoch FROM revoke_at - since) FROM {REQUESTS} WHERE lock = 'a'"
 PAUSE_CONFIRMATION = """
 CREATE FUNCTION pause() RETURNS trigger LANGUAGE plpgsql
 AS $$ BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NULL; END $$;
-CREATE TRIGGER pause AFTER UPDATE ON holdfast.holdfast_run
-FOR EACH ROW WHEN (NEW.outcome = 'running') EXECUTE FUNCTION pause()"""
+CREATE TRIGGER pause AFTER UPDATE ON holdfast.holdfast_request
+FOR EACH ROW WHEN (NEW.stage = 'running') EXECUTE FUNCTION pause()"""
 
 
 def execute(lockdb, script):
@@ -28,7 +27,7 @@ def test_a_maximum_hold_ends_a_job(lockdb, connect):
 
     def hang(grant):
         assert lockdb.sql(LIMIT) == [3600]
-        lockdb.sql(f"UPDATE {REVOCATIONS} SET due = now() WHERE lock = 'a'")
+        lockdb.sql(f"UPDATE {REQUESTS} SET revoke_at = now() WHERE lock = 'a'")
         assert grant.wait_lost(PATIENCE)
 
     with client.lock("bystander", max_hold=3600):
@@ -63,13 +62,6 @@ def test_a_skip_because_of_another_schema_fails(lockdb, connect):
     assert production.run_once_for("production/billing", "monday", id)
 
 
-def test_a_skip_fails_if_the_schemas_cannot_be_compared(lockdb, client):
-    assert client.run_once_for("billing", "monday", id)
-    lockdb.sql("ALTER TABLE holdfast.holdfast_job_note RENAME TO gone")
-    with pytest.raises(holdfast.Unavailable, match="holdfast_job_note"):
-        client.run_once_for("billing", "monday", pytest.fail)
-
-
 @pytest.mark.parametrize(
     "backend", ["psycopg", *in_full_tier("psycopg-pooled", "psycopg2-pooled")]
 )
@@ -95,4 +87,4 @@ def test_a_signal_during_the_confirmation_lets_the_job_run(lockdb):
         process.send_signal(signal.SIGTERM)
         assert process.stdout.readline() == "None\n"
     assert finish(process)[0] == "True\n"
-    assert lockdb.sql("SELECT outcome FROM holdfast.holdfast_run") == ["succeeded"]
+    assert lockdb.sql("SELECT outcome FROM holdfast.holdfast_runs") == ["succeeded"]

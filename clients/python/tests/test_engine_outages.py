@@ -145,13 +145,10 @@ def test_a_gates_wrong_login_fails_at_once(primary, client, name, source, path, 
 
 
 @pytest.mark.parametrize("backend", ["psycopg", *in_full_tier("psycopg2-pooled")])
-def test_a_server_without_log_positions_is_refused(lockdb, client):
-    # Aurora's SQLSTATE was taken for an outage, and each attempt installed again.
+def test_a_server_without_log_positions_is_used(lockdb, client):
+    """Aurora has none by default."""
     lockdb.sql(AURORA)
-    assert client.inspect("a") == holdfast.LockInfo("a")
-    with pytest.raises(holdfast.Invalid, match="wal_level"):
-        client.run_once_for("a", "monday", pytest.fail, wait=3600)
-    assert lockdb.sql("SELECT to_regnamespace('holdfast')") == [None]
+    assert client.run_once_for("a", "monday", id)
 
 
 @pytest.fixture

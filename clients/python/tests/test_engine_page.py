@@ -75,7 +75,7 @@ DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "beat.d
 INSTALLED_APPS = ["django_celery_beat"]
 TIME_ZONE = "Europe/Berlin"
 """
-RUNS = "SELECT left(key, 10) || ' ' || outcome FROM holdfast.holdfast_run ORDER BY 1"
+RUNS = "SELECT left(key, 10) || ' ' || outcome FROM holdfast.holdfast_runs ORDER BY 1"
 FAIL_ONCE = """CREATE SEQUENCE attempt;
     ALTER TABLE invoice ADD CHECK (billed IS NULL OR nextval('attempt') > 1)"""
 

@@ -1,6 +1,5 @@
 """When a waiter behind a pooler polls, and what a call costs the database."""
 
-import contextlib
 import json
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -9,12 +8,11 @@ import pytest
 from support import PATIENCE, REPOSITORY, until
 
 from holdfast._engine.connection import Connection
-from holdfast._engine.drivers import Psycopg
 from holdfast._engine.pace import Pace
 
 TABLE = REPOSITORY / "clients/conformance/testdata/poll-pauses.json"
 CASES = json.loads(TABLE.read_text())["cases"]
-REQUESTS = "holdfast.holdfast_lock_request"
+REQUESTS = "holdfast.holdfast_request"
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case["name"])
@@ -46,8 +44,8 @@ def test_a_waiter_that_is_far_back_polls_rarely(lockdb, connect, monkeypatch):
     with ThreadPoolExecutor() as threads, connect().lock("a"):
         lockdb.sql(
             f"""UPDATE {REQUESTS} SET since = now() - interval '1 h';
-            SELECT holdfast.holdfast_lock_open('crowd', 3600000, 'c', '', '');
-            SELECT holdfast.holdfast_lock_acquire('crowd', i, 1, 'a', false)
+            SELECT holdfast.holdfast_open(7, 'crowd', 3600000, 'c', '', '');
+            SELECT holdfast.holdfast_acquire('crowd', i, 1, 'a', false)
             FROM generate_series(1, 40) AS i"""
         )
         monkeypatch.setattr(Connection, "start", record)
@@ -67,7 +65,7 @@ def test_a_waiter_polls_early_while_grants_are_quick(lockdb, connect, monkeypatc
         start(connection, query, *args)
 
     def has_polled_early():
-        grants = "number = number + 100, since = now()"
+        grants = "ticket = ticket + 100, since = now()"
         lockdb.sql(f"UPDATE {REQUESTS} SET {grants} WHERE state = 'held'")
         # Regular polls are 0.1 s apart, so no stall lets them reach this count.
         return sent.count("locks") > 10 + (time.monotonic() - began) / 0.1
@@ -85,21 +83,27 @@ def test_a_waiter_polls_early_while_grants_are_quick(lockdb, connect, monkeypatc
     waiter.result()
 
 
-@pytest.mark.parametrize("backend", ["psycopg"])
-def test_a_run_keeps_no_plan_that_scans_a_table(lockdb, client):
-    """A plan from the time of an empty table read the rows of all other locks."""
-    with client.lock("a"):
-        lockdb.sql("VACUUM ANALYZE")
-    deadline = time.monotonic() + PATIENCE
-    connection = Connection(Psycopg(lockdb.direct))
-    with contextlib.closing(connection.link):
-        connection.wait(deadline)
-        connection.backend = "direct"
-        connection.configure({}, "channel", deadline)
-        refund = {"action": "confirm", "lock": "a", "number": 0, "used": False}
-        connection.start("runs", [refund], PATIENCE)
-        connection.advance()
-        connection.wait(deadline)
-        explain = """EXPLAIN (FORMAT JSON) EXECUTE "holdfast runs" ('[]')"""
-        plan = connection.execute(explain, deadline)
-    assert "holdfast_lock_request_pkey" in plan and "Seq Scan" not in plan
+@pytest.mark.parametrize("backend", ["psycopg2-pooled"])
+def test_the_pace_does_not_count_the_grants_of_other_locks(
+    lockdb, client, pool, monkeypatch
+):
+    def record(pace, ticket, *args):
+        places.append(ticket - pace.ticket)
+        return pause(pace, ticket, *args)
+
+    places, pause = [], Pace.pause
+    monkeypatch.setattr(Pace, "pause", record)
+    client.acquire("a").release()
+    lockdb.sql(
+        """SELECT holdfast.holdfast_open(7, 'crowd', 3600000, 'c', '', '');
+        SELECT holdfast.holdfast_acquire('crowd', i, 1, 'a', false)
+        FROM generate_series(1, 3) AS i"""
+    )
+    waiter = pool.submit(client.acquire, "a", wait=2 * PATIENCE)
+    for lane, place in (1, 3), (2, 2), (3, 1):
+        until(lambda: place in places)
+        for _ in range(5):
+            client.acquire("other").release()
+        lockdb.sql("SELECT holdfast.holdfast_release('crowd', %s, 1, 'a')", lane)
+    waiter.result(PATIENCE).release()
+    assert set(places) == {1, 2, 3}

@@ -62,7 +62,7 @@ def test_a_run_that_was_lost_while_arming_does_not_start(lockdb, client, other):
 
     class Overtaken:
         def arm(self, grant):
-            (holder,) = lockdb.sql("SELECT id FROM holdfast.holdfast_lock_session")
+            (holder,) = lockdb.sql("SELECT id FROM holdfast.holdfast_session")
             lockdb.expel(holder)
             assert other.run_once_for("a", "monday", runs.append)
 

@@ -210,12 +210,9 @@ def test_a_wait_that_ends_in_an_outage_names_the_database(lockdb, client):
         lockdb.cluster.start()
 
 
-@pytest.mark.parametrize(
-    "right",
-    ["SELECT ON pg_stat_activity", "EXECUTE ON FUNCTION pg_control_system"],
-)
-def test_a_denied_system_object_names_its_grant(lockdb, connect, right):
+def test_a_denied_system_object_names_its_grant(lockdb, connect):
     """The advice was to run engine install, which grants no such right."""
+    right = "SELECT ON pg_stat_activity"
     lockdb.sql(f"GRANT CREATE ON DATABASE {lockdb.database} TO app")
     lockdb.sql(f"REVOKE {right} FROM PUBLIC")
     client = connect(engine=lockdb.entrance.url(lockdb.database, f"app:{PASSWORD}"))
@@ -236,10 +233,7 @@ def test_missing_rights_are_named(lockdb, connect, other):
     with pytest.raises(holdfast.Denied, match="engine install --job-role") as caught:
         client.acquire("a")
     assert_no_password(caught.value)
-    lockdb.sql(
-        """GRANT USAGE ON SCHEMA holdfast TO app;
-        GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO app"""
-    )
+    lockdb.sql(holdfast.engine_install_sql(job_roles=["app"]))
     client.acquire("a").release()
     assert other.run_once_for("a", "monday", print)
     assert client.run_once_for("a", "tuesday", print)
@@ -276,10 +270,12 @@ def test_no_table_joins_a_publication_unasked(lockdb, connect):
     connect(engine=lockdb.address + "?holdfast.publish=on").acquire("a").release()
 
 
-def test_tables_of_another_version_are_refused(lockdb, client, other):
+def test_an_engine_that_is_too_new_is_refused(lockdb, client, other):
     other.acquire("a").release()
-    lockdb.sql("UPDATE holdfast.holdfast_lock_domain SET version = 3")
-    with pytest.raises(holdfast.Invalid, match="version"):
+    function = "holdfast.holdfast_is_usable"
+    (check,) = lockdb.sql("SELECT pg_get_functiondef(%s::regproc)", function)
+    lockdb.sql(check.replace("protocol < oldest_protocol", "true"))
+    with pytest.raises(holdfast.Invalid, match="this client is too old"):
         client.acquire("a")
 
 
@@ -288,8 +284,7 @@ def test_tables_of_another_version_are_refused(lockdb, client, other):
     "damage",
     [
         "SCHEMA holdfast CASCADE",
-        # A renewal calls the first, and an acquire the second.
-        "FUNCTION holdfast.holdfast_lock_durably, holdfast.holdfast_lock_acquire",
+        "TABLE holdfast.holdfast_session CASCADE",
     ],
 )
 def test_a_repair_waits_for_a_restore(lockdb, client, damage):
@@ -333,9 +328,11 @@ def test_the_migration_is_the_whole_set_up(lockdb, connect):
 
 @pytest.mark.parametrize("role", ["app", "it's $install$ @ {{gate}} %s \\ :ö 😀"])
 def test_the_migration_is_that_of_the_command(role):
+    """Only the command migrates a used engine of 0.15.0."""
     printed = cli("engine", "install", "--print", "--job-role", role, "--read-role=b")
     script = holdfast.engine_install_sql(job_roles=[role], read_roles=iter(["b"]))
-    assert script == printed.stdout
+    choice = "migrates boolean := "
+    assert script == printed.stdout.replace(f"{choice}true", f"{choice}false")
 
 
 @pytest.mark.parametrize("roles", ["app", None, [""], [1], ["a\0"], ["ö" * 32]])

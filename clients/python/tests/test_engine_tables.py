@@ -52,8 +52,6 @@ def test_errors(case):
             error = errors.of_login("db", Failure(LIBPQ + case["message"]))
         case "statement":
             error = errors.of_statement("db", failure, is_read_only=True)
-        case "probe":
-            error = errors.of_probe("db", failure)
     assert verdict_of(error) == case["verdict"]
     if "advice" in case:
         assert (errors.SET_UP in str(error)) == (case["advice"] == "set-up")

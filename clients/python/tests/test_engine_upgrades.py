@@ -1,9 +1,4 @@
-"""The client uses the engine only if it is whole and safe, and else installs it."""
-
-import contextlib
-import os
-import subprocess
-import sys
+"""The client installs the engine, but leaves a used one of 0.15.0 to the command."""
 
 import page
 import psycopg
@@ -15,111 +10,92 @@ from support import PATIENCE, in_full_tier, until
 import holdfast
 
 DUMPS = releases.recorded("pglock*.pgdump")
-# Release 0.15.0 is the first with safe SQL.
-FIRST_SAFE = [dump.parent.name for dump in DUMPS].index("b2808135")
-UNSAFE, SAFE = DUMPS[:FIRST_SAFE], DUMPS[FIRST_SAFE:]
+NAMES = [releases.name_of(dump) for dump in DUMPS]
+LAST_OLD = DUMPS[NAMES.index("b2808135-pglock")]  # of 0.15.0
+OLD = DUMPS[: DUMPS.index(LAST_OLD) + 1]
 # The required tier has one dump of each shape.
-REQUIRED = [UNSAFE[0], releases.recorded("pglock-runs.pgdump")[0], UNSAFE[-1], SAFE[0]]
-OTHERS = [dump for dump in DUMPS if dump not in REQUIRED]
+REQUIRED = [OLD[0], releases.recorded("pglock-runs.pgdump")[0], LAST_OLD]
+OTHERS = [dump for dump in OLD if dump not in REQUIRED]
 APP = f"app:{PASSWORD}"
 GRANT = """GRANT USAGE ON SCHEMA holdfast TO app;
     GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO app"""
-FUNCTIONS = """SELECT xmin::text FROM pg_proc
-    WHERE pronamespace = 'holdfast'::regnamespace ORDER BY oid"""
-REVISION = """SELECT min(coalesce(substring(prosrc FROM 'revision ([0-9]+)')::int, 0))
-    FROM pg_proc WHERE pronamespace = 'holdfast'::regnamespace"""
-HEARD = "SELECT heard FROM holdfast.holdfast_lock_session WHERE label = 'holder'"
-HOLDER = """import sys, holdfast
-with holdfast.Client(engine=sys.argv[1], ttl=600, label="holder") as client:
-    with client.lock("held"):
-        print("held", flush=True)
-        for _ in sys.stdin:
-            client._state().current._renewal.renew_now()"""
+REFUSAL = "0.15 or earlier.*run: holdfast engine install"
 
 both_routes = pytest.mark.parametrize("backend", ["psycopg", "psycopg2-pooled"])
-
-
-def restore(lockdb, dump):
-    lockdb.sql("DROP SCHEMA IF EXISTS holdfast CASCADE")
-    page.run(program("pg_restore"), "--no-owner", "-d", lockdb.direct, dump)
-
-
-def is_safe(lockdb):
-    has_jobs = lockdb.sql("SELECT to_regclass('holdfast.holdfast_job')") != [None]
-    return has_jobs and lockdb.sql(REVISION)[0] >= 6
-
-
-@contextlib.contextmanager
-def released_holder(lockdb):
-    """The last release's client holds a lock, and must be able to renew it later."""
-    env = os.environ | {"PYTHONPATH": str(releases.tree() / "clients/python/src")}
-    command = [sys.executable, "-c", HOLDER, lockdb.address]
-    pipes = dict(stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-    with subprocess.Popen(command, env=env, **pipes) as holder:
-        assert holder.stdout.readline() == "held\n"
-        yield
-        heard = lockdb.sql(HEARD)
-        print(file=holder.stdin, flush=True)
-        until(lambda: lockdb.sql(HEARD) > heard)
-    assert holder.returncode == 0
-
-
-@contextlib.contextmanager
-def holder_in_sql(lockdb):
-    """Like released_holder, for SQL that every supported client would upgrade."""
-    for call in (
-        "open('holder', 3600000, 'channel', 'holder', '')",
-        "acquire('holder', 0, 1, 'held', true)",
-    ):
-        sql(lockdb.address, f"SELECT holdfast.holdfast_lock_{call}")
-    yield
-    renewal = "SELECT holdfast.holdfast_lock_keepalive('holder')->'held'->0->>'grant'"
-    assert sql(lockdb.address, renewal) == ["0.1"]
-
-
-@both_routes
-@pytest.mark.parametrize(
+old_dumps = pytest.mark.parametrize(
     "dump", [*REQUIRED, *in_full_tier(*OTHERS)], ids=releases.name_of
 )
-def test_the_owner_upgrades_what_a_job_role_refuses(lockdb, connect, dump):
-    restore(lockdb, dump)
+
+
+def restore(lockdb, dump, is_used=True):
+    command = [program("pg_restore"), "--no-owner", "-d", lockdb.direct, dump]
+    lockdb.sql("DROP SCHEMA IF EXISTS holdfast CASCADE")
+    if is_used:
+        page.run(*command)
+    else:
+        page.run(*command, "--schema-only")
+        page.run(*command, "--data-only", "--table=holdfast_lock_domain")
     lockdb.sql(GRANT)
-    job = connect(engine=lockdb.entrance.url(lockdb.database, APP))
-    functions = lockdb.sql(FUNCTIONS)
-    with released_holder(lockdb) if dump in SAFE else holder_in_sql(lockdb):
-        holder = job.inspect("held").holder
-        assert holder.label == "holder"
-        if dump in UNSAFE:
-            remedy = "role app cannot.*as postgres, run: holdfast engine install"
-            with pytest.raises(holdfast.Denied, match=remedy):
-                job.acquire("new", wait=3600)
-            assert lockdb.sql(FUNCTIONS) == functions
-        for client in (connect(), job):
-            with pytest.raises(holdfast.Busy) as caught:
-                client.acquire("held", wait=0)
-            assert caught.value.holder.token == holder.token
-        assert is_safe(lockdb)
-        assert (lockdb.sql(FUNCTIONS) == functions) == (dump in SAFE)
-        assert job.run_once_for("new", "monday", id, max_hold=3600)
+
+
+def contents(lockdb):
+    lines = page.run(program("pg_dump"), lockdb.direct).splitlines()
+    return [line for line in lines if "restrict " not in line]  # its key is random
 
 
 @both_routes
-def test_old_sql_is_restored_under_a_live_client(lockdb, client):
+@old_dumps
+def test_a_used_old_engine_is_refused(lockdb, connect, dump):
+    restore(lockdb, dump)
+    before = contents(lockdb)
+    job = connect(engine=lockdb.entrance.url(lockdb.database, APP))
+    for client in (connect(), job):
+        with pytest.raises(holdfast.Invalid, match=REFUSAL):
+            client.acquire("new", wait=3600)
+        with pytest.raises(holdfast.Invalid, match=REFUSAL):
+            client.inspect("new")
+    with pytest.raises(psycopg.errors.RaiseException, match=REFUSAL):
+        lockdb.sql(holdfast.engine_install_sql())
+    assert contents(lockdb) == before
+    lockdb.cli("engine", "install")
+    assert job.run_once_for("new", "monday", id, max_hold=3600)
+
+
+@both_routes
+@old_dumps
+def test_the_owner_migrates_an_unused_old_engine(lockdb, connect, dump):
+    restore(lockdb, dump, is_used=False)
+    before = contents(lockdb)
+    job = connect(engine=lockdb.entrance.url(lockdb.database, APP))
+    remedy = "role app cannot.*as postgres, run: holdfast engine install"
+    with pytest.raises(holdfast.Denied, match=remedy):
+        job.acquire("new", wait=3600)
+    owner = connect()
+    assert owner.inspect("new") == holdfast.LockInfo("new")
+    assert contents(lockdb) == before
+    # A scheduled job reads its lock before it has a session.
+    assert owner.run_once_for("first", holdfast.Schedule("@yearly", "UTC"), id)
+    assert job.run_once_for("new", "monday", id, max_hold=3600)
+
+
+@both_routes
+def test_an_old_engine_is_restored_under_a_live_client(lockdb, client):
     grant = client.acquire("new")
-    restore(lockdb, UNSAFE[-1])
-    assert not is_safe(lockdb)
-    with client.lock("next", wait=PATIENCE):
-        assert is_safe(lockdb)
+    assert client.inspect("new").holder
+    restore(lockdb, LAST_OLD)
+    with pytest.raises(holdfast.Invalid, match=REFUSAL):
+        client.acquire("next", wait=PATIENCE)
+    with pytest.raises(holdfast.Invalid, match=REFUSAL):
+        client.inspect("new")
     assert grant.wait_lost(0)
     grant.release()
 
 
 @pytest.mark.parametrize("backend", ["psycopg"])
 def test_waiting_for_a_migration_takes_no_connection(lockdb, connect, pool, caplog):
-    """The waiting clients filled the pooler, and the holders could not renew."""
-    restore(lockdb, UNSAFE[-1])
+    """The waiting clients filled the pooler, which the application needs too."""
     with PgBouncer(lockdb.cluster, pool_size=1) as lockdb.entrance:
-        with holder_in_sql(lockdb), psycopg.connect(lockdb.direct) as migration:
+        with psycopg.connect(lockdb.direct) as migration:
             migration.execute(holdfast.engine_install_sql())
             client = connect(engine=lockdb.address)
             waits = [
@@ -150,4 +126,4 @@ def test_a_backup_role_can_dump_after_the_first_lock(lockdb, client):
     lockdb.sql("CREATE TABLE invoice (id int); GRANT SELECT ON invoice TO app")
     client.acquire("new").release()
     dump = page.run(program("pg_dump"), lockdb.cluster.url(lockdb.database, APP))
-    assert "COPY holdfast.holdfast_lock " in dump
+    assert "COPY holdfast.holdfast_request " in dump

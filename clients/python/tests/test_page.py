@@ -126,7 +126,7 @@ def test_a_clone_installs_and_runs_a_job_without_a_server(
         run("env/bin/python", "-c", FIRE_THE_RECIPES)
         (billed,) = connection.execute("SELECT billed FROM invoice").fetchone()
         assert billed == "2024-01-08"
-        assert connection.execute("TABLE holdfast.holdfast_lock_domain").fetchall()
+        assert connection.execute("TABLE holdfast.holdfast_runs").fetchall()
 
 
 def test_the_gates_import_no_framework(monkeypatch):

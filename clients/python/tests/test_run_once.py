@@ -207,10 +207,7 @@ def test_a_run_that_a_failover_erases_is_not_taken_over(
     grant = other.acquire("a", once_for=KEY)
     waiter = pool.submit(call, client, is_async, "a", pytest.fail, wait=PATIENCE)
     until(lambda: awaits_logged(caplog, "'a'"))
-    lockdb.sql(
-        """WITH erased AS (DELETE FROM holdfast.holdfast_run)
-        DELETE FROM holdfast.holdfast_lock_request WHERE state = 'held'"""
-    )
+    lockdb.sql("DELETE FROM holdfast.holdfast_request WHERE state = 'held'")
     assert waiter.exception(PATIENCE).run.outcome == "lost"
     end(grant, "fails")
     assert client.run_once_for("a", "tuesday", id, wait=PATIENCE)
@@ -285,8 +282,8 @@ def test_a_waiter_learns_that_the_holder_has_died(lockdb, client, other, pool, c
     waiter = pool.submit(call, client, False, "a", pytest.fail, wait=PATIENCE)
     until(lambda: awaits_logged(caplog, "'a'"))
     lockdb.sql(
-        """UPDATE holdfast.holdfast_lock_session SET heard = now() - 2 * ttl WHERE id IN
-        (SELECT session FROM holdfast.holdfast_lock_request WHERE state = 'held')"""
+        """UPDATE holdfast.holdfast_session SET heard = now() - 2 * ttl WHERE id IN
+        (SELECT session FROM holdfast.holdfast_request WHERE state = 'held')"""
     )
     assert waiter.exception(PATIENCE).run.outcome == "lost"
     with contextlib.suppress(holdfast.LockLost):

@@ -29,7 +29,8 @@ YEARLY, EDITED = "7 0 1 1 *", "8 0 1 1 *"
 # A host whose tzdata puts Tokyo an hour behind.
 OTHER_RULES = {"ZONEINFO": str(TESTDATA / "other-rules")}
 STOPPED_FOR_THREE_DAYS = """
-    UPDATE holdfast.holdfast_job SET since = now() - interval '3 days', restarted = NULL
+    UPDATE holdfast.holdfast_schedule
+    SET declared = now() - interval '3 days', restarted = NULL
 """
 
 SERVICES = ["server", VARIANTS[0], *in_full_tier(VARIANTS[1])]
@@ -263,7 +264,8 @@ def test_an_edit_does_not_hide_that_a_job_is_overdue(lockdb, client, cron, resta
     call(client, "job", cron)
     lockdb.sql(STOPPED_FOR_THREE_DAYS)
     call(client, "job", EDITED)
-    query = "SELECT restarted IS NOT NULL FROM holdfast.holdfast_job WHERE cron = %s"
+    query = """SELECT restarted IS NOT NULL FROM holdfast.holdfast_schedule
+        WHERE cron = %s"""
     assert lockdb.sql(query, EDITED) == [restarts]
 
 

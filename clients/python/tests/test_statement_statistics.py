@@ -10,6 +10,7 @@ import psycopg
 import psycopg2
 import pytest
 from postgres import PgBouncer, Postgres, sql
+from support import PATIENCE, until
 
 import holdfast
 import holdfast.testing
@@ -83,8 +84,28 @@ def test_the_engine_calls_plainly_only_for_a_single_call(counting):
         pairs(0)
         sql(counting.url(), "SELECT pg_stat_statements_reset()")
         pairs(0)
-        entries = sql(counting.url(), ENTRIES, "%holdfast_lock_drop%")
+        entries = sql(counting.url(), ENTRIES, "%holdfast_release%")
         assert len(entries) == 1 and "json_to_recordset" not in entries[0]
         with concurrent.futures.ThreadPoolExecutor(32) as threads:
             list(threads.map(pairs, range(32)))
-    assert len(sql(counting.url(), ENTRIES, "%holdfast_lock_acquire%")) <= 3
+    assert len(sql(counting.url(), ENTRIES, "%holdfast_acquire%")) <= 3
+
+
+def test_waiting_clients_add_a_constant_number_of_entries(counting, name):
+    """Each process sent a LISTEN with the name of its own channel."""
+
+    def wait(number):
+        # Different addresses share no connection, like different processes.
+        url = f"{counting.url()}?application_name={number}"
+        with holdfast.Client(engine=url, ttl=3600) as client:
+            client.acquire(name, wait=PATIENCE).release()
+
+    sql(counting.url(), holdfast.engine_install_sql())
+    sql(counting.url(), "SELECT pg_stat_statements_reset()")
+    with holdfast.Client(engine=counting.url(), ttl=3600) as holder:
+        with concurrent.futures.ThreadPoolExecutor(10) as threads, holder.lock(name):
+            waits = threads.map(wait, range(10))
+            until(lambda: holder.inspect(name).waiters == 10)
+        list(waits)
+    entries = sql(counting.url(), ENTRIES, "%")
+    assert len([entry for entry in entries if "listen" in entry.lower()]) == 1

@@ -5,6 +5,7 @@ anywhere, so it takes no mutex, and changes neither the pool nor the session's c
 Anything but a prompt success goes back to the pool as a running transaction.
 """
 
+import copy
 import json
 
 from .._rpc.replies import Message
@@ -30,14 +31,20 @@ class LentLink:
         self.worker = worker
         self.pool = pool
         self.connection = connection
-        self.own_calls = Calls("")  # translates for the callers
-        self.own_calls.session = calls.session
+        self._own_calls = Calls("")  # translates for the callers
+        self._own_calls.session = calls.session
         # The method, request and answer of each call that has succeeded.
         self.successes: dict[QueryExchange, tuple[str, Message, Message]] = {}
         self._calls = calls
 
     def exchange(self) -> "QueryExchange":
         return QueryExchange(self)
+
+    def step(self, method: str, request: Message) -> Step:
+        """Translate a caller's call. A release needs the claim of its grant."""
+        if claim := self._calls.claims.get(request.get("grant", "")):
+            self._own_calls.claims[request["grant"]] = copy.copy(claim)
+        return _step(self._own_calls, method, request)
 
     def take_back(self) -> None:
         self.update_claims(None)
@@ -67,7 +74,7 @@ class QueryExchange:
 
     def write(self, method: str, fields: str) -> None:
         request = json.loads(f"{{{fields}}}")
-        step = _step(self._lent.own_calls, method, request)
+        step = self._lent.step(method, request)
         if connection := self._handover.pop("connection", None):
             try:
                 connection.start(step.query, [step.arguments], SLOW_SECONDS)
@@ -84,7 +91,7 @@ class QueryExchange:
         if not self._sent or not answer:
             return None
         method, request, step = self._sent
-        is_released = answer["state"] == "over" and answer.get("was") == "held"
+        is_released = answer.get("was") == "held" and not answer["is_lost"]
         if not is_released and answer["state"] != "held":
             return None
         self._lent.successes[self] = method, request, answer

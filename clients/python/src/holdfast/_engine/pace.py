@@ -17,7 +17,7 @@ _WEIGHT = 3  # the number of grants that the earlier pace counts as
 # The longest time between two answers in which the lock is taken to have had waiters.
 # The time without any says nothing about its holds.
 _MAX_GAP = 1.0
-_MAX_GRANTS = 1 << 20  # a larger step of a token number is taken for a failover's
+_MAX_GRANTS = 1 << 20  # a larger step of the holder's ticket does not count
 # These limit the pause of a waiter that is far back.
 _REST_PER_PLACE = 0.025
 _MAX_REST = 0.75 * _MAX_GAP
@@ -26,32 +26,31 @@ _MAX_REST = 0.75 * _MAX_GAP
 class Pace(NamedTuple):
     """What waiters have seen of a lock."""
 
-    number: int = 0  # of the holder's grant
-    since: float = 0  # when that was made
+    ticket: int = 0  # the holder's; tickets count a lock's requests since it was idle
+    since: float = 0  # when it got the lock
     seen: float = -math.inf  # when the last answer came
     waiters: int = 0  # of all clients
     average: float = 0  # from one grant to the next; 0 until the lock has changed hands
 
-    def after(self, number: int, held: float, waiters: int, time: float) -> "Pace":
+    def after(self, ticket: int, held: float, waiters: int, time: float) -> "Pace":
         """Return the pace after an answer."""
-        grants, average = number - self.number, self.average
+        grants, average = ticket - self.ticket, self.average
         since = time - held if grants else self.since
         if time - self.seen <= _MAX_GAP and 0 < grants <= _MAX_GRANTS:
             took = min(max(since - self.since, 0.001), grants * _SLOW_PACE)
             weight = _WEIGHT if average else 0
             average = (weight * average + took) / (weight + grants)
-        return Pace(number, since, time, waiters, average)
+        return Pace(ticket, since, time, waiters, average)
 
-    def pause(self, turn: int, locks: int, time: float) -> float:
+    def pause(self, ticket: int, locks: int, time: float) -> float:
         """Return half of the expected wait, and at most `POLL_SECONDS`.
 
-        `turn` is the number that the request's grant was to have when it was queued,
-        and `locks` is how many locks are awaited.
+        `ticket` is the waiter's own, and `locks` is how many locks are awaited.
         """
         if not self.average:
             return POLL_SECONDS
-        place = turn - self.number
-        if not 0 <= place <= self.waiters:  # the numbers jumped, or waiters left
+        place = ticket - self.ticket
+        if not 0 <= place <= self.waiters:  # tickets began again, or waiters left
             place = self.waiters
         # A long hold says nothing about the later ones. Its holder may not have noticed
         # the grant yet.

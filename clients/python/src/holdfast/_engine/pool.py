@@ -28,7 +28,7 @@ _IDLE_TICK_SECONDS = 60.0
 _QUIET_SECONDS = 1.0  # a shorter outage gets no warning
 _WARNING_SECONDS = 60.0  # between the warnings of one outage
 
-# Gets the name of a granted request, or "" if notifications may have been lost.
+# Gets the name of a granted request, or "" if a connection has been lost.
 Listener = Callable[[str], None]
 
 # Inherited entries stay, so that a child finalizes no connection of its parent's.
@@ -132,6 +132,7 @@ class Pool:
             self._lent.pop(connection, None)
             if sent:
                 self._report([sent], Retry(f"{self.address}: the call was interrupted"))
+            self._announce_loss()
             self._dispatch()
             self._wake()
 
@@ -303,10 +304,7 @@ class Pool:
                 for statement in transaction.statements:
                     statement.is_isolated = True
                 return self._schedule.put_back(transaction.statements)
-        if transaction.query == "probe":
-            error = errors.of_probe(self.address, failure)
-        else:
-            error = errors.of_statement(self.address, failure, connection.is_read_only)
+        error = errors.of_statement(self.address, failure, connection.is_read_only)
         self._report(transaction.statements, error)
 
     def _time_out(self, connection: Connection, transaction: Transaction) -> None:
@@ -333,5 +331,8 @@ class Pool:
             self._idle.remove(connection)
         connection.link.close()
         self._wake()
+        self._announce_loss()
+
+    def _announce_loss(self) -> None:
         for listener in self.listeners.copy().values():
             listener("")

@@ -26,7 +26,7 @@ class Statement:
 
     query: str
     arguments: Message
-    subject: str  # the lock or session whose row it may wait for
+    subject: str  # the lock or session that it may wait for
     timeout: float
     on_result: Callable[[Result], None]  # must not block
     is_isolated: bool = False  # whether it shares a transaction only with its subject
@@ -37,7 +37,7 @@ class Transaction:
     """Statements of one query that commit together."""
 
     def __init__(self, statements: list[Statement], time: float) -> None:
-        # All clients lock rows in the order of their names, which prevents deadlocks.
+        # All clients take mutexes in the order of the names, which prevents deadlocks.
         self.statements = sorted(statements, key=lambda statement: statement.subject)
         self.subjects = {statement.subject for statement in statements}
         self.query = statements[0].query

@@ -78,8 +78,6 @@ class Request:
         state, signal = self._state, self._signal
         may_send = state.settings.max_waits is None
         is_plain = may_send and len(self._wants) == 1 and not self._want.has_outcome
-        if state.settings.engine and "maxHoldMs" in self._want.fields:
-            is_plain = False  # it takes several queries, and a borrower makes one
         loan = state.loans.for_call(signal, is_plain)
         if loan and signal and loan.acquire(self, signal):
             return
