@@ -118,7 +118,7 @@ if (!onServer) {
     const isWaiting = awaiting("erased");
     const refused = assert.rejects(server.client(t).runOnceFor("erased", "monday", { waitMs: waits.long }, assert.fail), { code: "closed", message: /vanished/ });
     await isWaiting;
-    await server.sql("DELETE FROM holdfast.holdfast_run WHERE lock = 'erased'");
+    await server.sql("UPDATE holdfast.holdfast_request SET stage = 'refunded' WHERE lock = 'erased'");
     await end("is-lost");
     await refused;
     assert.equal(await server.client(t).runOnceFor("erased", "monday", () => {}), true);

@@ -6,7 +6,7 @@ import { stringProperty } from "../errors.js";
 import { CallError, noAnswer } from "../rpc/call-error.js";
 import { startTimeout } from "../timers.js";
 import type { EngineAddress, TlsSettings } from "./address.js";
-import { type Phase, classify, lacksTls } from "./errors.js";
+import { classify, lacksTls } from "./errors.js";
 import type { Host } from "./url.js";
 
 const goodbyeMs = 1000;
@@ -64,13 +64,13 @@ export class Connection {
   }
 
   /** Sends a transaction as one message, so that a paused process holds no row. It returns the JSON that is selected last. */
-  async run<T>(sql: string, timeoutMs: number, phase: Phase = "statement"): Promise<T> {
+  async run<T>(sql: string, timeoutMs: number): Promise<T> {
     this.warned = false;
     try {
       const results: QueryResult<string[]>[] = [await this.#limit(timeoutMs, this.#client.query<string[]>({ text: sql, rowMode: "array" }))].flat();
       return parseExactly(results.at(-1)?.rows[0]?.[0] ?? "{}") as T;
     } catch (cause) {
-      const error = cause instanceof CallError ? cause : classify(this.name, phase, cause);
+      const error = cause instanceof CallError ? cause : classify(this.name, "statement", cause);
       if (!harmlessKinds.includes(error.kind)) this.#destroy();
       throw error;
     }
@@ -164,7 +164,7 @@ function tlsOptions({ mode, pem }: TlsSettings, { host }: Host): ConnectionOptio
   };
 }
 
-/** Returns long integers as strings. Token numbers exceed 2^53 after any restore or failover, and `JSON.parse` would round them. */
+/** Returns long integers as strings. Token numbers exceed 2^53, and `JSON.parse` would round them. */
 function parseExactly(json: string): unknown {
   const stringOrNumber = /"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g;
   return JSON.parse(json.replace(stringOrNumber, (token) => (/^-?\d{16,}$/.test(token) ? `"${token}"` : token)));

@@ -23,8 +23,6 @@ const describe = `SET LOCAL statement_timeout = 0;
     'isStandby', pg_is_in_recovery(),
     'isReadOnly', current_setting('transaction_read_only')::boolean)::text
   FROM pg_stat_get_activity(pg_backend_pid())`;
-// Tokens depend on these functions. A standby refuses them too, and a pooler may have moved on to one.
-const probe = "SELECT json_build_array(CASE WHEN NOT pg_is_in_recovery() THEN (pg_control_system(), pg_walfile_name(pg_current_wal_lsn()))::text END)::text";
 const terminate = `SELECT count(pg_terminate_backend(pid))::text FROM pg_stat_activity WHERE ${backendId} = `;
 
 interface Description {
@@ -73,10 +71,6 @@ export class Dialer {
     await connection.run(terminate + literal(backend), this.#timeoutMs).catch(() => {}); // The role may lack the right.
   }
 
-  async listen({ connection }: Login, channel: string): Promise<void> {
-    await connection.run(`LISTEN ${channel}`, this.#timeoutMs);
-  }
-
   /** The function runs on the client's event loop. If that is blocked, or the function fails, the last password may still keep the locks. */
   async #password(): Promise<{ password: string; isCurrent: boolean }> {
     if (!this.#askPassword) return { password: this.#address.password, isCurrent: true };
@@ -118,7 +112,6 @@ export class Dialer {
       const { pid, backend, version, isStandby, isReadOnly } = await connection.run<Description>(describe, this.#timeoutMs);
       if (version < oldestVersion) throw new CallError("invalid", `${connection.name} has version ${version}: want ${oldestVersion} or later`);
       if (isStandby) throw new CallError("standby", `${connection.name} is a standby: name the primary in the URL`);
-      if (!isReadOnly) await connection.run(probe, this.#timeoutMs, "probe");
       return { connection, backend: pid === connection.pid ? backend : undefined, isReadOnly };
     } catch (error) {
       connection.close();

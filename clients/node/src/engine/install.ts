@@ -16,8 +16,9 @@ export interface EngineInstallOptions {
 }
 
 /**
- * Returns the SQL of `holdfast engine install`, which installs or upgrades the PostgreSQL engine, for use in a migration.
+ * Returns the SQL that installs or upgrades the PostgreSQL engine, for use in a migration.
  * It is one statement, and can be repeated. Run it without parameters, as the role that is to own the tables.
+ * Unlike `holdfast engine install`, it refuses an upgrade that would lock out running clients.
  */
 export function engineInstallSql(options: EngineInstallOptions = {}): string {
   checkKeys("options", options, ["jobRoles", "readRoles"]);

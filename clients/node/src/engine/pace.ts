@@ -11,7 +11,7 @@ const slowPaceMs = 2 * quickPollMs;
 const paceWeight = 3;
 /** The longest time between two answers in which the lock is taken to have had waiters. The time without any says nothing about its holds. */
 const maxGapMs = 1000;
-/** A larger step of a token number is taken for a failover's. */
+/** A larger step of the holder's ticket does not count. */
 const maxGrants = 2 ** 20;
 /** These limit the pause of a waiter that is far back. */
 const restPerPlaceMs = 25;
@@ -19,8 +19,8 @@ const maxRestMs = 0.75 * maxGapMs;
 
 /** What an answer says about a lock. */
 export interface Sighting {
-  /** That of the holder's grant. */
-  readonly number: bigint;
+  /** The holder's. Tickets count a lock's requests since it was last idle. */
+  readonly ticket: bigint;
   readonly grantedAt: number;
   readonly answeredAt: number;
   /** Those of all clients. */
@@ -35,7 +35,7 @@ export interface Pace extends Sighting {
 
 export function paceAfter(pace: Pace | undefined, seen: Sighting): Pace {
   if (!pace) return { ...seen, averageMs: 0 };
-  const grants = Number(seen.number - pace.number);
+  const grants = Number(seen.ticket - pace.ticket);
   if (grants === 0) return { ...pace, ...seen, grantedAt: pace.grantedAt };
   if (grants < 0 || grants > maxGrants || seen.answeredAt - pace.answeredAt > maxGapMs) return { ...pace, ...seen };
   const tookMs = Math.min(Math.max(seen.grantedAt - pace.grantedAt, 1), grants * slowPaceMs);
@@ -44,13 +44,14 @@ export function paceAfter(pace: Pace | undefined, seen: Sighting): Pace {
 }
 
 /**
- * Returns half of the expected wait, and at most `quickPollMs`. `turn` is the number that the request's
- * grant was to have when it was queued, and `locks` is how many locks are awaited.
+ * Returns half of the expected wait, and at most `quickPollMs`. `ticket` is the waiter's own,
+ * and `locks` is how many locks are awaited.
  */
-export function pollPauseMs({ number, grantedAt, answeredAt, waiters, averageMs }: Pace, turn: bigint, locks: number): number {
+export function pollPauseMs(pace: Pace, ticket: bigint, locks: number): number {
+  const { grantedAt, answeredAt, waiters, averageMs } = pace;
   if (averageMs === 0) return quickPollMs;
-  let place = Number(turn - number);
-  if (place < 0 || place > waiters) place = waiters; // The numbers have jumped, or waiters have left.
+  let place = Number(ticket - pace.ticket);
+  if (place < 0 || place > waiters) place = waiters; // The tickets have begun again, or waiters have left.
   // A long hold says nothing about the later ones. Its holder may not have noticed the grant yet.
   const waitMs = Math.max(averageMs, answeredAt - grantedAt) + Math.max(place - 1, 0) * averageMs;
   return Math.min(Math.max(waitMs / 2, locks * minPauseForEachMs), quickPollMs);

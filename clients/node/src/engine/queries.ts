@@ -32,8 +32,8 @@ export class Queries {
   readonly #target: Target | undefined;
   /** The calls of a burst share an installation, because its script is large. */
   #installation: Promise<unknown> | undefined;
-  /** Which tables are known to exist, for reads. */
-  #tables = { locks: false, runs: false };
+  /** Whether a read has found the engine. */
+  #isInstalled = false;
   #warnedAt = -Infinity;
 
   constructor(
@@ -63,15 +63,18 @@ export class Queries {
     try {
       return (await engineRenewer.query(this.target, { query, args }, cancellation)) as Answer<Q>;
     } catch (error) {
-      if (failedAs(error, "missing")) this.#tables = { locks: false, runs: false };
+      if (failedAs(error, "missing")) this.#isInstalled = false;
       throw error;
     }
   }
 
-  /** Reports whether some tables exist. A read installs nothing, so it must know that. */
-  async has(tables: "locks" | "runs", cancellation: Cancellation): Promise<boolean> {
-    if (!this.#tables[tables]) this.#tables = await this.run("parts", {}, cancellation);
-    return this.#tables[tables];
+  /** Reports whether there is an engine to read. It refuses a used one of 0.15.0, whose locks would seem absent. */
+  async isReadable(cancellation: Cancellation): Promise<boolean> {
+    if (this.#isInstalled) return true;
+    let answer = await this.run("presence", {}, cancellation);
+    if (answer.presence === "old") answer = await this.run("checked presence", {}, cancellation);
+    this.#isInstalled = answer.presence === "installed";
+    return this.#isInstalled;
   }
 
   /** Makes one attempt to install or upgrade the whole engine. It fails at once if another installer has its turn. */

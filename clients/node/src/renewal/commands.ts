@@ -29,6 +29,7 @@ function start(backend: Backend, key: number, assignment: Assignment): void {
     ping: () => post({ type: "ping", key }),
     report: (report) => post({ type: "report", key, report }),
     wake: (request) => post({ type: "wake", key, request }),
+    renewNow: () => loops.get(key)?.renewNow(),
   };
   const loop = new KeepaliveLoop(assignment, owner, backend.sender(assignment, owner));
   loops.set(key, loop);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { Cluster } from "../support/engine.mjs";
 import { startForwarder } from "../support/forwarder.mjs";
-import { until } from "../support/processes.mjs";
+import { runScript, until } from "../support/processes.mjs";
 
 const cluster = await Cluster.start("shared_preload_libraries=pg_stat_statements");
 after(() => cluster.stop());
@@ -20,9 +20,25 @@ test("only a single call is a plain one", async (t) => {
     }
   };
   await pairs(0);
-  assert.deepEqual((await entries("holdfast_lock_drop")).map((query) => query.includes("json_to_recordset")), [false]);
+  assert.deepEqual((await entries("holdfast_release")).map((query) => query.includes("json_to_recordset")), [false]);
   await Promise.all(Array.from({ length: 32 }, (_, caller) => pairs(caller)));
-  assert.ok((await entries("holdfast_lock_acquire")).length <= 3);
+  assert.ok((await entries("holdfast_acquire")).length <= 3);
+});
+
+// Each process sent a LISTEN with the name of its own channel.
+test("waiting clients add a constant number of entries", async (t) => {
+  const engine = await cluster.engine();
+  await engine.sql("CREATE EXTENSION pg_stat_statements");
+  const holder = await engine.client(t).acquire("a");
+  const script = `await new Client({ engine: "${engine.url()}", ttlMs: 120_000 }).withLock("a", () => {});`;
+  const waiters = Promise.all(Array.from({ length: 4 }, () => runScript(script)));
+  await engine.untilWaiters("a", 4);
+  await holder.release();
+  await waiters;
+  const isOurs = "dbid = (SELECT oid FROM pg_database WHERE datname = current_database())";
+  const entries = await engine.sql(`SELECT calls::int FROM pg_stat_statements WHERE query ~* $1 AND ${isOurs}`, "listen");
+  assert.equal(entries.length, 1);
+  assert.ok(entries[0] >= 5);
 });
 
 // Each duplicate made three calls in a row, so that many did not learn of the success within a minute.
@@ -39,7 +55,7 @@ test("the duplicates of a running key share their calls", async (t) => {
     await until("all duplicates", () => warnings.mock.callCount() >= count);
   });
   assert.deepEqual(await duplicates, Array(count).fill(false));
-  const calls = forwarder.queries(/holdfast_run_acquire|holdfast_job_note/).join().match(/"lock":"job"/g).length;
+  const calls = forwarder.queries(/holdfast_acquire/).join().match(/"lock":"job"/g).length;
   t.diagnostic(`${calls} calls`);
   assert.ok(calls < count / 20, `${calls} calls`);
 });

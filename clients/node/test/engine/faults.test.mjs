@@ -1,12 +1,51 @@
 // Faults that only this client is tested with. clients/conformance has the others.
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { Cluster } from "../support/engine.mjs";
+import { Cluster, requests } from "../support/engine.mjs";
 import { startForwarder } from "../support/forwarder.mjs";
 import { runScript, until } from "../support/processes.mjs";
 
 const cluster = await Cluster.start();
 after(() => cluster.stop());
+
+/** Returns a function that tells how each transaction that has ended a request since its last call has committed. */
+async function recordCommits(engine) {
+  await engine.sql(`CREATE TABLE commits (setting text);
+    CREATE FUNCTION record() RETURNS trigger LANGUAGE plpgsql
+    AS $$ BEGIN INSERT INTO commits VALUES (current_setting('synchronous_commit')); RETURN NULL; END $$;
+    CREATE CONSTRAINT TRIGGER record AFTER DELETE ON ${requests} INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION record()`);
+  return () => engine.sql("DELETE FROM commits RETURNING setting");
+}
+
+test("a plain release is not synced, but a cancellation is", async (t) => {
+  const engine = await cluster.engine();
+  const commits = await recordCommits(engine);
+  const holder = await engine.client(t).acquire("a");
+  const leaving = new AbortController();
+  const waiter = engine.client(t).acquire("a", { signal: leaving.signal });
+  await engine.untilWaiters("a", 1);
+  leaving.abort();
+  await assert.rejects(waiter);
+  await engine.untilWaiters("a", 0);
+  assert.deepEqual(await commits(), ["on"]);
+  await holder.release();
+  assert.deepEqual(await commits(), ["off"]);
+});
+
+// No keepalive is due, so only the reconnect can cause one.
+test("a grant that a crash has brought back is dropped at once", async (t) => {
+  const engine = await cluster.engine();
+  const client = engine.client(t, { ttlMs: 3_600_000 });
+  const anchor = await client.acquire("anchor");
+  await client.withLock("a", () => engine.sql(`SELECT * INTO saved FROM ${requests} WHERE lock = 'a'`));
+  await engine.sql(`INSERT INTO ${requests} TABLE saved`);
+  const commits = await recordCommits(engine);
+  await cluster.server.stop();
+  await cluster.server.start();
+  await engine.untilFree("a");
+  assert.deepEqual(await commits(), ["on"]);
+  anchor.check();
+});
 
 test("a release whose answer is lost is no loss of the lock", async (t) => {
   const engine = await cluster.engine();

@@ -4,13 +4,11 @@ import { once } from "node:events";
 import { after, describe, test } from "node:test";
 import { PostgresGate, engineInstallSql } from "holdfast-client";
 import pg from "pg";
-import { Cluster, routes } from "../support/engine.mjs";
+import { Cluster, requests, routes } from "../support/engine.mjs";
 
 const cluster = await Cluster.start();
 after(() => cluster.stop());
-await cluster.sql("CREATE ROLE app LOGIN");
 const maxHoldMs = 3_600_000;
-const grantAll = "GRANT USAGE ON SCHEMA holdfast TO app; GRANT ALL ON ALL TABLES IN SCHEMA holdfast TO app";
 
 describe("a maximum hold", { concurrency: true }, () => {
   for (const route of routes) {
@@ -19,10 +17,9 @@ describe("a maximum hold", { concurrency: true }, () => {
       const client = engine.client(t, { ttlMs: 15_000 });
       const bystander = await client.acquire("bystander", { maxHoldMs });
       const hang = async () => {
-        const limit = `SELECT due - since = interval '1 hour' FROM holdfast.holdfast_job_revocation
-          JOIN holdfast.holdfast_lock_request USING (lock, number) WHERE lock = 'a'`;
+        const limit = `SELECT revoke_at - since = interval '1 hour' FROM ${requests} WHERE lock = 'a'`;
         assert.deepEqual(await engine.sql(limit), [true]);
-        await engine.sql("UPDATE holdfast.holdfast_job_revocation SET due = now() WHERE lock = 'a'");
+        await engine.sql(`UPDATE ${requests} SET revoke_at = now() WHERE lock = 'a'`);
         assert.equal(await engine.client(t).runOnceFor("a", "tuesday", () => {}), true);
       };
       await assert.rejects(client.runOnceFor("a", "monday", { maxHoldMs }, hang), { code: "lock-lost", reason: "max-hold" });
@@ -30,17 +27,6 @@ describe("a maximum hold", { concurrency: true }, () => {
       bystander.check();
     });
   }
-
-  test("names the right that a role lacks", async (t) => {
-    const engine = await cluster.emptyEngine();
-    await engine.client(t).withLock("a", () => {});
-    await engine.sql(grantAll);
-    const client = engine.client(t, { engine: engine.url({ login: "app" }) });
-    await engine.sql("REVOKE INSERT ON holdfast.holdfast_job_revocation FROM app");
-    await assert.rejects(client.acquire("a", { maxHoldMs }), { code: "invalid", message: /lacks rights/ });
-    await engine.sql(engineInstallSql({ jobRoles: ["app"] }));
-    await client.withLock("a", { maxHoldMs }, () => {});
-  });
 });
 
 for (const route of routes) {
@@ -53,15 +39,6 @@ for (const route of routes) {
     await connect({ query: "schema=staging" }).runOnceFor("billing", "monday", () => assert.rejects(bill(production, { waitMs: 0 }), refusal));
     await assert.rejects(bill(production), refusal);
     assert.equal(await bill(connect({ query: "currentSchema=staging" })), false);
-
-    // A session that could read the origins fails if it cannot compare them. A later one compares nothing.
-    await engine.sql(grantAll);
-    const app = connect({ login: "app" });
-    await app.runOnceFor("outer", "monday", async () => {
-      await engine.sql("REVOKE SELECT ON holdfast.holdfast_job_note FROM app");
-      await assert.rejects(bill(app), { code: "denied" });
-    });
-    assert.equal(await bill(connect({ login: "app" })), false);
   });
 }
 
@@ -77,7 +54,7 @@ test("a missing gate names the client's own installers", async (t) => {
 test("a job whose session ends while it arms is told so", async (t) => {
   const engine = await cluster.engine();
   const client = engine.client(t, { ttlMs: 3_600_000 });
-  const gate = { arm: () => engine.sql("SELECT holdfast.holdfast_lock_end(id) FROM holdfast.holdfast_lock_session") };
+  const gate = { arm: () => engine.sql("SELECT holdfast.holdfast_end(id) FROM holdfast.holdfast_session") };
   await assert.rejects(client.runOnceFor("a", "monday", { arm: [gate], waitMs: 0 }, assert.fail), { reason: "session-ended" });
 });
 
@@ -88,7 +65,7 @@ for (const [when, ttlMs] of [["at its confirmation", 3_600_000], ["while it arms
     let armings = 0;
     const arm = async ({ signal }) => {
       if (++armings > 1) return;
-      await engine.sql("SELECT holdfast.holdfast_lock_end(id) FROM holdfast.holdfast_lock_session");
+      await engine.sql("SELECT holdfast.holdfast_end(id) FROM holdfast.holdfast_session");
       if (when === "while it arms" && !signal.aborted) await once(signal, "abort");
     };
     const work = t.mock.fn();

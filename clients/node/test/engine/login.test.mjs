@@ -195,9 +195,9 @@ describe("the installation", { concurrency: true }, () => {
     await assert.rejects(reader.acquire("a"), fails("denied", /engineInstallSql/));
   });
 
-  test("engineInstallSql is the SQL of the command", async () => {
+  test("engineInstallSql is the SQL of the command, but migrates no used engine of 0.15.0", async () => {
     const printed = await run(binary, ["engine", "install", "--job-role", "a b", "--read-role", "c", "--print"]);
-    assert.equal(engineInstallSql({ jobRoles: ["a b"], readRoles: ["c"] }).trim(), printed.trim());
+    assert.equal(engineInstallSql({ jobRoles: ["a b"], readRoles: ["c"] }).trim(), printed.trim().replace("migrates boolean := true", "migrates boolean := false"));
   });
 
   test("the URL's role owns what the first use creates", async (t) => {
@@ -208,37 +208,31 @@ describe("the installation", { concurrency: true }, () => {
   });
 
   // A function in a schema before pg_catalog stands in for the other server.
-  for (const [server, definition, message] of [
-    [
-      "Aurora without logical replication",
-      "pg_current_wal_lsn() RETURNS pg_lsn LANGUAGE plpgsql AS $$ BEGIN RAISE 'wal_level must be set to logical' USING ERRCODE = '55000'; END $$",
-      /Aurora needs wal_level=logical/,
-    ],
-    [
-      "PostgreSQL 12",
-      "current_setting(text) RETURNS text LANGUAGE sql AS $$ SELECT CASE $1 WHEN 'server_version_num' THEN '120019' ELSE pg_catalog.current_setting($1) END $$",
-      /has version 12: want 13 or later/,
-    ],
-  ]) {
-    test(`${server} is refused at once, with nothing installed`, async (t) => {
-      const fresh = await cluster.emptyEngine();
-      await fresh.sql(`CREATE FUNCTION public.${definition}; ALTER DATABASE ${fresh.database} SET search_path = public, pg_catalog`);
-      await assert.rejects(fresh.client(t).acquire("a", { waitMs: 600_000 }), fails("invalid", message));
-      assert.deepEqual(await fresh.sql("SELECT to_regnamespace('holdfast')"), [null]);
-      await until("no connection", async () => (await fresh.backends()).length === 0);
-    });
-  }
+  const replace = (fresh, definition) => fresh.sql(`CREATE FUNCTION public.${definition}; ALTER DATABASE ${fresh.database} SET search_path = public, pg_catalog`);
+
+  test("PostgreSQL 12 is refused at once, with nothing installed", async (t) => {
+    const fresh = await cluster.emptyEngine();
+    const version = "CASE $1 WHEN 'server_version_num' THEN '120019' ELSE pg_catalog.current_setting($1) END";
+    await replace(fresh, `current_setting(text) RETURNS text LANGUAGE sql AS $$ SELECT ${version} $$`);
+    await assert.rejects(fresh.client(t).acquire("a", { waitMs: 600_000 }), fails("invalid", /has version 12: want 13 or later/));
+    assert.deepEqual(await fresh.sql("SELECT to_regnamespace('holdfast')"), [null]);
+    await until("no connection", async () => (await fresh.backends()).length === 0);
+  });
+
+  test("a server without log positions, as Aurora is by default, is used", async (t) => {
+    const fresh = await cluster.emptyEngine();
+    await replace(fresh, "pg_current_wal_lsn() RETURNS pg_lsn LANGUAGE plpgsql AS $$ BEGIN RAISE 'wal_level is too low'; END $$");
+    assert.equal(await fresh.client(t).withLock("a", () => "ran"), "ran");
+  });
 });
 
 // The advice was to run engine install, which grants no such right.
-for (const [code, right] of [["denied", "SELECT ON pg_stat_activity"], ["invalid", "EXECUTE ON FUNCTION pg_control_system"]]) {
-  test(`a role without ${right} is told to get it`, async (t) => {
-    const fresh = await cluster.emptyEngine();
-    const role = `restricted_${code}`;
-    await fresh.sql(`CREATE ROLE ${role} LOGIN; ALTER DATABASE ${fresh.database} OWNER TO ${role}; REVOKE ${right} FROM PUBLIC`);
-    const client = fresh.client(t, { engine: fresh.url({ login: role }) });
-    await assert.rejects(client.acquire("a"), fails(code, new RegExp(`^(?!.*engine install).*must grant this role ${right}`)));
-    await fresh.sql(`GRANT ${right} TO ${role}`);
-    assert.equal(await client.withLock("a", () => "ran"), "ran");
-  });
-}
+test("a role without a right on a system object is told to get it", async (t) => {
+  const fresh = await cluster.emptyEngine();
+  const right = "SELECT ON pg_stat_activity";
+  await fresh.sql(`CREATE ROLE restricted LOGIN; ALTER DATABASE ${fresh.database} OWNER TO restricted; REVOKE ${right} FROM PUBLIC`);
+  const client = fresh.client(t, { engine: fresh.url({ login: "restricted" }) });
+  await assert.rejects(client.acquire("a"), fails("denied", new RegExp(`^(?!.*engine install).*must grant this role ${right}`)));
+  await fresh.sql(`GRANT ${right} TO restricted`);
+  assert.equal(await client.withLock("a", () => "ran"), "ran");
+});

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { performance } from "node:perf_hooks";
 import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Cluster, requests } from "../support/engine.mjs";
 import { startForwarder } from "../support/forwarder.mjs";
 import { until } from "../support/processes.mjs";
@@ -14,7 +15,7 @@ after(() => cluster.stop());
 test("the pause between polls follows the shared cases", () => {
   for (const { name, answers, turn, locks, pause } of sharedCases("poll-pauses")) {
     let pace;
-    for (const { at, number, held, waiters } of answers) pace = paceAfter(pace, { number: BigInt(number), grantedAt: at - held, answeredAt: at, waiters });
+    for (const { at, number, held, waiters } of answers) pace = paceAfter(pace, { ticket: BigInt(number), grantedAt: at - held, answeredAt: at, waiters });
     assert.equal(pollPauseMs(pace, BigInt(turn), locks), pause, name);
   }
 });
@@ -31,9 +32,9 @@ test("a waiter that is far back polls rarely", async (t) => {
   const forwarder = await startForwarder(engine.address);
   const holder = await engine.client(t).acquire("a");
   await engine.sql(`UPDATE ${requests} SET since = now() - interval '1 h';
-    SELECT holdfast.holdfast_lock_open('crowd', 3600000, 'c', '', '');
-    SELECT holdfast.holdfast_lock_acquire('crowd', i, 1, 'a', false) FROM generate_series(1, 40) AS i`);
-  const polls = () => forwarder.queries(/holdfast_lock_acquire/).length;
+    SELECT holdfast.holdfast_open(7, 'crowd', 3600000, 'c', '', '');
+    SELECT holdfast.holdfast_acquire('crowd', i, 1, 'a', false) FROM generate_series(1, 40) AS i`);
+  const polls = () => forwarder.queries(/holdfast_acquire/).length;
   const began = performance.now();
   const waiter = engine.client(t, { engine: engine.url({ address: forwarder.address }) }).withLock("a", () => {});
   await until("polls", () => polls() >= 5);
@@ -51,11 +52,33 @@ test("a waiter polls early while grants are quick", async (t) => {
   const began = performance.now();
   const waiter = engine.client(t, { engine: engine.url({ address: forwarder.address }) }).withLock("a", () => {});
   await until("early polls", async () => {
-    await operator.query(`UPDATE ${requests} SET number = number + 100, since = now() WHERE state = 'held'`);
+    await operator.query(`UPDATE ${requests} SET ticket = ticket + 100, since = now() WHERE state = 'held'`);
     // Regular polls are 100 ms apart, so no stall lets them reach this count.
-    return forwarder.queries(/holdfast_lock_acquire/).length > 10 + (performance.now() - began) / 95;
+    return forwarder.queries(/holdfast_acquire/).length > 10 + (performance.now() - began) / 95;
   });
   await holder.release();
+  await waiter;
+});
+
+// By its token numbers, a slow lock among busy ones would seem to change hands a thousand times as often.
+test("the pace does not count the grants of other locks", async (t) => {
+  const engine = await cluster.engine("pooled");
+  const [forwarder, operator] = [await startForwarder(engine.address), await engine.connect(t)];
+  await operator.query(`SELECT holdfast.holdfast_open(7, 'crowd', 3600000, 'c', '', '');
+    SELECT holdfast.holdfast_acquire('crowd', i, 1, 'a', false) FROM generate_series(1, 3) AS i`);
+  const polls = () => forwarder.queries(/holdfast_acquire/).length;
+  const morePolls = (count, earlier = polls()) => until("polls", () => polls() >= earlier + count);
+  const waiter = engine.client(t, { engine: engine.url({ address: forwarder.address }) }).withLock("a", () => {});
+  await engine.untilWaiters("a", 3);
+  await morePolls(2);
+  await sleep(300); // A hold of this length gives no early poll.
+  await operator.query("SELECT nextval('holdfast.holdfast_token') FROM generate_series(1, 1000)");
+  const [earlier, began] = [polls(), performance.now()];
+  await operator.query("SELECT holdfast.holdfast_release('crowd', 1, 1, 'a')");
+  await morePolls(8);
+  // Regular polls are 100 ms apart, and a stall can only add to that.
+  assert.ok(polls() - earlier <= 2 + (performance.now() - began) / 95, `${polls() - earlier} polls`);
+  await engine.expel("crowd");
   await waiter;
 });
 
@@ -68,14 +91,14 @@ test("only a client's first waiter for a lock polls early", async (t) => {
   const queue = async (place) => {
     const done = client.withLock("a", () => {});
     await engine.untilWaiters("a", place);
-    const { rows: [{ lane, n }] } = await operator.query(`SELECT lane, n FROM ${requests} ORDER BY place DESC LIMIT 1`);
+    const { rows: [{ lane, n }] } = await operator.query(`SELECT lane, n FROM ${requests} WHERE state = 'waiting' ORDER BY ticket DESC LIMIT 1`);
     return { done, asks: () => forwarder.queries(new RegExp(`'${lane}', E?'${n}', `)).length };
   };
   const first = await queue(1);
   const grantQuickly = (polls) => {
     const earlier = first.asks();
     return until("polls of the first waiter", async () => {
-      await operator.query(`UPDATE ${requests} SET number = number + 100, since = now() WHERE state = 'held'`);
+      await operator.query(`UPDATE ${requests} SET ticket = ticket + 100, since = now() WHERE state = 'held'`);
       return first.asks() >= earlier + polls;
     });
   };
@@ -101,7 +124,7 @@ test("the second waiter polls once the first has left", async (t) => {
   await engine.untilWaiters("a", 2);
   leaving.abort();
   await assert.rejects(first);
-  const polls = () => forwarder.queries(/holdfast_lock_acquire/).length;
+  const polls = () => forwarder.queries(/holdfast_acquire/).length;
   const earlier = polls();
   await until("polls of the second waiter", () => polls() >= earlier + 5);
   await holder.release();

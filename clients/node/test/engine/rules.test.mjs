@@ -24,12 +24,11 @@ async function observe(engine) {
   return [forwarder, { engine: engine.url({ address: forwarder.address }) }];
 }
 
-/** Locks the row of a lock, until the result is called. */
-async function stickRow(t, engine, lock) {
-  await engine.client(t).withLock(lock, () => {});
+/** Takes the mutex of a lock, until the result is called. */
+async function stickMutex(t, engine, lock) {
   const blocker = await engine.connect(t);
   await blocker.query("BEGIN");
-  await blocker.query("SELECT FROM holdfast.holdfast_lock WHERE name = $1 FOR UPDATE", [lock]);
+  await blocker.query("SELECT pg_advisory_xact_lock(holdfast.holdfast_mutex($1))", [lock]);
   return () => blocker.query("COMMIT");
 }
 
@@ -43,7 +42,7 @@ rules.set("a lock takes two messages, and nothing outlasts a transaction but LIS
   if (forwarder.logins === 1) assert.equal(forwarder.messages.length - firstPair, 20);
   assert.deepEqual(forwarder.messages.filter((message) => !message.startsWith("Q")), []);
   assert.deepEqual(forwarder.queries(/\b(BEGIN|PREPARE)\b|\bSET (?!LOCAL|TRANSACTION)|set_config\([^()]*, false\)/), []);
-  assert.equal(forwarder.queries(/LISTEN/).length > 0, route === "direct");
+  assert.equal(forwarder.queries(/holdfast_listen/).length > 0, route === "direct");
 });
 
 rules.set("clients share a connection, and an idle process has none", async (t, engine) => {
@@ -52,7 +51,7 @@ rules.set("clients share a connection, and an idle process has none", async (t, 
   await until("one connection", () => forwarder.open.size === 1);
   await Promise.all(grants.map((grant) => grant.release()));
   await until("no connection", () => forwarder.open.size === 0);
-  assert.deepEqual(await engine.sql("SELECT id FROM holdfast.holdfast_lock_session"), []);
+  assert.deepEqual(await engine.sql("SELECT id FROM holdfast.holdfast_session WHERE ended IS NULL"), []);
   await engine.client(t, { ...options, ttlMs }).inspect("a");
   await until("no connection after a read", () => forwarder.open.size === 0);
 });
@@ -70,13 +69,13 @@ rules.set("the keepalives of many clients leave turns for calls", async (t, engi
 
 rules.set("a batch locks names in byte order, and a failing call fails alone", async (t, engine) => {
   const [forwarder, options] = await observe(engine);
-  await engine.sql("ALTER TABLE holdfast.holdfast_lock ADD CONSTRAINT allowed CHECK (name <> 'bad')");
+  await engine.sql("ALTER TABLE holdfast.holdfast_request ADD CONSTRAINT allowed CHECK (lock <> 'bad')");
   const client = engine.client(t, options);
   await client.acquire("anchor");
   // While the worker awaits an answer, these gather.
   forwarder.delayMs = 300;
   const busy = client.inspect("anchor");
-  await until("the read", () => forwarder.queries(/LastHeard/).length > 0);
+  await until("the read", () => forwarder.queries(/holdfast_read_lock/).length > 0);
   const results = await Promise.allSettled(["\u{1F600}", "bad", "\uFF5E"].map((name) => client.acquire(name)));
   forwarder.delayMs = 0;
   await busy;
@@ -84,9 +83,9 @@ rules.set("a batch locks names in byte order, and a failing call fails alone", a
   assert.ok(forwarder.queries(/"bad".*\uFF5E.*\u{1F600}/su).length > 0);
 });
 
-rules.set("a stuck row costs no lease, and its acquires keep their order", async (t, engine) => {
+rules.set("a stuck mutex costs no lease, and its acquires keep their order", async (t, engine) => {
   const [forwarder, options] = await observe(engine);
-  const unstick = await stickRow(t, engine, "stuck");
+  const unstick = await stickMutex(t, engine, "stuck");
   const [client, order] = [engine.client(t, { ...options, ttlMs }), []];
   const bystander = await client.acquire("bystander");
   const waiters = range(5).map((i) => client.withLock("stuck", () => order.push(i)));
@@ -98,7 +97,7 @@ rules.set("a stuck row costs no lease, and its acquires keep their order", async
   await Promise.all(waiters);
   assert.deepEqual(order, range(5));
   bystander.check();
-  assert.ok(forwarder.logins - logins < 3, "the attempts ran out, in place of their waits for the row");
+  assert.ok(forwarder.logins - logins < 3, "the attempts ran out, in place of their waits for the mutex");
 });
 
 rules.set("the connection's name tells it from an unfenced writer", async (t, engine) => {
@@ -114,15 +113,34 @@ rules.set("tokens are exact, names stay text, and the gate accepts both", async 
   const client = engine.client(t, { label: "12345678901234567890 \\'\"" });
   for (const name of ["$& $1 $` $'", "it's a\\b\\'; --", "a/b!()*~%41", "grün \u{1F600}", '":12345678901234567890', "a.x0.b"]) {
     const work = async (grant) => {
-      const [number] = await engine.sql("SELECT number::text FROM holdfast.holdfast_lock WHERE name = $1", name);
+      const [number] = await engine.sql("SELECT number::text FROM holdfast.holdfast_holders WHERE lock = $1", name);
       assert.equal(String(grant.tokenNumber), number);
       assert.ok(grant.tokenNumber > 2n ** 53n);
       assert.equal((await client.inspect(name)).holders[0].token, grant.token);
       await gate.transaction(grant, (tx) => tx.query("SELECT 1"));
     };
     assert.equal(await client.runOnceFor(name, name, { arm: [gate] }, work), true);
-    assert.deepEqual(await engine.sql("SELECT outcome FROM holdfast.holdfast_run WHERE lock = $1 AND key = $1", name), ["succeeded"]);
+    assert.deepEqual(await engine.sql("SELECT outcome FROM holdfast.holdfast_runs WHERE lock = $1 AND key = $1", name), ["succeeded"]);
   }
+});
+
+// No double has an odd value above 2^53, so a rounded number would name another grant, or none.
+rules.set("no number passes through a double", async (t, engine) => {
+  const [forwarder, options] = await observe(engine);
+  const client = engine.client(t, options);
+  await client.withLock("warm-up", () => {});
+  await engine.sql("SELECT setval('holdfast.holdfast_token', 900000000000000000)");
+  const check = async (grant, number) => {
+    assert.equal(grant.tokenNumber, number);
+    assert.equal((await client.inspect(grant.lock)).holders[0].tokenNumber, number);
+  };
+  const last = 900000000000000000n;
+  await client.withLock("plain", (grant) => check(grant, last + 1n));
+  await client.withLock("permit", { limit: 2 }, (grant) => check(grant, last + 2n));
+  await client.runOnceFor("run", "monday", (grant) => check(grant, last + 3n));
+  assert.deepEqual(await engine.runs("run"), [{ outcome: "succeeded" }]);
+  const sent = new Set(forwarder.messages.join().match(/\b9\d{17}\b/g));
+  assert.deepEqual([...sent].map(BigInt), [last + 1n, last + 2n, last + 3n]);
 });
 
 // check() applies the worker's reports at once, but its answers a microtask later.

@@ -129,7 +129,7 @@ function testReadOnlyCases() {
       const read = client.inspect("read");
       const refused = assert.rejects(client.acquire("refused"), /default_transaction_read_only/);
       await Promise.all([read, refused]);
-      return forwarder.queries(/The holders of lock/).length;
+      return forwarder.queries(/holdfast_read_lock/).length;
     };
     // A read also begins again if a stall outlasts its time limit.
     await until("a read that is sent once", async () => (await countReads()) === 1);

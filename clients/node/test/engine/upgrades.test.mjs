@@ -1,92 +1,75 @@
-// The client uses the engine only if it is whole and safe, and otherwise installs it.
+// The client installs the engine, but leaves a used one of 0.15.0 or earlier to the command.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { once } from "node:events";
 import { after, test } from "node:test";
-import { engineInstallSql } from "holdfast-client";
+import { Schedule, engineInstallSql } from "holdfast-client";
 import { Cluster, routes, sql, startPooler } from "../support/engine.mjs";
 import { findProgram } from "../support/postgres.mjs";
-import { inFullTier, run, until } from "../support/processes.mjs";
-import { nameOf, recorded, releasedBinary } from "../support/releases.mjs";
+import { inFullTier, run } from "../support/processes.mjs";
+import { nameOf, recorded } from "../support/releases.mjs";
+import { binary } from "../support/server.mjs";
 import { warning } from "../support/warnings.mjs";
 
-const [cluster, released, dumps] = await Promise.all([Cluster.start(), releasedBinary(), recorded(/^pglock.*\.pgdump$/)]);
+const [cluster, dumps] = await Promise.all([Cluster.start(), recorded(/^pglock.*\.pgdump$/)]);
 after(() => cluster.stop());
 await cluster.sql("CREATE ROLE app LOGIN");
-// Release 0.15.0 is the first with safe SQL.
-const firstSafe = dumps.findIndex((dump) => nameOf(dump).startsWith("b2808135/"));
-const newestUnsafe = dumps[firstSafe - 1];
+const lastOld = dumps.find((dump) => nameOf(dump) === "b2808135/pglock.pgdump"); // of 0.15.0
+const old = dumps.slice(0, dumps.indexOf(lastOld) + 1);
 // The required tier has one dump of each shape.
-const required = [dumps[0], dumps.find((dump) => dump.endsWith("-runs.pgdump")), newestUnsafe, dumps[firstSafe]];
+const required = [old[0], old.find((dump) => dump.endsWith("-runs.pgdump")), lastOld];
 const waitMs = 3_600_000;
-const ofEngine = "FROM pg_proc WHERE pronamespace = 'holdfast'::regnamespace";
+const refusal = { code: "invalid", message: /0\.15 or earlier.*run: holdfast engine install/ };
 
-async function restore(engine, dump) {
+async function restore(engine, dump, { isUsed = true } = {}) {
+  const load = (...flags) => run(findProgram("pg_restore"), ["--no-owner", "-d", engine.direct, ...flags, dump]);
   await engine.sql("DROP SCHEMA IF EXISTS holdfast CASCADE");
-  await run(findProgram("pg_restore"), ["--no-owner", "-d", engine.direct, dump]);
+  if (isUsed) {
+    await load();
+  } else {
+    await load("--schema-only");
+    await load("--data-only", "--table=holdfast_lock_domain");
+  }
   await engine.sql("GRANT USAGE ON SCHEMA holdfast TO app; GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO app");
 }
 
-async function isSafe(engine) {
-  const revision = "min(coalesce(substring(prosrc FROM 'revision ([0-9]+)')::int, 0))";
-  const [safe] = await engine.sql(`SELECT ${revision} >= 6 AND to_regclass('holdfast.holdfast_job') IS NOT NULL ${ofEngine}`);
-  return safe;
+async function contents(engine) {
+  const dump = await run(findProgram("pg_dump"), [engine.direct]);
+  return dump.replaceAll(/^\\(un)?restrict .*/gm, ""); // Its key is random.
 }
 
-/** Runs `work` while the last release's command holds a lock, which it must still renew afterwards. Its role cannot install anything. */
-async function besideReleasedHolder(engine, address, work) {
-  const args = ["run", "held", "--engine", engine.url({ address, login: "app" }), "--ttl=30s", "--", "sh", "-c", 'echo "$HOLDFAST_TOKEN"; cat'];
-  const holder = spawn(released, args, { stdio: ["pipe", "pipe", "ignore"] });
-  const exited = once(holder, "exit");
-  try {
-    const [output] = await Promise.race([once(holder.stdout, "data"), exited]);
-    const token = String(output).trim();
-    await work(token);
-    const [{ token: current, sessionId }] = (await engine.lock("held")).holders;
-    assert.equal(current, token);
-    const heard = async () => (await engine.sql("SELECT heard::text FROM holdfast.holdfast_lock_session WHERE id = $1", sessionId))[0];
-    const before = await heard();
-    await until("a renewal", async () => (await heard()) !== before);
-  } finally {
-    holder.stdin.end();
-  }
-  assert.deepEqual(await exited, [0, null]);
-}
-
-/** Like `besideReleasedHolder`, for SQL that every supported client refuses. */
-async function besideHolderInSql(engine, address, work) {
-  const call = (text) => sql(engine.url({ address, login: "app" }), `SELECT holdfast.holdfast_lock_${text}`);
-  await call("open('holder', 3600000, 'channel', '', '')");
-  await call("acquire('holder', 0, 1, 'held', true)");
-  await work((await engine.lock("held")).holders[0].token);
-  assert.deepEqual(await call("keepalive('holder')->'held'->0->>'grant'"), ["0.1"]);
-}
-
-async function upgradeBesideHolder(t, route, dump) {
-  const engine = await cluster.emptyEngine(route);
+async function refuseUsed(t, engine, dump) {
   await restore(engine, dump);
-  const wasSafe = dumps.indexOf(dump) >= firstSafe;
-  const functions = async () => String(await engine.sql(`SELECT xmin ${ofEngine} ORDER BY oid`));
-  const before = await functions();
-  const besideHolder = wasSafe ? besideReleasedHolder : besideHolderInSql;
-  await besideHolder(engine, engine.address, async (token) => {
-    const job = engine.client(t, { engine: engine.url({ login: "app" }) });
-    assert.equal((await job.inspect("held")).holders[0].token, token);
-    if (!wasSafe) {
-      await assert.rejects(job.acquire("new", { waitMs }), { code: "denied", message: /role app cannot.*as postgres, run: holdfast engine install/ });
-      assert.equal(await functions(), before);
-    }
-    for (const client of [engine.client(t), job]) assert.equal(await client.tryAcquire("held"), null);
-    assert.ok(await isSafe(engine));
-    assert.equal((await functions()) === before, wasSafe);
-    assert.equal(await job.runOnceFor("new", "monday", { maxHoldMs: waitMs }, () => {}), true);
+  const before = await contents(engine);
+  const job = engine.client(t, { engine: engine.url({ login: "app" }) });
+  for (const client of [engine.client(t), job]) {
+    await assert.rejects(client.acquire("new", { waitMs }), refusal);
+    await assert.rejects(client.inspect("new"), refusal);
+  }
+  await assert.rejects(engine.sql(engineInstallSql()), { ...refusal, code: "P0001" });
+  assert.equal(await contents(engine), before);
+  await run(binary, ["engine", "install", ...engine.flags]);
+  assert.equal(await job.runOnceFor("new", "monday", { maxHoldMs: waitMs }, () => {}), true);
+}
+
+async function migrateUnused(t, engine, dump) {
+  await restore(engine, dump, { isUsed: false });
+  const before = await contents(engine);
+  const job = engine.client(t, { engine: engine.url({ login: "app" }) });
+  await assert.rejects(job.acquire("new", { waitMs }), { code: "denied", message: /role app cannot.*as postgres, run: holdfast engine install/ });
+  const owner = engine.client(t);
+  assert.deepEqual((await owner.inspect("new")).holders, []);
+  assert.equal(await contents(engine), before);
+  // A scheduled job reads its lock before it has a session.
+  assert.equal(await owner.runOnceFor("first", new Schedule("@yearly", "UTC"), () => {}), true);
+  assert.equal(await job.runOnceFor("new", "monday", { maxHoldMs: waitMs }, () => {}), true);
+}
+
+for (const [name, check] of [["a used old engine is refused", refuseUsed], ["the owner migrates an unused old engine", migrateUnused]]) {
+  test(name, { concurrency: 8 }, async (t) => {
+    const cases = routes.flatMap((route) => (inFullTier ? old : required).map((dump) => [route, dump]));
+    const runCase = ([route, dump]) => t.test(`${nameOf(dump)}: ${route}`, async (t) => check(t, await cluster.emptyEngine(route), dump));
+    await Promise.all(cases.map(runCase));
   });
 }
-
-test("the owner upgrades what a job role refuses", { concurrency: 8 }, async (t) => {
-  const cases = routes.flatMap((route) => (inFullTier ? dumps : required).map((dump) => [route, dump]));
-  await Promise.all(cases.map(([route, dump]) => t.test(`${nameOf(dump)}: ${route}`, (t) => upgradeBesideHolder(t, route, dump))));
-});
 
 async function tryDuringInstall(t, route) {
   const engine = await cluster.emptyEngine(route);
@@ -100,12 +83,14 @@ async function tryDuringInstall(t, route) {
 }
 
 for (const route of routes) {
-  test(`old SQL is restored under a live client: ${route}`, async (t) => {
+  test(`an old engine is restored under a live client: ${route}`, async (t) => {
     const engine = await cluster.emptyEngine(route);
     const client = engine.client(t);
     const grant = await client.acquire("new");
-    await restore(engine, newestUnsafe);
-    assert.ok(await client.withLock("next", { waitMs }, () => isSafe(engine)));
+    assert.equal((await client.inspect("new")).holders.length, 1);
+    await restore(engine, lastOld);
+    await assert.rejects(client.acquire("next", { waitMs }), refusal);
+    await assert.rejects(client.inspect("new"), refusal);
     await assert.rejects(grant.release(), { code: "lock-lost" });
   });
 
@@ -122,22 +107,18 @@ for (const route of routes) {
   });
 }
 
-// The waiting clients filled the pooler, and the holders could not renew.
+// The waiting clients filled the pooler, which the application needs too.
 test("waiting for a migration takes no connection", async (t) => {
   const [engine, pooler] = [await cluster.emptyEngine(), await startPooler(cluster.server.address, 1)];
-  await restore(engine, newestUnsafe);
   const url = engine.url({ address: pooler.address });
   const client = engine.client(t, { engine: url });
   const migration = await engine.connect(t);
   t.after(pooler.stop);
-  let waits;
-  await besideHolderInSql(engine, pooler.address, async () => {
-    await migration.query(`BEGIN; ${engineInstallSql()}`);
-    waits = Promise.all([{}, { waitMs }].map((options, index) => client.runOnceFor(`job ${index}`, "monday", options, () => {})));
-    const giveUp = (limitMs) => assert.rejects(client.acquire("new", { waitMs: limitMs }), { code: "unavailable", message: /perhaps a migration/ });
-    await Promise.all([giveUp(0), giveUp(6000)]);
-    assert.deepEqual(await sql(url, "SELECT 1"), [1]);
-  });
+  await migration.query(`BEGIN; ${engineInstallSql()}`);
+  const waits = Promise.all([{}, { waitMs }].map((options, index) => client.runOnceFor(`job ${index}`, "monday", options, () => {})));
+  const giveUp = (limitMs) => assert.rejects(client.acquire("new", { waitMs: limitMs }), { code: "unavailable", message: /perhaps a migration/ });
+  await Promise.all([giveUp(0), giveUp(6000)]);
+  assert.deepEqual(await sql(url, "SELECT 1"), [1]);
   await migration.query("COMMIT");
   assert.deepEqual(await waits, [true, true]);
 });
@@ -146,5 +127,5 @@ test("a backup role can dump after the first lock", async (t) => {
   const engine = await cluster.emptyEngine();
   await engine.sql("CREATE TABLE invoice (id int); GRANT SELECT ON invoice TO app");
   await engine.client(t).withLock("new", () => {});
-  assert.match(await run(findProgram("pg_dump"), [engine.url({ login: "app" })]), /COPY holdfast.holdfast_lock /);
+  assert.match(await run(findProgram("pg_dump"), [engine.url({ login: "app" })]), /COPY holdfast.holdfast_request /);
 });

@@ -8,7 +8,7 @@ import { Backend } from "./server.mjs";
 
 /** The ways in which a client reaches PostgreSQL. */
 export const routes = ["direct", "pooled"];
-export const requests = "holdfast.holdfast_lock_request";
+export const requests = "holdfast.holdfast_request";
 
 /** Runs statements on a connection of their own, and returns the first column of the last. */
 export async function sql(url, text, ...values) {
@@ -61,16 +61,13 @@ export class Cluster {
     return sql(this.server.tcpUrl, text, ...values);
   }
 
-  /** Returns a new database with the engine and the gate. Its tokens are above 2^53, as after a restore. */
+  /** Returns a new database with the engine and the gate. */
   async engine(route = "direct") {
     this.#template ??= this.emptyEngine().then(async (engine) => {
       await engine.sql(engineInstallSql({ jobRoles: ["postgres"] }));
       return engine.database;
     });
-    // A copy of the tables has the same identity, so only an empty home shows the change.
-    const engine = await this.emptyEngine(route, await this.#template);
-    await engine.sql("UPDATE holdfast.holdfast_lock_domain SET home = ''");
-    return engine;
+    return this.emptyEngine(route, await this.#template);
   }
 
   async emptyEngine(route = "direct", template = "template0") {
@@ -126,31 +123,30 @@ class Engine extends Backend {
   async lock(name) {
     const rows = await this.sql(
       `SELECT json_build_object('sessionId', session, 'label', label, 'tokenNumber', number::text,
-        'token', concat(number, '@', domain, '.', r.incarnation, '.x0.', lock))
-      FROM holdfast.holdfast_lock_domain, ${requests} AS r JOIN holdfast.holdfast_lock_session ON id = session
-      WHERE lock = $1 AND state IN ('held', 'waiting') ORDER BY place`,
+        'token', token_prefix || lock)
+      FROM ${requests} JOIN holdfast.holdfast_session ON id = session
+      WHERE lock = $1 AND state <> 'freed' AND ended IS NULL ORDER BY ticket`,
       name,
     );
-    // The row of a permit or a reader has the state "waiting" too, but it has a number.
     const holders = rows.filter(({ tokenNumber }) => tokenNumber !== null);
     const queue = rows.filter(({ tokenNumber }) => tokenNumber === null);
     return { holders, queue, waiters: queue.length };
   }
 
   runs(name) {
-    return this.sql("SELECT json_build_object('outcome', outcome) FROM holdfast.holdfast_run WHERE lock = $1 ORDER BY number DESC", name);
+    return this.sql("SELECT json_build_object('outcome', outcome) FROM holdfast.holdfast_runs WHERE lock = $1 ORDER BY number DESC", name);
   }
 
   sessions(label) {
-    return this.sql("SELECT id FROM holdfast.holdfast_lock_session WHERE label = $1", label);
+    return this.sql("SELECT id FROM holdfast.holdfast_session WHERE label = $1 AND ended IS NULL", label);
   }
 
   async revoke(name, { now = false } = {}) {
     const [holder] = (await this.lock(name)).holders;
-    await this.sql("SELECT holdfast.holdfast_job_revoke($1, $2, 'ann', $3)", name, holder.tokenNumber, now);
+    await this.sql("SELECT holdfast.holdfast_revoke($1, $2, 'ann', $3)", name, holder.tokenNumber, now);
   }
 
   async expel(sessionId) {
-    await this.sql("SELECT holdfast.holdfast_lock_end($1)", sessionId);
+    await this.sql("SELECT holdfast.holdfast_end($1)", sessionId);
   }
 }
