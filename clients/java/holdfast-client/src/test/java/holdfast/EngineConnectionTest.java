@@ -3,6 +3,7 @@ package holdfast;
 import static holdfast.testsupport.TestServer.until;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -53,7 +54,7 @@ class EngineConnectionTest extends EngineFixture {
           new Background<>(
               () -> connect(builder(own.jdbcUrl())).withLock(name, WAIT, Grant::tokenNumber));
       long number = connect(builder(own.pooledJdbcUrl())).withLock(name, WAIT, Grant::tokenNumber);
-      assertEquals(3, number + rival.result());
+      assertNotEquals(number, rival.result());
     }
   }
 
@@ -69,15 +70,14 @@ class EngineConnectionTest extends EngineFixture {
       until(
           "the waiters",
           () ->
-              own.execute("SELECT 1 FROM holdfast.holdfast_lock_request WHERE state = 'waiting'")
-                      .size()
+              own.execute("SELECT 1 FROM holdfast.holdfast_request WHERE state = 'waiting'").size()
                   == 8);
       assertTrue(Renewals.awaitNext(held));
       until("the listener", () -> connectionsTo(own) >= 3);
       assertEquals(3, connectionsTo(own));
       only.close();
       until("the connections to close", () -> connectionsTo(own) == 0);
-      assertEquals(List.of(), own.execute("TABLE holdfast.holdfast_lock_session"));
+      assertEquals(List.of(), own.execute("TABLE holdfast.holdfast_session"));
     }
   }
 
@@ -93,7 +93,7 @@ class EngineConnectionTest extends EngineFixture {
       until("some failed logins", () -> relay.connections() > before + 3);
       relay.forwardTo(database.address());
       held.close();
-      assertEquals(held.tokenNumber() + 1, waiter.result().tokenNumber());
+      assertTrue(waiter.result().tokenNumber() > held.tokenNumber());
     }
   }
 
@@ -128,15 +128,80 @@ class EngineConnectionTest extends EngineFixture {
     HoldfastClient attentive = attentiveClient(database.jdbcUrl());
     Grant forgotten = attentive.acquire(name + "/forgotten");
     Grant kept = attentive.acquire(name + "/kept");
-    attentive.acquire(name).close();
+    releaseAndUndo(attentive.acquire(name));
     database.execute(
-        """
-        UPDATE holdfast.holdfast_lock_request SET state = 'held' WHERE lock = '%s';
-        DELETE FROM holdfast.holdfast_lock_request WHERE lock = '%s'"""
-            .formatted(name, forgotten.name()));
+        "DELETE FROM holdfast.holdfast_request WHERE lock = '%s'".formatted(forgotten.name()));
     assertTrue(forgotten.awaitLoss(TestServer.PATIENCE));
     assertTrue(other.acquire(name, WAIT).isHeld());
     assertTrue(kept.isHeld());
+  }
+
+  // No keepalive is due, so only the reconnect can free the lock.
+  @Test
+  void reconnectDropsAGrantThatACrashHasBroughtBack() throws Exception {
+    try (TestRelay relay = new TestRelay(database.address())) {
+      HoldfastClient distant = connect(builder(database.jdbcUrlThrough(relay)));
+      releaseAndUndo(distant.acquire(name, WAIT));
+      assertEquals(Optional.empty(), other.tryAcquire(name));
+      relay.cut();
+      relay.forwardTo(database.address());
+      distant.acquire(name + "/next", WAIT);
+      until("the grant to be dropped", () -> state().holders().isEmpty());
+    }
+  }
+
+  private void releaseAndUndo(Grant grant) {
+    String saved = "SELECT r::text FROM holdfast.holdfast_request AS r WHERE lock = '%s'";
+    String row = database.execute(saved.formatted(grant.name())).getFirst();
+    grant.close();
+    database.execute(
+        "INSERT INTO holdfast.holdfast_request SELECT ($row$%s$row$::holdfast.holdfast_request).*"
+            .formatted(row));
+  }
+
+  @Test
+  void cancellationWaitsForTheDiskButAPlainReleaseDoesNot() throws Exception {
+    try (TestDatabase own = TestDatabase.create()) {
+      HoldfastClient only = connect(builder(own.jdbcUrl()));
+      Grant held = only.acquire(name, WAIT);
+      own.execute(
+          """
+          CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN
+            INSERT INTO public.audit VALUES (OLD.state || ' ' || current_setting('synchronous_commit'));
+            RETURN NULL;
+          END$$;
+          CREATE CONSTRAINT TRIGGER note AFTER DELETE ON holdfast.holdfast_request
+            DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION public.note()""");
+      var waiter = new Background<>(() -> only.acquire(name, WAIT));
+      until("the waiter", () -> !own.execute("TABLE holdfast.holdfast_waiters").isEmpty());
+      waiter.thread.interrupt();
+      until("the cancellation", () -> own.execute("TABLE holdfast.holdfast_waiters").isEmpty());
+      assertEquals(List.of("waiting on"), own.takeAudit());
+
+      // A stall must not turn this into a long hold, which is synced for the history.
+      own.execute("UPDATE holdfast.holdfast_request SET since = since + interval '1 h'");
+      held.close();
+      assertEquals(List.of("held off"), own.takeAudit());
+    }
+  }
+
+  // Each client has its own channel, and so added its own LISTEN to pg_stat_statements.
+  @Test
+  void listenersShareOneEntryOfTheStatistics() throws Exception {
+    try (SecureDatabase counted = new SecureDatabase()) {
+      String url = counted.jdbcUrl();
+      HoldfastClient holder = connect(builder(url).engine(url, counted::properties));
+      HoldfastClient second = connect(builder(url).engine(url, counted::properties));
+      holder.acquire(name, WAIT);
+      new Background<>(() -> holder.acquire(name, WAIT));
+      new Background<>(() -> second.acquire(name, WAIT));
+      String call = "holdfast_listen(c.channel";
+      until("both clients to listen", () -> counted.calls(call) >= 2);
+      assertEquals(1, counted.statements().stream().filter(text -> text.contains(call)).count());
+      assertFalse(counted.statements().stream().anyMatch(text -> text.startsWith("LISTEN")));
+      second.close();
+      holder.close();
+    }
   }
 
   @Test
@@ -145,7 +210,7 @@ class EngineConnectionTest extends EngineFixture {
       HoldfastClient attentive = attentiveClient(own.jdbcUrl());
       Grant older = attentive.acquire(name + "/older", WAIT);
       Grant newer;
-      try (var pause = new CommitPause(own, "UPDATE ON holdfast.holdfast_lock_session")) {
+      try (var pause = new CommitPause(own, "UPDATE ON holdfast.holdfast_session")) {
         pause.awaitTransaction();
         newer = attentive.acquire(name, WAIT);
       }
@@ -162,6 +227,15 @@ class EngineConnectionTest extends EngineFixture {
       own.execute("DROP SCHEMA holdfast CASCADE");
       assertTrue(held.awaitLoss(TestServer.PATIENCE));
       assertTrue(attentive.acquire(name, WAIT).isHeld());
+    }
+  }
+
+  @Test
+  void firstLockRepairsAnEngineThatLacksATable() throws Exception {
+    try (TestDatabase own = TestDatabase.create()) {
+      own.cli("engine", "install");
+      own.execute("DROP TABLE holdfast.holdfast_session CASCADE");
+      assertTrue(connect(builder(own.jdbcUrl())).acquire(name).isHeld());
     }
   }
 

@@ -4,6 +4,7 @@ import static holdfast.testsupport.TestServer.until;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assertions.fail;
@@ -27,7 +28,8 @@ import org.postgresql.ds.PGSimpleDataSource;
 class EngineLockTest extends EngineFixture {
   @Test
   void refusalNamesTheHolder() throws Exception {
-    try (Grant held = other.acquire(name)) {
+    Grant held = other.acquire(name);
+    try (held) {
       var busy =
           assertThrows(BusyException.class, () -> client.acquire(name, LockOptions.noWait()));
       assertEquals("other", busy.holder().orElseThrow().label());
@@ -35,7 +37,7 @@ class EngineLockTest extends EngineFixture {
       assertEquals(held.token(), state().holders().getFirst().token());
       assertThrows(HeldByYouException.class, () -> other.acquire(name, LockOptions.noWait()));
     }
-    assertEquals(2, client.acquire(name, LockOptions.noWait()).tokenNumber());
+    assertTrue(client.acquire(name, LockOptions.noWait()).tokenNumber() > held.tokenNumber());
   }
 
   @Test
@@ -57,7 +59,7 @@ class EngineLockTest extends EngineFixture {
     for (Background<Grant> waiter : waiters) {
       assertFalse(waiter.task.isDone());
       previous.close();
-      assertEquals(previous.tokenNumber() + 1, waiter.result().tokenNumber());
+      assertTrue(waiter.result().tokenNumber() > previous.tokenNumber());
       previous = waiter.result();
     }
   }
@@ -69,14 +71,14 @@ class EngineLockTest extends EngineFixture {
     enqueue(client, WAIT);
     var second = enqueue(client, WAIT);
     database.execute(
-        "UPDATE holdfast.holdfast_lock_request SET place = DEFAULT WHERE place = (SELECT min(place) FROM holdfast.holdfast_lock_request WHERE state = 'waiting' AND lock = '%s')"
+        "UPDATE holdfast.holdfast_request SET ticket = ticket + 2 WHERE (lock, ticket) = (SELECT min(lock), min(ticket) FROM holdfast.holdfast_request WHERE state = 'waiting' AND lock = '%s')"
             .formatted(name));
     until(
         "the client to listen",
         () ->
             !database
                 .execute(
-                    "SELECT pid FROM pg_stat_activity, holdfast.holdfast_lock_session AS s, holdfast.holdfast_lock_request AS r WHERE query = 'LISTEN ' || channel AND s.id = r.session AND pg_stat_activity.state = 'idle' AND r.lock = '%s'"
+                    "SELECT pid FROM pg_stat_activity, holdfast.holdfast_session AS s, holdfast.holdfast_request AS r WHERE strpos(query, 'holdfast_listen') > 0 AND strpos(query, channel) > 0 AND s.id = r.session AND pg_stat_activity.state = 'idle' AND r.lock = '%s'"
                         .formatted(name))
                 .isEmpty());
     held.close();
@@ -130,12 +132,12 @@ class EngineLockTest extends EngineFixture {
 
   @Test
   void deadHoldersLockPassesToAWaiter() throws Exception {
-    other.acquire(name);
+    Grant dead = other.acquire(name);
     var waiter = enqueue(client, WAIT);
     database.execute(
-        "UPDATE holdfast.holdfast_lock_session SET heard = heard - interval '2 h' WHERE id IN (SELECT session FROM holdfast.holdfast_lock_request WHERE state = 'held' AND lock = '%s')"
+        "UPDATE holdfast.holdfast_session SET heard = heard - interval '2 h' WHERE id IN (SELECT session FROM holdfast.holdfast_request WHERE state = 'held' AND lock = '%s')"
             .formatted(name));
-    assertEquals(2, waiter.result().tokenNumber());
+    assertTrue(waiter.result().tokenNumber() > dead.tokenNumber());
   }
 
   @Test
@@ -143,11 +145,27 @@ class EngineLockTest extends EngineFixture {
     Grant first = client.acquire(name, WAIT.limit(2));
     Grant second = client.acquire(name, WAIT.limit(2));
     assertEquals(1, Token.parse(second.token()).slot());
-    assertThrows(LimitException.class, () -> other.acquire(name, WAIT.limit(3)));
+    assertThrows(LimitException.class, () -> other.acquire(name, LockOptions.noWait().limit(3)));
+    assertThrows(
+        LimitException.class, () -> other.acquire(name, LockOptions.waitForever().limit(3)));
+    assertThrows(LimitException.class, () -> other.acquire(name, WAIT));
     var third = enqueue(other, WAIT.limit(2));
     first.close();
     assertEquals(0, Token.parse(third.result().token()).slot());
     assertEquals(2, state().holders().size());
+  }
+
+  @Test
+  void finiteWaitQueuesBehindAnotherLimit() throws Exception {
+    Grant held = client.acquire(name, WAIT.limit(2));
+    LockOptions brief = LockOptions.waitAtMost(Duration.ofMillis(200)).limit(3);
+    var busy = assertThrows(BusyException.class, () -> other.acquire(name, brief));
+    assertTrue(busy.getMessage().contains("in use with limit 2"), busy::toString);
+    until("the queue to be empty", () -> state().waiters() == 0);
+    var waiter = enqueue(other, WAIT.limit(3));
+    assertFalse(waiter.task.isDone());
+    held.close();
+    assertTrue(waiter.result().isHeld());
   }
 
   // Readers share a token, and behind a pooler only the first waiter polls.
@@ -166,7 +184,6 @@ class EngineLockTest extends EngineFixture {
     assertTrue(other.tryAcquire(name).isPresent());
   }
 
-  // Both grants have the number 1 in the database.
   @Test
   void revocationEndsOnlyItsOwnMemberOfASet() throws Exception {
     LockSet set = attentiveClient(database.jdbcUrl()).acquireAll(List.of(name, name + "/2"), WAIT);
@@ -191,8 +208,12 @@ class EngineLockTest extends EngineFixture {
     var grant = (DefaultGrant) client.acquire(name);
     assertEquals(Optional.of(false), grant.history().hasSuccessor());
     database.cli("lock", "revoke", name, "--now", "--token", grant.token());
-    other.acquire(name, WAIT).close();
-    assertEquals(Optional.of(true), grant.history().hasSuccessor());
+    try (Grant successor = other.acquire(name, WAIT)) {
+      assertEquals(Optional.of(true), grant.history().hasSuccessor());
+    }
+    // A short hold leaves no trace, unless a job has held the lock.
+    assertNotEquals(Optional.of(false), grant.history().hasSuccessor());
+    assertTrue(grant.history().hasEnded());
     assertEquals(LossReason.REVOKED, assertThrows(LockLostException.class, grant::close).reason());
   }
 
@@ -208,8 +229,11 @@ class EngineLockTest extends EngineFixture {
               return tokens;
             });
     until("the candidate to wait", () -> state().waiters() == 1);
+    String kinds = "SELECT kind FROM holdfast.holdfast_waiters WHERE lock = '" + name + "'";
+    assertEquals(List.of("candidate"), database.execute(kinds));
     primary.close();
-    assertEquals(List.of(2L), term.result());
+    assertEquals(1, term.result().size());
+    assertTrue(term.result().getFirst() > primary.tokenNumber());
   }
 
   @Test
@@ -255,16 +279,19 @@ class EngineLockTest extends EngineFixture {
   @ParameterizedTest
   @ValueSource(booleans = {false, true})
   void jobAsksAgainIfItsSessionEndsWhileItArms(boolean hasWait) throws Exception {
+    List<Long> armed = new ArrayList<>();
     Gate gate =
         grant -> {
-          if (grant.tokenNumber() == 1) {
+          armed.add(grant.tokenNumber());
+          if (armed.size() == 1) {
             endHoldersSession();
           }
         };
     LockOptions options = (hasWait ? WAIT : LockOptions.defaults()).arm(gate);
     List<Long> runs = new ArrayList<>();
     assertTrue(client.runOnceFor(name, "monday", options, grant -> runs.add(grant.tokenNumber())));
-    assertEquals(List.of(2L), runs);
+    assertEquals(2, armed.size());
+    assertEquals(List.of(armed.getLast()), runs);
   }
 
   @Test
@@ -279,7 +306,7 @@ class EngineLockTest extends EngineFixture {
 
   private void endHoldersSession() {
     database.execute(
-        "SELECT holdfast.holdfast_lock_end(session) FROM holdfast.holdfast_lock_request WHERE state = 'held' AND lock = '%s'"
+        "SELECT holdfast.holdfast_end(session) FROM holdfast.holdfast_request WHERE state = 'held' AND lock = '%s'"
             .formatted(name));
   }
 

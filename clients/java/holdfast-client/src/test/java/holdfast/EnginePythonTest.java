@@ -39,7 +39,7 @@ class EnginePythonTest extends EngineFixture {
       assertFalse(output.ready());
       first.close();
       String token = output.readLine();
-      assertEquals(first.tokenNumber() + 1, Token.parse(token).number());
+      assertTrue(Token.parse(token).number() > first.tokenNumber());
 
       var busy =
           assertThrows(BusyException.class, () -> client.acquire(name, LockOptions.noWait()));

@@ -42,7 +42,7 @@ class GateStatementsTest extends EngineFixture {
             List.of(),
             counted.statements().stream()
                 .filter(text -> !before.contains(text))
-                .filter(text -> !text.contains("holdfast_lock_drop($")) // it may follow a stall
+                .filter(text -> !text.contains("holdfast_release($")) // it may follow a stall
                 .toList());
       }
     }

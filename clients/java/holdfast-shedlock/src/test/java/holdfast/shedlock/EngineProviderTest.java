@@ -17,6 +17,7 @@ import holdfast.testsupport.TestDatabase;
 import holdfast.testsupport.TestServer;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.Collections;
 import java.util.List;
 import java.util.Optional;
 import net.javacrumbs.shedlock.core.LockConfiguration;
@@ -91,7 +92,7 @@ class EngineProviderTest {
       long renewals = 6 + Duration.ofNanos(System.nanoTime() - start).toMillis() / 500;
       long statements = counted.calls("") - before;
       // A renewal can list a grant that has just been released, which the client then drops again.
-      long repeatedDrops = Math.min(counted.calls("holdfast_lock_keepalive"), 2 * renewals);
+      long repeatedDrops = Math.min(counted.calls("holdfast_keepalive(c.session"), 2 * renewals);
       assertTrue(
           statements >= 2 * jobs && statements <= 2 * jobs + 2 * renewals + repeatedDrops,
           statements + " statements");
@@ -142,6 +143,75 @@ class EngineProviderTest {
     until("the next job", () -> runsElsewhere(limits(DAY, HOUR)));
     assertEquals(Optional.of(true), history.hasSuccessor());
     lock.unlock();
+  }
+
+  @ParameterizedTest
+  @ValueSource(booleans = {true, false})
+  void jobFindsASuccessorThatLeavesNoHistory(boolean successorIsJob) throws InterruptedException {
+    SimpleLock lock = provider.withEarlyTakeover(_ -> true).lock(limits(DAY, ZERO)).orElseThrow();
+    GrantHistory history = ((DefaultGrant) Grant.current(name)).history();
+    assertEquals(Optional.of(false), history.hasSuccessor());
+    pass(Duration.ofMinutes(31));
+    assertEquals(Optional.of(false), history.hasSuccessor());
+    if (successorIsJob) {
+      untilFree();
+    } else {
+      otherClient.acquire(name).close();
+    }
+    assertEquals(Optional.of(true), history.hasSuccessor());
+    lock.unlock();
+  }
+
+  @ParameterizedTest
+  @ValueSource(ints = {0, 1})
+  void jobAndMinimumAskAsSuch(int minimumHours) {
+    SimpleLock lock = provider.lock(limits(DAY, Duration.ofHours(minimumHours))).orElseThrow();
+    assertEquals(List.of("job"), column("kind", "holdfast_holders"));
+    lock.unlock();
+    assertEquals(Collections.nCopies(minimumHours, "minimum"), column("kind", "holdfast_holders"));
+  }
+
+  @Test
+  void expiredMinimumIsNoLossAndNoSuccessor() {
+    SimpleLock lock = provider.lock(limits(DAY, HOUR)).orElseThrow();
+    GrantHistory history = ((DefaultGrant) Grant.current(name)).history();
+    lock.unlock();
+    database.execute(
+        "UPDATE holdfast.holdfast_session SET heard = heard - interval '61 min' WHERE label = 'lockAtLeastFor of %s'"
+            .formatted(name));
+    assertEquals(Optional.of(false), history.hasSuccessor());
+    assertEquals(List.of(), column("label", "holdfast_history", "is_loss"));
+    // This records the expiry, as the next acquire would.
+    database.execute("SELECT holdfast.holdfast_settle('" + name + "')");
+    assertEquals(Optional.of(false), history.hasSuccessor());
+    assertEquals(List.of(), column("label", "holdfast_history", "is_loss"));
+  }
+
+  @Test
+  void expiredMinimumIsNotLogged() {
+    try (TestDatabase own = TestDatabase.create();
+        HoldfastClient node = HoldfastClient.builder().engine(own.jdbcUrl()).ttl(HOUR).build()) {
+      LockProvider locks = new HoldfastLockProvider(node);
+      locks.lock(limits(DAY, HOUR)).orElseThrow().unlock();
+      own.execute(
+          """
+          CREATE OR REPLACE FUNCTION holdfast.holdfast_log(VARIADIC records json[]) RETURNS void
+            LANGUAGE sql AS 'INSERT INTO public.audit SELECT unnest(records)::text';
+          UPDATE holdfast.holdfast_session SET heard = heard - interval '61 min'
+            WHERE label LIKE 'lockAtLeastFor%'""");
+      locks.lock(limits(DAY, ZERO)).orElseThrow().unlock();
+      assertEquals(List.of(), own.takeAudit());
+    }
+  }
+
+  private List<String> column(String column, String view) {
+    return column(column, view, "true");
+  }
+
+  private List<String> column(String column, String view, String condition) {
+    return database.execute(
+        "SELECT %s FROM holdfast.%s WHERE lock = '%s' AND %s"
+            .formatted(column, view, name, condition));
   }
 
   @Test
@@ -206,18 +276,18 @@ class EngineProviderTest {
 
   private void setAge(Duration age) {
     database.execute(
-        "UPDATE holdfast.holdfast_lock_session SET heard = now() - interval '%d s' WHERE label = '%s'"
+        "UPDATE holdfast.holdfast_session SET heard = now() - interval '%d s' WHERE label = '%s'"
             .formatted(age.toSeconds(), name));
   }
 
   private List<String> renewals() {
     return database.execute(
-        "SELECT heard FROM holdfast.holdfast_lock_session WHERE label = '" + name + "'");
+        "SELECT heard FROM holdfast.holdfast_session WHERE label = '" + name + "'");
   }
 
   private void pass(Duration time) {
     database.execute(
-        "UPDATE holdfast.holdfast_lock_session SET heard = heard - interval '%d s' WHERE label LIKE '%%%s'"
+        "UPDATE holdfast.holdfast_session SET heard = heard - interval '%d s' WHERE label LIKE '%%%s'"
             .formatted(time.toSeconds(), name));
   }
 

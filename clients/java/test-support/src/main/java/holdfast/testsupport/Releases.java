@@ -21,7 +21,22 @@ public final class Releases {
 
   /** Returns a file that was recorded from a release. */
   public static String fixture(String commit, String name) throws IOException {
-    return Files.readString(script().resolveSibling("testdata").resolve(commit).resolve(name));
+    return Files.readString(fixturePath(commit, name));
+  }
+
+  /** Restores a dump that was recorded from a release. */
+  public static void restore(String commit, String name, TestDatabase into) throws IOException {
+    String dump = fixturePath(commit, name).toString();
+    TestServer.Result result =
+        TestServer.execute(
+            new ProcessBuilder("pg_restore", "--exit-on-error", "--dbname", into.dsn(), dump));
+    if (result.status() != 0) {
+      throw new IOException("pg_restore " + dump + ": " + result);
+    }
+  }
+
+  private static Path fixturePath(String commit, String name) throws IOException {
+    return script().resolveSibling("testdata").resolve(commit).resolve(name);
   }
 
   private static String ask(String... arguments) throws IOException, InterruptedException {

@@ -28,17 +28,25 @@ final class Answers {
     return Json.EMPTY.with("ended", ended);
   }
 
-  /** Returns an entry of a lock's history. */
-  static Json ending(String number, String cause) {
-    return Json.EMPTY.with("event", Json.EMPTY.with("tokenNumber", number).with("cause", cause));
+  /** Converts an ending of the query "read history". */
+  static Json ending(Json ending) {
+    Json event =
+        Json.EMPTY.with("tokenNumber", ending.text("Number")).with("cause", ending.text("Cause"));
+    return Json.EMPTY.with("event", event);
   }
 
   /** Converts a holder of the query "read lock". */
-  static Json listedHolder(String lock, Json holder) {
-    return heldUnder(lock, holder.text("TokenPrefix"))
-        .with("label", holder.text("Label"))
-        .with("host", holder.text("Host"))
-        .with("heldMs", holder.number("Held") / Clock.MILLISECOND);
+  static Json listedHolder(String lock, Json listed) {
+    Json holder =
+        heldUnder(lock, listed.text("TokenPrefix"))
+            .with("label", listed.text("Label"))
+            .with("host", listed.text("Host"))
+            .with("heldMs", listed.number("Held") / Clock.MILLISECOND)
+            .with("revoked", listed.has("RevokeCause"))
+            .with("revokeCause", listed.text("RevokeCause"));
+    // A minimum inherits the lock from its job, but is no successor of that job.
+    boolean isMinimum = listed.text("Kind").equals("minimum");
+    return isMinimum ? holder : holder.with("tokenNumber", listed.text("Number"));
   }
 
   static Json run(Json run) {
@@ -58,7 +66,7 @@ final class Answers {
       return RpcException.refusal(
           "limit",
           subject + " is in use with limit " + answer.text("limit_in_use") + advice,
-          Json.EMPTY);
+          Json.EMPTY.with("limitInUse", answer.number("limit_in_use")));
     }
     if (!answer.has("holder")) {
       return RpcException.refusal("busy", subject + " is busy", Json.EMPTY);
@@ -75,16 +83,20 @@ final class Answers {
         : RpcException.refusal("busy", subject + " is busy", info);
   }
 
-  /** Returns the error for a key that a run has used. */
-  static RpcException used(String lock, Json run) {
+  /** Returns the error for an acquire in the state "used". */
+  static RpcException used(String lock, Json answer) {
+    // A run counts only if it is this application's, or staging's would pass for production's.
+    if (answer.has("schemas")) {
+      return usedInOtherSchema(lock, answer.object("schemas"));
+    }
+    Json run = answer.object("run");
     String message =
         "lock %s: key %s is used (%s)"
             .formatted(Checks.quote(lock), Checks.quote(run.text("Key")), run.text("Outcome"));
     return RpcException.refusal("closed", message, Json.EMPTY.with("run", run(run)));
   }
 
-  /** Returns the error for a key that another application's run has used. */
-  static RpcException usedInOtherSchema(String lock, Json schemas) {
+  private static RpcException usedInOtherSchema(String lock, Json schemas) {
     String message =
         "job %s has not run in schema %s, because a run in schema %s has its key, and all schemas of a database share its locks: give two environments different lock names, or give all parts of one application the same schema"
             .formatted(

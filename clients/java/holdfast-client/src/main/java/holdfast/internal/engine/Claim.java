@@ -25,14 +25,14 @@ final class Claim {
   /** The name that the database has for the request: its lane, a dot, and its number there. */
   final String request;
 
-  /** Identifies the grant in this client, because the database's numbers repeat among locks. */
+  /** Identifies the grant in this client, even before the database has given it a number. */
   final long id;
 
   final String lock;
   volatile State state = State.ASKING;
   volatile Extra extra;
 
-  // The grant's number in its lock, and its token. Readers share a token, but not a number.
+  // The grant's number in the database, and its token. Readers share a token, but not a number.
   volatile long number;
   volatile String token = "";
 

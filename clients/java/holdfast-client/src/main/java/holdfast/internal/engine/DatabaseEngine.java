@@ -23,6 +23,7 @@ import org.jspecify.annotations.Nullable;
 public final class DatabaseEngine implements Engine {
   private static final long INSTALL_TIME = 30 * Clock.SECOND;
   private static final long IDLE_TIME = 60 * Clock.SECOND;
+  private static final int MAX_ENDINGS = 50; // as on a server
 
   private final Settings settings;
   private final Workers workers;
@@ -47,6 +48,8 @@ public final class DatabaseEngine implements Engine {
     keepalives = new Link(login, failures, workers, IDLE_TIME);
     notifications = new Link(login, failures, workers, IDLE_TIME);
     waiters = new Waiters(workers, notifications, settings.ttl());
+    calls.onReconnect(this::checkReleases);
+    keepalives.onReconnect(this::checkReleases);
   }
 
   @Override
@@ -75,6 +78,14 @@ public final class DatabaseEngine implements Engine {
   @Override
   public void send(Method method, Json request, Delivery delivery) {
     workers.runInOrder(() -> attempt(method, request, delivery));
+  }
+
+  @Override
+  public void attach(Json request, Runnable renewNow) {
+    EngineSession session = sessions.get(idOf(request));
+    if (session != null) {
+      session.renewNow = renewNow;
+    }
   }
 
   @Override
@@ -129,12 +140,6 @@ public final class DatabaseEngine implements Engine {
   }
 
   private Json open(Json request, long timeout) throws RpcException {
-    if (!installed) {
-      calls.probe(timeout);
-      if (!parts(timeout).flag("safe")) {
-        calls.execute(Queries.firstUse(), INSTALL_TIME);
-      }
-    }
     // An earlier attempt may have opened a session, which will expire unused.
     long number = ThreadLocalRandom.current().nextLong(1, Long.MAX_VALUE);
     String id = idOf(request.text("secret"), number);
@@ -147,8 +152,7 @@ public final class DatabaseEngine implements Engine {
                 "channel", waiters.channel(),
                 "label", request.text("label"),
                 "host", request.text("host")));
-    // A dump of only the structure has the tables, but not the domain's row.
-    if (!isOpen(calls.ask(opening, timeout))) {
+    if (!tryOpen(opening, timeout)) {
       calls.execute(Queries.firstUse(), INSTALL_TIME);
       if (!isOpen(calls.ask(opening, timeout))) {
         throw failures.temporary("the engine's tables are not usable; " + Failures.SET_UP);
@@ -157,6 +161,19 @@ public final class DatabaseEngine implements Engine {
     installed = true;
     sessions.put(id, new EngineSession(id, settings, login, calls));
     return Json.EMPTY.with("sessionId", number);
+  }
+
+  /** Returns false if the installer must run first. That refuses a used engine of 0.15.0. */
+  private boolean tryOpen(String opening, long timeout) throws RpcException {
+    try {
+      boolean isPresent = installed || presence(timeout).equals("installed");
+      return isPresent && isOpen(calls.ask(opening, timeout));
+    } catch (RpcException e) {
+      if (!Failures.isMissing(e)) {
+        throw e;
+      }
+      return false; // an interrupted restore leaves only some of the objects
+    }
   }
 
   private static boolean isOpen(Json answer) {
@@ -181,36 +198,50 @@ public final class DatabaseEngine implements Engine {
         link, timeout, request -> workers.runInOrder(() -> reconcile(session, request, timeout)));
   }
 
+  /** The connection may have broken in a crash, which can undo a plain release. */
+  private void checkReleases() {
+    sessions.values().forEach(EngineSession::checkReleases);
+  }
+
   /** Claims a grant that no notification has reported, or repeats a release that was lost. */
   private void reconcile(EngineSession session, String request, long timeout) {
     waiters.wake(session.id + "." + request);
-    try {
-      session.dropUnlessClaimed(request, timeout);
-    } catch (RpcException e) {
-      // The next keepalive lists it again.
+    // After a crash, the first attempt may only find that the connection is broken.
+    for (int attempt = 0; attempt < 2; attempt++) {
+      try {
+        session.dropUnlessClaimed(request, timeout);
+        return;
+      } catch (RpcException e) {
+        if (e.isTimeout()) {
+          return; // the next keepalive lists it again
+        }
+      }
     }
   }
 
   /**
-   * The database keeps no history. A lock's last number still tells whether a grant has a
-   * successor, but every earlier holder may have lost the lock. An operator's revocation stays
-   * listed after its grant has ended.
+   * The history has only losses and long holds. A lock that a job has held also has the number of
+   * its last ended grant.
    */
   private Json inspect(String name, long timeout) throws RpcException {
+    // In the other order, both reads would miss a holder that releases between them.
     Json lock = read(name, timeout);
-    Json last = calls.ask(Queries.of("read last number", Map.of("lock", name)), timeout);
-    List<Json> ended = new ArrayList<>(List.of(Answers.ending(last.text("number"), "unknown")));
-    Json found = readOptional("read revocations", Map.of("lock", name), timeout);
-    Json revocations = found == null ? Json.EMPTY : found.object("Revocations");
-    for (String number : revocations.names()) {
-      ended.add(Answers.ending(number, revocations.object(number).text("Cause")));
-    }
-    return Json.EMPTY.with("lock", lock).with("ended", ended);
+    var arguments = Map.of("lock", name, "most", MAX_ENDINGS);
+    Json history = calls.ask(Queries.of("read history", arguments), timeout);
+    List<Json> ended = history.objects("Endings").stream().map(Answers::ending).toList();
+    return Json.EMPTY
+        .with("lock", lock)
+        .with("ended", ended)
+        .with("lastNumber", history.number("LastNumber"));
   }
 
   /** Reads a lock. That installs nothing. */
   private Json read(String name, long timeout) throws RpcException {
-    if (!installed && !parts(timeout).flag("locks")) {
+    String presence = installed ? "installed" : presence(timeout);
+    if (presence.equals("old")) {
+      throw failures.ofOldEngine();
+    }
+    if (presence.equals("nothing")) {
       return Json.EMPTY;
     }
     Json state = calls.ask(Queries.of("read lock", Map.of("lock", name)), timeout);
@@ -218,35 +249,15 @@ public final class DatabaseEngine implements Engine {
     if (state.objects("Holders").isEmpty()) {
       return lock;
     }
-    Json revocations = readOptional("read revocations", Map.of("lock", name), timeout);
     List<Json> holders = new ArrayList<>();
     for (Json listed : state.objects("Holders")) {
-      Json holder = Answers.listedHolder(name, listed);
       // A job's session is not renewed while it finds its own grant here, and no revocation.
-      if (revocations != null) {
-        holder =
-            holder
-                .with("grant", ownGrant(name, listed.number("Number")))
-                .with("revoked", revocations.object("Revocations").has(listed.text("Number")));
-      }
-      holders.add(holder);
+      long own = ownGrant(name, listed.number("Number"));
+      holders.add(Answers.listedHolder(name, listed).with("grant", own));
     }
-    Json newest = readOptional("read runs", Map.of("lock", name, "most", 1), timeout);
-    List<Json> runs = newest == null ? List.of() : newest.objects("Runs");
-    return lock.with("holders", holders).with("runs", runs.stream().map(Answers::run).toList());
-  }
-
-  /** Returns null if the tables of runs or jobs are absent, or hidden from this role. */
-  private @Nullable Json readOptional(String query, Map<String, ?> arguments, long timeout)
-      throws RpcException {
-    try {
-      return calls.ask(Queries.of(query, arguments), timeout);
-    } catch (RpcException e) {
-      if (e.isTransient() && !Failures.isMissing(e)) {
-        throw e;
-      }
-      return null;
-    }
+    Json newest = calls.ask(Queries.of("read runs", Map.of("lock", name, "most", 1)), timeout);
+    List<Json> runs = newest.objects("Runs").stream().map(Answers::run).toList();
+    return lock.with("holders", holders).with("runs", runs);
   }
 
   /** Returns this client's number for a grant, or 0 if another client has it. */
@@ -259,8 +270,9 @@ public final class DatabaseEngine implements Engine {
         .orElse(0);
   }
 
-  private Json parts(long timeout) throws RpcException {
-    return calls.ask(Queries.of("parts", Map.of()), timeout);
+  /** Returns "installed", "old" or "nothing". */
+  private String presence(long timeout) throws RpcException {
+    return calls.ask(Queries.of("presence", Map.of()), timeout).text("presence");
   }
 
   private EngineSession session(Json request) throws RpcException {

@@ -20,8 +20,8 @@ import org.jspecify.annotations.Nullable;
 
 /**
  * The calls of one session, with what it believes that it holds. Each method makes one attempt, and
- * is safe to repeat. Only {@link #keepAlive} and {@link #claims} may be called outside the engine's
- * thread.
+ * is safe to repeat. Only {@link #keepAlive}, {@link #checkReleases} and {@link #claims} may be
+ * called outside the engine's thread.
  */
 final class EngineSession {
   private static final AtomicLong CLAIM_IDS = new AtomicLong();
@@ -36,9 +36,14 @@ final class EngineSession {
   private final Map<Long, Claim> byId = new HashMap<>();
   private final Map<String, Claim> byToken = new HashMap<>(); // only grants with an extra
 
-  // Each session reads these again, because a restore can bring back other tables and rights.
-  private @Nullable Json origin;
-  private boolean limitsHolds;
+  volatile Runnable renewNow = () -> {};
+
+  // A plain release waits for no disk. The commit of a later keepalive makes it durable.
+  private final AtomicLong releases = new AtomicLong();
+  private volatile long durableReleases;
+
+  // Each session reads this again, because the role's settings can change.
+  private @Nullable String origin;
 
   EngineSession(String id, Settings settings, Login login, Link link) {
     this.id = id;
@@ -65,9 +70,6 @@ final class EngineSession {
 
   /** Returns the response, or null if the request is queued. Repeating it polls for the grant. */
   @Nullable Json acquire(Json call, long timeout) throws RpcException {
-    if (call.has("maxHoldMs")) {
-      requireHoldLimits(timeout);
-    }
     Claim claim = claimFor(call);
     Json answer = link.ask(acquireQuery(claim, call, timeout), timeout);
     String state = answer.text("state");
@@ -75,11 +77,11 @@ final class EngineSession {
       return null;
     }
     if (state.equals("held")) {
-      return accept(claim, call, answer, timeout);
+      return accept(claim, answer);
     }
     forget(claim);
     return switch (state) {
-      case "used" -> throw refuseKey(claim.lock, answer.object("run"), timeout);
+      case "used" -> throw Answers.used(claim.lock, answer);
       case "refused" -> throw Answers.refused(id, claim.lock, answer);
       default -> Answers.ended(true); // it was revoked before this client learned of it
     };
@@ -87,8 +89,8 @@ final class EngineSession {
 
   /** Withdraws a request, whether it has been granted or has not even arrived. */
   Json cancel(String request, long timeout) throws RpcException {
-    drop(request, timeout);
     Claim claim = byRequest.get(request);
+    drop(request, claim == null ? null : claim.lock, timeout);
     if (claim != null) {
       // After the drop, no delayed copy of the request can begin a minimum.
       if (claim.extra == Extra.MINIMUM) {
@@ -107,14 +109,16 @@ final class EngineSession {
     boolean isFirstAttempt = claim.state == State.HELD;
     claim.state = State.RELEASING;
     boolean ended;
+    Map<String, Object> arguments = arguments(claim.request);
+    arguments.put("lock", claim.lock);
+    arguments.put("number", claim.number);
     if (claim.extra == Extra.RUN) {
-      Map<String, Object> arguments = arguments(claim.request);
-      arguments.putAll(
-          Map.of(
-              "action", "release", "lock", claim.lock, "number", claim.number, "failed", failed));
+      arguments.put("action", "release");
+      arguments.put("failed", failed);
       ended = !link.ask(Queries.of("runs", arguments), timeout).text("state").equals("recorded");
     } else {
-      Json answer = drop(claim.request, timeout);
+      Json answer = link.ask(Queries.ofLock("drop", arguments), timeout);
+      releases.incrementAndGet();
       ended = isFirstAttempt && !answer.text("was").equals("held");
     }
     forget(claim); // until now, the claim has kept a keepalive from dropping the grant
@@ -144,10 +148,17 @@ final class EngineSession {
     return Json.EMPTY;
   }
 
-  /** Frees a grant that no claim has, because a failover has lost its release. */
+  /** Frees a grant that no claim has, because a crash or a failover has lost its release. */
   void dropUnlessClaimed(String request, long timeout) throws RpcException {
     if (!byRequest.containsKey(request)) {
-      drop(request, timeout);
+      drop(request, null, timeout);
+    }
+  }
+
+  /** Has the session renewed now if a release may be lost, so that the answer lists its grant. */
+  void checkReleases() {
+    if (releases.get() > durableReleases) {
+      renewNow.run();
     }
   }
 
@@ -159,7 +170,9 @@ final class EngineSession {
   Json keepAlive(Link over, long timeout, Consumer<String> unclaimed) throws RpcException {
     Set<Claim> heldBefore =
         claims().stream().filter(claim -> claim.state == State.HELD).collect(toSet());
+    long releasesBefore = releases.get();
     Json answer = over.ask(Queries.of("keepalive", Map.of("session", id)), timeout);
+    durableReleases = releasesBefore;
     Map<String, Boolean> listed = new HashMap<>();
     answer
         .objects("held")
@@ -216,12 +229,15 @@ final class EngineSession {
     Map<String, Object> arguments = arguments(claim.request);
     arguments.put("lock", claim.lock);
     arguments.put("only_try", !call.flag("waitForever"));
+    if (call.has("maxHoldMs")) {
+      arguments.put("max_hold_ms", call.number("maxHoldMs"));
+    }
     if (claim.extra == Extra.RUN) {
       arguments.put("action", "acquire");
       arguments.put("key", call.text("onceFor"));
       arguments.put("retry_failed", call.flag("retryFailed"));
       arguments.put("await_outcome", call.flag("awaitOutcome"));
-      arguments.put("origin", origin(timeout).text("origin"));
+      arguments.put("origin", origin(timeout));
       if (call.has("rememberMs")) {
         arguments.put("remember_ms", call.number("rememberMs"));
       }
@@ -235,22 +251,23 @@ final class EngineSession {
       arguments.put("host", settings.host());
       return Queries.of("acquire with minimum", arguments);
     }
-    if (call.flag("shared") || call.has("limit")) {
-      arguments.put("terms", call.flag("shared") ? "shared" : call.text("limit"));
-      return Queries.ofLock("acquire with terms", arguments);
-    }
-    return Queries.ofLock("acquire", arguments);
+    arguments.put("permits", Math.max(call.number("limit"), 1));
+    arguments.put("shared", call.flag("shared"));
+    arguments.put("awaits_limit", call.flag("awaitsLimit"));
+    arguments.put("kind", kindOf(call));
+    return Queries.ofLock("acquire with terms", arguments);
   }
 
-  private Json accept(Claim claim, Json call, Json answer, long timeout) throws RpcException {
+  private static String kindOf(Json call) {
+    if (call.flag("job")) {
+      return "job";
+    }
+    return call.flag("candidate") ? "candidate" : "plain";
+  }
+
+  private Json accept(Claim claim, Json answer) {
     claim.number = answer.number("number");
     claim.token = Answers.token(claim.lock, answer.text("token_prefix"));
-    if (call.has("maxHoldMs")) {
-      var limit =
-          Map.of(
-              "lock", claim.lock, "number", claim.number, "max_hold_ms", call.number("maxHoldMs"));
-      link.ask(Queries.of("limit hold", limit), timeout);
-    }
     if (claim.extra != Extra.NONE) {
       byToken.put(claim.token, claim);
     }
@@ -258,45 +275,21 @@ final class EngineSession {
     return Answers.grant(claim);
   }
 
-  /** A run counts only if it is this application's, or staging's would pass for production's. */
-  private RpcException refuseKey(String lock, Json run, long timeout) throws RpcException {
-    Json own = origin(timeout);
-    if (own.flag("may_read")) {
-      var arguments =
-          Map.of("lock", lock, "number", run.number("Grant"), "origin", own.text("origin"));
-      Json answer = link.ask(Queries.of("other schema", arguments), timeout);
-      if (answer.has("schemas")) {
-        return Answers.usedInOtherSchema(lock, answer.object("schemas"));
-      }
-    }
-    return Answers.used(lock, run);
-  }
-
-  private Json origin(long timeout) throws RpcException {
+  private String origin(long timeout) throws RpcException {
     if (origin == null) {
-      origin = link.ask(Queries.of("origin", Map.of("schema", login.schema())), timeout);
+      String query = Queries.of("origin", Map.of("schema", login.schema()));
+      origin = link.ask(query, timeout).text("origin");
     }
     return origin;
   }
 
-  private void requireHoldLimits(long timeout) throws RpcException {
-    if (limitsHolds) {
-      return;
+  /** Passes no number, so that the commit is durable. */
+  private void drop(String request, @Nullable String lock, long timeout) throws RpcException {
+    Map<String, Object> arguments = arguments(request);
+    if (lock != null) {
+      arguments.put("lock", lock);
     }
-    Json answer = link.ask(Queries.of("hold limits", Map.of()), timeout);
-    if (answer.has("obstacle") || !answer.flag("is_installed")) {
-      String cause =
-          answer.has("obstacle") ? answer.text("obstacle") : "a part of the engine is missing";
-      throw RpcException.refusal(
-          "invalid",
-          "maxHold is not available, because " + cause + ": " + Failures.SET_UP,
-          Json.EMPTY);
-    }
-    limitsHolds = true;
-  }
-
-  private Json drop(String request, long timeout) throws RpcException {
-    return link.ask(Queries.ofLock("drop", arguments(request)), timeout);
+    link.ask(Queries.ofLock("drop", arguments), timeout);
   }
 
   private void endMinimum(Claim claim, long timeout) throws RpcException {

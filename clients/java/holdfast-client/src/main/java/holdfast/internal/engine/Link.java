@@ -16,7 +16,6 @@ import java.sql.Statement;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.locks.ReentrantLock;
-import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -48,12 +47,14 @@ final class Link {
   private volatile boolean closed;
   private volatile boolean answered;
   private volatile boolean direct;
+  private volatile Runnable reconnected = () -> {};
 
   // Only the thread that has the turn uses these.
   private Json server = Json.EMPTY;
   private String prefix = TRANSACTION_SETTINGS;
   private String abandonedBackend = "";
   private @Nullable RpcException loginFailure;
+  private boolean wasBroken;
   private long nextLoginAt;
   private long usedAt;
   private int host; // of the latest login
@@ -95,12 +96,14 @@ final class Link {
         throw failures.temporary("the session ended during the call");
       }
       Json answer = result.answer();
-      if (answer.text("state").equals("lost") || answer.flag("is_lost")) {
+      String state = answer.text("state");
+      // A run's outcome counts, even if its session has ended before the call was repeated.
+      if (state.equals("lost") || (answer.flag("is_lost") && !state.equals("recorded"))) {
         throw RpcException.sessionLost();
       }
       // A grant that another transaction has just made may be missing on the standbys. The next
       // call writes, so that its commit waits for them.
-      if (!answer.text("state").equals("held") || result.value().flag("wrote")) {
+      if (!state.equals("held") || result.value().flag("wrote")) {
         return answer;
       }
     }
@@ -111,23 +114,8 @@ final class Link {
     use(timeout, open -> transact(open, sql));
   }
 
-  /** Throws unless the server has the functions that tokens are made from. */
-  void probe(long timeout) throws RpcException {
-    use(timeout, open -> transact(open, Queries.of("probe", Map.of())), failures::ofProbe);
-  }
-
   /** Runs work on the connection. The timeout applies to the turn, the login and each reply. */
-  <T> T use(long timeout, Work<T> work) throws RpcException {
-    return use(timeout, work, this::classify);
-  }
-
-  private RpcException classify(SQLException error) {
-    RpcException failure = failures.ofStatement(error, server.flag("is_read_only"));
-    return failure.isMisconfigured() && absentHost != null ? absentHost : failure;
-  }
-
-  private <T> T use(long wanted, Work<T> work, Function<SQLException, RpcException> classifier)
-      throws RpcException {
+  <T> T use(long wanted, Work<T> work) throws RpcException {
     long timeout = Math.max(wanted, MIN_TIMEOUT);
     awaitTurn(timeout);
     try {
@@ -135,12 +123,13 @@ final class Link {
       open.setNetworkTimeout(Runnable::run, (int) (timeout / Clock.MILLISECOND));
       return work.run(open);
     } catch (SQLException e) {
-      RpcException error = classifier.apply(e);
+      RpcException error = classify(e);
       if (error.isTimeout()) {
         login.tryLast(host);
         abandonedBackend = direct ? server.text("backend") : "";
       }
       if (Failures.breaksConnection(e)) {
+        wasBroken = true;
         disconnect();
       }
       throw error;
@@ -151,6 +140,16 @@ final class Link {
       usedAt = Clock.now();
       turn.unlock();
     }
+  }
+
+  private RpcException classify(SQLException error) {
+    RpcException failure = failures.ofStatement(error, server.flag("is_read_only"));
+    return failure.isMisconfigured() && absentHost != null ? absentHost : failure;
+  }
+
+  /** Sets an action for each login that replaces a broken connection. It must not block. */
+  void onReconnect(Runnable action) {
+    reconnected = action;
   }
 
   boolean isConnected() {
@@ -239,6 +238,10 @@ final class Link {
       }
       endAbandonedBackend(open);
       scheduleIdleCheck(open, idleTime);
+      if (wasBroken) {
+        wasBroken = false;
+        reconnected.run();
+      }
       return open;
     } catch (SQLException e) {
       throw failures.ofLogin(e);

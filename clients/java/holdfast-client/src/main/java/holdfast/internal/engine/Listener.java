@@ -7,6 +7,7 @@ import holdfast.internal.rpc.RpcException;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.util.Map;
 import java.util.UUID;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
@@ -77,7 +78,7 @@ final class Listener {
 
   private boolean listen(Connection connection) throws SQLException {
     try (Statement statement = connection.createStatement()) {
-      statement.execute("LISTEN " + channel);
+      statement.execute(Queries.of("listen", Map.of("channel", channel)));
     }
     state = State.LISTENING;
     try {

@@ -15,6 +15,7 @@ import java.util.HashMap;
 import java.util.Map;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import org.jspecify.annotations.Nullable;
 
 /** Fills in the generated SQL. Every argument becomes a quoted literal. */
 public final class Queries {
@@ -46,16 +47,17 @@ public final class Queries {
     return section(query).replace("$1", literal(call));
   }
 
-  /** Returns the query for one action on a lock without a key. */
+  /** Returns the query for one action on a lock without a key. A missing argument is null. */
   static String ofLock(String action, Map<String, ?> arguments) {
     String call =
         PARAMETER
             .matcher(section("locks " + action))
-            .replaceAll(
-                name ->
-                    Matcher.quoteReplacement(
-                        literal(requireNonNull(arguments.get(name.group(1))).toString())));
+            .replaceAll(name -> Matcher.quoteReplacement(argument(arguments.get(name.group(1)))));
     return section("one call").replace("$1", call);
+  }
+
+  private static String argument(@Nullable Object value) {
+    return value == null ? "NULL" : literal(value.toString());
   }
 
   /** Quotes text, whatever the value of standard_conforming_strings. */

@@ -75,6 +75,7 @@ public final class Channel {
   /** Starts the thread that connects and reads. */
   public void start() {
     if (rpc.engine != null) {
+      rpc.engine.attach(request(""), listener::reconnected);
       install(unary);
     } else if (rpc.local == null) {
       workers.start("reader", this::run);

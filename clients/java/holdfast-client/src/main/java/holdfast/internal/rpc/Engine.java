@@ -32,6 +32,9 @@ public interface Engine {
   /** Starts one attempt of a session's call, without blocking. */
   void send(Method method, Json request, Delivery delivery);
 
+  /** Sets the action that makes the session of a request renew at once. It must not block. */
+  void attach(Json request, Runnable renewNow);
+
   /** Discards what is known about the session of a request. It can still be ended. */
   void forget(Json request);
 

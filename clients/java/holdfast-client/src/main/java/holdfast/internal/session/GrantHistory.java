@@ -21,14 +21,38 @@ public final class GrantHistory {
     this.hold = hold;
   }
 
-  /** Returns whether the lock was granted again, or nothing if the service does not tell. */
+  /** Returns whether the lock was granted again, or nothing if the service cannot tell. */
   public Optional<Boolean> hasSuccessor() {
-    return inspect()
-        .map(
-            inspection ->
-                Stream.concat(
-                        inspection.object("lock").objects("holders").stream(), endings(inspection))
-                    .anyMatch(other -> other.number("tokenNumber") > hold.tokenNumber));
+    return inspect().flatMap(inspection -> findSuccessor(inspection, hold.tokenNumber, keepsAll()));
+  }
+
+  /** Returns whether the service says that it no longer has the grant. */
+  public boolean hasEnded() {
+    return inspect().filter(found -> !lists(holders(found), hold.tokenNumber)).isPresent();
+  }
+
+  /**
+   * Judges an answer to InspectLock. That it shows no successor proves nothing by itself: a server
+   * forgets old events, and the engine records no short hold.
+   *
+   * @param keepsAll whether a service that lists the grant's end also shows every later grant
+   */
+  static Optional<Boolean> findSuccessor(Json inspection, long own, boolean keepsAll) {
+    long lastNumber = inspection.number("lastNumber"); // only on the engine, and then exact
+    Stream<Json> grants = Stream.concat(holders(inspection), endings(inspection));
+    if (lastNumber > own || grants.anyMatch(other -> other.number("tokenNumber") > own)) {
+      return Optional.of(true);
+    }
+    boolean isComplete =
+        lastNumber != 0
+            || lists(holders(inspection), own)
+            || (keepsAll && lists(endings(inspection), own));
+    return isComplete ? Optional.of(false) : Optional.empty();
+  }
+
+  /** The engine notes a job's number as the lock's last one before it makes another grant. */
+  private boolean keepsAll() {
+    return !client.onEngine || hold.want.purpose() == Want.Purpose.ENGINE_JOB;
   }
 
   /**
@@ -37,12 +61,20 @@ public final class GrantHistory {
    */
   public boolean followsLoss() {
     if (client.onEngine) {
-      return hasHistory(); // the database does not record how a grant has ended
+      return hasHistory(); // the database records no such report, and a failover can lose a grant
     }
     return inspect()
         .flatMap(inspection -> endings(inspection).findFirst())
         .filter(latest -> !latest.text("cause").equals("released") || latest.flag("failed"))
         .isPresent();
+  }
+
+  private static boolean lists(Stream<Json> grants, long tokenNumber) {
+    return grants.anyMatch(grant -> grant.number("tokenNumber") == tokenNumber);
+  }
+
+  private static Stream<Json> holders(Json inspection) {
+    return inspection.object("lock").objects("holders").stream();
   }
 
   private static Stream<Json> endings(Json inspection) {

@@ -24,6 +24,7 @@ final class Renewer implements Runnable {
   private final AtomicBoolean hurried = new AtomicBoolean();
   private volatile @Nullable Thread thread;
   private long dueAt;
+  private boolean isOwed; // a hurried renewal has not succeeded yet
   private int failures;
   private int timeouts;
 
@@ -45,7 +46,10 @@ final class Renewer implements Runnable {
     lease.ended.onSet(this::hurry);
   }
 
-  /** Sends the next keepalive now, because a new leader suspects sessions that it has not heard. */
+  /**
+   * Sends the next keepalive now. A new leader suspects sessions that it has not heard, and a crash
+   * of the engine can bring back a released grant.
+   */
   void hurry() {
     hurried.set(true);
     LockSupport.unpark(thread);
@@ -58,8 +62,9 @@ final class Renewer implements Runnable {
       try {
         long pause = dueAt - Clock.now();
         if (hurried.getAndSet(false)) {
+          isOwed = true;
           renew();
-        } else if (pause <= 0 && maySkip() && holdsAreIntact()) {
+        } else if (pause <= 0 && !isOwed && maySkip() && holdsAreIntact()) {
           dueAt = Clock.now() + settings.interval();
         } else if (pause <= 0) {
           renew();
@@ -110,6 +115,7 @@ final class Renewer implements Runnable {
     try {
       lease.renew(sentAt, rpc.call(Method.KEEP_ALIVE, body, pool, timeout, lease.ended::isSet));
       dueAt = sentAt + settings.interval();
+      isOwed = false;
       failures = 0;
       timeouts = 0;
     } catch (RpcException e) {

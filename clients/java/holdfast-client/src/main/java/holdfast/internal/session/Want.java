@@ -18,14 +18,16 @@ import java.util.Map;
  * @param options its options, apart from the wait
  * @param candidate whether it is for an election
  * @param term how long the holder intends to keep the lock at most, or zero if it has not said
- * @param purpose what a request with a key is for
+ * @param purpose what the request is for
  */
 public record Want(
     String name, LockOptions options, boolean candidate, Duration term, Purpose purpose) {
-  /** The requests that an {@link OnceCall} makes. */
+  /** The requests that a scheduler or an {@link OnceCall} makes. */
   public enum Purpose {
     /** Asks as the options say. */
     ACQUIRE,
+    /** Asks the engine for a scheduler's job. It then keeps the number of the lock's last grant. */
+    ENGINE_JOB,
     /** Leaves out retryFailed, so that any run of the key refuses it, and is named. */
     FIND_RUN,
     /** Waits until the key's run has ended. Its grant is never used. */
@@ -117,6 +119,7 @@ public record Want(
     flag(json, "confirmRun", options.getOnceFor().isPresent());
     flag(json, "awaitOutcome", waits && purpose == Purpose.AWAIT_OUTCOME);
     flag(json, "candidate", candidate);
+    flag(json, "job", purpose == Purpose.ENGINE_JOB);
     return lane.field() + ",\"lock\":" + Json.quote(name) + wait + json;
   }
 

@@ -41,7 +41,7 @@ class EngineSessionTest {
               .with("lock", lock)
               .with("oncePerMs", HOUR.toMillis());
       String requests =
-          "SELECT state FROM holdfast.holdfast_lock_request WHERE lock = '%s' AND state IN ('held', 'waiting') ORDER BY 1"
+          "SELECT state FROM holdfast.holdfast_request WHERE lock = '%s' AND state IN ('held', 'waiting') ORDER BY 1"
               .formatted(lock);
 
       assertNotNull(session.acquire(call, TIMEOUT));

@@ -33,7 +33,6 @@ class FailuresTest {
     RpcException error =
         switch (row.text("at")) {
           case "login" -> failures.ofLogin(cause);
-          case "probe" -> failures.ofProbe(cause);
           default -> failures.ofStatement(cause, /* isReadOnly= */ false);
         };
     boolean logsInAgain = Failures.breaksConnection(cause) && error.isTransient();
