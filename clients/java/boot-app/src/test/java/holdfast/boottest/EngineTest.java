@@ -95,12 +95,12 @@ class EngineTest {
     try (TestDatabase database = TestDatabase.create()) {
       var application = withoutJobs(() -> pool(database.pooledJdbcUrl() + "&prepareThreshold=0"));
       assertEquals("", failureOf(application));
-      assertEquals(1, database.execute("TABLE holdfast.holdfast_lock_domain").size());
+      assertEquals(1, database.execute("SELECT holdfast.holdfast_version()").size());
       application
           .withPropertyValues("holdfast.ttl=30s")
           .run(
               context -> {
-                String heard = "SELECT max(heard) FROM holdfast.holdfast_lock_session";
+                String heard = "SELECT max(heard) FROM holdfast.holdfast_session";
                 try (Connection only = context.getBean(DataSource.class).getConnection();
                     Grant grant = context.getBean(HoldfastClient.class).acquire(LOCK)) {
                   List<String> before = database.execute(heard);

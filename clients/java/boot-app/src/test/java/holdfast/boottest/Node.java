@@ -1,11 +1,14 @@
 package holdfast.boottest;
 
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
+import holdfast.Gate;
 import holdfast.Grant;
 import holdfast.HoldfastClient;
+import holdfast.LockOptions;
 import holdfast.jdbc.MySqlGate;
 import holdfast.jdbc.PostgresGate;
 import holdfast.testsupport.TestDatabase;
@@ -208,6 +211,15 @@ final class Node {
 
   void nextRun() {
     Threads.onAnotherThread(() -> job(() -> {}));
+  }
+
+  /** Takes the lock as a program that is no job, arms the gate, and releases it. */
+  void holdBriefly() {
+    HoldfastClient client = context.getBean(HoldfastClient.class);
+    LockOptions options = LockOptions.waitForever().arm(context.getBean(Gate.class));
+    Threads.asRequest(
+        () -> assertDoesNotThrow(() -> client.runWithLock(lock, options, grant -> write("brief"))));
+    outside.update("DELETE FROM note WHERE body = 'brief'");
   }
 
   /** Runs work that only the control lets through. */

@@ -11,6 +11,7 @@ import holdfast.HoldfastClient;
 import holdfast.LockLostException;
 import holdfast.LockOptions;
 import holdfast.LockSet;
+import holdfast.LockedTask;
 import holdfast.boottest.Node.Database;
 import holdfast.testing.TestService;
 import holdfast.testsupport.TestDatabase;
@@ -55,6 +56,40 @@ class OtherLocksTest {
                       }));
           node.write("b");
           node.assertNotes("a", "b");
+        });
+  }
+
+  // The engine keeps no trace of this successor, which must not pass for proof that there was none.
+  @Test
+  void threadOfAReplacedBlockIsRefusedAfterAShortSuccessor() {
+    onNode(
+        node -> {
+          HoldfastClient client = node.context.getBean(HoldfastClient.class);
+          LockedTask<RuntimeException> block =
+              grant -> {
+                node.write("a");
+                TestLocks.cli("lock", "revoke", node.lock, "--now", "--token", grant.token());
+                node.holdBriefly();
+                node.stale(() -> node.write("late"));
+                node.stale(() -> Threads.onAnotherThread(() -> node.write("late")));
+              };
+          assertThrows(
+              LockLostException.class, () -> client.runWithLock(node.lock, armed(node), block));
+          node.assertNotes("a");
+        });
+  }
+
+  @Test
+  void threadOfABlockThatHasReleasedEarlyStillWrites() {
+    onNode(
+        node -> {
+          LockedTask<RuntimeException> block =
+              grant -> {
+                grant.release();
+                Threads.onAnotherThread(() -> node.write("a"));
+              };
+          node.context.getBean(HoldfastClient.class).runWithLock(node.lock, armed(node), block);
+          node.assertNotes("a");
         });
   }
 

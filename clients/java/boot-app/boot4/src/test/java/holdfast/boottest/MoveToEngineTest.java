@@ -150,7 +150,7 @@ class MoveToEngineTest {
   }
 
   private void renewWithAFullPool(ApplicationContext node) {
-    String heard = "SELECT max(heard) FROM holdfast.holdfast_lock_session WHERE label = 'steady'";
+    String heard = "SELECT max(heard) FROM holdfast.holdfast_session WHERE label = 'steady'";
     try (Connection only = node.getBean(DataSource.class).getConnection()) {
       List<String> before = database.execute(heard);
       LockExtender.extendActiveLock(Duration.ofHours(1), Duration.ZERO);

@@ -90,13 +90,41 @@ public final class Grants {
     return REFUSED.contains(grant);
   }
 
-  static Optional<Boolean> hasSuccessor(Grant grant) {
+  /** Returns nothing if the service is absent, or may have forgotten a successor. */
+  private static Optional<Boolean> hasSuccessor(Grant grant) {
     return grant instanceof DefaultGrant own ? own.history().hasSuccessor() : Optional.empty();
   }
 
-  /** Returns whether the grant is lost, and the service has granted its lock again. */
-  static boolean isReplaced(Grant grant) {
-    return loss(grant).isPresent() && hasSuccessor(grant).orElse(false);
+  private static boolean hasEndedAtService(Grant grant) {
+    return grant instanceof DefaultGrant own && own.history().hasEnded();
+  }
+
+  /** Returns whether a grant that is in doubt has a successor, or may have had one. */
+  static boolean mayBeReplaced(Grant grant) {
+    return hasSuccessor(grant).orElseGet(() -> isUnfinished(grant));
+  }
+
+  /** Like {@link #mayBeReplaced}, but for any grant, so an absent service is no reason. */
+  static boolean seemsReplaced(Grant grant) {
+    return hasSuccessor(grant).orElseGet(() -> hasEndedAtService(grant) && isUnfinished(grant));
+  }
+
+  /**
+   * Returns whether the grant is lost, and its connections may block a successor. A guess must not
+   * end the connections of a job that may still write.
+   */
+  static boolean mayBlockSuccessor(Grant grant, LossPolicy policy) {
+    if (loss(grant).isEmpty()) {
+      return false;
+    }
+    return hasSuccessor(grant)
+        .orElseGet(
+            () -> policy.loss(grant, /* gated= */ true).isPresent() && hasEndedAtService(grant));
+  }
+
+  private static boolean isUnfinished(Grant grant) {
+    awaitRelease(grant);
+    return !hasFinished(grant);
   }
 
   /** Returns whether the job has ended without a takeover. Only the release's answer can tell. */

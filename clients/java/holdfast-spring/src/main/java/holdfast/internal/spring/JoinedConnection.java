@@ -186,7 +186,11 @@ final class JoinedConnection {
     }
     // Asking the service takes time, so it happens outside the lock.
     List<Grant> replaced =
-        isClosed() ? List.of() : grants().stream().filter(Grants::isReplaced).toList();
+        isClosed()
+            ? List.of()
+            : grants().stream()
+                .filter(grant -> Grants.mayBlockSuccessor(grant, source.fencing.policy))
+                .toList();
     synchronized (this) {
       int ticks = idleTicks.get();
       if (memberships.isEmpty() || isClosed()) {
@@ -196,7 +200,7 @@ final class JoinedConnection {
         }
       } else if (ticks >= TICKS_UNTIL_IDLE
           && replaced.stream().anyMatch(memberships::containsKey)) {
-        close(new SQLException("the lock has a newer holder"));
+        close(new SQLException("the lock may have a newer holder"));
       } else if (ticks == TICKS_UNTIL_IDLE && borrower == null && dialect instanceof MySqlDialect) {
         leaveIfHarmless(); // MySQL does not show the rights of other users
       }
