@@ -74,16 +74,15 @@ func (d *database) stop() (err error) {
 // age moves the runs and the maximum holds into the past. Leases keep the real time.
 func (d *database) age(ctx context.Context, by time.Duration) error {
 	const statements = `
-UPDATE holdfast.holdfast_run SET started = started - %[1]s, ended = ended - %[1]s, forget = forget - %[1]s;
-UPDATE holdfast.holdfast_job_revocation SET due = due - %[1]s`
+UPDATE holdfast.holdfast_outcome SET started = started - %[1]s, ended = ended - %[1]s, forget = forget - %[1]s;
+UPDATE holdfast.holdfast_request SET revoke_at = revoke_at - %[1]s`
 	_, err := d.admin.ExecContext(ctx, fmt.Sprintf(statements, fmt.Sprintf("interval '%d s'", by/time.Second)))
 	return err
 }
 
 // checkRows awaits a keepalive of the long-held lock, and fails if the finished orders have left too much.
 func (d *database) checkRows(ctx context.Context, orders, burst int) error {
-	const renewal = `SELECT heard FROM holdfast.holdfast_lock_request JOIN holdfast.holdfast_lock_session ON id = session
-WHERE lock = $1 AND state = 'held' AND now() - heard < ttl`
+	const renewal = `SELECT last_renewal FROM holdfast.holdfast_holders WHERE lock = $1`
 	var heard time.Time
 	for since := time.Now(); heard.Before(since); sleep.For(ctx, 100*time.Millisecond) {
 		if err := d.admin.QueryRowContext(ctx, renewal, longHeld).Scan(&heard); err != nil {
@@ -92,7 +91,7 @@ WHERE lock = $1 AND state = 'held' AND now() - heard < ttl`
 	}
 	remembered := orders/int(year/remember) + 2*(burst+ledgerKeys)
 	for table, most := range map[string]int{
-		"job_revocation": 1, "job_unstarted": 0, "job_note": 2 * remembered, "run": 2 * remembered, "lock_request": 3 * (burst + ledgerKeys),
+		"outcome": 2 * remembered, "request": burst + ledgerKeys, "lane": 3 * (burst + ledgerKeys),
 	} {
 		var rows int
 		if err := d.admin.QueryRowContext(ctx, `SELECT count(*) FROM holdfast.holdfast_`+table).Scan(&rows); err != nil {

@@ -24,7 +24,7 @@ import (
 
 // engineScenarios need no proxy, and no option that only the server has.
 var engineScenarios = []string{
-	"Grant", "Modes", "OnceFor", "QueueOrder", "Vectors", "SetOrder",
+	"Grant", "Modes", "OtherLimit", "OnceFor", "QueueOrder", "Vectors", "SetOrder",
 	"C16_EndedWaiterIsNeverGranted", "C25_NothingOutlivesRelease", "C33_ReleaseFollowsWork",
 	"C42_ShortTimeoutsLeakNothing",
 	"RevokeWaitsForHolder", "RevokeOfDeafHolder", "RevokeAtOnce", "MaxHold", "Gates", "PausedHolder",

@@ -161,7 +161,6 @@ func startPostgres(t *testing.T, settings ...string) *pgtest.Cluster {
 func (fault engineFault) runOn(t *testing.T, setup engineSetup, c *company) {
 	s := &faultStage{stage: newStage(t, setup.withDriver()), company: c}
 	s.engine = newEngineOn(s.stage, c.server)
-	s.exec(seemRestoredSQL)
 	if setup.route == "pooled" {
 		s.pooler = must(c.server.StartBouncer(fault.poolerSettings...))(s)
 		s.Cleanup(func() { check(s, s.pooler.Close()) })

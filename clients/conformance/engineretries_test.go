@@ -30,7 +30,7 @@ func lostReleaseReply(s *faultStage) {
 	s.wantError(g.receive(g.replies, "released"), "")
 }
 
-// lostMaxHold: the connection breaks between a grant and the statement that limits it.
+// lostMaxHold: the connection breaks during a request with a maximum hold, whose copy must have that too.
 func lostMaxHold(s *faultStage) {
 	s.exec(breakFirstMaxHoldSQL)
 	g := s.start(longTTL).hold(command{MaxHoldMs: 5000, WaitMs: endlessWait, Function: true})

@@ -41,19 +41,13 @@ func strictIsolation(s *faultStage) {
 	s.start(quietTTL).hold(jobFor("monday")).release()
 }
 
-// grantDuringAPoll: a poll sees a grant that another transaction has made. The client must write before
-// it accepts that grant, because only a commit that has written waits until the standbys have it.
+// grantDuringAPoll: a poll sees a grant that another transaction has made. It must write before the
+// client accepts that grant, because only a commit that has written waits until the standbys have it.
 func grantDuringAPoll(s *faultStage) {
 	holder := s.rivalHolds()
-	s.exec(pausePollsSQL)
 	a := s.start(quietTTL)
 	waiter := a.queue(command{})
-	blocker := must(s.engine.db.BeginTx(s.ctx, nil))(s)
-	must(blocker.Exec("SELECT pg_advisory_xact_lock(1)"))(s)
-	s.until("a poll", func() bool { return len(s.backends("pid", "wait_event = 'advisory'")) > 0 })
-	s.change(endSessionSQL, "rival")
-	granter := s.column(lastWriterQuery, s.lock)
-	check(s, blocker.Commit())
+	granter := s.column(endSessionSQL, "rival")
 	waiter.granted()
 	if slices.Equal(s.column(lastWriterQuery, s.lock), granter) {
 		s.Error("the client has accepted the grant without a write")
@@ -81,7 +75,9 @@ func lostCommits(s *faultStage) {
 // forgetGrantAndRelease requires that a keepalive finds both.
 func forgetGrantAndRelease(s *faultStage, a *actor) {
 	forgotten := a.hold(command{Lock: s.lock + "/forgotten"})
-	a.hold(command{}).release()
+	released := a.hold(command{})
+	s.change(keepGrantSQL, s.lock)
+	released.release()
 	s.awaitFree()
 	s.change(loseGrantSQL, forgotten.lock)
 	s.change(loseReleaseSQL, s.lock)

@@ -5,54 +5,42 @@ package conformance
 // This file and testdata/late-grant.sql have all that the scenarios know of the engine's tables and functions.
 
 const queueQuery = `
-SELECT s.id, s.label, coalesce(r.lock, ''), CASE
-	WHEN r.number IS NULL THEN ''
-	WHEN r.state = 'waiting' THEN r.incarnation::json->>'token_prefix'
-	ELSE concat(r.number, '@', d.domain, '.', r.incarnation, '.x0.') END
-FROM holdfast.holdfast_lock_domain AS d, holdfast.holdfast_lock_session AS s
-LEFT JOIN holdfast.holdfast_lock_request AS r ON r.session = s.id AND r.state IN ('waiting', 'held')
-WHERE now() - s.heard <= s.ttl
-ORDER BY r.place`
-
-// seemRestoredSQL makes later tokens larger than 2^53, which a float cannot hold.
-const seemRestoredSQL = `UPDATE holdfast.holdfast_lock_domain SET home = ''`
+SELECT s.id, s.label, coalesce(r.lock, ''), coalesce(r.token_prefix, '')
+FROM holdfast.holdfast_session AS s
+LEFT JOIN holdfast.holdfast_request AS r ON r.session = s.id AND r.state IN ('waiting', 'held')
+WHERE s.ended IS NULL AND now() - s.heard <= s.ttl
+ORDER BY r.ticket`
 
 // slowSessionsSQL delays the answer to each opening and renewal of a session by a second.
 const slowSessionsSQL = `
 CREATE FUNCTION pause() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(1); RETURN NULL; END $$;
-CREATE TRIGGER pause AFTER INSERT OR UPDATE OF heard ON holdfast.holdfast_lock_session
+CREATE TRIGGER pause AFTER INSERT OR UPDATE OF heard ON holdfast.holdfast_session
 FOR EACH ROW EXECUTE FUNCTION pause()`
 
 // requireReadCommittedSQL makes requests fail at any other isolation level.
 const requireReadCommittedSQL = `
-ALTER TABLE holdfast.holdfast_lock_request ADD CHECK (current_setting('transaction_isolation') = 'read committed')`
+ALTER TABLE holdfast.holdfast_request ADD CHECK (current_setting('transaction_isolation') = 'read committed')`
 
-// pausePollsSQL makes a poll wait for advisory lock 1, after it has decided to write nothing.
-const pausePollsSQL = `
-ALTER FUNCTION holdfast.holdfast_lock_answer RENAME TO answer;
-CREATE FUNCTION holdfast.holdfast_lock_answer(text, bigint, bigint, text) RETURNS json
-LANGUAGE plpgsql SET lock_timeout = 0 AS $$
--- Holdfast engine revision 1000: without this mark, a client would replace the function.
-BEGIN
-	PERFORM pg_advisory_xact_lock_shared(1);
-	RETURN holdfast.answer($1, $2, $3, $4);
-END $$`
+// lastWriterQuery names the last transaction that has written the grant of lock $1.
+const lastWriterQuery = `SELECT xmin::text FROM holdfast.holdfast_request WHERE lock = $1 AND state = 'held'`
 
-// lastWriterQuery names the last transaction that has written for lock $1.
-const lastWriterQuery = `SELECT xmax::text FROM holdfast.holdfast_lock WHERE name = $1`
-
-// endSessionSQL ends the session with label $1, and passes its locks on.
-const endSessionSQL = `SELECT holdfast.holdfast_lock_end(id) FROM holdfast.holdfast_lock_session WHERE label = $1`
+// endSessionSQL ends the session with label $1, passes its locks on, and names its own transaction.
+const endSessionSQL = `
+SELECT xid(pg_current_xact_id())::text FROM holdfast.holdfast_session, holdfast.holdfast_end(id) WHERE label = $1`
 
 // These statements change lock $1 as a failover can.
 const (
-	loseGrantSQL   = `DELETE FROM holdfast.holdfast_lock_request WHERE lock = $1 AND state = 'held'`
-	loseReleaseSQL = `UPDATE holdfast.holdfast_lock_request SET state = 'held' WHERE lock = $1`
-	loseQueueSQL   = `DELETE FROM holdfast.holdfast_lock_request WHERE lock = $1 AND state = 'waiting'`
+	loseGrantSQL   = `DELETE FROM holdfast.holdfast_request WHERE lock = $1 AND state = 'held'`
+	keepGrantSQL   = `CREATE TABLE kept_grant AS SELECT * FROM holdfast.holdfast_request WHERE lock = $1`
+	loseReleaseSQL = `INSERT INTO holdfast.holdfast_request SELECT * FROM kept_grant WHERE lock = $1`
+
+	loseQueueSQL = `
+WITH lost AS (DELETE FROM holdfast.holdfast_request WHERE lock = $1 AND state = 'waiting' RETURNING session, lane)
+UPDATE holdfast.holdfast_lane SET n = n - 1 WHERE (session, lane) IN (TABLE lost)`
 
 	moveFirstWaiterBackSQL = `
-UPDATE holdfast.holdfast_lock_request SET place = DEFAULT
-WHERE place = (SELECT min(place) FROM holdfast.holdfast_lock_request WHERE lock = $1 AND state = 'waiting')`
+UPDATE holdfast.holdfast_request SET ticket = ticket + 2
+WHERE lock = $1 AND ticket = (SELECT min(ticket) FROM holdfast.holdfast_request WHERE lock = $1 AND state = 'waiting')`
 )
 
 // These go with testdata/late-grant.sql.
@@ -72,6 +60,7 @@ BEGIN
 	END IF;
 	RETURN NULL;
 END $$;
-CREATE TRIGGER break_once AFTER INSERT ON holdfast.holdfast_job_revocation FOR EACH ROW EXECUTE FUNCTION break_once()`
+CREATE TRIGGER break_once AFTER INSERT ON holdfast.holdfast_request
+FOR EACH ROW WHEN (NEW.max_hold IS NOT NULL) EXECUTE FUNCTION break_once()`
 
 const maxHoldAttemptsQuery = `SELECT last_value::text FROM public.max_hold_attempts`

@@ -29,9 +29,8 @@ type searchedService interface {
 
 // A serviceFault lasts about d, and returns once the service has recovered.
 type serviceFault struct {
-	kind         string
-	stopsReaders bool
-	inject       func(ctx context.Context, d time.Duration) error
+	kind   string
+	inject func(ctx context.Context, d time.Duration) error
 }
 
 // breakService lets the calls run undisturbed at first, and then injects the seed's faults one after the other.
@@ -51,7 +50,7 @@ func (s *search) breakService() {
 			return
 		}
 		s.watchServiceDuring(func() {
-			s.endFaultEverywhere(history.Fault{Kind: f.kind, From: from, StopsReaders: f.stopsReaders})
+			s.endFaultEverywhere(history.Fault{Kind: f.kind, From: from})
 			<-time.After(between(random, time.Second, 3*time.Second))
 		})
 	}
@@ -136,8 +135,7 @@ func (searchedEngine) variables(addrs []string) (adapter []string, command strin
 func (e searchedEngine) faults() (all []serviceFault) {
 	for _, f := range pgfaults.Faults {
 		inject := func(ctx context.Context, d time.Duration) error { return e.Inject(ctx, f, d) }
-		// The manual names this limit: new shared holders wait until those from before a restart have left.
-		all = append(all, serviceFault{kind: f.Kind, stopsReaders: f.Restarts, inject: inject})
+		all = append(all, serviceFault{kind: f.Kind, inject: inject})
 	}
 	return all
 }

@@ -93,7 +93,6 @@ func newTakeoverRun(t *testing.T, locks int) *takeoverRun {
 	s.ctx = t.Context() // each step has its own limit
 	server := startPostgres(t, "track_commit_timestamp=on")
 	s.engine = newEngineOn(s, server)
-	s.exec(seemRestoredSQL)
 	s.exec("CREATE TABLE ledger (lock text, number bigint, writer text); CREATE INDEX ON ledger (lock, number)")
 	install := proc.Program{Args: []string{*holdfastProgram, "gate", "sql", "install", "--dsn", s.engine.direct}}
 	check(s, install.Run())

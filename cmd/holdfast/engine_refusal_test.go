@@ -52,7 +52,7 @@ func TestTryEndsWhilePostgreSQLCannotGrant(t *testing.T) {
 	t.Parallel()
 	postgres, _ := startDatabase(t)
 	const damage = `CREATE FUNCTION fault() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN FAULT; RETURN NULL; END $$;
-		CREATE TRIGGER fault BEFORE INSERT OR UPDATE ON holdfast.holdfast_lock_request EXECUTE FUNCTION fault()`
+		CREATE TRIGGER fault BEFORE INSERT OR UPDATE ON holdfast.holdfast_request EXECUTE FUNCTION fault()`
 	for says, fault := range map[string]string{"disk_full": "RAISE disk_full", "PostgreSQL at": "PERFORM pg_sleep(600)"} {
 		t.Run(fault, func(t *testing.T) {
 			t.Parallel()

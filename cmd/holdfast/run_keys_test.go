@@ -287,5 +287,6 @@ func TestKeysOnAServerAndOnPostgreSQL(t *testing.T) {
 }
 
 func deleteHoldersSession(k runKeeper, db *sql.DB) {
-	testutil.Must(db.Exec(`DELETE FROM holdfast.holdfast_lock_session WHERE id = (SELECT session FROM holdfast.holdfast_lock_request WHERE lock = $1 AND state = 'held')`, k.lock))(k.t)
+	testutil.Must(db.Exec(`UPDATE holdfast.holdfast_session SET ended = now(), end_cause = 'expired'
+WHERE id = (SELECT session FROM holdfast.holdfast_request WHERE lock = $1 AND state = 'held')`, k.lock))(k.t)
 }

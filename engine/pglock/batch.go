@@ -114,7 +114,7 @@ func limitOf(calls []*pendingCall) time.Duration {
 
 // batchSQL makes the calls in $1 in order. Each is an array of its kind and its arguments. The text depends
 // only on the kinds that occur, so batches add few entries to pg_stat_statements.
-const batchSQL = `SELECT json_agg(CASE c->>0%s END)::text` + outcomeColumns +
+const batchSQL = `SELECT json_agg(CASE c->>0%s END)::text` + warningColumn +
 	` FROM set_config('lock_timeout', $2::text, true), jsonb_array_elements($1::text::jsonb) AS c`
 
 // batchStatement returns the text that makes the calls, and its arguments.
@@ -151,7 +151,7 @@ func splitResult(r result, calls []*pendingCall) (map[*pendingCall]result, error
 	}
 	results := make(map[*pendingCall]result, len(calls))
 	for i, c := range calls {
-		own := result{wrote: r.wrote}
+		var own result
 		if answers[i].Kind() != jsontext.KindNull {
 			own.text = new(string(answers[i]))
 		}

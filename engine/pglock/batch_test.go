@@ -48,7 +48,7 @@ func newCountedDatabase(t *testing.T) *countedDatabase {
 			if bytes.Contains(data, []byte("jsonb_array_elements($1")) && d.loses.Add(-1) >= 0 {
 				isDoomed.Store(true)
 			}
-			d.commits.Add(int64(bytes.Count(data, []byte("pg_current_xact_id_if_assigned() IS NOT NULL"))))
+			d.commits.Add(int64(bytes.Count(data, []byte("set_config('client_min_messages'"))))
 			return data
 		}
 	})
@@ -139,8 +139,8 @@ func TestBatchTakesItsLocksInByteOrder(t *testing.T) {
 	statements(t, d.db, "holdfast")(
 		`CREATE TABLE @.taken (step serial, xact bigint DEFAULT txid_current(), lock text COLLATE "C")`,
 		`CREATE FUNCTION @.note() RETURNS trigger LANGUAGE plpgsql
-			AS 'BEGIN INSERT INTO @.taken (lock) VALUES (NEW.name); RETURN NULL; END'`,
-		`CREATE TRIGGER note AFTER INSERT OR UPDATE ON @.holdfast_lock FOR EACH ROW EXECUTE FUNCTION @.note()`)
+			AS 'BEGIN INSERT INTO @.taken (lock) VALUES (coalesce(NEW.lock, OLD.lock)); RETURN NULL; END'`,
+		`CREATE TRIGGER note AFTER INSERT OR DELETE ON @.holdfast_request FOR EACH ROW EXECUTE FUNCTION @.note()`)
 	initials := []string{"a", "B", "é", "_"}
 	together(t, 5, func(caller, _ int) error {
 		return l.Run(t.Context(), fmt.Sprint(initials[caller%len(initials)], caller), succeed)
@@ -170,7 +170,7 @@ func TestLockedRowDelaysOnlyItsOwnCalls(t *testing.T) {
 	testutil.Check(t, l.Run(t.Context(), "stuck", succeed))
 	blocker := testutil.Must(d.db.Begin())(t)
 	defer blocker.Rollback()
-	testutil.Must(blocker.Exec(`SELECT FROM holdfast.holdfast_lock WHERE name = 'stuck' FOR UPDATE`))(t)
+	testutil.Must(blocker.Exec(`SELECT pg_advisory_xact_lock(holdfast.holdfast_mutex('stuck'))`))(t)
 
 	stuck := make(chan error, callers)
 	together(t, 10, func(caller, round int) error {
@@ -210,7 +210,7 @@ func TestCancellationsOnALockedRowFailNoOtherRelease(t *testing.T) {
 	testutil.Check(t, acquire(readers, "other"))
 	blocker := testutil.Must(w.db.Begin())(t)
 	defer blocker.Rollback()
-	testutil.Must(blocker.Exec(`SELECT FROM holdfast.holdfast_lock WHERE name = 'stuck' FOR UPDATE`))(t)
+	testutil.Must(blocker.Exec(`SELECT pg_advisory_xact_lock(holdfast.holdfast_mutex('stuck'))`))(t)
 
 	done := make(chan error, readers)
 	ended, end := context.WithCancel(t.Context())
@@ -239,7 +239,7 @@ func TestRefusedCallFailsNoOtherOfItsBatch(t *testing.T) {
 	t.Parallel()
 	d := newCountedDatabase(t)
 	l := connect(t, d.address, patient)
-	statements(t, d.db, "holdfast")(`ALTER TABLE @.holdfast_lock ADD CHECK (name <> '7')`)
+	statements(t, d.db, "holdfast")(`ALTER TABLE @.holdfast_request ADD CHECK (lock <> '7')`)
 	together(t, 5, func(caller, _ int) error {
 		err := l.Run(t.Context(), fmt.Sprint(caller), succeed)
 		if (err != nil) != (caller == 7) {
@@ -256,7 +256,7 @@ func TestBatchWithALostAnswerRunsEachKeyOnce(t *testing.T) {
 	const rounds = 5
 	d.loses.Store(6)
 	together(t, rounds, func(caller, round int) error { return runKey(t.Context(), l, fmt.Sprint(caller), round) })
-	succeeded := number(t, d.db, `SELECT count(*) FROM @.holdfast_run WHERE outcome = 'succeeded' AND attempt = 1`)
+	succeeded := number(t, d.db, `SELECT count(*) FROM @.holdfast_outcome WHERE outcome = 'succeeded' AND attempt = 1`)
 	if succeeded != callers*rounds || d.loses.Load() > 0 {
 		t.Errorf("%d runs have succeeded, and %d answers are yet to be lost", succeeded, d.loses.Load())
 	}
@@ -276,7 +276,7 @@ func TestCancelledCallsOfBatchesHoldNothing(t *testing.T) {
 		_ = l.Run(ctx, fmt.Sprint(caller), succeed) // it may have been quick enough
 		return nil
 	})
-	const live = `SELECT count(*) FROM @.holdfast_lock_request WHERE state IN ('waiting', 'held')`
+	const live = `SELECT count(*) FROM @.holdfast_request WHERE state IN ('waiting', 'held')`
 	testwait.Until(t, "the end of all requests", func() bool { return number(t, d.db, live) == 0 })
 }
 

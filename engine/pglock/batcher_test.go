@@ -84,21 +84,6 @@ func TestSlowTransactionKeepsOnlyItsOwnLocksBack(t *testing.T) {
 }
 
 // A grant that a batch has only read may be missing on the standbys, so its caller must ask again.
-func TestEachCallLearnsWhetherItsBatchWrote(t *testing.T) {
-	calls := []*pendingCall{{}, {}}
-	for _, wrote := range []bool{false, true} {
-		results, err := splitResult(result{text: new(`[{"state": "waiting"}, {"state": "held"}]`), wrote: wrote}, calls)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for i, c := range calls {
-			if got := results[c].wrote; got != wrote {
-				t.Errorf("call %d has wrote = %t, want %t", i, got, wrote)
-			}
-		}
-	}
-}
-
 // A refusal that was decided before a request began may be out of date for that request.
 func TestDuplicatesShareOnlyALaterRefusal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

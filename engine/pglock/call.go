@@ -43,12 +43,6 @@ func (e *engine) call(ctx context.Context, c call) (a answer, err error) {
 		err = fmt.Errorf("holdfast_%s returned %q: %w", c.function, *r.text, err)
 		return a, &driver.Error{Kind: driver.Internal, Err: err}
 	}
-	if a.State == "held" && !r.wrote {
-		// Another transaction made the grant during this look, and its wait for the
-		// standbys may have been canceled. The next call sees the grant and writes.
-		c.repeated = true
-		return e.call(ctx, c)
-	}
 	if a.State == "lost" {
 		return a, &driver.Error{Kind: driver.SessionLost, Outcome: driver.No, Msg: "the session does not exist"}
 	}

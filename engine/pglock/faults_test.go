@@ -152,7 +152,7 @@ func TestClockSetBack(t *testing.T) {
 	}
 	g := acquire(t, dead)
 	link.Cut()
-	if _, err := db.Exec(`UPDATE holdfast.holdfast_lock_session SET heard = heard + interval '1 hour'`); err != nil {
+	if _, err := db.Exec(`UPDATE holdfast.holdfast_session SET heard = heard + interval '1 hour'`); err != nil {
 		t.Fatal(err)
 	}
 	next := acquire(t, newFaultLocker(t, db)) // within a minute
@@ -197,7 +197,7 @@ func TestForgottenGrant(t *testing.T) {
 	db := open(t, pgtest.Shared(t).Database(t))
 	l := newFaultLocker(t, db)
 	g := acquire(t, l)
-	if _, err := db.Exec(`DELETE FROM holdfast.holdfast_lock_request WHERE state = 'held'`); err != nil {
+	if _, err := db.Exec(`DELETE FROM holdfast.holdfast_request WHERE state = 'held'`); err != nil {
 		t.Fatal(err)
 	}
 	testwait.Until(t, "the loss", func() bool { return g.Err() != nil })
@@ -220,10 +220,7 @@ func TestForgottenRelease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	release(t, acquire(t, l))
-	if _, err := db.Exec(`UPDATE holdfast.holdfast_lock_request SET state = 'held' WHERE lock = 'lock'`); err != nil {
-		t.Fatal(err)
-	}
+	loseRelease(t, db, acquire(t, l))
 	acquire(t, newFaultLocker(t, db))
 	if other.State() == holdfast.StateLost {
 		t.Errorf("another grant of the session was lost: %v", other.Cause())
@@ -248,7 +245,8 @@ func TestTwoRestores(t *testing.T) {
 	}
 	next()
 	for range 3 { // to before the first lock
-		if _, err := db.Exec(`DELETE FROM holdfast.holdfast_lock; UPDATE holdfast.holdfast_lock_domain SET base = 0, home = ''`); err != nil {
+		if _, err := db.Exec(`UPDATE holdfast.holdfast_epoch SET base = 0, raised_at = 0, home = '';
+SELECT setval('holdfast.holdfast_token', 1)`); err != nil {
 			t.Fatal(err)
 		}
 		next()
@@ -328,10 +326,7 @@ func TestLateAcquire(t *testing.T) {
 		}
 		return n
 	}
-	if _, err := db.Exec(`INSERT INTO holdfast.holdfast_lock VALUES ('a', 0)`); err != nil {
-		t.Fatal(err)
-	}
-	busy := begin(`SELECT FROM holdfast.holdfast_lock WHERE name = 'a' FOR UPDATE`)
+	busy := begin(`SELECT pg_advisory_xact_lock(holdfast.holdfast_mutex('a'))`)
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	one := driver.RequestID{N: 1}
@@ -341,7 +336,7 @@ func TestLateAcquire(t *testing.T) {
 	if err := s.Cancel(t.Context(), one); err != nil {
 		t.Fatal(err)
 	}
-	next := begin(`SELECT holdfast.holdfast_lock_acquire(id, 0, 2, 'b', false) FROM holdfast.holdfast_lock_session`)
+	next := begin(`SELECT holdfast.holdfast_acquire(id, 0, 2, 'b', false) FROM holdfast.holdfast_session`)
 	if err := busy.Commit(); err != nil {
 		t.Fatal(err)
 	}
@@ -351,7 +346,7 @@ func TestLateAcquire(t *testing.T) {
 	}
 	testwait.Until(t, "the late acquire has ended", func() bool { return count(`state = 'active'`) == 0 })
 	var held int
-	if err := db.QueryRow(`SELECT count(*) FROM holdfast.holdfast_lock_request WHERE n = 1 AND state <> 'over'`).Scan(&held); err != nil || held != 0 {
+	if err := db.QueryRow(`SELECT count(*) FROM holdfast.holdfast_request WHERE n = 1`).Scan(&held); err != nil || held != 0 {
 		t.Errorf("the cancelled request holds or waits (%v)", err)
 	}
 }
@@ -420,7 +415,8 @@ func TestRights(t *testing.T) {
 	}
 	run(`GRANT CREATE ON DATABASE @ TO @_owner`)
 	release(t, acquire(t, newFaultLocker(t, as("_owner"))))
-	run(`GRANT USAGE ON SCHEMA holdfast TO @_user`, `GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO @_user`)
+	run(`GRANT USAGE ON SCHEMA holdfast TO @_user`, `GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO @_user`,
+		`GRANT UPDATE ON SEQUENCE holdfast.holdfast_token TO @_user`)
 	release(t, acquire(t, newFaultLocker(t, as("_user"))))
 }
 
@@ -442,7 +438,7 @@ func TestKeepalivesHaveConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer tx.Rollback()
-	if _, err := tx.Exec(`SELECT FROM holdfast.holdfast_lock WHERE name = 'lock' FOR UPDATE`); err != nil {
+	if _, err := tx.Exec(`SELECT pg_advisory_xact_lock(holdfast.holdfast_mutex('lock'))`); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())

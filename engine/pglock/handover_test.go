@@ -10,7 +10,7 @@ import (
 func TestLineLooksMoreOftenWhileItsLockChangesHands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tick := time.Tick(time.Millisecond)
-		b := newBell(t.Context(), nil, nil)
+		b := newBell(t.Context(), DefaultSchema, nil, nil)
 		w := b.expect("first", "lock", "")
 		b.expect("second", "lock", "")
 		for _, step := range []struct {

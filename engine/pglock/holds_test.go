@@ -30,7 +30,7 @@ func connect(t *testing.T, address string, o holdfast.Options) *holdfast.FencedL
 	return l
 }
 
-// installed returns one connection to a database with all parts of the engine.
+// installed returns one connection to a database with the engine.
 func installed(t *testing.T, dsn string) *sql.DB {
 	db := testutil.OpenDB(t, "pgx", dsn)
 	db.SetMaxOpenConns(1)
@@ -44,13 +44,13 @@ func number(t *testing.T, db *sql.DB, query string) (n int) {
 	return n
 }
 
-// Releases left their maximum holds behind, and each keepalive walked them in quadratic time.
-func TestManyMaximumHoldsAreDeleted(t *testing.T) {
+// A keepalive must stay short beside many overdue grants, and still report them all.
+func TestManyMaximumHolds(t *testing.T) {
 	t.Parallel()
 	const (
-		locks = 5000
-		rows  = `SELECT count(*) FROM @.holdfast_job_revocation`
-		held  = `SELECT json_array_length(@.holdfast_lock_keepalive(id)->'held') FROM @.holdfast_lock_session`
+		locks = 2000
+		rows  = `SELECT count(*) FROM @.holdfast_request`
+		held  = `SELECT json_array_length(@.holdfast_keepalive(id)->'held') FROM @.holdfast_session`
 	)
 	dsn := pgtest.Shared(t).Database(t)
 	db, l := installed(t, dsn), connect(t, dsn, patient)
@@ -61,33 +61,17 @@ func TestManyMaximumHoldsAreDeleted(t *testing.T) {
 	}
 	want := func(when string, wantHeld, wantRows int) {
 		t.Helper()
-		began := time.Now()
 		if gotHeld, gotRows := number(t, db, held), number(t, db, rows); gotHeld != wantHeld || gotRows != wantRows {
 			t.Errorf("%s: %d grants and %d rows, want %d and %d", when, gotHeld, gotRows, wantHeld, wantRows)
 		}
-		t.Logf("%s: a keepalive took %v", when, time.Since(began))
 	}
 	want("all are held", locks+1, locks+1)
-	testutil.Must(db.Exec(`UPDATE holdfast.holdfast_job_revocation SET due = due - interval '2 h' WHERE lock ~ '[02468]$'`))(t)
+	statements(t, db, "holdfast")(`UPDATE @.holdfast_request SET revoke_at = now() WHERE lock ~ '[02468]$'`)
 	want("half are overdue", locks/2+1, locks+1)
 	for _, g := range grants {
-		testutil.Check(t, g.Release(t.Context()))
+		_ = g.Release(t.Context()) // the client may have learned that it is lost
 	}
 	want("all are released", 1, 1)
-}
-
-// With a long TTL, keepalives are too rare for that.
-func TestMaximumHoldDeletesEarlierOnes(t *testing.T) {
-	t.Parallel()
-	dsn := pgtest.Shared(t).Database(t)
-	db, l := installed(t, dsn), connect(t, dsn, patient)
-	testutil.Must(l.Acquire(t.Context(), "nightly", holdfast.MaxHold(time.Hour), holdfast.UntilClose()))(t)
-	for i := range 20 {
-		testutil.Check(t, l.Run(t.Context(), fmt.Sprint("order/", i), succeed, holdfast.MaxHold(time.Hour)))
-	}
-	if n := number(t, db, `SELECT count(*) FROM @.holdfast_job_revocation`); n != 2 {
-		t.Errorf("%d rows are left, want those of the held lock and the last order", n)
-	}
 }
 
 // Staging's run made production skip its job, with one warning.

@@ -21,7 +21,8 @@ func TestNotificationWakesAWaiter(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			dsn := pgtest.Shared(t).Database(t)
 			via := &route{db: testutil.OpenDB(t, "pgx", dsn), ctx: ctx}
-			b := newBell(ctx, func() *route { return via }, sharing)
+			testutil.Check(t, pgruns.Store{DB: via.db, Schema: DefaultSchema}.Install(ctx))
+			b := newBell(ctx, DefaultSchema, func() *route { return via }, sharing)
 			defer b.close()
 			defer cancel()
 			for i := range 20_000 {

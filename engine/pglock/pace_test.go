@@ -54,7 +54,7 @@ func TestEarlyPollsAreLimited(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			closed, end := context.WithCancel(t.Context())
 			end() // so that no listener starts
-			b := newBell(closed, nil, nil)
+			b := newBell(closed, DefaultSchema, nil, nil)
 			b.pooled.Store(c.pooled)
 			began := time.Now()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -66,7 +66,7 @@ func TestEarlyPollsAreLimited(t *testing.T) {
 				group.Go(func() {
 					for {
 						a := answer{State: "waiting", Waiters: 1}
-						testutil.Check(t, json.Unmarshal(fmt.Appendf(nil, `{"number": %d}`, 1+time.Since(began).Milliseconds()), &a.Holder))
+						testutil.Check(t, json.Unmarshal(fmt.Appendf(nil, `{"number": %d, "ticket": %[1]d}`, 1+time.Since(began).Milliseconds()), &a.Holder))
 						b.noteHolder(w, a)
 						if b.wait(ctx, w, time.Hour) != nil {
 							return

@@ -27,7 +27,7 @@ func TestPauseOfAWaiterThatListens(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			closed, end := context.WithCancel(t.Context())
 			end() // so that no listener starts
-			b := newBell(closed, nil, nil)
+			b := newBell(closed, DefaultSchema, nil, nil)
 			b.setHears(true)
 			for i := 1; i < c.locks; i++ {
 				b.expect(fmt.Sprint("other", i), fmt.Sprint("other", i), "")

@@ -23,7 +23,7 @@ func countPolls(t *testing.T) (address string, db *sql.DB, polls *atomic.Int64) 
 	polls = new(atomic.Int64)
 	address = throughFilter(t, pgtest.Shared(t).TransactionPooler(t, "postgres"), func(*faultproxy.Conn) faultproxy.Filter {
 		return func(_ faultproxy.Direction, data []byte) []byte {
-			polls.Add(int64(bytes.Count(data, []byte("holdfast_lock_acquire($1"))))
+			polls.Add(int64(bytes.Count(data, []byte("holdfast_acquire($1"))))
 			return data
 		}
 	})
@@ -45,7 +45,7 @@ func TestWaiterPollsEarlyWhileGrantsAreQuick(t *testing.T) {
 	}()
 	// Regular polls are at least 75 ms apart, so no stall lets them reach this count.
 	testwait.Until(t, "early polls", func() bool {
-		testutil.Must(db.Exec(`UPDATE holdfast.holdfast_lock_request SET number = number + 100, since = now() WHERE state = 'held'`))(t)
+		testutil.Must(db.Exec(`UPDATE holdfast.holdfast_request SET ticket = ticket + 100, since = now() WHERE state = 'held'`))(t)
 		return polls.Load() > 10+time.Since(began).Milliseconds()/75
 	})
 	testutil.Check(t, holder.Release(t.Context()))
@@ -58,9 +58,9 @@ func TestWaiterThatIsFarBackPollsRarely(t *testing.T) {
 	address, db, polls := countPolls(t)
 	run := statements(t, db, "holdfast")
 	waiter := connect(t, address, patient)
-	run(`SELECT @.holdfast_lock_open('crowd', 3600000, 'channel', '', '')`,
-		`SELECT @.holdfast_lock_acquire('crowd', i, 1, 'a', false) FROM generate_series(0, 40) AS i`,
-		`UPDATE @.holdfast_lock_request SET since = now() - interval '1 h'`)
+	run(`SELECT @.holdfast_open(7, 'crowd', 3600000, 'channel', '', '')`,
+		`SELECT @.holdfast_acquire('crowd', i, 1, 'a', false) FROM generate_series(0, 40) AS i`,
+		`UPDATE @.holdfast_request SET since = now() - interval '1 h'`)
 	done := make(chan error, 1)
 	go func() { done <- waiter.Run(context.Background(), "a", succeed) }()
 	// It finds the pooler only once it waits. A stall can only make these polls take longer.
@@ -69,6 +69,6 @@ func TestWaiterThatIsFarBackPollsRarely(t *testing.T) {
 		testwait.Until(t, "three polls", func() bool { return polls.Load() >= before+3 })
 		return time.Since(began) > time.Second
 	})
-	run(`SELECT @.holdfast_lock_end('crowd')`)
+	run(`SELECT @.holdfast_end('crowd')`)
 	testutil.Check(t, <-done)
 }

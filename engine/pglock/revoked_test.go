@@ -62,7 +62,7 @@ func TestRevocationIsForgottenWithItsRequest(t *testing.T) {
 			t.Errorf("got the revocations %+v, want %+v", got, want)
 		}
 	}
-	testutil.Must(db.Exec(`SELECT holdfast.holdfast_job_revoke('billing', $1, 'ann', false)`, g.Token.Number))(t)
+	testutil.Must(db.Exec(`SELECT holdfast.holdfast_revoke('billing', $1, 'ann', false)`, g.Token.Number))(t)
 	wantRevoked(driver.Revocation{Grant: g.ID, Cause: "operator", By: "ann"})
 	testutil.Check(t, s.Release(t.Context(), driver.ReleaseRequest{Grant: g.ID}))
 	wantRevoked()

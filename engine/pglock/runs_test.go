@@ -18,6 +18,7 @@ import (
 	"holdfast/fence"
 	"holdfast/internal/client/locker"
 	"holdfast/internal/driver"
+	"holdfast/internal/engine/pgruns"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
 )
@@ -112,9 +113,8 @@ func TestBadKeys(t *testing.T) {
 
 // insertRuns adds n ended runs of the lock "job", which are forgotten after an interval.
 func insertRuns(t testing.TB, db *sql.DB, n int, forgetIn string) {
-	testutil.Must(db.Exec(`INSERT INTO holdfast.holdfast_run SELECT 'job', 'old ' || i, 1, 1 + i, 'succeeded', '', '', '', '1 day', now(), now(), now() + $2::interval
+	testutil.Must(db.Exec(`INSERT INTO holdfast.holdfast_outcome SELECT 'job', 'old ' || i, 1, 1 + i, 'succeeded', '', '', '', '1 day', now(), now(), now() + $2::interval
 FROM generate_series(1, $1::int) AS i`, n, forgetIn))(t)
-	testutil.Must(db.Exec(`INSERT INTO holdfast.holdfast_lock VALUES ('job', 1 + $1::int) ON CONFLICT (name) DO UPDATE SET number = excluded.number`, n))(t)
 }
 
 func TestForgottenRunsAreDeleted(t *testing.T) {
@@ -127,20 +127,19 @@ func TestForgottenRunsAreDeleted(t *testing.T) {
 		testutil.Check(t, l.Run(t.Context(), "job", succeed, pglock.OnceFor(key, nil)))
 	}
 	var keys string
-	testutil.Check(t, w.db.QueryRow(`SELECT string_agg(key, ',' ORDER BY key) FROM holdfast.holdfast_run`).Scan(&keys))
+	testutil.Check(t, w.db.QueryRow(`SELECT string_agg(key, ',' ORDER BY key) FROM holdfast.holdfast_outcome`).Scan(&keys))
 	if keys != "kept,new,old 1" {
 		t.Errorf("the table has the keys %s", keys)
 	}
 }
 
-// An upgrade adds tables long after an administrator has granted the rights on the others.
-func TestRolesKeepTheirRightsAfterAnUpgrade(t *testing.T) {
+// A repair adds objects long after an administrator has granted the rights on the others.
+func TestRolesKeepTheirRightsAfterARepair(t *testing.T) {
 	t.Parallel()
 	w, ctx := direct(t), t.Context()
 	role := "jobs_" + database(t, w.db)
-	newJobLocker(t, w.clients, "owner")
-	testutil.Must(w.db.Exec(pgtest.RemoveJobs + `; CREATE ROLE ` + role + ` LOGIN; ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC;
-GRANT USAGE ON SCHEMA holdfast TO ` + role + `; GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO ` + role))(t)
+	statements(t, w.db, role)(`CREATE ROLE @ LOGIN`, pgruns.UpgradeSQL("holdfast", pgruns.UpgradeOptions{JobRoles: []string{role}}),
+		`DROP TABLE holdfast.holdfast_ending CASCADE; ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC`)
 	db := open(t, fmt.Sprintf("postgres://%s@127.0.0.1:%d/%s", role, pgtest.Shared(t).Port(), database(t, w.db)))
 	if _, err := pglock.New(ctx, db, nil); !errors.Is(err, holdfast.ErrDenied) || strings.Count(err.Error(), "holdfast engine install") != 1 {
 		t.Fatalf("got %v", err)

@@ -66,7 +66,7 @@ func (w world) Driver(t testing.TB) driver.Fenced {
 
 func (w world) Waiters(t testing.TB, lock string) (n int) {
 	t.Helper()
-	err := w.db.QueryRow(`SELECT count(*) FROM holdfast.holdfast_lock_request AS r JOIN holdfast.holdfast_lock_session AS s ON s.id = r.session WHERE r.lock = $1 AND r.state = 'waiting' AND r.number IS NULL`, lock).Scan(&n)
+	err := w.db.QueryRow(`SELECT count(*) FROM holdfast.holdfast_request AS r JOIN holdfast.holdfast_session AS s ON s.id = r.session WHERE r.lock = $1 AND r.state = 'waiting' AND r.number IS NULL`, lock).Scan(&n)
 	if err != nil {
 		t.Error(err)
 	}
@@ -76,7 +76,7 @@ func (w world) Waiters(t testing.TB, lock string) (n int) {
 // Expel ends sessions as their expiry would.
 func (w world) Expel(t testing.TB, label string) {
 	t.Helper()
-	if _, err := w.db.Exec(`DELETE FROM holdfast.holdfast_lock_session WHERE label = $1`, label); err != nil {
+	if _, err := w.db.Exec(`DELETE FROM holdfast.holdfast_session WHERE label = $1`, label); err != nil {
 		t.Error(err)
 	}
 }

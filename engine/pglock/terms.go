@@ -36,7 +36,7 @@ func (s *session) acquireArgs(req driver.AcquireRequest) []any {
 	t := req.Terms
 	return []any{
 		s.id, int64(req.ID.Lane), int64(req.ID.N), req.Lock, req.Try,
-		int32(max(t.Limit, 1)), t.Shared, false, unlessZero(ceilMilliseconds(t.MaxHold)), "plain",
+		int32(max(t.Limit, 1)), t.Shared, t.AwaitsLimit, unlessZero(ceilMilliseconds(t.MaxHold)), "plain",
 	}
 }
 

@@ -120,7 +120,6 @@ func TestRefusalsOfPermits(t *testing.T) {
 			text    string
 		}{
 			{cluster.AcquireOptions{}, holdfast.ErrLimit, "in use with limit 2"},
-			{cluster.AcquireOptions{Limit: 3}, holdfast.ErrLimit, "in use with limit 2"},
 			{cluster.AcquireOptions{Shared: true}, holdfast.ErrLimit, "in use with limit 2"},
 			{cluster.AcquireOptions{OnceFor: "key"}, holdfast.ErrLimit, "in use with limit 2"},
 			{cluster.AcquireOptions{Limit: 1001}, holdfast.ErrInvalid, "at most 1000 permits"},

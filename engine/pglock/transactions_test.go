@@ -4,6 +4,7 @@ package pglock_test
 
 import (
 	"database/sql"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -17,26 +18,28 @@ import (
 
 const lockNotAvailable = "55P03"
 
-// newBusyJob returns a database in which session a runs a key of the lock "job" with grant 2, and
+// newBusyJob returns a database in which session a runs a key of the lock "job", and
 // session b holds nothing.
 func newBusyJob(t *testing.T) *sql.DB {
 	w := direct(t)
 	testutil.Check(t, newJobLocker(t, w.clients, "host").Run(t.Context(), "job", succeed, pglock.OnceFor("earlier", nil)))
 	statements(t, w.db, "holdfast")(
-		`SELECT @.holdfast_lock_open(id, 3600000, 'channel', '', '') FROM unnest(ARRAY['a', 'b']) AS id`,
-		`SELECT @.holdfast_run_acquire('a', 0, 1, 'job', false, 'key', false, false, true, 3600000, '')`)
+		`SELECT @.holdfast_open(7, id, 3600000, 'channel', '', '') FROM unnest(ARRAY['a', 'b']) AS id`,
+		`SELECT @.holdfast_acquire('a', 0, 1, 'job', false, of_key => 'key')`)
 	return w.db
 }
 
+const heldNumber = `(SELECT number FROM holdfast.holdfast_holders)`
+
 // decisions change who holds the lock or its key.
 var decisions = []string{
-	`holdfast_lock_acquire('b', 0, 1, 'job', false)`,
-	`holdfast_lock_drop('a', 0, 1)`,
-	`holdfast_lock_end('a')`,
-	`holdfast_run_acquire('b', 0, 1, 'job', false, 'other', false, false, true, 3600000, '')`,
-	`holdfast_run_confirm('job', 2, true)`,
-	`holdfast_run_clear('job', 'earlier')`,
-	`holdfast_run_release('a', 0, 1, 'job', 2, false, '', '')`,
+	`holdfast_acquire('b', 0, 1, 'job', false)`,
+	`holdfast_release('a', 0, 1, NULL)`,
+	`holdfast_end('a')`,
+	`holdfast_acquire('b', 0, 1, 'job', false, of_key => 'other')`,
+	`holdfast_confirm('job', ` + heldNumber + `, true)`,
+	`holdfast_clear('job', 'earlier')`,
+	`holdfast_release('a', 0, 1, 'job', ` + heldNumber + `, 'succeeded')`,
 }
 
 // callAndRollBack calls a function after a setting, and returns the transaction's synchronous_commit.
@@ -51,35 +54,34 @@ func callAndRollBack(t *testing.T, db *sql.DB, setting, call string) (synchronou
 	return synchronousCommit, err
 }
 
-// innerFunctions write nothing, or run only in the transaction of another function.
-var innerFunctions = []string{
-	"lock_home", "lock_durably", "lock_answer", "lock_advance", "lock_reap", "run_end",
-	"job_mark", "job_revoked", "job_observe", "job_follow", "job_declare", "job_start_failed",
-}
+// reads matches the functions for clients that write nothing.
+var reads = regexp.MustCompile(`^holdfast_(read_|list_|look|granted|runs_elsewhere|history_begins)`)
 
-// A crash undid an acknowledged holdfast_run_clear.
+// A crash undid an acknowledged holdfast_clear.
 func TestEveryChangeCommitsDurably(t *testing.T) {
 	t.Parallel()
 	db := newBusyJob(t)
 	// A poll may record a lost run, and the calls that share its transaction rely on that commit.
-	const poll = `holdfast_run_acquire('b', 1, 1, 'job', false, 'next', false, false, true, 3600000, '')`
+	const poll = `holdfast_acquire('b', 1, 1, 'job', false, of_key => 'next')`
 	testutil.Must(db.Exec(`SELECT holdfast.` + poll))(t)
 	calls := append([]string{
 		poll,
-		`holdfast_lock_open('c', 1000, '', '', '')`,
-		`holdfast_lock_keepalive('a')`,
-		`holdfast_lock_acquire('b', 0, 1, 'free', false)`, // the grant of a free lock returns early
-		`holdfast_job_enter('job')`,
-		`holdfast_job_dismiss('job', '')`,
-		`holdfast_job_retire('job')`,
-		`holdfast_job_limit_hold('job', 2, 1000)`,
-		`holdfast_job_revoke('job', 2, 'ann', false)`,
+		`holdfast_open(7, 'c', 1000, '', '', '')`,
+		`holdfast_keepalive('a')`,
+		`holdfast_acquire('b', 0, 1, 'free', false)`,
+		`holdfast_declare('job', '', '', 1000, 0, '', false, false)`,
+		`holdfast_start_failed('job', 'other', '', '', '', 1000)`,
+		`holdfast_dismiss('job', '')`,
+		`holdfast_retire('job')`,
+		`holdfast_revoke('job', ` + heldNumber + `, 'ann', false)`,
 	}, decisions...)
-	var volatile string
-	testutil.Check(t, db.QueryRow(`SELECT string_agg(proname, ' ') FROM pg_proc WHERE starts_with(proname, 'holdfast_') AND provolatile = 'v'`).Scan(&volatile))
-	for function := range strings.FieldsSeq(volatile) {
+	// The functions for clients are those with the planner's settings.
+	const query = `SELECT string_agg(proname, ' ') FROM pg_proc WHERE 'jit=off' = ANY (proconfig)`
+	var functions string
+	testutil.Check(t, db.QueryRow(query).Scan(&functions))
+	for function := range strings.FieldsSeq(functions) {
 		isCalled := slices.ContainsFunc(calls, func(call string) bool { return strings.HasPrefix(call, function+"(") })
-		if !isCalled && !slices.Contains(innerFunctions, strings.TrimPrefix(function, "holdfast_")) {
+		if !isCalled && !reads.MatchString(function) {
 			t.Errorf("%s may write: add a call of it", function)
 		}
 	}
@@ -92,15 +94,15 @@ func TestEveryChangeCommitsDurably(t *testing.T) {
 	}
 }
 
-func TestDecisionsWaitForTheLocksRow(t *testing.T) {
+func TestDecisionsWaitForTheMutex(t *testing.T) {
 	t.Parallel()
 	db := newBusyJob(t)
 	other := testutil.Must(db.Begin())(t)
 	defer other.Rollback()
-	testutil.Must(other.Exec(`SELECT FROM holdfast.holdfast_lock WHERE name = 'job' FOR UPDATE`))(t)
+	testutil.Must(other.Exec(`SELECT pg_advisory_xact_lock(holdfast.holdfast_mutex('job'))`))(t)
 	for _, call := range decisions {
 		if _, err := callAndRollBack(t, db, `lock_timeout = '10ms'`, call); pgsetup.SQLState(err) != lockNotAvailable {
-			t.Errorf("%s did not wait for the row: %v", call, err)
+			t.Errorf("%s did not wait for the mutex: %v", call, err)
 		}
 	}
 }

@@ -12,10 +12,12 @@ CREATE TABLE public.late_grant (
 );
 INSERT INTO public.late_grant DEFAULT VALUES;
 
-ALTER FUNCTION holdfast.holdfast_lock_acquire RENAME TO real_acquire;
-CREATE FUNCTION holdfast.holdfast_lock_acquire(of_session text, of_lane bigint, of_n bigint, of_lock text, only_try boolean)
+ALTER FUNCTION holdfast.holdfast_acquire RENAME TO real_acquire;
+CREATE FUNCTION holdfast.holdfast_acquire(
+	of_session text, of_lane bigint, of_n bigint, of_lock text, only_try boolean,
+	of_permits int DEFAULT 1, shared boolean DEFAULT false, awaits_limit boolean DEFAULT false,
+	max_hold_ms bigint DEFAULT NULL, of_kind text DEFAULT 'plain')
 RETURNS json LANGUAGE plpgsql AS $$
--- Holdfast engine revision 1000: without this mark, a client would replace the function.
 DECLARE
 	asking text := concat_ws('.', of_session, of_lane, of_n);
 	late public.late_grant;
@@ -23,13 +25,13 @@ BEGIN
 	SELECT * INTO STRICT late FROM public.late_grant FOR UPDATE;
 	IF late.request IS NULL THEN
 		late.answer := holdfast.real_acquire(of_session, of_lane, of_n, of_lock, only_try);
-		PERFORM holdfast.holdfast_job_revoke(of_lock, (late.answer->>'number')::bigint, 'ann', false);
+		PERFORM holdfast.holdfast_revoke(of_lock, (late.answer->>'number')::bigint, 'ann', false);
 		UPDATE public.late_grant SET request = asking, answer = late.answer;
 	ELSIF late.request <> asking THEN
 		RETURN holdfast.real_acquire(of_session, of_lane, of_n, of_lock, only_try);
 	END IF;
 	IF late.keepalives < 4 THEN
-		RETURN json_build_object('state', 'waiting', 'lock', of_lock);
+		RETURN json_build_object('state', 'waiting', 'ticket', 1, 'holder', NULL, 'waiters', 1, 'ahead', 0);
 	END IF;
 	RETURN late.answer;
 END
@@ -39,11 +41,11 @@ CREATE FUNCTION public.count_keepalive()
 RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
 	UPDATE public.late_grant SET keepalives = keepalives + 1 WHERE request IS NOT NULL;
-	UPDATE holdfast.holdfast_job_revocation
+	UPDATE holdfast.holdfast_request
 	SET told = told - 2 * NEW.ttl
 	WHERE (SELECT outlasts_listing FROM public.late_grant);
 	RETURN NULL;
 END
 $$;
-CREATE TRIGGER count_keepalive AFTER UPDATE OF heard ON holdfast.holdfast_lock_session
+CREATE TRIGGER count_keepalive AFTER UPDATE OF heard ON holdfast.holdfast_session
 FOR EACH ROW EXECUTE FUNCTION public.count_keepalive();

@@ -63,7 +63,7 @@ func TestRunRenewsAKeyOnTheEngine(t *testing.T) {
 	s := newShop(t)
 	s.withoutServer()
 	s.run("true", "--once-for", "2027").expect(0)
-	s.exec(`UPDATE holdfast.holdfast_run SET forget = now() + interval '1 day'`)
+	s.exec(`UPDATE holdfast.holdfast_outcome SET forget = now() + interval '1 day'`)
 	s.run("true", "--once-for", "2027").expect(75, "succeeded")
-	s.want(`SELECT forget > now() + interval '44 days' FROM holdfast.holdfast_run`, "true")
+	s.want(`SELECT forget > now() + interval '44 days' FROM holdfast.holdfast_outcome`, "true")
 }

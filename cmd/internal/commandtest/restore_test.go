@@ -189,7 +189,7 @@ func TestRestoreOfTheEngineKeepsTheLockExclusive(t *testing.T) {
 	second.expect(0, "1 rows")
 
 	// A grant that is lost in another way still ends the command.
-	c := s.fenced(query+`-c 'DELETE FROM holdfast.holdfast_lock_session'; exec sleep 3600`, "--ttl", "10s")
+	c := s.fenced(query+`-c 'DELETE FROM holdfast.holdfast_session'; exec sleep 3600`, "--ttl", "10s")
 	c.expect(79)
 }
 
@@ -200,8 +200,8 @@ func TestBrokenClaimDoesNotExtendTheLease(t *testing.T) {
 	s := newShop(t)
 	s.withoutServer()
 	const endClaim = `SELECT count(pg_terminate_backend(pid)) || ' claim' FROM pg_locks JOIN pg_stat_activity USING (pid)
-WHERE datname = current_database() AND locktype = 'advisory' AND mode = 'ShareLock' AND objid = 'holdfast.holdfast_lock_request'::regclass`
-	s.fenced(query+`-c "`+endClaim+`" -c 'DELETE FROM holdfast.holdfast_lock_session'; exec sleep 3600`, "--ttl", "10s").expect(79, "1 claim")
+WHERE datname = current_database() AND locktype = 'advisory' AND mode = 'ShareLock' AND objid = 'holdfast.holdfast_request'::regclass`
+	s.fenced(query+`-c "`+endClaim+`" -c 'DELETE FROM holdfast.holdfast_session'; exec sleep 3600`, "--ttl", "10s").expect(79, "1 claim")
 }
 
 // A restore drops and creates the objects one by one, and may be killed between any two.
@@ -215,7 +215,7 @@ func TestEveryHalfRestoredStateIsRepaired(t *testing.T) {
 	text, err := os.ReadFile(file)
 	check(t, err)
 	// A parallel restore loads the tables in any order. This is the state with only the domain missing.
-	source.exec("TRUNCATE holdfast.holdfast_lock_domain, holdfast.holdfast_lock")
+	source.exec("TRUNCATE holdfast.holdfast_epoch")
 	source.fenced(psql+joined).expect(0, "joined")
 
 	steps := regexp.MustCompile(`(?m)^(DROP |ALTER TABLE IF EXISTS |-- (Data for )?Name: )`).FindAllIndex(text, -1)
@@ -252,14 +252,14 @@ func TestNothingIsRepairedDuringADirectRestore(t *testing.T) {
 	s := newShop(t)
 	s.withoutServer()
 	s.fenced("true").expect(0)
-	s.exec("ALTER TABLE holdfast.holdfast_gate DROP CONSTRAINT holdfast_gate_pkey; DROP INDEX holdfast.holdfast_lock_queue")
+	s.exec("ALTER TABLE holdfast.holdfast_gate DROP CONSTRAINT holdfast_gate_pkey; DROP INDEX holdfast.holdfast_request_queue")
 	release := s.hold("SET application_name = psql") // of another role
 	t.Log(s.fenced("true", "--no-wait").expect(75, "may be restoring them"))
 	waiter := s.fenced(psql + joined)
 	waiter.awaitText("may be restoring them")
 	s.setenv("HOLDFAST_ENGINE=", "HOLDFAST_SERVER="+servers)
 	t.Log(s.fenced("true", "--no-wait").expect(75, "may be restoring the damaged gate"))
-	s.want("SELECT num_nulls(to_regclass('holdfast.holdfast_gate_pkey'), to_regclass('holdfast.holdfast_lock_queue'))", "2")
+	s.want("SELECT num_nulls(to_regclass('holdfast.holdfast_gate_pkey'), to_regclass('holdfast.holdfast_request_queue'))", "2")
 	release()
 	waiter.expect(0, "repaired it", "joined")
 }

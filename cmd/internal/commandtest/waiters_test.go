@@ -19,7 +19,7 @@ func (s *shop) awaitOneConnectionEach(n, ofHolder int, commands ...command) {
 	s.t.Helper()
 	const others = `FROM pg_stat_activity
 WHERE datname = current_database() AND pid <> pg_backend_pid() AND backend_type = 'client backend'`
-	const waiters = `SELECT count(*) FROM holdfast.holdfast_lock_request WHERE state = 'waiting'`
+	const waiters = `SELECT count(*) FROM holdfast.holdfast_request WHERE state = 'waiting'`
 	var counts string
 	var ended command
 	defer func() { // prints last, because a long log is cut to its end
@@ -55,7 +55,7 @@ func TestFiftyReplicasMigrate(t *testing.T) {
 		commands = append(commands, s.fenced(script, "--wait", "30m"))
 	}
 	testwait.Until(t, "the engine's tables", func() bool {
-		return s.query("SELECT to_regclass('holdfast.holdfast_lock_request') IS NOT NULL") == "true"
+		return s.query("SELECT to_regclass('holdfast.holdfast_request') IS NOT NULL") == "true"
 	})
 	s.awaitOneConnectionEach(replicas-1, 2, commands...) // the holder's session and claim
 	s.signal("end")
@@ -126,6 +126,6 @@ func TestScheduledWaitersKeepOneConnectionEach(t *testing.T) {
 	s.signal("end")
 	holder.expect(0)
 	testwait.Until(t, "the run", func() bool {
-		return s.query("SELECT count(*) FROM holdfast.holdfast_run WHERE outcome = 'succeeded'") == "1"
+		return s.query("SELECT count(*) FROM holdfast.holdfast_outcome WHERE outcome = 'succeeded'") == "1"
 	})
 }

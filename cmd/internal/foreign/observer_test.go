@@ -210,7 +210,7 @@ func TestObserverOfPostgresOnlyReads(t *testing.T) {
 	if token, err := look("reader"); err != nil || token != g.Token() {
 		t.Errorf("a role that may read: got %v and %v, want %v", token, err, g.Token())
 	}
-	execute(t, c, `UPDATE holdfast.holdfast_lock_session SET ttl = '-1 s'`)
+	execute(t, c, `UPDATE holdfast.holdfast_session SET ttl = '-1 s'`)
 	if token, err := look("reader"); err != nil || !token.IsZero() {
 		t.Errorf("an expired session: got %v and %v", token, err)
 	}

@@ -173,11 +173,11 @@ func TestPostgresMistakes(t *testing.T) {
 	check(t, lockOnce(t, as("postgres")))
 	wantRefusal(t, as("app"), holdfast.ErrDenied, "permission denied for schema")
 	execute(t, c, `GRANT USAGE ON SCHEMA holdfast TO app`, `GRANT ALL ON ALL TABLES IN SCHEMA holdfast TO app`)
+	wantRefusal(t, as("app"), holdfast.ErrDenied, "engine install --job-role app")
+	execute(t, c, `GRANT UPDATE ON holdfast.holdfast_token TO app`)
 	check(t, lockOnce(t, as("app")))
-	execute(t, c, `REVOKE UPDATE ON holdfast.holdfast_lock FROM app`)
-	wantRefusal(t, as("app"), holdfast.ErrDenied, "permission denied for table holdfast_lock")
-	execute(t, c, `REVOKE EXECUTE ON FUNCTION pg_current_wal_lsn FROM PUBLIC`)
-	wantRefusal(t, as("app"), holdfast.ErrInvalid, "pg_current_wal_lsn")
+	execute(t, c, `REVOKE INSERT ON holdfast.holdfast_ending FROM app`)
+	wantRefusal(t, as("app"), holdfast.ErrDenied, "permission denied for holdfast.holdfast_ending")
 }
 
 func TestPostgresStandbyRefusesTheLogin(t *testing.T) {

@@ -12,22 +12,22 @@ import (
 
 // slowLocks adds three locks. A statement that describes two of them fails as if its time were up.
 const slowLocks = `
-INSERT INTO @.holdfast_lock SELECT 'job' || i, 1 FROM generate_series(1, 3) AS i;
-INSERT INTO @.holdfast_run
-SELECT name, 'k', 1, 1, 'succeeded', '', '', '', '9 days', now(), now(), now() + '9 days' FROM @.holdfast_lock;
-ALTER FUNCTION @.holdfast_run_describe RENAME TO original_describe;
-CREATE FUNCTION @.holdfast_run_describe(of_lock text, of_key text, of_attempt int) RETURNS json LANGUAGE plpgsql AS $$
+INSERT INTO @.holdfast_outcome
+SELECT 'job' || i, 'k', 1, 1, 'succeeded', '', '', '', '9 days', now(), now(), now() + '9 days'
+FROM generate_series(1, 3) AS i;
+ALTER FUNCTION @.holdfast_read_lock RENAME TO original_read;
+CREATE FUNCTION @.holdfast_read_lock(of_lock text) RETURNS json LANGUAGE plpgsql AS $$
 BEGIN
 	IF current_setting('test.described', true) NOT IN ('', of_lock) THEN
 		RAISE query_canceled;
 	END IF;
 	PERFORM set_config('test.described', of_lock, true);
-	RETURN @.original_describe(of_lock, of_key, of_attempt);
+	RETURN @.original_read(of_lock);
 END $$`
 
 func TestListSurvivesAPageThatTimesOut(t *testing.T) {
 	t.Parallel()
-	d := olderDatabase(t)
+	d := newDatabase(t)
 	d.exec(slowLocks)
 	var names []string
 	for l, err := range d.List(t.Context(), "", cluster.ListOptions{}) {

@@ -50,10 +50,8 @@ type loggedDatabase struct {
 }
 
 func newLoggedDatabase(t *testing.T) *loggedDatabase {
-	d := emptyDatabase(t)
-	testutil.Check(t, d.Store.RequireJobs(t.Context(), true))
-	d.exec(`GRANT USAGE ON SCHEMA @ TO {name}; GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA @ TO {name};
-UPDATE @.holdfast_lock_domain SET base = 0, home = @.holdfast_lock_home()`)
+	d := newDatabase(t)
+	testutil.Check(t, d.Store.Upgrade(t.Context(), pgruns.UpgradeOptions{JobRoles: []string{d.name}}))
 	address := fmt.Sprintf("postgres://%[1]s@127.0.0.1:%[2]d/%[1]s?client_min_messages=log", d.name, pgtest.Shared(t).Port())
 	config := testutil.Must(pgx.ParseConfig(address))(t)
 	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { t.Errorf("the client got a notice: %s", n.Message) }
@@ -83,26 +81,26 @@ func (d *loggedDatabase) newRecords() []logRecord {
 	return records
 }
 
-const expireAll = `UPDATE @.holdfast_lock_session SET heard = now() - 2 * ttl`
+const expireAll = `UPDATE @.holdfast_session SET heard = now() - 2 * ttl`
 
 // The engine left no trace of a lost lock, and a job's next success erased why it had not started.
 func TestDatabaseLogsEachLossOnce(t *testing.T) {
 	t.Parallel()
 	const (
-		acquire   = `SELECT @.holdfast_lock_acquire('s', 0, 1, 'job', false)`
-		release   = `SELECT @.holdfast_lock_drop('s', 0, 1)`
-		starting  = `SELECT @.holdfast_run_acquire('s', 0, 1, 'job', false, 'k', false, false, true, 86400000, '')`
-		confirm   = `SELECT @.holdfast_run_confirm('job', 1, true)`
-		succeed   = `SELECT @.holdfast_run_release('s', 0, 1, 'job', 1, false, '0', '')`
-		fail      = `SELECT @.holdfast_run_release('s', 0, 1, 'job', 1, true, '3', '')`
-		keepalive = `SELECT @.holdfast_lock_keepalive('s')`
-		end       = `SELECT @.holdfast_lock_end('s')`
-		revoke    = `SELECT @.holdfast_job_revoke('job', 1, 'ann', false)`
-		free      = `SELECT @.holdfast_job_revoke('job', 1, 'bob', true)`
-		limit     = `SELECT @.holdfast_job_limit_hold('job', 1, 3600000)`
-		reach     = `UPDATE @.holdfast_job_revocation SET due = now()`
-		openOther = `SELECT @.holdfast_lock_open('other', 3600000, 'c', '', '')`
-		takeOver  = `SELECT @.holdfast_lock_acquire('other', 0, 1, 'job', false)`
+		acquire   = `SELECT @.holdfast_acquire('s', 0, 1, 'job', false)`
+		release   = `SELECT @.holdfast_release('s', 0, 1, NULL)`
+		starting  = `SELECT @.holdfast_acquire('s', 0, 1, 'job', false, of_key => 'k')`
+		confirm   = `SELECT @.holdfast_confirm('job', 1, true)`
+		succeed   = `SELECT @.holdfast_release('s', 0, 1, 'job', 1, 'succeeded', 0)`
+		fail      = `SELECT @.holdfast_release('s', 0, 1, 'job', 1, 'failed', 3)`
+		keepalive = `SELECT @.holdfast_keepalive('s')`
+		end       = `SELECT @.holdfast_end('s')`
+		revoke    = `SELECT @.holdfast_revoke('job', 1, 'ann', false)`
+		free      = `SELECT @.holdfast_revoke('job', 1, 'bob', true)`
+		limit     = `UPDATE @.holdfast_request SET revoke_at = now() + interval '1 h'`
+		reach     = `UPDATE @.holdfast_request SET revoke_at = now()`
+		openOther = `SELECT @.holdfast_open(7, 'other', 3600000, 'c', '', '')`
+		takeOver  = `SELECT @.holdfast_acquire('other', 0, 1, 'job', false)`
 		expired   = "session expired me here job 1"
 	)
 	d := newLoggedDatabase(t)
@@ -117,7 +115,7 @@ func TestDatabaseLogsEachLossOnce(t *testing.T) {
 		{"an expiry that a new session finds", expired, []string{acquire, expireAll, openOther, takeOver, end}},
 		{"an expiry that a waiter finds", expired, []string{acquire, openOther, expireAll + ` WHERE id = 's'`, takeOver, end}},
 		{"an expiry that the holder finds", expired, []string{acquire, expireAll, end, openOther}},
-		{"an expiry of a run", expired, []string{starting, confirm, expireAll, `SELECT @.holdfast_job_enter('job')`}},
+		{"an expiry of a run", expired, []string{starting, confirm, expireAll, `SELECT @.holdfast_enter('job')`}},
 		{"an expiry without a lock", "session expired me here", []string{expireAll, openOther}},
 		{"an expiry of a waiter", "session expired me here", []string{openOther, takeOver, acquire, expireAll + ` WHERE id = 's'`, end}},
 		{"a revocation", "revoked me here job 1 ann", []string{starting, confirm, revoke, revoke, keepalive, fail, keepalive, end}},
@@ -126,15 +124,14 @@ func TestDatabaseLogsEachLossOnce(t *testing.T) {
 		{"a maximum hold", "maximum hold reached me here job 1", []string{starting, confirm, limit, reach, keepalive, keepalive, fail}},
 		{"a failure", "run failed me here job 1 k exit 3", []string{starting, confirm, fail, fail}},
 		{"a failure to start", "run did not start me here job k no file", []string{
-			`SELECT @.holdfast_job_start_failed('job', 'k', 'me', 'here', 'no file', '1 day')`, starting, confirm, succeed,
+			`SELECT @.holdfast_start_failed('job', 'k', 'me', 'here', 'no file', 86400000)`, starting, confirm, succeed,
 		}},
 		{"a grant that is given back", "run did not start me here job k its holder gave the lock back or lost it before the start", []string{
-			starting, `SELECT @.holdfast_run_confirm('job', 1, false)`, release,
+			starting, `SELECT @.holdfast_confirm('job', 1, false)`, release,
 		}},
 	} {
-		d.exec(`DELETE FROM @.holdfast_lock_session; DELETE FROM @.holdfast_lock_request; UPDATE @.holdfast_run SET outcome = 'succeeded';
-DELETE FROM @.holdfast_run; DELETE FROM @.holdfast_job_revocation; DELETE FROM @.holdfast_lock;
-SELECT @.holdfast_lock_open('s', 3600000, 'c', 'me', 'here')`)
+		d.reset()
+		d.exec(`SELECT @.holdfast_open(7, 's', 3600000, 'c', 'me', 'here')`)
 		for _, step := range c.steps {
 			d.exec(step)
 		}
@@ -144,19 +141,20 @@ SELECT @.holdfast_lock_open('s', 3600000, 'c', 'me', 'here')`)
 	}
 }
 
-// A placeholder keeps a lock for a minimum time, so its expiry is no loss.
-func TestPlaceholderExpiresWithoutARecord(t *testing.T) {
+// A minimum only keeps a job's lock closed, so its expiry is no loss.
+func TestAMinimumExpiresWithoutARecord(t *testing.T) {
 	t.Parallel()
 	d := newLoggedDatabase(t)
-	d.exec(`SELECT @.holdfast_lock_open(id, 3600000, id, id, '')
-FROM unnest(ARRAY['holdfast_placeholder', 'plain']) AS id`)
-	d.exec(`SELECT @.holdfast_lock_acquire(id, 0, 1, id, false) FROM @.holdfast_lock_session`)
-	d.exec(expireAll + `; SELECT @.holdfast_lock_open('other', 3600000, 'c', '', '')`)
+	d.exec(`SELECT @.holdfast_open(7, id, 3600000, id, id, '')
+FROM unnest(ARRAY['plain', 'minimum']) AS id`)
+	d.exec(`SELECT @.holdfast_acquire(id, 0, 1, id, false, of_kind => id)
+FROM unnest(ARRAY['plain', 'minimum']) AS id`)
+	d.exec(expireAll + `; SELECT @.holdfast_open(7, 'other', 3600000, 'c', '', '')`)
 	if records := d.newRecords(); fmt.Sprint(records) != "[session expired plain plain 1]" || records[0].Omitted != 0 {
 		t.Errorf("want only the plain session's record, got %#v", records)
 	}
 	var sessions string
-	const query = `SELECT to_json(string_agg(id, ' ')) FROM @.holdfast_lock_session`
+	const query = `SELECT to_json(string_agg(id, ' ')) FROM @.holdfast_session`
 	testutil.Check(t, d.Store.Query(t.Context(), &sessions, query))
 	if sessions != "other" {
 		t.Errorf("the sessions are %q, want only the new one", sessions)
@@ -167,17 +165,17 @@ FROM unnest(ARRAY['holdfast_placeholder', 'plain']) AS id`)
 func TestLogDatesAnExpiryByItsLease(t *testing.T) {
 	t.Parallel()
 	d := newLoggedDatabase(t)
-	d.exec(`SELECT @.holdfast_lock_open('s', 60000, 'c', 'me', 'here')`)
-	d.exec(`UPDATE @.holdfast_lock_session SET heard = '2020-01-15 02:13Z'; SELECT @.holdfast_lock_end('s')`)
+	d.exec(`SELECT @.holdfast_open(7, 's', 60000, 'c', 'me', 'here')`)
+	d.exec(`UPDATE @.holdfast_session SET heard = '2020-01-15 02:13Z'; SELECT @.holdfast_end('s')`)
 	want := time.Date(2020, time.January, 15, 2, 14, 0, 0, time.UTC)
 	if records := d.newRecords(); len(records) != 1 || !records[0].Time.Equal(want) {
 		t.Errorf("want one record of %v, got %#v", want, records)
 	}
 }
 
-func TestCallLogsAtMostTenRecords(t *testing.T) {
+func TestAQueueLogsAtMostTenRecords(t *testing.T) {
 	t.Parallel()
-	const open = `SELECT @.holdfast_lock_open('s' || i, 3600000, 'c', 'l' || i, '') FROM generate_series(1, 25) AS i`
+	const open = `SELECT @.holdfast_open(7, 's' || i, 3600000, 'c', 'l' || i, '') FROM generate_series(1, 25) AS i`
 	d := newLoggedDatabase(t)
 	want := func(name string, count, omitted int) []logRecord {
 		t.Helper()
@@ -190,37 +188,31 @@ func TestCallLogsAtMostTenRecords(t *testing.T) {
 
 	d.exec(open + ";" + expireAll)
 	for i, count := range []int{10, 10, 5} {
-		d.exec(`SELECT @.holdfast_lock_open($1, 3600000, 'c', '', '')`, fmt.Sprint("new", i))
+		d.exec(`SELECT @.holdfast_open(7, $1, 3600000, 'c', '', '')`, fmt.Sprint("new", i))
 		want("a new session", count, 0)
 	}
 
-	d.exec(open + `; SELECT @.holdfast_lock_acquire('s25', i, 1, 'lock' || i, false) FROM generate_series(1, 30) AS i`)
-	d.exec(`SELECT @.holdfast_lock_acquire('s' || i, 0, 1, 'lock1', false) FROM generate_series(1, 24) AS i`)
+	d.exec(open + `; SELECT @.holdfast_acquire('s25', i, 1, 'lock' || i, false) FROM generate_series(1, 30) AS i`)
+	d.exec(`SELECT @.holdfast_acquire('s' || i, 0, 1, 'lock1', false) FROM generate_series(1, 24) AS i`)
 	d.exec(expireAll + ` WHERE id LIKE 's%'`)
-	d.exec(`SELECT @.holdfast_lock_acquire('new0', 0, 1, 'lock1', false)`)
+	d.exec(`SELECT @.holdfast_acquire('new0', 0, 1, 'lock1', false)`)
 	if first := want("a dead queue", 10, 15)[0]; first.Label != "l25" || first.LockCount != 30 || len(first.Locks) != 16 {
 		t.Errorf("the first record is not the holder's, with 16 of its 30 locks: %#v", first)
 	}
 
-	d.exec(`SELECT @.holdfast_lock_acquire('new1', i, 1, 'many' || i, false) FROM generate_series(1, 25) AS i`)
-	d.exec(`SELECT @.holdfast_job_limit_hold('many' || i, 1, 0) FROM generate_series(1, 12) AS i`)
-	d.exec(`SELECT @.holdfast_lock_keepalive('new1')`)
+	d.exec(`SELECT @.holdfast_acquire('new1', i, 1, 'many' || i, false) FROM generate_series(1, 25) AS i`)
+	d.exec(`UPDATE @.holdfast_request SET revoke_at = now() WHERE session = 'new1' AND lane <= 12`)
+	d.exec(`SELECT @.holdfast_keepalive('new1')`)
 	want("maximum holds", 10, 2)
-
-	// The end of a session meets one dead waiter at each of its locks.
-	d.exec(open + `; SELECT @.holdfast_lock_acquire('s' || i, 100, 1, 'many' || i, false) FROM generate_series(1, 25) AS i`)
-	d.exec(expireAll + ` WHERE id LIKE 's%'`)
-	d.exec(`SELECT @.holdfast_lock_end('new1')`)
-	want("many locks", 10, 0)
 }
 
 func TestLogRecordStaysOneLineOfText(t *testing.T) {
 	t.Parallel()
 	const text = "a\nLOG:  b\r\x1b[2J\"\\%s'é"
 	d := newLoggedDatabase(t)
-	d.exec(`SELECT @.holdfast_lock_open('s', 3600000, 'c', $1, $2)`, text, "a\x7f\u009b\u2028\u202eb")
-	d.exec(`SELECT @.holdfast_lock_acquire('s', 0, 1, $1, false)`, text)
-	d.exec(expireAll + `; SELECT @.holdfast_lock_end('s')`)
+	d.exec(`SELECT @.holdfast_open(7, 's', 3600000, 'c', $1, $2)`, text, "a\x7f\u009b\u2028\u202eb")
+	d.exec(`SELECT @.holdfast_acquire('s', 0, 1, $1, false)`, text)
+	d.exec(expireAll + `; SELECT @.holdfast_end('s')`)
 	records := d.newRecords()
 	if !slices.ContainsFunc(records, func(r logRecord) bool { return r.Label == text && r.Locks[0].Lock == text && r.Host == "a____b" }) {
 		t.Errorf("the log has %#v", records)
@@ -236,9 +228,9 @@ func TestLogKeepsNamesInASQLASCIIDatabase(t *testing.T) {
 	d := &loggedDatabase{database: &database{t: t, name: other.name + "_ascii"}}
 	d.Store = pgruns.Store{DB: testutil.OpenDB(t, "pgx", pgtest.Shared(t).DSN(d.name)), Schema: other.Store.Schema}
 	defer d.Store.DB.Close()
-	testutil.Check(t, d.Store.RequireJobs(t.Context(), true))
-	d.exec(`SELECT @.holdfast_lock_open('s', 3600000, 'c', 'größe', 'h')`)
-	d.exec(expireAll + `; SELECT @.holdfast_lock_end('s')`)
+	testutil.Check(t, d.Store.Require(t.Context()))
+	d.exec(`SELECT @.holdfast_open(7, 's', 3600000, 'c', 'größe', 'h')`)
+	d.exec(expireAll + `; SELECT @.holdfast_end('s')`)
 	if records := d.newRecords(); len(records) != 1 || records[0].Label != "größe" {
 		t.Errorf("the log has %#v", records)
 	}

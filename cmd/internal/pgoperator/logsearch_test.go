@@ -29,12 +29,12 @@ func TestManualsSearchWorksInEachLogFormat(t *testing.T) {
 	t.Cleanup(func() { testutil.Check(t, server.Stop()) })
 	d := &database{t: t}
 	d.Store = pgruns.Store{DB: testutil.OpenDB(t, "pgx", server.Database(t)), Schema: pglock.DefaultSchema}
-	testutil.Check(t, d.Store.RequireJobs(t.Context(), true))
+	testutil.Check(t, d.Store.Require(t.Context()))
 	for _, lock := range []string{"billing", "billing-eu", "old-billing"} {
-		d.exec(`SELECT @.holdfast_lock_open($1, 3600000, 'c', 'billing', 'here')`, lock)
-		d.exec(`SELECT @.holdfast_lock_acquire($1, 0, 1, $1, false)`, lock)
+		d.exec(`SELECT @.holdfast_open(7, $1, 3600000, 'c', 'billing', 'here')`, lock)
+		d.exec(`SELECT @.holdfast_acquire($1, 0, 1, $1, false)`, lock)
 		d.exec(expireAll)
-		d.exec(`SELECT @.holdfast_lock_end($1)`, lock)
+		d.exec(`SELECT @.holdfast_end($1)`, lock)
 	}
 
 	for _, name := range []string{"postgresql.log", "postgresql.csv", "postgresql.json"} {

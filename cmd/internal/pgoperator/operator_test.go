@@ -43,12 +43,21 @@ func emptyDatabase(t testing.TB) *database {
 	return d
 }
 
-// olderDatabase has a partial schema, which its first client upgrades.
-func olderDatabase(t testing.TB) *database {
+// newDatabase has the engine, whose grants get the numbers 1, 2 and so on.
+func newDatabase(t testing.TB) *database {
 	d := emptyDatabase(t)
 	testutil.Check(t, d.Store.Install(t.Context()))
-	d.exec(pgtest.RemoveJobs)
+	d.reset()
 	return d
+}
+
+// reset empties the engine, and lets its numbers begin at 1.
+func (d *database) reset() {
+	d.exec(`DELETE FROM @.holdfast_epoch; DELETE FROM @.holdfast_session; DELETE FROM @.holdfast_lane;
+DELETE FROM @.holdfast_request; DELETE FROM @.holdfast_outcome; DELETE FROM @.holdfast_schedule;
+DELETE FROM @.holdfast_ending;
+INSERT INTO @.holdfast_epoch VALUES (md5(''), now(), left(md5(''), 16), 0, 0, @.holdfast_home());
+SELECT setval('@.holdfast_token', 1, false)`)
 }
 
 func (d *database) exec(statements string, args ...any) sql.Result {
@@ -85,10 +94,19 @@ func (d *database) jobs() (jobs []*cluster.Job) {
 // insertRuns gives each of some jobs a run for those of the last n minutes for which outcome, an
 // expression in the minutes ago, is not null.
 func (d *database) insertRuns(jobs, n int, schedule, outcome string) {
-	d.exec(`INSERT INTO @.holdfast_lock SELECT 'job ' || j, $2::int FROM generate_series(1, $1::int) AS j`, jobs, n)
-	d.exec(`INSERT INTO @.holdfast_run SELECT name, to_char(due AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"'), 1, $1 - ago, outcome, '', '', $2, '9 days', due, due, due + '9 days'
-FROM generate_series($1::int - 1, 0, -1) AS ago, @.holdfast_lock, LATERAL (SELECT date_trunc('minute', now()) - ago * interval '1 min' AS due, `+outcome+` AS outcome) AS r
-WHERE outcome IS NOT NULL ORDER BY ago DESC`, n, schedule)
+	if schedule != "" {
+		d.exec(`SELECT @.holdfast_declare('job ' || j, '* * * * *', 'UTC', 0, 0, '', true, false)
+FROM generate_series(1, $1::int) AS j`, jobs)
+		d.exec(`UPDATE @.holdfast_schedule SET declared = now() - $1::int * interval '1 min'`, n)
+	}
+	d.exec(`SELECT count(@.holdfast_record(ROW('job ' || j, to_char(due AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"'),
+	1, $1 - ago, outcome, '', '', $2::text, '9 days', due, due, due + '9 days', NULL, NULL, NULL, NULL, outcome <> 'succeeded')))
+FROM (
+	SELECT * FROM generate_series($1::int - 1, 0, -1) AS ago, generate_series(1, $3::int) AS j,
+		LATERAL (SELECT date_trunc('minute', now()) - ago * interval '1 min' AS due, `+outcome+` AS outcome) AS r
+	WHERE outcome IS NOT NULL
+	ORDER BY ago DESC) AS runs`, n, schedule, jobs)
+	d.exec(`SELECT setval('@.holdfast_token', $1::int)`, n)
 }
 
 func wantUnsupported(t *testing.T, err error, text string) {
@@ -100,7 +118,7 @@ func wantUnsupported(t *testing.T, err error, text string) {
 
 const minutely = "TZ=UTC * * * * *"
 
-func TestHealthFromOlderRuns(t *testing.T) {
+func TestHealthFromRuns(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ schedule, absent, want string }{
 		{minutely, "false", "declared true, overdue false, missed false"},
@@ -108,13 +126,13 @@ func TestHealthFromOlderRuns(t *testing.T) {
 		{minutely, "ago < 30", "declared true, overdue true, missed false"},
 		{"", "ago < 30", "declared false, overdue true, missed false"},
 	} {
-		d := olderDatabase(t)
+		d := newDatabase(t)
 		d.insertRuns(1, 100, c.schedule, "CASE WHEN ago = 50 THEN 'failed' WHEN NOT "+c.absent+" THEN 'succeeded' END")
 		j := d.jobs()[0]
 		if got := fmt.Sprintf("declared %v, overdue %v, missed %v", j.Schedule != nil, j.Overdue, !j.Missed.IsZero()); got != c.want || (j.FailedKeyCount == 1) != (c.schedule == "") {
 			t.Errorf("%+v: got %s, and %d failed keys", c, got, j.FailedKeyCount)
 		}
-		d.exec(`DELETE FROM @.holdfast_run`)
+		d.exec(`DELETE FROM @.holdfast_outcome`)
 		if j.Schedule != nil && d.jobs()[0].Overdue != j.Overdue {
 			t.Errorf("%+v: forgetting the runs has changed whether it is overdue", c)
 		}
@@ -123,7 +141,7 @@ func TestHealthFromOlderRuns(t *testing.T) {
 
 func TestListHasSeveralPages(t *testing.T) {
 	t.Parallel()
-	d := olderDatabase(t)
+	d := newDatabase(t)
 	d.insertRuns(510, 1, "", "'failed'")
 	if n := len(d.jobs()); n != 510 {
 		t.Errorf("got %d jobs", n)
@@ -134,26 +152,26 @@ func TestReadsCreateNothingInAnUnusedDatabase(t *testing.T) {
 	t.Parallel()
 	d := emptyDatabase(t)
 	look := testutil.Must(d.Store.Look(t.Context(), "job", "k"))(t)
-	if len(d.jobs()) > 0 || look.Run != nil || testutil.Must(d.Store.Access(t.Context()))(t).HasLocks {
+	if len(d.jobs()) > 0 || look.Run != nil || testutil.Must(d.Store.Presence(t.Context()))(t) != pgruns.Nothing {
 		t.Error("the database is not empty")
 	}
 }
 
 func TestRevocationSparesTheSession(t *testing.T) {
 	t.Parallel()
-	d, ctx := olderDatabase(t), t.Context()
+	d, ctx := newDatabase(t), t.Context()
 	line := d.open("postgres", "")
 	other := testutil.Must(line.Fenced.Acquire(ctx, "other"))(t)
 	limit := driver.Terms{MaxHold: time.Hour, Run: &driver.RunRequest{Key: "k"}}
 	g := testutil.Must(line.Fenced.Acquire(ctx, "job", locker.WithTerms(limit), locker.ReportsOutcome))(t)
-	d.exec(`UPDATE @.holdfast_job_revocation SET due = due - interval '1 h'`)
+	d.exec(`UPDATE @.holdfast_request SET revoke_at = revoke_at - interval '1 h'`)
 	testwait.Until(t, "the loss", func() bool { return g.Cause() != nil })
 	next := d.open("postgres", "").Fenced
 	if _, err := next.TryAcquire(ctx, "job"); !errors.Is(err, holdfast.ErrBusy) {
 		t.Fatalf("got %v while the holder may be stopping", err)
 	}
 	testwait.Until(t, "the end of a grant that is never released", func() bool {
-		d.exec(`UPDATE @.holdfast_job_revocation SET told = told - interval '1 h'`)
+		d.exec(`UPDATE @.holdfast_request SET told = told - interval '1 h'`)
 		return !d.jobs()[0].Running
 	})
 	testutil.Must(next.TryAcquire(ctx, "job"))(t)
@@ -165,76 +183,61 @@ func TestRevocationSparesTheSession(t *testing.T) {
 	}
 }
 
-func TestRoleThatCannotUpgrade(t *testing.T) {
+func TestRoleWithoutRightsLearnsItsRemedy(t *testing.T) {
 	t.Parallel()
-	d, ctx := olderDatabase(t), t.Context()
-	d.exec(`GRANT USAGE ON SCHEMA @ TO {name}; GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA @ TO {name}; ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC`)
+	d, ctx := newDatabase(t), t.Context()
+	testutil.Check(t, d.Store.Upgrade(ctx, pgruns.UpgradeOptions{ReadRoles: []string{d.name}}))
+	testutil.Check(t, d.acquire(d.open("postgres", ""), "a").Release(ctx, holdfast.Failed()))
 	app := pgoperator.Client{Store: pgruns.Store{DB: testutil.OpenDB(t, "pgx", d.address(d.name, "")), Schema: d.Store.Schema}}
-	const remedy = "as postgres, run: holdfast engine install"
+	testutil.Must(app.Get(ctx, "job", cluster.GetOptions{}))(t)
+	remedy := "holdfast engine install --job-role " + d.name
 	wantUnsupported(t, app.RetireJob(ctx, "job", ""), remedy)
 	_, err := app.ClearRun(ctx, "job", "a", "")
 	wantUnsupported(t, err, remedy)
 
-	d.jobs() // the owner's upgrade passes the rights on
-	line := d.open(d.name, "")
-	testutil.Check(t, d.acquire(line, "a").Release(ctx, holdfast.Failed()))
+	testutil.Check(t, d.Store.Upgrade(ctx, pgruns.UpgradeOptions{JobRoles: []string{d.name}}))
 	testutil.Check(t, app.RetireJob(ctx, "job", ""))
-
-	d.exec(`REVOKE ALL ON @.holdfast_job, @.holdfast_job_note, @.holdfast_job_unstarted, @.holdfast_job_revocation FROM {name}`)
-	wantUnsupported(t, app.RetireJob(ctx, "job", ""), "holdfast engine install --job-role "+d.name)
-	g := d.acquire(line, "b")
-	testutil.Must(app.Store.Look(ctx, "job", "b"))(t)
-	testutil.Must(d.Revoke(ctx, "job", g.Token().Number, cluster.RevokeOptions{}))(t)
-	testwait.Until(t, "the loss", func() bool { return g.Cause() != nil })
-	_ = g.Release(ctx)
-	testwait.Until(t, "the release", func() bool { return !d.jobs()[0].Running })
-	if j := d.jobs()[0]; j.FailedKeyCount != 1 || j.LastRun.Cause != "operator" {
-		t.Errorf("got %+v", j)
-	}
 }
 
-func TestUpgradeStopsNoReplica(t *testing.T) {
+// dropTable leaves the engine as an interrupted restore can.
+const dropTable = `DROP TABLE @.holdfast_schedule CASCADE`
+
+func TestRepairStopsNoReplica(t *testing.T) {
 	t.Parallel()
-	d := olderDatabase(t)
-	d.exec(`CREATE PUBLICATION everything FOR ALL TABLES`)
+	d := newDatabase(t)
+	d.exec(dropTable + `; CREATE PUBLICATION everything FOR ALL TABLES`)
 	wantUnsupported(t, d.RetireJob(t.Context(), "job", ""), `publication "everything"`)
 	testutil.Check(t, d.acquire(d.open("postgres", "holdfast.publish=on"), "b").Release(t.Context()))
 	testutil.Check(t, d.RetireJob(t.Context(), "job", ""))
 }
 
-// A restore may remove the new objects, or replace only the older ones.
-func TestDamagedUpgradeIsRepaired(t *testing.T) {
+// A read installs nothing, and must not report a damaged engine as one without jobs.
+func TestOnlyAChangeRepairsTheEngine(t *testing.T) {
 	t.Parallel()
-	d := olderDatabase(t)
-	line := d.open("postgres", "")
-	testutil.Check(t, d.acquire(line, "first").Release(t.Context()))
-	for i, damage := range []string{
-		`DROP TABLE @.holdfast_job, @.holdfast_job_note, @.holdfast_job_revocation`,
-		`DROP TRIGGER holdfast_job_run_ended ON @.holdfast_run`,
-		`CREATE OR REPLACE FUNCTION @.holdfast_lock_keepalive(of_session text) RETURNS json LANGUAGE sql
-AS $$SELECT json_build_object('state', 'open', 'held', json_agg(json_build_object('grant', lane || '.' || n)))
-FROM @.holdfast_lock_request WHERE session = of_session AND state = 'held'$$`,
-	} {
-		d.exec(damage)
-		before := testutil.Must(d.Store.IsSafe(t.Context()))(t)
-		d.jobs()
-		if after := testutil.Must(d.Store.IsSafe(t.Context()))(t); before || !after {
-			t.Errorf("%s: the engine is safe before the repair: %t, and after it: %t", damage, before, after)
-		}
-		testutil.Check(t, d.acquire(line, fmt.Sprint(i)).Release(t.Context()))
+	d, ctx := newDatabase(t), t.Context()
+	testutil.Check(t, d.acquire(d.open("postgres", ""), "first").Release(ctx))
+	d.exec(dropTable)
+	var err error
+	for _, err = range d.Jobs(ctx, cluster.JobFilter{}) {
+	}
+	if err == nil || !strings.Contains(err.Error(), "holdfast engine install") {
+		t.Errorf("the list of jobs has ended with %v", err)
+	}
+	testutil.Check(t, d.RetireJob(ctx, "job", ""))
+	if jobs := d.jobs(); len(jobs) != 1 || !jobs[0].Retired {
+		t.Errorf("got %+v", jobs)
 	}
 }
 
 // The run of a dead holder was always lost "0s ago".
 func TestLossHasTheTimeOfTheLease(t *testing.T) {
 	t.Parallel()
-	d := olderDatabase(t)
-	d.jobs()
-	d.exec(`SELECT @.holdfast_lock_open('s', 1000000, 'c', '', ''); SELECT @.holdfast_run_acquire('s', 0, 1, 'job', false, 'k', false, false, false, 86400000, '')`)
+	d := newDatabase(t)
+	d.exec(`SELECT @.holdfast_open(7, 's', 1000000, 'c', '', ''); SELECT @.holdfast_acquire('s', 0, 1, 'job', false, of_key => 'k', will_confirm => false)`)
 	for _, step := range []string{
-		`UPDATE @.holdfast_run SET started = now() - interval '2 h'; UPDATE @.holdfast_lock_session SET heard = now() - ttl - interval '1 h'`,
-		`SELECT @.holdfast_lock_open('reaper', 1000, 'c', '', '')`,
-		`SELECT @.holdfast_job_enter('job')`,
+		`UPDATE @.holdfast_request SET since = now() - interval '2 h', started = now() - interval '2 h'; UPDATE @.holdfast_session SET heard = now() - ttl - interval '1 h'`,
+		`SELECT @.holdfast_open(7, 'reaper', 1000, 'c', '', '')`,
+		`SELECT @.holdfast_enter('job')`,
 	} {
 		d.exec(step)
 		for _, r := range []cluster.Run{d.jobs()[0].FailedKeys[0], testutil.Must(d.Store.Newest(t.Context(), "job", 1))(t)[0]} {
@@ -247,14 +250,14 @@ func TestLossHasTheTimeOfTheLease(t *testing.T) {
 
 func TestLook(t *testing.T) {
 	t.Parallel()
-	d, ctx := olderDatabase(t), t.Context()
+	d, ctx := newDatabase(t), t.Context()
 	for _, parameters := range []string{"schema=staging", "currentSchema=staging,public", "search_path=staging", "options=-csearch_path%3Dstaging"} {
 		var session driver.RunSession
 		request := &driver.RunRequest{Key: parameters, TakeOver: func(s driver.RunSession) { session = s }}
 		g := testutil.Must(d.open("postgres", parameters).Fenced.Acquire(ctx, "job", locker.WithTerms(driver.Terms{Run: request}), locker.ReportsOutcome))(t)
 		for _, confirmed := range []bool{false, true} {
 			l := testutil.Must(d.Store.Look(ctx, "job", parameters))(t)
-			if l.Run.Outcome != cluster.RunRunning || l.Confirmed != confirmed || l.RunSchema != "staging" || l.OwnSchema != "public" || !strings.HasSuffix(l.Timeline, ".00000001") {
+			if l.Run.Outcome != cluster.RunRunning || l.Confirmed != confirmed || l.Schemas != (pgruns.Schemas{Run: "staging", Own: "public"}) {
 				t.Errorf("%s: got %+v", parameters, l)
 			}
 			testutil.Check(t, session.ConfirmRun(ctx, g.Token()))
@@ -266,7 +269,7 @@ func TestLook(t *testing.T) {
 // A holder that had waited kept a second connection, on which it had listened.
 func TestHolderKeepsOneConnection(t *testing.T) {
 	t.Parallel()
-	d := olderDatabase(t)
+	d := newDatabase(t)
 	connections := func(query string) int64 {
 		return testutil.Must(d.exec(`SELECT FROM pg_stat_activity WHERE application_name = '{name}' AND query LIKE $1`, query).RowsAffected())(t)
 	}
@@ -315,26 +318,14 @@ func TestAdministratorsSettings(t *testing.T) {
 	}
 }
 
-func TestSuccessCountsWithoutTriggers(t *testing.T) {
-	t.Parallel()
-	d := olderDatabase(t)
-	d.insertRuns(1, 100, minutely, "CASE WHEN ago > 30 THEN 'succeeded' END")
-	g := testutil.Must(d.open("postgres", "session_replication_role=replica").Fenced.Acquire(t.Context(), "job 1", pglock.OnceFor("k", nil), locker.ReportsOutcome))(t)
-	testutil.Check(t, g.Release(t.Context()))
-	if j := d.jobs()[0]; j.Schedule == nil || j.Overdue {
-		t.Errorf("got %+v", j)
-	}
-}
-
 // BenchmarkJobList lists 200 jobs with so many runs each, of which one in fifty has failed. Those
 // failures still count for a job without a schedule.
 func BenchmarkJobList(b *testing.B) {
 	for _, kind := range []struct{ name, schedule string }{{"scheduled", minutely}, {"keyed", ""}} {
 		for _, n := range []int{300, 3000} {
 			b.Run(fmt.Sprint(kind.name, "/", n), func(b *testing.B) {
-				d := olderDatabase(b)
+				d := newDatabase(b)
 				d.insertRuns(200, n, kind.schedule, "CASE WHEN ago % 50 = 1 THEN 'failed' ELSE 'succeeded' END")
-				d.jobs() // upgrades the schema
 				for b.Loop() {
 					if listed := len(d.jobs()); listed != 200 {
 						b.Fatalf("got %d jobs", listed)
@@ -346,10 +337,10 @@ func BenchmarkJobList(b *testing.B) {
 }
 
 // A scheduled run warns of any other kind of error, and cron would mail that each time.
-func TestEventTriggerForbidsTheUpgrade(t *testing.T) {
+func TestEventTriggerForbidsTheInstall(t *testing.T) {
 	t.Parallel()
-	d := olderDatabase(t)
+	d := emptyDatabase(t)
 	d.exec(`CREATE FUNCTION forbid() RETURNS event_trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'only migrations may do that'; END$$;
 CREATE EVENT TRIGGER forbid ON ddl_command_start EXECUTE FUNCTION forbid()`)
-	wantUnsupported(t, d.Store.RequireJobs(t.Context(), true), "only migrations may do that")
+	wantUnsupported(t, d.Store.Require(t.Context()), "only migrations may do that")
 }

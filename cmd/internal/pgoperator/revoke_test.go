@@ -16,7 +16,7 @@ import (
 // The holder may need a whole TTL to stop, and renews its session meanwhile.
 func TestRevokedGrantOutlastsKeepalives(t *testing.T) {
 	t.Parallel()
-	d, ctx := olderDatabase(t), t.Context()
+	d, ctx := newDatabase(t), t.Context()
 	g := d.acquire(d.open("postgres", ""), "k")
 	defer func() { _ = g.Release(ctx) }() // it is lost
 	revoked := testutil.Must(d.Revoke(ctx, "job", g.Token().Number, cluster.RevokeOptions{}))(t)
@@ -24,7 +24,7 @@ func TestRevokedGrantOutlastsKeepalives(t *testing.T) {
 		t.Errorf("got %v, want a revocation token", revoked.Token)
 	}
 	for range 3 {
-		d.exec(`SELECT @.holdfast_lock_keepalive(id) FROM @.holdfast_lock_session`)
+		d.exec(`SELECT @.holdfast_keepalive(id) FROM @.holdfast_session`)
 	}
 	if _, err := d.open("postgres", "").Fenced.TryAcquire(ctx, "job"); !errors.Is(err, holdfast.ErrBusy) {
 		t.Errorf("got %v while the holder may be stopping", err)
@@ -34,7 +34,7 @@ func TestRevokedGrantOutlastsKeepalives(t *testing.T) {
 // A maximum hold is stored as a later revocation, which the operator's must replace.
 func TestRevocationDoesNotWaitForTheMaximumHold(t *testing.T) {
 	t.Parallel()
-	d, ctx := olderDatabase(t), t.Context()
+	d, ctx := newDatabase(t), t.Context()
 	limit := holdfast.MaxHold(time.Hour)
 	g := testutil.Must(d.open("postgres", "").Fenced.Acquire(ctx, "job", limit))(t)
 	defer func() { _ = g.Release(ctx) }() // it is lost
@@ -48,7 +48,7 @@ func TestRevocationDoesNotWaitForTheMaximumHold(t *testing.T) {
 // A repeated revoke was reported like the first, and "since" was worked out anew from each read.
 func TestRepeatedRevocationChangesNothing(t *testing.T) {
 	t.Parallel()
-	d, ctx := olderDatabase(t), t.Context()
+	d, ctx := newDatabase(t), t.Context()
 	g := d.acquire(d.open("postgres", ""), "k")
 	defer func() { _ = g.Release(ctx) }() // it is lost
 	holder := func() cluster.Holder { return testutil.Must(d.Get(ctx, "job", cluster.GetOptions{}))(t).Holders[0] }

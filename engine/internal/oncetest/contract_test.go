@@ -124,7 +124,7 @@ func TestPostgreSQLAwaitsAnOutcomeOutsideTheQueue(t *testing.T) {
 	began := time.Now()
 	testwait.Until(t, "two reads of the key", func() bool {
 		var waiters int
-		testutil.Check(t, db.QueryRow(`SELECT count(*) FROM holdfast.holdfast_lock_request WHERE state = 'waiting'`).Scan(&waiters))
+		testutil.Check(t, db.QueryRow(`SELECT count(*) FROM holdfast.holdfast_request WHERE state = 'waiting'`).Scan(&waiters))
 		if waiters > 0 {
 			t.Errorf("%d calls are in the queue", waiters)
 		}
@@ -140,7 +140,7 @@ func TestAnAwaitedRunThatVanishesIsNotRepeated(t *testing.T) {
 	j := job{t, s, s.connect(), s.connect()}
 	finish := j.hold("k")
 	await := j.queue("k", longWait)
-	testutil.Must(testutil.OpenDB(t, "pgx", s.address).Exec(`DELETE FROM holdfast.holdfast_run`))(t)
+	testutil.Must(testutil.OpenDB(t, "pgx", s.address).Exec(`UPDATE holdfast.holdfast_request SET key = NULL, stage = NULL WHERE state = 'held'`))(t)
 	finish(nil)
 	j.refused(await(), holdfast.ErrClosed, cluster.RunLost)
 	j.want("k", ran)

@@ -77,8 +77,8 @@ func startPostgres(t *testing.T) service {
 		},
 		revoke: func(token fence.Token) {
 			store := pgruns.Store{DB: testutil.OpenDB(t, "pgx", address), Schema: pglock.DefaultSchema}
-			testutil.Check(t, store.RequireJobs(t.Context(), true))
-			testutil.Must(store.DB.Exec(`SELECT holdfast.holdfast_job_revoke($1, $2, 'test', true)`, token.Lock, int64(token.Number)))(t)
+			testutil.Check(t, store.Require(t.Context()))
+			testutil.Must(store.DB.Exec(`SELECT holdfast.holdfast_revoke($1, $2, 'test', true)`, token.Lock, int64(token.Number)))(t)
 		},
 	}
 }

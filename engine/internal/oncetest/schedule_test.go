@@ -265,10 +265,10 @@ func TestEditDoesNotHideThatAJobIsOverdueOnPostgres(t *testing.T) {
 	for cron, want := range map[string]bool{"@daily": false, yearly: true} {
 		j := scheduledJob{T: t, name: cron, locker: locker}
 		j.run(cron, succeed)
-		testutil.Must(db.Exec(`UPDATE holdfast.holdfast_job SET since = now() - interval '3 days', restarted = NULL WHERE lock = $1`, cron))(t)
+		testutil.Must(db.Exec(`UPDATE holdfast.holdfast_schedule SET last_success = now() - interval '3 days', restarted = NULL WHERE lock = $1`, cron))(t)
 		j.run(edited, succeed)
 		var restarted bool
-		testutil.Check(t, db.QueryRow(`SELECT restarted IS NOT NULL FROM holdfast.holdfast_job WHERE lock = $1 AND cron = $2`, cron, edited).Scan(&restarted))
+		testutil.Check(t, db.QueryRow(`SELECT restarted IS NOT NULL FROM holdfast.holdfast_schedule WHERE lock = $1 AND cron = $2`, cron, edited).Scan(&restarted))
 		if restarted != want {
 			t.Errorf("after %s: restarted is %t", cron, restarted)
 		}

@@ -6,75 +6,42 @@ import (
 	"database/sql"
 	"fmt"
 	"strconv"
-	"strings"
 	"testing"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
-	"holdfast/internal/engine/pgruns"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
 )
-
-// A caller makes the calls of the session "own" on one connection, which keeps its plans.
-type caller struct {
-	*database
-	n int // of the last request on lane 0
-}
-
-func newCaller(t *testing.T) *caller {
-	c := &caller{database: newDatabase(t)}
-	c.DB.SetMaxOpenConns(1)
-	c.exec(pgruns.UpgradeSQL(c.Schema, pgruns.UpgradeOptions{}))
-	// Autovacuum would count as reads, and replace the plans.
-	for _, table := range []string{"lock", "lock_session", "lock_request", "run", "job_note", "job_revocation"} {
-		c.exec(`ALTER TABLE holdfast.holdfast_` + table + ` SET (autovacuum_enabled = false)`)
-	}
-	c.exec(`SELECT holdfast.holdfast_lock_open(id, 3600000, 'channel', 'label', 'host') FROM unnest(ARRAY['own', 'rival']) AS id`)
-	return c
-}
-
-// next returns the name of a new request and of a new lock, as arguments.
-func (c *caller) next() (request, lock string) {
-	c.n++
-	return fmt.Sprintf("'own', 0, %d", c.n), fmt.Sprintf("'order/%d'", c.n)
-}
-
-func (c *caller) call(wantState, function string, args ...any) {
-	c.t.Helper()
-	c.want(wantState, "SELECT holdfast.holdfast_"+fmt.Sprintf(function, args...)+"->>'state'")
-}
 
 // uses are what programs do. Each leaves no lock held.
 var uses = map[string]func(*caller){
 	"a pair": func(c *caller) {
 		request, lock := c.next()
-		c.call("held", "lock_acquire(%s, %s, false)", request, lock)
-		c.call("over", "lock_drop(%s)", request)
+		c.call("held", "acquire(%s, %s, false)", request, lock)
+		c.call("over", "release(%s, %s)", request, lock)
 	},
 	"a run": func(c *caller) {
 		request, lock := c.next()
-		number := c.value(fmt.Sprintf("SELECT holdfast.holdfast_run_acquire(%s, %s, false, 'key', false, false, true, 3600000, '')->>'number'", request, lock))
-		c.call("recorded", "run_confirm(%s, %s, true)", lock, number)
-		c.call("recorded", "run_release(%s, %s, %s, false, '', '')", request, lock, number)
+		number := c.number("acquire(%s, %s, false, of_key => 'key')", request, lock)
+		c.call("recorded", "confirm(%s, %d, true)", lock, number)
+		c.call("recorded", "release(%s, %s, %d, 'succeeded')", request, lock, number)
 	},
 	"a refusal and a handover": func(c *caller) {
 		refused, lock := c.next()
 		waiter, _ := c.next()
-		c.call("held", "lock_acquire('rival', 0, %d, %s, false)", c.n, lock)
-		c.call("refused", "lock_acquire(%s, %s, true)", refused, lock)
-		c.call("waiting", "lock_acquire(%s, %s, false)", waiter, lock)
-		c.call("waiting", "lock_acquire(%s, %s, false)", waiter, lock)
-		c.call("over", "lock_drop('rival', 0, %d)", c.n)
-		c.call("held", "lock_acquire(%s, %s, false)", waiter, lock)
-		c.call("over", "lock_drop(%s)", waiter)
+		c.call("held", "acquire('rival', 0, %d, %s, false)", c.n, lock)
+		c.call("refused", "acquire(%s, %s, true)", refused, lock)
+		c.call("waiting", "acquire(%s, %s, false)", waiter, lock)
+		c.call("waiting", "acquire(%s, %s, false)", waiter, lock)
+		c.call("over", "release('rival', 0, %d, NULL)", c.n)
+		c.call("held", "acquire(%s, %s, false)", waiter, lock)
+		c.call("over", "release(%s, %s)", waiter, lock)
 	},
 	"a small session's keepalive and end": func(c *caller) {
 		_, lock := c.next()
-		c.exec(`INSERT INTO holdfast.holdfast_lock_session VALUES (` + lock + `, '1 h', now(), '', '', '')`)
-		c.call("held", "lock_acquire(%s, 0, 1, %[1]s, false)", lock)
-		c.call("open", "lock_keepalive(%s)", lock)
-		c.call("over", "lock_end(%s)", lock)
+		c.exec(`INSERT INTO holdfast.holdfast_session VALUES (` + lock + `, '1 h', now(), NULL, NULL, '', '', '')`)
+		c.call("held", "acquire(%s, 0, 1, %[1]s, false)", lock)
+		c.call("open", "keepalive(%s)", lock)
+		c.call("over", "end(%s)", lock)
 	},
 }
 
@@ -99,13 +66,14 @@ func TestCostDoesNotDependOnOtherLocks(t *testing.T) {
 	const others = 1000
 	loads := map[string]func(*caller){
 		"the session's own grants": func(c *caller) {
-			c.exec(fmt.Sprintf(`SELECT holdfast.holdfast_lock_acquire('own', 0, %d + i, 'kept/' || i, false) FROM generate_series(1, %d) AS i`, c.n, others))
+			c.exec(fmt.Sprintf(`SELECT holdfast.holdfast_acquire('own', 0, %d + i, 'kept/' || i, false) FROM generate_series(1, %d) AS i`, c.n, others))
 			c.n += others
 		},
 		"other sessions' runs and waiters": func(c *caller) {
 			c.exec(fmt.Sprintf(`
-				INSERT INTO holdfast.holdfast_lock_session SELECT i, '1 h', now(), '', '', '' FROM generate_series(1, %d) AS i;
-				SELECT holdfast.holdfast_run_acquire(i::text, 0, 1, 'kept/' || i / 2, false, i::text, false, false, false, 3600000, '')
+				INSERT INTO holdfast.holdfast_session
+				SELECT i, '1 h', now(), NULL, NULL, 'channel', '', '' FROM generate_series(1, %d) AS i;
+				SELECT holdfast.holdfast_acquire(i::text, 0, 1, 'kept/' || i / 2, false, of_key => i::text)
 				FROM generate_series(1, %[1]d) AS i`, others))
 		},
 		"an old snapshot": func(c *caller) {
@@ -136,53 +104,6 @@ func TestCostDoesNotDependOnOtherLocks(t *testing.T) {
 	}
 }
 
-const laneRows = `SELECT string_agg(n || ' ' || state, ', ' ORDER BY n) FROM holdfast.holdfast_lock_request`
-
-// An acquire looks back only a few requests, so the other rows that have ended must go in other ways.
-func TestLaneKeepsOnlyItsLastEndedRequest(t *testing.T) {
-	c := newCaller(t)
-	c.exec(`SELECT holdfast.holdfast_lock_acquire('own', 0, i, 'order/' || i, false) FROM generate_series(1, 20) AS i`)
-	for range 2 { // a client repeats a release whose answer was lost
-		c.exec(`SELECT holdfast.holdfast_lock_drop('own', 0, i) FROM generate_series(2, 20) AS i`)
-		c.want("1 held, 20 over", laneRows)
-	}
-	c.call("settled", "lock_acquire('own', 0, 2, 'order/2', false)")
-	c.call("over", "lock_acquire('own', 0, 20, 'order/20', false)")
-	c.want("1 held, 20 over", laneRows)
-
-	// This is what a release leaves if it saw no later request, and committed long afterwards.
-	c.exec(`INSERT INTO holdfast.holdfast_lock_request (session, lane, n, state) VALUES ('own', 0, 10, 'over')`)
-	c.n = 20
-	uses["a pair"](c)
-	c.want("1 held, 10 over, 21 over", laneRows)
-	for c.n < 256 {
-		uses["a pair"](c)
-	}
-	c.want("1 held, 256 over", laneRows)
-}
-
-// Only an acquire deleted the earlier rows, so they piled up while requests were cancelled before they arrived.
-func TestLaneKeepsOnlyItsLastCancellation(t *testing.T) {
-	c := newCaller(t)
-	c.call("held", "lock_acquire('own', 0, 1, 'billing', false)")
-	c.exec(`SELECT holdfast.holdfast_lock_drop('own', 0, i) FROM generate_series(2, 20) AS i`)
-	c.call("settled", "lock_acquire('own', 0, 19, 'report', false)")
-	c.call("over", "lock_acquire('own', 0, 20, 'report', false)")
-	c.want("1 held, 20 over", laneRows)
-}
-
-// A client sends no request that a duplicate has answered, and each such gap left a row behind.
-func TestLaneKeepsNoRowBeforeAGap(t *testing.T) {
-	c := newCaller(t)
-	for range 3 {
-		c.n += 10
-		uses["a pair"](c)
-	}
-	c.want("33 over", laneRows)
-	c.call("over", "lock_drop('own', 0, 50)")
-	c.want("50 over", laneRows)
-}
-
 // The index of a lock's runs looked as good as the primary key, so each run read all earlier ones.
 func TestCostDoesNotDependOnEarlierRuns(t *testing.T) {
 	const earlier = 100
@@ -210,69 +131,46 @@ func TestCostDoesNotDependOnEarlierRuns(t *testing.T) {
 // runsRead counts only the table of runs. The transactions of other tests can keep a lock's ended requests in its index.
 func (c *caller) runsRead() int {
 	c.exec(`SELECT pg_stat_force_next_flush()`)
-	return testutil.Must(strconv.Atoi(c.value(`SELECT sum(pg_stat_get_tuples_returned(oid)) FROM pg_class WHERE relname LIKE 'holdfast_run%'`)))(c.t)
+	return testutil.Must(strconv.Atoi(c.value(`SELECT sum(pg_stat_get_tuples_returned(oid)) FROM pg_class WHERE relname LIKE 'holdfast_outcome%'`)))(c.t)
 }
 
 // runAndRepeat lets a new key of one job fail and then succeed, and asks for it once more.
 func (c *caller) runAndRepeat() {
 	key := c.n
-	const acquire = "run_acquire(%s, 'billing', false, '%d', true, false, true, 3600000, '')"
-	for _, failed := range []bool{true, false} {
+	const acquire = "acquire(%s, 'billing', false, of_key => '%d', retry_failed => true)"
+	for _, outcome := range []string{"failed", "succeeded"} {
 		request, _ := c.next()
-		number := c.value(fmt.Sprintf("SELECT holdfast.holdfast_"+acquire+"->>'number'", request, key))
-		c.call("recorded", "run_confirm('billing', %s, true)", number)
-		c.call("recorded", "run_release(%s, 'billing', %s, %t, '', '')", request, number, failed)
+		number := c.number(acquire, request, key)
+		c.call("recorded", "confirm('billing', %d, true)", number)
+		c.call("recorded", "release(%s, 'billing', %d, '%s')", request, number, outcome)
 	}
 	request, _ := c.next()
 	c.call("used", acquire, request, key)
 }
 
-// A cached plan compared each of the session's rows with each of its locks' names. No counter shows that.
-func TestEndOfSessionHashesItsLockNames(t *testing.T) {
-	c := newCaller(t)
-	c.call("held", "lock_acquire('own', 0, 1, 'billing', false)")
-	config := testutil.Must(pgconn.ParseConfig(c.dsn))(t)
-	var plan string
-	config.OnNotice = func(_ *pgconn.PgConn, notice *pgconn.Notice) {
-		if strings.Contains(notice.Message, "Delete on holdfast_lock_request") {
-			plan = notice.Message
-		}
-	}
-	conn := testutil.Must(pgconn.ConnectConfig(t.Context(), config))(t)
-	defer conn.Close(t.Context())
-	testutil.Must(conn.Exec(t.Context(), `
-		LOAD 'auto_explain';
-		SET auto_explain.log_min_duration = 0;
-		SET auto_explain.log_nested_statements = on;
-		SET auto_explain.log_level = notice;
-		SELECT holdfast.holdfast_lock_end('own')`).ReadAll())(t)
-	if !strings.Contains(plan, "hashed SubPlan") {
-		t.Errorf("the session's rows are deleted by this plan:\n%s", plan)
-	}
-}
-
-// The check of a waiter looked up a session for each request in the queue.
-func TestPollReadsEachWaitingSessionOnce(t *testing.T) {
-	const waiters = 200
-	c := newCaller(t)
-	c.exec(fmt.Sprintf(`SELECT holdfast.holdfast_lock_acquire('own', i, 1, 'billing', false) FROM generate_series(0, %d) AS i`, waiters))
-	reads := testutil.Must(pgtest.ReadsPerCall(t.Context(), c.DB, 5, func() error {
-		c.call("waiting", "lock_acquire('own', 1, 1, 'billing', false)")
-		return nil
-	}))(t)
-	// It reads the queue once to check it, and once to count it.
-	if reads.Rows > 2.5*waiters {
-		t.Errorf("a poll among %d waiters read %+v", waiters, reads)
-	}
-}
-
-// The grant of a free lock builds its own answer.
-func TestImmediateGrantAnswersLikeItsRepetition(t *testing.T) {
-	c := newCaller(t)
-	const answer = `SELECT holdfast.holdfast_lock_acquire('own', 0, $1, 'billing', false)::jsonb #- '{holder,held_ms}'`
-	for n := range 3 { // the first grant in a database sets its base
-		c.want(c.value(answer, n), answer, n)
-		c.call("over", "lock_drop('own', 0, %d)", n)
+// A poll and a handover read the whole queue, and a session for each of its requests.
+func TestHandoverDoesNotDependOnTheQueue(t *testing.T) {
+	for state, prepare := range tableStates {
+		t.Run(state, func(t *testing.T) {
+			c := newCaller(t)
+			m := newMeter(c)
+			c.exec(prepare)
+			handover := func(waiters int) work {
+				c.exec(`DELETE FROM holdfast.holdfast_request; DELETE FROM holdfast.holdfast_session WHERE id ~ 'added'`)
+				request, _ := c.next()
+				c.call("held", "acquire(%s, 'billing', false)", request)
+				c.addRequests(waiters, "waiting", "'billing'")
+				defer c.want("added1", `SELECT session FROM holdfast.holdfast_request WHERE state = 'held'`)
+				return m.measure(fmt.Sprintf(`
+					SELECT holdfast.holdfast_acquire('added%d', 0, 1, 'billing', false);
+					SELECT holdfast.holdfast_release(%s, 'billing');
+					SELECT holdfast.holdfast_acquire('added1', 0, 1, 'billing', false);
+					SELECT holdfast.holdfast_acquire('rival', 0, %d, 'billing', false)`, waiters, request, c.n))
+			}
+			if short, long := handover(2), handover(2000); short.rows == 0 || long != short {
+				t.Errorf("a handover and two polls do %+v beside 2 waiters, and %+v beside 2000", short, long)
+			}
+		})
 	}
 }
 
@@ -282,14 +180,12 @@ func TestDeadWaitersAreRemovedInLinearTime(t *testing.T) {
 	c := newCaller(t)
 	c.exec(`VACUUM ANALYZE`)
 	addDead := func(count int) {
-		c.exec(fmt.Sprintf(`
-			INSERT INTO holdfast.holdfast_lock_session SELECT i, '1 s', now() - interval '1 h', '', '', '' FROM generate_series(1, %d) AS i;
-			INSERT INTO holdfast.holdfast_lock_request (session, lane, n, state, lock) SELECT i, 0, 1, 'waiting', 'billing' FROM generate_series(1, %[1]d) AS i`, count))
+		c.exec(`DELETE FROM holdfast.holdfast_session WHERE id ~ 'added'`)
+		c.addRequests(count, "waiting", "'billing'")
+		c.exec(`UPDATE holdfast.holdfast_session SET heard = heard - 2 * ttl WHERE id ~ 'added'`)
 	}
 	pair := func() error {
-		request, _ := c.next()
-		c.call("held", "lock_acquire(%s, 'billing', false)", request)
-		c.call("over", "lock_drop(%s)", request)
+		c.token("billing")
 		return nil
 	}
 	for range 10 {

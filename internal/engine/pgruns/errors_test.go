@@ -46,7 +46,6 @@ func TestSharedTableOfErrors(t *testing.T) {
 		err = fmt.Errorf("wrapped: %w", err)
 		got := "permanent"
 		switch {
-		case c.At == "probe" && RefusesProbe(err):
 		case IsDenied(err):
 			got = "denied"
 		case IsTemporary(err):

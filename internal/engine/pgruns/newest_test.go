@@ -11,11 +11,15 @@ import (
 func TestCoreOnTheNewestPostgreSQL(t *testing.T) {
 	pgtest.RepeatOnNewest(t,
 		"TestScriptSuitsMigrationTools",
-		"TestAClientReplacesOnlyUnsafeSQL",
+		"TestAClientReplacesOnlyUnusableSQL",
 		"TestTokensRiseAfterTheDataIsSetBack",
-		"TestRestartsKeepHoldersAndTheTimeline",
+		"TestRestartsKeepHolders",
+		"TestTokensRiseThroughACrash",
+		"TestTokensRiseThroughAFailoverThatLosesGrants",
+		"TestASynchronousFailoverLosesNoGrant",
 		"TestRunsOutlastTheRewriteOfATable",
 		"TestLateRenewalKeepsItsLockWhileItCommits",
-		"TestTermsApplyToOneCall",
+		"TestOnlyAPlainReleaseSkipsTheSync",
+		"TestAReadRoleCanUseTheViewsOnAStandby",
 	)
 }

@@ -15,9 +15,9 @@ func TestDifferingSchemas(t *testing.T) {
 	d := newDatabase(t)
 	d.exec(pgruns.UpgradeSQL(d.Schema, pgruns.UpgradeOptions{}))
 	d.exec(`CREATE SCHEMA shop; CREATE SCHEMA "a, b"`)
-	compare := pgruns.InSchema(pgruns.SQL("query/other_schema"), d.Schema)
-	query := `SELECT concat_ws(' ', found->>'run', found->>'own') FROM (SELECT (` + compare + `) AS found) AS result`
-	for number, c := range []struct{ run, own, want string }{
+	const query = `SELECT concat_ws(' ', found->>'run', found->>'own')
+FROM holdfast.holdfast_differing_schemas($1, $2) AS found`
+	for _, c := range []struct{ run, own, want string }{
 		{"", "prod", ""},
 		{usual, usual, ""},
 		{"staging", usual, "staging public"},
@@ -31,8 +31,7 @@ func TestDifferingSchemas(t *testing.T) {
 		{usual + roleMark + "shop", "staging", "shop staging"},
 		{`"$user"` + roleMark + "shop", `"$user"`, ""},
 	} {
-		testutil.Must(d.DB.Exec(`INSERT INTO holdfast.holdfast_job_note VALUES ('job', $1, $2)`, number, c.run))(t)
-		if got := d.value(query, "job", number, c.own); got != c.want {
+		if got := d.value(query, c.run, c.own); got != c.want {
 			t.Errorf("%s and %s: got %q, want %q", c.run, c.own, got, c.want)
 		}
 	}
@@ -41,6 +40,7 @@ func TestDifferingSchemas(t *testing.T) {
 // Behind PgBouncer, a session can have the search path that another client has set.
 func TestOriginIgnoresTheSession(t *testing.T) {
 	d := newDatabase(t)
+	d.exec(pgruns.UpgradeSQL(d.Schema, d.options("{a}", "{b}")))
 	d.exec(`ALTER ROLE {a} SET search_path = staging; CREATE SCHEMA AUTHORIZATION {b}`)
 	named := d.as("{a}")
 	named.Origin = "shop"

@@ -3,38 +3,173 @@
 package pgruns_test
 
 import (
+	"database/sql"
 	"fmt"
+	"strings"
 	"testing"
 
+	"holdfast/internal/base/pgsetup"
+	"holdfast/internal/engine/pgruns"
 	"holdfast/internal/testkit/testutil"
 )
 
-// Only the first grant after a failover computes the new base. The next lock finds the base in
-// place, and its own number is out of date.
-func TestTokensOfEveryLockRiseAfterAFailover(t *testing.T) {
-	c := newCaller(t)
-	grant := func(lock string) (number string) {
-		request, _ := c.next()
-		number = c.value(fmt.Sprintf("SELECT holdfast.holdfast_lock_acquire(%s, $1, false)->>'number'", request), lock)
-		c.call("over", "lock_drop(%s)", request)
-		return number
-	}
-	kept := grant("billing")
-	lost := grant("billing")
-	c.exec(`UPDATE holdfast.holdfast_lock SET number = ` + kept + `; UPDATE holdfast.holdfast_lock_domain SET home = 'former primary'`)
-	grant("report")
-	c.want("true", "SELECT "+grant("billing")+" > "+lost)
+// beside begins a transaction on another connection.
+func (c *caller) beside(statements string) *sql.Tx {
+	tx := testutil.Must(testutil.OpenDB(c.t, "pgx", c.dsn).Begin())(c.t)
+	c.t.Cleanup(func() { _ = tx.Rollback() })
+	testutil.Must(tx.Exec(statements))(c.t)
+	return tx
 }
 
-// Until a late renewal commits, other calls see an expired session that they cannot delete.
+// Until a late renewal commits, other calls see an expired session that they cannot end.
 func TestLateRenewalKeepsItsLockWhileItCommits(t *testing.T) {
 	c := newCaller(t)
-	c.call("held", "lock_acquire('own', 0, 1, 'billing', false)")
-	c.exec(`UPDATE holdfast.holdfast_lock_session SET heard = heard - 2 * ttl WHERE id = 'own'`)
-	renewal := testutil.Must(testutil.OpenDB(t, "pgx", c.dsn).Begin())(t)
-	defer renewal.Rollback()
-	testutil.Must(renewal.Exec(`SELECT holdfast.holdfast_lock_keepalive('own')`))(t)
-	c.call("refused", "lock_acquire('rival', 0, 1, 'billing', true)")
+	c.call("held", "acquire('own', 0, 1, 'billing', false)")
+	c.expire("own")
+	renewal := c.beside(`SELECT holdfast.holdfast_keepalive('own')`)
+	c.call("refused", "acquire('rival', 0, 1, 'billing', true)")
+	c.open("third")
 	testutil.Check(t, renewal.Commit())
-	c.call("held", "lock_acquire('own', 0, 1, 'billing', false)")
+	c.call("held", "acquire('own', 0, 1, 'billing', false)")
+}
+
+// With one snapshot, a call would not see the grant that was made while it waited for the mutex.
+func TestCallsRefuseOtherIsolationLevels(t *testing.T) {
+	c := newCaller(t)
+	for _, call := range []string{
+		"acquire('own', 0, 1, 'a', false)", "release('own', 0, 1, 'a')", "confirm('a', 1, true)", "keepalive('own')",
+		"end('own')", "revoke('a', 1, '', false)", "clear('a', 'key')", fmt.Sprintf("open(%d, '', 1, '', '', '')", pgruns.Protocol),
+	} {
+		tx := c.begin(sql.LevelRepeatableRead, "SELECT")
+		if _, err := tx.Exec("SELECT holdfast.holdfast_" + call); pgsetup.SQLState(err) != "40001" {
+			t.Errorf("%s: %v", call, err)
+		}
+		testutil.Check(t, tx.Rollback())
+	}
+}
+
+// A mutex may stay locked for long, as while a synchronous standby is away.
+func TestABusyMutexDelaysNoPollAndNoKeepalive(t *testing.T) {
+	c := newCaller(t)
+	number := c.number("acquire('own', 0, 1, 'billing', false)")
+	c.call("waiting", "acquire('rival', 0, 1, 'billing', false)")
+	c.exec(fmt.Sprintf(`SELECT holdfast.holdfast_revoke('billing', %d, 'ann', false); SET lock_timeout = '1ms'`, number))
+	c.beside(`SELECT pg_advisory_xact_lock(holdfast.holdfast_mutex('billing'))`)
+	c.call("waiting", "acquire('rival', 0, 1, 'billing', false)")
+	c.want("ann", `SELECT holdfast.holdfast_keepalive('own')->'revoked'->'0.1'->>'by'`)
+	c.call("held", "acquire('rival', 1, 1, 'report', false)")
+}
+
+func TestOnlyAPlainReleaseSkipsTheSync(t *testing.T) {
+	const (
+		hold    = "acquire('own', 0, 1, 'a', false)"
+		release = "release('own', 0, 1, 'a', (SELECT number FROM holdfast.holdfast_request WHERE session = 'own'))"
+		other   = "acquire('rival', 0, 1, 'b', false)"
+		age     = "UPDATE holdfast.holdfast_request SET since = since - interval '10 s'"
+	)
+	for name, test := range map[string]struct {
+		before, batch []string
+		want          string
+	}{
+		"plain":              {[]string{hold}, []string{release}, "off"},
+		"with a handover":    {[]string{hold, "acquire('rival', 0, 1, 'a', false)"}, []string{release}, "off"},
+		"a cancellation":     {[]string{hold}, []string{"release('own', 0, 1, 'a')"}, "remote_apply"},
+		"before an acquire":  {[]string{hold}, []string{release, other}, "remote_apply"},
+		"after an acquire":   {[]string{hold}, []string{other, release}, "remote_apply"},
+		"a long hold":        {[]string{hold, age}, []string{release}, "remote_apply"},
+		"a run":              {[]string{"acquire('own', 0, 1, 'a', false, of_key => 'k')"}, []string{release}, "remote_apply"},
+		"past its limit":     {[]string{"acquire('own', 0, 1, 'a', false, max_hold_ms => 0)"}, []string{release}, "remote_apply"},
+		"a waiter's request": {[]string{"acquire('rival', 0, 1, 'a', false)", hold}, []string{release}, "remote_apply"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCaller(t)
+			c.exec(`ALTER DATABASE {database} SET synchronous_commit = remote_apply`)
+			for _, step := range test.before {
+				if !strings.HasPrefix(step, "UPDATE") {
+					step = "SELECT holdfast.holdfast_" + step
+				}
+				c.exec(step)
+			}
+			var got string
+			batch := c.beside("SELECT holdfast.holdfast_" + strings.Join(test.batch, "; SELECT holdfast.holdfast_"))
+			testutil.Check(t, batch.QueryRow(`SHOW synchronous_commit`).Scan(&got))
+			if got != test.want {
+				t.Errorf("the commit has synchronous_commit = %s, want %s", got, test.want)
+			}
+		})
+	}
+}
+
+// The release that made the grant has not waited for the disk, so the answer to its waiter must.
+func TestAGrantIsAnsweredOnlyAfterAWrite(t *testing.T) {
+	const poll = `SELECT (holdfast.holdfast_acquire('rival', 0, 1, 'a', false)->>'state')
+	|| ' ' || (pg_current_xact_id_if_assigned() IS NOT NULL)`
+	c := newCaller(t)
+	number := c.number("acquire('own', 0, 1, 'a', false)")
+	c.want("waiting true", poll)
+	c.want("waiting false", poll)
+	c.call("over", "release('own', 0, 1, 'a', %d)", number)
+	for range 2 {
+		c.want("held true", poll)
+	}
+}
+
+// The tickets pace a waiter's polls. Numbers cannot, because other locks take them too.
+func TestTicketsCountOneLock(t *testing.T) {
+	const place = `SELECT concat_ws(' ', a->>'ticket', a->'holder'->>'ticket', a->>'ahead', a->>'waiters')
+FROM holdfast.holdfast_acquire('rival', $1, 1, 'a', false) AS a`
+	c := newCaller(t)
+	c.want("1 0 0", place, 1)
+	c.token("b")
+	c.want("2 1 0 1", place, 2)
+	c.want("3 1 1 2", place, 3)
+	c.call("over", "release('rival', 1, 1, 'a')")
+	c.want("3 2 0 1", place, 3)
+}
+
+// Each test of a key and the start of its run are under the lock's mutex, so a poll cannot take its own
+// client's run for another holder's.
+func TestAPollThatWaitsForTheMutexKeepsItsOwnClientsRun(t *testing.T) {
+	const ask = "acquire('own', 0, 1, 'billing', false, of_key => 'monday', will_confirm => false)"
+	c := newCaller(t)
+	number := c.number("acquire('rival', 0, 1, 'billing', false, of_key => 'monday')")
+	c.call("waiting", ask)
+	c.call("recorded", "confirm('billing', %d, true)", number)
+
+	// The rival gives its key back, and the client starts the run. The poll sees none of that yet.
+	handover := c.beside(fmt.Sprintf(`SELECT holdfast.holdfast_confirm('billing', %d, false);
+		SELECT holdfast.holdfast_release('rival', 0, 1, 'billing');
+		SELECT holdfast.holdfast_`+ask, number))
+	poller := testutil.OpenDB(t, "pgx", c.dsn)
+	var state string
+	ended := make(chan error, 1)
+	go func() { ended <- poller.QueryRow("SELECT holdfast.holdfast_" + ask + "->>'state'").Scan(&state) }()
+	c.awaitLockWait()
+	testutil.Check(t, handover.Commit())
+	testutil.Check(t, <-ended)
+	if state != "held" {
+		t.Errorf("the poll has answered %q", state)
+	}
+	c.want("own held", queueSQL)
+}
+
+func TestOpenRefusesWhatItCannotServe(t *testing.T) {
+	c := newCaller(t)
+	c.call("unusable", "open(%d, 'later', 1000, '', '', '')", pgruns.Revision+1)
+	refuses := func(db *sql.DB, protocol int, want string) {
+		t.Helper()
+		_, err := db.Exec(`SELECT holdfast.holdfast_open($1, 'new', 1000, '', '', '')`, protocol)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+	refuses(c.DB, 6, "this client is too old")
+
+	// With only these rights, a role would work until the next restart.
+	c.exec(`GRANT USAGE ON SCHEMA holdfast TO {a}; GRANT ALL ON ALL TABLES IN SCHEMA holdfast TO {a};
+GRANT USAGE, SELECT ON ALL SEQUENCES IN SCHEMA holdfast TO {a}`)
+	refuses(c.as("{a}").DB, pgruns.Protocol, "permission denied for holdfast.holdfast_token")
+
+	c.exec(`ALTER SEQUENCE holdfast.holdfast_token CACHE 100`)
+	refuses(c.DB, pgruns.Protocol, "CACHE 1")
 }

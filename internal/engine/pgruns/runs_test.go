@@ -5,7 +5,6 @@ package pgruns_test
 import (
 	"database/sql"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"testing"
@@ -21,14 +20,15 @@ import (
 func (c *caller) ask(key string, remember time.Duration) (request, state string) {
 	request, _ = c.next()
 	return request, c.value(fmt.Sprintf(
-		`SELECT holdfast.holdfast_run_acquire(%s, 'billing', false, '%s', false, false, false, %d, '')->>'state'`,
+		`SELECT holdfast.holdfast_acquire(%s, 'billing', false,
+	of_key => '%s', will_confirm => false, remember_ms => %d)->>'state'`,
 		request, key, remember.Milliseconds()))
 }
 
 // succeed is the call that ends the newest run.
 func (c *caller) succeed(request string) string {
-	number := c.value(`SELECT number FROM holdfast.holdfast_lock WHERE name = 'billing'`)
-	return fmt.Sprintf(`SELECT holdfast.holdfast_run_release(%s, 'billing', %s, false, '', '')->>'state'`, request, number)
+	number := c.value(`SELECT number FROM holdfast.holdfast_holders WHERE lock = 'billing'`)
+	return fmt.Sprintf(`SELECT holdfast.holdfast_release(%s, 'billing', %s, 'succeeded')->>'state'`, request, number)
 }
 
 // A program that asked daily for a yearly key ran it again every 45 days.
@@ -48,9 +48,9 @@ func TestARefusalRenewsAKeyWithTheDefaultTime(t *testing.T) {
 			c := newCaller(t)
 			request, _ := c.ask("2027", test.ofRun)
 			c.want("recorded", c.succeed(request))
-			c.exec(fmt.Sprintf(`UPDATE holdfast.holdfast_run
+			c.exec(fmt.Sprintf(`UPDATE holdfast.holdfast_outcome
 SET ended = ended - interval '%[1]v h', forget = forget - interval '%[1]v h'`, test.age.Hours()))
-			const end = `SELECT outcome || ended FROM holdfast.holdfast_run`
+			const end = `SELECT outcome || ended FROM holdfast.holdfast_outcome`
 			ended := c.value(end)
 			isDue := testutil.Must(c.Look(t.Context(), "billing", "2027"))(t).DueForRenewal
 			if want := test.ofRun == standard && test.age > standard/2; isDue != want {
@@ -59,7 +59,7 @@ SET ended = ended - interval '%[1]v h', forget = forget - interval '%[1]v h'`, t
 			if _, state := c.ask("2027", test.ofRequest); state != "used" {
 				t.Fatalf("the key is %s", state)
 			}
-			c.want(test.daysLeft, `SELECT round(extract(epoch FROM forget - now()) / 86400)::int FROM holdfast.holdfast_run`)
+			c.want(test.daysLeft, `SELECT round(extract(epoch FROM forget - now()) / 86400)::int FROM holdfast.holdfast_outcome`)
 			c.want(ended, end)
 		})
 	}
@@ -90,15 +90,16 @@ func TestRunsOutlastTheRewriteOfATable(t *testing.T) {
 			t.Errorf("%s: got %q (%v), want %q", query, got, err, want)
 		}
 	}
-	for _, table := range []string{"lock_request", "lock_session", "run"} {
+	for _, table := range []string{"request", "session", "outcome"} {
 		t.Run(table, func(t *testing.T) {
 			c := newCaller(t)
 			request, _ := c.ask("monday", time.Hour)
+			number := c.value(`SELECT number FROM holdfast.holdfast_holders`)
 			for _, step := range [][2]string{
-				{"recorded", `SELECT holdfast.holdfast_run_confirm('billing', 1, true)->>'state'`},
-				{"running", `SELECT holdfast.holdfast_run_clear('billing', 'monday')->>'Outcome'`},
-				{"used", `SELECT holdfast.holdfast_run_acquire('rival', 0, 1, 'billing', true, 'monday', false, false, false, 1000, '')->>'state'`},
-				{"0", `SELECT holdfast.holdfast_job_dismiss('billing', '')`},
+				{"recorded", `SELECT holdfast.holdfast_confirm('billing', ` + number + `, true)->>'state'`},
+				{"running", `SELECT holdfast.holdfast_clear('billing', 'monday')->>'Outcome'`},
+				{"used", `SELECT holdfast.holdfast_acquire('rival', 0, 1, 'billing', true, of_key => 'monday')->>'state'`},
+				{"0", `SELECT holdfast.holdfast_dismiss('billing', '')`},
 			} {
 				c.duringRewrite(table, func(s pgruns.Store) { selects(t, s.DB, step[0], step[1]) })
 			}
@@ -109,33 +110,27 @@ func TestRunsOutlastTheRewriteOfATable(t *testing.T) {
 			})
 			c.duringRewrite(table, func(s pgruns.Store) {
 				var status struct{ Recent []struct{ Running bool } }
-				err := s.Query(t.Context(), &status, `SELECT @.holdfast_job_status('billing', 1)`)
+				err := s.Query(t.Context(), &status, `SELECT @.holdfast_read_job('billing', 1)`)
 				if err != nil || len(status.Recent) != 1 || !status.Recent[0].Running {
 					t.Errorf("the job's status is %+v (%v)", status, err)
 				}
 			})
 			release := c.succeed(request)
 			c.duringRewrite(table, func(s pgruns.Store) { selects(t, s.DB, "recorded", release) })
-			c.want("succeeded", `SELECT outcome FROM holdfast.holdfast_run`)
+			c.want("succeeded", `SELECT outcome FROM holdfast.holdfast_outcome`)
 		})
 	}
 }
 
 // The planner expected one run for each lock, and so searched a key among all runs of its lock.
 func TestARunReadsFewRowsBesideManyLocks(t *testing.T) {
-	states := maps.Clone(tableStates)
-	states["upgraded"] = `ALTER TABLE holdfast.holdfast_run ALTER lock RESET (n_distinct); ANALYZE;` +
-		pgruns.UpgradeSQL("holdfast", pgruns.UpgradeOptions{})
 	for _, size := range []int{1000, 3000, 10_000, 30_000, 100_000} {
-		for state, prepare := range states {
+		for state, prepare := range tableStates {
 			t.Run(fmt.Sprint(state, " with ", size), func(t *testing.T) {
 				c := newCaller(t)
-				c.exec(`SET session_replication_role = replica;
-INSERT INTO holdfast.holdfast_run
+				c.exec(`INSERT INTO holdfast.holdfast_outcome
 SELECT CASE WHEN i % 11 = 0 THEN 'billing' ELSE 'order/' || i END, 'key' || i, 1, i, 'succeeded', '', '', '', '1 h', now(), now(), now() + '1 h'
-FROM generate_series(1, ` + strconv.Itoa(size) + `) AS i;
-RESET session_replication_role;
-INSERT INTO holdfast.holdfast_lock SELECT lock, 1000000 FROM holdfast.holdfast_run GROUP BY lock`)
+FROM generate_series(1, ` + strconv.Itoa(size) + `) AS i`)
 				c.exec(prepare)
 				runs := 0
 				run := func() error {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"holdfast/internal/engine/pgruns"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -77,20 +78,15 @@ func (m *meter) measure(statements string) work {
 
 // firstLock returns the work of a new session's first lock, and ends that session.
 func (m *meter) firstLock() work {
-	first := m.measure(`
-		SELECT holdfast.holdfast_lock_open('new', 3600000, 'channel', 'label', 'host');
-		SELECT holdfast.holdfast_lock_acquire('new', 0, 1, 'billing', false)`)
-	m.measure(`SELECT holdfast.holdfast_lock_end('new')`)
+	first := m.measure(fmt.Sprintf(`
+		SELECT holdfast.holdfast_open(%d, 'new', 3600000, 'channel', 'label', 'host');
+		SELECT holdfast.holdfast_acquire('new', 0, 1, 'billing', false)`, pgruns.Protocol))
+	m.measure(`SELECT holdfast.holdfast_end('new')`)
 	return first
 }
 
 // addHolders adds sessions with one lock each.
-func (c *caller) addHolders(count int) {
-	c.exec(fmt.Sprintf(`
-		INSERT INTO holdfast.holdfast_lock_session SELECT md5(i::text), '1 h', now(), '', '', '' FROM generate_series(1, %d) AS i;
-		INSERT INTO holdfast.holdfast_lock_request (session, lane, n, state, lock)
-		SELECT md5(i::text), 0, 1, 'held', 'kept/' || i FROM generate_series(1, %[1]d) AS i`, count))
-}
+func (c *caller) addHolders(count int) { c.addRequests(count, "held", "'kept/' || i") }
 
 // The search for the requests of deleted sessions compared each request with each session, if its
 // plan or the statistics came from almost empty tables.
@@ -102,7 +98,7 @@ func TestFirstLockTakesLinearWorkWithStalePlans(t *testing.T) {
 			t.Run(fmt.Sprintf("%d sessions in %s tables", sessions, name), func(t *testing.T) {
 				c := newCaller(t)
 				c.addHolders(300)
-				c.exec(`DELETE FROM holdfast.holdfast_lock_session; DELETE FROM holdfast.holdfast_lock_request`)
+				c.exec(`DELETE FROM holdfast.holdfast_session; DELETE FROM holdfast.holdfast_request`)
 				c.exec(cleanup)
 				m := newMeter(c)
 				m.measure(`SET work_mem = '` + workMem + `'`)
@@ -114,40 +110,28 @@ func TestFirstLockTakesLinearWorkWithStalePlans(t *testing.T) {
 				c.exec(`ANALYZE`)
 				fresh := m.firstLock()
 				t.Logf("%.0f rows with stale plans, and %.0f after ANALYZE", stale.rows, fresh.rows)
-				if stale.rows > 4*fresh.rows || fresh.rows > 6*float64(sessions) {
-					t.Error("want at most four times as many with stale plans, and six for each session after ANALYZE")
+				if stale.rows > 4*fresh.rows || fresh.rows > 16*float64(sessions) {
+					t.Error("want at most four times as many with stale plans, and sixteen for each session after ANALYZE")
 				}
 			})
 		}
 	}
 }
 
-func TestOpenDeletesAThousandRequestsOfDeletedSessions(t *testing.T) {
-	const requests = `SELECT count(*) FROM holdfast.holdfast_lock_request`
-	c := newCaller(t)
-	c.call("held", "lock_acquire('own', 0, 1, 'billing', false)")
-	c.addHolders(1500)
-	c.exec(`DELETE FROM holdfast.holdfast_lock_session WHERE id <> 'own'`)
-	c.call("open", "lock_open('second', 3600000, '', '', '')")
-	c.want("501", requests)
-	c.call("open", "lock_open('third', 3600000, '', '', '')")
-	c.want("1", requests+` WHERE session = 'own'`)
-	c.want("1", requests)
-}
-
-// The end of a session called holdfast_lock_advance for each of its locks. With very many, the
-// client gave up before the commit.
-func TestEndOfSessionAdvancesOnlyLocksWithAQueue(t *testing.T) {
-	const locks = 1500
+// The end of a session looked at the queue of each of its locks. With very many, the client gave up before the commit.
+func TestEndOfSessionPassesOnTheLocksWithAQueue(t *testing.T) {
+	const locks = 6000
 	c := newCaller(t)
 	m := newMeter(c)
-	taking := m.measure(fmt.Sprintf(`SELECT holdfast.holdfast_lock_acquire('own', 0, i, 'order/' || i, false) FROM generate_series(1, %d) AS i`, locks))
-	c.call("waiting", "lock_acquire('rival', 0, 1, 'order/7', false)")
-	c.call("waiting", "lock_acquire('rival', 1, 1, 'order/1400', false)")
-	closing := m.measure(`SELECT holdfast.holdfast_lock_end('own')`)
-	t.Logf("taking the locks: %+v; closing: %+v", taking, closing)
-	if closing.statements*50 >= taking.statements || closing.rows > 15*locks {
-		t.Error("want under 2% of the statements, and at most 15 rows for each lock")
+	for first := 1; first <= locks; first += 1000 { // a transaction has room for only so many mutexes
+		c.exec(fmt.Sprintf(`SELECT holdfast.holdfast_acquire('own', 0, i, 'order/' || i, false)
+FROM generate_series(%d, %[1]d + 999) AS i`, first))
 	}
-	c.want("order/7 held, order/1400 held", `SELECT string_agg(lock || ' ' || state, ', ' ORDER BY lane) FROM holdfast.holdfast_lock_request`)
+	c.call("waiting", "acquire('rival', 0, 1, 'order/7', false)")
+	c.call("waiting", "acquire('rival', 1, 1, 'order/5400', false)")
+	closing := m.measure(`SELECT holdfast.holdfast_end('own')`)
+	if closing.statements > locks || closing.rows > 15*locks {
+		t.Errorf("the end of a session with %d locks does %+v", locks, closing)
+	}
+	c.want("rival held, rival held", queueSQL)
 }

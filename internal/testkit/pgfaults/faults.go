@@ -13,24 +13,22 @@ import (
 
 // A Fault is one way to break the servers.
 type Fault struct {
-	Kind string
-	// Restarts means that another server process is the primary afterwards.
-	Restarts bool
-	inject   func(s *Servers, ctx context.Context, d time.Duration) error
+	Kind   string
+	inject func(s *Servers, ctx context.Context, d time.Duration) error
 }
 
 // Faults lists every kind.
 var Faults = []Fault{
-	{"connections are terminated", false, (*Servers).terminateConnections},
-	{"statements are canceled", false, (*Servers).cancelStatements},
-	{"the primary crashes", true, (*Servers).crashPrimary},
-	{"a process of the primary is killed", true, (*Servers).killServerProcess},
-	{"the standby crashes", false, (*Servers).crashStandby},
-	{"PgBouncer is killed", false, (*Servers).killBouncer},
-	{"PgBouncer is paused", false, (*Servers).pauseBouncer},
-	{"a promotion after a crash", true, (*Servers).promoteAfterCrash},
-	{"a promotion with unreplicated commits", true, (*Servers).promoteBehind},
-	{"a promotion beside the old primary", true, (*Servers).promoteBesidePrimary},
+	{"connections are terminated", (*Servers).terminateConnections},
+	{"statements are canceled", (*Servers).cancelStatements},
+	{"the primary crashes", (*Servers).crashPrimary},
+	{"a process of the primary is killed", (*Servers).killServerProcess},
+	{"the standby crashes", (*Servers).crashStandby},
+	{"PgBouncer is killed", (*Servers).killBouncer},
+	{"PgBouncer is paused", (*Servers).pauseBouncer},
+	{"a promotion after a crash", (*Servers).promoteAfterCrash},
+	{"a promotion with unreplicated commits", (*Servers).promoteBehind},
+	{"a promotion beside the old primary", (*Servers).promoteBesidePrimary},
 }
 
 // Inject keeps up a fault for about d, and returns once the servers have recovered.

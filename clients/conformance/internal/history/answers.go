@@ -79,13 +79,8 @@ func (j *judge) conflict(present, c *Call) bool {
 		return true
 	}
 	// Nobody joins a generation of readers after one of them was revoked or has lost its lease.
-	if slices.ContainsFunc(append(j.neighbors(c), c), func(other *Call) bool {
+	return slices.ContainsFunc(append(j.neighbors(c), c), func(other *Call) bool {
 		return other.Shared && other.Asked < c.Answered && j.mayLose(other)
-	}) {
-		return true
-	}
-	return slices.ContainsFunc(j.Faults, func(f Fault) bool {
-		return f.StopsReaders && span{f.From, f.To}.overlaps(span{present.Asked, c.Answered})
 	})
 }
 

@@ -120,8 +120,6 @@ type Fault struct {
 	From, To Instant
 	// Undone is when its cause was removed. The rest of its time is the client's recovery.
 	Undone Instant
-	// StopsReaders means that no new reader can join the readers that were there before it.
-	StopsReaders bool
 }
 
 // A Revocation is an operator's attempt to revoke the grants that have a token.

@@ -221,10 +221,10 @@ var scenes = map[string]struct {
 		return func() { s.Calls = s.Calls[:2] }
 	}},
 	"a reader that cannot join": {Unexplained, func(s *scene) func() {
-		restart := s.fault(reader(s.hold(1, 6, 1)), 2, 3)
-		restart.StopsReaders = true
+		holder := s.hold(1, 6, 1)
+		s.fault(holder, 2, 3) // a restart is no reason
 		reader(s.ask(4, 5, Busy))
-		return func() { restart.StopsReaders = false }
+		return func() { reader(holder) }
 	}},
 	"a maximum hold that ends": {Overstay, func(s *scene) func() {
 		c := lost(s.hold(1, 40, 1), 20)

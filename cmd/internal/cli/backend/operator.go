@@ -36,6 +36,7 @@ type Operator struct {
 type LockAdmin interface {
 	Get(ctx context.Context, name string, o cluster.GetOptions) (*cluster.Lock, error)
 	List(ctx context.Context, prefix string, o cluster.ListOptions) iter.Seq2[*cluster.Lock, error]
+	History(ctx context.Context, name string) (cluster.History, error)
 	Revoke(ctx context.Context, name string, grant uint64, o cluster.RevokeOptions) (*cluster.Revoked, error)
 	ClearRun(ctx context.Context, name, key, by string) (*cluster.Run, error)
 }

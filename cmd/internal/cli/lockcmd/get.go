@@ -59,7 +59,7 @@ instead.
 func getLock(ctx context.Context, cmd *cobra.Command, client backend.Operator, name, format string) error {
 	l, job, err := getWithJob(ctx, client, name)
 	if remote.IsNotFound(err) {
-		return missingLock(name, job, readPast(ctx, client.Server, name))
+		return missingLock(name, job, readPast(ctx, client, name))
 	}
 	if err != nil {
 		return err
@@ -74,7 +74,7 @@ func getLock(ctx context.Context, cmd *cobra.Command, client backend.Operator, n
 	if format == flags.FormatJSON && !forPerson {
 		return nil
 	}
-	if p := readPast(ctx, client.Server, name); p.hasRecords || (forPerson && p.text != "") {
+	if p := readPast(ctx, client, name); p.hasRecords || (forPerson && p.text != "") {
 		fmt.Fprintln(stderr, p.text)
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/engine/cluster"
@@ -26,17 +27,16 @@ type past struct {
 	hasRecords bool
 }
 
-// readPast asks the server for a lock's past. A failure becomes its text, because it must
-// not change the exit code. server is nil for an engine.
-func readPast(ctx context.Context, server *cluster.Client, name string) past {
-	if server == nil {
-		return past{text: "the database's own log has the lock's losses and failed runs; see docs/operate/lock-history.md"}
-	}
+// readPast asks for a lock's past. A failure becomes its text, because it must not change the exit code.
+func readPast(ctx context.Context, client backend.LockAdmin, name string) past {
 	ctx, cancel := context.WithTimeout(ctx, pastTimeout)
 	defer cancel()
-	h, err := server.History(ctx, name)
+	h, err := client.History(ctx, name)
 	if err != nil {
 		return past{text: "the lock's past could not be read: " + output.Printable(exit.Message(err))}
+	}
+	if h.LossesSince.IsZero() {
+		return past{} // the database has never granted a lock
 	}
 	return describePast(h, time.Now())
 }
@@ -93,8 +93,11 @@ func reachText(h cluster.History, now time.Time) string {
 	losses := since(h.LossesSince)
 	runs := since(h.FailedRunsSince)
 	holds := since(h.LongHoldsSince)
-	if losses == runs && losses == holds {
+	switch {
+	case losses == holds && (losses == runs || h.FailedRunsSince.IsZero()):
 		return "reaches back to " + losses
+	case h.FailedRunsSince.IsZero(): // a database keeps them with the lock's runs
+		return fmt.Sprintf("reaches back to %s for losses, and %s for long holds", losses, holds)
 	}
 	return fmt.Sprintf("reaches back to %s for losses, %s for failed runs, and %s for long holds", losses, runs, holds)
 }

@@ -24,7 +24,7 @@ type claim struct {
 	since time.Time
 }
 
-const grants = "holdfast.holdfast_lock_request"
+const grants = "holdfast.holdfast_request"
 
 var (
 	//go:embed sql/claim.sql

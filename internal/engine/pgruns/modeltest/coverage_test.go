@@ -28,6 +28,7 @@ var situations = []struct {
 
 	{"three permits are held", regexp.MustCompile(`3 of 3 permits`)},
 	{"a release passes its slot on", regexp.MustCompile(`(?s)^release.*waiter \S+ => held, slot`)},
+	{"another limit waits for the holders", regexp.MustCompile(`waits for the limit`)},
 	{"another limit is refused", regexp.MustCompile(`in use with limit [23]`)},
 	{"a permit of a plain lock is refused", regexp.MustCompile(`in use with limit 1`)},
 	{"a permit is revoked", regexp.MustCompile(`slot \d, revoked by operator`)},

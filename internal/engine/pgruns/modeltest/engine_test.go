@@ -104,7 +104,8 @@ func (e *engine) acquire(r request) answer {
 		maxHold = new(r.maxHold.Milliseconds())
 	}
 	args := []any{
-		sessionName(r.id.owner), r.id.lane, r.id.n, r.lock, r.try, max(r.limit, 1), r.shared, false, maxHold, "plain",
+		sessionName(r.id.owner), r.id.lane, r.id.n, r.lock, r.try,
+		max(r.limit, 1), r.shared, r.awaitsLimit, maxHold, "plain",
 	}
 	if r.key != "" {
 		args = append(args, r.key, r.retryFailed, r.awaitOutcome, r.willConfirm, r.remember.Milliseconds(), r.schedule)

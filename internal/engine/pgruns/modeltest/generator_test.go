@@ -53,7 +53,8 @@ func generate(db *database, seed uint64) *history {
 	g.modes = []request{{}}
 	if (seed-1)%defaultHistories >= exclusiveHistories {
 		plain, reader, two, three := request{}, request{shared: true}, request{limit: 2}, request{limit: 3}
-		g.modes = pick(g, []request{reader, reader, plain}, []request{three}, []request{two, two, two, three, reader, plain})
+		g.modes = pick(g, []request{reader, reader, plain}, []request{three}, []request{two, two, two, three, reader, plain},
+			[]request{two, three})
 		g.locks, g.keyed = locks[:1], pick(g, 0, 0.15)
 	}
 	for _, f := range frequencies {
@@ -164,6 +165,7 @@ func (g *generator) newRequest(session int) request {
 	} else if len(g.modes) > 1 || g.modes[0] != (request{}) {
 		mode := pick(g, g.modes...)
 		r.shared, r.limit = mode.shared, mode.limit
+		r.awaitsLimit = !r.shared && g.chance(0.6)
 	}
 	return r
 }

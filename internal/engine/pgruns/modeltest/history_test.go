@@ -83,6 +83,17 @@ func (h *history) compareLocks(atEnd bool) {
 			}
 		}
 		h.shown[lock] = want
+		h.noteOtherLimits(lock)
+	}
+}
+
+// noteOtherLimits shows in the transcript which waiters have another limit than the holders.
+func (h *history) noteOtherLimits(lock string) {
+	v := h.server.view(lock)
+	for _, id := range v.queue {
+		if max(h.clients.call(id).limit, 1) != max(v.limit, 1) {
+			h.note(fmt.Sprintf("%s: %v waits for the limit to change", lock, id))
+		}
 	}
 }
 

@@ -120,7 +120,7 @@ func (id requestID) onServer() (core.SessionID, core.Request) {
 
 func acquireCommand(r request) core.Acquire {
 	c := core.Acquire{
-		Lock: r.lock, Try: r.try, Shared: r.shared, Limit: r.limit, MaxHold: r.maxHold,
+		Lock: r.lock, Try: r.try, Shared: r.shared, Limit: r.limit, AwaitsLimit: r.awaitsLimit, MaxHold: r.maxHold,
 		OnceFor: r.key, RetryFailed: r.retryFailed, Remember: r.remember,
 		Run: core.RunTerms{Confirm: r.willConfirm, AwaitOutcome: r.awaitOutcome, Schedule: r.schedule},
 	}

@@ -85,6 +85,8 @@ type request struct {
 	maxHold time.Duration
 	shared  bool
 	limit   uint32 // 0 for a plain or shared lock
+	// awaitsLimit lets it queue behind holders with another limit.
+	awaitsLimit bool
 
 	key          string // the other fields need one
 	retryFailed  bool
@@ -97,6 +99,7 @@ type request struct {
 func (r request) String() string {
 	return r.id.String() + " (" + join("lock "+r.lock, when(r.try, "try"),
 		when(r.shared, "shared"), when(r.limit > 0, fmt.Sprint("limit ", r.limit)), when(r.maxHold > 0, "max-hold "+r.maxHold.String()),
+		when(r.awaitsLimit, "awaits its limit"),
 		when(r.key != "", "key "+r.key+" for "+r.remember.String()), when(r.retryFailed, "retry-failed"), when(r.awaitOutcome, "await-outcome"),
 		when(r.willConfirm, "will confirm"), when(r.schedule != "", "scheduled")) + ")"
 }

@@ -13,9 +13,7 @@ var differences = []struct {
 	name     string
 	explains func(e *engine, s scenario, got outcome, serial []outcome) bool
 }{
-	{"vanished request", (*engine).requestHasVanished},
 	{"postponed expiry", (*engine).expiryIsPostponed},
-	{"undecided poll", (*engine).pollIsUndecided},
 	{"postponed revocation", (*engine).revocationIsPostponed},
 	{"grant that has ended", (*engine).grantHasEnded},
 }
@@ -31,54 +29,34 @@ func (e *engine) excuse(s scenario, got outcome, serial []outcome) bool {
 	return false
 }
 
-// 1. An acquire answers null instead of "lost" or "settled" if its row is deleted between two of its
-// reads. That grants nothing. Clients take it for an unknown outcome, and ask again.
-func (e *engine) requestHasVanished(s scenario, got outcome, serial []outcome) bool {
-	if !strings.Contains(s.stopped, "_acquire(") || got.answers[0] != "null" {
-		return false
-	}
-	return slices.ContainsFunc(serial, got.with(0, "lost").equals) ||
-		slices.ContainsFunc(serial, got.with(0, "settled").equals)
-}
-
-// 2. While the stopped call renews or deletes an expired session, the others skip its locked row, and
+// 1. While one call renews or ends an expired session, the others skip its locked row, and
 // so treat it as alive. The outcome must be that of a serial order in which the session expires just
-// before the stopped call. A late expiry only delays a successor. The session's own client gains no
+// before that call. A late expiry only delays a successor. The session's own client gains no
 // time from a grant, because it counts its lease from its last keepalive.
 func (e *engine) expiryIsPostponed(s scenario, got outcome, _ []outcome) bool {
 	for i, c := range s.setup {
 		if !strings.HasPrefix(c, "expire(") {
 			continue
 		}
-		postponed := s
-		postponed.setup = slices.Delete(slices.Clone(s.setup), i, i+1)
-		postponed.stopped = c + "; SELECT " + s.stopped
-		// The call may have locked another session too.
-		if slices.ContainsFunc(e.serialOrders(postponed), got.equals) || e.expiryIsPostponed(postponed, got, nil) {
-			return true
+		// The call that has locked the row is the stopped one, or the end of a session, which then waits for a mutex.
+		for position, locker := range s.calls() {
+			if position > 0 && !strings.Contains(locker, "holdfast_end(") {
+				continue
+			}
+			calls := s.calls()
+			calls[position] = c + "; SELECT " + locker
+			postponed := scenario{slices.Delete(slices.Clone(s.setup), i, i+1), calls[0], calls[1:]}
+			// Another session may be locked too.
+			if slices.ContainsFunc(e.serialOrders(postponed), got.equals) || e.expiryIsPostponed(postponed, got, nil) {
+				return true
+			}
 		}
 	}
 	return false
 }
 
-// 3. A poll that is about to answer "used" answers "waiting" if its request has been granted
-// meanwhile, because the run could be its own client's. The outcome must be that of a serial order
-// without the poll. No run has begun, and the client's next poll decides.
-func (e *engine) pollIsUndecided(s scenario, got outcome, serial []outcome) bool {
-	for i, answer := range got.answers {
-		wouldRefuse := slices.ContainsFunc(serial, func(o outcome) bool { return o.answers[i] == "used" })
-		if answer != "waiting" || !wouldRefuse {
-			continue
-		}
-		calls := s.calls()
-		calls[i] = "json_build_object('state', 'waiting')"
-		return slices.ContainsFunc(e.serialOrders(scenario{s.setup, calls[0], calls[1:]}), got.equals)
-	}
-	return false
-}
-
-// 4. A keepalive does not end an overdue revoked grant while the stopped call has locked the lock's
-// row, because waiting could deadlock. The outcome must be that of a serial order in which the grant
+// 2. A keepalive does not end an overdue revoked grant while the stopped call has the lock's
+// mutex, because waiting could deadlock. The outcome must be that of a serial order in which the grant
 // is not overdue yet. The keepalive still leaves the grant out, and the next one ends it.
 func (e *engine) revocationIsPostponed(s scenario, got outcome, _ []outcome) bool {
 	last := slices.Index(s.setup, overstay)
@@ -89,7 +67,7 @@ func (e *engine) revocationIsPostponed(s scenario, got outcome, _ []outcome) boo
 	return slices.ContainsFunc(e.serialOrders(s), got.equals)
 }
 
-// 5. An acquire answers "lost" instead of "held" if its session ends just after it was chosen for the
+// 3. An acquire answers "lost" instead of "held" if its session ends just after it was chosen for the
 // grant. All else must be as in the serial order in which the grant comes first, and ends with the session.
 func (e *engine) grantHasEnded(s scenario, got outcome, serial []outcome) bool {
 	_, arguments, _ := strings.Cut(s.stopped, "_acquire('")

@@ -8,7 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -31,11 +33,14 @@ var stateSQL string
 // agingSQL lets time pass without a wait.
 const agingSQL = `
 	CREATE FUNCTION public.expire(session text) RETURNS json LANGUAGE sql AS $$
-		UPDATE holdfast.holdfast_lock_session SET heard = heard - 2 * ttl WHERE id = session;
+		UPDATE holdfast.holdfast_session SET heard = heard - 2 * ttl WHERE id = session;
 		SELECT NULL::json
 	$$;
 	CREATE FUNCTION public.overstay() RETURNS void LANGUAGE sql AS $$
-		UPDATE holdfast.holdfast_job_revocation SET told = told - interval '2 h'
+		UPDATE holdfast.holdfast_request SET told = told - interval '2 h'
+	$$;
+	CREATE FUNCTION public.restart() RETURNS void LANGUAGE sql AS $$
+		UPDATE holdfast.holdfast_epoch SET home = ''
 	$$`
 
 func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }
@@ -46,6 +51,8 @@ func TestInterleavedLocksMatchASerialOrder(t *testing.T) {
 	// These scenarios are few, and a sample would miss a deadlock of the keepalive.
 	t.Run("revoked grant", func(t *testing.T) { searchAll(t, revokedGrant(), 1) })
 	t.Run("permits", func(t *testing.T) { searchAll(t, permits(), sampleEvery) })
+	t.Run("other limit", func(t *testing.T) { searchAll(t, otherLimit(), sampleEvery) })
+	t.Run("new base", func(t *testing.T) { searchAll(t, newBase(), 1) })
 	t.Run("readers", func(t *testing.T) { searchAll(t, readers(), sampleEvery) })
 	t.Run("two locks", func(t *testing.T) { searchAll(t, twoLocks(), sampleEvery) })
 }
@@ -76,13 +83,16 @@ func newEngine(t *testing.T) *engine {
 	e := &engine{Driver: interleave.New(t, dsn, store.Schema), t: t, excused: map[string]int{}}
 	e.Query(agingSQL)
 	e.Query("PREPARE state AS " + stateSQL)
-	e.tables = strings.Fields(e.Query(`
-		SELECT string_agg(tablename, ' ') FROM pg_tables
-		WHERE schemaname = 'holdfast' AND tablename <> 'holdfast_lock_domain'`)[0])
+	e.tables = strings.Fields(e.Query(`SELECT string_agg(tablename, ' ') FROM pg_tables WHERE schemaname = 'holdfast'`)[0])
 
-	// One message empties the tables, without the triggers that would fill them again.
-	e.Query(`CREATE FUNCTION public.empty() RETURNS void LANGUAGE plpgsql SET session_replication_role = replica AS $$
-		BEGIN DELETE FROM ` + strings.Join(e.tables, "; DELETE FROM ") + `; END $$`)
+	// One message empties the tables, and lets the numbers begin at 1.
+	e.Query(`CREATE FUNCTION public.empty() RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+		DELETE FROM ` + strings.Join(e.tables, "; DELETE FROM ") + `;
+		INSERT INTO holdfast_epoch VALUES ('domain', now(), 'incarnation', 0, 0, holdfast_home());
+		PERFORM setval('holdfast_token', 1, false);
+	END $$`)
+	// This check of the catalogue would take most of the time, and no call changes its result.
+	e.Query(`CREATE OR REPLACE FUNCTION holdfast_is_usable(protocol int) RETURNS boolean LANGUAGE sql AS 'SELECT true'`)
 	return e
 }
 
@@ -106,6 +116,29 @@ func (o outcome) equals(other outcome) bool {
 	return slices.Equal(o.answers, other.answers) && slices.Equal(o.state, other.state)
 }
 
+// grantNumber matches the number of a token, as answers and state.sql mark it. The groups are its lock and its value.
+var grantNumber = regexp.MustCompile(`#(\w):(\d+)`)
+
+// ranked replaces each number with its rank among those of its lock. Only their order is promised.
+func (o outcome) ranked() outcome {
+	numbers := map[string][]int{}
+	for _, match := range grantNumber.FindAllStringSubmatch(o.String(), -1) {
+		number, _ := strconv.Atoi(match[2])
+		numbers[match[1]] = slices.Compact(slices.Sorted(slices.Values(append(numbers[match[1]], number))))
+	}
+	rank := func(text string) string {
+		match := grantNumber.FindStringSubmatch(text)
+		number, _ := strconv.Atoi(match[2])
+		return fmt.Sprint("#", match[1], slices.Index(numbers[match[1]], number)+1)
+	}
+	for _, texts := range [][]string{o.answers, o.state} {
+		for i := range texts {
+			texts[i] = grantNumber.ReplaceAllStringFunc(texts[i], rank)
+		}
+	}
+	return o
+}
+
 func (o outcome) String() string { return fmt.Sprintf("answers %q, state %q", o.answers, o.state) }
 
 // serialOrders makes the stopped call whole, at each position among the other calls.
@@ -116,7 +149,7 @@ func (e *engine) serialOrders(s scenario) []outcome {
 		before := e.answers(s.meanwhile[:position])
 		stopped := e.answers([]call{s.stopped})
 		after := e.answers(s.meanwhile[position:])
-		outcomes = append(outcomes, outcome{slices.Concat(stopped, before, after), e.Query("EXECUTE state")})
+		outcomes = append(outcomes, outcome{slices.Concat(stopped, before, after), e.Query("EXECUTE state")}.ranked())
 	}
 	return outcomes
 }
@@ -124,7 +157,7 @@ func (e *engine) serialOrders(s scenario) []outcome {
 func (e *engine) answers(calls []call) []string {
 	var answers []string
 	for _, c := range calls {
-		answers = append(answers, e.summary(interleave.Reply{Value: e.Query("SELECT " + c)[0]}))
+		answers = append(answers, e.summary(c, interleave.Reply{Value: e.Query("SELECT " + c)[0]}))
 	}
 	return answers
 }
@@ -140,10 +173,10 @@ func (e *engine) interleaved(s scenario, stop int) (outcome, interleave.Result) 
 	result := e.Run(order)
 
 	got := outcome{state: e.Query("EXECUTE state")}
-	for _, reply := range slices.Concat(result.Replies[:]...) {
-		got.answers = append(got.answers, e.summary(reply))
+	for i, reply := range slices.Concat(result.Replies[:]...) {
+		got.answers = append(got.answers, e.summary(s.calls()[i], reply))
 	}
-	return got, result
+	return got.ranked(), result
 }
 
 // search tries each stop of a scenario, and returns the first failure.
@@ -177,7 +210,7 @@ func mismatch(s scenario, place string, got outcome, serial []outcome) error {
 }
 
 // summary returns the part of an answer on which a client acts.
-func (e *engine) summary(reply interleave.Reply) string {
+func (e *engine) summary(c call, reply interleave.Reply) string {
 	if reply.Code != "" {
 		return "error " + reply.Code
 	}
@@ -187,7 +220,7 @@ func (e *engine) summary(reply interleave.Reply) string {
 	var answer struct {
 		State      string
 		Outcome    string // of a cleared key
-		Number     int    // of a grant or a revocation token
+		Number     int    // of a grant
 		Token      string `json:"token_prefix"`
 		LimitInUse int    `json:"limit_in_use"`
 		Attempt    int
@@ -199,11 +232,16 @@ func (e *engine) summary(reply interleave.Reply) string {
 	if answer.State == "" && answer.Outcome == "" {
 		text = "revoked"
 	}
-	if text == "held" || text == "revoked" {
-		text += fmt.Sprintf(" %d", answer.Number)
+	lock := "a"
+	if strings.Contains(c, "'b'") {
+		lock = "b"
 	}
 	if answer.State == "held" {
-		text += " as " + answer.Token
+		text += fmt.Sprintf(" #%s:%d", lock, answer.Number)
+	}
+	if answer.Token != "" {
+		number, rest, _ := strings.Cut(answer.Token, "@")
+		text += fmt.Sprintf(" as #%s:%s %s", lock, number, strings.Split(rest, ".")[2])
 	}
 	if answer.LimitInUse > 0 {
 		text += fmt.Sprintf(" for limit %d", answer.LimitInUse)

@@ -5,39 +5,59 @@ package racetest
 import (
 	"fmt"
 	"slices"
+
+	"holdfast/internal/engine/pgruns"
 )
 
 // A call is an SQL expression. The sessions are holder, waiter and third, and the locks are a and b.
-// Each scenario starts with empty tables, so a lock's grants have the numbers 1, 2 and so on.
+// Each scenario starts with empty tables and the base 0, so the grants have the numbers 1, 2 and so on.
 type call = string
 
 func acquire(session string, n int, lock string) call {
-	return fmt.Sprintf("holdfast_lock_acquire('%s', 0, %d, '%s', false)", session, n, lock)
+	return fmt.Sprintf("holdfast_acquire('%s', 0, %d, '%s', false)", session, n, lock)
 }
 
-// acquireWith asks for a permit of lock a, or with the terms "shared" for a shared lock.
+// acquireWith asks for lock a with further arguments.
 func acquireWith(terms, session string, n int) call {
-	return fmt.Sprintf("CASE WHEN set_config('holdfast.terms', '%s', true) IS NOT NULL THEN %s END", terms, acquire(session, n, "a"))
+	return fmt.Sprintf("holdfast_acquire('%s', 0, %d, 'a', false, %s)", session, n, terms)
 }
+
+// The terms of permits and readers.
+const (
+	ofTwo       = "2"
+	ofThree     = "3"
+	awaitsThree = "3, awaits_limit => true"
+	shared      = "shared => true"
+)
 
 func try(session string, n int) call {
-	return fmt.Sprintf("holdfast_lock_acquire('%s', 0, %d, 'a', true)", session, n)
+	return fmt.Sprintf("holdfast_acquire('%s', 0, %d, 'a', true)", session, n)
 }
 
+// drop cancels a request whose lock the client does not know.
 func drop(session string, n int) call {
-	return fmt.Sprintf("holdfast_lock_drop('%s', 0, %d)", session, n)
+	return fmt.Sprintf("holdfast_release('%s', 0, %d, NULL)", session, n)
 }
 
-func keepalive(session string) call { return fmt.Sprintf("holdfast_lock_keepalive('%s')", session) }
+// release cancels or releases a request for lock a.
+func release(session string, n int) call {
+	return fmt.Sprintf("holdfast_release('%s', 0, %d, 'a')", session, n)
+}
 
-func end(session string) call { return fmt.Sprintf("holdfast_lock_end('%s')", session) }
+func keepalive(session string) call { return fmt.Sprintf("holdfast_keepalive('%s')", session) }
+
+func end(session string) call { return fmt.Sprintf("holdfast_end('%s')", session) }
 
 func open(session string) call {
-	return fmt.Sprintf("holdfast_lock_open('%s', 3600000, 'channel', '', '')", session)
+	return fmt.Sprintf("holdfast_open(%d, '%s', 3600000, 'channel', '', '')", pgruns.Protocol, session)
 }
 
 // openAnother removes expired sessions. A client never repeats this call with the same ID.
-const openAnother call = "holdfast_lock_open(gen_random_uuid()::text, 3600000, 'channel', 'another', '')"
+var openAnother call = fmt.Sprintf(
+	"holdfast_open(%d, gen_random_uuid()::text, 3600000, 'channel', 'another', '')", pgruns.Protocol)
+
+// restart makes the next grant raise the base.
+const restart call = "restart()"
 
 // expire stands for a pause that is longer than the session's TTL.
 func expire(session string) call { return fmt.Sprintf("expire('%s')", session) }
@@ -46,7 +66,7 @@ func expire(session string) call { return fmt.Sprintf("expire('%s')", session) }
 const overstay call = "overstay()"
 
 func revoke(atOnce bool) call {
-	return fmt.Sprintf("holdfast_job_revoke('a', 1, 'operator', %t)", atOnce)
+	return fmt.Sprintf("holdfast_revoke('a', 1, 'operator', %t)", atOnce)
 }
 
 // A run is a request with a key.
@@ -56,23 +76,23 @@ type run struct {
 }
 
 func (r run) acquire(session string) call {
-	return fmt.Sprintf("holdfast_run_acquire('%s', 0, 1, 'a', %t, '%s', %t, %t, %t, 3600000, '')",
+	return fmt.Sprintf("holdfast_acquire('%s', 0, 1, 'a', %t, 1, false, false, NULL, 'plain', '%s', %t, %t, %t)",
 		session, r.try, r.key, r.retry, r.await, !r.noConfirm)
 }
 
-func confirm(number int) call { return fmt.Sprintf("holdfast_run_confirm('a', %d, true)", number) }
+func confirm(number int) call { return fmt.Sprintf("holdfast_confirm('a', %d, true)", number) }
 
-func refund(number int) call { return fmt.Sprintf("holdfast_run_confirm('a', %d, false)", number) }
+func refund(number int) call { return fmt.Sprintf("holdfast_confirm('a', %d, false)", number) }
 
 func succeed(session string, number int) call {
-	return fmt.Sprintf("holdfast_run_release('%s', 0, 1, 'a', %d, false, '', '')", session, number)
+	return fmt.Sprintf("holdfast_release('%s', 0, 1, 'a', %d, 'succeeded')", session, number)
 }
 
 func fail(session string, number int) call {
-	return fmt.Sprintf("holdfast_run_release('%s', 0, 1, 'a', %d, true, '', '')", session, number)
+	return fmt.Sprintf("holdfast_release('%s', 0, 1, 'a', %d, 'failed')", session, number)
 }
 
-const clearKey call = "holdfast_run_clear('a', 'monday')"
+const clearKey call = "holdfast_clear('a', 'monday')"
 
 // A situation is a state of the tables, with the calls that can arrive in it. Any of them may be a
 // copy, because a client sends a call again when its answer is late.
@@ -130,7 +150,10 @@ func freeLock() []situation {
 		n := used + 1
 		situations = append(situations, situation{
 			setup: setup,
-			calls: []call{acquire("holder", n, "a"), try("waiter", 2), drop("holder", n), end("holder"), monday.acquire("waiter")},
+			calls: []call{
+				acquire("holder", n, "a"), try("waiter", 2), drop("holder", n), release("holder", n), end("holder"),
+				monday.acquire("waiter"),
+			},
 			sequels: [][]call{
 				{acquire("third", 1, "a"), drop("third", 1)},
 				{acquire("holder", n, "a"), drop("holder", n), acquire("holder", n+1, "a")},
@@ -155,13 +178,13 @@ func heldLock() []situation {
 		situations = append(situations, situation{
 			setup: setup,
 			calls: []call{
-				hold, wait, try("third", 1), drop("holder", 1), drop("waiter", 1), keepalive("holder"),
+				hold, wait, try("third", 1), drop("holder", 1), release("waiter", 1), keepalive("holder"),
 				end("holder"), end("waiter"), openAnother, revoke(true), revoke(false),
 			},
 			sequels: [][]call{
-				{drop("holder", 1), wait, drop("waiter", 1)},
-				{drop("waiter", 1), acquire("waiter", 2, "a")},
-				{drop("waiter", 1), drop("holder", 1), acquire("third", 2, "a")},
+				{drop("holder", 1), wait, release("waiter", 1)},
+				{release("waiter", 1), acquire("waiter", 2, "a")},
+				{release("waiter", 1), drop("holder", 1), acquire("third", 2, "a")},
 				{acquire("holder", 2, "b"), drop("holder", 1)},
 				{wait, keepalive("holder")},
 				{openAnother, acquire("third", 2, "a")},
@@ -180,7 +203,7 @@ func revokedGrant() []situation {
 	for _, phase := range [][]call{nil, {keepalive("holder"), overstay}} {
 		situations = append(situations, situation{
 			setup:   slices.Concat([]call{hold, wait, revoke(false)}, phase),
-			calls:   []call{hold, wait, keepalive("holder"), drop("holder", 1), drop("waiter", 1), end("holder"), revoke(true)},
+			calls:   []call{hold, wait, keepalive("holder"), drop("holder", 1), release("waiter", 1), end("holder"), revoke(true)},
 			sequels: [][]call{{drop("holder", 1), wait, acquire("holder", 2, "a")}},
 		})
 	}
@@ -189,13 +212,13 @@ func revokedGrant() []situation {
 
 // permits has a semaphore of two that has room, is full, has a waiter, and has an expired holder.
 func permits() []situation {
-	first, second, wait := acquireWith("2", "holder", 1), acquireWith("2", "third", 1), acquireWith("2", "waiter", 1)
+	first, second, wait := acquireWith(ofTwo, "holder", 1), acquireWith(ofTwo, "third", 1), acquireWith(ofTwo, "waiter", 1)
 	var situations []situation
 	for _, setup := range [][]call{nil, {first}, {first, second, wait}, {first, second, wait, expire("holder")}} {
 		situations = append(situations, situation{
 			setup: setup,
 			calls: []call{
-				first, second, wait, acquireWith("3", "waiter", 2), acquire("third", 2, "a"), drop("holder", 1), drop("waiter", 1),
+				first, second, wait, acquireWith(ofThree, "waiter", 2), acquire("third", 2, "a"), drop("holder", 1), release("waiter", 1),
 				keepalive("holder"), end("holder"), revoke(true),
 			},
 			sequels: [][]call{{second, wait}, {drop("holder", 1), wait, drop("third", 1)}, {openAnother, wait}},
@@ -204,18 +227,49 @@ func permits() []situation {
 	return situations
 }
 
+// otherLimit has a semaphore of two with room, before a waiter with three.
+func otherLimit() []situation {
+	hold, wait := acquireWith(ofTwo, "holder", 1), acquireWith(awaitsThree, "waiter", 1)
+	var situations []situation
+	for _, setup := range [][]call{{hold}, {hold, wait}, {hold, wait, expire("holder")}} {
+		situations = append(situations, situation{
+			setup: setup,
+			calls: []call{
+				wait, acquireWith(ofTwo, "third", 1), acquireWith(awaitsThree, "third", 2),
+				release("holder", 1), release("waiter", 1),
+			},
+		})
+	}
+	return situations
+}
+
+// newBase has two locks whose next grant, or the end of a session that holds both, must raise the base.
+func newBase() []situation {
+	queues := []call{
+		acquire("holder", 1, "a"), acquire("holder", 2, "b"), acquire("waiter", 1, "a"), acquire("waiter", 2, "b"),
+	}
+	return []situation{{
+		setup:   []call{restart},
+		calls:   []call{acquire("holder", 1, "a"), acquire("waiter", 1, "b")},
+		sequels: [][]call{{acquire("third", 1, "b"), drop("third", 1), acquire("third", 2, "b")}},
+	}, {
+		setup: append(queues, restart),
+		calls: []call{end("holder"), drop("holder", 1), drop("holder", 2), revoke(true)},
+	}}
+}
+
 // readers has a reader alone, a reader before a writer and another reader, and a writer before two readers.
 func readers() []situation {
-	read, join := acquireWith("shared", "holder", 1), acquireWith("shared", "third", 1)
+	read, join := acquireWith(shared, "holder", 1), acquireWith(shared, "third", 1)
 	write := acquire("waiter", 1, "a")
 	var situations []situation
 	for _, setup := range [][]call{{read}, {read, write, join}, {read, write, join, expire("waiter")}, {write, read, join}} {
 		situations = append(situations, situation{
 			setup: setup,
 			calls: []call{
-				read, join, write, drop("holder", 1), drop("waiter", 1), keepalive("holder"), end("holder"), revoke(false), revoke(true),
+				read, join, write, drop("holder", 1), release("waiter", 1), keepalive("holder"), end("holder"), revoke(false), revoke(true),
 			},
-			sequels: [][]call{{revoke(false), join}, {drop("holder", 1), write, drop("waiter", 1)}, {openAnother, join}},
+			sequels: [][]call{{revoke(false), join}, {drop("holder", 1), write, release("waiter", 1)}, {openAnother, join}},
 		})
 	}
 	return situations
@@ -259,7 +313,7 @@ func keyedRuns() []situation {
 					slices.Concat([]call{end("holder")}, work),
 					{confirm(1), succeed("holder", 1), wait},
 					{refund(1), drop("holder", 1), wait},
-					{drop("waiter", 1)},
+					{release("waiter", 1)},
 					{keepalive("holder")},
 				},
 			})

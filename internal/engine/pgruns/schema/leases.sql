@@ -109,6 +109,7 @@ DECLARE
 	s @.holdfast_session := (SELECT own FROM @.holdfast_session AS own WHERE id = of_session);
 	lock_name text;
 	taken text[] := '{}';
+	busy text[] := '{}';
 	gone @.holdfast_request;
 	recorded int := 0;
 BEGIN
@@ -127,6 +128,8 @@ BEGIN
 		END IF;
 		IF pg_try_advisory_xact_lock(@.holdfast_mutex(lock_name)) THEN
 			taken := taken || lock_name;
+		ELSE
+			busy := busy || lock_name; -- its requests stay, so that whoever removes them also passes the lock on
 		END IF;
 	END LOOP;
 	FOREACH lock_name IN ARRAY taken LOOP
@@ -141,6 +144,7 @@ BEGIN
 			SELECT ctid FROM @.holdfast_request
 			WHERE session = of_session
 				AND stage IS NULL
+				AND lock <> ALL (busy)
 			LIMIT CASE WHEN may_wait THEN NULL ELSE 1000 END
 			FOR UPDATE SKIP LOCKED))
 		RETURNING *

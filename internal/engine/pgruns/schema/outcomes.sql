@@ -68,6 +68,7 @@ BEGIN
 	WHERE ctid = ANY (ARRAY(
 		SELECT ctid FROM @.holdfast_outcome
 		WHERE forget <= now()
+			AND remember >= '0' -- in the words of the partial index
 		ORDER BY forget
 		LIMIT 20
 		FOR UPDATE SKIP LOCKED));

@@ -4,8 +4,8 @@ SELECT r.tableoid, now(), pg_advisory_lock_shared(1752132708, r.tableoid::int)::
 	(SELECT min(pid) FROM pg_locks
 	WHERE database = (SELECT oid FROM pg_database WHERE datname = current_database())
 		AND locktype = 'advisory' AND objsubid = 2 AND classid = 1752132708 AND objid <> r.tableoid)
-FROM holdfast.holdfast_lock_request AS r
+FROM holdfast.holdfast_request AS r
 WHERE lock = $1
-	AND state IN ('waiting', 'held')
-	AND CASE WHEN state = 'held' THEN number ELSE (incarnation::json->>'token')::bigint END = $2 -- a permit or a reader has it there
+	AND state = 'held'
+	AND token = $2
 LIMIT 1
