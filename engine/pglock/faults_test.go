@@ -165,7 +165,7 @@ func TestClockSetBack(t *testing.T) {
 	}
 }
 
-// A fail-over begins an epoch, and a standby is refused until it is promoted.
+// A fail-over raises the base, and a standby is refused until it is promoted.
 func TestFailover(t *testing.T) {
 	t.Parallel()
 	f := newFragile(t)
@@ -185,8 +185,8 @@ func TestFailover(t *testing.T) {
 		t.Fatal(err)
 	}
 	one, two := first.Token(), acquire(t, l).Token()
-	if two.Number <= one.Number || two.Domain != one.Domain || two.Epoch() <= one.Epoch() || two.Incarnation == one.Incarnation {
-		t.Errorf("a fail-over began no epoch: %v, %v", one, two)
+	if two.Number <= one.Number+1000 || two.Domain != one.Domain || two.Incarnation == one.Incarnation {
+		t.Errorf("a fail-over has not raised the base: %v, %v", one, two)
 	}
 }
 
@@ -264,7 +264,8 @@ func TestRefusedLogin(t *testing.T) {
 	holder, third := newFaultLocker(t, db), newFaultLocker(t, db)
 	g := acquire(t, holder)
 	run(`CREATE ROLE @_waiter LOGIN`, `GRANT USAGE ON SCHEMA holdfast TO @_waiter`,
-		`GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO @_waiter`)
+		`GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO @_waiter`,
+		`GRANT UPDATE ON SEQUENCE holdfast.holdfast_token TO @_waiter`)
 	pool := open(t, strings.Replace(dsn, "postgres@", name+"_waiter@", 1))
 	pool.SetMaxIdleConns(-1) // each call logs in
 	waiter := newFaultLocker(t, pool)
@@ -331,11 +332,10 @@ func TestLateAcquire(t *testing.T) {
 	defer cancel()
 	one := driver.RequestID{N: 1}
 	if _, err := s.Acquire(ctx, driver.AcquireRequest{ID: one, Lock: "a"}); err == nil {
-		t.Fatal("a lock was given whose row was locked")
+		t.Fatal("a lock was given whose mutex was locked")
 	}
-	if err := s.Cancel(t.Context(), one); err != nil {
-		t.Fatal(err)
-	}
+	// Without the lock's name, the cancellation does not queue behind its request.
+	statements(t, db, "holdfast")(`SELECT @.holdfast_release(id, 0, 1, NULL) FROM @.holdfast_session`)
 	next := begin(`SELECT holdfast.holdfast_acquire(id, 0, 2, 'b', false) FROM holdfast.holdfast_session`)
 	if err := busy.Commit(); err != nil {
 		t.Fatal(err)

@@ -28,7 +28,8 @@ func TestOneLookWakesAllWaitersThatWereGranted(t *testing.T) {
 			t.Run(fmt.Sprint(lock, " with a look of waiter ", looker), func(t *testing.T) {
 				ask := func(s *session, lane int, terms driver.Terms) answer {
 					req := driver.AcquireRequest{ID: driver.RequestID{Lane: uint32(lane), N: 1}, Lock: t.Name()}
-					return testutil.Must(s.ask(t.Context(), req, terms, false))(t)
+					req.Terms = terms
+					return testutil.Must(s.ask(t.Context(), req, false))(t)
 				}
 				open := func(requests []driver.Terms) *session {
 					s := testutil.Must(e.Open(t.Context(), driver.OpenRequest{TTL: time.Hour}))(t).(*session)
@@ -43,7 +44,7 @@ func TestOneLookWakesAllWaitersThatWereGranted(t *testing.T) {
 				for lane := range c.waiters {
 					waiters = append(waiters, e.bell.expect(fmt.Sprintf("%s.%d.1", s.id, lane), t.Name(), ""))
 				}
-				testutil.Must(e.call(t.Context(), call{function: "lock_end", args: []any{holder.id}}))(t)
+				testutil.Must(e.call(t.Context(), call{function: "end", args: []any{holder.id}}))(t)
 
 				terms := c.waiters[looker]
 				waiters[looker].looksForAll = true

@@ -22,10 +22,9 @@ func TestBurstDoesNotDelayReleases(t *testing.T) {
 		var jobs sync.WaitGroup
 		for range 1000 {
 			jobs.Go(func() {
-				call("run_acquire")
-				call("job_limit_hold")
-				call("run_confirm")
-				if took := call("run_release"); took > time.Second && !t.Failed() {
+				call("acquire")
+				call("confirm")
+				if took := call("release"); took > time.Second && !t.Failed() {
 					t.Errorf("a release took %v", took)
 				}
 			})
@@ -41,7 +40,7 @@ func TestLimitOfACallStartsWithItsTurn(t *testing.T) {
 		e.command.OwnPool = true
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		c := call{function: "lock_acquire", lock: "a", limit: time.Second}
+		c := call{function: "acquire", lock: "a", limit: time.Second}
 		if _, err := e.call(ctx, c); err == nil || ctx.Err() == nil {
 			t.Errorf("the call has left the queue early: %v", err)
 		}

@@ -76,7 +76,8 @@ func (w world) Waiters(t testing.TB, lock string) (n int) {
 // Expel ends sessions as their expiry would.
 func (w world) Expel(t testing.TB, label string) {
 	t.Helper()
-	if _, err := w.db.Exec(`DELETE FROM holdfast.holdfast_session WHERE label = $1`, label); err != nil {
+	if _, err := w.db.Exec(`UPDATE holdfast.holdfast_session SET ended = now(), end_cause = 'expired'
+WHERE label = $1 AND ended IS NULL`, label); err != nil {
 		t.Error(err)
 	}
 }

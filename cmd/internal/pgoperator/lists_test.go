@@ -39,7 +39,7 @@ SELECT @.holdfast_acquire((i % 2)::text, i, 1, name, false, of_key => 'open', wi
 FROM orders WHERE random() < 0.1;
 UPDATE @.holdfast_session SET heard = now() - 2 * ttl WHERE id = '0'`
 
-var ages = regexp.MustCompile(`"(\w+Ago|ForgetIn)":\d+`)
+var ages = regexp.MustCompile(`"(\w+Ago|ForgetIn|Held|LastHeard|TTLLeft)":\d+`)
 
 // withoutAges describes a value without the fields that change between two reads.
 func withoutAges(t *testing.T, value any) string {

@@ -33,6 +33,18 @@ func TestLateRenewalKeepsItsLockWhileItCommits(t *testing.T) {
 	c.call("held", "acquire('own', 0, 1, 'billing', false)")
 }
 
+// A call for another lock has ended the session, so the next holder of this one may have begun at any time.
+func TestAnOutcomeAfterTheSessionsEndIsALoss(t *testing.T) {
+	c := newCaller(t)
+	number := c.number("acquire('own', 0, 1, 'billing', false, of_key => 'monday', will_confirm => false)")
+	c.expire("own")
+	c.call("lost", "acquire('own', 1, 1, 'report', false)")
+	c.call("lost", "keepalive('own')")
+	c.call("over", "confirm('billing', %d, true)", number)
+	c.call("over", "release('own', 0, 1, 'billing', %d, 'succeeded')", number)
+	c.want("lost expired", `SELECT outcome || ' ' || cause FROM holdfast.holdfast_runs`)
+}
+
 // With one snapshot, a call would not see the grant that was made while it waited for the mutex.
 func TestCallsRefuseOtherIsolationLevels(t *testing.T) {
 	c := newCaller(t)
