@@ -10,6 +10,7 @@ DECLARE
 	pairs text[] := '{}';
 	unreadable text[] := '{}'; -- the texts that cannot be sent to a client in UTF-8
 	renames jsonb; -- from each wrong form to the right one
+	doubtful jsonb := '{}'; -- from each lock that keeps its name to its other form
 	former_keys jsonb;
 BEGIN
 	-- Only the encodings that the engine's Go clients may have had count. The command notes its own.
@@ -43,10 +44,14 @@ BEGIN
 				PERFORM convert_to(right_form, misread_encoding);
 			EXCEPTION WHEN untranslatable_character THEN
 				-- A correct name can read as one letter of a foreign script by chance. Such a lock keeps
-				-- its name. If the other form is in use too, that is no chance.
-				CONTINUE WHEN octet_length(right_form) = length(right_form) + 1
+				-- its name, and its keys are used under the other form too. If that is in use, it is no chance.
+				IF octet_length(right_form) = length(right_form) + 1
 					AND EXISTS (SELECT FROM @.holdfast_lock WHERE name = given)
-					AND NOT EXISTS (SELECT FROM @.holdfast_lock WHERE name = right_form AND number < renamed);
+					AND NOT EXISTS (SELECT FROM @.holdfast_lock WHERE name = right_form AND number < renamed)
+				THEN
+					doubtful := doubtful || jsonb_build_object(given, right_form);
+					CONTINUE;
+				END IF;
 			END;
 			IF wrong_form IS NULL
 				AND misread_encoding = getdatabaseencoding()
@@ -104,5 +109,16 @@ BEGIN
 		WHERE renames ->> lock IN (SELECT lock FROM @.holdfast_schedule WHERE declared IS NOT NULL);
 		DELETE FROM @.holdfast_schedule WHERE lock IN (SELECT renames ->> lock FROM @.holdfast_schedule);
 		UPDATE @.holdfast_schedule SET lock = renames ->> lock WHERE jsonb_exists(renames, lock);
+	END IF;
+
+	IF doubtful <> '{}' THEN
+		INSERT INTO @.holdfast_outcome
+			(lock, key, attempt, outcome, label, host, schedule, remember, started, ended, forget, exit_code, signal)
+		SELECT doubtful ->> lock, key, attempt, outcome, label, host,
+			schedule, remember, started, ended, forget, exit_code, signal
+		FROM @.holdfast_outcome
+		WHERE attempt > 0
+			AND jsonb_exists(doubtful, lock)
+		ON CONFLICT DO NOTHING;
 	END IF;
 END;
