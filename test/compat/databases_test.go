@@ -86,6 +86,7 @@ func testFixturePglock(t *testing.T, r release) {
 	var last fence.Token
 	dsn := r.fixturePostgres(t, "pglock", func(t *testing.T, dsn string) { last = acquire(t, dsn) })
 	check(t, last.UnmarshalText(r.fixture(t, "pglock.token", func() []byte { return []byte(last.String()) })))
+	migrate(t, dsn)
 	if next := acquire(t, dsn); next.Domain != last.Domain || next.Number <= last.Number {
 		t.Errorf("token %s does not follow %s", next, last)
 	}

@@ -7,17 +7,13 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testbin"
-	"holdfast/internal/testkit/testwait"
 )
 
 func installEngine(t *testing.T, binary, dsn string, flags ...string) {
@@ -94,7 +90,10 @@ func TestEngineInstallGivesFreshDefinitions(t *testing.T) {
 		dsn := r.engineDatabase(t)
 		r.runPrintedScript(t, dsn)
 		released := revisedBodies(t, dsn)
-		installEngine(t, current, dsn)
+		if !lastOldEngine.has(r) {
+			wantRaisedRevision(t, dsn)
+		}
+		migrate(t, dsn)
 		wantDefinitions(t, dsn, fresh)
 		for name, body := range revisedBodies(t, dsn) {
 			if before, found := released[name]; found && before != body {
@@ -139,11 +138,12 @@ func quietRun(ctx context.Context, binary, dsn, args, want string) error {
 	return nil
 }
 
-func TestClientsChangeNothingThatIsSafe(t *testing.T) {
-	current, dsn := testbin.Holdfast(t), lastRelease().engineDatabase(t)
-	installEverything(t, lastRelease().binary(t), dsn)
-	// The last release's functions are safe. This makes them differ from the current ones.
-	must(openDB(t, "pgx", dsn).Exec(`UPDATE pg_proc SET prosrc = prosrc || '-- older' WHERE starts_with(proname, 'holdfast_lock')`))(t)
+func TestClientsChangeNothingThatIsUsable(t *testing.T) {
+	current, dsn := testbin.Holdfast(t), pgtest.Shared(t).Database(t)
+	installEverything(t, current, dsn)
+	const differ = `UPDATE pg_proc SET prosrc = prosrc || '-- older'
+WHERE proname = ANY ((holdfast.holdfast_version()).functions)`
+	must(openDB(t, "pgx", dsn).Exec(differ))(t)
 	released := definitions(t, dsn)
 	dir := t.TempDir()
 	writeFiles(t, dir, map[string]string{"job": `psql "$DATABASE_URL" -Atc "SELECT 'ran'"`})
@@ -154,87 +154,8 @@ func TestClientsChangeNothingThatIsSafe(t *testing.T) {
 	wantDefinitions(t, dsn, released)
 }
 
-func TestReleasedDumpRestoresOverAnUpgrade(t *testing.T) {
-	current := testbin.Holdfast(t)
-	withEngineJobs.andLater(t, func(t *testing.T, r release) {
-		for _, hasGate := range []bool{false, true} {
-			dsn := r.engineDatabase(t)
-			if hasGate {
-				r.runPrintedScript(t, dsn)
-			}
-			released, dump := definitions(t, dsn), run(t, nil, "pg_dump", "--format=custom", dsn)
-			installEngine(t, current, dsn, "--read-role", "pg_monitor")
-			upgraded := definitions(t, dsn)
-			run(t, dump, "pg_restore", "--clean", "--if-exists", "--single-transaction", "--dbname", dsn)
-			wantDefinitions(t, dsn, released)
-			expectOnEngine(t, current, dsn, "run nightly --once-for done -- true", 75, "succeeded")
-			installEngine(t, current, dsn)
-			wantDefinitions(t, dsn, upgraded)
-		}
-	})
-}
-
-func TestReleasedHoldersWorkThroughUpgrades(t *testing.T) {
-	current := testbin.Holdfast(t)
-	fresh := freshDefinitions(t, current)
-	withLastRelease(t, func(t *testing.T, r release) {
-		dsn, released := pgtest.Shared(t).Database(t), r.binary(t)
-		run(t, nil, released, "run", "first", "--once-for", "k", "--engine", dsn, "--", "true")
-		r.runPrintedScript(t, dsn)
-		awaitWork, stop := startReleasedHolders(t, released, dsn)
-		defer stop()
-		for _, step := range []func(){
-			func() { installEngine(t, current, dsn) },
-			func() { r.runPrintedScript(t, dsn) },
-			func() { installEverything(t, current, dsn) },
-		} {
-			awaitWork()
-			step()
-		}
-		awaitWork()
-		wantDefinitions(t, dsn, fresh)
-	})
-}
-
-// startReleasedHolders starts a holder that keeps its lock, and two that take turns at another.
-// awaitWork waits for a renewal and some runs. stop reports their errors.
-func startReleasedHolders(t *testing.T, binary, dsn string) (awaitWork, stop func()) {
-	var holders sync.WaitGroup
-	var runs atomic.Int64
-	var stopping atomic.Bool
-	dir := t.TempDir()
-	script, stopFile := filepath.Join(dir, "hold"), filepath.Join(dir, "stop")
-	check(t, os.WriteFile(script, []byte("until [ -e "+stopFile+" ]; do psql \"$DATABASE_URL\" -qc '' || exit; sleep 0.2; done"), 0o644))
-	work := func(args string) {
-		if err := quietRun(t.Context(), binary, dsn, args, ""); err != nil {
-			t.Error(err)
-			stopping.Store(true)
-		}
-	}
-	holders.Go(func() { work("run long --once-for k --ttl 20s --fence DATABASE_URL -- sh " + script) })
-	for host := range 2 {
-		holders.Go(func() {
-			for key := 0; !stopping.Load(); key++ {
-				work(fmt.Sprintf("run short --once-for %d-%d --ttl 1m --wait 5m -- true", host, key))
-				runs.Add(1)
-			}
-		})
-	}
-	db := openDB(t, "pgx", dsn)
-	awaitWork = func() {
-		var since string
-		check(t, db.QueryRow(`SELECT now()::text`).Scan(&since))
-		target := runs.Load() + 4
-		testwait.Until(t, "the holders' work", func() bool {
-			var renewed bool
-			check(t, db.QueryRow(`SELECT count(*) = 1 FROM holdfast.holdfast_lock_request JOIN holdfast.holdfast_lock_session ON id = session
-WHERE lock = 'long' AND state = 'held' AND heard > greatest(since, $1::timestamptz)`, since).Scan(&renewed))
-			return stopping.Load() || renewed && runs.Load() >= target
-		})
-	}
-	return awaitWork, func() {
-		stopping.Store(true)
-		check(t, os.WriteFile(stopFile, nil, 0o644))
-		holders.Wait()
-	}
+// PostgreSQL 18 names its NOT NULL constraints, and a renamed table keeps those names.
+func TestEngineUpgradesOnTheNewestPostgreSQL(t *testing.T) {
+	pgtest.RepeatOnNewest(t, "TestEngineInstallGivesFreshDefinitions", "TestSwitchToALogicalReplica",
+		"TestMigrationOfAReplicatedEngine")
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // expectOnEngine runs a command on the engine at dsn, and checks its exit code and output.
-func expectOnEngine(t *testing.T, binary, dsn, args string, code int, pattern string) {
+func expectOnEngine(t *testing.T, binary, dsn, args string, code int, pattern string) (output string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), binary, strings.Fields(args)...)
 	cmd.Env = append(proc.Environ(), "HOLDFAST_ENGINE="+dsn)
@@ -22,6 +22,7 @@ func expectOnEngine(t *testing.T, binary, dsn, args string, code int, pattern st
 	if cmd.ProcessState.ExitCode() != code || !regexp.MustCompile(pattern).Match(out) {
 		t.Errorf("%s %s: %v, want code %d and %q:\n%s", binary, args, err, code, pattern, out)
 	}
+	return string(out)
 }
 
 func TestFixturePglockJobs(t *testing.T) { withEngineJobs.andLater(t, testFixturePglockJobs) }
@@ -29,6 +30,16 @@ func TestFixturePglockJobs(t *testing.T) { withEngineJobs.andLater(t, testFixtur
 func testFixturePglockJobs(t *testing.T, r release) {
 	binary := testbin.Holdfast(t)
 	dsn := r.fixturePostgres(t, "pglock-jobs", func(t *testing.T, dsn string) { writeJobTables(t, binary, dsn) })
+	if !lastOldEngine.has(r) {
+		expectOnEngine(t, binary, dsn, "run limited --no-wait -- true", 75, "")
+		var isPending bool
+		const pending = `SELECT revoke_at > now() FROM holdfast.holdfast_request WHERE lock = 'limited'`
+		check(t, openDB(t, "pgx", dsn).QueryRow(pending).Scan(&isPending))
+		if !isPending {
+			t.Error("the maximum hold is not pending")
+		}
+	}
+	migrate(t, dsn)
 	for _, step := range []struct {
 		args    string
 		code    int
@@ -39,8 +50,7 @@ func testFixturePglockJobs(t *testing.T, r release) {
 		{"job check", 1, `failing`},
 		{"job check", 1, `unstarted`},
 		{"lock get revoked", 0, `lost.*operator`},
-		{"lock get limited", 0, `held`},
-		{"run limited --no-wait -- true", 75, ``},
+		{"run limited --once-for k --no-wait -- true", 75, ``},
 		{"run nightly --once-for done -- echo again", 75, `"done" succeeded`},
 		{"run unstarted --once-for k -- echo first start", 0, `first start`},
 		{"run failing --once-for k --retry-failed -- echo second attempt", 0, `second attempt`},
@@ -51,11 +61,6 @@ func testFixturePglockJobs(t *testing.T, r release) {
 		{"job check revoked", 0, ``},
 	} {
 		expectOnEngine(t, binary, dsn, step.args, step.code, step.pattern)
-	}
-	var limits int
-	check(t, openDB(t, "pgx", dsn).QueryRow(`SELECT count(*) FROM holdfast.holdfast_job_revocation WHERE cause = 'max-hold' AND due > now()`).Scan(&limits))
-	if limits != 1 {
-		t.Errorf("%d maximum holds are pending, want 1", limits)
 	}
 }
 
@@ -77,7 +82,7 @@ func writeJobTables(t *testing.T, binary, dsn string) {
 		holder = exec.CommandContext(t.Context(), binary, append(args, "--", "sleep", "100")...)
 		check(t, holder.Start())
 		testwait.Until(t, "the run of "+lock, func() bool {
-			return db.QueryRow(`SELECT number FROM holdfast.holdfast_run WHERE lock = $1 AND outcome = 'running'`, lock).Scan(&grant) == nil
+			return db.QueryRow(`SELECT number FROM holdfast.holdfast_runs WHERE lock = $1 AND outcome = 'running'`, lock).Scan(&grant) == nil
 		})
 		return holder, grant
 	}
@@ -89,8 +94,7 @@ func writeJobTables(t *testing.T, binary, dsn string) {
 	_ = limited.Wait() // it was killed
 
 	// The fixture must outlast every lease, and the longest time for which a run can be remembered.
-	must(db.Exec(`UPDATE holdfast.holdfast_run SET forget = forget + interval '100 years';
-UPDATE holdfast.holdfast_job_unstarted SET forget = forget + interval '100 years';
-UPDATE holdfast.holdfast_job_revocation SET due = due + interval '100 years' WHERE cause = 'max-hold';
-UPDATE holdfast.holdfast_lock_session SET ttl = interval '100 years'`))(t)
+	must(db.Exec(`UPDATE holdfast.holdfast_outcome SET forget = forget + interval '100 years';
+UPDATE holdfast.holdfast_request SET revoke_at = revoke_at + interval '100 years';
+UPDATE holdfast.holdfast_session SET ttl = interval '100 years'`))(t)
 }

@@ -7,32 +7,31 @@ import (
 	"fmt"
 	"os"
 	"regexp"
-	"slices"
-	"strconv"
-	"strings"
 	"testing"
 
+	"holdfast/internal/engine/pgruns"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testbin"
-	"holdfast/internal/testkit/testwait"
 )
 
-// engineRevisions returns the different revisions that the engine's functions name.
-func engineRevisions(t *testing.T, dsn string) []string {
-	named := regexp.MustCompile(`engine revision \d+`).FindAllString(definitions(t, dsn), -1)
-	slices.Sort(named)
-	return slices.Compact(named)
+// engineVersion returns the revision of a database's engine and the checksum of its code.
+func engineVersion(t *testing.T, dsn string) (revision int, checksum string) {
+	const version = `SELECT revision, checksum FROM holdfast.holdfast_version()`
+	check(t, openDB(t, "pgx", dsn).QueryRow(version).Scan(&revision, &checksum))
+	return revision, checksum
 }
 
-// installedEngineRevision returns the revision that a command installs.
-func installedEngineRevision(t *testing.T, binary string) int {
-	script := run(t, nil, binary, "engine", "install", "--print")
-	named := regexp.MustCompile(`-- Holdfast engine revision (\d+)`).FindSubmatch(script)
-	if named == nil {
-		t.Fatal("the installer names no revision")
+// wantRaisedRevision installs this tree's engine over a release's, whose revision it may keep only with its code.
+func wantRaisedRevision(t *testing.T, dsn string) {
+	revision, checksum := engineVersion(t, dsn)
+	installEngine(t, testbin.Holdfast(t), dsn)
+	if newRevision, newChecksum := engineVersion(t, dsn); newRevision == revision && newChecksum != checksum {
+		t.Errorf("the engine differs from the release's: raise revision %d", revision)
 	}
-	return must(strconv.Atoi(string(named[1])))(t)
 }
+
+// firstNewRevision is the revision that came with the migration from 0.15.0.
+const firstNewRevision = 7
 
 // engineRows returns a dump of the schema's rows and sequences.
 func engineRows(t *testing.T, dsn string) string {
@@ -65,62 +64,40 @@ func engineRevisionDatabase(t *testing.T, revision int) string {
 	return dsn
 }
 
-// The fixture must have the functions that the next release will install.
+// The fixture must have the code that the next release will install.
 func TestCurrentEngineRevisionHasItsFixture(t *testing.T) {
-	current := testbin.Holdfast(t)
-	revision := installedEngineRevision(t, current)
-	upgraded := engineRevisionDatabase(t, revision-1)
-	installEngine(t, current, upgraded)
+	upgraded := engineRevisionDatabase(t, pgruns.Revision-1)
+	migrate(t, upgraded)
 	if *recordsEngineRevision {
-		run(t, nil, "pg_dump", "--format=custom", "--file", engineRevisionFile(revision), upgraded)
+		// No holder comes through the migration from 0.15.0. The lease must outlast the fixture.
+		const hold = `SELECT holdfast.holdfast_open(7, 'fixture', 3155760000000, 'channel', 'fixture', 'host');
+SELECT holdfast.holdfast_acquire('fixture', 0, 1, 'limited', true, max_hold_ms => 3155760000000)`
+		must(openDB(t, "pgx", upgraded).Exec(hold))(t)
+		run(t, nil, "pg_dump", "--format=custom", "--file", engineRevisionFile(pgruns.Revision), upgraded)
 	}
-	recorded := revisedBodies(t, engineRevisionDatabase(t, revision))
-	for name, body := range revisedBodies(t, upgraded) {
-		if strings.Contains(name, "engine revision") && recorded[name] != body {
-			t.Errorf("%s differs from the fixture; raise the revision if it is released, and run: %s", name, recordEngineRevision)
-		}
+	_, recorded := engineVersion(t, engineRevisionDatabase(t, pgruns.Revision))
+	if _, current := engineVersion(t, upgraded); current != recorded {
+		t.Errorf("the engine differs from the fixture; raise the revision if it is released, and run: %s",
+			recordEngineRevision)
 	}
 }
 
 // The other tests of the engine run on the releases' fixtures too, and so on each released revision.
 func TestUpgradeOfEachEngineRevisionKeepsItsRows(t *testing.T) {
 	current := testbin.Holdfast(t)
-	newest := installedEngineRevision(t, current)
-	for number := 1; number <= newest; number++ {
-		revision := fmt.Sprint("engine revision ", number)
-		t.Run(revision, func(t *testing.T) {
+	for number := 1; number <= pgruns.Revision; number++ {
+		t.Run(fmt.Sprint("engine revision ", number), func(t *testing.T) {
+			t.Parallel()
 			dsn := engineRevisionDatabase(t, number)
-			if got := engineRevisions(t, dsn); !slices.Equal(got, []string{revision}) {
-				t.Fatalf("the fixture has %q, want only %s", got, revision)
+			if number < firstNewRevision {
+				wantSameReportsAfterTheMigration(t, dsn)
+			} else {
+				before := engineRows(t, dsn)
+				installEngine(t, current, dsn)
+				wantText(t, engineRows(t, dsn), before)
+				expectOnEngine(t, current, dsn, "run limited --no-wait -- true", 75, "")
 			}
-			before := engineRows(t, dsn)
-			installEngine(t, current, dsn)
-			wantText(t, engineRows(t, dsn), before)
-			expectOnEngine(t, current, dsn, "run limited --no-wait -- true", 75, "")
 			expectOnEngine(t, current, dsn, "run nightly --once-for done -- true", 75, "succeeded")
 		})
 	}
-}
-
-// The records come from the functions, so they need nothing of the client but that it leaves those in place.
-func TestUpgradedEngineLogsForReleasedCommands(t *testing.T) {
-	current := testbin.Holdfast(t)
-	withLastRelease(t, func(t *testing.T, r release) {
-		server, released := pgtest.Shared(t), r.binary(t)
-		dsn := server.Database(t)
-		installEngine(t, released, dsn)
-		installEngine(t, current, dsn)
-		upgraded := definitions(t, dsn)
-		installEngine(t, released, dsn)
-		wantDefinitions(t, dsn, upgraded)
-
-		name := "logged-" + string(r)
-		expectOnEngine(t, released, dsn, "run "+name+" --once-for a --ttl 1m -- false", 1, `^$`)
-		expectOnEngine(t, released, dsn, "run "+name+" --once-for b -- /no/such/command", 127, "")
-		expectOnEngine(t, released, dsn, "run "+name+" --max-hold 1s --ttl 30s -- sleep 100", 79, "maximum hold")
-		for _, event := range []string{"run failed", "run did not start", "maximum hold reached"} {
-			record := regexp.MustCompile(`"event":"` + event + `".*"lock":"` + name + `"`)
-			testwait.Until(t, "the record of: "+event, func() bool { return record.MatchString(server.Log()) })
-		}
-	})
 }

@@ -31,8 +31,9 @@ func testFixturePglockRuns(t *testing.T, r release) {
 			check(t, must(l.Acquire(ctx, "job", pglock.OnceFor(key, retry), locker.ReportsOutcome))(t).Release(ctx))
 		}
 		// The fixture must outlast the longest time for which a run can be remembered.
-		must(openDB(t, "pgx", dsn).Exec(`UPDATE holdfast.holdfast_run SET forget = forget + interval '100 years'`))(t)
+		must(openDB(t, "pgx", dsn).Exec(`UPDATE holdfast.holdfast_outcome SET forget = forget + interval '100 years'`))(t)
 	})
+	migrate(t, dsn)
 	l := open(t, dsn)
 	for key, want := range map[string]string{"failed": "failed 1 fixture", "retried": "succeeded 2 fixture", "succeeded": "succeeded 1 fixture"} {
 		_, err := l.Acquire(ctx, "job", pglock.OnceFor(key, nil), locker.ReportsOutcome)

@@ -73,6 +73,9 @@ const withEngineRevision2 release = "73811f15"
 // withPermits is the first release with cluster version 12, and with permits and readers on the PostgreSQL engine.
 const withPermits release = "b2808135"
 
+// lastOldEngine is the last release whose PostgreSQL engine needs the migration that locks its clients out.
+const lastOldEngine release = "b2808135"
+
 // lastFullRecord is the last release that has a fixture of every format.
 const lastFullRecord release = "974a51a5"
 

@@ -90,24 +90,23 @@ func testOpenMigration(t *testing.T, gate, script string) {
 
 // The gate's steps may wait for seconds, so the engine's must not have stopped renewals by then.
 func TestCommitThatWaitsForTheGateLeavesTheEngineFree(t *testing.T) {
-	for range 4 { // PostgreSQL evaluates the cursors in the order of their hashes
-		s := newEngineSite(t, "testdata/974a51a5/pglock.pgdump")
-		must(s.db.Exec("CREATE TABLE guarded (id int);" + recordedGates(t)["restored"]))(t)
-		writer, migration := must(s.db.Begin())(t), must(s.db.Begin())(t)
-		must(writer.Exec("LOCK TABLE guarded IN ROW EXCLUSIVE MODE"))(t)
-		must(migration.Exec(string(run(t, nil, s.current, "engine", "install", "--print"))))(t)
-		committed := make(chan error, 1)
-		go func() { committed <- migration.Commit() }()
-		const stopsRenewals = `SELECT bool_or(granted AND mode ~ 'Share.*Exclusive|AccessExclusive' AND relation = 'holdfast.holdfast_lock_session'::regclass)
-			FROM pg_locks WHERE pid = (SELECT pid FROM pg_locks WHERE NOT granted AND relation = 'guarded'::regclass)`
-		var stops sql.NullBool
-		testwait.Until(t, "the commit's wait", func() bool {
-			return s.db.QueryRow(stopsRenewals).Scan(&stops) == nil && stops.Valid || len(committed) > 0
-		})
-		check(t, writer.Rollback())
-		if err := <-committed; stops.Bool || err != nil && !strings.Contains(err.Error(), "lock timeout") {
-			t.Fatalf("renewals were stopped: %t; the commit: %v", stops.Bool, err)
-		}
+	s := newCurrentSite(t)
+	s.exec(pgtest.LowerRevision)
+	must(s.db.Exec("CREATE TABLE guarded (id int);" + recordedGates(t)["restored"]))(t)
+	writer, migration := must(s.db.Begin())(t), must(s.db.Begin())(t)
+	must(writer.Exec("LOCK TABLE guarded IN ROW EXCLUSIVE MODE"))(t)
+	must(migration.Exec(string(run(t, nil, s.current, "engine", "install", "--print"))))(t)
+	committed := make(chan error, 1)
+	go func() { committed <- migration.Commit() }()
+	const stopsRenewals = `SELECT bool_or(granted AND mode ~ 'Share.*Exclusive|AccessExclusive' AND relation = 'holdfast.holdfast_session'::regclass)
+		FROM pg_locks WHERE pid = (SELECT pid FROM pg_locks WHERE NOT granted AND relation = 'guarded'::regclass)`
+	var stops sql.NullBool
+	testwait.Until(t, "the commit's wait", func() bool {
+		return s.db.QueryRow(stopsRenewals).Scan(&stops) == nil && stops.Valid || len(committed) > 0
+	})
+	check(t, writer.Rollback())
+	if err := <-committed; stops.Bool || err != nil && !strings.Contains(err.Error(), "lock timeout") {
+		t.Fatalf("renewals were stopped: %t; the commit: %v", stops.Bool, err)
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"database/sql"
 	"encoding/json"
-	"strings"
 	"testing"
 )
 
@@ -22,6 +21,7 @@ func newMisreader(t *testing.T, dsn string) misreader { return misreader{t, open
 // withEngine installs the engine of 0.13.0.
 func (m misreader) withEngine(dsn string) misreader {
 	run(m.t, nil, "pg_restore", "--exit-on-error", "--dbname", dsn, "testdata/beb20e7f/pglock-jobs.pgdump")
+	endOldLeases(m.t, dsn)
 	return m
 }
 
@@ -74,11 +74,4 @@ func (m misreader) arm(lock string, number uint64) error {
 		holdfast.holdfast_guard_store_mark($1, $2, $3, 0, $4, '1 minute', NULL)`
 	_, err := m.db.Exec(arm, token.String(), lock, token.Domain.String(), int64(number))
 	return err
-}
-
-func (m misreader) wantRefusal(lock, key string) {
-	m.t.Helper()
-	if _, err := m.start(lock, key); err == nil || !strings.Contains(err.Error(), "another form") {
-		m.t.Errorf("the misread key %s of %s: got %v, want a refusal", key, lock, err)
-	}
 }
