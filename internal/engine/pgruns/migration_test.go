@@ -68,16 +68,19 @@ func TestAClientThatMayNotUpgradeNamesTheRoleAndTheCommand(t *testing.T) {
 	d := newDatabase(t)
 	testutil.Check(t, d.Upgrade(t.Context(), d.options("{a}")))
 	d.exec(pgtest.DamageEngine)
-	for role, command := range map[string]string{"{a}": "holdfast engine install (", "{b}": "holdfast engine install --job-role {b} ("} {
-		err := d.as(role).Install(t.Context())
-		if !pgruns.HasRemedy(err) {
-			t.Errorf("%v is not marked as having a remedy", err)
+	err := d.as("{a}").Install(t.Context())
+	if !pgruns.HasRemedy(err) {
+		t.Fatalf("%v is not marked as having a remedy", err)
+	}
+	for _, want := range []string{"revision 7", "role {a} cannot install it", "as postgres, run: holdfast engine install ("} {
+		if !strings.Contains(err.Error(), d.fill(want)) {
+			t.Errorf("got %v, want %q", err, d.fill(want))
 		}
-		for _, want := range []string{"revision 7", "role " + role + " cannot install it", "as postgres, run: " + command} {
-			if err == nil || !strings.Contains(err.Error(), d.fill(want)) {
-				t.Errorf("got %v, want %q", err, d.fill(want))
-			}
-		}
+	}
+	// This role cannot even see that the engine is incomplete.
+	err = d.as("{b}").Require(t.Context())
+	if want := d.fill("holdfast engine install --job-role {b}"); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %q", err, want)
 	}
 	d.wantUsable(false)
 }

@@ -4,7 +4,7 @@ own_relations text[] := {{relations}};
 own_functions text[] := {{functions}};
 -- Of 0.15.0 and earlier.
 old_names text := '^holdfast_(lock|run|job)(_|$)';
-old_table_names text := '^holdfast_(lock(_domain|_session|_request)?|run|job(_note|_unstarted|_revocation)?)$';
+old_table_names text := '^holdfast_(lock|lock_(domain|session|request)|run|job|job_(note|unstarted|revocation))$';
 -- Together, these match the objects of the engine and the gate. Others may share the schema.
 own_names text[] := own_relations || own_functions;
 own_pattern text := concat_ws('|', old_names,
