@@ -151,8 +151,8 @@ class EngineConnectionTest extends EngineFixture {
   }
 
   private void releaseAndUndo(Grant grant) {
-    String saved = "SELECT r::text FROM holdfast.holdfast_request AS r WHERE lock = '%s'";
-    String row = database.execute(saved.formatted(grant.name())).getFirst();
+    String saved = "SELECT r::text FROM holdfast.holdfast_request AS r WHERE lock = ";
+    String row = database.execute(saved + "'" + grant.name() + "'").getFirst();
     grant.close();
     database.execute(
         "INSERT INTO holdfast.holdfast_request SELECT ($row$%s$row$::holdfast.holdfast_request).*"
