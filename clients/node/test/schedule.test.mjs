@@ -56,7 +56,7 @@ if (!onServer) {
     const client = withoutTtl(t);
     for (const [cron, restarts] of [["@daily", false], [yearly.cron, true]]) {
       await client.runOnceFor(cron, new Schedule(cron, zone), succeed);
-      await server.sql("UPDATE holdfast.holdfast_schedule SET declared = now() - interval '3 days', restarted = NULL WHERE lock = $1", cron);
+      await server.sql("UPDATE holdfast.holdfast_schedule SET last_success = now() - interval '3 days', restarted = NULL WHERE lock = $1", cron);
       await client.runOnceFor(cron, edited, succeed);
       const rows = await server.sql("SELECT FROM holdfast.holdfast_schedule WHERE (lock, cron, restarted IS NOT NULL) = ($1, $2, $3)", cron, edited.cron, restarts);
       assert.equal(rows.length, 1, cron);

@@ -80,6 +80,13 @@ def test_waiters_skip_a_key_as_soon_as_it_runs(lockdb, client, other, pool):
         call.result(PATIENCE).release(failed=False)
 
 
+def test_a_finite_wait_queues_behind_another_limit(lockdb, client, other, pool):
+    with other.lock("a", limit=3):
+        waiter = pool.submit(client.acquire, "a", limit=5, wait=2 * PATIENCE)
+        lockdb.await_waiters("a", 1)
+    waiter.result(PATIENCE).release()
+
+
 @pytest.fixture
 def forwarder(lockdb):
     with Forwarder(lockdb.entrance.port) as running:
@@ -177,7 +184,8 @@ def test_a_counter_stays_right_while_connections_are_killed(
         done.set()
     for worker in workers:
         worker.result(PATIENCE)
-    assert tokens == list(range(tokens[0], tokens[0] + counter[0]))
+    # A transaction that is rolled back may have taken a number.
+    assert tokens == sorted(set(tokens)) and len(tokens) == counter[0]
 
 
 CHILD = """

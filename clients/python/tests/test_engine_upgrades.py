@@ -57,6 +57,8 @@ def test_a_used_old_engine_is_refused(lockdb, connect, dump):
     with pytest.raises(psycopg.errors.RaiseException, match=REFUSAL):
         lockdb.sql(holdfast.engine_install_sql())
     assert contents(lockdb) == before
+    # Some dumps have holders whose leases last for a century.
+    lockdb.sql("UPDATE holdfast.holdfast_lock_session SET heard = now() - 2 * ttl")
     lockdb.cli("engine", "install")
     assert job.run_once_for("new", "monday", id, max_hold=3600)
 

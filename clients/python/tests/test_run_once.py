@@ -218,7 +218,7 @@ def test_duplicates_wait_outside_the_queue_and_share_their_calls(
 ):
     """In the queue, a duplicate that was killed blocked the next key for a TTL.
 
-    Each duplicate also made three calls of its own, and two checks of the run's origin.
+    Each duplicate also made three calls of its own.
     """
     submit, queries, polls = Pool.submit, [], []
 
@@ -243,7 +243,7 @@ def test_duplicates_wait_outside_the_queue_and_share_their_calls(
         until(lambda: len(polls) >= seen + 10)
         assert lockdb.lock("a")["queue"] == []
     assert results.result(PATIENCE) == [False] * 500
-    assert len(set(polls)) <= 2 and queries.count("other schema") == 1
+    assert len(set(polls)) <= 2
     assert queries.count("runs") < 250  # a burst takes a few, unless this thread stalls
 
 

@@ -30,7 +30,7 @@ YEARLY, EDITED = "7 0 1 1 *", "8 0 1 1 *"
 OTHER_RULES = {"ZONEINFO": str(TESTDATA / "other-rules")}
 STOPPED_FOR_THREE_DAYS = """
     UPDATE holdfast.holdfast_schedule
-    SET declared = now() - interval '3 days', restarted = NULL
+    SET last_success = now() - interval '3 days', restarted = NULL
 """
 
 SERVICES = ["server", VARIANTS[0], *in_full_tier(VARIANTS[1])]

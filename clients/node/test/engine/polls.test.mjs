@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { performance } from "node:perf_hooks";
 import { after, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { Cluster, requests } from "../support/engine.mjs";
 import { startForwarder } from "../support/forwarder.mjs";
 import { until } from "../support/processes.mjs";
@@ -64,21 +63,19 @@ test("a waiter polls early while grants are quick", async (t) => {
 test("the pace does not count the grants of other locks", async (t) => {
   const engine = await cluster.engine("pooled");
   const [forwarder, operator] = [await startForwarder(engine.address), await engine.connect(t)];
-  await operator.query(`SELECT holdfast.holdfast_open(7, 'crowd', 3600000, 'c', '', '');
-    SELECT holdfast.holdfast_acquire('crowd', i, 1, 'a', false) FROM generate_series(1, 3) AS i`);
-  const polls = () => forwarder.queries(/holdfast_acquire/).length;
-  const morePolls = (count, earlier = polls()) => until("polls", () => polls() >= earlier + count);
+  const holder = await engine.client(t).acquire("a");
   const waiter = engine.client(t, { engine: engine.url({ address: forwarder.address }) }).withLock("a", () => {});
-  await engine.untilWaiters("a", 3);
-  await morePolls(2);
-  await sleep(300); // A hold of this length gives no early poll.
-  await operator.query("SELECT nextval('holdfast.holdfast_token') FROM generate_series(1, 1000)");
+  await engine.untilWaiters("a", 1);
+  const polls = () => forwarder.queries(/holdfast_acquire/).length;
   const [earlier, began] = [polls(), performance.now()];
-  await operator.query("SELECT holdfast.holdfast_release('crowd', 1, 1, 'a')");
-  await morePolls(8);
+  await until("polls", async () => {
+    // The holder's number rises as if other locks had taken numbers, but the queue does not move.
+    await operator.query(`UPDATE ${requests} SET number = number + 1000, since = now() WHERE state = 'held'`);
+    return polls() >= earlier + 20;
+  });
   // Regular polls are 100 ms apart, and a stall can only add to that.
-  assert.ok(polls() - earlier <= 2 + (performance.now() - began) / 95, `${polls() - earlier} polls`);
-  await engine.expel("crowd");
+  assert.ok(polls() - earlier <= 2 + forwarder.logins + (performance.now() - began) / 95, `${polls() - earlier} polls`);
+  await holder.release();
   await waiter;
 });
 

@@ -100,6 +100,14 @@ rules.set("a stuck mutex costs no lease, and its acquires keep their order", asy
   assert.ok(forwarder.logins - logins < 3, "the attempts ran out, in place of their waits for the mutex");
 });
 
+rules.set("a finite wait queues behind another limit", async (t, engine) => {
+  const holder = await engine.client(t).acquire("a", { limit: 3 });
+  const waiter = engine.client(t).withLock("a", { limit: 5, waitMs: 600_000 }, () => "ran");
+  await engine.untilWaiters("a", 1);
+  await holder.release();
+  assert.equal(await waiter, "ran");
+});
+
 rules.set("the connection's name tells it from an unfenced writer", async (t, engine) => {
   await engine.client(t, { engine: engine.url({ query: "application_name=shop" }) }).acquire("a");
   assert.ok((await engine.backends("application_name")).includes("holdfast engine shop"));

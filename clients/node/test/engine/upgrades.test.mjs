@@ -46,6 +46,8 @@ async function refuseUsed(t, engine, dump) {
   }
   await assert.rejects(engine.sql(engineInstallSql()), { ...refusal, code: "P0001" });
   assert.equal(await contents(engine), before);
+  // Some dumps have holders whose leases last for a century.
+  await engine.sql("UPDATE holdfast.holdfast_lock_session SET heard = now() - 2 * ttl");
   await run(binary, ["engine", "install", ...engine.flags]);
   assert.equal(await job.runOnceFor("new", "monday", { maxHoldMs: waitMs }, () => {}), true);
 }
