@@ -245,6 +245,13 @@ func TestGateRenamesTheMarksOfOtherPools(t *testing.T) {
 		check(t, newMisreader(t, dsn+"&client_encoding="+encoding).arm(lock, number))
 	}
 
+	grant := must(lockerOn(t, db).TryAcquire(t.Context(), lock))(t)
+	if out, err := psql(t, dsn, run(t, nil, current, "gate", "sql", "install", "--print")); err == nil ||
+		!strings.Contains(out, "is held") {
+		t.Errorf("beside a holder: %v: %s", err, out)
+	}
+	check(t, grant.Release(t.Context()))
+
 	expectOnEngine(t, current, dsn, "gate sql install --dsn "+dsn, 0, "")
 	var names string
 	check(t, db.QueryRow(`SELECT string_agg(lock, ' ') FROM holdfast.holdfast_gate_mark`).Scan(&names))

@@ -18,8 +18,10 @@ BEGIN
 				ceil(extract(epoch FROM s.heard + s.ttl - clock_timestamp())),
 				chr(10),
 				CASE
-					-- A waiter has no grant to revoke, and the command reaches no other schema.
-					WHEN r.number IS NULL OR schema_name <> 'holdfast'
+					-- A waiter has no grant to revoke. The command reaches no other schema, nor each misread name.
+					WHEN r.number IS NULL
+						OR schema_name <> 'holdfast'
+						OR (r.lock !~ '^[ -~]*$' AND getdatabaseencoding() <> 'UTF8')
 						THEN format('run in SQL: SELECT @.holdfast_lock_drop(%L, %s, %s);', r.session, r.lane, r.n)
 					ELSE format('run: holdfast lock revoke --now --token %s %s%s',
 						r.number,
@@ -53,6 +55,12 @@ BEGIN
 	END IF;
 
 	IF users IS NOT NULL THEN
+		-- A misread name may have bytes that cannot be sent to the client.
+		BEGIN
+			PERFORM convert_to(users, 'UTF8');
+		EXCEPTION WHEN untranslatable_character OR character_not_in_repertoire THEN
+			users := encode(convert_to(users, getdatabaseencoding()), 'escape');
+		END;
 		RAISE USING ERRCODE = '55ZHF', DETAIL = users, MESSAGE =
 			'nothing was changed, because programs of Holdfast 0.15 or earlier are using the engine; '
 			'stop them all, and install again; holdfast engine install --wait DURATION waits for their leases';
