@@ -33,10 +33,13 @@ func hasCompany(t driver.Terms) bool { return t.Shared || t.Limit > 1 }
 
 // acquireArgs returns the arguments of holdfast_acquire up to those of a run.
 func (s *session) acquireArgs(req driver.AcquireRequest) []any {
-	t := req.Terms
+	t, kind := req.Terms, "plain"
+	if req.Candidate {
+		kind = "candidate"
+	}
 	return []any{
 		s.id, int64(req.ID.Lane), int64(req.ID.N), req.Lock, req.Try,
-		int32(max(t.Limit, 1)), t.Shared, t.AwaitsLimit, unlessZero(ceilMilliseconds(t.MaxHold)), "plain",
+		int32(max(t.Limit, 1)), t.Shared, t.AwaitsLimit, unlessZero(ceilMilliseconds(t.MaxHold)), kind,
 	}
 }
 

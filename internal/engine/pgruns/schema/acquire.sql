@@ -31,9 +31,10 @@ CREATE OR REPLACE FUNCTION @.holdfast_acquire(
 	of_origin text DEFAULT NULL)
 RETURNS json LANGUAGE plpgsql AS $body$
 DECLARE
+	polled @.holdfast_request;
 	own @.holdfast_request;
 	is_new boolean;
-	must_queue boolean;
+	found_lock text; -- 'idle', 'open' if it is held and nobody waits, or 'queue'
 	key_refusal json;
 	limit_in_use int;
 BEGIN
@@ -47,24 +48,26 @@ BEGIN
 
 	-- 1. Take the lock's mutex. A plain waiter's poll does not queue for it, because whoever has it does step 2.
 	IF NOT pg_try_advisory_xact_lock(@.holdfast_mutex(of_lock)) THEN
-		SELECT * INTO own FROM @.holdfast_request WHERE (session, lane, n) = (of_session, of_lane, of_n);
-		IF own.state = 'waiting'
-			AND own.key IS NULL
+		SELECT * INTO polled FROM @.holdfast_request WHERE (session, lane, n) = (of_session, of_lane, of_n);
+		IF polled.state = 'waiting'
+			AND polled.key IS NULL
 		THEN
-			RETURN @.holdfast_answer(own);
+			RETURN @.holdfast_answer(polled);
 		END IF;
 		PERFORM pg_advisory_xact_lock(@.holdfast_mutex(of_lock));
 	END IF;
 
 	-- 2. Remove dead holders, and serve the earlier waiters. This may grant the caller's own waiting request.
-	must_queue := @.holdfast_settle(of_lock, concat_ws('.', of_session, of_lane, of_n));
+	found_lock := @.holdfast_settle(of_lock, concat_ws('.', of_session, of_lane, of_n));
 	IF NOT @.holdfast_is_alive(of_session) THEN
 		RETURN json_build_object('state', 'lost');
 	END IF;
 
 	-- 3. Find the request, or make it. A new one is stored only in step 6, so a refusal leaves no row.
-	SELECT * INTO own FROM @.holdfast_request WHERE (session, lane, n) = (of_session, of_lane, of_n);
-	is_new := NOT FOUND;
+	IF found_lock <> 'idle' THEN
+		SELECT * INTO own FROM @.holdfast_request WHERE (session, lane, n) = (of_session, of_lane, of_n);
+	END IF;
+	is_new := own.state IS NULL;
 	IF is_new THEN
 		IF NOT @.holdfast_raise_lane(of_session, of_lane, of_n) THEN
 			RETURN @.holdfast_repeat_answer(of_session, of_lane, of_n, of_lock, of_key, of_origin);
@@ -107,7 +110,7 @@ BEGIN
 
 	-- 5. Grant a new request if nobody is ahead of it and it fits beside the holders. Otherwise refuse or queue it.
 	IF is_new
-		AND NOT must_queue
+		AND found_lock <> 'queue'
 	THEN
 		own := @.holdfast_admit(own);
 	END IF;

@@ -63,6 +63,6 @@ RETURNS timestamptz LANGUAGE plpgsql AS $body$
 BEGIN
 	RETURN coalesce(
 		(SELECT ended FROM @.holdfast_ending WHERE is_loss = of_losses ORDER BY ended DESC OFFSET 9999 LIMIT 1),
-		(SELECT min(created) FROM @.holdfast_epoch));
+		(SELECT min(created) FROM @.holdfast_epoch WHERE isfinite(created)));
 END
 $body$;

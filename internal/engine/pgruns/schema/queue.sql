@@ -52,15 +52,21 @@ BEGIN
 END
 $body$;
 
--- Removes a lock's dead holders, and grants it to its waiters in order until one does not fit. It reports whether
--- a newcomer must queue. asking names the caller's own request, if it has one.
+-- Removes a lock's dead holders, and grants it to its waiters in order until one does not fit. It returns what a
+-- newcomer finds: 'idle' without any request, 'open' if nobody waits, and otherwise 'queue'. asking names the
+-- caller's own request, if it has one.
 CREATE OR REPLACE FUNCTION @.holdfast_settle(of_lock text, asking text DEFAULT '')
-RETURNS boolean LANGUAGE plpgsql AS $body$
+RETURNS text LANGUAGE plpgsql AS $body$
 DECLARE
 	waiter @.holdfast_request;
 	s @.holdfast_session;
 	name text;
 BEGIN
+	PERFORM FROM @.holdfast_request WHERE lock = of_lock LIMIT 1;
+	IF NOT FOUND THEN
+		RETURN 'idle';
+	END IF;
+
 	PERFORM FROM @.holdfast_request AS holder
 	WHERE lock = of_lock
 		AND state = 'held'
@@ -79,7 +85,7 @@ BEGIN
 		ORDER BY ticket
 		LIMIT 1;
 		IF NOT FOUND THEN
-			RETURN false;
+			RETURN 'open';
 		END IF;
 
 		SELECT * INTO s FROM @.holdfast_session WHERE id = waiter.session;
@@ -89,7 +95,7 @@ BEGIN
 
 		waiter := @.holdfast_admit(waiter);
 		IF waiter.state = 'waiting' THEN
-			RETURN true;
+			RETURN 'queue';
 		END IF;
 		UPDATE @.holdfast_request
 		SET state = waiter.state,
@@ -113,7 +119,7 @@ BEGIN
 		IF waiter.permits = 1
 			AND NOT waiter.is_shared
 		THEN
-			RETURN true; -- it leaves no room
+			RETURN 'queue'; -- it leaves no room, whether or not anybody waits
 		END IF;
 	END LOOP;
 END

@@ -20,9 +20,7 @@ DECLARE
 	may_hurry boolean := current_setting('synchronous_commit') = 'off' OR pg_current_xact_id_if_assigned() IS NULL;
 	s @.holdfast_session;
 	gone @.holdfast_request;
-	outcome text;
-	loss text;
-	is_plain boolean;
+	ending record; -- the result of holdfast_finish
 BEGIN
 	PERFORM @.holdfast_begin();
 	of_lock := coalesce(of_lock, @.holdfast_find_lock(of_session, of_lane, of_n));
@@ -34,7 +32,7 @@ BEGIN
 	RETURNING * INTO gone;
 
 	IF FOUND THEN
-		SELECT * INTO outcome, loss, is_plain FROM @.holdfast_finish(gone, s, reported, exit_code, signal);
+		ending := @.holdfast_finish(gone, s, reported, exit_code, signal);
 		PERFORM @.holdfast_settle(of_lock);
 	ELSE
 		-- If the request has not arrived yet, this refuses it.
@@ -42,17 +40,16 @@ BEGIN
 			PERFORM @.holdfast_raise_lane(of_session, of_lane, of_n);
 		END IF;
 		-- A repeated call gets the same answer. The row lock is a write, so that answer is durable too.
-		SELECT run.outcome INTO outcome
-		FROM @.holdfast_outcome AS run
-		WHERE lock = of_lock
-			AND number = of_number
-		FOR KEY SHARE;
-		loss := (SELECT cause FROM @.holdfast_ending WHERE lock = of_lock AND number = of_number AND is_loss);
+		SELECT
+			(SELECT outcome FROM @.holdfast_outcome WHERE lock = of_lock AND number = of_number LIMIT 1 FOR KEY SHARE),
+			(SELECT cause FROM @.holdfast_ending WHERE lock = of_lock AND number = of_number AND is_loss) AS loss,
+			false AS is_plain
+		INTO ending;
 	END IF;
 
 	-- A plain release does not wait for the disk. If a crash undoes it, the next keepalive lists the grant, and the
 	-- client releases it again. A cancellation must wait, because no keepalive lists a waiter.
-	IF is_plain
+	IF ending.is_plain
 		AND gone.number = of_number
 		AND may_hurry
 	THEN
@@ -60,9 +57,9 @@ BEGIN
 	END IF;
 
 	RETURN json_build_object(
-		'state', CASE WHEN outcome IN ('succeeded', 'failed') THEN 'recorded' ELSE 'over' END,
+		'state', CASE WHEN ending.outcome IN ('succeeded', 'failed') THEN 'recorded' ELSE 'over' END,
 		'was', gone.state,
-		'cause', loss,
+		'cause', ending.loss,
 		'is_lost', s.id IS NULL OR s.ended IS NOT NULL);
 END
 $body$;

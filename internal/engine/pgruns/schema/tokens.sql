@@ -50,18 +50,17 @@ $body$;
 CREATE OR REPLACE FUNCTION @.holdfast_next_token(OUT number bigint, OUT base bigint, OUT prefix text)
 LANGUAGE plpgsql AS $body$
 DECLARE
-	is_current boolean;
+	epochs @.holdfast_epoch[];
 	has_turn boolean := false;
 BEGIN
 	LOOP
 		-- The check comes second, because a restore sets the sequence back after it has loaded the tables.
 		number := nextval('@.holdfast_token');
-		SELECT count(*) = 1 AND min(e.home) = @.holdfast_home() AND number > min(e.base),
-			min(e.base),
-			concat(number, chr(64), min(e.domain), '.', min(e.incarnation), '.')
-		INTO is_current, base, prefix
-		FROM @.holdfast_epoch AS e;
-		EXIT WHEN is_current;
+		epochs := ARRAY(SELECT e FROM @.holdfast_epoch AS e);
+		base := epochs[1].base;
+		EXIT WHEN cardinality(epochs) = 1
+			AND epochs[1].home = @.holdfast_home()
+			AND number > base;
 
 		-- Calls take turns, or one could lower the sequence again. Each checks whether the one before it has done it.
 		IF has_turn THEN
@@ -71,5 +70,6 @@ BEGIN
 			has_turn := true;
 		END IF;
 	END LOOP;
+	prefix := concat(number, chr(64), epochs[1].domain, '.', epochs[1].incarnation, '.');
 END
 $body$;
