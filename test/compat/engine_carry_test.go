@@ -109,16 +109,19 @@ ALTER DEFAULT PRIVILEGES FOR ROLE %[1]s REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC`
 			installEngine(t, released, s.address(owner), "--job-role", s.name, "--read-role", reader)
 			earlier := nextToken(t, released, s.address(s.name), "nightly")
 
-			expectOnEngine(t, s.current, s.address(s.name), "engine install", 1, "as "+owner+", run: holdfast engine install")
+			advice := "as " + owner + ", run: holdfast engine install"
+			expectOnEngine(t, s.current, s.address(s.name), "engine install", 1, advice)
 			if installer == "owner" {
 				installEngine(t, s.current, s.address(owner))
 			} else {
 				installEngine(t, s.current, s.dsn)
 			}
 			wantSuccessor(t, earlier, nextToken(t, s.current, s.address(s.name), "nightly"))
-			check(t, shell(t, s.address(s.name),
-				`holdfast run nightly --schedule @yearly --fence DATABASE_URL -- sh -c 'psql "$DATABASE_URL" -Xc SELECT'`).Run())
-			check(t, shell(t, s.address(reader), `holdfast job check; holdfast lock get nightly; pg_dump "$DATABASE_URL"`).Run())
+			const job = `holdfast run nightly --schedule @yearly --fence DATABASE_URL -- \
+				sh -c 'psql "$DATABASE_URL" -Xc SELECT'`
+			check(t, shell(t, s.address(s.name), job).Run())
+			const monitor = `holdfast job check; holdfast lock get nightly; pg_dump "$DATABASE_URL"`
+			check(t, shell(t, s.address(reader), monitor).Run())
 			wantText(t, s.value(`SELECT bool_or(has_table_privilege('`+reader+`', 'holdfast.' || name, 'UPDATE'))
 FROM unnest((holdfast.holdfast_version()).relations) AS name`), "false")
 			wantText(t, s.value(`SELECT string_agg(DISTINCT owner::regrole::text, ' ') FROM (

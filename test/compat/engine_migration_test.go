@@ -82,7 +82,8 @@ func wantSuccessor(t *testing.T, earlier, later fence.Token) {
 func revokeUntilMigrated(t *testing.T, dsn string) (revocations []fence.Token) {
 	current := testbin.Holdfast(t)
 	refusal := expectOnEngine(t, current, dsn, "engine install", 75, "nothing was changed")
-	for _, advice := range regexp.MustCompile(`only if it is dead, run( in SQL)?: (.*)`).FindAllStringSubmatch(refusal, -1) {
+	remedy := regexp.MustCompile(`only if it is dead, run( in SQL)?: (.*)`)
+	for _, advice := range remedy.FindAllStringSubmatch(refusal, -1) {
 		if advice[1] != "" {
 			must(psql(t, dsn, []byte(advice[2])))(t)
 			continue

@@ -46,7 +46,8 @@ func (s *engineSite) sh(script string) (output string) {
 func (s *engineSite) bill(binary, key, statement string) fence.Token {
 	s.t.Helper()
 	output := s.sh(binary + ` run billing --once-for ` + key + ` --fence DATABASE_URL -- sh -ec '
-		psql "$DATABASE_URL" -Xq -v ON_ERROR_STOP=1 -c "INSERT INTO invoice SELECT count(*) FROM invoice; ` + statement + `"
+		psql "$DATABASE_URL" -Xq -v ON_ERROR_STOP=1 \
+			-c "INSERT INTO invoice SELECT count(*) FROM invoice; ` + statement + `"
 		echo "$HOLDFAST_TOKEN"'`)
 	return must(fence.ParseToken(regexp.MustCompile(`(?m)^\d+@\S+$`).FindString(output)))(s.t)
 }

@@ -174,7 +174,8 @@ func TestWaitingInstallerLowersNoRevision(t *testing.T) {
 				d := newDatabase(t)
 				testutil.Check(t, d.Upgrade(t.Context(), d.options("{a}")))
 				// Both installers must find something to replace.
-				d.exec(pgtest.LowerRevision + `; UPDATE pg_proc SET prosrc = prosrc || ' ' WHERE proname = 'holdfast_fence'`)
+				d.exec(pgtest.LowerRevision)
+				d.exec(`UPDATE pg_proc SET prosrc = prosrc || ' ' WHERE proname = 'holdfast_fence'`)
 				script := pgruns.UpgradeSQL(d.Schema, d.options())
 				if installer == "gate" {
 					script = d.options().Gate

@@ -72,7 +72,8 @@ func TestAClientThatMayNotUpgradeNamesTheRoleAndTheCommand(t *testing.T) {
 	if !pgruns.HasRemedy(err) {
 		t.Fatalf("%v is not marked as having a remedy", err)
 	}
-	for _, want := range []string{"revision 7", "role {a} cannot install it", "as postgres, run: holdfast engine install ("} {
+	const command = "as postgres, run: holdfast engine install ("
+	for _, want := range []string{"revision 7", "role {a} cannot install it", command} {
 		if !strings.Contains(err.Error(), d.fill(want)) {
 			t.Errorf("got %v, want %q", err, d.fill(want))
 		}
