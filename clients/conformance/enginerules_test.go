@@ -66,6 +66,7 @@ func lostCommits(s *faultStage) {
 	a := s.start(longTTL)
 	kept := a.anchor()
 	forgetGrantAndRelease(s, a)
+	reviveOverdueGrant(s)
 	changeQueue(s, a, moveFirstWaiterBackSQL, 1)
 	changeQueue(s, a, loseQueueSQL, 0)
 	kept.valid()
@@ -84,6 +85,12 @@ func forgetGrantAndRelease(s *faultStage, a *actor) {
 	forgotten.receive(forgotten.losses, "lost")
 	s.wantMessage(forgotten.check(), "no longer knows the grant")
 	forgotten.releaseLost()
+	s.awaitFree()
+}
+
+// reviveOverdueGrant requires that a keepalive drops a forgotten grant, although it lists that as revoked.
+func reviveOverdueGrant(s *faultStage) {
+	s.change(reviveOverdueSQL, s.lock)
 	s.awaitFree()
 }
 
@@ -129,9 +136,9 @@ func lateRevocation(s *faultStage) {
 			r = a.begin(command{Function: true})
 		}
 		r.granted().valid()
-		// The revocation's own token has the number in between.
+		// The revocation's own token has a number in between.
 		revoked := must(strconv.ParseUint(s.column(lateNumberQuery)[0], 10, 64))(s)
-		if r.token().Number != revoked+2 {
+		if r.token().Number < revoked+2 {
 			s.Errorf("got the token %v after the revocation of number %d", r.token(), revoked)
 		}
 		r.release()

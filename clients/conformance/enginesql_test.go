@@ -33,6 +33,13 @@ const (
 	loseGrantSQL   = `DELETE FROM holdfast.holdfast_request WHERE lock = $1 AND state = 'held'`
 	keepGrantSQL   = `CREATE TABLE kept_grant AS SELECT * FROM holdfast.holdfast_request WHERE lock = $1`
 	loseReleaseSQL = `INSERT INTO holdfast.holdfast_request SELECT * FROM kept_grant WHERE lock = $1`
+	// The holder's time to stop never ends, so only its client can free the lock.
+	reviveOverdueSQL = `
+INSERT INTO holdfast.holdfast_request
+SELECT revived.*
+FROM kept_grant AS g, json_populate_record(NULL::holdfast.holdfast_request,
+	(to_jsonb(g) || jsonb_build_object('revoke_at', now(), 'told', now() + interval '1 day'))::json) AS revived
+WHERE g.lock = $1`
 
 	loseQueueSQL = `
 WITH lost AS (DELETE FROM holdfast.holdfast_request WHERE lock = $1 AND state = 'waiting' RETURNING session, lane)

@@ -98,9 +98,13 @@ func TestAWritersReleaseAdmitsAllReaders(t *testing.T) {
 		}
 		testwait.Until(t, "the queue", func() bool { return w.Waiters(t, "lock") == readers })
 		release(t, written)
-		for range readers {
-			if token := (<-grants).Token(); token.Mode != fence.Shared || token.Number != written.Token().Number+1 {
-				t.Errorf("a reader has %v after %v", token, written.Token())
+		first := (<-grants).Token()
+		if first.Mode != fence.Shared || first.Number <= written.Token().Number {
+			t.Errorf("a reader has %v after %v", first, written.Token())
+		}
+		for range readers - 1 {
+			if token := (<-grants).Token(); token != first {
+				t.Errorf("a reader has %v beside %v", token, first)
 			}
 		}
 		if _, err := writer.TryAcquire(t.Context(), "lock"); !errors.Is(err, holdfast.ErrBusy) {

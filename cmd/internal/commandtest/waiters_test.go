@@ -105,10 +105,10 @@ func TestRevokedWaiterAsksAgain(t *testing.T) {
 	script := testutil.Must(os.ReadFile("../../../clients/conformance/testdata/late-grant.sql"))(t)
 	s.exec("SET LOCAL ROLE " + s.name + ";" + string(script) + "UPDATE late_grant SET outlasts_listing = true")
 	output := s.start(binary, "run", s.name, "--ttl", "20s", "--", "sh", "-c", "echo token $HOLDFAST_TOKEN_NUMBER").expect(0, `revoked by "ann"`)
-	// It has asked again. The revocation token has taken the number in between.
-	next := s.query("SELECT (answer->>'number')::bigint + 2 FROM late_grant")
-	if strings.Count(output, "token ") != 1 || !strings.Contains(output, "token "+next) {
-		t.Errorf("want one start, with token %s:\n%s", next, output)
+	// It has asked again.
+	revoked := s.query("SELECT answer->>'number' FROM late_grant")
+	if strings.Count(output, "token ") != 1 || strings.Contains(output, "token "+revoked) {
+		t.Errorf("want one start, with another token than %s:\n%s", revoked, output)
 	}
 }
 

@@ -23,7 +23,7 @@ func TestJobRunsWithoutATurn(t *testing.T) {
 
 func TestWaitingJobKeepsNoTurn(t *testing.T) {
 	inWorld(t, "watching, and then queued", func(w *world) {
-		w.changesAt(time.Minute, confirmedRun, backend.Look{Timeline: confirmedRun.Timeline})
+		w.changesAt(time.Minute, confirmedRun, backend.Look{ServerStart: confirmedRun.ServerStart})
 		w.refusals = []error{errStaysQueued}
 		taken, ended := 0, 0
 		w.tryTurn = func(string) func() {

@@ -8,7 +8,7 @@ import (
 	"holdfast/cmd/internal/cli/exit"
 )
 
-var confirmedRun = backend.Look{Run: running, Confirmed: true, Timeline: "1"}
+var confirmedRun = backend.Look{Run: running, Confirmed: true, ServerStart: "1"}
 
 // changesAt makes the service a database in which the key changes once. It returns the number of
 // looks so far.
@@ -41,25 +41,28 @@ func TestWaiterLearnsTheOutcomeWithoutAConnection(t *testing.T) {
 }
 
 func TestWhatAWaiterFinds(t *testing.T) {
-	starting := backend.Look{Run: running, Timeline: "1"}
+	starting := backend.Look{Run: running, ServerStart: "1"}
 	for name, c := range map[string]struct {
 		flags         string
 		before, after backend.Look
 		code          int
 		says, steps   string
 	}{
-		"lossy failover":           {nightly, confirmedRun, backend.Look{Timeline: "2"}, exit.Conflict, "lost in a failover", ""},
-		"lossy failover, retrying": {nightly + "--retry-failed", confirmedRun, backend.Look{Timeline: "2"}, exit.OK, "", ranOnce},
-		"failover before a start":  {nightly, starting, backend.Look{Timeline: "2"}, exit.OK, "", ranOnce},
-		"clean failover":           {nightly, confirmedRun, backend.Look{Run: succeeded, Timeline: "2"}, exit.OK, "", ""},
-		"refund":                   {nightly, confirmedRun, backend.Look{Timeline: "1"}, exit.OK, "", ranOnce},
-		"a key succeeds":           {"--once-for=k --conflict-exit-code=0", confirmedRun, backend.Look{Run: succeeded}, exit.OK, "waiting for the outcome", ""},
-		"a key fails":              {"--once-for=k --conflict-exit-code=0", confirmedRun, backend.Look{Run: failed}, exit.Conflict, "failed at", ""},
-		"a failover erases a key":  {"--once-for=k --conflict-exit-code=0", confirmedRun, backend.Look{Timeline: "2"}, exit.Conflict, "lost in a failover", ""},
-		"failed key":               {"--once-for=k --retry-failed", confirmedRun, backend.Look{Run: failed}, exit.OK, "waiting for lock", ranOnce},
-		"success at the deadline":  {nightly + "--wait=1m", confirmedRun, backend.Look{Run: succeeded}, exit.OK, "", ""},
-		"no end":                   {nightly, confirmedRun, confirmedRun, exit.Conflict, "is running", ""},
-		"another schema":           {nightly, confirmedRun, backend.Look{Run: succeeded, RunSchema: "staging", OwnSchema: "prod"}, exit.Failure, `schema "staging"`, ""},
+		"lossy failover":           {nightly, confirmedRun, backend.Look{ServerStart: "2"}, exit.Conflict, "lost in a failover", ""},
+		"lossy failover, retrying": {nightly + "--retry-failed", confirmedRun, backend.Look{ServerStart: "2"}, exit.OK, "", ranOnce},
+		"failover before a start":  {nightly, starting, backend.Look{ServerStart: "2"}, exit.OK, "", ranOnce},
+		"clean failover":           {nightly, confirmedRun, backend.Look{Run: succeeded, ServerStart: "2"}, exit.OK, "", ""},
+		"refund and restart": {
+			nightly, confirmedRun, backend.Look{NotStarted: true, ServerStart: "2"}, exit.OK, "", ranOnce,
+		},
+		"refund":                  {nightly, confirmedRun, backend.Look{ServerStart: "1"}, exit.OK, "", ranOnce},
+		"a key succeeds":          {"--once-for=k --conflict-exit-code=0", confirmedRun, backend.Look{Run: succeeded}, exit.OK, "waiting for the outcome", ""},
+		"a key fails":             {"--once-for=k --conflict-exit-code=0", confirmedRun, backend.Look{Run: failed}, exit.Conflict, "failed at", ""},
+		"a failover erases a key": {"--once-for=k --conflict-exit-code=0", confirmedRun, backend.Look{ServerStart: "2"}, exit.Conflict, "lost in a failover", ""},
+		"failed key":              {"--once-for=k --retry-failed", confirmedRun, backend.Look{Run: failed}, exit.OK, "waiting for lock", ranOnce},
+		"success at the deadline": {nightly + "--wait=1m", confirmedRun, backend.Look{Run: succeeded}, exit.OK, "", ""},
+		"no end":                  {nightly, confirmedRun, confirmedRun, exit.Conflict, "is running", ""},
+		"another schema":          {nightly, confirmedRun, backend.Look{Run: succeeded, RunSchema: "staging", OwnSchema: "prod"}, exit.Failure, `schema "staging"`, ""},
 	} {
 		inWorld(t, name, func(w *world) {
 			w.changesAt(time.Minute, c.before, c.after)

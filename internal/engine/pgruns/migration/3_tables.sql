@@ -1,14 +1,15 @@
 -- The engine's tables. README.md has the rules by which the functions change them.
 
--- The source of tokens. The first grant inserts its only row. It has no key, so a restore over live tables adds a
--- second row, which shows that the sequence has been set back. See tokens.sql.
+-- The source of tokens. The first grant inserts its only row. It has no key, so that a restore over live tables or
+-- a logical replication can add a second row, which makes the next grant raise the base. See tokens.sql.
 CREATE TABLE @.holdfast_epoch (
 	domain text NOT NULL, -- random; all tokens name it
 	created timestamptz NOT NULL,
 	incarnation text NOT NULL, -- random; changes with the base
 	base bigint NOT NULL, -- all new numbers are above it
 	raised_at bigint NOT NULL, -- the time of that change, as a number
-	home text NOT NULL -- holdfast_home() at that time
+	home text NOT NULL, -- holdfast_home() at that time
+	raised timestamptz -- the same time; null until the first grant
 );
 ALTER TABLE @.holdfast_epoch REPLICA IDENTITY FULL;
 

@@ -1,12 +1,13 @@
 -- Asks for a lock: an exclusive one, a permit, a shared one, or the run of a job's key.
 --
--- A request is named by its session, a lane, and a number n that increases on that lane. Any message can arrive
--- late or twice, so a request is new only if it raises its lane's n. The client repeats the call while the state
--- is 'waiting', and a notification tells it when that is worthwhile. The other states are final:
+-- A request is named by its session, a lane and a number n. A lane carries one of the session's requests at a time,
+-- and n increases on it. Any message can arrive late or twice, so a request is new only if it raises its lane's n.
+-- A cancellation raises it too. The client repeats the call while the state is 'waiting', and a notification tells
+-- it when that is worthwhile. Any other state ends its polls:
 --
 --   held     The caller has the lock. With a key, its run has begun.
 --   refused  The lock is busy and the caller will not wait, or it is in use with another limit.
---   used     Another run has the key.
+--   used     Another run is using the key, or has used it.
 --   over     The request was cancelled, or its grant has ended.
 --   settled  The client has made a later request on the lane.
 --   lost     The session has ended.
@@ -16,37 +17,38 @@ CREATE OR REPLACE FUNCTION @.holdfast_acquire(
 	of_n bigint,
 	of_lock text,
 	only_try boolean,
-	of_permits int DEFAULT 1,
+	of_permits int DEFAULT 1, -- the semaphore's limit; a request takes one permit
 	shared boolean DEFAULT false,
 	awaits_limit boolean DEFAULT false, -- queue even if the semaphore is in use with another limit
-	max_hold_ms bigint DEFAULT NULL,
-	of_kind text DEFAULT 'plain',
-	-- The rest is for a run. holdfast_check_key explains the two flags after the key.
+	max_hold_ms bigint DEFAULT NULL, -- the grant is revoked after this time
+	of_kind text DEFAULT 'plain', -- for reports; it changes no decision
+	-- The rest is for a run.
 	of_key text DEFAULT NULL,
-	retry_failed boolean DEFAULT false,
-	await_outcome boolean DEFAULT false,
-	will_confirm boolean DEFAULT true, -- the key stays free until holdfast_confirm
+	retry_failed boolean DEFAULT false, -- the key may run again unless it has succeeded
+	await_outcome boolean DEFAULT false, -- queue while another holder runs the key, instead of being refused
+	will_confirm boolean DEFAULT true, -- if the run ends before holdfast_confirm, the key can run again
 	remember_ms bigint DEFAULT NULL, -- how long the key stays used; null for 45 days
-	of_schedule text DEFAULT '',
-	of_origin text DEFAULT NULL)
+	of_schedule text DEFAULT '', -- declares the job, unless it is empty
+	of_origin text DEFAULT NULL) -- the application's schema
 RETURNS json LANGUAGE plpgsql AS $body$
 DECLARE
 	polled @.holdfast_request;
 	own @.holdfast_request;
 	is_new boolean;
-	found_lock text; -- 'idle', 'open' if it is held and nobody waits, or 'queue'
+	found_lock text; -- 'idle' without any request, 'open' if nobody waits, or 'queue'
 	key_refusal json;
 	limit_in_use int;
 BEGIN
 	IF of_permits NOT BETWEEN 1 AND 1000 -- each grant reads all holders
-		OR (of_permits > 1)::int + shared::int + (of_key IS NOT NULL)::int > 1
+		OR (of_permits > 1)::int + shared::int + (of_key IS NOT NULL)::int > 1 -- more than one of the three
 	THEN
 		RAISE invalid_parameter_value USING
 			MESSAGE = 'holdfast: want 1 to 1000 permits, and only one of a limit, a shared lock and a key';
 	END IF;
 	PERFORM @.holdfast_begin(); -- checks the isolation level, and makes the commit durable
 
-	-- 1. Take the lock's mutex. A plain waiter's poll does not queue for it, because whoever has it does step 2.
+	-- 1. Take the lock's mutex. If that is busy, a waiter's poll returns at once, because whoever has the mutex
+	-- serves the waiters. A waiter with a key goes on, because only it can check that key.
 	IF NOT pg_try_advisory_xact_lock(@.holdfast_mutex(of_lock)) THEN
 		SELECT * INTO polled FROM @.holdfast_request WHERE (session, lane, n) = (of_session, of_lane, of_n);
 		IF polled.state = 'waiting'
@@ -57,19 +59,20 @@ BEGIN
 		PERFORM pg_advisory_xact_lock(@.holdfast_mutex(of_lock));
 	END IF;
 
-	-- 2. Remove dead holders, and serve the earlier waiters. This may grant the caller's own waiting request.
+	-- 2. Remove dead holders, and serve the earlier waiters. This may grant the caller's own waiting request,
+	-- which is named so that it gets no notification.
 	found_lock := @.holdfast_settle(of_lock, concat_ws('.', of_session, of_lane, of_n));
 	IF NOT @.holdfast_is_alive(of_session) THEN
 		RETURN json_build_object('state', 'lost');
 	END IF;
 
-	-- 3. Find the request, or make it. A new one is stored only in step 6, so a refusal leaves no row.
+	-- 3. Find the request, or make it. A new one is stored only in step 6, so only its lane notes a refusal.
 	IF found_lock <> 'idle' THEN
 		SELECT * INTO own FROM @.holdfast_request WHERE (session, lane, n) = (of_session, of_lane, of_n);
 	END IF;
 	is_new := own.state IS NULL;
 	IF is_new THEN
-		IF NOT @.holdfast_raise_lane(of_session, of_lane, of_n) THEN
+		IF NOT @.holdfast_raise_lane(of_session, of_lane, of_n) THEN -- it is a copy of one that has ended
 			RETURN @.holdfast_repeat_answer(of_session, of_lane, of_n, of_lock, of_key, of_origin);
 		END IF;
 		own.session := of_session;
@@ -87,13 +90,13 @@ BEGIN
 			own.schedule := of_schedule;
 			own.origin := of_origin;
 		END IF;
-	ELSIF own.state = 'freed'
-		OR own.lock <> of_lock
+	ELSIF own.state = 'freed' -- an operator has ended its grant
+		OR own.lock <> of_lock -- the client has used the name twice
 	THEN
 		RETURN json_build_object('state', 'over');
 	END IF;
 
-	-- 4. Refuse a used key. Each poll checks again, until the caller's own run has begun.
+	-- 4. Refuse a used key. Each poll checks again, until the caller's own run has begun and so has a stage.
 	IF own.key IS NOT NULL
 		AND own.stage IS NULL
 	THEN
@@ -112,12 +115,13 @@ BEGIN
 	IF is_new
 		AND found_lock <> 'queue'
 	THEN
-		own := @.holdfast_admit(own);
+		own := @.holdfast_admit(own); -- it is now 'held' with a token, or else unchanged
 	END IF;
 	IF is_new
 		AND own.state = 'waiting'
 	THEN
-		-- The holders' limit, if it differs. One semaphore may wait for another to drain, but a 1 is a mistake.
+		-- The holders' limit, if it differs. The request may wait until they have left, unless either limit is 1:
+		-- the name is then used both as a lock and as a semaphore, which is a mistake.
 		limit_in_use := (
 			SELECT nullif(permits, of_permits) FROM @.holdfast_request
 			WHERE lock = of_lock
@@ -137,7 +141,7 @@ BEGIN
 			0);
 	END IF;
 
-	-- 6. Store the request. A run begins only when its client learns of the grant, so a dead waiter uses no key.
+	-- 6. Store the request. A run begins only in its client's own call, so a dead waiter uses no key.
 	IF own.state = 'held'
 		AND own.key IS NOT NULL
 		AND own.stage IS NULL
@@ -147,8 +151,8 @@ BEGIN
 	IF is_new THEN
 		INSERT INTO @.holdfast_request SELECT own.*;
 	ELSIF own.state = 'held' THEN
-		-- This writes even if nothing changes. The transaction that made the grant may not have waited for the
-		-- disk or the standbys, and this one's commit does.
+		-- This writes even if nothing changes, so that the commit waits for the disk and the standbys. The release
+		-- that made the grant may not have done so.
 		UPDATE @.holdfast_request
 		SET stage = own.stage,
 			attempt = own.attempt,
@@ -158,6 +162,8 @@ BEGIN
 			RETURN json_build_object('state', 'lost'); -- its session has just ended
 		END IF;
 	END IF;
+
+	-- A request that was granted at once has no use for the state of the queue.
 	RETURN @.holdfast_answer(own, with_queue => own.state = 'waiting' OR NOT is_new);
 END
 $body$;

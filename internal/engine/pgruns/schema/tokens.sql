@@ -36,6 +36,7 @@ BEGIN
 	INTO epoch.base
 	FROM @.holdfast_epoch;
 	epoch.raised_at := time_base;
+	epoch.raised := clock_timestamp();
 	epoch.home := @.holdfast_home();
 	epoch.incarnation := left(replace(gen_random_uuid()::text, '-', ''), 16);
 
@@ -45,27 +46,58 @@ BEGIN
 END
 $body$;
 
+-- Returns the number near which the sequence must be at a time. A restore that fails is rolled back, except that it
+-- has set the sequence back, and leaves no other trace. So the sequence keeps up with the clock, at one number for each
+-- microsecond, and a value from a dump is too old. That is so slow that a standby's clock may still be far behind.
+CREATE OR REPLACE FUNCTION @.holdfast_pace(epoch @.holdfast_epoch, at timestamptz)
+RETURNS bigint LANGUAGE sql IMMUTABLE AS $body$
+	SELECT epoch.base + (date_part('epoch', at - epoch.raised) * 1000000)::bigint
+$body$;
+
+-- Moves the sequence up to its pace, unless another call has done that.
+CREATE OR REPLACE FUNCTION @.holdfast_catch_up(epoch @.holdfast_epoch)
+RETURNS void LANGUAGE plpgsql AS $body$
+DECLARE
+	pace bigint;
+BEGIN
+	PERFORM pg_advisory_xact_lock(@.holdfast_mutex(''));
+	pace := @.holdfast_pace(epoch, clock_timestamp());
+	IF nextval('@.holdfast_token') < pace - 25000 THEN -- other calls cannot take so many numbers meanwhile
+		PERFORM setval('@.holdfast_token', pace);
+	END IF;
+	-- Other calls must not wait for this one's commit. The exception releases the mutex, and does not undo setval.
+	RAISE SQLSTATE 'ZHE00';
+EXCEPTION WHEN SQLSTATE 'ZHE00' THEN
+	NULL;
+END
+$body$;
+
 -- Returns a number above all earlier ones, and the current base. The prefix is the text of a token with that
 -- number, up to its mode.
 CREATE OR REPLACE FUNCTION @.holdfast_next_token(OUT number bigint, OUT base bigint, OUT prefix text)
 LANGUAGE plpgsql AS $body$
 DECLARE
 	epochs @.holdfast_epoch[];
+	began timestamptz := clock_timestamp();
 	has_turn boolean := false;
 BEGIN
 	LOOP
-		-- The check comes second, because a restore sets the sequence back after it has loaded the tables.
 		number := nextval('@.holdfast_token');
 		epochs := ARRAY(SELECT e FROM @.holdfast_epoch AS e);
 		base := epochs[1].base;
-		EXIT WHEN cardinality(epochs) = 1
-			AND epochs[1].home = @.holdfast_home()
-			AND number > base;
 
-		-- Calls take turns, or one could lower the sequence again. Each checks whether the one before it has done it.
-		IF has_turn THEN
+		IF cardinality(epochs) = 1
+			AND epochs[1].home = @.holdfast_home()
+			AND number > base
+		THEN
+			-- No restore follows its dump within these 50 ms.
+			EXIT WHEN (number < @.holdfast_pace(epochs[1], began) - 50000) IS NOT TRUE;
+			PERFORM @.holdfast_catch_up(epochs[1]);
+			began := least(began, clock_timestamp()); -- or this would go on for as long as the clock was set back
+		ELSIF has_turn THEN
 			PERFORM @.holdfast_raise_base();
 		ELSE
+			-- Calls take turns, or one could lower the sequence again. The one before may have raised the base.
 			PERFORM pg_advisory_xact_lock(@.holdfast_mutex('')); -- no lock has this name
 			has_turn := true;
 		END IF;
