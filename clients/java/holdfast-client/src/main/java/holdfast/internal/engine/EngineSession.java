@@ -204,6 +204,12 @@ final class EngineSession {
       }
     }
     listed.keySet().forEach(unclaimed);
+    // A grant that a crash has brought back may be revoked by now.
+    for (String request : answer.object("revoked").names()) {
+      if (!byRequest.containsKey(request)) {
+        unclaimed.accept(request);
+      }
+    }
     return Json.EMPTY.with("revoked", revoked).with("contended", contended);
   }
 
