@@ -124,7 +124,7 @@ class QueryExchange:
             return None
         result = connection.result() if is_confirmed else {}
         self._handover["connection"] = connection
-        return result["answers"][0] if result.get("wrote") else None
+        return result["answers"][0] if result else None
 
     def _reclaim(self) -> None:
         if not self._is_recalled:

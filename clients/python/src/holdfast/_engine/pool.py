@@ -285,10 +285,6 @@ class Pool:
         for statement, answer in zip(statements, answers):
             if answer is None:
                 statement.on_result(Retry("the session ended during the call"))
-            elif answer.get("state") == "held" and not result["wrote"]:
-                # Another transaction has just made the grant, and the standbys may lack
-                # it. The next call writes, so that its commit waits for them.
-                self._schedule.put_back([statement])
             else:
                 statement.on_result(answer)
 

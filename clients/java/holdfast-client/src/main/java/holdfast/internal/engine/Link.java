@@ -85,28 +85,22 @@ final class Link {
 
   /** Runs a query for one call, and returns its answer. */
   Json ask(String sql, long timeout) throws RpcException {
-    while (true) {
-      Result result = use(timeout, open -> transact(open, sql));
-      answered = true;
-      // If its wait for a standby is cancelled, a commit succeeds with a warning.
-      if (result.warned() && result.value().flag("has_standbys")) {
-        throw failures.temporary("the standbys have not confirmed the commit");
-      }
-      if (result.value().objects("answers").isEmpty()) {
-        throw failures.temporary("the session ended during the call");
-      }
-      Json answer = result.answer();
-      String state = answer.text("state");
-      // A run's outcome counts, even if its session has ended before the call was repeated.
-      if (state.equals("lost") || (answer.flag("is_lost") && !state.equals("recorded"))) {
-        throw RpcException.sessionLost();
-      }
-      // A grant that another transaction has just made may be missing on the standbys. The next
-      // call writes, so that its commit waits for them.
-      if (!state.equals("held") || result.value().flag("wrote")) {
-        return answer;
-      }
+    Result result = use(timeout, open -> transact(open, sql));
+    answered = true;
+    // If its wait for a standby is cancelled, a commit succeeds with a warning.
+    if (result.warned() && result.value().flag("has_standbys")) {
+      throw failures.temporary("the standbys have not confirmed the commit");
     }
+    if (result.value().objects("answers").isEmpty()) {
+      throw failures.temporary("the session ended during the call");
+    }
+    Json answer = result.answer();
+    String state = answer.text("state");
+    // A run's outcome counts, even if its session has ended before the call was repeated.
+    if (state.equals("lost") || (answer.flag("is_lost") && !state.equals("recorded"))) {
+      throw RpcException.sessionLost();
+    }
+    return answer;
   }
 
   /** Runs statements that select no answer. */
