@@ -138,17 +138,19 @@ rules.set("no number passes through a double", async (t, engine) => {
   const client = engine.client(t, options);
   await client.withLock("warm-up", () => {});
   await engine.sql("SELECT setval('holdfast.holdfast_token', 900000000000000000)");
-  const check = async (grant, number) => {
-    assert.equal(grant.tokenNumber, number);
-    assert.equal((await client.inspect(grant.lock)).holders[0].tokenNumber, number);
+  const numbers = [];
+  const check = async ({ lock, tokenNumber }) => {
+    assert.ok(tokenNumber > (numbers.at(-1) ?? 900000000000000000n));
+    assert.equal(String(tokenNumber), (await engine.lock(lock)).holders[0].tokenNumber);
+    assert.equal((await client.inspect(lock)).holders[0].tokenNumber, tokenNumber);
+    numbers.push(tokenNumber);
   };
-  const last = 900000000000000000n;
-  await client.withLock("plain", (grant) => check(grant, last + 1n));
-  await client.withLock("permit", { limit: 2 }, (grant) => check(grant, last + 2n));
-  await client.runOnceFor("run", "monday", (grant) => check(grant, last + 3n));
+  await client.withLock("plain", check);
+  await client.withLock("permit", { limit: 2 }, check);
+  await client.runOnceFor("run", "monday", check);
   assert.deepEqual(await engine.runs("run"), [{ outcome: "succeeded" }]);
   const sent = new Set(forwarder.messages.join().match(/\b9\d{17}\b/g));
-  assert.deepEqual([...sent].map(BigInt), [last + 1n, last + 2n, last + 3n]);
+  assert.deepEqual([...sent].map(BigInt), numbers);
 });
 
 // check() applies the worker's reports at once, but its answers a microtask later.
