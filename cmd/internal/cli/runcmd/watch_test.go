@@ -6,6 +6,7 @@ import (
 
 	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
+	"holdfast/internal/engine/pgruns"
 )
 
 var confirmedRun = backend.Look{Run: running, Confirmed: true, ServerStart: "1"}
@@ -62,7 +63,7 @@ func TestWhatAWaiterFinds(t *testing.T) {
 		"failed key":              {"--once-for=k --retry-failed", confirmedRun, backend.Look{Run: failed}, exit.OK, "waiting for lock", ranOnce},
 		"success at the deadline": {nightly + "--wait=1m", confirmedRun, backend.Look{Run: succeeded}, exit.OK, "", ""},
 		"no end":                  {nightly, confirmedRun, confirmedRun, exit.Conflict, "is running", ""},
-		"another schema":          {nightly, confirmedRun, backend.Look{Run: succeeded, RunSchema: "staging", OwnSchema: "prod"}, exit.Failure, `schema "staging"`, ""},
+		"another schema":          {nightly, confirmedRun, backend.Look{Run: succeeded, Schemas: pgruns.Schemas{Run: "staging", Own: "prod"}}, exit.Failure, `schema "staging"`, ""},
 	} {
 		inWorld(t, name, func(w *world) {
 			w.changesAt(time.Minute, c.before, c.after)
