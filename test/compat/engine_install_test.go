@@ -157,5 +157,5 @@ WHERE proname = ANY ((holdfast.holdfast_version()).functions)`
 // PostgreSQL 18 names its NOT NULL constraints, and a renamed table keeps those names.
 func TestEngineUpgradesOnTheNewestPostgreSQL(t *testing.T) {
 	pgtest.RepeatOnNewest(t, "TestEngineInstallGivesFreshDefinitions", "TestSwitchToALogicalReplica",
-		"TestMigrationOfAReplicatedEngine")
+		"TestMigrationOfAReplicatedEngine", "TestMigrationOfAnEmptyReplicatedEngine")
 }

@@ -246,8 +246,14 @@ func TestUnfinishedMigrationChangesNothing(t *testing.T) {
 		},
 		"under a user's view": func(s *engineSite) {
 			s.exec(`CREATE VIEW queue AS TABLE holdfast.holdfast_lock_request`)
-			s.expect("engine install", 1, "other objects depend on")
+			s.expect("engine install", 1, "other objects depend on.*view public.queue")
 			s.exec(`DROP VIEW queue`)
+		},
+		// That table is renamed, so the view followed it and showed other rows.
+		"under a user's view of the runs": func(s *engineSite) {
+			s.exec(`CREATE VIEW runs AS SELECT lock, key, outcome FROM holdfast.holdfast_run`)
+			s.expect("engine install", 1, "other objects depend on.*view public.runs")
+			s.exec(`DROP VIEW runs`)
 		},
 		"with an old snapshot": func(s *engineSite) {
 			script := "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ;" + string(printedInstall(s.t, s.current))
@@ -306,6 +312,16 @@ func TestUnusedOldEngineMigratesByItself(t *testing.T) {
 			wantDefinitions(t, s.dsn, fresh)
 		})
 	}
+}
+
+func TestOnlyItsOwnerMigratesAnUnusedOldEngine(t *testing.T) {
+	t.Parallel()
+	s := newEngineSite(t, "")
+	must(psql(t, s.dsn, printedInstall(t, lastOldEngine.binary(t), "--job-role", s.name)))(t)
+	const remedy = "as postgres, run: holdfast engine install"
+	wantUnchanged(t, s.dsn, func() { expectOnEngine(t, s.current, s.address(s.name), "run first -- true", 1, remedy) })
+	s.expect("engine install", 0, "was migrated")
+	nextToken(t, s.current, s.address(s.name), "first")
 }
 
 // One starting replica would otherwise lock out all the others.

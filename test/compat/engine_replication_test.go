@@ -3,7 +3,9 @@
 package compat
 
 import (
+	"fmt"
 	"regexp"
+	"strings"
 	"testing"
 
 	"holdfast/fence"
@@ -111,31 +113,79 @@ func TestSwitchToALogicalReplica(t *testing.T) {
 	}
 }
 
-func TestMigrationOfAReplicatedEngine(t *testing.T) {
-	r, released, current := newReplication(t), lastOldEngine.binary(t), testbin.Holdfast(t)
+// newOldReplication has the engine of 0.15.0 on both servers. Each install has written its own domain, so the
+// subscriber cannot copy that table.
+func newOldReplication(t *testing.T) (r replication, released string) {
+	r, released = newReplication(t), lastOldEngine.binary(t)
 	r.subscriber.sh(released + withGate)
 	r.publisher.sh(asPublisher + released + withGate)
 	r.refresh()
-	earlier := r.publisher.bill(released, "old", "")
-	expectOnEngine(t, released, r.publisher.dsn, "run billing --once-for failed -- false", 1, "")
-	r.publisher.exec(oldUnendedRuns)
-	endOldLeases(t, r.publisher.dsn)
-	r.catchUp("holdfast.holdfast_lock_domain") // each install has written its own domain
+	r.catchUp("holdfast.holdfast_lock_domain")
+	return r, released
+}
 
-	r.publisher.expect("engine install", 1, "on each subscriber first")
-	r.subscriber.expect("engine install", 1, "holdfast.subscriber=on")
-	refusal := r.subscriber.sh(asSubscriber + current + " engine install || true")
-	remedy := regexp.MustCompile(`run here: (TRUNCATE .*?);`).FindStringSubmatch(refusal)
-	if remedy == nil {
-		t.Fatalf("beside a table that was never copied: %s", refusal)
+// migrate installs on the publisher, and then on the subscriber as soon as that allows it.
+func (r replication) migrate() {
+	r.t.Helper()
+	r.publisher.sh(asPublisher + "holdfast engine install")
+	testwait.Until(r.t, "the subscriber's migration", func() bool {
+		output := r.subscriber.sh(asSubscriber + "holdfast engine install || true")
+		if !strings.Contains(output, "was migrated") && !strings.Contains(output, notStopped) {
+			r.t.Fatalf("on the subscriber: %s", output)
+		}
+		return strings.Contains(output, "was migrated")
+	})
+}
+
+const notStopped = "has not stopped at the publisher's migration"
+
+// If the subscriber came first, one more call of an old program stopped the whole subscription for good.
+func TestMigrationOfAReplicatedEngine(t *testing.T) {
+	for _, disablesOnError := range []bool{false, true} {
+		t.Run(fmt.Sprint("disable_on_error=", disablesOnError), func(t *testing.T) {
+			r, released := newOldReplication(t)
+			unsynced := "holdfast.holdfast_lock_domain"
+			if disablesOnError {
+				r.subscriber.exec(`TRUNCATE ` + unsynced)
+				unsynced = ""
+				r.catchUp(unsynced)
+				r.subscriber.exec(`ALTER SUBSCRIPTION replica SET (disable_on_error = true)`)
+			}
+			earlier := r.publisher.bill(released, "old", "")
+			r.catchUp(unsynced)
+
+			output := r.subscriber.sh(asSubscriber + "holdfast engine install || true")
+			if !strings.Contains(output, notStopped) {
+				t.Fatalf("before the publisher's migration: %s", output)
+			}
+			r.subscriber.expect("engine install", 1, "publisher first.*holdfast.subscriber=on")
+			r.publisher.expect("engine install", 1, "here first.*holdfast.publish=on")
+			expectOnEngine(t, released, r.publisher.dsn, "run billing --once-for failed -- false", 1, "")
+			r.publisher.exec(oldUnendedRuns)
+			endOldLeases(t, r.publisher.dsn)
+
+			r.migrate()
+			r.subscriber.exec(`ALTER SUBSCRIPTION replica ENABLE`)
+			r.refresh()
+			if !disablesOnError {
+				r.subscriber.exec(`DROP TABLE holdfast.holdfast_unsynced_lock_domain`)
+			}
+			r.switchOver()
+			wantSuccessor(t, earlier, nextToken(t, r.subscriber.current, r.subscriber.dsn, "billing"))
+			r.subscriber.expect("run billing --once-for old -- true", 75, "succeeded")
+			r.subscriber.expect("job check", 1, "(?s)billing.*running.*unconfirmed")
+		})
 	}
-	r.subscriber.exec(remedy[1])
-	r.catchUp("")
+}
 
-	r.subscriber.sh(asSubscriber + current + " engine install")
-	r.publisher.sh(asPublisher + current + " engine install")
+// The subscription must stop at a migration that has no row to change in the tables that the publication lists.
+func TestMigrationOfAnEmptyReplicatedEngine(t *testing.T) {
+	r, _ := newOldReplication(t)
+	const tables = `SELECT string_agg(oid::regclass::text, ', ') FROM pg_class
+WHERE relkind = 'r' AND relpersistence = 'p' AND relnamespace::regnamespace::text IN ('public', 'holdfast')`
+	r.publisher.exec(`DROP PUBLICATION everything;
+CREATE PUBLICATION everything FOR TABLE ` + r.publisher.value(tables))
+	r.migrate()
+	r.publisher.exec(`ALTER PUBLICATION everything SET TABLE ` + r.publisher.value(tables))
 	r.switchOver()
-	wantSuccessor(t, earlier, nextToken(t, current, r.subscriber.dsn, "billing"))
-	r.subscriber.expect("run billing --once-for old -- true", 75, "succeeded")
-	r.subscriber.expect("job check", 1, "(?s)billing.*running.*unconfirmed")
 }

@@ -1,5 +1,5 @@
 -- Ends the migration from 0.15.0 or earlier: moves what the old tables have, and drops them. It writes only the new
--- tables, because a logical replica has dropped the old ones, and gets these changes from its publisher.
+-- tables, because a logical replica drops the old ones before it gets these changes from its publisher.
 IF current_setting('holdfast.subscriber', true) IS DISTINCT FROM 'on' THEN
 	-- The empty home makes the next grant raise the base. The highest number of all marks a renamed lock.
 	INSERT INTO @.holdfast_epoch (domain, created, incarnation, base, raised_at, home)
@@ -59,9 +59,17 @@ IF current_setting('holdfast.subscriber', true) IS DISTINCT FROM 'on' THEN
 	END IF;
 
 {{migration/3_misread_names}}
+
+	-- A subscriber's install needs its subscription to stop here, even if no published row has changed.
+	IF current_setting('holdfast.publish', true) = 'on' THEN
+		INSERT INTO @.holdfast_outcome
+			(lock, key, attempt, outcome, label, host, schedule, remember, started, ended, forget)
+		VALUES ('', '', 0, 'not-started', '', '', '', '0', now(), now(), now());
+		DELETE FROM @.holdfast_outcome WHERE lock = '';
+	END IF;
 END IF;
 
--- Without CASCADE, a view of the user's on these tables stops the migration, and is not lost.
+-- Without CASCADE, whatever else of the user's depends on these tables stops the migration, and is not lost.
 DROP TABLE @.holdfast_lock_domain, @.holdfast_lock, @.holdfast_lock_session, @.holdfast_lock_request,
 	@.holdfast_job, @.holdfast_job_note, @.holdfast_job_unstarted, @.holdfast_job_revocation;
 DECLARE
