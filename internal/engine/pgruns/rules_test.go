@@ -112,6 +112,23 @@ func TestOnlyAPlainReleaseSkipsTheSync(t *testing.T) {
 	}
 }
 
+// A grant must wait for the disk and a synchronous standby, even if the connection's default waits for less.
+// A call first returns to that default, so a weak setting that comes from SET does not test this.
+func TestAGrantOverridesAWeakDefaultForCommits(t *testing.T) {
+	c := newCaller(t)
+	for _, setting := range []string{"off", "local"} {
+		c.exec(`ALTER DATABASE {database} SET synchronous_commit = ` + setting)
+		request, lock := c.next()
+		grant := c.beside(fmt.Sprintf(`SELECT holdfast.holdfast_acquire(%s, %s, false)`, request, lock))
+		var got string
+		testutil.Check(t, grant.QueryRow(`SHOW synchronous_commit`).Scan(&got))
+		if got != "on" {
+			t.Errorf("with the default %s, a grant commits with synchronous_commit = %s, want on", setting, got)
+		}
+		testutil.Check(t, grant.Commit())
+	}
+}
+
 // The release that made the grant has not waited for the disk, so the answer to its waiter must.
 func TestAGrantIsAnsweredOnlyAfterAWrite(t *testing.T) {
 	const poll = `SELECT (holdfast.holdfast_acquire('rival', 0, 1, 'a', false)->>'state')
