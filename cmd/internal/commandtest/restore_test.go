@@ -215,7 +215,7 @@ func TestEveryHalfRestoredStateIsRepaired(t *testing.T) {
 	text, err := os.ReadFile(file)
 	check(t, err)
 	// A parallel restore loads the tables in any order. This is the state with only the domain missing.
-	source.exec("TRUNCATE holdfast.holdfast_epoch")
+	source.exec("TRUNCATE holdfast.holdfast_epoch; DROP INDEX holdfast.holdfast_epoch_restored")
 	source.fenced(psql+joined).expect(0, "joined")
 
 	steps := regexp.MustCompile(`(?m)^(DROP |ALTER TABLE IF EXISTS |-- (Data for )?Name: )`).FindAllIndex(text, -1)

@@ -143,6 +143,8 @@ ALTER TABLE @.holdfast_outcome ADD CONSTRAINT holdfast_outcome_pkey PRIMARY KEY 
 ALTER TABLE @.holdfast_schedule ADD CONSTRAINT holdfast_schedule_pkey PRIMARY KEY (lock);
 ALTER TABLE @.holdfast_ending ADD CONSTRAINT holdfast_ending_pkey PRIMARY KEY (lock, number);
 ALTER TABLE @.holdfast_last_hold ADD CONSTRAINT holdfast_last_hold_pkey PRIMARY KEY (lock);
+-- A restore creates this after the table's row, so one that was cut short does not look like an unused engine.
+CREATE INDEX holdfast_epoch_restored ON @.holdfast_epoch (created);
 CREATE INDEX holdfast_request_queue ON @.holdfast_request (lock, state, ticket);
 -- With this, not even a bug gives a slot two holders.
 CREATE UNIQUE INDEX holdfast_request_slot ON @.holdfast_request (lock, slot) WHERE slot IS NOT NULL;

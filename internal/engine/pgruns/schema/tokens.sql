@@ -19,10 +19,14 @@ DECLARE
 	-- grants 2 million locks in a millisecond. Without the 0, a clock that was reset to 1970 would add decades.
 	time_base bigint := greatest((elapsed_ms / 86400000 << 48) + (elapsed_ms % 86400000 << 21), 0);
 	one_minute CONSTANT bigint := 60000::bigint << 21;
+	gate_domains text[];
 	epoch @.holdfast_epoch;
 BEGIN
-	-- If a restore or a replication has added a row, gates know the older domain.
-	SELECT * INTO epoch FROM @.holdfast_epoch ORDER BY created LIMIT 1;
+	-- If a restore or a replication has added a row, the domain stays that this gate knows, or else the older one.
+	IF has_table_privilege(to_regclass('@.holdfast_gate'), 'SELECT') THEN
+		gate_domains := ARRAY(SELECT DISTINCT active FROM @.holdfast_gate);
+	END IF;
+	SELECT * INTO epoch FROM @.holdfast_epoch ORDER BY domain = ANY (gate_domains) DESC, created LIMIT 1;
 	IF NOT FOUND THEN
 		epoch.domain := replace(gen_random_uuid()::text, '-', '');
 	END IF;
