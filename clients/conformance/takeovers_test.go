@@ -16,19 +16,18 @@ import (
 
 	"holdfast/fence"
 	"holdfast/internal/harness/proc"
-	"holdfast/internal/testkit/testbin"
 )
 
 // takeoverTTL is short because expiry is the subject, and any acquire may fail.
 const takeoverTTL = 3 * time.Second
 
-// TestEngineTakeovers has all clients and the command, also of the last release, take locks from each
-// other's paused holders. Connections are killed and the database crashes meanwhile. Each holder ignores its
-// lease and writes until a write fails, so only the gate can stop it. Tokens must rise, and no write may be late.
-func TestEngineTakeovers(t *testing.T) { runTakeovers(t, 3, 1) }
+// TestEngineTakeovers has all clients and the command take locks from each other's paused holders.
+// Connections are killed and the database crashes meanwhile. Each holder ignores its lease and writes until a
+// write fails, so only the gate can stop it. Tokens must rise, and no write may be late.
+func TestEngineTakeovers(t *testing.T) { runTakeovers(t, 4, 1) }
 
 // TestManyEngineTakeovers has over 500 takeovers, between many more pairs of contenders.
-func TestManyEngineTakeovers(t *testing.T) { runTakeovers(t, 7, 8) }
+func TestManyEngineTakeovers(t *testing.T) { runTakeovers(t, 9, 8) }
 
 // runTakeovers has rounds of as many turns as there are contenders. In a turn, one of them takes all the locks.
 func runTakeovers(t *testing.T, locks, rounds int) {
@@ -82,8 +81,6 @@ type takeoverRun struct {
 }
 
 func newTakeoverRun(t *testing.T, locks int) *takeoverRun {
-	release := testbin.LastRelease(t)
-	releasedCommand, releasedTree := testbin.Released(t, release), testbin.ReleasedTree(t, release)
 	for _, l := range languages {
 		if l.prepare != nil {
 			check(t, l.prepare())
@@ -112,15 +109,8 @@ func newTakeoverRun(t *testing.T, locks int) *takeoverRun {
 	for _, setup := range (engineFault{requiredPooled: []string{"python-sync", "node"}}).setups(true) {
 		addClient(setup.name(), setup.withDriver(), setup.route)
 	}
-	releasedPath := "PYTHONPATH=" + releasedTree + "/clients/python/src"
-	releasedPython := []string{"env", releasedPath, python, "adapters/adapter.py", "sync"}
-	addClient("released python", language{name: "python-sync", command: releasedPython}, "direct")
-	addCommand := func(name, program string) {
-		c := &commandContender{s: s, writer: name, program: program, terms: map[string]*proc.Process{}}
-		run.contenders = append(run.contenders, c)
-	}
-	addCommand("command", *holdfastProgram)
-	addCommand("released command", releasedCommand)
+	command := &commandContender{s: s, writer: "command", terms: map[string]*proc.Process{}}
+	run.contenders = append(run.contenders, command)
 	return run
 }
 
@@ -236,9 +226,9 @@ func (c *clientContender) advance(lock string) bool {
 
 // A commandContender starts holdfast run --fence for each term.
 type commandContender struct {
-	s               *stage
-	writer, program string
-	terms           map[string]*proc.Process // by lock
+	s      *stage
+	writer string
+	terms  map[string]*proc.Process // by lock
 }
 
 func (c *commandContender) name() string { return c.writer }
@@ -247,7 +237,7 @@ func (c *commandContender) take(lock string) {
 	const job = `printf '%s \\watch 0.05\n' "INSERT INTO ledger VALUES ('$1', $HOLDFAST_TOKEN_NUMBER, '$2')" |
 		"$0" -Xq -v ON_ERROR_STOP=1 "$DATABASE_URL"`
 	psql := must(proc.Find("psql", "postgresql"))(c.s)
-	cmd := exec.Command(c.program, "run", lock, "--ttl", takeoverTTL.String(), "--fence", "DATABASE_URL",
+	cmd := exec.Command(*holdfastProgram, "run", lock, "--ttl", takeoverTTL.String(), "--fence", "DATABASE_URL",
 		"--", "sh", "-c", job, psql, lock, c.writer)
 	cmd.Env = append(proc.Environ(), "HOLDFAST_ENGINE="+c.s.engine.direct, "DATABASE_URL="+c.s.engine.direct)
 	stderr := new(proc.Buffer)

@@ -3,9 +3,18 @@
 package commandtest
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 )
+
+// heldNumber returns the token number that a command has printed after "holding".
+func heldNumber(t *testing.T, c command) string {
+	t.Helper()
+	line, err := c.AwaitOutput(regexp.MustCompile(`holding \d+[@.]`))
+	check(t, err)
+	return strings.Trim(line, "holding @.")
+}
 
 func TestPermitsOnTheEngine(t *testing.T) {
 	t.Parallel()
@@ -28,7 +37,7 @@ func TestPermitsOnTheEngine(t *testing.T) {
 		t.Errorf("want three holders:\n%s", shown)
 	}
 
-	s.start(binary, "lock", "revoke", s.name, "--token", "2").expect(0, ".r1.")
+	s.start(binary, "lock", "revoke", s.name, "--token", heldNumber(t, holders[1])).expect(0, ".r1.")
 	holders[1].expect(79, "revoked")
 	s.run(`echo "$HOLDFAST_TOKEN"; sleep 600`, "--limit", "3", "--max-hold", "1s", "--ttl", "20s").expect(79, ".x1.", "maximum hold")
 	s.signal("end")
@@ -44,8 +53,11 @@ func TestSharedLocksOnTheEngine(t *testing.T) {
 	var readers []command
 	for range 2 {
 		reader := s.run(`echo "holding $HOLDFAST_TOKEN_NUMBER.";`+awaitFile("end"), "--shared")
-		reader.awaitText("holding 1.")
+		reader.awaitText("holding ")
 		readers = append(readers, reader)
+	}
+	if first, second := heldNumber(t, readers[0]), heldNumber(t, readers[1]); first != second {
+		t.Errorf("the readers have the numbers %s and %s", first, second)
 	}
 	s.start(binary, "lock", "list").expect(0, "shared")
 	s.start(binary, "lock", "get", s.name).expect(0, ", shared", ".s0.")
