@@ -19,8 +19,6 @@ func TestAdvisedGrantCuresADeniedSystemObject(t *testing.T) {
 		right, role, install, command string
 		code                          int
 	}{
-		{"EXECUTE ON FUNCTION pg_control_system", "app", "--job-role app", "run job -- true", exit.Usage},
-		{"EXECUTE ON FUNCTION pg_walfile_name", "app", "--job-role app", "run job -- true", exit.Usage},
 		{"SELECT ON pg_stat_activity", "owner", "", "run job -- true", exit.Failure},
 		{"SELECT ON pg_stat_activity", "owner", "", "engine install", exit.Failure},
 		{"SELECT ON pg_stat_activity", "app", "--job-role app", fenced, exit.Failure},

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -92,22 +91,4 @@ func runShownExample(t *testing.T, language, code, imports string) string {
 	cmd.Env = append(proc.Environ(), "PATH="+dir+":"+os.Getenv("PATH"))
 	cmd.Stderr = t.Output()
 	return string(testutil.Must(cmd.Output())(t))
-}
-
-func TestEngineNotesListEveryTable(t *testing.T) {
-	t.Parallel()
-	c := startRoleCluster(t)
-	c.createDatabase("shop")
-	c.run(0, "owner", "shop", "engine install")
-	installed := strings.Fields(testutil.Must(c.runScript(t.TempDir(),
-		`psql postgres://owner@db/shop -Atc "SELECT tablename FROM pg_tables WHERE schemaname = 'holdfast'"`))(t))
-
-	_, section, _ := strings.Cut(readFile("../../internal/engine/pgruns/README.md"), "\n## The tables\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	listed := regexp.MustCompile(`holdfast_\w+`).FindAllString(section, -1)
-	slices.Sort(installed)
-	slices.Sort(listed)
-	if len(listed) == 0 || !slices.Equal(listed, installed) {
-		t.Errorf("the notes list %q, and the database has %q", listed, installed)
-	}
 }

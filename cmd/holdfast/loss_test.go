@@ -107,7 +107,7 @@ func TestNightOfFaultsOnPostgreSQL(t *testing.T) {
 	limited := startHolder(t, on, "run", "limited", "--max-hold", "4s", "--ttl", "30s")
 	limited.explains("the maximum hold (--max-hold) was reached")
 	logged("maximum hold reached", grant("limited", limited))
-	run(t, exit.Missing, on, "lock", "get", "limited").says("the database's own log has")
+	run(t, exit.Missing, on, "lock", "get", "limited").says("it reached its maximum hold", limited.token)
 
 	run(t, 3, on, "run", "job", "--once-for", "monday", "--", "sh", "-c", "exit 3")
 	run(t, 127, on, "run", "job", "--once-for", "tuesday", "--", "/no/such/command")
