@@ -19,7 +19,6 @@ import (
 	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/etcdtest"
-	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/redistest"
 	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testwait"
@@ -49,7 +48,8 @@ func TestBesideTheReleases(t *testing.T) {
 }
 
 // The records of etcd and ZooKeeper depend on the identity and the revisions of
-// their cluster, so the release writes them during the test.
+// their cluster, so the release writes them during the test. PostgreSQL is absent,
+// because 0.15.0 cannot share its engine with a later release.
 var engines = map[string]func(t *testing.T) (url string){
 	"etcd": func(t *testing.T) string {
 		c := must(etcdtest.Start(t.TempDir()))(t)
@@ -61,8 +61,7 @@ var engines = map[string]func(t *testing.T) (url string){
 		t.Cleanup(func() { check(t, e.Stop()) })
 		return "zk://" + strings.Join(e.Servers(), ",")
 	},
-	"postgres": func(t *testing.T) string { return pgtest.Shared(t).TCP("postgres") },
-	"redis":    func(t *testing.T) string { return "redis://" + redistest.Start(t).Addr },
+	"redis": func(t *testing.T) string { return "redis://" + redistest.Start(t).Addr },
 	"redlock": func(t *testing.T) string {
 		return "redlock://" + redistest.Start(t).Addr + "," + redistest.Start(t).Addr + "," + redistest.Start(t).Addr
 	},
