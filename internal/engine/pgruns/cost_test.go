@@ -160,6 +160,8 @@ func TestHandoverDoesNotDependOnTheQueue(t *testing.T) {
 				request, _ := c.next()
 				c.call("held", "acquire(%s, 'billing', false)", request)
 				c.addRequests(waiters, "waiting", "'billing'")
+				// Whether the sequence catches up with the clock would depend on the test's speed.
+				c.exec(`UPDATE holdfast.holdfast_epoch SET raised = NULL`)
 				defer c.want("added1", `SELECT session FROM holdfast.holdfast_request WHERE state = 'held'`)
 				return m.measure(fmt.Sprintf(`
 					SELECT holdfast.holdfast_acquire('added%d', 0, 1, 'billing', false);
