@@ -64,6 +64,7 @@ func TestTokensRiseThroughAFailoverThatLosesGrants(t *testing.T) {
 	s.failOver(standby)
 	s.token("report") // only this grant raises the base
 	s.wantRise("billing", lost)
+	s.wantBaseAbove(lost)
 }
 
 func TestASynchronousFailoverLosesNoGrant(t *testing.T) {

@@ -89,6 +89,15 @@ func TestReadersJoinAcrossANewBase(t *testing.T) {
 	c.want("false", `SELECT strpos($1, incarnation) > 0 FROM holdfast.holdfast_epoch`, first)
 }
 
+// A joiner would get the token that a revoked reader still has.
+func TestNoReaderJoinsAfterARevocation(t *testing.T) {
+	c := newCaller(t)
+	revoked := c.value(`SELECT ` + withTerms(reader, "'own', 0, 1", "'a'") + `->>'number'`)
+	c.want("held", `SELECT `+withTerms(reader, "'own', 1, 1", "'a'")+`->>'state'`)
+	c.exec(`SELECT holdfast.holdfast_revoke('a', ` + revoked + `, 'ann', false)`)
+	c.want("waiting", `SELECT `+withTerms(reader, "'rival', 0, 1", "'a'")+`->>'state'`)
+}
+
 func TestAPermitReadsOnlyItsOwnLock(t *testing.T) {
 	for state, prepare := range tableStates {
 		t.Run(state, func(t *testing.T) {
