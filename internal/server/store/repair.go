@@ -178,9 +178,9 @@ func (s *Store) rebuild(records []*walpb.Record, m mark) (Recovered, error) {
 			return found, errNotCovered // another node's segment
 		case complete && found.HardState != nil, kind == wal.CrcType && len(rec.GetData()) == 0:
 		case kind == wal.SnapshotType && decodes(rec, &walpb.Snapshot{}):
-		case kind == wal.StateType && decodes(rec, hs):
+		case kind == wal.StateType && decodes(rec, hs) && hs.GetTerm() > 0: // or else it is an empty entry
 			found.HardState = cmp.Or(found.HardState, hs)
-		case kind != wal.EntryType || !decodes(rec, e):
+		case kind != wal.EntryType || !decodes(rec, e) || checkEntryType(e) != nil:
 			return found, errNotCovered
 		case i < replaced: // all entries that count come after it
 			complete = complete || recorded && len(found.Entries) == 0

@@ -103,6 +103,41 @@ func TestDamagedTypeOfACoveredRecordIsRepaired(t *testing.T) {
 	}
 }
 
+// The repair read a hard state with a damaged type as an entry that replaces all later ones. The mark
+// is not synced, so after a power failure it need not show that they are lost.
+func TestRepairReadsNoHardStateAsAnEntry(t *testing.T) {
+	w := newWorld(t)
+	w.term = 4
+	w.append(3, 20)
+	base, staleMark := w.last, readImage(t, w.dir)[markIn]
+	if err := w.s.Append(hardState(w.term, 1, base), nil, nil); err != nil {
+		t.Fatal(err)
+	}
+	if err := w.s.SaveSnapshot(snapshotAt(base, w.term, "the state")); err != nil {
+		t.Fatal(err)
+	}
+	if err := w.s.Append(nil, []*raftpb.Entry{entry(base+1, w.term, "acknowledged")}, nil); err != nil {
+		t.Fatal(err)
+	}
+	if err := w.s.Append(hardState(w.term+1, 2, base), nil, nil); err != nil {
+		t.Fatal(err)
+	}
+	w.close()
+
+	m := readImage(t, w.dir)
+	m[markIn] = staleMark
+	segment, last := m.in(walIn, ".wal")[0], 0
+	for at, size := 0, 1; at < used(m[segment]); at += size {
+		last = at
+		_, size = recordAt(m[segment][at:])
+	}
+	overwrite(segment, last+frameBytes+1, flipBit(0))(m)
+	m.write(t, w.dir)
+	if s, err := Open(Options{Dir: w.dir, Logger: quiet}); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("got %v with the entries %v, want a refusal", err, s.Recovered().Entries)
+	}
+}
+
 // Whatever else is damaged, a start finds every entry and the vote or is refused.
 func TestRepairLosesNothing(t *testing.T) {
 	c, dir := newCovered(t, 2, 2, 2), filepath.Join(t.TempDir(), "data")

@@ -249,15 +249,23 @@ func (s *scan) entry(e *raftpb.Entry, name segmentName) error {
 		return fmt.Errorf("it overwrites entry %d, which is committed", i)
 	case e.GetTerm() == 0 || e.GetTerm() < s.terms[i-1-s.base]:
 		return fmt.Errorf("it has term %d, but the previous entry has term %d", e.GetTerm(), s.terms[i-1-s.base])
-	case e.GetType() > raftpb.EntryConfChangeV2 || e.GetType() < 0:
-		return fmt.Errorf("it is an entry of unknown type %d", e.GetType())
-	case e.GetType() != raftpb.EntryNormal && len(e.GetData()) == 0:
-		// Raft writes these only for joint consensus, which is not used. A hard state
-		// whose record type is damaged looks like one.
-		return errors.New("it is an empty membership change")
+	}
+	if err := checkEntryType(e); err != nil {
+		return err
 	}
 	s.terms = append(s.terms[:i-s.base], e.GetTerm())
 	s.last = i
+	return nil
+}
+
+// checkEntryType refuses a hard state whose record type is damaged. Its term is read as an entry's type.
+func checkEntryType(e *raftpb.Entry) error {
+	switch {
+	case e.GetType() > raftpb.EntryConfChangeV2 || e.GetType() < 0:
+		return fmt.Errorf("it is an entry of unknown type %d", e.GetType())
+	case e.GetType() != raftpb.EntryNormal && len(e.GetData()) == 0:
+		return errors.New("it is an empty membership change") // only joint consensus has those, which is not used
+	}
 	return nil
 }
 
