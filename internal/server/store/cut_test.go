@@ -29,7 +29,10 @@ func cutsWanted() int {
 // name, and nothing is served that was not written. HOLDFAST_CUT_SEED plays the
 // worlds of a seed again.
 func TestCutAfterSync(t *testing.T) {
-	seed := rand.Uint64()
+	seed := uint64(1)
+	if os.Getenv("HOLDFAST_SOAK") != "" {
+		seed = rand.Uint64()
+	}
 	if text := os.Getenv("HOLDFAST_CUT_SEED"); text != "" {
 		seed, _ = strconv.ParseUint(text, 10, 64)
 	}

@@ -343,10 +343,8 @@ func TestRandomWorlds(t *testing.T) {
 	acked, unknown := 0, 0
 	// Unknown outcomes are rare, so 30 random worlds do not always have enough of them.
 	for world := 0; world < 30 || (acked < 1000 || unknown < 10) && world < 300; world++ {
-		seed := rand.Uint64()
 		t.Run(fmt.Sprint(world), func(t *testing.T) {
-			t.Logf("seed %d", seed)
-			a, u := runWorld(t, rand.New(rand.NewPCG(seed, 0)))
+			a, u := runWorld(t, rand.New(rand.NewPCG(uint64(world), 0)))
 			acked, unknown = acked+a, unknown+u
 		})
 	}

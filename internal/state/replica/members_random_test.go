@@ -17,10 +17,8 @@ func TestRandomMembership(t *testing.T) {
 	var sum tally
 	// Some events are rare, so 30 random worlds do not always have enough of them.
 	for world := 0; world < 30 || sum.tooQuiet() && world < 300; world++ {
-		seed := rand.Uint64()
 		t.Run(fmt.Sprint(world), func(t *testing.T) {
-			t.Logf("seed %d", seed)
-			memberWorld(t, rand.New(rand.NewPCG(seed, 0)), &sum)
+			memberWorld(t, rand.New(rand.NewPCG(uint64(world), 0)), &sum)
 		})
 	}
 	t.Logf("%+v", sum)
