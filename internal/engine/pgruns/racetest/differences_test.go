@@ -16,6 +16,7 @@ var differences = []struct {
 	{"postponed expiry", (*engine).expiryIsPostponed},
 	{"postponed revocation", (*engine).revocationIsPostponed},
 	{"grant that has ended", (*engine).grantHasEnded},
+	{"skipped poll", (*engine).pollIsSkipped},
 }
 
 // excuse reports whether a difference is harmless, and counts it.
@@ -78,6 +79,23 @@ func (e *engine) grantHasEnded(s scenario, got outcome, serial []outcome) bool {
 	return slices.ContainsFunc(serial, func(o outcome) bool {
 		return strings.HasPrefix(o.answers[0], "held") && got.with(0, o.answers[0]).equals(o)
 	})
+}
+
+// 4. A poll without a key answers "waiting" at once while the stopped call has the lock's mutex, and so
+// does not notice an expired session. All else must be as in a serial order without that poll. Its waiter
+// is notified of a grant, and polls again in any case.
+func (e *engine) pollIsSkipped(s scenario, got outcome, _ []outcome) bool {
+	for i, c := range s.meanwhile {
+		if got.answers[1+i] != "waiting" || !slices.Contains(s.setup, c) || strings.Contains(c, "'plain'") {
+			continue
+		}
+		without := scenario{s.setup, s.stopped, slices.Delete(slices.Clone(s.meanwhile), i, i+1)}
+		rest := outcome{slices.Delete(slices.Clone(got.answers), 1+i, 2+i), got.state}
+		if slices.ContainsFunc(e.serialOrders(without), rest.equals) || e.expiryIsPostponed(without, rest, nil) {
+			return true
+		}
+	}
+	return false
 }
 
 // with returns a copy of o that has another answer.
