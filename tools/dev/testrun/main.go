@@ -41,6 +41,12 @@ func choosePlan(args []string, raceAll bool) ([]phase, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The tiers that decide whether a change lands must not draw new cases for property tests.
+	if len(args) > 0 && (args[0] == "fast" || args[0] == "required") {
+		if err := os.Setenv("RAPID_SEED", "1"); err != nil {
+			return nil, err
+		}
+	}
 	switch {
 	case len(args) > 0 && args[0] == "integration":
 		return (&plan{tiers: tiers, selected: selectStages(args[1:]), raceAll: raceAll}).integration()
