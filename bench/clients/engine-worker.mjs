@@ -10,6 +10,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 const take = `UPDATE lease SET lock_until = now() + interval '1 h', locked_at = now(), locked_by = 'host'
   WHERE name = $1 AND lock_until <= now()`;
 const release = "UPDATE lease SET lock_until = now() WHERE name = $1 AND locked_by = 'host'";
+const isDone = "SELECT FROM done WHERE name = $1 AND key = $2";
+const done = "INSERT INTO done VALUES ($1, $2, now())";
 const permitMs = 5;
 const retryMs = 10;
 
@@ -37,10 +39,15 @@ function leaseStep() {
   /** @type {typeof import("pg")} */
   const { Pool } = load("pg");
   const pool = new Pool({ connectionString: url });
+  let key = 0;
   return async (caller) => {
     const values = [`${prefix}-${permits ? caller % permits : caller}`];
     while ((await pool.query(take, values)).rowCount === 0) await sleep(retryMs);
     if (permits) await sleep(permitMs);
+    if (work === "jobs") {
+      const job = [...values, String(key++)];
+      if ((await pool.query(isDone, job)).rowCount === 0) await pool.query(done, job);
+    }
     await pool.query(release, values);
   };
 }

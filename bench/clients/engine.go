@@ -60,7 +60,6 @@ type engineRow struct {
 	size    int    // the number of callers, or Django's locks in each transaction
 	work    string // the worker's last argument: locks, jobs, or the number of permits; none for Django
 	peer    string // the mode that does the same without Holdfast
-	isNew   bool   // the baseline cannot do it
 }
 
 func engineRows(python string) (rows []engineRow) {
@@ -73,7 +72,7 @@ func engineRows(python string) (rows []engineRow) {
 		for _, work := range []string{"locks", "jobs"} {
 			for _, callers := range []int{1, 64} {
 				name := fmt.Sprintf("%s, %s, %d at a time", l.name, work, callers)
-				rows = append(rows, engineRow{name, l.program, callers, work, leaseMode, false})
+				rows = append(rows, engineRow{name, l.program, callers, work, leaseMode})
 			}
 		}
 	}
@@ -81,13 +80,13 @@ func engineRows(python string) (rows []engineRow) {
 		for _, permits := range []int{3, 30} {
 			callers := permits * 10 / 3
 			name := fmt.Sprintf("%d permits for %d callers in %s", permits, callers, l.name)
-			rows = append(rows, engineRow{name, l.program, callers, strconv.Itoa(permits), leaseMode, true})
+			rows = append(rows, engineRow{name, l.program, callers, strconv.Itoa(permits), leaseMode})
 		}
 	}
 	django := []string{python, "bench/clients/django_worker.py"}
 	for _, locks := range []int{1, 10, 100} {
 		name := fmt.Sprintf("Django, %d kept until the commit", locks)
-		rows = append(rows, engineRow{name, django, locks, "", advisoryMode, true})
+		rows = append(rows, engineRow{name, django, locks, "", advisoryMode})
 	}
 	return rows
 }
@@ -103,17 +102,11 @@ func engineTable(ctx context.Context, out io.Writer, python, baselineTree string
 	fmt.Fprintln(out, "|---|--:|---|--:|--:|--:|--:|--:|")
 	for _, row := range rows {
 		own, peer := &client{mode: engineMode, tree: "."}, &client{mode: row.peer, tree: "."}
-		clients := []*client{own, peer}
-		if !row.isNew {
-			clients = append(clients, &client{mode: engineMode, tree: baselineTree})
-		}
+		clients := []*client{own, peer, {mode: engineMode, tree: baselineTree}}
 		if err := row.measure(ctx, clients); err != nil {
 			return fmt.Errorf("%s: %w", row.name, err)
 		}
-		earlier := " | "
-		if !row.isNew {
-			earlier = beside(own.rate(), clients[2].rate())
-		}
+		earlier := beside(own.rate(), clients[2].rate())
 		var cpu []string
 		for _, c := range clients {
 			cpu = append(cpu, fmt.Sprintf("%.0f", c.microsPerPair()))
@@ -124,18 +117,21 @@ func engineTable(ctx context.Context, out io.Writer, python, baselineTree string
 	return nil
 }
 
-// createLeases is ShedLock's table, with a free row for each caller.
+// createLeases is ShedLock's table, with a free row for each caller, and a table for the jobs that are done.
 const createLeases = `CREATE TABLE lease (
 	name varchar(64) PRIMARY KEY,
 	lock_until timestamp NOT NULL,
 	locked_at timestamp NOT NULL,
 	locked_by varchar(255) NOT NULL);
+CREATE TABLE done (name varchar(64), key text, ended timestamptz NOT NULL, PRIMARY KEY (name, key));
 INSERT INTO lease SELECT '` + jobLock + `-' || i, now(), now(), 'host' FROM generate_series(0, 99) AS i`
 
 // measure gives each client a database of its own.
 func (r engineRow) measure(ctx context.Context, clients []*client) (err error) {
+	// The server sleeps before each sync, and commits that arrive meanwhile share it, as on a slow disk.
+	delay := fmt.Sprint("commit_delay=", syncDelay.Microseconds())
 	for _, c := range clients {
-		if c.engine, err = pgtest.StartOnDisk(); err != nil {
+		if c.engine, err = pgtest.StartOnDisk(delay, "commit_siblings=0"); err != nil {
 			return err
 		}
 		defer c.engine.Stop()

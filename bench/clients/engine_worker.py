@@ -18,6 +18,8 @@ import holdfast
 TAKE = """UPDATE lease SET lock_until = now() + interval '1 h', locked_at = now(),
     locked_by = 'host' WHERE name = %s AND lock_until <= now()"""
 RELEASE = "UPDATE lease SET lock_until = now() WHERE name = %s AND locked_by = 'host'"
+IS_DONE = "SELECT FROM done WHERE name = %s AND key = %s"
+DONE = "INSERT INTO done VALUES (%s, %s, now())"
 CONNECTIONS = 10
 PERMIT_SECONDS = 0.005
 RETRY_SECONDS = 0.01
@@ -49,21 +51,24 @@ def lease_step(url: str, prefix: str, work: str) -> Step:
     for _ in range(CONNECTIONS):
         pool.put(psycopg.connect(url, autocommit=True))
     permits = int(work) if work.isdigit() else 0
+    keys = itertools.count()
 
-    def update(statement: str, name: str) -> int:
+    def count_rows(statement: str, *values: str) -> int:
         connection = pool.get()
         try:
-            return connection.execute(statement.encode(), [name]).rowcount
+            return connection.execute(statement.encode(), values).rowcount
         finally:
             pool.put(connection)
 
     def step(caller: int) -> None:
         name = f"{prefix}-{caller % permits if permits else caller}"
-        while not update(TAKE, name):
+        while not count_rows(TAKE, name):
             time.sleep(RETRY_SECONDS)
         if permits:
             time.sleep(PERMIT_SECONDS)
-        update(RELEASE, name)
+        if work == "jobs" and not count_rows(IS_DONE, name, key := str(next(keys))):
+            count_rows(DONE, name, key)
+        count_rows(RELEASE, name)
 
     return step
 

@@ -53,6 +53,7 @@ var (
 	rounds          = flag.Int("rounds", 5, "number of rounds")
 	duration        = flag.Duration("duration", time.Second, "length of a round, for each client")
 	idleTime        = flag.Duration("idle", 10*time.Second, "length of the idle measurement, which starts after three times as long; 0 omits it")
+	syncDelay       = flag.Duration("sync-delay", 0, "the time that the table engine adds to each sync, up to 100ms")
 	waitTime        = flag.Duration("wait", time.Minute, "how long 200 waiters wait in the table pooler")
 )
 

@@ -26,12 +26,13 @@ type poolerRow struct {
 	name               string
 	processes, callers int           // callers in each process
 	hold               time.Duration // of each grant
-	direct             bool          // compare with a direct connection too
+	direct             bool          // they do without the pooler
 	blocked            bool          // the benchmark holds the lock, so all callers only wait
 }
 
 var poolerRows = []poolerRow{
-	{name: "4 processes", processes: 4, callers: 1, direct: true},
+	{name: "4 processes", processes: 4, callers: 1},
+	{name: "4 processes without the pooler", processes: 4, callers: 1, direct: true},
 	{name: "50 processes", processes: 50, callers: 1},
 	{name: "holds of 250 ms", processes: 4, callers: 1, hold: 250 * time.Millisecond},
 	{name: "200 waiters", processes: 20, callers: 10, blocked: true},
@@ -40,7 +41,6 @@ var poolerRows = []poolerRow{
 // A crowd is one side of a row: the processes that share a database.
 type crowd struct {
 	client
-	functions string // the source tree whose functions the database has
 	direct    bool
 	workers   []*worker
 	calls     int // the transactions that the pooler has passed on during elapsed
@@ -49,38 +49,36 @@ type crowd struct {
 
 func (c *crowd) callRate() float64 { return float64(c.calls) / c.elapsed.Seconds() }
 
-// poolerTable compares this tree's clients, on its functions and on the baseline's, with the
-// baseline's clients on their own.
+// poolerTable compares this tree's clients with the baseline's. Each installs its own engine.
 func poolerTable(ctx context.Context, out io.Writer, python, baselineTree string) error {
-	fmt.Fprintf(out, "| Behind PgBouncer | Functions | Grants/s | Direct | Ratio | At %[1]s | Ratio | Calls/s | At %[1]s | Ratio |\n", *baseline)
-	fmt.Fprintln(out, "|---|---|--:|--:|--:|--:|--:|--:|--:|--:|")
+	const header = "| One lock | Grants/s | At %[1]s | Ratio | Pooler's calls/s | At %[1]s | Ratio |\n"
+	fmt.Fprintf(out, header, *baseline)
+	fmt.Fprintln(out, "|---|--:|--:|--:|--:|--:|--:|")
 	for _, l := range languages(python) {
 		for _, row := range poolerRows {
 			name := l.name + ", " + row.name
 			if !strings.Contains(name, *only) {
 				continue
 			}
-			own := client{mode: engineMode, tree: "."}
-			old := &crowd{client: client{mode: engineMode, tree: baselineTree}, functions: baselineTree}
-			crowds := []*crowd{{client: own, functions: "."}, {client: own, functions: baselineTree}, old}
-			if row.direct {
-				crowds = append(crowds, &crowd{client: own, functions: ".", direct: true}, &crowd{client: own, functions: baselineTree, direct: true})
+			own := &crowd{client: client{mode: engineMode, tree: "."}, direct: row.direct}
+			old := &crowd{client: client{mode: engineMode, tree: baselineTree}, direct: row.direct}
+			crowds := []*crowd{own, old}
+			if row.blocked {
+				crowds = crowds[:1] // this program cannot hold a lock on the baseline's engine
 			}
 			if err := row.measure(ctx, l, crowds); err != nil {
 				return fmt.Errorf("%s: %w", name, err)
 			}
-			for i, functions := range []string{"this tree", *baseline} {
-				c := crowds[i]
-				rate, direct, earlier := "", " | ", " | "
-				if !row.blocked {
-					rate = fmt.Sprintf("%.1f", c.rate())
-					earlier = beside(c.rate(), old.rate())
-				}
-				if row.direct {
-					direct = beside(c.rate(), crowds[3+i].rate())
-				}
-				fmt.Fprintf(out, "| %s | %s | %s | %s | %s | %.0f | %s |\n", name, functions, rate, direct, earlier, c.callRate(), beside(c.callRate(), old.callRate()))
+			grants, calls := " |  | ", " |  | "
+			if row.blocked {
+				calls = fmt.Sprintf("%.0f |  | ", own.callRate())
+			} else {
+				grants = fmt.Sprintf("%.1f | %s", own.rate(), beside(own.rate(), old.rate()))
 			}
+			if !row.blocked && !row.direct {
+				calls = fmt.Sprintf("%.0f | %s", own.callRate(), beside(own.callRate(), old.callRate()))
+			}
+			fmt.Fprintf(out, "| %s | %s | %s |\n", name, grants, calls)
 		}
 	}
 	return nil
@@ -96,7 +94,7 @@ func (r poolerRow) measure(ctx context.Context, l language, crowds []*crowd) (er
 			return err
 		}
 		defer c.engine.Stop()
-		installer := &client{mode: engineMode, tree: c.functions, engine: c.engine}
+		installer := &client{mode: engineMode, tree: c.tree, engine: c.engine}
 		err = withWorkers(ctx, goengine, withCallers(1), []*client{installer}, func(workers []*worker) error {
 			_, err := workers[0].countPairs(0)
 			return err

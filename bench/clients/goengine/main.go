@@ -31,6 +31,8 @@ const (
 	takeSQL = `UPDATE lease SET lock_until = now() + interval '1 h', locked_at = now(), locked_by = 'host'
 WHERE name = $1 AND lock_until <= now()`
 	releaseSQL = `UPDATE lease SET lock_until = now() WHERE name = $1 AND locked_by = 'host'`
+	isDoneSQL  = `SELECT EXISTS (SELECT FROM done WHERE name = $1 AND key = $2)`
+	doneSQL    = `INSERT INTO done VALUES ($1, $2, now())`
 )
 
 // A workload says what the callers do.
@@ -108,6 +110,7 @@ func (w workload) onLeases() (step, error) {
 	}
 	db.SetMaxOpenConns(leaseConnections)
 	db.SetMaxIdleConns(leaseConnections)
+	var keys atomic.Int64
 	return func(ctx context.Context, caller int, hold time.Duration) error {
 		if w.permits > 0 {
 			caller %= w.permits
@@ -123,9 +126,24 @@ func (w workload) onLeases() (step, error) {
 			pause(retryTime)
 		}
 		pause(hold)
+		if w.hasKeys {
+			if err := runOnce(ctx, db, w.name(caller), strconv.FormatInt(keys.Add(1), 10)); err != nil {
+				return err
+			}
+		}
 		_, err := db.ExecContext(ctx, releaseSQL, w.name(caller))
 		return err
 	}, nil
+}
+
+// runOnce is what a job under a lease does so that its key runs only once.
+func runOnce(ctx context.Context, db *sql.DB, name, key string) error {
+	var isDone bool
+	if err := db.QueryRowContext(ctx, isDoneSQL, name, key).Scan(&isDone); err != nil || isDone {
+		return err
+	}
+	_, err := db.ExecContext(ctx, doneSQL, name, key)
+	return err
 }
 
 func (w workload) serve(do step, callers int) error {
