@@ -2,14 +2,8 @@ package pglock
 
 import (
 	"context"
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 	"errors"
-	"fmt"
-	"maps"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"holdfast/internal/base/pgsetup"
@@ -24,8 +18,6 @@ const (
 	maxTurn = 10 * time.Second
 )
 
-var errNotEncoded = errors.New("an argument of the batch is not valid UTF-8")
-
 // callInTurn makes a call for a lock, in the transaction that a batcher chooses.
 func (e *engine) callInTurn(ctx context.Context, c call) (result, error) {
 	b := &e.takes
@@ -36,7 +28,7 @@ func (e *engine) callInTurn(ctx context.Context, c call) (result, error) {
 		own := &pendingCall{call: c, ctx: ctx, isAlone: isAlone}
 		t := b.await(own)
 		if t == nil {
-			return result{}, e.gotNoTurn(ctx.Err())
+			return nil, e.gotNoTurn(ctx.Err())
 		}
 		end := func() { b.advance(t, ended) }
 		if len(t.calls) == 1 {
@@ -51,10 +43,10 @@ func (e *engine) callInTurn(ctx context.Context, c call) (result, error) {
 		select {
 		case <-t.finished:
 		case <-ctx.Done():
-			return result{}, e.blamePool(&driver.Error{Kind: driver.Unavailable, Err: ctx.Err()}, false)
+			return nil, e.blamePool(&driver.Error{Kind: driver.Unavailable, Err: ctx.Err()}, false)
 		}
-		if pgsetup.SQLState(t.err) == "" && !errors.Is(t.err, errNotEncoded) {
-			return t.results[own], e.explainBatch(t.err)
+		if pgsetup.SQLState(t.err) == "" {
+			return own.result, e.explainBatch(t.err)
 		}
 		// The server has refused the batch, perhaps for the sake of one call or one busy mutex.
 		// Such an error may also come from a pooler that has lost the answer.
@@ -80,20 +72,25 @@ func (e *engine) runBatch(t *transaction, end func()) {
 		t.err = e.gotNoTurn(err)
 		return
 	}
-	// All clients take mutexes in the byte order of their locks, which prevents deadlocks.
+	defer func() { t.err = err }()
 	calls := slices.DeleteFunc(slices.Clone(t.calls), func(c *pendingCall) bool { return c.ctx.Err() != nil })
-	slices.SortStableFunc(calls, func(a, b *pendingCall) int { return strings.Compare(a.lock, b.lock) })
-	text, args, err := e.batchStatement(calls)
-	if err != nil || len(calls) == 0 {
+	if len(calls) == 0 {
 		leave()
-		t.err = err
 		return
 	}
-	r, err := e.queryWithin(context.Background(), call{function: function, limit: limitOf(calls)}, leave, text, args)
-	if err == nil {
-		t.results, err = splitResult(r, calls)
+	entries := make([][]byte, len(calls))
+	for i, c := range calls {
+		entries[i] = c.entry
 	}
-	t.err = err
+	batch := call{function: function, limit: limitOf(calls)}
+	r, err := e.queryWithin(context.Background(), batch, leave, batchSQL, []any{listOf(entries...), patience.String()})
+	if err != nil {
+		return
+	}
+	results, err := splitResult(r, len(calls))
+	for i, own := range results {
+		calls[i].result = own
+	}
 }
 
 // limitOf returns the time for a batch, which is that of its most patient call.
@@ -110,52 +107,4 @@ func limitOf(calls []*pendingCall) time.Duration {
 		longest = max(longest, limit)
 	}
 	return longest
-}
-
-// batchSQL makes the calls in $1 in order. Each is an array of its kind and its arguments. The text depends
-// only on the kinds that occur, so batches add few entries to pg_stat_statements.
-const batchSQL = `SELECT json_agg(CASE c->>0%s END)::text` + warningColumn +
-	` FROM set_config('lock_timeout', $2::text, true), jsonb_array_elements($1::text::jsonb) AS c`
-
-// batchStatement returns the text that makes the calls, and its arguments.
-func (e *engine) batchStatement(calls []*pendingCall) (string, []any, error) {
-	branches := make(map[string]string) // by kind
-	rows := make([][]any, len(calls))
-	for i, c := range calls {
-		kind := c.function + "/" + strconv.Itoa(len(c.args))
-		rows[i] = append([]any{kind}, valuesOf(c.args)...)
-		if branches[kind] != "" {
-			continue
-		}
-		text := callText(c.function, c.args, func(i int) string { return fmt.Sprintf("(c->>%d)", i+1) })
-		branches[kind] = fmt.Sprintf(" WHEN '%s' THEN %s", kind, text)
-	}
-	encoded, err := json.Marshal(rows)
-	if err != nil {
-		return "", nil, errNotEncoded
-	}
-	text := fmt.Sprintf(batchSQL, strings.Join(slices.Sorted(maps.Values(branches)), ""))
-	return pgruns.InSchema(text, e.schema), []any{string(encoded), patience.String()}, nil
-}
-
-// splitResult returns the result of each call of a batch.
-func splitResult(r result, calls []*pendingCall) (map[*pendingCall]result, error) {
-	var answers []jsontext.Value
-	if r.text != nil {
-		if err := json.Unmarshal([]byte(*r.text), &answers, jsontext.AllowInvalidUTF8(true)); err != nil {
-			return nil, err
-		}
-	}
-	if len(answers) != len(calls) {
-		return nil, fmt.Errorf("a batch of %d calls returned %d answers", len(calls), len(answers))
-	}
-	results := make(map[*pendingCall]result, len(calls))
-	for i, c := range calls {
-		var own result
-		if answers[i].Kind() != jsontext.KindNull {
-			own.text = new(string(answers[i]))
-		}
-		results[c] = own
-	}
-	return results, nil
 }

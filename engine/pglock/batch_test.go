@@ -45,10 +45,10 @@ func newCountedDatabase(t *testing.T) *countedDatabase {
 				conn.Close()
 				return nil
 			}
-			if bytes.Contains(data, []byte("jsonb_array_elements($1")) && d.loses.Add(-1) >= 0 {
+			if bytes.Contains(data, []byte("200ms")) && d.loses.Add(-1) >= 0 {
 				isDoomed.Store(true)
 			}
-			d.commits.Add(int64(bytes.Count(data, []byte("set_config('client_min_messages'"))))
+			d.commits.Add(int64(bytes.Count(data, []byte(`[{"action"`))))
 			return data
 		}
 	})
@@ -128,29 +128,6 @@ func TestBatchesOfSeveralClientsExcludeEachOther(t *testing.T) {
 			return d.db.PingContext(t.Context())
 		}, option(t, cluster.AcquireOptions{Limit: uint32(limit)}))
 	})
-}
-
-// In any other order, the batches of two clients could each wait for a row that the other has locked.
-func TestBatchTakesItsLocksInByteOrder(t *testing.T) {
-	t.Parallel()
-	d := newCountedDatabase(t)
-	l := connect(t, d.address, patient)
-	testutil.Check(t, l.Run(t.Context(), "first", succeed))
-	statements(t, d.db, "holdfast")(
-		`CREATE TABLE @.taken (step serial, xact bigint DEFAULT txid_current(), lock text COLLATE "C")`,
-		`CREATE FUNCTION @.note() RETURNS trigger LANGUAGE plpgsql
-			AS 'BEGIN INSERT INTO @.taken (lock) VALUES (coalesce(NEW.lock, OLD.lock)); RETURN NULL; END'`,
-		`CREATE TRIGGER note AFTER INSERT OR DELETE ON @.holdfast_request FOR EACH ROW EXECUTE FUNCTION @.note()`)
-	initials := []string{"a", "B", "é", "_"}
-	together(t, 5, func(caller, _ int) error {
-		return l.Run(t.Context(), fmt.Sprint(initials[caller%len(initials)], caller), succeed)
-	})
-	const pairs = `SELECT count(*) FROM @.taken AS a JOIN @.taken AS b USING (xact) WHERE a.step < b.step`
-	ascending := number(t, d.db, pairs+` AND a.lock < b.lock`)
-	descending := number(t, d.db, pairs+` AND a.lock > b.lock`)
-	if ascending == 0 || descending > 0 {
-		t.Errorf("transactions took %d pairs of locks in order, and %d out of order", ascending, descending)
-	}
 }
 
 // The calls for one row filled the pool, and a batch with one of them would keep all its calls waiting.

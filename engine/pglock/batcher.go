@@ -43,6 +43,7 @@ type pendingCall struct {
 	ctx     context.Context
 	isAlone bool              // a batch with it has failed
 	turn    chan *transaction // gets the transaction that has the call
+	result  result            // is set when its batch has finished
 }
 
 // A transaction has calls that are sent together.
@@ -54,8 +55,7 @@ type transaction struct {
 
 	// The rest is for a batch, which is a transaction with several calls.
 	start    sync.Once
-	finished chan struct{} // is closed when results or err is set
-	results  map[*pendingCall]result
+	finished chan struct{} // is closed when err or the calls' results are set
 	err      error
 }
 

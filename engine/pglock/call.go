@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -13,10 +15,11 @@ import (
 	"holdfast/internal/driver"
 )
 
-// A call is an attempt at one of the schema's functions. It needs nothing to be prepared on the connection.
+// A call is an attempt at one of the schema's functions.
 type call struct {
-	function string
+	function string // or the action of its entry
 	args     []any
+	entry    []byte // replaces args in the call of a list; see [engine.callInList]
 	// lock is the only lock whose mutex the call waits for. Without it, the call shares no transaction.
 	lock string
 	// limit starts when it is the call's turn, unless it is 0. Otherwise each call of a long burst would
@@ -36,11 +39,11 @@ func (e *engine) call(ctx context.Context, c call) (a answer, err error) {
 	if err != nil {
 		return a, err
 	}
-	if r.text == nil {
+	if r == nil {
 		return a, &driver.Error{Kind: driver.Unavailable, Msg: "the session ended during the call"}
 	}
-	if err := json.Unmarshal([]byte(*r.text), &a); err != nil {
-		err = fmt.Errorf("holdfast_%s returned %q: %w", c.function, *r.text, err)
+	if err := json.Unmarshal(r, &a); err != nil {
+		err = fmt.Errorf("holdfast_%s returned %q: %w", c.function, r, err)
 		return a, &driver.Error{Kind: driver.Internal, Err: err}
 	}
 	if a.State == "lost" {
@@ -51,14 +54,33 @@ func (e *engine) call(ctx context.Context, c call) (a answer, err error) {
 
 // callAlone makes a call in a transaction of its own. It calls done when that needs no connection any more.
 func (e *engine) callAlone(ctx context.Context, c call, done func()) (result, error) {
-	text, values := e.statement(c.function, c.args)
+	text, values := c.statement()
 	leave, err := e.share.enter(ctx, c.function)
 	if err != nil {
 		done()
-		return result{}, e.gotNoTurn(err)
+		return nil, e.gotNoTurn(err)
 	}
 	r, err := e.queryWithin(ctx, c, func() { leave(); done() }, text, values)
-	return r, e.explainCall(err, c.repeated)
+	if err != nil || c.entry == nil {
+		return r, e.explainCall(err, c.repeated)
+	}
+	results, err := splitResult(r, 1)
+	if err != nil {
+		return nil, e.explainCall(err, true)
+	}
+	return results[0], nil
+}
+
+// statement returns the text that makes a call alone, and its arguments.
+func (c call) statement() (string, []any) {
+	if c.entry != nil {
+		return loneSQL, []any{listOf(c.entry)}
+	}
+	holes := make([]string, len(c.args))
+	for i := range holes {
+		holes[i] = "$" + strconv.Itoa(i+1)
+	}
+	return fmt.Sprintf("SELECT @.holdfast_%s(%s)%s", c.function, strings.Join(holes, ", "), commitColumns), c.args
 }
 
 // gotNoTurn is the error of a call whose context has ended before it was sent.
@@ -133,8 +155,8 @@ func (e *engine) query(ctx context.Context, leave func(), text string, args []an
 		return r, err
 	case <-ctx.Done():
 		if connected.Load() {
-			return result{}, ctx.Err()
+			return nil, ctx.Err()
 		}
-		return result{}, e.blamePool(ctx.Err(), true)
+		return nil, e.blamePool(ctx.Err(), true)
 	}
 }

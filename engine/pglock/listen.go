@@ -116,6 +116,6 @@ func (b *bell) receive(ctx context.Context, conn *pgx.Conn) error {
 		if err != nil {
 			return err
 		}
-		b.ring(n.Payload, false)
+		b.ring(n.Payload)
 	}
 }

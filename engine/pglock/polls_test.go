@@ -23,7 +23,7 @@ func countPolls(t *testing.T) (address string, db *sql.DB, polls *atomic.Int64) 
 	polls = new(atomic.Int64)
 	address = throughFilter(t, pgtest.Shared(t).TransactionPooler(t, "postgres"), func(*faultproxy.Conn) faultproxy.Filter {
 		return func(_ faultproxy.Direction, data []byte) []byte {
-			polls.Add(int64(bytes.Count(data, []byte("holdfast_acquire($1"))))
+			polls.Add(int64(bytes.Count(data, []byte(`"action":"acquire"`))))
 			return data
 		}
 	})

@@ -136,7 +136,7 @@ func TestWaitersForOneLockShareTheirPolls(t *testing.T) {
 	var looks atomic.Int32
 	l := connect(t, throughFilter(t, pgtest.Shared(t).TransactionPooler(t, "postgres"), func(*faultproxy.Conn) faultproxy.Filter {
 		return func(_ faultproxy.Direction, data []byte) []byte {
-			looks.Add(int32(bytes.Count(data, []byte("holdfast_acquire($1"))))
+			looks.Add(int32(bytes.Count(data, []byte(`"action":"acquire"`))))
 			looks.Add(int32(bytes.Count(data, []byte(`["acquire/`)))) // in a batch
 			return data
 		}

@@ -85,7 +85,7 @@ func (s *share) enter(ctx context.Context, function string) (leave func(), err e
 // isAboutGrant reports whether the calls of a function belong to a share's gives.
 func isAboutGrant(function string) bool {
 	switch function {
-	case "release", "end", "confirm":
+	case "drop", "release", "end", "confirm":
 		return true
 	}
 	return false

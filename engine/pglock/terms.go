@@ -31,16 +31,18 @@ func checkTerms(req driver.AcquireRequest) error {
 // hasCompany reports whether a request may hold its lock together with others.
 func hasCompany(t driver.Terms) bool { return t.Shared || t.Limit > 1 }
 
-// acquireArgs returns the arguments of holdfast_acquire up to those of a run.
-func (s *session) acquireArgs(req driver.AcquireRequest) []any {
-	t, kind := req.Terms, "plain"
+// acquireEntry returns the entry of a request, without the terms of a run.
+func (s *session) acquireEntry(req driver.AcquireRequest) entry {
+	own := s.entryOf("acquire", req.ID, req.Lock)
+	own.OnlyTry = req.Try
+	own.Permits = req.Terms.Limit
+	own.Shared = req.Terms.Shared
+	own.AwaitsLimit = req.Terms.AwaitsLimit
+	own.MaxHoldMs = ceilMilliseconds(req.Terms.MaxHold)
 	if req.Candidate {
-		kind = "candidate"
+		own.Kind = "candidate"
 	}
-	return []any{
-		s.id, int64(req.ID.Lane), int64(req.ID.N), req.Lock, req.Try,
-		int32(max(t.Limit, 1)), t.Shared, t.AwaitsLimit, unlessZero(ceilMilliseconds(t.MaxHold)), kind,
-	}
+	return own
 }
 
 // ceilMilliseconds rounds up, because a maximum hold of 0 would be none.

@@ -15,8 +15,9 @@ INSERT INTO public.late_grant DEFAULT VALUES;
 ALTER FUNCTION holdfast.holdfast_acquire RENAME TO real_acquire;
 CREATE FUNCTION holdfast.holdfast_acquire(
 	of_session text, of_lane bigint, of_n bigint, of_lock text, only_try boolean,
-	of_permits int DEFAULT 1, shared boolean DEFAULT false, awaits_limit boolean DEFAULT false,
-	max_hold_ms bigint DEFAULT NULL, of_kind text DEFAULT 'plain')
+	of_permits int, shared boolean, awaits_limit boolean, max_hold_ms bigint, of_kind text,
+	of_key text, retry_failed boolean, await_outcome boolean, will_confirm boolean, remember_ms bigint,
+	of_schedule text, of_origin text)
 RETURNS json LANGUAGE plpgsql AS $$
 DECLARE
 	asking text := concat_ws('.', of_session, of_lane, of_n);

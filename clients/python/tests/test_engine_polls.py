@@ -36,7 +36,7 @@ def test_a_waiter_that_is_far_back_polls_rarely(lockdb, connect, monkeypatch):
     """Forty idle waiters kept the database busy."""
 
     def record(connection, query, *args):
-        if query == "locks":
+        if query == "calls":
             polls.append(time.monotonic())
         start(connection, query, *args)
 
@@ -68,7 +68,7 @@ def test_a_waiter_polls_early_while_grants_are_quick(lockdb, connect, monkeypatc
         grants = "ticket = ticket + 100, since = now()"
         lockdb.sql(f"UPDATE {REQUESTS} SET {grants} WHERE state = 'held'")
         # Regular polls are 0.1 s apart, so no stall lets them reach this count.
-        return sent.count("locks") > 10 + (time.monotonic() - began) / 0.1
+        return sent.count("calls") > 10 + (time.monotonic() - began) / 0.1
 
     def wait():
         with connect().lock("a", wait=2 * PATIENCE):

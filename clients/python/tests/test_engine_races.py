@@ -74,9 +74,9 @@ def test_a_run_that_was_lost_while_arming_does_not_start(lockdb, client, other):
 def test_no_statement_overtakes_an_earlier_one_of_its_lock():
     """A cancellation that came before its acquire would have nothing to drop."""
     schedule = Schedule()
-    unrelated = Statement("locks", {}, "b", 1, print)
-    acquire = Statement("runs", {}, "a", 1, print)
-    cancel = Statement("locks", {}, "a", 1, print)
+    unrelated = Statement("calls", {}, "b", 1, print)
+    acquire = Statement("origin", {}, "a", 1, print)
+    cancel = Statement("calls", {}, "a", 1, print)
     for statement in (unrelated, acquire, cancel):
         schedule.add(statement)
     assert schedule.next([], 0) == [unrelated]

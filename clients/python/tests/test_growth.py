@@ -238,7 +238,7 @@ def test_statements_that_cannot_share_a_transaction(check_growth):
     def run(size):
         schedule = Schedule()
         for number in range(20 * size):
-            schedule.add(Statement("locks", {}, str(number), 1, print, True))
+            schedule.add(Statement("calls", {}, str(number), 1, print, True))
         while batch := schedule.next([], 0):
             schedule.remove(*batch)
 

@@ -72,8 +72,8 @@ def test_a_job_scope_adds_a_constant_number_of_entries(counting, driver, name):
     assert len(sql(counting.url(), ENTRIES, "CALL%")) == 3
 
 
-def test_the_engine_calls_plainly_only_for_a_single_call(counting):
-    """A wrapper was planned for each call. A list of calls is a new entry each time."""
+def test_all_lists_of_calls_are_one_statement(counting):
+    """A text for each order of actions would be a new entry each time."""
 
     def pairs(caller):
         for _ in range(20):
@@ -83,12 +83,9 @@ def test_the_engine_calls_plainly_only_for_a_single_call(counting):
     with PgBouncer(counting) as pooler, holdfast.Client(engine=pooler.url()) as client:
         pairs(0)
         sql(counting.url(), "SELECT pg_stat_statements_reset()")
-        pairs(0)
-        entries = sql(counting.url(), ENTRIES, "%holdfast_release%")
-        assert len(entries) == 1 and "json_to_recordset" not in entries[0]
         with concurrent.futures.ThreadPoolExecutor(32) as threads:
             list(threads.map(pairs, range(32)))
-    assert len(sql(counting.url(), ENTRIES, "%holdfast_acquire%")) <= 3
+    assert len(sql(counting.url(), ENTRIES, "%holdfast_serve%")) == 1
 
 
 def test_waiting_clients_add_a_constant_number_of_entries(counting, name):

@@ -79,7 +79,7 @@ func idleSQL() string { return assemble("install/idle") }
 var codeFiles = []string{
 	"calls", "usable", "tokens", "verdicts", "views", "origins", "run_reports", "lock_reports", "job_reports",
 	"leases", "queue", "history", "outcomes", "runs", "answers", "acquire", "release", "revoke", "sessions", "jobs",
-	"plans", "marker",
+	"usual_calls", "lists", "plans", "marker",
 }
 
 var (

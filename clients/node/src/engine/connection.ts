@@ -27,6 +27,7 @@ export class Connection {
   readonly #socket = new Socket();
   #client!: Client & { processID?: number };
   #closed = false;
+  #isPrepared = false;
 
   private constructor({ host, port }: Host, database: string) {
     this.name = `PostgreSQL at ${host.includes(":") ? `[${host}]` : host}:${port}/${database}`;
@@ -74,6 +75,15 @@ export class Connection {
       if (!harmlessKinds.includes(error.kind)) this.#destroy();
       throw error;
     }
+  }
+
+  /** Runs the one query that a direct connection keeps prepared, after the statements in `prefix`. */
+  async runPrepared<T>(prefix: string, query: string, argument: string, timeoutMs: number): Promise<T> {
+    const preparation = this.#isPrepared ? "" : `DEALLOCATE ALL; PREPARE holdfast_calls AS ${query};`;
+    this.#isPrepared = false; // A failure may precede the preparation.
+    const result = await this.run<T>(`${prefix} ${preparation} EXECUTE holdfast_calls (${argument})`, timeoutMs);
+    this.#isPrepared = true;
+    return result;
   }
 
   close(): void {

@@ -3,7 +3,7 @@
 import type { Request } from "../transport.js";
 import type { Answer } from "./protocol.js";
 
-type Send = () => Promise<Answer<"locks">>;
+type Send = () => Promise<Answer<"calls">>;
 
 /** The requests with one question. */
 interface Group {
@@ -11,13 +11,13 @@ interface Group {
   /** How many attempts they have made. */
   sent: number;
   /** The last answer that is about the key and not about its request, and the number of that attempt. */
-  shared?: { readonly answer: Answer<"locks">; readonly attempt: number };
+  shared?: { readonly answer: Answer<"calls">; readonly attempt: number };
 }
 
 /** One request among its duplicates. */
 export interface Asker extends Disposable {
   /** Calls `send` in its turn, unless a duplicate has its answer by then. The request must have no row. */
-  ask(send: Send, inTurn: (send: Send) => Promise<Answer<"locks">>): Promise<Answer<"locks">>;
+  ask(send: Send, inTurn: (send: Send) => Promise<Answer<"calls">>): Promise<Answer<"calls">>;
 }
 
 /** A session's unanswered requests with a key. */

@@ -8,21 +8,34 @@ import { runScript, until } from "../support/processes.mjs";
 const cluster = await Cluster.start("shared_preload_libraries=pg_stat_statements");
 after(() => cluster.stop());
 
-// A wrapper was planned for each call. A list of calls would be a new entry in pg_stat_statements each time.
-test("only a single call is a plain one", async (t) => {
+// A text for each order of actions would be a new entry in pg_stat_statements each time.
+test("all lists of calls are one statement", async (t) => {
   const engine = await cluster.engine();
   const client = engine.client(t);
   await engine.sql("CREATE EXTENSION pg_stat_statements");
-  const entries = (name) => engine.sql("SELECT query FROM pg_stat_statements WHERE query ~ $1 AND query ~ '^SELECT json_build'", name);
+  const entries = () => engine.sql("SELECT query FROM pg_stat_statements WHERE query ~ $1", "holdfast_serve\\(\\$");
   const pairs = async (caller) => {
     for (let round = 0; round < 20; round++) {
       await client.withLock(`order/${caller}`, { limit: 1 + (caller % 2) }, () => round % (caller + 1) === 0 && engine.sql("SELECT"));
     }
   };
   await pairs(0);
-  assert.deepEqual((await entries("holdfast_release")).map((query) => query.includes("json_to_recordset")), [false]);
   await Promise.all(Array.from({ length: 32 }, (_, caller) => pairs(caller)));
-  assert.ok((await entries("holdfast_acquire")).length <= 3);
+  assert.deepEqual((await entries()).map((query) => query.startsWith("PREPARE")), [true]);
+});
+
+// Each acquire of a lock waited for the answer to the one before.
+test("the acquires of one lock share a list, in their order", async (t) => {
+  const engine = await cluster.engine();
+  const forwarder = await startForwarder(engine.address);
+  const client = engine.client(t, { engine: engine.url({ address: forwarder.address }) });
+  await client.withLock("first", () => {});
+  const grants = await Promise.all(Array.from({ length: 300 }, () => client.acquire("api", { limit: 300 })));
+  const numbers = grants.map(({ token }) => BigInt(String(token).split("@")[0]));
+  await Promise.all(grants.map((grant) => grant.release()));
+  assert.ok(numbers.every((number, index) => index === 0 || number > numbers[index - 1]));
+  const lists = forwarder.queries(/"action":"acquire"/).length;
+  assert.ok(lists < grants.length / 2, `${lists} lists`);
 });
 
 // Each process sent a LISTEN with the name of its own channel.
@@ -55,7 +68,7 @@ test("the duplicates of a running key share their calls", async (t) => {
     await until("all duplicates", () => warnings.mock.callCount() >= count);
   });
   assert.deepEqual(await duplicates, Array(count).fill(false));
-  const calls = forwarder.queries(/holdfast_acquire/).join().match(/"lock":"job"/g).length;
+  const calls = forwarder.queries(/"action":"acquire"/).join().match(/"lock":"job"/g).length;
   t.diagnostic(`${calls} calls`);
   assert.ok(calls < count / 20, `${calls} calls`);
 });

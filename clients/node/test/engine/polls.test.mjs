@@ -33,7 +33,7 @@ test("a waiter that is far back polls rarely", async (t) => {
   await engine.sql(`UPDATE ${requests} SET since = now() - interval '1 h';
     SELECT holdfast.holdfast_open(7, 'crowd', 3600000, 'c', '', '');
     SELECT holdfast.holdfast_acquire('crowd', i, 1, 'a', false) FROM generate_series(1, 40) AS i`);
-  const polls = () => forwarder.queries(/holdfast_acquire/).length;
+  const polls = () => forwarder.queries(/"action":"acquire"/).length;
   const began = performance.now();
   const waiter = engine.client(t, { engine: engine.url({ address: forwarder.address }) }).withLock("a", () => {});
   await until("polls", () => polls() >= 5);
@@ -53,7 +53,7 @@ test("a waiter polls early while grants are quick", async (t) => {
   await until("early polls", async () => {
     await operator.query(`UPDATE ${requests} SET ticket = ticket + 100, since = now() WHERE state = 'held'`);
     // Regular polls are 100 ms apart, so no stall lets them reach this count.
-    return forwarder.queries(/holdfast_acquire/).length > 10 + (performance.now() - began) / 95;
+    return forwarder.queries(/"action":"acquire"/).length > 10 + (performance.now() - began) / 95;
   });
   await holder.release();
   await waiter;
@@ -66,7 +66,7 @@ test("the pace does not count the grants of other locks", async (t) => {
   const holder = await engine.client(t).acquire("a");
   const waiter = engine.client(t, { engine: engine.url({ address: forwarder.address }) }).withLock("a", () => {});
   await engine.untilWaiters("a", 1);
-  const polls = () => forwarder.queries(/holdfast_acquire/).length;
+  const polls = () => forwarder.queries(/"action":"acquire"/).length;
   const [earlier, began] = [polls(), performance.now()];
   await until("polls", async () => {
     // The holder's number rises as if other locks had taken numbers, but the queue does not move.
@@ -89,7 +89,7 @@ test("only a client's first waiter for a lock polls early", async (t) => {
     const done = client.withLock("a", () => {});
     await engine.untilWaiters("a", place);
     const { rows: [{ lane, n }] } = await operator.query(`SELECT lane, n FROM ${requests} WHERE state = 'waiting' ORDER BY ticket DESC LIMIT 1`);
-    return { done, asks: () => forwarder.queries(new RegExp(`'${lane}', E?'${n}', `)).length };
+    return { done, asks: () => forwarder.queries(new RegExp(`"lane":"${lane}","n":"${n}",`)).length };
   };
   const first = await queue(1);
   const grantQuickly = (polls) => {
@@ -121,7 +121,7 @@ test("the second waiter polls once the first has left", async (t) => {
   await engine.untilWaiters("a", 2);
   leaving.abort();
   await assert.rejects(first);
-  const polls = () => forwarder.queries(/holdfast_acquire/).length;
+  const polls = () => forwarder.queries(/"action":"acquire"/).length;
   const earlier = polls();
   await until("polls of the second waiter", () => polls() >= earlier + 5);
   await holder.release();

@@ -6,6 +6,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -26,14 +28,15 @@ const (
 
 // A database has the engine's SQL, and runs one history at a time.
 type database struct {
-	ctx      context.Context
-	conn     *pgx.Conn
-	tables   []string
-	resets   int
-	aging    string          // moves every stored time back by a tick
-	emptying string          // removes what a history has left
-	notified map[string]bool // the names of the requests that were notified of a grant
-	err      error           // the first of this history; later statements are left out
+	ctx       context.Context
+	conn      *pgx.Conn
+	tables    []string
+	resets    int
+	usesLists bool            // for the calls that clients make in lists
+	aging     string          // moves every stored time back by a tick
+	emptying  string          // removes what a history has left
+	notified  map[string]bool // the names of the requests that were notified of a grant
+	err       error           // the first of this history; later statements are left out
 }
 
 func newDatabase(t *testing.T) *database {
@@ -49,6 +52,7 @@ func newDatabase(t *testing.T) *database {
 	t.Cleanup(func() { d.conn.Close(context.Background()) })
 	d.exec("LISTEN " + channel)
 	d.exec("SET plan_cache_mode = force_generic_plan; SET jit = off") // planning would take most of the time
+	d.exec(string(testutil.Must(os.ReadFile("../testdata/listed.sql"))(t)))
 	d.prepareTables()
 	if d.err != nil {
 		t.Fatal(d.err)
@@ -109,7 +113,11 @@ func (d *database) call(result any, function string, args ...any) {
 	for i := range args {
 		parameters[i] = fmt.Sprint("$", i+1)
 	}
-	d.query(result, fmt.Sprintf("SELECT to_json(@.holdfast_%s(%s))", function, strings.Join(parameters, ", ")), args...)
+	name := "@.holdfast_" + function
+	if d.usesLists && slices.Contains([]string{"acquire", "confirm", "release"}, function) {
+		name = "public.listed_" + function
+	}
+	d.query(result, fmt.Sprintf("SELECT to_json(%s(%s))", name, strings.Join(parameters, ", ")), args...)
 }
 
 // fail ends the history, unless it has failed already.

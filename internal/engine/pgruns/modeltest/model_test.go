@@ -22,8 +22,15 @@ var (
 
 func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }
 
-func TestEngineAgreesWithServer(t *testing.T) {
+func TestEngineAgreesWithServer(t *testing.T) { compareHistories(t, newDatabase(t)) }
+
+func TestListsAgreeWithServer(t *testing.T) {
 	db := newDatabase(t)
+	db.usesLists = true
+	compareHistories(t, db)
+}
+
+func compareHistories(t *testing.T, db *database) {
 	reached, steps := coverage{}, 0
 	for seed := *firstSeed; seed < *firstSeed+*histories; seed++ {
 		h := generate(db, seed)

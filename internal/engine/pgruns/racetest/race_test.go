@@ -45,22 +45,37 @@ const agingSQL = `
 
 func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }
 
-func TestInterleavedLocksMatchASerialOrder(t *testing.T) {
-	t.Run("free lock", func(t *testing.T) { searchAll(t, freeLock(), sampleEvery) })
-	t.Run("held lock", func(t *testing.T) { searchAll(t, heldLock(), sampleEvery) })
-	// These scenarios are few, and a sample would miss a deadlock of the keepalive.
-	t.Run("revoked grant", func(t *testing.T) { searchAll(t, revokedGrant(), 1) })
-	t.Run("permits", func(t *testing.T) { searchAll(t, permits(), sampleEvery) })
-	t.Run("other limit", func(t *testing.T) { searchAll(t, otherLimit(), sampleEvery) })
-	t.Run("new base", func(t *testing.T) { searchAll(t, newBase(), 1) })
-	t.Run("readers", func(t *testing.T) { searchAll(t, readers(), sampleEvery) })
-	t.Run("two locks", func(t *testing.T) { searchAll(t, twoLocks(), sampleEvery) })
+func TestInterleavedLocksMatchASerialOrder(t *testing.T) { searchLocks(t, strings.NewReplacer()) }
+
+func TestInterleavedRunsMatchASerialOrder(t *testing.T) {
+	searchAll(t, keyedRuns(), sampleEvery, strings.NewReplacer())
 }
 
-func TestInterleavedRunsMatchASerialOrder(t *testing.T) { searchAll(t, keyedRuns(), sampleEvery) }
+// inLists makes the interleaved calls in lists. The serial orders keep the general functions.
+var inLists = strings.NewReplacer(
+	"holdfast_acquire", "listed_acquire", "holdfast_confirm", "listed_confirm", "holdfast_release", "listed_release")
 
-func searchAll(t *testing.T, situations []situation, every int) {
+func TestInterleavedListsMatchASerialOrder(t *testing.T) {
+	searchLocks(t, inLists)
+	t.Run("runs", func(t *testing.T) { searchAll(t, keyedRuns(), 3*sampleEvery, inLists) })
+	t.Run("lone run", func(t *testing.T) { searchAll(t, loneRun(), sampleEvery, inLists) })
+}
+
+func searchLocks(t *testing.T, form *strings.Replacer) {
+	t.Run("free lock", func(t *testing.T) { searchAll(t, freeLock(), sampleEvery, form) })
+	t.Run("held lock", func(t *testing.T) { searchAll(t, heldLock(), sampleEvery, form) })
+	// These scenarios are few, and a sample would miss a deadlock of the keepalive.
+	t.Run("revoked grant", func(t *testing.T) { searchAll(t, revokedGrant(), 1, form) })
+	t.Run("permits", func(t *testing.T) { searchAll(t, permits(), sampleEvery, form) })
+	t.Run("other limit", func(t *testing.T) { searchAll(t, otherLimit(), sampleEvery, form) })
+	t.Run("new base", func(t *testing.T) { searchAll(t, newBase(), 1, form) })
+	t.Run("readers", func(t *testing.T) { searchAll(t, readers(), sampleEvery, form) })
+	t.Run("two locks", func(t *testing.T) { searchAll(t, twoLocks(), sampleEvery, form) })
+}
+
+func searchAll(t *testing.T, situations []situation, every int, form *strings.Replacer) {
 	e := newEngine(t)
+	e.form = form
 	tried := interleave.Search(t, scenariosOf(situations), every, e.search)
 	t.Logf("%d scenarios, %d interleavings, harmless differences: %v", tried, e.Orders, e.excused)
 }
@@ -69,6 +84,7 @@ func searchAll(t *testing.T, situations []situation, every int) {
 type engine struct {
 	*interleave.Driver
 	t       *testing.T
+	form    *strings.Replacer // rewrites the interleaved calls
 	tables  []string
 	resets  int
 	excused map[string]int // the number of interleavings, by harmless difference
@@ -82,6 +98,7 @@ func newEngine(t *testing.T) *engine {
 	dsn += "&search_path=holdfast,public&plan_cache_mode=force_generic_plan&jit=off&log_min_messages=fatal"
 	e := &engine{Driver: interleave.New(t, dsn, store.Schema), t: t, excused: map[string]int{}}
 	e.Query(agingSQL)
+	e.Query(string(testutil.Must(os.ReadFile("../testdata/listed.sql"))(t)))
 	e.Query("PREPARE state AS " + stateSQL)
 	e.tables = strings.Fields(e.Query(`SELECT string_agg(tablename, ' ') FROM pg_tables WHERE schemaname = 'holdfast'`)[0])
 
@@ -166,9 +183,9 @@ func (e *engine) answers(calls []call) []string {
 func (e *engine) interleaved(s scenario, stop int) (outcome, interleave.Result) {
 	e.reset(s.setup)
 	order := interleave.Order{Stop: stop}
-	order.Steps[interleave.Stopped] = []string{"SELECT " + s.stopped + ", interleave.breakpoint('the commit')"}
+	order.Steps[interleave.Stopped] = []string{"SELECT " + e.form.Replace(s.stopped) + ", interleave.breakpoint('the commit')"}
 	for _, c := range s.meanwhile {
-		order.Steps[interleave.Other] = append(order.Steps[interleave.Other], "SELECT "+c)
+		order.Steps[interleave.Other] = append(order.Steps[interleave.Other], "SELECT "+e.form.Replace(c))
 	}
 	result := e.Run(order)
 

@@ -44,6 +44,11 @@ func release(session string, n int) call {
 	return fmt.Sprintf("holdfast_release('%s', 0, %d, 'a')", session, n)
 }
 
+// giveBack releases a grant of lock a by its number.
+func giveBack(session string, n, number int) call {
+	return fmt.Sprintf("holdfast_release('%s', 0, %d, 'a', %d)", session, n, number)
+}
+
 func keepalive(session string) call { return fmt.Sprintf("holdfast_keepalive('%s')", session) }
 
 func end(session string) call { return fmt.Sprintf("holdfast_end('%s')", session) }
@@ -318,6 +323,27 @@ func keyedRuns() []situation {
 				},
 			})
 		}
+	}
+	return situations
+}
+
+// loneRun has grants that nobody awaits, with and without a run. A list serves their calls as usual ones.
+func loneRun() []situation {
+	hold, wait := run{key: "monday"}.acquire("holder"), run{key: "monday"}.acquire("waiter")
+	others := []call{wait, end("holder"), openAnother, keepalive("holder"), revoke(true), revoke(false)}
+	var situations []situation
+	for _, phase := range [][]call{nil, {expire("holder")}} {
+		for _, setup := range [][]call{{hold}, {hold, confirm(1)}} {
+			situations = append(situations, situation{
+				setup: slices.Concat(setup, phase),
+				calls: slices.Concat([]call{confirm(1), succeed("holder", 1), clearKey}, others),
+			})
+		}
+		plain := acquire("holder", 1, "a")
+		situations = append(situations, situation{
+			setup: slices.Concat([]call{plain}, phase),
+			calls: slices.Concat([]call{plain, giveBack("holder", 1, 1)}, others),
+		})
 	}
 	return situations
 }

@@ -19,6 +19,13 @@ BEGIN
 END
 $body$;
 
+-- Reports whether the transaction so far can do without a durable commit. An earlier call that needs one has
+-- written, and has turned that on.
+CREATE OR REPLACE FUNCTION @.holdfast_may_hurry()
+RETURNS boolean LANGUAGE sql AS $body$
+	SELECT current_setting('synchronous_commit') = 'off' OR pg_current_xact_id_if_assigned() IS NULL
+$body$;
+
 -- Returns the key of a lock's mutex, which is an advisory lock of the transaction. The seed keeps it apart from
 -- an application's own hash of the name, and from an engine in another schema.
 CREATE OR REPLACE FUNCTION @.holdfast_mutex(of_lock text)

@@ -1,4 +1,4 @@
--- Remembers earlier holders. Only holdfast_finish calls these functions.
+-- Remembers earlier holders. These functions are called when a grant ends.
 
 -- Adds a grant to the history. loss is null if it was healthy.
 CREATE OR REPLACE FUNCTION @.holdfast_add_ending(r @.holdfast_request, s @.holdfast_session, at timestamptz, loss text)

@@ -63,14 +63,21 @@ BEGIN
 		END IF;
 	END IF;
 
-	-- Each run deletes more forgotten rows than it adds, and never so many that it becomes slow.
+	PERFORM @.holdfast_forget(1);
+END
+$body$;
+
+-- Deletes more forgotten rows than some new runs have added, and never so many that a run becomes slow.
+CREATE OR REPLACE FUNCTION @.holdfast_forget(new_runs int)
+RETURNS void LANGUAGE plpgsql AS $body$
+BEGIN
 	DELETE FROM @.holdfast_outcome
 	WHERE ctid = ANY (ARRAY(
 		SELECT ctid FROM @.holdfast_outcome
 		WHERE forget <= now()
 			AND remember >= '0' -- in the words of the partial index
 		ORDER BY forget
-		LIMIT 20
+		LIMIT 20 * new_runs
 		FOR UPDATE SKIP LOCKED));
 END
 $body$;

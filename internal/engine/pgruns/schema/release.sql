@@ -16,8 +16,7 @@ CREATE OR REPLACE FUNCTION @.holdfast_release(
 	signal text DEFAULT NULL)
 RETURNS json LANGUAGE plpgsql AS $body$
 DECLARE
-	-- An earlier call of this transaction that needs a durable commit has written, and has turned that on.
-	may_hurry boolean := current_setting('synchronous_commit') = 'off' OR pg_current_xact_id_if_assigned() IS NULL;
+	may_hurry boolean := @.holdfast_may_hurry();
 	s @.holdfast_session;
 	gone @.holdfast_request;
 	ending record; -- the result of holdfast_finish
@@ -112,7 +111,7 @@ BEGIN
 
 	loss := coalesce(@.holdfast_revocation(r, at), nullif(end_cause, 'ended'));
 	IF loss IS NOT NULL
-		OR at - r.since >= interval '10 s'
+		OR @.holdfast_is_long(r, at)
 	THEN
 		PERFORM @.holdfast_add_ending(r, s, at, loss);
 	ELSE

@@ -10,6 +10,12 @@ RETURNS text LANGUAGE sql IMMUTABLE AS $body$
 	END
 $body$;
 
+-- Reports whether a healthy grant that ends at a time belongs in the history.
+CREATE OR REPLACE FUNCTION @.holdfast_is_long(r @.holdfast_request, at timestamptz)
+RETURNS boolean LANGUAGE sql IMMUTABLE AS $body$
+	SELECT at - r.since >= interval '10 s'
+$body$;
+
 -- Returns the run of a grant that ends at a time, or goes on if that is null. end_cause is null unless its session
 -- has ended. The other arguments are what its holder reports, if anything.
 CREATE OR REPLACE FUNCTION @.holdfast_judge(

@@ -49,7 +49,7 @@ class EngineDuplicatesTest extends EngineFixture {
         }
       }
       long polls = TimeUnit.NANOSECONDS.toSeconds(System.nanoTime() - start);
-      long requests = counted.calls("holdfast_runs_elsewhere(c.session") - polls;
+      long requests = counted.calls("holdfast_serve($1") - polls;
       assertTrue(requests < 20, requests + " requests");
       assertEquals(0, repeats.get());
       only.close();

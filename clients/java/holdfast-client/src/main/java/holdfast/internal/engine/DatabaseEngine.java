@@ -13,7 +13,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ThreadLocalRandom;
-import org.jspecify.annotations.Nullable;
 
 /**
  * Answers a client's calls from PostgreSQL. All sessions share three connections: one for
@@ -32,6 +31,7 @@ public final class DatabaseEngine implements Engine {
   private final Link calls;
   private final Link keepalives;
   private final Link notifications;
+  private final Batcher batcher;
   private final Waiters waiters;
   private final Map<String, EngineSession> sessions = new ConcurrentHashMap<>();
 
@@ -47,6 +47,7 @@ public final class DatabaseEngine implements Engine {
     calls = new Link(login, failures, workers, IDLE_TIME);
     keepalives = new Link(login, failures, workers, IDLE_TIME);
     notifications = new Link(login, failures, workers, IDLE_TIME);
+    batcher = new Batcher(workers, calls);
     waiters = new Waiters(workers, notifications, settings.ttl());
     calls.onReconnect(this::checkReleases);
     keepalives.onReconnect(this::checkReleases);
@@ -107,32 +108,38 @@ public final class DatabaseEngine implements Engine {
     if (!delivery.isPending()) {
       return;
     }
-    try {
-      EngineSession session = session(request);
-      String released = method == Method.RELEASE ? session.lockOf(request.number("grant")) : "";
-      Json response = perform(session, method, request, delivery.timeout());
-      if (response == null) {
-        delivery.queued();
-        String name = session.id + "." + EngineSession.requestOf(request);
-        waiters.park(
-            name, request, delivery, () -> attempt(method, request, delivery), calls.isDirect());
-      } else {
-        delivery.succeeded(response);
-        waiters.released(released);
-      }
-    } catch (RpcException e) {
-      delivery.failed(e);
-    } catch (RuntimeException | Error e) {
-      delivery.failed(RpcException.unavailable(e.toString(), e));
-    }
+    Batcher.attempt(
+        delivery,
+        () -> {
+          EngineSession session = session(request);
+          String released = method == Method.RELEASE ? session.lockOf(request.number("grant")) : "";
+          batcher.add(
+              stepOf(session, method, request, delivery.timeout()),
+              delivery,
+              response -> {
+                if (response == null) {
+                  park(session, request, delivery);
+                } else {
+                  delivery.succeeded(response);
+                  waiters.released(released);
+                }
+              });
+        });
   }
 
-  private static @Nullable Json perform(
-      EngineSession session, Method method, Json request, long timeout) throws RpcException {
+  private void park(EngineSession session, Json request, Delivery delivery) {
+    delivery.queued();
+    String name = session.id + "." + EngineSession.requestOf(request);
+    Runnable again = () -> attempt(Method.ACQUIRE, request, delivery);
+    waiters.park(name, request, delivery, again, calls.isDirect());
+  }
+
+  private static Step stepOf(EngineSession session, Method method, Json request, long timeout)
+      throws RpcException {
     return switch (method) {
       case ACQUIRE -> session.acquire(request, timeout);
-      case CANCEL -> session.cancel(EngineSession.requestOf(request), timeout);
-      case RELEASE -> session.release(request.number("grant"), request.flag("failed"), timeout);
+      case CANCEL -> (Step.Alone) () -> session.cancel(EngineSession.requestOf(request), timeout);
+      case RELEASE -> session.release(request.number("grant"), request.flag("failed"));
       case CONFIRM_RUN -> session.confirm(request.text("token"), /* used= */ true, timeout);
       case REFUND_PERIOD -> session.confirm(request.text("token"), /* used= */ false, timeout);
       default -> throw unsupported(method);

@@ -19,9 +19,9 @@ import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 
 /**
- * The calls of one session, with what it believes that it holds. Each method makes one attempt, and
- * is safe to repeat. Only {@link #keepAlive}, {@link #checkReleases} and {@link #claims} may be
- * called outside the engine's thread.
+ * The calls of one session, with what it believes that it holds. Each method makes or returns one
+ * attempt, and is safe to repeat. Only {@link #keepAlive}, {@link #checkReleases} and {@link
+ * #claims} may be called outside the engine's thread.
  */
 final class EngineSession {
   private static final AtomicLong CLAIM_IDS = new AtomicLong();
@@ -68,10 +68,18 @@ final class EngineSession {
     return claim == null ? "" : claim.lock;
   }
 
-  /** Returns the response, or null if the request is queued. Repeating it polls for the grant. */
-  @Nullable Json acquire(Json call, long timeout) throws RpcException {
+  /** Asks for a lock. Repeating it polls for the grant. */
+  Step acquire(Json call, long timeout) throws RpcException {
     Claim claim = claimFor(call);
-    Json answer = link.ask(acquireQuery(claim, call, timeout), timeout);
+    Map<String, Object> arguments = acquireArguments(claim, call, timeout);
+    if (claim.extra == Extra.MINIMUM) {
+      String query = Queries.of("acquire with minimum", arguments);
+      return (Step.Alone) () -> acquired(claim, link.ask(query, timeout));
+    }
+    return new Step.Listed(claim.lock, arguments, answer -> acquired(claim, answer));
+  }
+
+  private @Nullable Json acquired(Claim claim, Json answer) throws RpcException {
     String state = answer.text("state");
     if (state.equals("waiting") || state.equals("running")) {
       return null;
@@ -101,43 +109,54 @@ final class EngineSession {
     return Json.EMPTY;
   }
 
-  Json release(long grant, boolean failed, long timeout) throws RpcException {
+  Step release(long grant, boolean failed) {
     Claim claim = byId.get(grant);
     if (claim == null) {
-      return Json.EMPTY;
+      return (Step.Alone) () -> Json.EMPTY;
     }
     boolean isFirstAttempt = claim.state == State.HELD;
     claim.state = State.RELEASING;
-    boolean ended;
-    Map<String, Object> arguments = arguments(claim.request);
+    Map<String, Object> arguments =
+        arguments(claim.extra == Extra.RUN ? "release" : "drop", claim.request);
     arguments.put("lock", claim.lock);
     arguments.put("number", claim.number);
-    if (claim.extra == Extra.RUN) {
-      arguments.put("action", "release");
-      arguments.put("failed", failed);
-      ended = !link.ask(Queries.of("runs", arguments), timeout).text("state").equals("recorded");
-    } else {
-      Json answer = link.ask(Queries.ofLock("drop", arguments), timeout);
-      releases.incrementAndGet();
-      ended = isFirstAttempt && !answer.text("was").equals("held");
+    if (failed) {
+      arguments.put("failed", true);
     }
+    return new Step.Listed(
+        claim.lock, arguments, answer -> released(claim, answer, isFirstAttempt));
+  }
+
+  private Json released(Claim claim, Json answer, boolean isFirstAttempt) {
     forget(claim); // until now, the claim has kept a keepalive from dropping the grant
-    return Answers.ended(ended);
+    if (claim.extra == Extra.RUN) {
+      return Answers.ended(!answer.text("state").equals("recorded"));
+    }
+    releases.incrementAndGet();
+    return Answers.ended(isFirstAttempt && !answer.text("was").equals("held"));
   }
 
   /** Uses up the key of a grant, or else takes back its run or its minimum. */
-  Json confirm(String token, boolean used, long timeout) throws RpcException {
+  Step confirm(String token, boolean used, long timeout) throws RpcException {
     Claim claim = byToken.get(token);
     if (claim == null) {
       throw Answers.notHeld();
     }
     if (claim.extra == Extra.MINIMUM) {
-      endMinimum(claim, timeout);
-      return Json.EMPTY;
+      return (Step.Alone)
+          () -> {
+            endMinimum(claim, timeout);
+            return Json.EMPTY;
+          };
     }
     var arguments =
         Map.of("action", "confirm", "lock", claim.lock, "number", claim.number, "used", used);
-    if (!link.ask(Queries.of("runs", arguments), timeout).text("state").equals("recorded")) {
+    return new Step.Listed(
+        claim.lock, arguments, answer -> confirmed(claim, used, answer, timeout));
+  }
+
+  private Json confirmed(Claim claim, boolean used, Json answer, long timeout) throws RpcException {
+    if (!answer.text("state").equals("recorded")) {
       // A keepalive fails if the grant has ended with its session.
       link.ask(Queries.of("keepalive", Map.of("session", id)), timeout);
       throw Answers.notHeld();
@@ -231,23 +250,24 @@ final class EngineSession {
     return call.has("oncePerMs") ? Extra.MINIMUM : Extra.NONE;
   }
 
-  private String acquireQuery(Claim claim, Json call, long timeout) throws RpcException {
-    Map<String, Object> arguments = arguments(claim.request);
+  private Map<String, Object> acquireArguments(Claim claim, Json call, long timeout)
+      throws RpcException {
+    Map<String, Object> arguments = arguments("acquire", claim.request);
     arguments.put("lock", claim.lock);
     arguments.put("only_try", !call.flag("waitForever"));
     if (call.has("maxHoldMs")) {
       arguments.put("max_hold_ms", call.number("maxHoldMs"));
     }
     if (claim.extra == Extra.RUN) {
-      arguments.put("action", "acquire");
       arguments.put("key", call.text("onceFor"));
       arguments.put("retry_failed", call.flag("retryFailed"));
       arguments.put("await_outcome", call.flag("awaitOutcome"));
+      arguments.put("watches_key", call.flag("awaitOutcome") && call.flag("waitForever"));
       arguments.put("origin", origin(timeout));
       if (call.has("rememberMs")) {
         arguments.put("remember_ms", call.number("rememberMs"));
       }
-      return Queries.of("runs", arguments);
+      return arguments;
     }
     if (claim.extra == Extra.MINIMUM) {
       arguments.put("placeholder", placeholder(claim));
@@ -255,13 +275,13 @@ final class EngineSession {
       arguments.put("minimum_ms", Math.ceilDiv(call.number("oncePerMs") * 9, 10));
       arguments.put("label", "lockAtLeastFor of " + settings.label());
       arguments.put("host", settings.host());
-      return Queries.of("acquire with minimum", arguments);
+      return arguments;
     }
     arguments.put("permits", Math.max(call.number("limit"), 1));
     arguments.put("shared", call.flag("shared"));
     arguments.put("awaits_limit", call.flag("awaitsLimit"));
     arguments.put("kind", kindOf(call));
-    return Queries.ofLock("acquire with terms", arguments);
+    return arguments;
   }
 
   private static String kindOf(Json call) {
@@ -291,11 +311,11 @@ final class EngineSession {
 
   /** Passes no number, so that the commit is durable. */
   private void drop(String request, @Nullable String lock, long timeout) throws RpcException {
-    Map<String, Object> arguments = arguments(request);
+    Map<String, Object> arguments = arguments("drop", request);
     if (lock != null) {
       arguments.put("lock", lock);
     }
-    link.ask(Queries.ofLock("drop", arguments), timeout);
+    Link.checked(link.serve(List.of(arguments), timeout).getFirst());
   }
 
   private void endMinimum(Claim claim, long timeout) throws RpcException {
@@ -313,9 +333,10 @@ final class EngineSession {
     byRequest.remove(claim.request);
   }
 
-  private Map<String, Object> arguments(String request) {
+  private Map<String, Object> arguments(String action, String request) {
     int dot = request.indexOf('.');
+    String lane = request.substring(0, dot);
     return new HashMap<>(
-        Map.of("session", id, "lane", request.substring(0, dot), "n", request.substring(dot + 1)));
+        Map.of("action", action, "session", id, "lane", lane, "n", request.substring(dot + 1)));
   }
 }

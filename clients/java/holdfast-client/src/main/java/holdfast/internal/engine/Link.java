@@ -55,6 +55,7 @@ final class Link {
   private String abandonedBackend = "";
   private @Nullable RpcException loginFailure;
   private boolean wasBroken;
+  private boolean isPrepared;
   private long nextLoginAt;
   private long usedAt;
   private int host; // of the latest login
@@ -85,16 +86,40 @@ final class Link {
 
   /** Runs a query for one call, and returns its answer. */
   Json ask(String sql, long timeout) throws RpcException {
-    Result result = use(timeout, open -> transact(open, sql));
+    return checked(answers(use(timeout, open -> transact(open, sql)), 1).getFirst());
+  }
+
+  /** Makes a list of calls in one transaction. Each answer has yet to be {@link #checked}. */
+  List<Json> serve(List<? extends Map<String, ?>> calls, long timeout) throws RpcException {
+    return answers(use(timeout, open -> serve(open, calls)), calls.size());
+  }
+
+  private Result serve(Connection open, List<? extends Map<String, ?>> calls) throws SQLException {
+    if (!direct) {
+      return transact(open, Queries.ofCalls(calls));
+    }
+    String preparation = isPrepared ? "" : Queries.preparation();
+    isPrepared = false; // a failure may precede the preparation
+    Result result = transact(open, preparation + Queries.ofPreparedCalls(calls));
+    isPrepared = true;
+    return result;
+  }
+
+  private List<Json> answers(Result result, int count) throws RpcException {
     answered = true;
     // If its wait for a standby is cancelled, a commit succeeds with a warning.
     if (result.warned() && result.value().flag("has_standbys")) {
       throw failures.temporary("the standbys have not confirmed the commit");
     }
-    if (result.value().objects("answers").isEmpty()) {
+    List<Json> answers = result.value().objects("answers");
+    if (answers.size() != count) {
       throw failures.temporary("the session ended during the call");
     }
-    Json answer = result.answer();
+    return answers;
+  }
+
+  /** Returns an answer, unless it says that the session has ended. */
+  static Json checked(Json answer) throws RpcException {
     String state = answer.text("state");
     // A run's outcome counts, even if its session has ended before the call was repeated.
     if (state.equals("lost") || (answer.flag("is_lost") && !state.equals("recorded"))) {
@@ -293,6 +318,7 @@ final class Link {
       host = candidate;
       checkOpen(); // closing may not have seen this connection
       prefix = TRANSACTION_SETTINGS;
+      isPrepared = false;
       server = transact(open, Queries.of("describe", Map.of())).answer();
       checkVersion();
       return open;

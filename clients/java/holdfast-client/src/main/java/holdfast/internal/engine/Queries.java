@@ -12,14 +12,14 @@ import java.io.InputStream;
 import java.io.UncheckedIOException;
 import java.util.Collection;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
+import java.util.StringJoiner;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
-import org.jspecify.annotations.Nullable;
 
 /** Fills in the generated SQL. Every argument becomes a quoted literal. */
 public final class Queries {
-  private static final Pattern PARAMETER = Pattern.compile(":(\\w+)");
   private static final Pattern CHOICE = Pattern.compile("\\{\\{(\\w+)}}");
   private static final Pattern PUNCTUATION = Pattern.compile("[\\p{ASCII}&&[^\\w-]]");
   private static final int MAX_ROLE_BYTES = 63;
@@ -40,24 +40,32 @@ public final class Queries {
 
   /** Returns a query for one call. */
   static String of(String query, Map<String, ?> arguments) {
-    String call =
-        arguments.entrySet().stream()
-            .map(each -> Json.quote(each.getKey()) + ":" + Json.quote(each.getValue().toString()))
-            .collect(joining(",", "[{", "}]"));
-    return section(query).replace("$1", literal(call));
+    return section(query).replace("$1", listOf(List.of(arguments)));
   }
 
-  /** Returns the query for one action on a lock without a key. A missing argument is null. */
-  static String ofLock(String action, Map<String, ?> arguments) {
-    String call =
-        PARAMETER
-            .matcher(section("locks " + action))
-            .replaceAll(name -> Matcher.quoteReplacement(argument(arguments.get(name.group(1)))));
-    return section("one call").replace("$1", call);
+  /** Returns the query that serves a list of calls. */
+  static String ofCalls(List<? extends Map<String, ?>> calls) {
+    return section("calls").replace("$1", listOf(calls));
   }
 
-  private static String argument(@Nullable Object value) {
-    return value == null ? "NULL" : literal(value.toString());
+  /** Like {@link #ofCalls}, for a connection that has run {@link #preparation}. */
+  static String ofPreparedCalls(List<? extends Map<String, ?>> calls) {
+    return "EXECUTE holdfast_calls (" + listOf(calls) + ")";
+  }
+
+  static String preparation() {
+    return "DEALLOCATE ALL; PREPARE holdfast_calls AS " + section("calls") + ";";
+  }
+
+  private static String listOf(List<? extends Map<String, ?>> calls) {
+    StringJoiner list = new StringJoiner(",", "[", "]");
+    for (Map<String, ?> call : calls) {
+      StringJoiner fields = new StringJoiner(",", "{", "}");
+      call.forEach(
+          (name, value) -> fields.add(Json.quote(name) + ":" + Json.quote(value.toString())));
+      list.add(fields.toString());
+    }
+    return literal(list.toString());
   }
 
   /** Quotes text, whatever the value of standard_conforming_strings. */

@@ -44,7 +44,7 @@ class EngineSessionTest {
           "SELECT state FROM holdfast.holdfast_request WHERE lock = '%s' AND state IN ('held', 'waiting') ORDER BY 1"
               .formatted(lock);
 
-      assertNotNull(session.acquire(call, TIMEOUT));
+      assertNotNull(((Step.Alone) session.acquire(call, TIMEOUT)).respond());
       assertEquals(List.of("held", "waiting"), database.execute(requests));
       session.cancel(EngineSession.requestOf(call), TIMEOUT);
       assertEquals(List.of(), database.execute(requests));
