@@ -3,60 +3,71 @@
 -- Most of a call's cost lies in starting statements. So one statement serves all the usual calls of an action, and
 -- usual_calls.sql says which those are. Every other call goes to its general function.
 
--- Returns the answer to each of the calls. A call is an object with an action and the arguments that are read below.
--- Those for one lock are made in their order.
+-- Returns the answer to each of the calls. Those for one lock are made in their order.
 CREATE OR REPLACE FUNCTION @.holdfast_serve(calls jsonb)
 RETURNS json LANGUAGE plpgsql AS $body$
 DECLARE
-	answers json[] := array_fill(NULL::json, ARRAY[jsonb_array_length(calls)]);
-	usual record;
+	answers json[];
 	c record;
-	left_count int := cardinality(answers);
 BEGIN
-	-- For a single call, the attempt would cost more on a busy lock than it saves on a free one.
-	IF left_count > 1 THEN
-		FOR usual IN SELECT * FROM @.holdfast_serve_usual(calls) LOOP
-			answers[usual.place] := usual.answer;
-			left_count := left_count - 1;
-		END LOOP;
-	END IF;
-	IF left_count = 0 THEN
-		RETURN to_json(answers);
+	-- For a single call, the statements of a list save nothing on a free lock, and are wasted on a busy one.
+	IF jsonb_array_length(calls) = 1 THEN
+		RETURN json_build_array(@.holdfast_serve_one(calls->0));
 	END IF;
 
+	answers := array_fill(NULL::json, ARRAY[jsonb_array_length(calls)]);
+	FOR c IN SELECT * FROM @.holdfast_serve_usual(calls) LOOP
+		answers[c.place] := c.answer;
+	END LOOP;
 	FOR c IN
-		SELECT *
-		FROM ROWS FROM (jsonb_to_recordset(calls) AS (
-			action text, session text, lane bigint, n bigint, lock text,
-			only_try boolean, permits int, shared boolean, awaits_limit boolean, max_hold_ms bigint, kind text,
-			key text, retry_failed boolean, await_outcome boolean, watches_key boolean, will_confirm boolean,
-			remember_ms bigint, schedule text, origin text,
-			number bigint, used boolean, failed boolean, exit_code int, signal text)) WITH ORDINALITY
-		WHERE answers[ordinality] IS NULL
-		ORDER BY lock COLLATE "C", ordinality -- the order of the mutexes
+		SELECT * FROM jsonb_array_elements(calls) WITH ORDINALITY AS list (own, place)
+		WHERE answers[place] IS NULL
+		ORDER BY own->>'lock' COLLATE "C", place -- the order of the mutexes
 	LOOP
-		CASE c.action
-		WHEN 'acquire' THEN
-			IF c.watches_key
-				AND @.holdfast_runs_elsewhere(c.session, c.lane, c.n, c.lock, c.key)
-			THEN
-				answers[c.ordinality] := json_build_object('state', 'running');
-			ELSE
-				answers[c.ordinality] := @.holdfast_acquire(c.session, c.lane, c.n, c.lock, c.only_try IS TRUE,
-					coalesce(c.permits, 1), c.shared IS TRUE, c.awaits_limit IS TRUE, c.max_hold_ms,
-					coalesce(c.kind, 'plain'), c.key, c.retry_failed IS TRUE, c.await_outcome IS TRUE,
-					c.will_confirm IS NOT FALSE, c.remember_ms, coalesce(c.schedule, ''), c.origin);
-			END IF;
-		WHEN 'drop' THEN -- a cancellation, or the release of a grant without a key
-			answers[c.ordinality] := @.holdfast_release(c.session, c.lane, c.n, c.lock, c.number);
-		WHEN 'confirm' THEN
-			answers[c.ordinality] := @.holdfast_confirm(c.lock, c.number, c.used IS TRUE);
-		WHEN 'release' THEN -- of a run
-			answers[c.ordinality] := @.holdfast_release(c.session, c.lane, c.n, c.lock, c.number,
-				CASE WHEN c.failed THEN 'failed' ELSE 'succeeded' END, c.exit_code, c.signal);
-		END CASE;
+		answers[c.place] := @.holdfast_serve_one(c.own);
 	END LOOP;
 	RETURN to_json(answers);
+END
+$body$;
+
+-- Passes a call to its general function. A call is an object with an action and that function's arguments.
+CREATE OR REPLACE FUNCTION @.holdfast_serve_one(c jsonb)
+RETURNS json LANGUAGE plpgsql AS $body$
+DECLARE
+	action text := c->>'action';
+	session text := c->>'session';
+	lane bigint := c->>'lane';
+	n bigint := c->>'n';
+	lock text := c->>'lock';
+BEGIN
+	IF action = 'drop' THEN -- a cancellation, or the release of a grant without a key
+		RETURN @.holdfast_release(session, lane, n, lock, (c->>'number')::bigint);
+	ELSIF action = 'release' THEN -- of a run
+		RETURN @.holdfast_release(session, lane, n, lock, (c->>'number')::bigint,
+			CASE WHEN (c->>'failed')::boolean THEN 'failed' ELSE 'succeeded' END, (c->>'exit_code')::int, c->>'signal');
+	ELSIF action = 'confirm' THEN
+		RETURN @.holdfast_confirm(lock, (c->>'number')::bigint, (c->>'used')::boolean IS TRUE);
+	ELSIF action IS DISTINCT FROM 'acquire' THEN
+		RAISE invalid_parameter_value USING MESSAGE = format('holdfast: the action %L is unknown', action);
+	ELSIF (c->>'watches_key')::boolean
+		AND @.holdfast_runs_elsewhere(session, lane, n, lock, c->>'key')
+	THEN
+		RETURN json_build_object('state', 'running');
+	END IF;
+	RETURN @.holdfast_acquire(session, lane, n, lock,
+		only_try => (c->>'only_try')::boolean IS TRUE,
+		of_permits => coalesce((c->>'permits')::int, 1),
+		shared => (c->>'shared')::boolean IS TRUE,
+		awaits_limit => (c->>'awaits_limit')::boolean IS TRUE,
+		max_hold_ms => (c->>'max_hold_ms')::bigint,
+		of_kind => coalesce(c->>'kind', 'plain'),
+		of_key => c->>'key',
+		retry_failed => (c->>'retry_failed')::boolean IS TRUE,
+		await_outcome => (c->>'await_outcome')::boolean IS TRUE,
+		will_confirm => (c->>'will_confirm')::boolean IS NOT FALSE,
+		remember_ms => (c->>'remember_ms')::bigint,
+		of_schedule => coalesce(c->>'schedule', ''),
+		of_origin => c->>'origin');
 END
 $body$;
 

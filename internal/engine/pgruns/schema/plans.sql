@@ -6,7 +6,7 @@ DECLARE
 	name text;
 BEGIN
 	FOREACH name IN ARRAY ARRAY[
-		'open', 'keepalive', 'end', 'serve', 'acquire', 'granted', 'confirm', 'release',
+		'open', 'keepalive', 'end', 'serve_usual', 'acquire', 'granted', 'confirm', 'release',
 		'revoke', 'clear', 'declare', 'dismiss', 'retire', 'start_failed',
 		'look', 'runs_elsewhere', 'read_lock', 'read_runs', 'read_history', 'history_begins',
 		'read_declaration', 'read_job', 'list_jobs', 'list_declared_jobs']
