@@ -37,7 +37,8 @@ func TestPollsDoNotGrowWithTheQueue(t *testing.T) {
 	permit := option(t, cluster.AcquireOptions{Limit: permits})
 	statements(t, db, "holdfast")(
 		fmt.Sprintf(`SELECT @.holdfast_open(%d, 'crowd', 3600000, 'channel', '', '')`, pgruns.Protocol),
-		fmt.Sprintf(`SELECT @.holdfast_acquire('crowd', i, 1, 'api', false, %d) FROM generate_series(1, %[1]d) AS i`, permits))
+		fmt.Sprintf(`SELECT @.holdfast_acquire('crowd', i, 1, 'api', false, %d)
+			FROM generate_series(1, %[1]d) AS i`, permits))
 
 	began := time.Now()
 	var group sync.WaitGroup
@@ -61,7 +62,8 @@ func TestPollsDoNotGrowWithTheQueue(t *testing.T) {
 
 	// Each waiter asks once, and fetches its grant. The other polls depend only on the time.
 	const pollsPerSecond = 100
-	if polls, most := asks.Load()-2*waiters, waiters/2+pollsPerSecond*time.Since(began).Seconds(); float64(polls) > most {
+	most := waiters/2 + pollsPerSecond*time.Since(began).Seconds()
+	if polls := asks.Load() - 2*waiters; float64(polls) > most {
 		t.Errorf("%d waiters made %d further polls, want at most %.0f", waiters, polls, most)
 	}
 }

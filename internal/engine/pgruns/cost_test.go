@@ -25,6 +25,20 @@ var uses = map[string]func(*caller){
 		c.call("recorded", "confirm(%s, %d, true)", lock, number)
 		c.call("recorded", "release(%s, %s, %d, 'succeeded')", request, lock, number)
 	},
+	"a list of runs": func(c *caller) {
+		var list []entry
+		for lane := 1; lane <= 2; lane++ {
+			c.n++
+			list = append(list, acquireOf(lane, c.n, fmt.Sprint("order/", c.n)).with(entry{"key": "key"}))
+		}
+		number := c.serve(list...)[0]["number"]
+		for _, action := range []string{"confirm", "release"} {
+			grant := entry{"action": action, "number": number, "used": true}
+			if state := c.serve(list[0].with(grant), list[1].with(grant))[1]["state"]; state != "recorded" {
+				c.t.Errorf("%s: got %v", action, state)
+			}
+		}
+	},
 	"a refusal and a handover": func(c *caller) {
 		refused, lock := c.next()
 		waiter, _ := c.next()

@@ -126,12 +126,14 @@ func TestAListWaitsOnlyForALaterMutex(t *testing.T) {
 	c.token("first")
 	blocker := c.beside(`SELECT pg_advisory_xact_lock(holdfast.holdfast_mutex('b'))`)
 	done := make(chan error, 1)
+	list := serveSQL(t, acquireOf(1, 1, "é"), acquireOf(2, 1, "b"), acquireOf(3, 1, "c"), acquireOf(4, 1, "B"))
 	go func() {
-		_, err := c.DB.Exec(serveSQL(t, acquireOf(1, 1, "é"), acquireOf(2, 1, "b"), acquireOf(3, 1, "c"), acquireOf(4, 1, "B")))
+		_, err := c.DB.Exec(list)
 		done <- err
 	}()
 	testwait.Until(t, "the list's wait", func() (isWaiting bool) {
-		const waits = `SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid)))`
+		const waits = `SELECT EXISTS (SELECT FROM pg_locks
+			WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid)))`
 		testutil.Check(t, blocker.QueryRow(waits).Scan(&isWaiting))
 		return isWaiting
 	})
@@ -200,7 +202,8 @@ var disturbances = []string{
 	`UPDATE holdfast.holdfast_request SET revoke_at = since WHERE lock = '%d'`,
 	`SELECT holdfast.holdfast_retire('%d')`,
 	`SELECT holdfast.holdfast_start_failed('%d', 'old', '', '', '', 3600000)`,
-	`DELETE FROM holdfast.holdfast_outcome WHERE lock = '%d'; DELETE FROM holdfast.holdfast_schedule WHERE lock = '%[1]d'`,
+	`DELETE FROM holdfast.holdfast_outcome WHERE lock = '%d';
+	DELETE FROM holdfast.holdfast_schedule WHERE lock = '%[1]d'`,
 	`DELETE FROM holdfast.holdfast_last_hold WHERE lock = '%d'`,
 }
 

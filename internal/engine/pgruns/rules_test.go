@@ -33,6 +33,19 @@ func TestLateRenewalKeepsItsLockWhileItCommits(t *testing.T) {
 	c.call("held", "acquire('own', 0, 1, 'billing', false)")
 }
 
+// Beside the end of its holder's expired session, the key was reported as cleared, and then recorded as lost.
+func TestAKeyIsNotClearedBeforeItsLossIsRecorded(t *testing.T) {
+	c := newCaller(t)
+	c.call("held", "acquire('own', 0, 1, 'billing', false, of_key => 'monday', will_confirm => false)")
+	c.expire("own")
+	const clearKey = `SELECT holdfast.holdfast_clear('billing', 'monday')->>'Outcome'`
+	ending := c.beside(`SELECT FROM holdfast.holdfast_session WHERE id = 'own' FOR UPDATE`)
+	c.want("running", clearKey)
+	testutil.Check(t, ending.Rollback())
+	c.want("lost", clearKey)
+	c.call("held", "acquire('rival', 0, 1, 'billing', true, of_key => 'monday')")
+}
+
 // A call for another lock has ended the session, so the next holder of this one may have begun at any time.
 func TestAnOutcomeAfterTheSessionsEndIsALoss(t *testing.T) {
 	c := newCaller(t)

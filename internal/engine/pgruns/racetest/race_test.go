@@ -183,7 +183,8 @@ func (e *engine) answers(calls []call) []string {
 func (e *engine) interleaved(s scenario, stop int) (outcome, interleave.Result) {
 	e.reset(s.setup)
 	order := interleave.Order{Stop: stop}
-	order.Steps[interleave.Stopped] = []string{"SELECT " + e.form.Replace(s.stopped) + ", interleave.breakpoint('the commit')"}
+	stopped := e.form.Replace(s.stopped)
+	order.Steps[interleave.Stopped] = []string{"SELECT " + stopped + ", interleave.breakpoint('the commit')"}
 	for _, c := range s.meanwhile {
 		order.Steps[interleave.Other] = append(order.Steps[interleave.Other], "SELECT "+e.form.Replace(c))
 	}

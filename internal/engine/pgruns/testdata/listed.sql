@@ -2,8 +2,8 @@
 
 -- The second call changes nothing. Without it, the list would not try to serve the first as a usual one.
 CREATE FUNCTION public.listed(own jsonb) RETURNS json LANGUAGE sql AS $$
-	SELECT nullif((holdfast.holdfast_serve(jsonb_build_array(own, '{"action": "confirm", "used": true}'::jsonb))->0)::text,
-		'null')::json
+	SELECT nullif((answers->0)::text, 'null')::json
+	FROM holdfast.holdfast_serve(jsonb_build_array(own, '{"action": "confirm", "used": true}'::jsonb)) AS answers
 $$;
 
 CREATE FUNCTION public.listed_acquire(
