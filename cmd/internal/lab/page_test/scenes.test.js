@@ -6,6 +6,7 @@ import { atStep, before, beginning, follow, offers, placeOf, restored } from '..
 import { sceneOf, scenes } from '../page/scenes/index.js';
 import { consensus } from '../page/scenes/consensus.js';
 import { pausedHolder } from '../page/scenes/paused-holder.js';
+import { redlock } from '../page/scenes/redlock.js';
 import { factsOf } from '../page/scenes/story.js';
 
 const log = JSON.parse(readFileSync(new URL('./fixture-five-steps.json', import.meta.url), 'utf8'));
@@ -55,6 +56,28 @@ test('what a step proved has the measured numbers, and keeps them', () => {
 	assert.match(proved[3], /token 34 while A still has 33/);
 	assert.match(proved[4], /^3\.6 ms after it woke, A replaced B’s “invoice 1041: 310\.00” with “invoice 1041: 250\.00”/);
 	assert.match(proved[5], /^33 < 34/);
+});
+
+test('step 4 names the value that B wrote last', () => {
+	const events = cut((e) => e.kind === 'corrupted');
+	const first = events.findIndex((e) => e.kind === 'wrote' && e.who === 'B');
+	const again = events.toSpliced(first + 1, 0, { ...events[first], value: 'second' });
+	const { progress } = walk(again.map((e, i) => ({ ...e, seq: events[0].seq + i })));
+	assert.match(progress.proved, /replaced B’s “second” with/);
+});
+
+test('without a majority of Redis servers, the guide asks for no acquire', () => {
+	const off = (step, setup, pids) => {
+		const servers = pids.map((pid, i) => ({ name: `r${i + 1}`, pid }));
+		const events = cut((e) => e.kind === 'started' && e.who === 'B', [{ kind: 'servers', servers }]);
+		const state = events.reduce(reduce, live);
+		return placeOf(redlock, atStep(beginning(), step), { ...state, setup }).off;
+	};
+	for (const [step, setup] of [[1, 'redlock-report'], [2, 'redlock-charge']]) {
+		assert.match(off(step, setup, [7, 8, 0, 0, 0]), /three running Redis servers/);
+		assert.equal(off(step, setup, [7, 8, 9, 0, 0]), '');
+	}
+	assert.equal(off(2, 'redlock-report', [7, 8, 0, 0, 0]), '', 'the change of the job starts new servers');
 });
 
 test('step 1 ends with the release of a grant that was used', () => {

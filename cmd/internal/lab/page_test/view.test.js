@@ -4,6 +4,7 @@ import { test } from 'node:test';
 // The elements extend what only a browser has; nothing here builds one.
 Object.assign(globalThis, { HTMLElement: class {}, matchMedia: () => ({ matches: false }) });
 const { clearance, way } = await import('../page/elements/view.js');
+const { shortInstant } = await import('../page/elements/dom.js');
 
 const room = { top: 10, bottom: 410 };
 const box = (top, height) => ({ top, bottom: top + height });
@@ -32,4 +33,10 @@ test('controls are scrolled clear of a notice, also those that the scrolling bri
 	const notice = { top: 400, bottom: 450 };
 	assert.equal(clearance([{ top: 360, bottom: 400 }, { top: 450, bottom: 490 }], notice), 0);
 	assert.equal(clearance([{ top: 460, bottom: 500 }, { top: 390, bottom: 430 }, { top: 600, bottom: 640 }], notice), 100);
+});
+
+// The ledger's column has room for six characters, and broke a seventh onto a line of its own.
+test('a time in the ledger has at most six characters', () => {
+	const times = [1234, 99_999, 99_999.9, 123_456, 1_234_567, 12_345_678].map(shortInstant);
+	assert.deepEqual(times, ['1.234', '99.999', '100.00', '123.45', '1234.5', '12345']);
 });

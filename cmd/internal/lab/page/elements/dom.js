@@ -151,6 +151,12 @@ export function instant(ms) {
 	return (Math.max(0, ms) / 1000).toFixed(3);
 }
 
+/** An instant that fits the ledger's column. It has fewer decimals from 100 s on. @param {number} ms */
+export function shortInstant(ms) {
+	const [whole, decimals] = instant(ms).split('.');
+	return whole.length < 5 ? `${whole}.${decimals.slice(0, 5 - whole.length)}` : whole;
+}
+
 const stillness = matchMedia('(prefers-reduced-motion: reduce)');
 
 /** Whether the visitor asked for no travel. */

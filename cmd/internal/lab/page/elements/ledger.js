@@ -4,7 +4,7 @@
  * pattern, so that interleaved runs are broken colour before any word says so.
  */
 
-import { h, instant, Piece, put, say, still } from './dom.js';
+import { h, instant, Piece, put, say, shortInstant, still } from './dom.js';
 import { paint, ticket } from './ticket.js';
 
 /** @typedef {import('../types.js').State} State */
@@ -179,7 +179,7 @@ export class Ledger extends Piece {
 
 	/** @param {Row} row */
 	#newRow(row) {
-		const edge = h('td', { role: 'cell', class: 'col-time figures' }, instant(row.atMs));
+		const edge = h('td', { role: 'cell', class: 'col-time figures' }, shortInstant(row.atMs));
 		paint(edge, row.token);
 		const el = h('tr', {
 			role: 'row', 'data-seq': row.seq, 'data-token': row.token, 'data-verdict': row.verdict, 'data-worker': row.worker, tabindex: -1,

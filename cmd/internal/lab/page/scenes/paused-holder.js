@@ -86,8 +86,10 @@ const zombie = {
 	done: (state) => factsOf(state).bWrote !== null && factsOf(state).late?.kind === 'wrote' && state.ledger.corrupted.length > 0,
 	off: (state) => spoiled(state) || wokeTooEarly(state) || (factsOf(state).late ? '' : aNotPaused(state) || bHasNotWritten(state)),
 	proved: (state) => {
-		const { late, woken, bWrote } = factsOf(state);
-		return `${between(woken, late)} after it woke, A replaced B’s “${bWrote?.value}” with “${late?.value}”. `
+		const { late, woken } = factsOf(state);
+		const writesOfB = state.events.filter((e) => e.kind === 'wrote' && e.who === 'B');
+		const lost = writesOfB.findLast((e) => Number(e.seq) < Number(late?.seq));
+		return `${between(woken, late)} after it woke, A replaced B’s “${lost?.value}” with “${late?.value}”. `
 			+ 'A paused holder cannot learn of its loss before its write arrives, so every fix that works is at the resource.';
 	},
 };

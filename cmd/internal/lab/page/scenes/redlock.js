@@ -12,6 +12,13 @@ const withServers = (action) => ({ ...action, sights: [...action.sights.filter((
 const pause = shortPause.map(withServers);
 const acquireA = { ...act.acquireA, watch: 'A stores the same random value on each Redis server. Three of five make it the holder.' };
 
+/** Says that nobody can get the lock, until B has written, or ''. @param {import('../types.js').State} state */
+function noMajority(state) {
+	const dead = state.servers.filter((server) => server.pid === 0);
+	return dead.length > state.servers.length / 2 && !factsOf(state).bWrote
+		? 'This step needs three running Redis servers.' : '';
+}
+
 /** @type {Step} */
 const report = {
 	id: 'report', title: 'A nightly report',
@@ -19,7 +26,7 @@ const report = {
 	actions: [acquireA, ...pause],
 	done: (state) => state.ledger.duplicate,
 	off: (state) => (state.ledger.rows.length > 0 && !factsOf(state).bWrote
-		? 'The report already exists, so there is nothing left to build.' : wokeTooEarly(state)),
+		? 'The report already exists, so there is nothing left to build.' : wokeTooEarly(state) || noMajority(state)),
 	proved: (state) => `The report was built ${state.ledger.rows.length} times: when a lock is only for efficiency, a pause costs one duplicate.`,
 };
 
@@ -36,7 +43,7 @@ const charge = {
 		automatic(acquireA), ...pause,
 	],
 	done: (state) => factsOf(state).bWrote !== null && state.ledger.corrupted.length > 0,
-	off: wokeTooEarly,
+	off: (state) => wokeTooEarly(state) || (state.setup === 'redlock-charge' ? noMajority(state) : ''),
 	proved: (state) => `B’s charge was lost, and the gate cannot tell whether ${factsOf(state).a?.token} or ${factsOf(state).b?.token} `
 		+ 'is older: Redlock alone is enough for efficiency, but not for correctness.',
 };
