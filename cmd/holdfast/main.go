@@ -8,7 +8,7 @@ import (
 	"holdfast/cmd/internal/cli"
 	"holdfast/cmd/internal/cli/argv"
 	"holdfast/cmd/internal/cli/buildinfo"
-	"holdfast/cmd/internal/cli/gcpolicy"
+	_ "holdfast/cmd/internal/cli/gcpolicy/firstgc"
 )
 
 // version is set by the release build: -ldflags "-X main.version=v1.2.3".
@@ -16,7 +16,6 @@ var version string
 
 func main() {
 	argv.HidePasswords()
-	gcpolicy.DelayFirstCollection()
 	buildinfo.Version = version
 	os.Exit(cli.Execute(os.Args[1:], os.Stdout, os.Stderr))
 }

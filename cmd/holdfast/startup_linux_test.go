@@ -26,11 +26,12 @@ func TestStubStartsBeforeTheLibraries(t *testing.T) {
 	}
 }
 
-// A regular expression in package supervise made each run initialize a further 36 packages.
+// A regular expression in package supervise made each run initialize a further 36 packages, and
+// path/filepath a further 21.
 func TestGuardianStartsBeforeTheParsers(t *testing.T) {
 	t.Parallel()
 	before, _, found := strings.Cut(traceStart(t, "inittrace=1", "version"), "init holdfast/cmd/internal/cli/supervise ")
-	if !found || strings.Contains(before, "yaml") {
+	if !found || strings.Contains(before, "yaml") || strings.Contains(before, "holdfastv1") {
 		t.Errorf("the guardian starts late:\n%s", before)
 	}
 }

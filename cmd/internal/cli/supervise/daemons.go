@@ -4,7 +4,7 @@ package supervise
 
 import (
 	"os"
-	"path/filepath"
+	"path" // with path/filepath, the guardian would start after more libraries
 	"slices"
 	"strconv"
 	"strings"
@@ -112,5 +112,5 @@ func isSleep(args []string) bool {
 
 // runs reports whether a command line begins with the program.
 func runs(args []string, program string) bool {
-	return len(args) > 0 && filepath.Base(args[0]) == program
+	return len(args) > 0 && path.Base(args[0]) == program
 }
