@@ -200,7 +200,7 @@ func TestUnfinishedWorkFailsTheRun(t *testing.T) {
 			} else {
 				run(t, exit.Conflict, s.on(), "run", name, "--wait", "30s", "--", "true")
 			}
-			p.expect(exit.Failure).says(strconv.Itoa(work), "were terminated", "--allow-leftovers")
+			p.expect(exit.Failure).says(strconv.Itoa(work), "were terminated", "setsid -w", "--allow-leftovers")
 			gone(t, work)
 		})
 	}

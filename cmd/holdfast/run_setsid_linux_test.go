@@ -53,3 +53,18 @@ func TestRunAwaitsTheProgramOfSetsid(t *testing.T) {
 		}
 	}
 }
+
+// Laravel's schedule:run leaves its tasks in the background. The only advice was a flag that ends them.
+func TestSetsidLetsBackgroundTasksGoOn(t *testing.T) {
+	t.Parallel()
+	s, dir := dev(t), t.TempDir()
+	const script = `(sh -c 'echo $$ >"$0"; exec tail -f /dev/null' "$0"; true) >/dev/null 2>&1 &
+		until [ -s "$0" ]; do sleep 0.02; done`
+	pidFile := filepath.Join(dir, "pid")
+	run(t, 0, s.on(), onceFor("k", "--", "setsid", "-w", "sh", "-c", script, pidFile)...).quiet()
+	task := pidFrom(t, pidFile)
+	killAtEnd(t, task)
+	if !alive(task) {
+		t.Error("the task was ended")
+	}
+}

@@ -149,7 +149,10 @@ def test_djangos_options(lockdb, connect):
 @pytest.mark.parametrize(
     "settings, message",
     [
-        ({"ENGINE": "django.db.backends.sqlite3", "NAME": "db"}, "sqlite3"),
+        (
+            {"ENGINE": "django.db.backends.sqlite3", "NAME": "db"},
+            r"sqlite3.*holdfast\.testing\.Service",
+        ),
         ({"default": {"NAME": "shop", "PASSWORD": PASSWORD}}, "one database"),
         ({"NAME": "shop", "PORT": PASSWORD}, "malformed"),
         ({"NAME": "shop", "PASSWORD": str}, "password="),

@@ -17,7 +17,9 @@ const (
 
 // errLeftovers fails a command that has exited with 0 before its background work was done.
 var errLeftovers = errors.New("processes that outlived the command were terminated, so its work may be incomplete\n" +
-	"make the command wait for them; if they are only helpers, such as a tunnel, pass --" + leftoversFlag + " or set " + flags.EnvName(leftoversFlag) + "=1")
+	"make the command wait for them, or start it with 'setsid -w' if they must go on without the lock; " +
+	"if they are only helpers that may be ended, such as a tunnel, pass --" + leftoversFlag +
+	" or set " + flags.EnvName(leftoversFlag) + "=1")
 
 // checkFinished returns an error if a command has exited with 0, but may not have done its work.
 func (r *runRequest) checkFinished(end supervise.Result) error {

@@ -60,7 +60,11 @@ def _django_address(settings: DjangoSettings) -> postgres.PostgresAddress:
     """Combine the settings in the order in which Django's backend does."""
     options = settings.get("OPTIONS") or {}
     if other := _OTHER_BACKEND.search(_text(settings.get("ENGINE"))):
-        raise Invalid(f"engine: Django's database is {other[1]}: want PostgreSQL")
+        raise Invalid(
+            f"engine: Django's database is {other[1]}, and only PostgreSQL can keep "
+            "the locks: use a server instead, or holdfast.testing.Service().client() "
+            "in tests and in development"
+        )
     if not isinstance(options, Mapping):
         raise Invalid("engine: OPTIONS is not a dictionary")
     if not settings.get("NAME") and not options.get("service"):
