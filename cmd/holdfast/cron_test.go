@@ -77,14 +77,12 @@ const (
 
 var cronCases = map[string]func(t *testing.T, j cronJob){
 	// A loop around run started last night's occurrence on its first deployment.
-	"a first deployment runs and declares nothing": func(t *testing.T, j cronJob) {
+	"a first deployment runs nothing, but is expected": func(t *testing.T, j cronJob) {
 		p := j.replica("--", "echo", "ran").says(cronIsUp + j.latest.AddDate(0, 0, 1).Format("2006-01-02 15:04 UTC")).stops()
 		if p.stdout.String() != "" || strings.Contains(p.stderr.String(), "the occurrence of") {
 			t.Errorf("stdout %q, stderr %q", p.stdout, p.stderr)
 		}
-		if jobs := run(t, 0, j.env, "job", "list").stdout.String(); strings.Contains(jobs, j.lock) {
-			t.Errorf("the job is declared:\n%s", jobs)
-		}
+		j.isDeclaredAs(j.schedule)
 	},
 	"three replicas catch up once": func(t *testing.T, j cronJob) {
 		j.missLatest()

@@ -4,12 +4,16 @@ package main
 
 import (
 	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/internal/base/sleep"
+	"holdfast/internal/testkit/testutil"
 )
 
 // dueNow returns the flags of an hourly and a daily schedule, both of which have just been due.
@@ -62,6 +66,10 @@ func init() {
 		k.start(with(daily, "--retry-failed", "--", "true")...).expect(0).quiet()
 		k.jobCommand(0, "check")
 	}
+}
+
+// These cases follow the advice for commands that share a lock.
+func init() {
 	// The advice for two commands left them without HOLDFAST_OCCURRENCE.
 	keyCases["a shared lock passes on the occurrence"] = func(t *testing.T, k runKeeper) {
 		daily, occurrence := farSchedule()
@@ -70,6 +78,26 @@ func init() {
 		k.start(with(with(daily, inner...), tell...)...).expect(0).prints("<" + occurrence + ">")
 		k.env = with(k.env, "HOLDFAST_OCCURRENCE="+occurrence)
 		k.start(with([]string{"--once-for", "k"}, tell...)...).expect(0).prints("<>")
+	}
+	// The inner lock had a TTL of 15 s, so a restart of the database ended a nightly job.
+	keyCases["a shared lock gets the job's TTL"] = func(t *testing.T, k runKeeper) {
+		daily, _ := farSchedule()
+		for name, c := range map[string]struct {
+			outer  []string
+			isLong bool
+		}{"automatic": {nil, true}, "given": {[]string{"--ttl", "10m"}, false}} {
+			job := runKeeper{t: t, env: k.env, lock: k.lock + "/" + name}
+			line := slices.Concat([]string{"run", job.lock}, daily, c.outer, []string{
+				"--", binary(t), "run", job.lock + "/middle", "--ttl", "1m",
+				"--", binary(t), "run", k.lock, "--wait", "1h",
+				"--", binary(t), "lock", "get", k.lock, "-o", "json",
+			})
+			shown := run(t, 0, k.env, line...).stdout.String()
+			left := regexp.MustCompile(`"ttl_left_ms": ?(\d+)`).FindStringSubmatch(shown)
+			if left == nil || (testutil.Must(strconv.Atoi(left[1]))(t) > 15_000) != c.isLong {
+				t.Errorf("%s: the inner lock is %s", name, shown)
+			}
+		}
 	}
 	keyCases["jobs of their own share a lock"] = func(t *testing.T, k runKeeper) {
 		hourly, daily := dueNow()

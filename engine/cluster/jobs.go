@@ -24,11 +24,15 @@ type Schedule struct {
 	// Failures is "per-key" to report a failed key until that key succeeds, or "until-success" to
 	// let any success end the report. By default, a success of "holdfast run --schedule" ends it.
 	Failures string
+	// Provisional marks what "holdfast cron" has declared at its start. Any run with another schedule
+	// may replace it. It is ignored without AutomaticGrace, and with Failures.
+	Provisional bool
 }
 
 func (s Schedule) message() *holdfastv1.Schedule {
 	return &holdfastv1.Schedule{
 		Cron: s.Cron, TimeZone: s.TimeZone, EveryMs: wire.MillisUp(s.Every), GraceMs: wire.MillisUp(s.Grace), AutomaticGrace: s.AutomaticGrace, Failures: s.Failures,
+		Provisional: s.Provisional,
 	}
 }
 
@@ -161,7 +165,11 @@ func jobOf(m *holdfastv1.Job) *Job {
 		LastRun: mux.DecodeRun(m.GetLastRun()), FailedKeyCount: int(m.GetFailedKeyCount()), Missed: mux.ParseTime(m.GetMissed()),
 	}
 	if s := m.GetSchedule(); s != nil {
-		j.Schedule = &Schedule{s.GetCron(), s.GetTimeZone(), wire.FromMillis(s.GetEveryMs()), wire.FromMillis(s.GetGraceMs()), s.GetAutomaticGrace(), s.GetFailures()}
+		j.Schedule = &Schedule{
+			Cron: s.GetCron(), TimeZone: s.GetTimeZone(),
+			Every: wire.FromMillis(s.GetEveryMs()), Grace: wire.FromMillis(s.GetGraceMs()),
+			AutomaticGrace: s.GetAutomaticGrace(), Failures: s.GetFailures(), Provisional: s.GetProvisional(),
+		}
 	}
 	for _, r := range m.GetFailedKeys() {
 		j.FailedKeys = append(j.FailedKeys, *mux.DecodeRun(r))

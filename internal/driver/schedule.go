@@ -85,6 +85,7 @@ type Declaration struct {
 	Grace          time.Duration
 	AutomaticGrace bool
 	Failures       string
+	Provisional    bool
 }
 
 // A Job is what a start needs to know about its job.

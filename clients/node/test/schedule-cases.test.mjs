@@ -65,6 +65,7 @@ test("remedies are the command's", () => {
     const runs = [{ schedule: String(due.calendar), outcome: "running" }, ...earlier.map((schedule) => ({ schedule, outcome: "failed" }))];
     const declared = { cron, timeZone, automaticGrace: true };
     assert.equal(due.remedy(declared, runs), action, `${cron} in ${timeZone} after ${earlier}`);
+    assert.equal(due.remedy({ ...declared, provisional: true }, runs), due.isDeclaredAs(declared) ? "keep" : "replace");
     for (const operators of [{ automaticGrace: false }, { failures: "per-key" }]) assert.notEqual(due.remedy({ ...declared, ...operators }, runs), "replace");
   }
 });
@@ -76,10 +77,13 @@ test("a running job is overdue after two occurrences and an hour", (t) => {
   }
 });
 
-// Schedules may differ between hosts, as during a deployment.
-test("only this host's run under another schedule displaces a call", () => {
+// Each container has a host name of its own. Only zones may differ among hosts.
+test("a run with other expressions displaces a call on any host", () => {
   const due = new Occurrence(new Calendar("0 0 * * *", "UTC"), Date.parse("2024-01-01T00:00:00Z") / 1000);
   const run = { key: due.key, host: "here", schedule: new Calendar("0 * * * *", "UTC").toString() };
+  assert.equal(due.findDisplacer([run], "here"), run);
+  assert.equal(due.findDisplacer([run], "there"), run);
+  run.schedule = "TZ=Asia/Dubai @daily";
   assert.equal(due.findDisplacer([run], "here"), run);
   assert.equal(due.findDisplacer([run], "there"), undefined);
   assert.equal(due.findDisplacer([{ ...run, host: "" }], ""), undefined);

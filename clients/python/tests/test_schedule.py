@@ -4,6 +4,7 @@ import asyncio
 import hashlib
 import json
 import os
+import subprocess
 import sys
 import time
 from datetime import datetime
@@ -13,7 +14,7 @@ from zoneinfo import ZoneInfo
 import pytest
 from engine import VARIANTS
 from freezegun import freeze_time
-from support import PATIENCE, REPOSITORY, Server, cli, in_full_tier, until
+from support import PACKAGE, PATIENCE, REPOSITORY, Server, cli, in_full_tier, until
 
 import holdfast
 import holdfast.testing
@@ -119,6 +120,8 @@ def test_remedies_are_the_commands():
         runs += [{"schedule": schedule, "outcome": "failed"} for schedule in earlier]
         declared = {"cron": cron, "timeZone": zone, "automaticGrace": True}
         assert due.remedy(declared, runs) == action, (declared, earlier)
+        wanted = "keep" if due.is_declared_as(declared) else "replace"
+        assert due.remedy(declared | {"provisional": True}, runs) == wanted
         for operators in ({"automaticGrace": False}, {"failures": "per-key"}):
             assert due.remedy(declared | operators, runs) != "replace"
 
@@ -356,11 +359,49 @@ def test_skip_running_reports_a_second_schedule(client, name):
     assert "(skipped)" in job(name)
 
 
-def test_only_this_hosts_run_displaces_a_call():
-    """Schedules may differ between hosts, as during a deployment."""
+def test_other_expressions_displace_a_call_on_any_host():
+    """Each container has a host name of its own. Only zones may differ among hosts."""
     midnight = int(datetime(2024, 1, 1, tzinfo=ZoneInfo(ZONE)).timestamp())
     due = Occurrence(Schedule("0 0 * * *", ZONE), midnight)
     run = {"key": due.key, "host": "here", "schedule": str(Schedule("0 * * * *", ZONE))}
     assert due.find_displacer([run], "here") == run
+    assert due.find_displacer([run], "there") == run
+    run["schedule"] = "TZ=Asia/Dubai @daily"
+    assert due.find_displacer([run], "here") == run
     assert due.find_displacer([run], "there") is None
     assert due.find_displacer([run | {"host": ""}], "") is None
+
+
+@pytest.mark.parametrize(
+    "image, zone, wanted",
+    [
+        ("Etc/UTC", "UTC", "TZ=UTC 0 2 * * * 2027-01-15T02:00:00Z"),
+        ("Etc/UTC", "Asia/Tokyo", "2027-01-14T17:00:00Z"),
+        ("Europe/Berlin", "Europe/Berlin", "another zone's rules"),
+    ],
+)
+def test_the_hosts_zone_is_mounted_over_another(image, zone, wanted):
+    """The mount lands on the file to which /etc/localtime links."""
+    setup = f"""mount -t tmpfs none /etc &&
+        ln -s /usr/share/zoneinfo/{image} /etc/localtime &&
+        mount --bind /usr/share/zoneinfo/Asia/Tokyo /etc/localtime && exec "$@" """
+    program = f"""
+import holdfast._occurrence
+schedule = holdfast.Schedule("0 2 * * *", {zone!r})
+print(schedule, holdfast._occurrence.Occurrence(schedule, 1_800_000_000).key)
+"""
+    container = ["unshare", "--map-root-user", "--mount", "sh", "-c", setup, "sh"]
+    paths = {"PYTHONPATH": str(PACKAGE / "src"), "PYTHONTZPATH": "/usr/share/zoneinfo"}
+    result = subprocess.run(
+        [*container, sys.executable, "-c", program],
+        env=os.environ | paths,
+        capture_output=True,
+        text=True,
+    )
+    assert wanted in result.stdout + result.stderr
+
+
+def test_past_offsets_are_the_commands():
+    commands = REPOSITORY / "internal/base/calendar/offsets_2019.txt"
+    own = PACKAGE / "src/holdfast/_offsets_2019.txt"
+    assert own.read_text() == commands.read_text()

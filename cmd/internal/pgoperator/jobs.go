@@ -112,6 +112,7 @@ func (c Client) EnsureJob(ctx context.Context, name string, s cluster.Schedule, 
 
 func (c Client) prepareDeclaration(ctx context.Context, name string, s cluster.Schedule) (core.DeclareJob, []time.Time, error) {
 	r := jobhealth.Request{Lock: name, Schedule: storedForm(s), AutomaticGrace: s.AutomaticGrace, Failures: s.Failures}
+	r.Provisional = s.Provisional
 	cmd, upcoming, err := r.Command(time.Now())
 	if err != nil {
 		return cmd, nil, refuse(driver.Invalid, "%v", err)
@@ -122,7 +123,10 @@ func (c Client) prepareDeclaration(ctx context.Context, name string, s cluster.S
 func declarationOf(cmd core.DeclareJob) driver.Declaration {
 	s := cmd.Schedule
 	failures := jobhealth.FailureRuleNames[cmd.Failures]
-	return driver.Declaration{Cron: s.Cron, TimeZone: s.TimeZone, Every: s.Every, Grace: s.Grace, Failures: failures}
+	return driver.Declaration{
+		Cron: s.Cron, TimeZone: s.TimeZone, Every: s.Every, Grace: s.Grace,
+		Failures: failures, Provisional: cmd.Provisional,
+	}
 }
 
 // RetireJob removes a job's schedule, and ends its alerts.

@@ -2,6 +2,7 @@ package calendar
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"path"
@@ -24,7 +25,13 @@ func loadZone(typed string) (*time.Location, error) {
 	}
 	for _, name := range []string{name, strings.ToUpper(name), titleCase(name)} {
 		// Hosts differ in their local zones, so those have no name that all can use.
-		if zone, err := time.LoadLocation(name); err == nil && name != "" && name != "Local" && name != "localtime" && name == path.Clean(name) {
+		if name == "" || name == "Local" || name == "localtime" || name != path.Clean(name) {
+			continue
+		}
+		zone, err := readZone(name)
+		if errors.Is(err, errOtherRules) {
+			return nil, err
+		} else if err == nil {
 			cached, _ := zones.LoadOrStore(name, zone)
 			return cached.(*time.Location), nil
 		}

@@ -27,6 +27,7 @@ func TestRemedyForAnotherDeclaration(t *testing.T) {
 		"with-once-for": {Host: "here"},
 	}
 	automatic := &driver.Declaration{Cron: "@daily", TimeZone: "UTC", AutomaticGrace: true}
+	provisional := &driver.Declaration{Cron: "@weekly; @daily", AutomaticGrace: true, Provisional: true}
 	for name, c := range map[string]struct {
 		runs     string // the newest first
 		declared *driver.Declaration
@@ -49,6 +50,8 @@ func TestRemedyForAnotherDeclaration(t *testing.T) {
 		"the operator's zone":        {runs: "in-Tokyo", want: ReportDifference},
 		"the operator's grace":       {runs: "nightly-here", declared: &driver.Declaration{Cron: "@daily", Grace: time.Hour}, want: ReportDifference},
 		"the operator's rule":        {runs: "nightly-here", declared: &driver.Declaration{Cron: "@daily", AutomaticGrace: true, Failures: "per-key"}, want: ReportDifference},
+		"a scheduler's":              {declared: provisional, want: ReplaceIfGranted},
+		"an abandoned rollout":       {runs: "weekly", declared: provisional, granted: true, want: ReplaceNow},
 		"the operator's interval":    {runs: "nightly-here", declared: &driver.Declaration{Every: time.Hour}, want: ReportDifference},
 	} {
 		own := Start{Calendar: weekly, Occurrence: weekly.Occurrence(now)}

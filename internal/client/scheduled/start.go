@@ -24,12 +24,18 @@ type Start struct {
 	Occurrence calendar.Occurrence
 	ZoneGiven  bool          // otherwise the zone is the host's
 	Delay      time.Duration // for which the start was held back
+	// ByScheduler is true if a scheduler is known to have made the start, however late it is.
+	ByScheduler bool
 }
 
 // TTL lets a job outlast an outage of its service, while the lease of a dead host still ends early
 // in the next occurrence. wait is 0 if the caller has set none.
 func TTL(interval, wait time.Duration, retriesFailed bool) time.Duration {
-	ttl := interval / 3
+	return BoundTTL(interval/3, wait, retriesFailed)
+}
+
+// BoundTTL keeps a TTL within the limits of an automatic one.
+func BoundTTL(ttl, wait time.Duration, retriesFailed bool) time.Duration {
 	if retriesFailed && wait > 0 {
 		ttl = min(ttl, wait/4) // another host must be able to take over within its wait
 	}

@@ -124,9 +124,10 @@ func (s Store) Declaration(ctx context.Context, name string) (driver.Job, error)
 // restart, earlier occurrences are not expected.
 func (s Store) Declare(ctx context.Context, name string, d driver.Declaration, ifNew, restart bool) error {
 	const statement = `SELECT @.holdfast_declare(
-	$1::text, $2::text, $3::text, $4::bigint, $5::bigint, $6::text, $7::boolean, $8::boolean)`
+	$1::text, $2::text, $3::text, $4::bigint, $5::bigint, $6::text, $7::boolean, $8::boolean, $9::boolean)`
 	return s.Query(ctx, nil, statement,
-		name, d.Cron, d.TimeZone, d.Every.Milliseconds(), d.Grace.Milliseconds(), d.Failures, ifNew, restart)
+		name, d.Cron, d.TimeZone, d.Every.Milliseconds(), d.Grace.Milliseconds(), d.Failures, ifNew, restart,
+		d.Provisional)
 }
 
 // Ensure declares a job unless it is declared or retired, and returns its declaration.

@@ -322,3 +322,28 @@ func TestEditIsFollowedAtAFullQuota(t *testing.T) {
 		wantError(t, "holdfast job clear", err)
 	})
 }
+
+// A replica of "holdfast cron" declares its job before it has a run, with only the lock right.
+func TestProvisionalDeclaration(t *testing.T) {
+	t.Parallel()
+	const provisional = `{"lock":%q,"schedule":{"cron":%q,"automaticGrace":true,"provisional":true}}`
+	withAndWithoutPolicy(t, func(t *testing.T, m *member) {
+		c := crontab{m, "a", "a/job"}
+		c.ensure(minutely)
+		c.run(minutely)
+		m.do("a", "SetJob", provisional, c.lock, "@yearly")
+		<-time.After(10 * time.Minute)
+		wantEqual(t, "overdue under the old schedule", c.job().Overdue, false)
+		check(t, c.edit("*/2 * * * *"))
+		wantEqual(t, "provisional after a run", c.job().Schedule.Provisional, false)
+
+		<-time.After(10 * time.Minute)
+		m.do("a", "SetJob", provisional, c.lock, minutely)
+		wantEqual(t, "overdue after it has stopped", c.job().Overdue, true)
+
+		m.do("admin", "SetJob", `{"lock":%q,"schedule":{"cron":"@daily","graceMs":1000}}`, c.lock)
+		for _, identity := range []string{"a", "admin"} {
+			wantError(t, "is an operator's", errOf(m.try(identity, "SetJob", provisional, c.lock, minutely)))
+		}
+	})
+}

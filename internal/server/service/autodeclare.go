@@ -94,7 +94,7 @@ func (c *Call) followSchedule(ctx context.Context, r JobRequest) (Declaration, e
 	defer unlock()
 	d, err := c.s.declaration(ctx, r.Lock)
 	if err == nil {
-		err = checkReplacement(d, c.identity(), cmd.Schedule)
+		err = checkReplacement(d, c.identity(), cmd)
 	}
 	if err != nil {
 		return Declaration{}, err
@@ -112,11 +112,13 @@ func (c *Call) followSchedule(ctx context.Context, r JobRequest) (Declaration, e
 	return d, err
 }
 
-// checkReplacement returns why an identity with the lock right may not give a job the schedule s.
-func checkReplacement(d Declaration, who *policy.Identity, s core.Schedule) error {
-	if err := checkAutomaticSettings(d); err != nil {
+// checkReplacement returns why an identity with the lock right may not replace a job's declaration.
+func checkReplacement(d Declaration, who *policy.Identity, cmd core.DeclareJob) error {
+	// A scheduler's start needs no run, because any run can undo its declaration.
+	if err := checkAutomaticSettings(d); err != nil || cmd.Provisional {
 		return err
 	}
+	s := cmd.Schedule
 	l, _ := d.state.Lock(d.Job.Lock, 0)
 	if !d.Job.Running {
 		return errNotHolder
@@ -128,7 +130,7 @@ func checkReplacement(d Declaration, who *policy.Identity, s core.Schedule) erro
 	switch {
 	case holder.Revoked || !who.Controls(owner) || !isSchedule(s, running.Schedule):
 		return errNotHolder
-	case s != d.Job.Schedule && !isSchedule(d.Job.Schedule, newestSchedule(earlier)):
+	case s != d.Job.Schedule && !d.Job.Provisional && !isSchedule(d.Job.Schedule, newestSchedule(earlier)):
 		return errOperatorsDeclaration
 	}
 	return nil
@@ -216,7 +218,7 @@ func checkRetirement(d Declaration, caller policy.ID) error {
 	if _, exists := d.state.Job(d.Job.Lock); !exists {
 		return Refuse(driver.NotFound, "no job %s: it has no schedule and no runs", quote(d.Job.Lock))
 	}
-	if err := checkAutomaticSettings(d); err != nil {
+	if err := checkAutomaticSettings(d); err != nil || d.Job.Provisional {
 		return err
 	}
 	// The owner decides for a job that has never started, or whose runs are forgotten.

@@ -28,7 +28,7 @@ func (d *Declaration) isNew() bool {
 }
 
 // SetJob declares a job's schedule, for an operator. With the lock right, the holder of a run can
-// make an automatic declaration follow that run's schedule.
+// make an automatic declaration follow that run's schedule, and a scheduler can give it a provisional one.
 func (c *Call) SetJob(ctx context.Context, r JobRequest) (Declaration, error) {
 	var reason needsOperator
 	if isAutomatic(r) && c.hasOnlyLockRight(ctx, r.Lock) {
@@ -45,6 +45,7 @@ func (c *Call) SetJob(ctx context.Context, r JobRequest) (Declaration, error) {
 // declaration needs only the lock right, and is skipped near a limit. Every run with a schedule
 // tries it, so a caller that lacks the right leaves no record of its refusal.
 func (c *Call) EnsureJob(ctx context.Context, r JobRequest) (Declaration, error) {
+	r.Provisional = r.Provisional && c.s.node.Status().Version >= core.LimitsVersion
 	if isAutomatic(r) && c.hasOnlyLockRight(ctx, r.Lock) {
 		return c.declareAutomatically(ctx, r)
 	}
@@ -87,6 +88,9 @@ func (c *Call) declare(ctx context.Context, r JobRequest, ifNew bool) (d Declara
 		before, err := c.s.declaration(ctx, r.Lock)
 		if err != nil {
 			return err
+		}
+		if why := checkAutomaticSettings(before); why != nil && cmd.Provisional && !ifNew {
+			return Invalid("job %s cannot get a provisional schedule, because %v", quote(r.Lock), why)
 		}
 		cmd.Owner, cmd.IfNew, cmd.Restart = c.identity().ID, ifNew, ifNew || before.Job.Restarts(cmd.Schedule)
 		op.on += describeSchedule(cmd.Schedule)

@@ -14,7 +14,7 @@ import (
 func jobRequest(lock, by string, s *pb.Schedule) service.JobRequest {
 	return service.JobRequest{Lock: lock, By: by, AutomaticGrace: s.GetAutomaticGrace(), Failures: s.GetFailures(), Schedule: core.Schedule{
 		Cron: s.GetCron(), TimeZone: s.GetTimeZone(), Every: wire.FromMillis(s.GetEveryMs()), Grace: wire.FromMillis(s.GetGraceMs()),
-	}}
+	}, Provisional: s.GetProvisional()}
 }
 
 func ensureJob(ctx context.Context, c *call, m *pb.EnsureJobRequest) (*pb.EnsureJobResponse, error) {
@@ -74,6 +74,7 @@ func jobMessage(now service.Moment, j *service.JobHealth) *pb.Job {
 		out.Schedule = &pb.Schedule{
 			Cron: s.Cron, TimeZone: s.TimeZone, EveryMs: wire.Millis(s.Every), GraceMs: wire.Millis(s.Grace),
 			AutomaticGrace: s.Cron != "" && s.Grace == 0, Failures: jobhealth.FailureRuleNames[j.FailureRule],
+			Provisional: j.Provisional,
 		}
 	}
 	for _, r := range j.Failures {

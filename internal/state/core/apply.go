@@ -179,7 +179,7 @@ func VersionOf(c Command) uint32 {
 		return StartVersion
 	case kindPublishingPut, kindSessionConfirmRun:
 		return RenewalVersion
-	case kindLimitAcquire:
+	case kindLimitAcquire, kindProvisionalJob:
 		return LimitsVersion
 	}
 	return 1

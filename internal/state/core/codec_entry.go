@@ -71,8 +71,9 @@ const (
 	kindPublishingPut
 	kindSessionConfirmRun
 	kindLimitAcquire
+	kindProvisionalJob
 
-	lastKind = kindLimitAcquire
+	lastKind = kindProvisionalJob
 )
 
 // kindOf returns the kind of a command; 0 for one that this code does not

@@ -4,12 +4,15 @@ import "math"
 
 // scheduleKind is kindOf for the commands of [SchedulesVersion].
 func scheduleKind(c Command) uint64 {
-	switch c.(type) {
+	switch c := c.(type) {
 	case SetTime:
 		return kindSetTime
 	case SetJob:
 		return kindSetJob
 	case DeclareJob:
+		if c.Provisional {
+			return kindProvisionalJob
+		}
 		return kindDeclareJob
 	case RetireJob:
 		return kindRetireJob
@@ -30,8 +33,9 @@ func (x *codec) scheduleCommand(kind uint64, c *Command) bool {
 		pass(x, c, func(x *codec, c *SetTime) { x.signed(&c.UnixMilli) })
 	case kindSetJob:
 		pass(x, c, (*codec).setJob)
-	case kindDeclareJob:
+	case kindDeclareJob, kindProvisionalJob:
 		pass(x, c, func(x *codec, c *DeclareJob) {
+			c.Provisional = kind == kindProvisionalJob
 			x.setJob(&c.SetJob)
 			x.u8((*uint8)(&c.Failures), math.MaxUint8, "rule for failures")
 			x.flag(&c.IfNew, "if new")
@@ -154,6 +158,9 @@ func (x *codec) monitor(m *monitor) {
 	if x.format >= ConfirmVersion {
 		x.signed(&m.restarted)
 		x.u8((*uint8)(&m.failures), uint8(FailuresUntilSuccess), "rule for failures")
+	}
+	if x.format >= LimitsVersion {
+		x.flag(&m.provisional, "is provisional")
 	}
 	for i := range x.count(len(m.unstarted), MaxRuns, "failures to start") {
 		if x.writing {

@@ -233,7 +233,7 @@ func TestVersion10Formats(t *testing.T) {
 		return Acquire{Session: 1, Request: Request{Lane: lane, N: 1}, Lock: lock, OnceFor: "k", Remember: time.Hour, Run: terms}
 	}
 	commands := []Command{
-		DeclareJob{SetJob{Lock: "job", Schedule: Schedule{Cron: "@daily; @hourly", TimeZone: "UTC"}}, FailuresPerKey, false, true},
+		DeclareJob{SetJob{Lock: "job", Schedule: Schedule{Cron: "@daily; @hourly", TimeZone: "UTC"}}, FailuresPerKey, false, true, false},
 		acquire(7, "confirmed"), ConfirmRun{Lock: "confirmed", Grant: s.LastNumber() + 1},
 		acquire(8, "job"), acquire(9, "job"),
 		Acquire{Session: 1, Request: Request{Lane: 10, N: 1}, Lock: "confirmed", InElection: true},
@@ -290,5 +290,28 @@ func TestOnlyTheHolderConfirmsInItsSessionsName(t *testing.T) {
 	}
 	if got := VersionOf(cmd); got != RenewalVersion {
 		t.Errorf("it needs version %d", got)
+	}
+}
+
+func TestProvisionalDeclarationIsStored(t *testing.T) {
+	cmd := DeclareJob{SetJob: SetJob{Lock: "job", Schedule: nightly}, Provisional: true}
+	data, err := EncodeEntry(Header{}, []Command{cmd})
+	if err != nil {
+		t.Fatal(err)
+	}
+	entry, err := DecodeEntry(1, 1, data)
+	if err != nil || entry.Commands[0] != cmd || VersionOf(cmd) != LimitsVersion {
+		t.Fatalf("the entry has %+v, %v, and needs version %d", entry, err, VersionOf(cmd))
+	}
+	s := testState()
+	mustApply(t, s, 0, SetVersion{Version: LimitsVersion})
+	for _, cmd.Provisional = range []bool{true, false} {
+		mustApply(t, s, 0, cmd)
+		if s, err = Decode(bytes.NewReader(encoded(t, s))); err != nil {
+			t.Fatal(err)
+		}
+		if job, _ := s.Job("job"); job.Provisional != cmd.Provisional {
+			t.Errorf("after %+v, the job is %+v", cmd, job)
+		}
 	}
 }

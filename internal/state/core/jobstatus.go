@@ -22,6 +22,7 @@ type JobStatus struct {
 	FailureRule      FailureRule
 	RestartedAt      int64  // occurrences before this time are not expected
 	Owner            uint64 // as in [SetJob]
+	Provisional      bool   // as in [DeclareJob]
 
 	job *job
 }
@@ -34,6 +35,7 @@ func (j *JobStatus) Declared() bool { return j.Schedule.declared() }
 
 func (s *State) jobStatus(m monitor, j *job) JobStatus {
 	v := JobStatus{Lock: m.lock, Schedule: m.schedule, ExpectedSince: m.since, FailureRule: m.failures, RestartedAt: m.restarted, Owner: m.owner}
+	v.Provisional = m.provisional
 	if j != nil {
 		v.Retired, v.Running, v.Estimate = j.retired, j.running() != nil, j.estimate
 		v.Keys, v.FailedKeys, v.job = len(j.runs)+j.archived, j.failures, j

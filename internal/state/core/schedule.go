@@ -41,6 +41,8 @@ type DeclareJob struct {
 	Failures FailureRule
 	IfNew    bool // do nothing if the job is declared or retired
 	Restart  bool // expect only the occurrences from now on
+	// Provisional marks the declaration of a scheduler that has just started. It needs [LimitsVersion].
+	Provisional bool
 }
 
 // A FailureRule says until when a job's failed keys need attention.
@@ -69,6 +71,8 @@ type monitor struct {
 	failures  FailureRule
 	unstarted []*Run // failures to start, one for each key, oldest first; shared
 	due       Clock  // when the first of them is to be forgotten; derived
+
+	provisional bool // see [DeclareJob.Provisional]
 }
 
 func monitorLess(a, b monitor) bool { return a.lock < b.lock }
@@ -148,6 +152,7 @@ func (t *step) runScheduleCommand(c Command) Result {
 		if t.version < ConfirmVersion {
 			return refuse(ruleConfirmVersion)
 		}
+		c.Provisional = c.Provisional && t.version >= LimitsVersion // older formats cannot store it
 		return t.declareJob(c)
 	case RetireJob:
 		return t.retireJob(c)
@@ -165,6 +170,7 @@ func (t *step) declareJob(c DeclareJob) Result {
 	old := t.monitor(c.Lock)
 	m := old
 	m.schedule, m.owner, m.failures = c.Schedule, c.Owner, c.Failures
+	m.provisional = c.Provisional
 	added := m.scheduleBytes()
 	if old.owner == m.owner {
 		added -= old.scheduleBytes()
@@ -195,7 +201,8 @@ func (t *step) declareJob(c DeclareJob) Result {
 		m.restarted = t.UnixMilliAt(t.clock)
 	}
 	t.putMonitor(m)
-	same := m.schedule == old.schedule && m.owner == old.owner && m.failures == old.failures
+	same := m.schedule == old.schedule && m.owner == old.owner && m.failures == old.failures &&
+		m.provisional == old.provisional
 	return Result{Status: Done, Unchanged: same && !c.Restart}
 }
 

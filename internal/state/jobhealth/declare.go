@@ -22,6 +22,7 @@ type Request struct {
 	core.Schedule
 	AutomaticGrace bool
 	Failures       string
+	Provisional    bool // counts only if a run could have made the declaration
 }
 
 // Command validates the request, and returns it in its stored form with its next three occurrences.
@@ -45,7 +46,9 @@ func (r Request) Command(now time.Time) (cmd core.DeclareJob, upcoming []time.Ti
 	if err == nil && s.Cron != "" {
 		upcoming, err = parseCron(&s, now)
 	}
-	return core.DeclareJob{SetJob: core.SetJob{Lock: r.Lock, Schedule: s}, Failures: core.FailureRule(failures)}, upcoming, err
+	cmd = core.DeclareJob{SetJob: core.SetJob{Lock: r.Lock, Schedule: s}, Failures: core.FailureRule(failures)}
+	cmd.Provisional = r.Provisional && r.AutomaticGrace && r.Failures == ""
+	return cmd, upcoming, err
 }
 
 // parseEvery turns a schedule such as "@every 90m" into an interval. It may have a TZ= prefix.

@@ -39,7 +39,10 @@ type Schedule struct {
 	AutomaticGrace bool `protobuf:"varint,5,opt,name=automatic_grace,json=automaticGrace,proto3" json:"automatic_grace,omitempty"`
 	// "per-key": a failed key is reported until that key succeeds. "until-success": any success
 	// ends the report. By default, the success of a run with a schedule ends it.
-	Failures      string `protobuf:"bytes,6,opt,name=failures,proto3" json:"failures,omitempty"`
+	Failures string `protobuf:"bytes,6,opt,name=failures,proto3" json:"failures,omitempty"`
+	// A scheduler has declared this at its start, so any run with another schedule may replace it.
+	// It applies only to an automatic grace without a rule for failures, and needs cluster version 13.
+	Provisional   bool `protobuf:"varint,7,opt,name=provisional,proto3" json:"provisional,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -114,6 +117,13 @@ func (x *Schedule) GetFailures() string {
 		return x.Failures
 	}
 	return ""
+}
+
+func (x *Schedule) GetProvisional() bool {
+	if x != nil {
+		return x.Provisional
+	}
+	return false
 }
 
 // Job is a lock that has runs, a schedule or a failure to start.
@@ -933,14 +943,15 @@ var File_holdfast_v1_schedules_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_schedules_proto_rawDesc = "" +
 	"\n" +
-	"\x1bholdfast/v1/schedules.proto\x12\vholdfast.v1\x1a\x1aholdfast/v1/holdfast.proto\"\xb6\x01\n" +
+	"\x1bholdfast/v1/schedules.proto\x12\vholdfast.v1\x1a\x1aholdfast/v1/holdfast.proto\"\xd8\x01\n" +
 	"\bSchedule\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x1b\n" +
 	"\ttime_zone\x18\x02 \x01(\tR\btimeZone\x12\x19\n" +
 	"\bevery_ms\x18\x03 \x01(\x04R\aeveryMs\x12\x19\n" +
 	"\bgrace_ms\x18\x04 \x01(\x04R\agraceMs\x12'\n" +
 	"\x0fautomatic_grace\x18\x05 \x01(\bR\x0eautomaticGrace\x12\x1a\n" +
-	"\bfailures\x18\x06 \x01(\tR\bfailures\"\xc6\x03\n" +
+	"\bfailures\x18\x06 \x01(\tR\bfailures\x12 \n" +
+	"\vprovisional\x18\a \x01(\bR\vprovisional\"\xc6\x03\n" +
 	"\x03Job\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x121\n" +
 	"\bschedule\x18\x02 \x01(\v2\x15.holdfast.v1.ScheduleR\bschedule\x12\x18\n" +

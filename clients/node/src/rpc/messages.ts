@@ -60,6 +60,7 @@ export interface Declaration {
   readonly timeZone?: string;
   readonly automaticGrace?: boolean;
   readonly failures?: string;
+  readonly provisional?: boolean;
 }
 
 export interface StartFailure {
@@ -144,7 +145,11 @@ export interface Methods {
   ];
   ConfirmRun: [{ session: SessionRef; token: string }, object];
   Cancel: [{ session: SessionRef; request: RequestId }, object];
-  Release: [{ session: SessionRef; grant: string; failed?: true | undefined }, { ended?: boolean }];
+  Release: [
+    { session: SessionRef; grant: string; failed?: true | undefined },
+    /** Only the engine names the `cause` of an earlier end. */
+    { ended?: boolean; cause?: string | null | undefined },
+  ];
   RefundPeriod: [{ session: SessionRef; token: string }, object];
   SignToken: [{ session: SessionRef; token: string; audience: string }, { sequencer: string }];
   GetLock: [{ lock: string; queueLimit: number }, { lock?: LockMessage }];

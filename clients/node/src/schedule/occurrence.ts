@@ -68,10 +68,17 @@ export class Occurrence {
     });
   }
 
-  /** Returns this host's run of the occurrence if that has another schedule. Only one of the two can run. */
+  /**
+   * Returns the run of the occurrence if that has another schedule. Only one of the two can run.
+   * Another host may have another time zone.
+   */
   findDisplacer(runs: readonly RunMessage[], host: string): RunMessage | undefined {
     const run = runs.find(({ key }) => key === this.key);
-    return host !== "" && run?.host === host && parse(run.schedule) && !this.#isOwn(run) ? run : undefined;
+    const theirs = parse(run?.schedule);
+    if (!theirs) return undefined;
+    const isOwnHosts = host !== "" && run?.host === host;
+    const compared = isOwnHosts ? theirs : parse(describe({ cron: theirs.cron, timeZone: this.calendar.zone.name }));
+    return this.calendar.is(compared, this.now) ? undefined : run;
   }
 
   /** Reports whether a declaration has this schedule, however it is spelled. */
@@ -82,9 +89,11 @@ export class Occurrence {
   /**
    * Says what the holder of the lock does about the job's declaration. It is a run's, and not an operator's,
    * if it is just what the previous run would have declared.
+   * Any run may replace what a scheduler has declared at its start.
    */
   remedy(declaration: Declaration, runs: readonly RunMessage[]): "keep" | "replace" | "report" {
     if (this.isDeclaredAs(declaration)) return "keep";
+    if (declaration.provisional) return "replace";
     const declared = parse(describe(declaration));
     const isPart = declared?.includes(this.calendar, this.now);
     const earlier = runs.filter(({ schedule }) => schedule);

@@ -120,12 +120,12 @@ export class ScheduledCall implements Gate {
     if (!run) return;
     const skip =
       `was skipped for ${this.#due.calendar.toString()}, ` +
-      `because this host has started the occurrence ${run.key} under ${run.schedule ?? ""}`;
+      `because the occurrence ${run.key} was started under ${run.schedule ?? ""}`;
     if (!this.#due.isPrompt) return this.#warn(skip);
     const advice = "give each schedule's job a name of its own, and take a shared lock inside its function";
     const text = `${skip}; the work is not done: ${advice}`;
     this.#warn(text);
-    const reason = "its host has started other work under this name for the same occurrence";
+    const reason = "other work was started under this name for the same occurrence";
     await this.#reportFailure(`${this.#key} (skipped)`, reason, cancellation); // The other run's success leaves this key.
     if (run.outcome !== "succeeded") return; // skipRunning accepts a running key.
     const { key, outcome, attempts, label = "", host = "" } = run;

@@ -220,7 +220,12 @@ export class Holding {
     if (this.lost) return this.error();
     const detail = this.carriesOutcome(outcome) ? unrecorded : undefined;
     if (result === "answered" || (result === "abandoned" && !detail)) return undefined;
-    const reasons = { revoked: "revoked", "session-lost": "session-ended", abandoned: "unreachable" } as const;
+    const reasons = {
+      revoked: "revoked",
+      "max-hold": "max-hold",
+      "session-lost": "session-ended",
+      abandoned: "unreachable",
+    } as const;
     return new LockLostError(this.terms.lock, reasons[result], { detail });
   }
 }

@@ -27,6 +27,16 @@ describe("a maximum hold", { concurrency: true }, () => {
       bystander.check();
     });
   }
+
+  // The release came before the next keepalive, and its error blamed an operator.
+  for (const [reason, operator] of [["max-hold", "NULL"], ["revoked", "'ann'"]]) {
+    test(`the release of a run names the cause of its loss: ${reason}`, async (t) => {
+      const engine = await cluster.engine(routes[0]);
+      const revoke = () => engine.sql(`UPDATE ${requests} SET revoke_at = now(), revoked_by = ${operator}`);
+      const run = engine.client(t).runOnceFor("a", "monday", { maxHoldMs }, revoke);
+      await assert.rejects(run, { code: "lock-lost", reason });
+    });
+  }
 });
 
 for (const route of routes) {

@@ -78,15 +78,18 @@ class Occurrence:
         return None
 
     def find_displacer(self, runs: list[Message], host: str) -> Message | None:
-        """Return this host's run of the occurrence, if that has another schedule.
+        """Return the run of the occurrence, if that has another schedule.
 
         Only one of the two can run, so skipping this one would be no duplicate.
+        Another host may have another time zone.
         """
-        for run in runs:
-            is_own_hosts = bool(host) and run.get("host") == host
-            if run["key"] == self.key and is_own_hosts and _schedule_of(run):
-                return None if self._is_own(run) else run
-        return None
+        run = next((run for run in runs if run["key"] == self.key), None)
+        theirs = _schedule_of(run) if run else None
+        if run is None or theirs is None:
+            return None
+        if not host or run.get("host") != host:
+            theirs = _declared({"cron": theirs.cron, "timeZone": self.schedule.zone})
+        return None if self.schedule._is(theirs, self.now) else run
 
     def is_declared_as(self, declaration: Message) -> bool:
         """Report whether a declaration has this schedule, however it is spelled."""
@@ -98,10 +101,12 @@ class Occurrence:
         """Say what the holder of the lock does about the job's declaration.
 
         It is a run's, and not an operator's, if it is just what the previous run would
-        have declared.
+        have declared. Any run may replace what a scheduler has declared at its start.
         """
         if self.is_declared_as(declaration):
             return "keep"
+        if declaration.get("provisional"):
+            return "replace"
         declared = _declared(declaration)
         is_part = declared is not None and declared._includes(self.schedule, self.now)
         earlier = [run for run in runs if run.get("schedule")]

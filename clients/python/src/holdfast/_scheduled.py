@@ -34,7 +34,7 @@ T = TypeVar("T")
 _LOOK_SECONDS = 5.0
 
 _BUSY = "its lock was held for other work"
-_DISPLACED = "its host has started other work under this name for the same occurrence"
+_DISPLACED = "other work was started under this name for the same occurrence"
 
 # Yields the method and the fields of each call, and is sent the response or thrown
 # the error. So threads and tasks share it.
@@ -159,8 +159,8 @@ class ScheduledCall:
         if run is None:
             return
         text = (
-            f"was skipped for {self._due.schedule}, because this host has started the "
-            f"occurrence {self._key} under {run['schedule']}"
+            f"was skipped for {self._due.schedule}, because the occurrence "
+            f"{self._key} was started under {run['schedule']}"
         )
         if not self._due.is_prompt:
             self._warn(text)

@@ -30,7 +30,7 @@ type Acquisition struct {
 	GivenWait    time.Duration // 0 without --wait
 	Schedule     *Schedule     // nil without --schedule
 	Began        time.Time
-	AutomaticTTL bool          // the schedule has chosen the TTL
+	AutomaticTTL bool          // the schedule has chosen the TTL, or that of a run around this one
 	GivenGrace   time.Duration // 0 without --grace
 	ConflictCode int
 

@@ -49,15 +49,19 @@ func (a *Acquisition) checkRetry(ctx context.Context) {
 		return
 	}
 	failed := look.Run.Previous
-	if failed.EndedAgo < a.Host.Now().Sub(a.Began) && a.isDisplaced(ctx, failed) {
-		a.Stderr.Printf("job %q runs in place of another command of this host, which will not be repeated: %s\n%s",
-			a.Name, render.RunText(*failed), a.ownNameAdvice())
+	if failed.EndedAgo >= a.Host.Now().Sub(a.Began) {
+		return
+	}
+	if other := a.findOtherWork(ctx, failed); other != "" {
+		a.Stderr.Printf("job %q runs in place of %s, which will not be repeated: %s\n%s",
+			a.Name, other, render.RunText(*failed), a.displacedAdvice())
 		a.reportDisplaced(ctx)
 	}
 }
 
-// isDisplaced reports whether this host has started another command for the run that this start skips.
-func (a *Acquisition) isDisplaced(ctx context.Context, run *cluster.Run) bool {
+// findOtherWork says how the work that was started for a run differs from this start's. It returns ""
+// if that is not known to differ.
+func (a *Acquisition) findOtherWork(ctx context.Context, run *cluster.Run) string {
 	entry, own := a.startEntry(run.Grant), a.Schedule.Fingerprint
 	first, found := entry.read()
 	if run.Host == a.Host.Name && run.Outcome == cluster.RunRunning {
@@ -66,26 +70,43 @@ func (a *Acquisition) isDisplaced(ctx context.Context, run *cluster.Run) bool {
 			first, found = entry.read()
 		}
 	}
-	if first.Command == "" && a.Schedule.HasOtherSchedule(run, a.Host.Name, a.Host.Now()) {
-		return true // the run is a program's, or its entry is out of sight
+	// A program writes no entry, and that of another host or user is out of sight.
+	knowsCommand := run.Host == a.Host.Name && first.Command != ""
+	if !knowsCommand && a.Schedule.HasOtherSchedule(run, a.Host.Name, a.Host.Now()) {
+		return fmt.Sprintf("a command with another schedule (%s, not %s)",
+			output.Printable(run.Schedule), a.Schedule.Calendar)
 	}
 	if !found { // another host has run it, so the first start that skips here stands in
 		entry.write(own, os.Link)
 		first, found = entry.read()
 	}
-	return found && first.differsFrom(own)
+	switch {
+	case !found:
+		return ""
+	case differ(first.Command, own.Command):
+		return "another command of this host (its arguments, --output, --fence or --arm differ)"
+	case !differ(first.Place, own.Place):
+		return ""
+	case first.Command == "" || entry.isAnotherUsers():
+		return "another user's command on this host"
+	}
+	return "the same command in another directory of this host"
 }
 
 // checkDisplaced returns the result of a displaced start, or nil if the skip of v stands.
 func (a *Acquisition) checkDisplaced(ctx context.Context, v verdict) error {
-	if a.Schedule == nil || v.yieldsTo == nil || !a.isDisplaced(ctx, v.yieldsTo) {
+	if a.Schedule == nil || v.yieldsTo == nil {
 		return nil
 	}
-	why := fmt.Sprintf("job %q was skipped, because this host has started another command for its occurrence: %s",
-		a.Name, render.RunText(*v.yieldsTo))
+	other := a.findOtherWork(ctx, v.yieldsTo)
+	if other == "" {
+		return nil
+	}
+	why := fmt.Sprintf("job %q was skipped, because its occurrence has gone to %s: %s",
+		a.Name, other, render.RunText(*v.yieldsTo))
 	if a.Schedule.IsPrompt(a.Began) {
 		a.reportDisplaced(ctx)
-		return exit.WithCode(a.ConflictCode, fmt.Errorf("%s\n%s", why, a.ownNameAdvice()))
+		return exit.WithCode(a.ConflictCode, fmt.Errorf("%s\n%s", why, a.displacedAdvice()))
 	}
 	if a.terms().catchesUp(a.Host.Now(), v.yieldsTo) && !a.Host.AtTerminal {
 		return nil
@@ -109,6 +130,12 @@ func (a *Acquisition) reportDisplaced(ctx context.Context) {
 	if err != nil {
 		a.Stderr.Printf("the failure to start was not recorded: %s", exit.Message(err))
 	}
+}
+
+// displacedAdvice begins with the copies of one job, which names of their own would run twice.
+func (a *Acquisition) displacedAdvice() string {
+	return "copies of one job must start alike, with the same schedule, arguments, user and directory; " +
+		"only if the work differs, " + a.ownNameAdvice()
 }
 
 // ownNameAdvice says how different commands share a lock.

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"holdfast/internal/base/platform"
 )
 
 // A StartLog is the directory in which a host notes which command it has started for each job's
@@ -51,9 +53,17 @@ type Fingerprint struct {
 	Place   string // the user and the working directory
 }
 
-func (f Fingerprint) differsFrom(other Fingerprint) bool {
-	differ := func(a, b string) bool { return a != "" && b != "" && a != b }
-	return differ(f.Command, other.Command) || differ(f.Place, other.Place)
+// differ reports whether a part of two fingerprints is known to differ.
+func differ(a, b string) bool { return a != "" && b != "" && a != b }
+
+// isAnotherUsers reports whether another user has written the entry.
+func (e startEntry) isAnotherUsers() bool {
+	info, err := os.Lstat(filepath.Join(e.dir, e.name))
+	if err != nil {
+		return false
+	}
+	owner, _, isKnown := platform.Owner(info)
+	return isKnown && owner != os.Geteuid()
 }
 
 // read returns the entry's fingerprint. That of another user has no command.

@@ -7,13 +7,16 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/cmd/internal/cli/acquisition"
 	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/render"
 	"holdfast/cmd/internal/cli/runcmd"
 	"holdfast/engine/cluster"
 	"holdfast/internal/base/calendar"
 	"holdfast/internal/base/pgsetup"
+	"holdfast/internal/client/scheduled"
 )
 
 type run = cluster.Run
@@ -22,7 +25,6 @@ type run = cluster.Run
 const firstLookPause = time.Second
 
 // catchUp runs the occurrence that was the latest when this replica started, if the job has missed it.
-// It does not declare the job, because a declaration without a run never follows an edited schedule.
 func (s *scheduler) catchUp(ctx context.Context, latest calendar.Occurrence) error {
 	newest, err := s.newestRuns(ctx)
 	if isOutage(err) && ctx.Err() == nil {
@@ -79,8 +81,8 @@ func (s *scheduler) missed(newest []run, latest calendar.Occurrence) (previous t
 	return previous, true
 }
 
-// newestRuns reads the job's runs on a connection of its own.
-func newestRuns(ctx context.Context, job runcmd.CronJob, warn func(string, ...any)) ([]run, error) {
+// firstLook reads the job's runs and declares it, on a connection of its own.
+func firstLook(ctx context.Context, job runcmd.CronJob, warn func(string, ...any)) ([]run, error) {
 	conn, retry, err := job.Service.Connect(ctx, backend.Settings{Warn: warn})
 	if retry {
 		return nil, outage{err}
@@ -91,13 +93,31 @@ func newestRuns(ctx context.Context, job runcmd.CronJob, warn func(string, ...an
 	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
 	defer cancel()
 	newest, err := conn.NewestRuns(ctx, job.Name)
-	switch {
-	case err == nil:
-		return newest, nil
-	case ctx.Err() != nil || exit.Code(err) == exit.Unreachable:
-		return nil, outage{job.Service.Unreachable(err)}
+	if err != nil {
+		return nil, explain(ctx, job, err)
 	}
-	return nil, markOutage(exit.Explain(err))
+	start := scheduled.Start{Calendar: job.Calendar}
+	replaced, err := start.Announce(ctx, conn, job.Name, remote.OperatorName())
+	if replaced != nil {
+		warn("job %q was declared as %s, and is now declared as %s",
+			job.Name, render.ScheduleText((*cluster.Schedule)(replaced)), acquisition.DescribeCalendar(job.Calendar))
+	}
+	if err == nil {
+		return newest, nil
+	}
+	if err = explain(ctx, job, err); isOutage(err) {
+		return nil, err
+	}
+	warn("warning: job %q could not be declared before its next run: %s", job.Name, exit.Message(err))
+	return newest, nil
+}
+
+// explain words the failure of a call, and marks it if it is an outage.
+func explain(ctx context.Context, job runcmd.CronJob, err error) error {
+	if ctx.Err() != nil || exit.Code(err) == exit.Unreachable {
+		return outage{job.Service.Unreachable(err)}
+	}
+	return markOutage(exit.Explain(err))
 }
 
 // An outage is a failure that a later look may not meet.

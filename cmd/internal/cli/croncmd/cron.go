@@ -24,6 +24,8 @@ Each occurrence is a 'holdfast run NAME --schedule SCHEDULE' with the same flags
 It shares its key with crontab lines and programs that have the same schedule.
 One line on standard error gives its outcome and the next time.
 
+At its start, cron declares the schedule, so that 'holdfast job check' expects it.
+
 A new job waits for its next occurrence. If the job has run before, and all
 replicas were down over its latest occurrence, that one runs at once. Runs never
 overlap: after a run that overruns, only the latest occurrence starts.
@@ -64,7 +66,7 @@ func New() *cobra.Command {
 		if err == nil {
 			children.args, children.command = runArgs(cmd)
 			s := scheduler{CronJob: job, clock: systemClock{}, start: children.run, logf: stderr.Printf}
-			s.newestRuns = func(ctx context.Context) ([]run, error) { return newestRuns(ctx, job, stderr.Printf) }
+			s.newestRuns = func(ctx context.Context) ([]run, error) { return firstLook(ctx, job, stderr.Printf) }
 			err = s.serve(ctx)
 		}
 		if ctx.Err() != nil {

@@ -61,13 +61,16 @@ func Changed(cmd *cobra.Command, name string) bool {
 }
 
 // EnvGrant lists the variables that describe a supervised command's lock.
-var EnvGrant = []string{"HOLDFAST_LOCK", "HOLDFAST_TOKEN", "HOLDFAST_TOKEN_NUMBER", EnvOnceFor, EnvAttempt, EnvOccurrence}
+var EnvGrant = []string{
+	"HOLDFAST_LOCK", "HOLDFAST_TOKEN", "HOLDFAST_TOKEN_NUMBER", EnvOnceFor, EnvAttempt, EnvOccurrence, EnvJobTTL,
+}
 
 // The variables that describe a run with --once-for or --schedule.
 const (
 	EnvOnceFor    = "HOLDFAST_ONCE_FOR"
 	EnvAttempt    = "HOLDFAST_ATTEMPT"
 	EnvOccurrence = "HOLDFAST_OCCURRENCE"
+	EnvJobTTL     = "HOLDFAST_JOB_TTL" // the TTL that its schedule has chosen
 )
 
 // EnvSession holds the session ID and secret that are needed to have a token signed.

@@ -29,9 +29,9 @@ func TestEntryOfAnotherUser(t *testing.T) {
 		_ = unix.Setfsuid(nobody)
 		defer func() { _ = unix.Setfsuid(os.Geteuid()) }()
 
-		w.skip("elsewhere", midnight, exit.Conflict, "another command")
+		w.skip("elsewhere", midnight, exit.Conflict, "another user")
 		w.host.AtTerminal = true
 		w.skip("elsewhere", midnight, 0, "has already run")
-		w.skip("here", "--schedule=@hourly --time-zone=UTC", exit.Conflict, "another command")
+		w.skip("here", "--schedule=@hourly --time-zone=UTC", exit.Conflict, "another schedule")
 	})
 }

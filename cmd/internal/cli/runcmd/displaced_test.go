@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/cmd/internal/cli/acquisition"
+	"holdfast/cmd/internal/cli/cronlink"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/engine/cluster"
 )
@@ -58,7 +59,11 @@ func TestOneCommandInTwoDirectories(t *testing.T) {
 	inWorld(t, "under cron", func(w *world) {
 		w.skip("elsewhere", midnight, 0, "")
 		w.Chdir(w.TempDir())
-		w.skip("elsewhere", midnight, exit.Conflict, "another command")
+		// The message spoke of another command, and its advice ran the job twice.
+		output := w.skip("elsewhere", midnight, exit.Conflict, "the same command in another directory")
+		if !strings.Contains(output, "copies of one job must start alike") {
+			w.Errorf("got %q", output)
+		}
 		w.host.AtTerminal = true
 		w.skip("elsewhere", midnight, 0, "has already run")
 	})
@@ -80,8 +85,33 @@ func TestAnotherScheduleWithoutAnEntry(t *testing.T) {
 		const hourly = "--schedule=@hourly --time-zone=UTC"
 		w.starts = acquisition.StartLog(filepath.Join(w.TempDir(), "missing"))
 		w.skip("here", midnight, 0, "")
-		w.skip("elsewhere", hourly, 0, "")
-		w.skip("here", hourly, exit.Conflict, "another command")
+		w.skip("here", hourly, exit.Conflict, "another schedule")
+	})
+}
+
+// Each container has a host name of its own, so two jobs with one name passed for copies.
+func TestAnotherScheduleOnAnotherHost(t *testing.T) {
+	for flags, isOtherWork := range map[string]bool{
+		"--schedule=@hourly --time-zone=UTC":                    true,
+		"--schedule=@daily --schedule=@weekly --time-zone=UTC":  true,
+		"--schedule=0_0_*_*_* --time-zone=UTC":                  false,
+		"--schedule=@daily --time-zone=Europe/London --no-wait": false,
+	} {
+		inWorld(t, flags, func(w *world) {
+			if isOtherWork {
+				w.skip("elsewhere", flags, exit.Conflict, "another schedule (TZ=UTC @daily, not TZ=UTC @")
+				w.took("acquire report")
+			} else {
+				w.skip("elsewhere", flags, 0, "")
+				w.took("acquire")
+			}
+		})
+	}
+	inWorld(t, "cron starts late", func(w *world) {
+		w.order = new(cronlink.Order)
+		w.host.Sleep(w.Context(), 30*time.Minute)
+		w.skip("elsewhere", "--schedule=@hourly --time-zone=UTC", exit.Conflict, "another schedule")
+		w.took("acquire report")
 	})
 }
 

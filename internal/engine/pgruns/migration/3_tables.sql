@@ -105,7 +105,8 @@ CREATE TABLE @.holdfast_schedule (
 	declared timestamptz, -- null if it is retired
 	last_success timestamptz,
 	restarted timestamptz, -- earlier occurrences are not expected
-	retired timestamptz
+	retired timestamptz,
+	is_provisional boolean NOT NULL DEFAULT false -- a scheduler has declared it at its start, so any run may replace it
 );
 
 -- About the last 10,000 losses, and as many healthy holds of 10 seconds or more.

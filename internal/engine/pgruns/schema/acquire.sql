@@ -29,7 +29,7 @@ CREATE OR REPLACE FUNCTION @.holdfast_acquire(
 	will_confirm boolean DEFAULT true, -- if the run ends before holdfast_confirm, the key can run again
 	remember_ms bigint DEFAULT NULL, -- how long the key stays used; null for 45 days
 	of_schedule text DEFAULT '', -- declares the job, unless it is empty
-	of_origin text DEFAULT NULL) -- the application's schema
+	of_origin text DEFAULT NULL) -- the application's schema; a scheduler's job has one too
 RETURNS json LANGUAGE plpgsql AS $body$
 DECLARE
 	polled @.holdfast_request;
@@ -81,6 +81,7 @@ BEGIN
 		own.lock := of_lock;
 		own.state := 'waiting';
 		own.kind := of_kind;
+		own.origin := of_origin;
 		own.permits := of_permits;
 		own.is_shared := shared;
 		own.max_hold := max_hold_ms * interval '1 ms';
@@ -88,7 +89,6 @@ BEGIN
 			own.key := of_key;
 			own.remember := coalesce(remember_ms * interval '1 ms', @.holdfast_default_remember());
 			own.schedule := of_schedule;
-			own.origin := of_origin;
 		END IF;
 	ELSIF own.state = 'freed' -- an operator has ended its grant
 		OR own.lock <> of_lock -- the client has used the name twice
@@ -132,7 +132,7 @@ BEGIN
 				AND NOT (awaits_limit AND least(limit_in_use, of_permits) > 1))
 		THEN
 			PERFORM @.holdfast_note_refusal(own, 'refused', limit_in_use);
-			RETURN @.holdfast_describe_refusal(of_session, of_lock, limit_in_use);
+			RETURN @.holdfast_describe_refusal(of_session, of_lock, limit_in_use, of_key, of_origin);
 		END IF;
 		own.since := clock_timestamp();
 		own.ticket := 1 + coalesce(

@@ -51,13 +51,22 @@ BEGIN
 END
 $body$;
 
--- Answers a request that is refused. It names the caller's own grant, or else the holder in the lowest slot.
-CREATE OR REPLACE FUNCTION @.holdfast_describe_refusal(of_session text, of_lock text, limit_in_use int)
+-- Answers a request that is refused. It names the caller's own grant, or else the holder in the lowest slot. A
+-- scheduler's job, which has an origin but no key, also learns if it yields to another application's job or minimum.
+CREATE OR REPLACE FUNCTION @.holdfast_describe_refusal(
+	of_session text, of_lock text, limit_in_use int, of_key text, of_origin text)
 RETURNS json LANGUAGE plpgsql AS $body$
 BEGIN
 	RETURN json_build_object(
 		'state', 'refused',
 		'limit_in_use', limit_in_use,
+		'schemas', CASE WHEN of_key IS NULL AND of_origin IS NOT NULL THEN (
+			SELECT @.holdfast_differing_schemas(origin, of_origin) FROM @.holdfast_request
+			WHERE lock = of_lock
+				AND state = 'held'
+				AND kind IN ('job', 'minimum')
+			LIMIT 1)
+		END,
 		'holder', (
 			SELECT @.holdfast_describe_holder(holder) FROM @.holdfast_request AS holder
 			WHERE lock = of_lock
@@ -96,7 +105,7 @@ BEGIN
 	IF last.n > of_n THEN
 		RETURN json_build_object('state', 'settled');
 	ELSIF last.refusal = 'refused' THEN
-		RETURN @.holdfast_describe_refusal(of_session, of_lock, last.limit_in_use);
+		RETURN @.holdfast_describe_refusal(of_session, of_lock, last.limit_in_use, of_key, of_origin);
 	ELSIF last.refusal = 'used' THEN
 		RETURN coalesce(@.holdfast_describe_use(of_lock, of_key, of_origin), json_build_object('state', 'over'));
 	END IF;

@@ -13,7 +13,8 @@ BEGIN
 				'everyMs', nullif(every_ms, 0),
 				'graceMs', nullif(grace_ms, 0),
 				'automaticGrace', cron <> '' AND grace_ms = 0,
-				'failures', failures)
+				'failures', failures,
+				'provisional', is_provisional)
 			END,
 			'retired', retired IS NOT NULL,
 			-- A run may end up to 5 s before its occurrence, because its scheduler's clock may be ahead.

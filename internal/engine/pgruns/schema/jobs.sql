@@ -1,17 +1,17 @@
 -- Declares and retires jobs, and dismisses their failures. Nothing here decides whether a key may run.
 
 -- Stores a schedule. With if_new, it leaves a declared or retired job as it is. With restart, earlier occurrences
--- are not expected.
+-- are not expected. A provisional schedule replaces only a declaration that a run could have made.
 CREATE OR REPLACE FUNCTION @.holdfast_declare(
 	of_lock text, new_cron text, new_zone text, new_every_ms bigint, new_grace_ms bigint, new_failures text,
-	if_new boolean, restart boolean)
+	if_new boolean, restart boolean, provisional boolean DEFAULT false)
 RETURNS void LANGUAGE plpgsql AS $body$
 BEGIN
 	PERFORM @.holdfast_enter(of_lock);
 	INSERT INTO @.holdfast_schedule AS job
-		(lock, cron, time_zone, every_ms, grace_ms, failures, declared, restarted, last_success)
+		(lock, cron, time_zone, every_ms, grace_ms, failures, declared, restarted, last_success, is_provisional)
 	VALUES (of_lock, new_cron, new_zone, new_every_ms, new_grace_ms, new_failures, now(),
-		CASE WHEN restart THEN now() END, (SELECT ended FROM @.holdfast_last_success(of_lock)))
+		CASE WHEN restart THEN now() END, (SELECT ended FROM @.holdfast_last_success(of_lock)), provisional)
 	-- A job that returns from retirement gets no earlier success, or it would be overdue at once.
 	ON CONFLICT (lock) DO UPDATE
 	SET cron = new_cron,
@@ -21,8 +21,11 @@ BEGIN
 		failures = new_failures,
 		declared = coalesce(job.declared, now()), -- or each deployment would hide a stopped job
 		restarted = coalesce(excluded.restarted, job.restarted),
-		retired = NULL
-	WHERE NOT if_new;
+		retired = NULL,
+		is_provisional = provisional
+	WHERE NOT if_new
+		AND (NOT provisional
+			OR (job.cron <> '' AND job.grace_ms = 0 AND job.failures = ''));
 END
 $body$;
 

@@ -1,8 +1,8 @@
 -- Tells the runs of two applications apart, which share a database and so its keys.
 --
--- An origin is recorded with each run, and tells in which schema its application keeps its tables. It is the schema
--- that the address names, or else the search path with which its sessions begin. If "$user" in that path selects an
--- existing schema, ", public, $user=" and the role's name follow.
+-- An origin is recorded with each run and each scheduler's job, and tells in which schema its application keeps its
+-- tables. It is the schema that the address names, or else the search path with which its sessions begin. If "$user"
+-- in that path selects an existing schema, ", public, $user=" and the role's name follow.
 
 -- Returns the origin of a client whose address names a schema, which may be empty. It is too slow to be part of
 -- each request. reset_val is what the address and the stored settings have given the session. Behind a pooler, its

@@ -45,14 +45,14 @@ BEGIN
 		SELECT * FROM usual WHERE ((session, lane) IN (TABLE raised)) IS TRUE
 	), granted AS (
 		INSERT INTO @.holdfast_request (session, lane, n, lock, state, since, ticket, kind, permits, is_shared,
-			max_hold, revoke_at, number, token, token_prefix, slot,
-			key, remember, schedule, origin, stage, attempt, started)
+			max_hold, revoke_at, number, token, token_prefix, slot, origin,
+			key, remember, schedule, stage, attempt, started)
 		SELECT session, lane, n, lock, 'held', at, 1, coalesce(kind, 'plain'), 1, false,
-			max_hold, at + max_hold, next.number, next.number, next_prefix, 0, run.*
+			max_hold, at + max_hold, next.number, next.number, next_prefix, 0, origin, run.*
 		FROM new
 		CROSS JOIN LATERAL (SELECT max_hold_ms * interval '1 ms') AS terms (max_hold)
 		LEFT JOIN LATERAL (
-			SELECT key, coalesce(remember_ms * interval '1 ms', @.holdfast_default_remember()), '', origin,
+			SELECT key, coalesce(remember_ms * interval '1 ms', @.holdfast_default_remember()), '',
 				CASE WHEN will_confirm IS NOT FALSE THEN 'starting' ELSE 'running' END, 1, at AS started
 		) AS run ON new.key IS NOT NULL
 	)

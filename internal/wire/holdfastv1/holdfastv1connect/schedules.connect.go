@@ -58,6 +58,7 @@ const (
 type ScheduleServiceClient interface {
 	// SetJob declares when a job must succeed (operator). It is idempotent.
 	// With the lock right, the holder of a run can give an automatic declaration that run's schedule.
+	// A provisional schedule replaces only an automatic declaration, and needs no run for that.
 	SetJob(context.Context, *connect.Request[holdfastv1.SetJobRequest]) (*connect.Response[holdfastv1.SetJobResponse], error)
 	// RetireJob removes a job's schedule, and ends its alerts until it is declared again or has a
 	// run without a schedule (operator). Its keys stay used.
@@ -168,6 +169,7 @@ func (c *scheduleServiceClient) ReportStartFailure(ctx context.Context, req *con
 type ScheduleServiceHandler interface {
 	// SetJob declares when a job must succeed (operator). It is idempotent.
 	// With the lock right, the holder of a run can give an automatic declaration that run's schedule.
+	// A provisional schedule replaces only an automatic declaration, and needs no run for that.
 	SetJob(context.Context, *connect.Request[holdfastv1.SetJobRequest]) (*connect.Response[holdfastv1.SetJobResponse], error)
 	// RetireJob removes a job's schedule, and ends its alerts until it is declared again or has a
 	// run without a schedule (operator). Its keys stay used.

@@ -22,6 +22,7 @@ import java.util.Optional;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.postgresql.ds.PGSimpleDataSource;
 
@@ -201,6 +202,21 @@ class EngineLockTest extends EngineFixture {
         attentiveClient(database.jdbcUrl()).acquire(name, WAIT.maxHold(Duration.ofSeconds(1)));
     assertTrue(grant.awaitLoss(TestServer.PATIENCE));
     assertEquals(LossReason.MAX_HOLD, assertThrows(LockLostException.class, grant::check).reason());
+  }
+
+  // The release came before the next keepalive, and its error blamed an operator.
+  @ParameterizedTest
+  @CsvSource({"NULL, MAX_HOLD", "current_user, REVOKED"})
+  void releaseOfARunNamesTheCauseOfItsLoss(String operator, LossReason reason) {
+    String revoke =
+        "UPDATE holdfast.holdfast_request SET revoke_at = now(), revoked_by = %s WHERE lock = '%s'"
+            .formatted(operator, name);
+    LockOptions limited = WAIT.maxHold(HOUR);
+    var error =
+        assertThrows(
+            LockLostException.class,
+            () -> client.runOnceFor(name, "monday", limited, _ -> database.execute(revoke)));
+    assertEquals(reason, error.reason());
   }
 
   @Test

@@ -10,6 +10,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import holdfast.Gate;
 import holdfast.Grant;
 import holdfast.HoldfastClient;
+import holdfast.InvalidException;
 import holdfast.internal.session.DefaultGrant;
 import holdfast.internal.session.GrantHistory;
 import holdfast.testsupport.SecureDatabase;
@@ -212,6 +213,32 @@ class EngineProviderTest {
     return database.execute(
         "SELECT %s FROM holdfast.%s WHERE lock = '%s' AND %s"
             .formatted(column, view, name, condition));
+  }
+
+  // ShedLock has a table in each schema, and runs both jobs. Here one was skipped in silence.
+  @ParameterizedTest
+  @ValueSource(ints = {0, 1})
+  void jobDoesNotYieldToAnotherSchemaInSilence(int minimumHours) throws InterruptedException {
+    LockConfiguration job = limits(DAY, Duration.ofHours(minimumHours));
+    String address = database.jdbcUrl() + "&currentSchema=acme";
+    try (HoldfastClient acme = HoldfastClient.builder().engine(address).ttl(HOUR).build()) {
+      LockProvider acmes = new HoldfastLockProvider(acme);
+      Grant plain = client.acquire(name);
+      assertEquals(Optional.empty(), acmes.lock(job));
+      plain.close();
+
+      SimpleLock lock = provider.lock(job).orElseThrow();
+      String message = assertThrows(InvalidException.class, () -> acmes.lock(job)).getMessage();
+      assertTrue(message.matches(".*\"acme\".*\"public\".*lock names.*same schema"), message);
+      assertFalse(isFree());
+      lock.unlock();
+      if (minimumHours == 0) {
+        acmes.lock(job).orElseThrow().unlock();
+      } else {
+        assertThrows(InvalidException.class, () -> acmes.lock(job));
+        assertFalse(isFree());
+      }
+    }
   }
 
   @Test

@@ -68,6 +68,9 @@ final class Answers {
           subject + " is in use with limit " + answer.text("limit_in_use") + advice,
           Json.EMPTY.with("limitInUse", answer.number("limit_in_use")));
     }
+    if (answer.has("schemas")) {
+      return takenInOtherSchema(lock, answer.object("schemas"), "lock");
+    }
     if (!answer.has("holder")) {
       return RpcException.refusal("busy", subject + " is busy", Json.EMPTY);
     }
@@ -87,7 +90,7 @@ final class Answers {
   static RpcException used(String lock, Json answer) {
     // A run counts only if it is this application's, or staging's would pass for production's.
     if (answer.has("schemas")) {
-      return usedInOtherSchema(lock, answer.object("schemas"));
+      return takenInOtherSchema(lock, answer.object("schemas"), "key");
     }
     Json run = answer.object("run");
     String message =
@@ -96,13 +99,14 @@ final class Answers {
     return RpcException.refusal("closed", message, Json.EMPTY.with("run", run(run)));
   }
 
-  private static RpcException usedInOtherSchema(String lock, Json schemas) {
+  private static RpcException takenInOtherSchema(String lock, Json schemas, String taken) {
     String message =
-        "job %s has not run in schema %s, because a run in schema %s has its key, and all schemas of a database share its locks: give two environments different lock names, or give all parts of one application the same schema"
+        "job %s has not run in schema %s, because a run in schema %s has its %s, and all schemas of a database share its locks: give two environments different lock names, or give all parts of one application the same schema"
             .formatted(
                 Checks.quote(lock),
                 Checks.quote(schemas.text("own")),
-                Checks.quote(schemas.text("run")));
+                Checks.quote(schemas.text("run")),
+                taken);
     return RpcException.refusal("invalid", message, Json.EMPTY);
   }
 

@@ -130,7 +130,8 @@ final class EngineSession {
   private Json released(Claim claim, Json answer, boolean isFirstAttempt) {
     forget(claim); // until now, the claim has kept a keepalive from dropping the grant
     if (claim.extra == Extra.RUN) {
-      return Answers.ended(!answer.text("state").equals("recorded"));
+      boolean ended = !answer.text("state").equals("recorded");
+      return Answers.ended(ended).with("cause", answer.text("cause"));
     }
     releases.incrementAndGet();
     return Answers.ended(isFirstAttempt && !answer.text("was").equals("held"));
@@ -258,12 +259,14 @@ final class EngineSession {
     if (call.has("maxHoldMs")) {
       arguments.put("max_hold_ms", call.number("maxHoldMs"));
     }
+    if (claim.extra == Extra.RUN || call.flag("job")) {
+      arguments.put("origin", origin(timeout));
+    }
     if (claim.extra == Extra.RUN) {
       arguments.put("key", call.text("onceFor"));
       arguments.put("retry_failed", call.flag("retryFailed"));
       arguments.put("await_outcome", call.flag("awaitOutcome"));
       arguments.put("watches_key", call.flag("awaitOutcome") && call.flag("waitForever"));
-      arguments.put("origin", origin(timeout));
       if (call.has("rememberMs")) {
         arguments.put("remember_ms", call.number("rememberMs"));
       }

@@ -125,9 +125,10 @@ final class Release extends Retries.Step {
 
   private Loss lossFoundBy(Call.Reply reply) {
     if (reply.message().flag("ended")) {
-      return carriesOutcome
-          ? Loss.unrecorded(LossReason.REVOKED)
-          : new Loss(LossReason.REVOKED, "found by the release");
+      // The engine ends a maximum hold on time, and so before a keepalive can tell of it.
+      boolean isMaxHold = reply.message().text("cause").equals("max-hold");
+      LossReason reason = isMaxHold ? LossReason.MAX_HOLD : LossReason.REVOKED;
+      return carriesOutcome ? Loss.unrecorded(reason) : new Loss(reason, "found by the release");
     }
     if (reply.error() == null) {
       return Loss.RELEASED;
