@@ -181,7 +181,7 @@ func (s *Store) rebuild(records []*walpb.Record, m mark) (Recovered, error) {
 		case kind == wal.StateType && decodes(rec, hs) && hs.GetTerm() > 0: // or else it is an empty entry
 			found.HardState = cmp.Or(found.HardState, hs)
 		case kind != wal.EntryType || !decodes(rec, e) || checkEntryType(e) != nil:
-			return found, errNotCovered
+			return s.rebuild(records[i+1:], m) // its type is damaged, so only the later records count
 		case i < replaced: // all entries that count come after it
 			complete = complete || recorded && len(found.Entries) == 0
 		case !complete && e.GetIndex() < next:

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"testing"
 
+	"go.etcd.io/etcd/server/v3/storage/wal"
+	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 )
@@ -100,6 +102,26 @@ func TestDamagedTypeOfACoveredRecordIsRepaired(t *testing.T) {
 			t.Errorf("the record at byte %d: %v", at, err)
 		}
 		at += size
+	}
+}
+
+func TestCoveredHardStateThatLooksLikeAnEntryIsRepaired(t *testing.T) {
+	c, dir := newCovered(t, 2, 0, 0), filepath.Join(t.TempDir(), "data")
+	segment, states := c.segments[0], 0
+	for at, size := 0, 1; at < used(c.image[segment]); at += size {
+		var rec *walpb.Record
+		if rec, size = recordAt(c.image[segment][at:]); rec.GetType() == wal.SnapshotType && states > 1 {
+			break
+		}
+		if rec.GetType() == wal.StateType {
+			states++
+			if err := c.open(t, dir, overwrite(segment, at+frameBytes+1, flipBit(0))); err != nil {
+				t.Errorf("the record at byte %d: %v", at, err)
+			}
+		}
+	}
+	if states < 2 {
+		t.Errorf("the log has only %d covered hard states", states)
 	}
 }
 
