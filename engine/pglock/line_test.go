@@ -4,6 +4,7 @@ package pglock
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -11,6 +12,36 @@ import (
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
 )
+
+// Only one waiter looks after a reconnection. The others would each have needed a regular look of their own.
+func TestAStandInWhoseRequestWasLostWakesItsLine(t *testing.T) {
+	b := newBell(t.Context(), "holdfast", nil, nil)
+	var waiters []*waiter
+	for ticket := range uint64(4) {
+		w := b.expect(fmt.Sprintf("s.%d.1", ticket), "a", "")
+		w.queued, w.ticket = ticket < 3, 2+ticket // the last has had no answer yet
+		waiters = append(waiters, w)
+	}
+	rung := func() (places []int) {
+		for place, w := range waiters {
+			if len(w.rung) > 0 {
+				places = append(places, place)
+			}
+		}
+		return places
+	}
+	b.setHears(true)
+	standIn := waiters[2]
+	standIn.looksForAll = standIn.standsIn.Load()
+	b.noteHolder(standIn, answer{State: "waiting", Ticket: standIn.ticket})
+	if got := rung(); !slices.Equal(got, []int{2}) {
+		t.Errorf("the waiters %v are rung, want only the newest that is queued", got)
+	}
+	b.noteHolder(standIn, answer{State: "waiting", Ticket: 2})
+	if got := rung(); len(got) != len(waiters) {
+		t.Errorf("after a lost request, the waiters %v are rung, want all", got)
+	}
+}
 
 // Behind a pooler, a waiter that is not woken holds its grant unused until its own poll. That poll
 // would hide the fault, so this test makes a single look, and starts no listener.

@@ -69,6 +69,7 @@ func TestEveryChangeCommitsDurably(t *testing.T) {
 		`holdfast_open(7, 'c', 1000, '', '', '')`,
 		`holdfast_keepalive('a')`,
 		`holdfast_acquire('b', 0, 1, 'free', false)`,
+		`holdfast_serve_usual('[{"action": "acquire", "session": "b", "lane": 0, "n": 1, "lock": "free"}]')`,
 		`holdfast_declare('job', '', '', 1000, 0, '', false, false)`,
 		`holdfast_start_failed('job', 'other', '', '', '', 1000)`,
 		`holdfast_dismiss('job', '')`,

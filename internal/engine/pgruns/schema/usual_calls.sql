@@ -68,6 +68,8 @@ $body$;
 -- Begins runs whose keys have never failed to start.
 CREATE OR REPLACE FUNCTION @.holdfast_confirm_usual(calls jsonb, places bigint[])
 RETURNS TABLE (place bigint, answer json) LANGUAGE plpgsql AS $body$
+DECLARE
+	recorded json := json_build_object('state', 'recorded');
 BEGIN
 	RETURN QUERY
 	WITH usual AS (
@@ -88,7 +90,7 @@ BEGIN
 		-- Only a call with the mutex can change the request of a run.
 		UPDATE @.holdfast_request SET stage = 'running' WHERE ctid = ANY (ARRAY(SELECT id FROM usual))
 	)
-	SELECT ordinality, '{"state": "recorded"}'::json FROM usual;
+	SELECT ordinality, recorded FROM usual;
 END
 $body$;
 
@@ -97,6 +99,8 @@ CREATE OR REPLACE FUNCTION @.holdfast_release_usual(calls jsonb, places bigint[]
 RETURNS TABLE (place bigint, answer json) LANGUAGE plpgsql AS $body$
 DECLARE
 	at timestamptz := clock_timestamp();
+	dropped json := json_build_object('state', 'over', 'was', 'held', 'is_lost', false);
+	succeeded json := json_build_object('state', 'recorded', 'was', 'held', 'is_lost', false);
 	done record;
 BEGIN
 	FOR done IN WITH usual AS (
@@ -140,10 +144,7 @@ BEGIN
 			PERFORM @.holdfast_note_last_hold(done.r, done.s, greatest((done.r).since, at));
 		END IF;
 		place := done.ordinality;
-		answer := CASE done.action
-			WHEN 'drop' THEN '{"state": "over", "was": "held", "is_lost": false}'::json
-			ELSE '{"state": "recorded", "was": "held", "is_lost": false}'
-		END;
+		answer := CASE done.action WHEN 'drop' THEN dropped ELSE succeeded END;
 		RETURN NEXT;
 	END LOOP;
 END

@@ -37,7 +37,8 @@ class Transaction:
     """Statements of one query that commit together."""
 
     def __init__(self, statements: list[Statement], time: float) -> None:
-        self.statements = statements
+        # All clients take mutexes in the order of the names, which prevents deadlocks.
+        self.statements = sorted(statements, key=lambda statement: statement.subject)
         self.subjects = {statement.subject for statement in statements}
         self.query = statements[0].query
         self.is_isolated = statements[0].is_isolated
