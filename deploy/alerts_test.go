@@ -34,6 +34,9 @@ func TestAlertRules(t *testing.T) {
 			return has(fmt.Sprintf(`ALERTS{alertname="HoldfastQuotaAlmostReached",identity="billing",job=%q}`, job))
 		})
 		for _, series := range regexp.MustCompile(`holdfast_\w+(\{.*?\})?`).FindAllString(rules, -1) {
+			if series == "holdfast_engine_up" {
+				continue // only the console of the PostgreSQL engine has it
+			}
 			// Any scrape counts, because the latest may have timed out on a busy machine.
 			if !has(fmt.Sprintf(`last_over_time(%s[1h]) and on (job) up{job=%q}`, series, job)) {
 				t.Errorf("the scrape of the job %s lacks %s", job, series)

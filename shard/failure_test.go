@@ -6,12 +6,15 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"holdfast"
+	"holdfast/engine/cluster"
 	"holdfast/fence"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/internal/testkit/virtual"
 	"holdfast/shard"
@@ -73,6 +76,7 @@ func TestStandbyReplacesAFailingWorker(t *testing.T) {
 		f.awaitBalance("a")
 		b := f.start(testWorker{name: "b"})
 		testwait.Until(t, "a standby", func() bool { return b.Check() == nil })
+		f.wantOnlyCandidates()
 		cancel()
 		f.awaitBalance("b")
 	})
@@ -175,4 +179,22 @@ func TestPanicStopsTheOtherShardsAndContinues(t *testing.T) {
 		}
 		f.expectNothingHeld()
 	})
+}
+
+// wantOnlyCandidates checks that no monitor would take a worker's hold or wait for a stuck one.
+func (f *fixture) wantOnlyCandidates() {
+	var kinds []string
+	for l, err := range f.admin.List(f.Context(), "", cluster.ListOptions{}) {
+		testutil.Check(f, err)
+		l = testutil.Must(f.admin.Get(f.Context(), l.Name, cluster.GetOptions{}))(f)
+		for _, h := range l.Holders {
+			kinds = append(kinds, h.Kind)
+		}
+		for _, w := range l.Queue {
+			kinds = append(kinds, w.Kind)
+		}
+	}
+	if len(kinds) < 3 || !slices.Equal(slices.Compact(kinds), []string{cluster.KindCandidate}) {
+		f.Errorf("got the kinds %q", kinds)
+	}
 }

@@ -79,6 +79,7 @@ func (w *worker) acquire(ctx context.Context, t *task) *holdfast.Grant {
 	if w.opts.Gate != nil {
 		opts = append(opts, holdfast.Arm(w.opts.Gate(t.index)))
 	}
+	opts = append(opts, holdfast.Candidate())
 	lock := Lock(w.name, w.count, t.index)
 	ctx = arming.Listen(ctx, arming.Listener{
 		Lock:  lock,

@@ -117,9 +117,6 @@ func lockRefusesEngine(t *testing.T, sub *cobra.Command, engine string) {
 
 // lockReadsOnlyPostgreSQL checks that a command asks the selected database, and never the default server.
 func lockReadsOnlyPostgreSQL(t *testing.T, sub *cobra.Command, line []string, engine string) {
-	if sub.Name() == "check" {
-		line = append(line, "--succeeded-within=2s")
-	}
 	if sub.Name() == "revoke" {
 		line = append(line, "--token=2")
 	}
@@ -127,8 +124,15 @@ func lockReadsOnlyPostgreSQL(t *testing.T, sub *cobra.Command, line []string, en
 		if name == "server" {
 			return // it overrides the variable
 		}
+		line := slices.Clone(line)
+		if name == "succeeded-within" {
+			line = append(line, "a")
+		}
+		accepted := []string{
+			"output", "succeeded-within", "held-over", "waited-over", "prefix", "except", "ca", "token", "now",
+		}
 		want := exit.Usage
-		if strings.HasPrefix(engine, "postgres://") && slices.Contains([]string{"output", "succeeded-within", "ca", "token", "now"}, name) {
+		if strings.HasPrefix(engine, "postgres://") && slices.Contains(accepted, name) {
 			want = exit.Unreachable
 		}
 		if code, _, stderr := execute(append(line, arg)...); code != want || code == exit.Unreachable && !strings.Contains(stderr, "PostgreSQL at") {

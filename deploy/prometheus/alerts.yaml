@@ -1,5 +1,6 @@
 # The members of one cluster must share their job and namespace labels, and differ from
 # other clusters in one of them. The job may have any name.
+# The console of the PostgreSQL engine is no member, and belongs in the job "holdfast-engine".
 # The rules need Prometheus 2.42 or later.
 groups:
   - name: holdfast
@@ -11,7 +12,20 @@ groups:
         expr: max by (job, namespace) (holdfast_members) or max_over_time(holdfast:members:scraped[1d])
       # A target is a member if it was one within a day, or is in the job "holdfast".
       - record: holdfast:member:down
-        expr: up{job="holdfast"} == 0 or (up == 0 and on (job, instance) last_over_time(holdfast_is_leader[1d]))
+        expr: >
+          (up{job="holdfast"} == 0 unless on (job, instance) last_over_time(holdfast_engine_up[1d]))
+          or (up == 0 and on (job, instance) last_over_time(holdfast_is_leader[1d]))
+      # A job is that of an engine if it has had that metric within a day, or is named "holdfast-engine".
+      - record: holdfast:engine:expected
+        expr: >
+          group by (job, namespace) (up{job="holdfast-engine"} or last_over_time(holdfast_engine_up[1d]))
+      # While this fires, the alerts about queues and jobs have no data. It fires before they resolve.
+      - alert: HoldfastEngineDown
+        expr: holdfast:engine:expected unless on (job, namespace) holdfast_engine_up == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No console can read the PostgreSQL engine, so no lock or job is monitored. Check the database, and the log of holdfast console."
       # A pod without an address is no target, so it shows only in the count.
       - alert: HoldfastMemberDown
         expr: >
@@ -23,7 +37,9 @@ groups:
           summary: '{{ or $labels.instance "A member" }} cannot be scraped. Check the process, its host and holdfast cluster status.'
       - alert: HoldfastNoLeader
         expr: >
-          (holdfast:members:expected or count by (job, namespace) (up{job="holdfast"}) or on () absent({__name__=~"holdfast_.+"}))
+          (holdfast:members:expected
+            or count by (job, namespace) (up{job="holdfast"} unless on (job, instance) last_over_time(holdfast_engine_up[1d]))
+            or on () (absent({__name__=~"holdfast_.+"}) unless on () holdfast:engine:expected))
           unless on (job, namespace) holdfast_is_leader == 1
         for: 30s
         labels: {severity: critical}
@@ -162,6 +178,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A request has waited over 15 minutes for a lock. Run holdfast lock queues to find it."
+      - alert: HoldfastHoldOverdue
+        expr: max by (job, namespace) (holdfast_holds_overdue) > 0
+        for: 1m
+        keep_firing_for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "A ShedLock job has outlasted its lockAtMostFor, and no other node can run it. Run holdfast lock check to find it."
       - alert: HoldfastQueueLong
         expr: max by (job, namespace) (holdfast_longest_queue) > 1000
         for: 5m

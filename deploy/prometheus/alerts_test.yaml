@@ -441,3 +441,54 @@ tests:
         eval_time: 60m
         exp_samples:
           - {labels: '{alertname="HoldfastTwoMembers"}', value: 1}
+  - interval: 1m
+    input_series:
+      - series: 'holdfast_holds_overdue{job="holdfast",instance="a"}'
+        values: 0x30 1x30
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastHoldOverdue"}', value: 1}
+  # A database that is down is reported while the alerts that lack their data still fire.
+  - interval: 1m
+    input_series:
+      - series: 'up{job="holdfast-engine",instance="a"}'
+        values: 1x60
+      - series: 'holdfast_engine_up{job="holdfast-engine",instance="a"}'
+        values: 1x40 0x20
+      - series: 'holdfast_holds_overdue{job="holdfast-engine",instance="a"}'
+        values: 0x30 1x9 stale
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 43m
+        exp_samples:
+          - {labels: '{alertname="HoldfastEngineDown"}', value: 1}
+          - {labels: '{alertname="HoldfastHoldOverdue"}', value: 1}
+  # A dead console raises no alert about a cluster, whatever its job is called.
+  - interval: 1m
+    input_series:
+      - series: 'up{job="holdfast-engine",instance="a"}'
+        values: 1x30 0x30
+      - series: 'holdfast_engine_up{job="holdfast-engine",instance="a"}'
+        values: 1x30 stale
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastEngineDown"}', value: 1}
+  - interval: 1m
+    input_series:
+      - series: 'up{job="holdfast",instance="a"}'
+        values: 1x30 0x30
+      - series: 'holdfast_engine_up{job="holdfast",instance="a"}'
+        values: 1x30 stale
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastEngineDown"}', value: 1}

@@ -45,6 +45,7 @@ type Job struct {
 	Deadline                  time.Time // when it becomes overdue; an estimate without a Schedule
 	Succeeded                 time.Time // the end of the last success
 	LastRun                   *Run      // the newest that has ended or failed to start
+	LastRunDismissed          bool      // as in [Lock]
 	FailedKeyCount            int
 	FailedKeys                []Run     // the newest 3, or 1,000 with [JobFilter.Name]
 	Missed                    time.Time // an occurrence that got no run, for ten minutes after its deadline
@@ -163,6 +164,7 @@ func jobOf(m *holdfastv1.Job) *Job {
 		Name: m.GetLock(), Retired: m.GetRetired(), Running: m.GetRunning(), Overdue: m.GetOverdue(),
 		NextDue: mux.ParseTime(m.GetNextDue()), Deadline: mux.ParseTime(m.GetDeadline()), Succeeded: mux.ParseTime(m.GetSucceeded()),
 		LastRun: mux.DecodeRun(m.GetLastRun()), FailedKeyCount: int(m.GetFailedKeyCount()), Missed: mux.ParseTime(m.GetMissed()),
+		LastRunDismissed: m.GetLastRun().GetDismissed(),
 	}
 	if s := m.GetSchedule(); s != nil {
 		j.Schedule = &Schedule{

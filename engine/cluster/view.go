@@ -54,7 +54,25 @@ type Lock struct {
 	// LastRunDismissed reports that the newest run failed or was lost, but no longer counts,
 	// because an operator has dismissed it or retired the job.
 	LastRunDismissed bool
+	// LastHold is set only by the command line, for a lock on the PostgreSQL engine.
+	LastHold *LastHold
 }
+
+// LastHold says when and where a scheduler's job, such as ShedLock's, has last held its lock.
+type LastHold struct {
+	Label, Host  string
+	Since, Ended time.Time
+	Ago          time.Duration // since it ended
+}
+
+// The kinds of a [Holder] and a [Waiter]. An older service leaves the kind empty.
+const (
+	KindPlain     = "plain"
+	KindCandidate = "candidate" // it is in an election, or works on shards
+	KindStandby   = "standby"   // it waits while another holder runs its key
+	KindJob       = "job"       // a ShedLock job on the PostgreSQL engine
+	KindMinimum   = "minimum"   // it keeps such a job's lock closed for lockAtLeastFor
+)
 
 // Holder is one holder of a lock.
 type Holder struct {
@@ -72,6 +90,8 @@ type Holder struct {
 	TTLLeft   time.Duration  // 0 … TTL, as the leader sees it
 	Shared    bool
 	Identity  string // as in [Session]
+	Kind      string // such as [KindPlain]
+	Overdue   bool   // it is a ShedLock job that has outlasted its lockAtMostFor
 }
 
 // Waiter is a request in a lock's queue.
@@ -84,6 +104,7 @@ type Waiter struct {
 	Waited    time.Duration
 	Identity  string // as in [Session]
 	OnceFor   string // the key of the request, if any
+	Kind      string // such as [KindPlain]
 }
 
 // Session describes the state of a session.
@@ -186,6 +207,7 @@ func (d *decoder) holder(h *holdfastv1.Holder) Holder {
 		Since:   timeOfDay(h.GetGrantedUnixMs()),
 		Revoked: h.GetRevoked(), RevokeBy: h.GetRevokeBy(), RevokeWhy: h.GetRevokeCause(),
 		LastHeard: ago(h.LastHeardMs), TTLLeft: wire.FromMillis(h.GetTtlLeftMs()), Shared: h.GetShared(),
+		Kind: h.GetKind(), Overdue: h.GetOverdue(),
 	}
 }
 

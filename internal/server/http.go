@@ -108,13 +108,13 @@ func plain(w http.ResponseWriter, status int, text string) {
 	fmt.Fprintln(w, text)
 }
 
-// checkOrigin refuses what a browser was tricked into sending. A page of another
+// CheckOrigin refuses what a browser was tricked into sending. A page of another
 // site can make a browser call a service on this machine: a plain form cannot
 // (only JSON and gRPC content types are taken), a script of another origin is
 // refused by its Origin or Sec-Fetch-Site header, and a name that an attacker
 // points at 127.0.0.1 (DNS rebinding) by its Host header: on loopback, that
 // must be an address, localhost, or one of the allowed names.
-func checkOrigin(loopback bool, allowed []string, next http.Handler) http.Handler {
+func CheckOrigin(loopback bool, allowed []string, next http.Handler) http.Handler {
 	origins := http.NewCrossOriginProtection()
 	origins.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		plain(w, http.StatusForbidden, fmt.Sprintf("cross-origin request from %q refused", r.Header.Get("Origin")))
@@ -154,6 +154,9 @@ func hostName(host string) string {
 
 // proxyHost reports whether host is one of the additional allowed names. Allowing
 // a proxy's name must not make the proxy's clients local operators.
-func (s *Server) proxyHost(host string) bool {
-	return slices.Contains(s.cfg.AllowedHosts, hostName(host)) && !LocalHost(host)
+func (s *Server) proxyHost(host string) bool { return IsProxyHost(host, s.cfg.AllowedHosts) }
+
+// IsProxyHost reports whether a Host header is safe only because it is among the allowed names.
+func IsProxyHost(host string, allowed []string) bool {
+	return slices.Contains(allowed, hostName(host)) && !LocalHost(host)
 }

@@ -71,7 +71,7 @@ func TestBodiesThatNobodyReadsAreCut(t *testing.T) {
 		c := &deadlines{recorder: recorder{header: http.Header{}}}
 		req, _ := http.NewRequestWithContext(t.Context(), r.method, "/", io.NopCloser(strings.NewReader("")))
 		req.Host, req.ContentLength = r.host, r.length
-		tracked(checkOrigin(true, nil, http.NotFoundHandler())).ServeHTTP(c, req)
+		tracked(CheckOrigin(true, nil, http.NotFoundHandler())).ServeHTTP(c, req)
 		if c.read.IsZero() || time.Until(c.read) > 30*time.Second {
 			t.Errorf("%s: deadline %v", r.name, c.read)
 		}

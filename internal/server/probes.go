@@ -26,7 +26,7 @@ func (s *Server) listenForMetrics(ctx context.Context) error {
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
 		plain(w, http.StatusNotFound, "this port serves only GET /healthz, /readyz and /metrics")
 	})
-	srv := s.tracker.NewServer(checkOrigin(l.Addr().(*net.TCPAddr).IP.IsLoopback(), s.cfg.AllowedHosts, mux))
+	srv := s.tracker.NewServer(CheckOrigin(l.Addr().(*net.TCPAddr).IP.IsLoopback(), s.cfg.AllowedHosts, mux))
 	done := make(chan struct{})
 	s.metricsAddr, s.closeMetrics = l.Addr().String(), func() { _ = srv.Close(); <-done }
 	go func() {

@@ -16,6 +16,7 @@ import (
 	"holdfast/cmd/internal/cli/backupcmd"
 	"holdfast/cmd/internal/cli/buildinfo"
 	"holdfast/cmd/internal/cli/clustercmd"
+	"holdfast/cmd/internal/cli/consolecmd"
 	"holdfast/cmd/internal/cli/croncmd"
 	"holdfast/cmd/internal/cli/drillcmd"
 	"holdfast/cmd/internal/cli/electcmd"
@@ -99,8 +100,9 @@ func addAllCommands(root *cobra.Command) {
 	addGroup(root, "Locks", runcmd.NewRun(), croncmd.New(), electcmd.New(),
 		lockcmd.New(holdcmd.Commands()...), jobcmd.New(), valuecmd.New(), sessioncmd.New())
 	addGroup(root, "Fencing", gatecmd.New(), tokencmd.NewToken(), tokencmd.NewSequencer(), auditcmd.NewRefusals())
-	addGroup(root, "Operations", servecmd.NewServe(), clustercmd.New(), enginecmd.New(), authcmd.New(), topcmd.New(), auditcmd.NewAudit(),
-		backupcmd.NewBackup(), backupcmd.NewRestore(), backupcmd.NewRecover())
+	addGroup(root, "Operations", servecmd.NewServe(), clustercmd.New(), enginecmd.New(), consolecmd.New(),
+		authcmd.New(), topcmd.New(), auditcmd.NewAudit(), backupcmd.NewBackup(),
+		backupcmd.NewRestore(), backupcmd.NewRecover())
 	addGroup(root, "Learning and testing", servecmd.NewDev(), drillcmd.New(), labcmd.New(), simcmd.New())
 	root.AddCommand(stagecmd.NewWorker(), stagecmd.NewSweeper(), initcmd.NewCopyKeys(), idleCmd(), versionCmd())
 }

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -16,7 +17,7 @@ const writableSearchTime = 3 * time.Second
 
 func (p *postgres) connectToPrimary() *sql.DB {
 	if p.oneHost() {
-		return sql.OpenDB(p.connector(pgconn.ValidateConnectTargetSessionAttrsPrimary))
+		return sql.OpenDB(p.connector(checkPrimary))
 	}
 	return sql.OpenDB(primaryConnector{
 		Connector: p.connector(checkPrimaryAmongHosts),
@@ -30,6 +31,27 @@ func (p *postgres) connector(check pgconn.ValidateConnectFunc) driver.Connector 
 	return stdlib.GetConnector(*config, stdlib.OptionBeforeConnect(p.before))
 }
 
+// ErrNotPrimary is wrapped by the errors of [System.WithRuns] if a host has answered, but is no primary.
+var ErrNotPrimary = errors.New("the server is a standby, or is read-only")
+
+// StandbyAdvice explains [ErrNotPrimary].
+func (s *System) StandbyAdvice() string {
+	problem := "is a standby, whose locks may be out of date"
+	if !s.kind.(*postgres).oneHost() {
+		problem = "has no primary that answers, only a standby or a read-only host"
+	}
+	return fmt.Sprintf("%s at %s %s; name the primary, or query the views holdfast_locks, holdfast_holders, "+
+		"holdfast_jobs and holdfast_failures in schema holdfast", s.Name, s, problem)
+}
+
+func checkPrimary(ctx context.Context, conn *pgconn.PgConn) error {
+	results, err := conn.Exec(ctx, `SELECT WHERE NOT pg_is_in_recovery()`).ReadAll()
+	if err == nil && results[0].CommandTag.RowsAffected() == 0 {
+		return ErrNotPrimary
+	}
+	return err
+}
+
 // checkPrimaryAmongHosts passes over a standby, and over a former primary that was made read-only
 // for everyone. A monitor's role or address may make its own sessions read-only on any host.
 func checkPrimaryAmongHosts(ctx context.Context, conn *pgconn.PgConn) error {
@@ -38,7 +60,7 @@ WHERE name = 'default_transaction_read_only'
 	AND (setting = 'off' OR source IN ('user', 'database user', 'client'))
 	AND NOT pg_is_in_recovery()`).ReadAll()
 	if err == nil && results[0].CommandTag.RowsAffected() == 0 {
-		return errors.New("the server is a standby, or is read-only")
+		return ErrNotPrimary
 	}
 	return err
 }

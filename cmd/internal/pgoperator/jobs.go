@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"holdfast/engine/cluster"
-	"holdfast/internal/base/jobtime"
 	"holdfast/internal/driver"
 	"holdfast/internal/state/core"
 	"holdfast/internal/state/jobhealth"
@@ -17,9 +16,13 @@ import (
 func (c Client) Jobs(ctx context.Context, f cluster.JobFilter) iter.Seq2[*cluster.Job, error] {
 	return func(yield func(*cluster.Job, error) bool) {
 		more, err := c.Store.Exists(ctx)
+		next := func(after string) ([]namedStatus, error) { return c.page(ctx, f, after) }
+		if more && f.Unhealthy && !f.Declared && f.Name == "" {
+			next, err = c.pagesOfSuspects(ctx, f.Prefix)
+		}
 		for after := ""; more && err == nil; {
 			var page []namedStatus
-			page, err = c.page(ctx, f, after)
+			page, err = next(after)
 			more = f.Name == "" && len(page) > 0
 			for _, item := range page {
 				after = item.Name
@@ -64,12 +67,8 @@ func (c Client) page(ctx context.Context, f cluster.JobFilter, after string) (pa
 		err = c.Store.Query(ctx, &page, query, f.Prefix, after, jobhealth.FailuresListed)
 		return page, err
 	}
-	fewestRuns := 1
-	if f.Unhealthy {
-		fewestRuns = jobtime.MinEstimatedRuns
-	}
-	const query = `SELECT @.holdfast_list_jobs($1::text, $2::text, $3::int, $4::int)`
-	err = c.Store.Query(ctx, &page, query, f.Prefix, after, jobhealth.FailuresListed, fewestRuns)
+	const query = `SELECT @.holdfast_list_jobs($1::text, $2::text, $3::int)`
+	err = c.Store.Query(ctx, &page, query, f.Prefix, after, jobhealth.FailuresListed)
 	return page, err
 }
 

@@ -16,7 +16,13 @@ import (
 )
 
 // A Client needs no session.
-type Client struct{ Store pgruns.Store }
+type Client struct {
+	Store pgruns.Store
+	// MostCounted, unless it is 0, limits the attempts that are read for a lock's RunCount.
+	MostCounted int
+	// NeverInstalls keeps a change from repairing or upgrading the engine first.
+	NeverInstalls bool
+}
 
 func refuse(kind driver.Kind, format string, args ...any) error {
 	return &driver.Error{Kind: kind, Outcome: driver.No, Msg: fmt.Sprintf(format, args...)}
@@ -25,12 +31,12 @@ func refuse(kind driver.Kind, format string, args ...any) error {
 // defaultQueueLimit is that of [cluster.GetOptions].
 const defaultQueueLimit = 100
 
-// Get reads a lock that has a holder, a waiter or a run.
+// Get reads a lock that has a holder, a waiter, a run or a last hold.
 func (c Client) Get(ctx context.Context, name string, o cluster.GetOptions) (*cluster.Lock, error) {
 	found := []pgruns.Lock{{}}
 	exists, err := c.Store.Exists(ctx)
 	if exists {
-		found, err = c.Store.Locks(ctx, []string{name}, core.MaxRuns)
+		found, err = c.Store.Locks(ctx, []string{name}, core.MaxRuns, c.MostCounted)
 	}
 	if err != nil {
 		return nil, err
@@ -44,22 +50,26 @@ func (c Client) Get(ctx context.Context, name string, o cluster.GetOptions) (*cl
 		return nil, err
 	}
 	for i, w := range queue {
-		l.Queue = append(l.Queue, cluster.Waiter{
-			Label: w.Label, Host: w.Host, Shared: w.Shared, Place: i + 1, Waited: w.Waited, OnceFor: w.Key,
-		})
+		l.Queue = append(l.Queue, describeWaiter(w, i+1))
 	}
 	l.Waiters = max(l.Waiters, len(l.Queue)) // more may have arrived between the two reads
 	return l, nil
 }
 
+func describeWaiter(w pgruns.Waiter, place int) cluster.Waiter {
+	return cluster.Waiter{
+		Label: w.Label, Host: w.Host, Shared: w.Shared, Place: place, Waited: w.Waited, OnceFor: w.Key, Kind: w.Kind,
+	}
+}
+
 func describeLock(name string, found pgruns.Lock) (*cluster.Lock, error) {
-	if len(found.Holders)+found.Waiters+found.RunCount == 0 {
+	if len(found.Holders)+found.Waiters+found.RunCount == 0 && found.LastHold == nil {
 		return nil, refuse(driver.NotFound, "no lock %q: it has no holder, waiter or run", name)
 	}
 	l := &cluster.Lock{
 		Name: name, Sealed: found.Sealed, Waiters: found.Waiters,
 		Runs: found.Runs, RunCount: found.RunCount, LastSuccess: found.LastSuccess,
-		LastRunDismissed: found.LastRunDismissed,
+		LastRunDismissed: found.LastRunDismissed, LastHold: (*cluster.LastHold)(found.LastHold),
 	}
 	if found.Limit > 1 {
 		l.Limit = found.Limit
@@ -73,6 +83,7 @@ func describeLock(name string, found pgruns.Lock) (*cluster.Lock, error) {
 			Grant: h.Number, Token: token, Shared: token.Mode == fence.Shared, Label: h.Label, Host: h.Host,
 			Since: h.Since, Held: h.Held, LastHeard: &h.LastHeard, TTLLeft: h.TTL - h.LastHeard,
 			Revoked: h.RevokeCause != "", RevokeWhy: h.RevokeCause, RevokeBy: h.RevokedBy,
+			Kind: h.Kind, Overdue: h.Overdue,
 		})
 	}
 	return l, nil
@@ -84,34 +95,61 @@ const pageSize = 500
 // List returns the locks by name, each with its newest run. An error ends the sequence.
 func (c Client) List(ctx context.Context, prefix string, _ cluster.ListOptions) iter.Seq2[*cluster.Lock, error] {
 	return func(yield func(*cluster.Lock, error) bool) {
-		names, err := c.Store.Names(ctx, prefix)
-		if err != nil {
-			yield(nil, err)
-			return
-		}
-		for size := pageSize; len(names) > 0; {
-			page := names[:min(size, len(names))]
-			found, err := c.Store.Locks(ctx, page, 1)
-			if driver.KindOf(err) == driver.Unavailable && len(page) > 1 && ctx.Err() == nil {
-				size = 1 // counting the keys of many long-lived jobs can exceed a statement's time limit
-				continue
-			}
-			if err != nil {
-				yield(nil, err)
-				return
-			}
-			names = names[len(page):]
-			for i, name := range page {
-				l, err := describeLock(name, found[i])
-				if driver.KindOf(err) == driver.NotFound {
-					continue
-				}
-				if !yield(l, err) || err != nil {
+		more, err := c.Store.Exists(ctx)
+		for after := ""; more && err == nil; {
+			var page []*cluster.Lock
+			page, after, err = c.Page(ctx, prefix, after, pageSize)
+			more = after != ""
+			for _, l := range page {
+				if !yield(l, nil) {
 					return
 				}
 			}
 		}
+		if err != nil {
+			yield(nil, err)
+		}
 	}
+}
+
+// Page returns at most size locks of [Client.List], from an engine that exists. The next page begins
+// after the name next, unless that is empty.
+func (c Client) Page(ctx context.Context, prefix, after string, size int) (_ []*cluster.Lock, next string, _ error) {
+	names, err := c.Store.Names(ctx, prefix, after, size+1)
+	if err != nil {
+		return nil, "", err
+	}
+	if len(names) > size {
+		names = names[:size]
+		next = names[size-1]
+	}
+	locks, err := c.read(ctx, names, 1)
+	return locks, next, err
+}
+
+// read returns those of the named locks that exist, each with at most a number of runs.
+func (c Client) read(ctx context.Context, names []string, runs int) (locks []*cluster.Lock, _ error) {
+	for size := pageSize; len(names) > 0; {
+		page := names[:min(size, len(names))]
+		found, err := c.Store.Locks(ctx, page, runs, c.MostCounted)
+		if driver.KindOf(err) == driver.Unavailable && len(page) > 1 && ctx.Err() == nil {
+			size = 1 // counting the keys of many long-lived jobs can exceed a statement's time limit
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		names = names[len(page):]
+		for i, name := range page {
+			l, err := describeLock(name, found[i])
+			if err == nil {
+				locks = append(locks, l)
+			} else if driver.KindOf(err) != driver.NotFound {
+				return nil, err
+			}
+		}
+	}
+	return locks, nil
 }
 
 // A revocation is the answer of holdfast_revoke.
@@ -164,8 +202,10 @@ func (c Client) change(ctx context.Context, result any, statement string, args .
 	if exists, err := c.Store.Exists(ctx); err != nil || !exists {
 		return err
 	}
-	if err := c.Store.Require(ctx); err != nil {
-		return err
+	if !c.NeverInstalls {
+		if err := c.Store.Require(ctx); err != nil {
+			return err
+		}
 	}
 	return c.Store.Query(ctx, result, statement, args...)
 }

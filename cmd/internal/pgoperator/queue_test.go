@@ -26,8 +26,8 @@ func TestGetNamesLiveWaitersInOrder(t *testing.T) {
 		l.Queue[i].Waited = l.Queue[i].Waited.Round(time.Hour)
 	}
 	want := []cluster.Waiter{
-		{Label: "label z", Host: "host z", Place: 1, Waited: time.Hour},
-		{Label: "label a", Host: "host a", Place: 2, Waited: time.Hour},
+		{Label: "label z", Host: "host z", Place: 1, Waited: time.Hour, Kind: cluster.KindPlain},
+		{Label: "label a", Host: "host a", Place: 2, Waited: time.Hour, Kind: cluster.KindPlain},
 	}
 	if l.Waiters != 3 || !slices.Equal(l.Queue, want) {
 		t.Errorf("%d waiters, of which the first are %+v", l.Waiters, l.Queue)

@@ -47,6 +47,7 @@ type status struct {
 		Started, Ended     time.Time
 	}
 	LastRun        *cluster.Run
+	LastRunFailing bool
 	FailedKeyCount int
 	FailedKeys     []cluster.Run
 }
@@ -82,6 +83,7 @@ func (s *status) judge() jobhealth.Health {
 		j.SucceededAt = j.ExpectedSince
 	}
 	runs := s.runs()
+	j.Keys = len(runs) // a lower bound, which is enough to tell a recurring job
 	var estimate jobtime.Estimate
 	for _, r := range runs {
 		if r.Outcome == core.RunRunning {
@@ -97,7 +99,9 @@ func (s *status) judge() jobhealth.Health {
 	if limit, scheduled := estimate.OverdueAfter(); scheduled && !j.Retired {
 		j.Estimate = j.LastRun.StartedUnixMilli + limit.Milliseconds()
 	}
-	return jobhealth.Judge(j, runs, s.Now)
+	h := jobhealth.Judge(j, runs, s.Now)
+	h.LastRunFailing = s.LastRunFailing
+	return h
 }
 
 // job returns what a server would report, which has its times in whole seconds.
@@ -107,6 +111,7 @@ func (s *status) job(name string, h jobhealth.Health) *cluster.Job {
 		NextDue: h.NextDue.Truncate(time.Second), Deadline: h.Deadline.Truncate(time.Second), Missed: h.Missed,
 		LastRun: s.LastRun, FailedKeyCount: s.FailedKeyCount, FailedKeys: s.FailedKeys,
 	}
+	j.LastRunDismissed = s.LastRun != nil && s.LastRun.Outcome != cluster.RunSucceeded && !s.LastRunFailing
 	if s.Job.Succeeded {
 		j.Succeeded = s.Job.Since.UTC().Truncate(time.Second)
 	}

@@ -291,7 +291,7 @@ func TestUpgradeInAnApplicationsSchema(t *testing.T) {
 	testutil.Check(t, d.Upgrade(t.Context(), o))
 	testutil.Check(t, d.Upgrade(t.Context(), o))
 	testutil.Check(t, d.as("{a}").Require(t.Context()))
-	testutil.Must(d.as("{b}").Names(t.Context(), ""))(t)
+	testutil.Must(d.as("{b}").Names(t.Context(), "", "", 1))(t)
 	d.exec(`CREATE TABLE "select".later ()`)
 	d.want("false", `SELECT bool_or(has_table_privilege(r, t, 'SELECT')) FROM unnest(ARRAY['{a}', '{b}']) AS r, unnest(ARRAY['"select".salary', '"select".later']) AS t`)
 }

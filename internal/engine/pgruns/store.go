@@ -35,11 +35,20 @@ type Lock struct {
 	LastSuccess *driver.Run
 	// LastRunDismissed is true if the newest run has failed, but does not count as a failure.
 	LastRunDismissed bool
+	LastHold         *LastHold
+}
+
+// LastHold is the last hold of a scheduler's job.
+type LastHold struct {
+	Label, Host  string
+	Since, Ended time.Time
+	Ago          time.Duration
 }
 
 // Holder is a holder of a [Lock].
 type Holder struct {
-	Label, Host          string
+	Label, Host, Kind    string
+	Overdue              bool
 	Number               uint64 // of the grant; readers share the token of the first
 	TokenPrefix          string // see [Token]
 	Since                time.Time
@@ -51,6 +60,7 @@ type Holder struct {
 // A Waiter is a client in the queue of a lock.
 type Waiter struct {
 	Label, Host, Key string
+	Kind             string // as in the view, or "standby"
 	Shared           bool
 	Waited           time.Duration
 }
@@ -66,24 +76,23 @@ func Token(lock, prefix string) (fence.Token, error) {
 }
 
 const locksSQL = `SELECT json_agg(
-	@.holdfast_read_lock(name)::jsonb || @.holdfast_read_runs(name, $2::bigint, true)::jsonb ORDER BY place)
+	@.holdfast_read_lock(name)::jsonb || @.holdfast_read_runs(name, $2::bigint, true, nullif($3::bigint, 0))::jsonb
+	ORDER BY place)
 FROM json_array_elements_text($1::json) WITH ORDINALITY AS page (name, place)`
 
-// Locks reads the named locks of an engine that exists, each with at most limit runs. It counts all
-// their keys, so frequent callers use [Store.Newest].
-func (s Store) Locks(ctx context.Context, names []string, limit int) (locks []Lock, _ error) {
+// Locks reads the named locks of an engine that exists, each with at most limit runs. It counts the
+// keys of at most mostCounted attempts, or of all if that is 0. Frequent callers use [Store.Newest].
+func (s Store) Locks(ctx context.Context, names []string, limit, mostCounted int) (locks []Lock, _ error) {
 	list, err := json.Marshal(names)
 	if err != nil {
 		return nil, err
 	}
-	err = s.Query(ctx, &locks, locksSQL, string(list), limit)
+	err = s.Query(ctx, &locks, locksSQL, string(list), limit, mostCounted)
 	return locks, err
 }
 
-const queueSQL = `SELECT json_agg(json_build_object(
-	'Label', label, 'Host', host, 'Key', key, 'Shared', is_shared,
-	'Waited', @.holdfast_nanoseconds(now() - since)) ORDER BY place)
-FROM @.holdfast_waiters
+const queueSQL = `SELECT json_agg(@.holdfast_describe_waiter(waiter) ORDER BY place)
+FROM @.holdfast_waiters AS waiter
 WHERE lock = $1::text AND place <= $2::bigint`
 
 // Queue returns the first waiters of a lock in an engine that exists, at most limit.
@@ -142,14 +151,9 @@ func (s Store) Ensure(ctx context.Context, name string, d driver.Declaration) (d
 	return s.Declaration(ctx, name)
 }
 
-// The lower bound can use the indexes.
-const namesSQL = `SELECT json_agg(lock ORDER BY lock) FROM (
-	SELECT lock FROM @.holdfast_locks WHERE lock >= $1::text AND starts_with(lock, $1::text)
-	UNION
-	SELECT lock FROM @.holdfast_runs WHERE lock >= $1::text AND starts_with(lock, $1::text) AND attempt > 0) AS names`
-
-// Names returns the sorted names with a prefix that have a holder, a waiter or a run.
-func (s Store) Names(ctx context.Context, prefix string) (names []string, err error) {
-	err = s.Read(ctx, &names, namesSQL, prefix)
+// Names returns the next names with a prefix in an engine that exists, at most limit. Each has a holder,
+// a waiter, a run or a last hold, unless that has expired.
+func (s Store) Names(ctx context.Context, prefix, after string, limit int) (names []string, err error) {
+	err = s.Query(ctx, &names, `SELECT @.holdfast_list_locks($1::text, $2::text, $3::int)`, prefix, after, limit)
 	return names, err
 }

@@ -33,6 +33,8 @@ SELECT holdfast.holdfast_acquire('dead', 1, 1, 'minimum', false, of_kind => 'min
 	c.call("held", "acquire('rival', 8, 1, 'long', false)")
 	c.exec(`UPDATE holdfast.holdfast_request SET since = since - interval '10 s' WHERE lock = 'long'`)
 	c.call("over", "release('rival', 8, 1, 'long')")
+	c.call("held", "acquire('rival', 9, 1, 'scheduled', true, of_kind => 'job')")
+	c.call("over", "release('rival', 9, 1, 'scheduled')")
 	c.expire("dead")
 }
 
@@ -47,6 +49,7 @@ var viewContents = map[string][2]string{
 	"failures": {"lock, key, outcome, exit_code", "billing failed failed 1, report monday lost"},
 	"jobs": {"lock, cron, last_success IS NOT NULL, running_since IS NOT NULL, failed_keys",
 		"billing 0 2 * * * t t 1, report f f 1"},
+	"last_holds": {"lock, label, since <= ended", "scheduled rival t"},
 	"history": {"lock, is_loss, cause, revoked_by, label, key",
 		"long f released rival, report t expired dead monday, revoked t operator ann rival"},
 }

@@ -53,6 +53,7 @@ var table = []row{
 	{"Release", everyone, `{"session":$SESSION,"grant":$GRANT}`, "", ""},
 	{"Cancel", everyone, `{"session":$SESSION,"request":{"n":1}}`, "", ""},
 	{"EndSession", everyone, `{"session":$SESSION}`, "", ""},
+	{"MarkOverdue", everyone, `{"session":$SESSION,"grant":"1"}`, "", ""},
 	{"RefundPeriod", everyone, `{"session":$SESSION,"token":"$TOKEN"}`, "", ""},
 	{"ConfirmRun", everyone, `{"session":$SESSION,"token":"$TOKEN"}`, "it has no run", ""},
 	{"Acquire", lockers, `{"session":$SESSION,"request":{"n":2},"lock":"$NAME"}`, "", ""},

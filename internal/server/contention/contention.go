@@ -1,5 +1,6 @@
 // Package contention summarizes lock queues and finds possible deadlocks in a copy
-// of the state. It changes nothing, and its work and its results are bounded.
+// of the state. It changes nothing. Its results are bounded, and so is its work,
+// apart from one look at each grant.
 package contention
 
 import (
@@ -19,6 +20,9 @@ const (
 	maxWork    = 200_000 // holders, requests and edges examined for cycles
 
 	maxQueues, maxDeadlocks, maxSteps = 100, 10, 32 // listed in a report
+
+	// MaxOverdue is the number of overdue holders that a report lists.
+	MaxOverdue = 100
 )
 
 // Report describes the queues at one moment.
@@ -27,6 +31,9 @@ type Report struct {
 	// The longest waits at the head of a queue. An election candidate is expected to
 	// wait indefinitely, and a standby for as long as the run of its key takes.
 	OldestPlain, OldestCandidate, OldestStandby time.Duration
+
+	OverdueCount int
+	Overdue      []core.HolderView // the oldest
 
 	Queues     []Queue // those with the oldest waiters, oldest first
 	Deadlocks  []Deadlock
@@ -59,12 +66,21 @@ func Analyze(s *core.State, now core.Clock, readable func(lock string) bool) (r 
 			return false
 		}
 		if readable(head.Lock) {
-			r.add(head, length, time.Duration(now-head.Since))
+			r.AddQueue(head.WaitView, length, time.Duration(now-head.Since))
 			if head.Since <= g.cutoff {
 				g.addLock(head)
 			}
 		}
 		return true
+	})
+	s.EachOverdueHolder(func(h core.HolderView) {
+		if !readable(h.Lock) {
+			return
+		}
+		r.OverdueCount++
+		if r.OverdueCount <= MaxOverdue {
+			r.Overdue = append(r.Overdue, h)
+		}
 	})
 	g.connect()
 	g.reduce()
@@ -77,20 +93,21 @@ func Analyze(s *core.State, now core.Clock, readable func(lock string) bool) (r 
 	return r
 }
 
-func (r *Report) add(head core.QueuedRequest, length int, waited time.Duration) {
+// AddQueue counts a queue whose first request is head.
+func (r *Report) AddQueue(head core.WaitView, length int, waited time.Duration) {
 	r.Waiters += length
 	r.QueueCount++
 	r.LongestQueue = max(r.LongestQueue, length)
-	switch {
-	case head.Candidate:
+	switch head.Kind {
+	case core.KindCandidate:
 		r.OldestCandidate = max(r.OldestCandidate, waited)
-	case head.Standby:
+	case core.KindStandby:
 		r.OldestStandby = max(r.OldestStandby, waited)
 	default:
 		r.OldestPlain = max(r.OldestPlain, waited)
 	}
 	if at := sort.Search(len(r.Queues), func(i int) bool { return r.Queues[i].Oldest.Since > head.Since }); at < maxQueues {
 		head.Place = 1
-		r.Queues = slices.Insert(r.Queues[:min(len(r.Queues), maxQueues-1)], at, Queue{head.WaitView, length})
+		r.Queues = slices.Insert(r.Queues[:min(len(r.Queues), maxQueues-1)], at, Queue{head, length})
 	}
 }

@@ -100,7 +100,7 @@ func (g *graph) blockers(h *core.HolderView) (waits []*core.WaitView) {
 	g.work += len(requests)
 	for i := range requests {
 		w := &requests[i]
-		if l := g.byName[w.Lock]; l != nil && !l.heldBy[h.Session] && !w.Candidate && h.Since <= w.Since && w.Since <= g.cutoff {
+		if l := g.byName[w.Lock]; l != nil && !l.heldBy[h.Session] && w.Kind != core.KindCandidate && h.Since <= w.Since && w.Since <= g.cutoff {
 			waits = append(waits, &w.WaitView)
 		}
 	}

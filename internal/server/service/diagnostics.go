@@ -50,8 +50,12 @@ func (c *Call) Diagnose(ctx context.Context, stale bool) (r Diagnosis, info Read
 		r.Totals = totalsFor(who, s)
 		readable := func(lock string) bool { return who.Can(policy.Read, lock) }
 		r.Report = contention.Analyze(s, now.Clock, readable)
-		jobs := surveyJobs(s, time.Now(), who, maxJobsListed)
-		r.JobCount, r.UnhealthyJobCount, r.Jobs = jobs.total, jobs.unhealthy, jobs.overview()
+		jobs := surveyJobs(s, time.Now(), who, jobhealth.MaxListed)
+		r.JobCount = jobs.Total
+		r.UnhealthyJobCount = jobs.Unhealthy
+		for _, j := range jobs.Overview() {
+			r.Jobs = append(r.Jobs, JobHealth{Health: j})
+		}
 		jobBytes := 0
 		for i := range r.Jobs {
 			jobBytes += 2 * r.Jobs[i].addFailures(s, jobhealth.FailuresListed) // an unhealthy one is listed twice
@@ -63,7 +67,7 @@ func (c *Call) Diagnose(ctx context.Context, stale bool) (r Diagnosis, info Read
 		for _, d := range r.Deadlocks {
 			waits += len(d.Steps)
 		}
-		return waits*waitBytes + jobBytes
+		return (waits+2*len(r.Overdue))*waitBytes + jobBytes
 	})
 	return r, info, err
 }

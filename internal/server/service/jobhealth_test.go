@@ -61,7 +61,7 @@ func followCalendar(t *testing.T, cron string, due func(time.Time) bool) {
 	berlin, _ := time.LoadLocation("Europe/Berlin")
 	l, runs, missed := newJobLog(t, time.Date(2027, 1, 5, 0, 0, 0, 0, berlin)), 0, map[string]bool{}
 	want := func(at time.Time) {
-		jobs := surveyJobs(l.State, at, policy.Unrestricted, 1).declared
+		jobs := surveyJobs(l.State, at, policy.Unrestricted, 1).Declared
 		for _, j := range jobs[:4:len(jobs)] {
 			if j.Overdue != missed[j.Lock] {
 				t.Fatalf("at %v, %s has overdue=%v and the deadline %v", at, j.Lock, j.Overdue, j.Deadline)
@@ -96,8 +96,8 @@ func followCalendar(t *testing.T, cron string, due func(time.Time) bool) {
 	l.now = l.now.Add(2 * time.Second)
 	l.run("stops", false)
 	l.do(core.RetireJob{Lock: "hangs"})
-	if r := surveyJobs(l.State, l.now, policy.Unrestricted, 1); r.overdue != 1 {
-		t.Errorf("%d jobs are overdue after a success and a retirement", r.overdue)
+	if r := surveyJobs(l.State, l.now, policy.Unrestricted, 1); r.Overdue != 1 {
+		t.Errorf("%d jobs are overdue after a success and a retirement", r.Overdue)
 	}
 }
 
@@ -114,7 +114,7 @@ func TestOrdersDoNotDisplaceJobs(t *testing.T) {
 		l.run(fmt.Sprint("order/", i), i%2 == 0)
 	}
 	r := surveyJobs(l.State, l.now.Add(10*time.Minute), policy.Unrestricted, 2)
-	got := fmt.Sprintln(r.total, r.healthy, r.failed, r.withFailedKeys, r.overdue, r.declared[0].Lock, r.undeclared[0].Lock, r.undeclared[1].Lock)
+	got := fmt.Sprintln(r.Total, r.Healthy, r.Failed, r.WithFailedKeys, r.Overdue, r.Declared[0].Lock, r.Undeclared[0].Lock, r.Undeclared[1].Lock)
 	if want := "203 101 100 101 2 declared backfill late\n"; got != want {
 		t.Errorf("got %swant %s", got, want)
 	}

@@ -1,10 +1,8 @@
 package service
 
 import (
-	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"holdfast/internal/state/core"
@@ -12,7 +10,7 @@ import (
 	"holdfast/internal/state/policy"
 )
 
-const maxJobsListed, maxJobsInPage = 500, 1000
+const maxJobsInPage = 1000
 
 // addFailures fills in the failed keys, and returns the size of the job in a response.
 func (j *JobHealth) addFailures(s *core.State, limit int) int {
@@ -24,93 +22,25 @@ func (j *JobHealth) addFailures(s *core.State, limit int) int {
 	return bytes
 }
 
-// jobReport describes the jobs at one moment.
-type jobReport struct {
-	total, unhealthy                                 int
-	healthy, failed, overdue, withFailedKeys, missed int // the first three ignore all but the last run
-	declared                                         []JobHealth
-	undeclared                                       []JobHealth // the first ones by [compareUrgency]
-}
-
-// compareUrgency puts the jobs that alert first. A recurring job goes before locks with
-// fewer keys, such as one for each order.
-func compareUrgency(a, b JobHealth) int {
-	alerts := func(j *JobHealth) float64 { return oneIf(j.Unhealthy() || j.ForgottenEarly > 0) }
-	return cmp.Or(cmp.Compare(alerts(&b), alerts(&a)), cmp.Compare(oneIf(b.Declared()), oneIf(a.Declared())), cmp.Compare(b.Keys, a.Keys))
-}
-
 // surveyJobs counts the jobs that who may read, and keeps at most limit undeclared ones.
 // If who may read every lock, the other healthy ones cost nothing.
-func surveyJobs(s *core.State, now time.Time, who *policy.Identity, limit int) (r jobReport) {
-	var cutoff *JobHealth
-	trim := func() {
-		slices.SortStableFunc(r.undeclared, compareUrgency)
-		if len(r.undeclared) > limit {
-			r.undeclared, cutoff = r.undeclared[:limit], new(r.undeclared[limit-1])
+func surveyJobs(s *core.State, now time.Time, who *policy.Identity, limit int) jobhealth.Report {
+	omitted := 0
+	r := jobhealth.Summarize(limit, func(add func(jobhealth.Health)) {
+		visit := func(status core.JobStatus) { add(judgeJob(status, now).Health) }
+		if who.CanAll(policy.Read) {
+			omitted = s.SurveyJobs(now.UnixMilli(), limit, visit)
+			return
 		}
-	}
-	visit := func(status core.JobStatus) {
-		j := judgeJob(status, now)
-		r.count(&j)
-		if j.Declared() {
-			r.declared = append(r.declared, j)
-		} else if cutoff == nil || compareUrgency(j, *cutoff) < 0 {
-			r.undeclared = append(r.undeclared, j)
-		}
-		if len(r.undeclared) > 2*limit {
-			trim()
-		}
-	}
-	if who.CanAll(policy.Read) {
-		omitted := s.SurveyJobs(now.UnixMilli(), limit, visit)
-		r.total, r.healthy = r.total+omitted, r.healthy+omitted
-	} else {
 		for _, readable := range who.Locks[policy.Read] {
 			for status := range s.Jobs(readable.From, readable.To) {
 				visit(status)
 			}
 		}
-	}
-	trim()
-	return r
-}
-
-func (r *jobReport) count(j *JobHealth) {
-	add := func(n *int, applies bool) {
-		if applies {
-			*n++
-		}
-	}
-	r.total++
-	add(&r.unhealthy, j.Unhealthy())
-	add(&r.healthy, !j.LastRun.Failing() && !j.Overdue)
-	add(&r.failed, j.LastRun.Failing())
-	add(&r.overdue, j.Overdue)
-	add(&r.withFailedKeys, j.FailedKeys > 0)
-	add(&r.missed, !j.Missed.IsZero())
-}
-
-// overview returns the most urgent of the jobs that are unhealthy or declared, the worst first.
-func (r *jobReport) overview() []JobHealth {
-	jobs := slices.DeleteFunc(slices.Concat(r.declared, r.undeclared), func(j JobHealth) bool { return !j.Unhealthy() && !j.Declared() })
-	slices.SortStableFunc(jobs, compareUrgency)
-	jobs = jobs[:min(len(jobs), maxJobsListed)]
-	slices.SortFunc(jobs, func(a, b JobHealth) int {
-		return cmp.Or(cmp.Compare(b.severity(), a.severity()), a.overdueSince().Compare(b.overdueSince()), cmp.Compare(b.FailedKeys, a.FailedKeys), strings.Compare(a.Lock, b.Lock))
 	})
-	return jobs
-}
-
-// severity ranks a job that has stopped above one that still runs but has failed.
-func (j *JobHealth) severity() float64 {
-	return 8*oneIf(j.Overdue) + 4*oneIf(j.FailedKeys > 0) + 2*oneIf(!j.Missed.IsZero()) + oneIf(j.LastRun == nil && j.SucceededAt == 0)
-}
-
-func (j *JobHealth) overdueSince() time.Time {
-	if !j.Overdue {
-		return time.Time{}
-	}
-	return j.Deadline
+	r.Total += omitted
+	r.Healthy += omitted
+	return r
 }
 
 // JobFilter selects jobs.

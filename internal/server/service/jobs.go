@@ -71,6 +71,18 @@ func (c *Call) ConfirmRun(ctx context.Context, id core.SessionID, secret Secret,
 	return err
 }
 
+// MarkOverdue marks a grant of the caller's session for monitors.
+func (c *Call) MarkOverdue(ctx context.Context, cmd core.MarkOverdue, secret Secret) error {
+	err := c.checkOwner(ctx, cmd.Session, secret, false)
+	if err == nil {
+		err = noEffect(c.pace(ctx))
+	}
+	if err == nil {
+		_, err = c.s.do(ctx, cmd)
+	}
+	return err
+}
+
 // checkRunToken refuses a token that this service cannot have issued for a run.
 func (s *Service) checkRunToken(id core.SessionID, t fence.Token) error {
 	if t.Domain != s.now().Domain || t.Mode != fence.Exclusive || t.Slot != 0 || t.Expired {

@@ -30,7 +30,8 @@ const (
 var rules = map[string]rule{
 	"GetStatus": public, "WhoAmI": public, "Can": public,
 	"KeepAlive": byOwner, "Release": byOwner, "Cancel": byOwner, "EndSession": byOwner, "RefundPeriod": byOwner, "ConfirmRun": byOwner,
-	"Session": byRequest, "OpenSession": byRequest, "Acquire": byRequest, "Put": byRequest, "Delete": byRequest,
+	"MarkOverdue": byOwner,
+	"Session":     byRequest, "OpenSession": byRequest, "Acquire": byRequest, "Put": byRequest, "Delete": byRequest,
 	"GetLock": identified, "ListLocks": identified, "ListSessions": identified, "Watch": identified, "Poll": identified,
 	"SignToken": identified, "CheckToken": identified, "KeyToken": identified, "ClusterStatus": identified,
 	"ReportRefusals": identified, "ListRefusals": identified,

@@ -33,10 +33,13 @@ func Identify(a *auth.Authenticator, r *http.Request) auth.Caller {
 	return c
 }
 
-func (a *API) clientCaller(r *http.Request) auth.Caller {
-	c := Identify(a.Auth, r)
+func (a *API) clientCaller(r *http.Request) auth.Caller { return IdentifyWithRoute(a.Auth, r) }
+
+// IdentifyWithRoute is [Identify] that also notes whether the request has passed a member or a proxy.
+func IdentifyWithRoute(a *auth.Authenticator, r *http.Request) auth.Caller {
+	c := Identify(a, r)
 	c.Forwarded = r.Header.Get(forwardedHeader) != "" // this only takes rights away
-	c.Proxy = a.proxyEvidence(r)
+	c.Proxy = proxyEvidence(a, r)
 	return c
 }
 

@@ -21,6 +21,7 @@ func diagnose(ctx context.Context, c *call, m *pb.DiagnoseRequest) (*pb.Diagnose
 	return &pb.DiagnoseResponse{
 		Waiters: uint32(r.Waiters), QueueCount: uint32(r.QueueCount), LongestQueue: uint32(r.LongestQueue), Queues: messages(info, r.Queues, queueMessage),
 		DeadlockCount: uint32(r.DeadlockCount), Deadlocks: messages(info, r.Deadlocks, deadlockMessage),
+		OverdueHoldCount: uint32(r.OverdueCount), OverdueHolds: messages(info, r.Overdue, overdueMessage),
 		Incomplete: r.Incomplete, Cluster: cluster, Read: readInfo(info),
 		JobCount: uint32(r.JobCount), UnhealthyJobCount: uint32(r.UnhealthyJobCount), UnhealthyJobs: unhealthyJobs(jobs), Jobs: jobs,
 		Capacities: messages(info, r.Capacities, capacityMessage),
@@ -43,6 +44,10 @@ func capacityMessage(_ service.ReadInfo, c *service.Capacity) *pb.Capacity {
 
 func queueMessage(r service.ReadInfo, q *contention.Queue) *pb.Queue {
 	return &pb.Queue{Lock: q.Oldest.Lock, Waiters: uint32(q.Length), Oldest: waiterMessage(r, &q.Oldest)}
+}
+
+func overdueMessage(r service.ReadInfo, h *core.HolderView) *pb.OverdueHold {
+	return &pb.OverdueHold{Lock: h.Lock, Holder: holderMessage(r, h)}
 }
 
 func deadlockMessage(r service.ReadInfo, d *contention.Deadlock) *pb.Deadlock {

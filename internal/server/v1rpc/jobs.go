@@ -23,6 +23,11 @@ func extendSession(ctx context.Context, c *call, m *pb.ExtendSessionRequest) (*p
 	return &pb.ExtendSessionResponse{Alive: keepAliveResponse(lease)}, err
 }
 
+func markOverdue(ctx context.Context, c *call, m *pb.MarkOverdueRequest) (*pb.MarkOverdueResponse, error) {
+	cmd := core.MarkOverdue{Session: sessionID(m.Session), Grant: m.Grant}
+	return &pb.MarkOverdueResponse{}, c.MarkOverdue(ctx, cmd, secretOf(m.Session))
+}
+
 func confirmRun(ctx context.Context, c *call, m *pb.ConfirmRunRequest) (*pb.ConfirmRunResponse, error) {
 	return &pb.ConfirmRunResponse{}, c.ConfirmRun(ctx, sessionID(m.Session), secretOf(m.Session), m.Token)
 }

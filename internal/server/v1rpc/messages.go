@@ -71,6 +71,7 @@ func waiterMessage(r service.ReadInfo, w *core.WaitView) *pb.Waiter {
 	return &pb.Waiter{
 		SessionId: uint64(w.Session), Identity: r.Identity(w.Session), Label: w.Label, Host: w.Host,
 		Shared: w.Shared, Place: uint32(w.Place), WaitedMs: wire.Millis(r.Since(w.Since)), OnceFor: w.OnceFor,
+		Kind: string(w.Kind),
 	}
 }
 
@@ -80,6 +81,7 @@ func holderMessage(r service.ReadInfo, h *core.HolderView) *pb.Holder {
 		SessionId: uint64(h.Session), Identity: r.Identity(h.Session), Label: h.Label, Host: h.Host, Slot: h.Slot, Shared: h.Shared,
 		HeldMs: wire.Millis(r.Held(&h.Grant)), GrantedUnixMs: r.Calendar.GrantedUnixMilli(&h.Grant),
 		Revoked: h.Revoked, RevokeCause: revokeCauses[h.Cause], RevokeBy: h.By,
+		Kind: string(h.Kind), Overdue: h.Overdue,
 		LastHeardMs: lastHeard(r, h.Session), TtlLeftMs: wire.Millis(r.TTLLeft(h.Session)),
 	}
 }

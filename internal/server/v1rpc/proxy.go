@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"holdfast/internal/server/auth"
 	"holdfast/internal/server/service"
 )
 
@@ -17,7 +18,7 @@ var proxyHeaderParts = []string{
 
 // proxyEvidence describes what shows that r came through a proxy, or returns "".
 // It only takes rights away, so a client gains nothing by forging it.
-func (a *API) proxyEvidence(r *http.Request) string {
+func proxyEvidence(a *auth.Authenticator, r *http.Request) string {
 	for name := range r.Header {
 		lower := strings.ReplaceAll(strings.ToLower(name), "_", "-")
 		if lower == "via" || slices.ContainsFunc(proxyHeaderParts, func(part string) bool { return strings.Contains(lower, part) }) {
@@ -25,7 +26,7 @@ func (a *API) proxyEvidence(r *http.Request) string {
 		}
 	}
 	switch {
-	case a.Auth.IsProxyHost(r.Host):
+	case a.IsProxyHost(r.Host):
 		return "Host " + service.Clip(r.Host)
 	case !r.ProtoAtLeast(1, 1): // nginx's proxy_pass adds no header by default
 		return r.Proto

@@ -62,6 +62,7 @@ func routes() []route {
 		unary(rpc.PeriodServiceRefundPeriodProcedure, forwardable, refundPeriod),
 		unary(rpc.JobServiceClearRunProcedure, local, clearRun),
 		unary(rpc.JobServiceExtendSessionProcedure, forwardable, extendSession),
+		unary(rpc.JobServiceMarkOverdueProcedure, forwardable, markOverdue),
 		unary(rpc.ScheduleServiceSetJobProcedure, forwardable, setJob),       // not for operators
 		unary(rpc.ScheduleServiceRetireJobProcedure, forwardable, retireJob), // not for operators
 		unary(rpc.ScheduleServiceDismissFailuresProcedure, local, dismissFailures),

@@ -121,6 +121,8 @@ func (t *step) run(c Command) Result {
 		return t.forgetRuns(c)
 	case Extend:
 		return t.extend(c)
+	case MarkOverdue:
+		return t.markOverdue(c)
 	case ConfirmRun:
 		return t.confirmRun(c)
 	case SetTime, SetJob, DeclareJob, RetireJob, DismissFailures, StartFailed, ClearRuns:
@@ -181,6 +183,8 @@ func VersionOf(c Command) uint32 {
 		return RenewalVersion
 	case kindLimitAcquire, kindProvisionalJob:
 		return LimitsVersion
+	case kindMarkOverdue:
+		return MarksVersion
 	}
 	return 1
 }

@@ -72,8 +72,9 @@ const (
 	kindSessionConfirmRun
 	kindLimitAcquire
 	kindProvisionalJob
+	kindMarkOverdue
 
-	lastKind = kindProvisionalJob
+	lastKind = kindMarkOverdue
 )
 
 // kindOf returns the kind of a command; 0 for one that this code does not

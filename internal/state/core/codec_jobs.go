@@ -21,6 +21,8 @@ func jobKind(c Command) uint64 {
 		return kindForgetRuns
 	case Extend:
 		return kindExtend
+	case MarkOverdue:
+		return kindMarkOverdue
 	case ConfirmRun:
 		if c.Session != 0 {
 			return kindSessionConfirmRun
@@ -64,6 +66,11 @@ func (x *codec) jobCommand(kind uint64, c *Command) bool {
 		pass(x, c, func(x *codec, c *Extend) {
 			x.session(&c.Session)
 			x.duration(&c.TTL)
+		})
+	case kindMarkOverdue:
+		pass(x, c, func(x *codec, c *MarkOverdue) {
+			x.session(&c.Session)
+			x.u64(&c.Grant)
 		})
 	case kindExitRelease:
 		pass(x, c, func(x *codec, c *Release) {

@@ -195,6 +195,10 @@ func (x *codec) oneHolder(g grantRules, told Grant) (Grant, grantRules) {
 		x.text(&g.by, MaxLabel, "revocation's operator")
 		x.u64(&g.burnt)
 	}
+	if x.format >= MarksVersion {
+		x.flag(&g.candidate, "candidate")
+		x.flag(&g.overdue, "overdue")
+	}
 	return told, g
 }
 

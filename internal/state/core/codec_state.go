@@ -21,6 +21,7 @@ import (
 // Format 9 adds times of day, earlier attempts, dismissals, schedules and failures to start.
 // Format 10 adds the terms of runs and waiters, the rules for failures, and retired jobs.
 // Format 12 adds the renewal of each run, and the eras of the calendar. There is no format 11.
+// Format 13 adds the limit of each waiter, and the marks of each grant.
 // Everything stands in the order of its tree. What can
 // be derived (indexes, counts) is not in it.
 const (

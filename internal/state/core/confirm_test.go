@@ -259,7 +259,7 @@ func TestVersion10Formats(t *testing.T) {
 	stored := reload(t, s)
 	wantFailed(t, stored, "archived", "unstarted")
 	for _, w := range stored.QueuedRequests(1) {
-		if !w.HasValue && w.Candidate != (w.Lock == "confirmed") {
+		if !w.HasValue && (w.Kind == KindCandidate) != (w.Lock == "confirmed") {
 			t.Errorf("the fixture has the waiter %+v", w)
 		}
 	}

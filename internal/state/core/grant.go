@@ -11,7 +11,7 @@ func (t *step) grantTo(l lock, a *ask, at spot) Result {
 	g := newGrant(Grant{
 		Number: number, Generation: number, Incarnation: t.incarnation, Session: a.session,
 		Lock: a.lock, Slot: at.slot, Shared: a.shared, Since: t.clock,
-	}, grantRules{terms: a.terms})
+	}, grantRules{terms: a.terms, candidate: a.candidate && t.version >= MarksVersion})
 	if at.generation != 0 {
 		// Shared holders all use the first one's token. With tokens of their own, the
 		// newest would fence off the others (A1).

@@ -9,20 +9,15 @@ import (
 // QueuedRequest is a waiting request, without its place in the queue.
 type QueuedRequest struct {
 	WaitView
-	Limit     uint32
-	HasValue  bool // it will publish a value with its grant
-	Candidate bool // it says that it is in an election, or has a value
-	Standby   bool // it waits to retry the key that is running, in case that run fails
+	Limit    uint32
+	HasValue bool // it will publish a value with its grant
 }
 
 func (s *State) queuedRequest(w *wait) QueuedRequest {
-	running := s.mustLock(w.lock).job.running()
 	return QueuedRequest{
-		WaitView:  s.waitView(w, s.mustSession(w.session), 0),
-		Limit:     w.limit,
-		HasValue:  w.value != nil,
-		Candidate: w.candidate || w.value != nil,
-		Standby:   running != nil && running.Key == w.key(),
+		WaitView: s.waitView(w, s.mustSession(w.session), 0),
+		Limit:    w.limit,
+		HasValue: w.value != nil,
 	}
 }
 

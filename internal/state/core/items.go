@@ -101,7 +101,7 @@ type grant struct {
 	*grantRules
 }
 
-// noRules is shared by all grants that have no terms and are not revoked.
+// noRules is shared by all grants that have no terms or marks, and are not revoked.
 var noRules = new(grantRules)
 
 func newGrant(told Grant, rules grantRules) *grant {
@@ -119,6 +119,8 @@ type grantRules struct {
 	cause     RevokeCause
 	by        string
 	burnt     uint64 // the revocation token's number; 0 if the counter was full
+	candidate bool
+	overdue   bool
 }
 
 // isTimed reports whether the lease machine must watch the grant.

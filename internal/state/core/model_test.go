@@ -434,7 +434,11 @@ func (m *model) lockView(name string) LockView {
 		Runs: l.latest(), RunCount: len(l.latest()), LastSuccess: l.lastSuccess(),
 	}
 	for _, h := range l.holders {
-		v.Holders = append(v.Holders, HolderView{Holder: *m.holder(h), Revoked: h.revoked, RevokedAt: h.revokedAt, Cause: h.cause, By: h.by})
+		view := HolderView{Holder: *m.holder(h), Revoked: h.revoked, RevokedAt: h.revokedAt, Cause: h.cause, By: h.by}
+		if m.version >= MarksVersion {
+			view.Kind = KindPlain
+		}
+		v.Holders = append(v.Holders, view)
 	}
 	sort.Slice(v.Holders, func(i, j int) bool {
 		a, b := v.Holders[i], v.Holders[j]
@@ -448,7 +452,16 @@ func (m *model) lockView(name string) LockView {
 
 func (m *model) waitView(w *mWait, place int) WaitView {
 	s := m.sessions[w.ask.Session]
-	return WaitView{Session: w.ask.Session, Request: w.ask.Request, Lock: w.ask.Lock, Shared: w.ask.Shared, Place: place, Since: w.since, Label: s.Label, Host: s.Host, OnceFor: w.ask.OnceFor}
+	kind := KindPlain
+	if running := m.locks[w.ask.Lock].running(); w.ask.Value != nil {
+		kind = KindCandidate
+	} else if running != nil && running.Key == w.ask.OnceFor {
+		kind = KindStandby
+	}
+	return WaitView{
+		Session: w.ask.Session, Request: w.ask.Request, Lock: w.ask.Lock, Shared: w.ask.Shared, Place: place,
+		Since: w.since, Label: s.Label, Host: s.Host, OnceFor: w.ask.OnceFor, Kind: kind,
+	}
 }
 
 func (m *model) sessionView(id SessionID) SessionView {

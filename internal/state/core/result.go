@@ -263,6 +263,7 @@ type WaitView struct {
 	Label   string
 	Host    string
 	OnceFor string
+	Kind    Kind
 }
 
 // HolderView is one holder of a lock.
@@ -272,6 +273,8 @@ type HolderView struct {
 	RevokedAt Clock
 	Cause     RevokeCause
 	By        string
+	Kind      Kind
+	Overdue   bool
 }
 
 // LockView is what the state says of a lock.

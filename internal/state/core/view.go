@@ -71,6 +71,7 @@ func (s *State) waitView(w *wait, x session, place int) WaitView {
 	return WaitView{
 		Session: w.session, Request: w.request, Lock: w.lock, Shared: w.shared,
 		Place: place, Since: w.since, Label: x.who.label, Host: x.who.host, OnceFor: w.key(),
+		Kind: s.kindOfWait(w),
 	}
 }
 
@@ -143,6 +144,7 @@ func (s *State) lockView(l *lock, mostHolders, mostRuns int) LockView {
 func (s *State) holderView(g *grant) HolderView {
 	return HolderView{
 		Holder: *s.holder(g), Revoked: g.revoked, RevokedAt: g.revokedAt, Cause: g.cause, By: g.by,
+		Kind: s.kindOfGrant(g), Overdue: g.overdue,
 	}
 }
 

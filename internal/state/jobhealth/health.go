@@ -28,6 +28,7 @@ type Health struct {
 	NextDue, Deadline time.Time // zero if unknown
 	Overdue           bool
 	Missed            time.Time // a recent occurrence that got no run, or zero
+	LastRunFailing    bool      // it has failed, was lost or did not start, and is not dismissed
 
 	runs []*core.Run
 }
@@ -42,7 +43,7 @@ func (j *Health) Matches(onlyDeclared, onlyUnhealthy bool) bool {
 
 // Judge returns the health of a job. runs are its newest ones, as [core.JobStatus.Runs] has them.
 func Judge(status core.JobStatus, runs []*core.Run, now time.Time) Health {
-	j := Health{JobStatus: status, runs: runs}
+	j := Health{JobStatus: status, LastRunFailing: status.LastRun.Failing(), runs: runs}
 	switch {
 	case j.Schedule.Every > 0:
 		j.NextDue = time.UnixMilli(j.ExpectedSince).UTC().Add(j.Schedule.Every)

@@ -64,7 +64,7 @@ func (r Request) urgent() bool {
 func Urgent(cmd core.Command) bool {
 	switch cmd.(type) {
 	case core.Release, core.Cancel, core.End, core.Revoke, core.EndPeriod, core.ClearRun, core.Clear, core.Audit, core.RevokeLease, core.SetPolicy, core.Adopt,
-		core.ClearRuns, core.RetireJob, core.DismissFailures, core.ConfirmRun:
+		core.ClearRuns, core.RetireJob, core.DismissFailures, core.ConfirmRun, core.MarkOverdue:
 		return true
 	}
 	return false

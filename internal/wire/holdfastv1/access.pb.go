@@ -69,6 +69,7 @@ type WhoAmIResponse struct {
 	Quotas        []*Quota               `protobuf:"bytes,6,rep,name=quotas,proto3" json:"quotas,omitempty"`                            // those that are set
 	ReadsLocks    bool                   `protobuf:"varint,7,opt,name=reads_locks,json=readsLocks,proto3" json:"reads_locks,omitempty"` // has the read right on some lock
 	ReadsKeys     bool                   `protobuf:"varint,8,opt,name=reads_keys,json=readsKeys,proto3" json:"reads_keys,omitempty"`    // has the read right on some etcd key
+	Engine        bool                   `protobuf:"varint,9,opt,name=engine,proto3" json:"engine,omitempty"`                           // this is "holdfast console", which serves a few calls from the PostgreSQL engine
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -155,6 +156,13 @@ func (x *WhoAmIResponse) GetReadsLocks() bool {
 func (x *WhoAmIResponse) GetReadsKeys() bool {
 	if x != nil {
 		return x.ReadsKeys
+	}
+	return false
+}
+
+func (x *WhoAmIResponse) GetEngine() bool {
+	if x != nil {
+		return x.Engine
 	}
 	return false
 }
@@ -607,7 +615,7 @@ var File_holdfast_v1_access_proto protoreflect.FileDescriptor
 const file_holdfast_v1_access_proto_rawDesc = "" +
 	"\n" +
 	"\x18holdfast/v1/access.proto\x12\vholdfast.v1\"\x0f\n" +
-	"\rWhoAmIRequest\"\x86\x02\n" +
+	"\rWhoAmIRequest\"\x9e\x02\n" +
 	"\x0eWhoAmIResponse\x12\x1a\n" +
 	"\benforced\x18\x01 \x01(\bR\benforced\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\tR\bidentity\x12\x1e\n" +
@@ -620,7 +628,8 @@ const file_holdfast_v1_access_proto_rawDesc = "" +
 	"\vreads_locks\x18\a \x01(\bR\n" +
 	"readsLocks\x12\x1d\n" +
 	"\n" +
-	"reads_keys\x18\b \x01(\bR\treadsKeys\"S\n" +
+	"reads_keys\x18\b \x01(\bR\treadsKeys\x12\x16\n" +
+	"\x06engine\x18\t \x01(\bR\x06engine\"S\n" +
 	"\x05Quota\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x03R\x05limit\x12\x17\n" +

@@ -84,6 +84,8 @@ type DiagnoseResponse struct {
 	UnhealthyJobs     []*UnhealthyJob        `protobuf:"bytes,13,rep,name=unhealthy_jobs,json=unhealthyJobs,proto3" json:"unhealthy_jobs,omitempty"` // at most 100, by name
 	Jobs              []*Job                 `protobuf:"bytes,14,rep,name=jobs,proto3" json:"jobs,omitempty"`                                        // at most 100 that are unhealthy or declared, unhealthy ones first
 	Capacities        []*Capacity            `protobuf:"bytes,15,rep,name=capacities,proto3" json:"capacities,omitempty"`                            // only for a caller that may read every lock
+	OverdueHoldCount  uint32                 `protobuf:"varint,16,opt,name=overdue_hold_count,json=overdueHoldCount,proto3" json:"overdue_hold_count,omitempty"`
+	OverdueHolds      []*OverdueHold         `protobuf:"bytes,17,rep,name=overdue_holds,json=overdueHolds,proto3" json:"overdue_holds,omitempty"` // the oldest 100
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -223,6 +225,73 @@ func (x *DiagnoseResponse) GetCapacities() []*Capacity {
 	return nil
 }
 
+func (x *DiagnoseResponse) GetOverdueHoldCount() uint32 {
+	if x != nil {
+		return x.OverdueHoldCount
+	}
+	return 0
+}
+
+func (x *DiagnoseResponse) GetOverdueHolds() []*OverdueHold {
+	if x != nil {
+		return x.OverdueHolds
+	}
+	return nil
+}
+
+// OverdueHold is a grant whose holder has called MarkOverdue.
+type OverdueHold struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lock          string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	Holder        *Holder                `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OverdueHold) Reset() {
+	*x = OverdueHold{}
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OverdueHold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OverdueHold) ProtoMessage() {}
+
+func (x *OverdueHold) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OverdueHold.ProtoReflect.Descriptor instead.
+func (*OverdueHold) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *OverdueHold) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
+func (x *OverdueHold) GetHolder() *Holder {
+	if x != nil {
+		return x.Holder
+	}
+	return nil
+}
+
 // Capacity is a limit that all clients share.
 type Capacity struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -235,7 +304,7 @@ type Capacity struct {
 
 func (x *Capacity) Reset() {
 	*x = Capacity{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[2]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -247,7 +316,7 @@ func (x *Capacity) String() string {
 func (*Capacity) ProtoMessage() {}
 
 func (x *Capacity) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[2]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -260,7 +329,7 @@ func (x *Capacity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capacity.ProtoReflect.Descriptor instead.
 func (*Capacity) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{2}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Capacity) GetName() string {
@@ -297,7 +366,7 @@ type UnhealthyJob struct {
 
 func (x *UnhealthyJob) Reset() {
 	*x = UnhealthyJob{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[3]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -309,7 +378,7 @@ func (x *UnhealthyJob) String() string {
 func (*UnhealthyJob) ProtoMessage() {}
 
 func (x *UnhealthyJob) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[3]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -322,7 +391,7 @@ func (x *UnhealthyJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnhealthyJob.ProtoReflect.Descriptor instead.
 func (*UnhealthyJob) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *UnhealthyJob) GetLock() string {
@@ -366,7 +435,7 @@ type Totals struct {
 
 func (x *Totals) Reset() {
 	*x = Totals{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[4]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -378,7 +447,7 @@ func (x *Totals) String() string {
 func (*Totals) ProtoMessage() {}
 
 func (x *Totals) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[4]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -391,7 +460,7 @@ func (x *Totals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Totals.ProtoReflect.Descriptor instead.
 func (*Totals) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Totals) GetLocks() uint64 {
@@ -434,7 +503,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[5]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -446,7 +515,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[5]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -459,7 +528,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{5}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Queue) GetLock() string {
@@ -494,7 +563,7 @@ type Deadlock struct {
 
 func (x *Deadlock) Reset() {
 	*x = Deadlock{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[6]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -506,7 +575,7 @@ func (x *Deadlock) String() string {
 func (*Deadlock) ProtoMessage() {}
 
 func (x *Deadlock) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[6]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -519,7 +588,7 @@ func (x *Deadlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deadlock.ProtoReflect.Descriptor instead.
 func (*Deadlock) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Deadlock) GetSteps() []*DeadlockStep {
@@ -547,7 +616,7 @@ type DeadlockStep struct {
 
 func (x *DeadlockStep) Reset() {
 	*x = DeadlockStep{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[7]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -559,7 +628,7 @@ func (x *DeadlockStep) String() string {
 func (*DeadlockStep) ProtoMessage() {}
 
 func (x *DeadlockStep) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[7]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -572,7 +641,7 @@ func (x *DeadlockStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadlockStep.ProtoReflect.Descriptor instead.
 func (*DeadlockStep) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeadlockStep) GetWaiter() *Waiter {
@@ -606,7 +675,7 @@ type InspectLockRequest struct {
 
 func (x *InspectLockRequest) Reset() {
 	*x = InspectLockRequest{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[8]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -618,7 +687,7 @@ func (x *InspectLockRequest) String() string {
 func (*InspectLockRequest) ProtoMessage() {}
 
 func (x *InspectLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[8]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -631,7 +700,7 @@ func (x *InspectLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectLockRequest.ProtoReflect.Descriptor instead.
 func (*InspectLockRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *InspectLockRequest) GetLock() string {
@@ -664,7 +733,7 @@ type InspectLockResponse struct {
 
 func (x *InspectLockResponse) Reset() {
 	*x = InspectLockResponse{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[9]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -676,7 +745,7 @@ func (x *InspectLockResponse) String() string {
 func (*InspectLockResponse) ProtoMessage() {}
 
 func (x *InspectLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[9]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -689,7 +758,7 @@ func (x *InspectLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectLockResponse.ProtoReflect.Descriptor instead.
 func (*InspectLockResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *InspectLockResponse) GetLock() *Lock {
@@ -764,7 +833,7 @@ type LockPast struct {
 
 func (x *LockPast) Reset() {
 	*x = LockPast{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[10]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -776,7 +845,7 @@ func (x *LockPast) String() string {
 func (*LockPast) ProtoMessage() {}
 
 func (x *LockPast) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[10]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -789,7 +858,7 @@ func (x *LockPast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockPast.ProtoReflect.Descriptor instead.
 func (*LockPast) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LockPast) GetEnded() []*EndedGrant {
@@ -851,7 +920,7 @@ type EndedGrant struct {
 
 func (x *EndedGrant) Reset() {
 	*x = EndedGrant{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[11]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -863,7 +932,7 @@ func (x *EndedGrant) String() string {
 func (*EndedGrant) ProtoMessage() {}
 
 func (x *EndedGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[11]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -876,7 +945,7 @@ func (x *EndedGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedGrant.ProtoReflect.Descriptor instead.
 func (*EndedGrant) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *EndedGrant) GetEvent() *Event {
@@ -977,7 +1046,7 @@ const file_holdfast_v1_diagnostics_proto_rawDesc = "" +
 	"\x1dholdfast/v1/diagnostics.proto\x12\vholdfast.v1\x1a\x1aholdfast/v1/holdfast.proto\x1a\x1bholdfast/v1/schedules.proto\"2\n" +
 	"\x0fDiagnoseRequest\x12\x1f\n" +
 	"\vallow_stale\x18\x01 \x01(\bR\n" +
-	"allowStale\"\x9c\x05\n" +
+	"allowStale\"\x89\x06\n" +
 	"\x10DiagnoseResponse\x12\x18\n" +
 	"\awaiters\x18\x01 \x01(\rR\awaiters\x12\x1f\n" +
 	"\vqueue_count\x18\x02 \x01(\rR\n" +
@@ -999,7 +1068,12 @@ const file_holdfast_v1_diagnostics_proto_rawDesc = "" +
 	"\x04jobs\x18\x0e \x03(\v2\x10.holdfast.v1.JobR\x04jobs\x125\n" +
 	"\n" +
 	"capacities\x18\x0f \x03(\v2\x15.holdfast.v1.CapacityR\n" +
-	"capacities\"H\n" +
+	"capacities\x12,\n" +
+	"\x12overdue_hold_count\x18\x10 \x01(\rR\x10overdueHoldCount\x12=\n" +
+	"\roverdue_holds\x18\x11 \x03(\v2\x18.holdfast.v1.OverdueHoldR\foverdueHolds\"N\n" +
+	"\vOverdueHold\x12\x12\n" +
+	"\x04lock\x18\x01 \x01(\tR\x04lock\x12+\n" +
+	"\x06holder\x18\x02 \x01(\v2\x13.holdfast.v1.HolderR\x06holder\"H\n" +
 	"\bCapacity\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04used\x18\x02 \x01(\x04R\x04used\x12\x14\n" +
@@ -1083,60 +1157,64 @@ func file_holdfast_v1_diagnostics_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_diagnostics_proto_rawDescData
 }
 
-var file_holdfast_v1_diagnostics_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_holdfast_v1_diagnostics_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_holdfast_v1_diagnostics_proto_goTypes = []any{
 	(*DiagnoseRequest)(nil),       // 0: holdfast.v1.DiagnoseRequest
 	(*DiagnoseResponse)(nil),      // 1: holdfast.v1.DiagnoseResponse
-	(*Capacity)(nil),              // 2: holdfast.v1.Capacity
-	(*UnhealthyJob)(nil),          // 3: holdfast.v1.UnhealthyJob
-	(*Totals)(nil),                // 4: holdfast.v1.Totals
-	(*Queue)(nil),                 // 5: holdfast.v1.Queue
-	(*Deadlock)(nil),              // 6: holdfast.v1.Deadlock
-	(*DeadlockStep)(nil),          // 7: holdfast.v1.DeadlockStep
-	(*InspectLockRequest)(nil),    // 8: holdfast.v1.InspectLockRequest
-	(*InspectLockResponse)(nil),   // 9: holdfast.v1.InspectLockResponse
-	(*LockPast)(nil),              // 10: holdfast.v1.LockPast
-	(*EndedGrant)(nil),            // 11: holdfast.v1.EndedGrant
-	(*ClusterStatusResponse)(nil), // 12: holdfast.v1.ClusterStatusResponse
-	(*ReadInfo)(nil),              // 13: holdfast.v1.ReadInfo
-	(*Job)(nil),                   // 14: holdfast.v1.Job
-	(*Run)(nil),                   // 15: holdfast.v1.Run
-	(*Waiter)(nil),                // 16: holdfast.v1.Waiter
-	(*Lock)(nil),                  // 17: holdfast.v1.Lock
-	(*RefusedToken)(nil),          // 18: holdfast.v1.RefusedToken
-	(*Event)(nil),                 // 19: holdfast.v1.Event
+	(*OverdueHold)(nil),           // 2: holdfast.v1.OverdueHold
+	(*Capacity)(nil),              // 3: holdfast.v1.Capacity
+	(*UnhealthyJob)(nil),          // 4: holdfast.v1.UnhealthyJob
+	(*Totals)(nil),                // 5: holdfast.v1.Totals
+	(*Queue)(nil),                 // 6: holdfast.v1.Queue
+	(*Deadlock)(nil),              // 7: holdfast.v1.Deadlock
+	(*DeadlockStep)(nil),          // 8: holdfast.v1.DeadlockStep
+	(*InspectLockRequest)(nil),    // 9: holdfast.v1.InspectLockRequest
+	(*InspectLockResponse)(nil),   // 10: holdfast.v1.InspectLockResponse
+	(*LockPast)(nil),              // 11: holdfast.v1.LockPast
+	(*EndedGrant)(nil),            // 12: holdfast.v1.EndedGrant
+	(*ClusterStatusResponse)(nil), // 13: holdfast.v1.ClusterStatusResponse
+	(*ReadInfo)(nil),              // 14: holdfast.v1.ReadInfo
+	(*Job)(nil),                   // 15: holdfast.v1.Job
+	(*Holder)(nil),                // 16: holdfast.v1.Holder
+	(*Run)(nil),                   // 17: holdfast.v1.Run
+	(*Waiter)(nil),                // 18: holdfast.v1.Waiter
+	(*Lock)(nil),                  // 19: holdfast.v1.Lock
+	(*RefusedToken)(nil),          // 20: holdfast.v1.RefusedToken
+	(*Event)(nil),                 // 21: holdfast.v1.Event
 }
 var file_holdfast_v1_diagnostics_proto_depIdxs = []int32{
-	5,  // 0: holdfast.v1.DiagnoseResponse.queues:type_name -> holdfast.v1.Queue
-	6,  // 1: holdfast.v1.DiagnoseResponse.deadlocks:type_name -> holdfast.v1.Deadlock
-	12, // 2: holdfast.v1.DiagnoseResponse.cluster:type_name -> holdfast.v1.ClusterStatusResponse
-	13, // 3: holdfast.v1.DiagnoseResponse.read:type_name -> holdfast.v1.ReadInfo
-	4,  // 4: holdfast.v1.DiagnoseResponse.totals:type_name -> holdfast.v1.Totals
-	3,  // 5: holdfast.v1.DiagnoseResponse.unhealthy_jobs:type_name -> holdfast.v1.UnhealthyJob
-	14, // 6: holdfast.v1.DiagnoseResponse.jobs:type_name -> holdfast.v1.Job
-	2,  // 7: holdfast.v1.DiagnoseResponse.capacities:type_name -> holdfast.v1.Capacity
-	15, // 8: holdfast.v1.UnhealthyJob.last_run:type_name -> holdfast.v1.Run
-	15, // 9: holdfast.v1.UnhealthyJob.last_success:type_name -> holdfast.v1.Run
-	16, // 10: holdfast.v1.Queue.oldest:type_name -> holdfast.v1.Waiter
-	7,  // 11: holdfast.v1.Deadlock.steps:type_name -> holdfast.v1.DeadlockStep
-	16, // 12: holdfast.v1.DeadlockStep.waiter:type_name -> holdfast.v1.Waiter
-	17, // 13: holdfast.v1.InspectLockResponse.lock:type_name -> holdfast.v1.Lock
-	11, // 14: holdfast.v1.InspectLockResponse.ended:type_name -> holdfast.v1.EndedGrant
-	18, // 15: holdfast.v1.InspectLockResponse.refusals:type_name -> holdfast.v1.RefusedToken
-	13, // 16: holdfast.v1.InspectLockResponse.read:type_name -> holdfast.v1.ReadInfo
-	14, // 17: holdfast.v1.InspectLockResponse.job:type_name -> holdfast.v1.Job
-	10, // 18: holdfast.v1.InspectLockResponse.past:type_name -> holdfast.v1.LockPast
-	11, // 19: holdfast.v1.LockPast.ended:type_name -> holdfast.v1.EndedGrant
-	19, // 20: holdfast.v1.EndedGrant.event:type_name -> holdfast.v1.Event
-	0,  // 21: holdfast.v1.DiagnosticsService.Diagnose:input_type -> holdfast.v1.DiagnoseRequest
-	8,  // 22: holdfast.v1.DiagnosticsService.InspectLock:input_type -> holdfast.v1.InspectLockRequest
-	1,  // 23: holdfast.v1.DiagnosticsService.Diagnose:output_type -> holdfast.v1.DiagnoseResponse
-	9,  // 24: holdfast.v1.DiagnosticsService.InspectLock:output_type -> holdfast.v1.InspectLockResponse
-	23, // [23:25] is the sub-list for method output_type
-	21, // [21:23] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	6,  // 0: holdfast.v1.DiagnoseResponse.queues:type_name -> holdfast.v1.Queue
+	7,  // 1: holdfast.v1.DiagnoseResponse.deadlocks:type_name -> holdfast.v1.Deadlock
+	13, // 2: holdfast.v1.DiagnoseResponse.cluster:type_name -> holdfast.v1.ClusterStatusResponse
+	14, // 3: holdfast.v1.DiagnoseResponse.read:type_name -> holdfast.v1.ReadInfo
+	5,  // 4: holdfast.v1.DiagnoseResponse.totals:type_name -> holdfast.v1.Totals
+	4,  // 5: holdfast.v1.DiagnoseResponse.unhealthy_jobs:type_name -> holdfast.v1.UnhealthyJob
+	15, // 6: holdfast.v1.DiagnoseResponse.jobs:type_name -> holdfast.v1.Job
+	3,  // 7: holdfast.v1.DiagnoseResponse.capacities:type_name -> holdfast.v1.Capacity
+	2,  // 8: holdfast.v1.DiagnoseResponse.overdue_holds:type_name -> holdfast.v1.OverdueHold
+	16, // 9: holdfast.v1.OverdueHold.holder:type_name -> holdfast.v1.Holder
+	17, // 10: holdfast.v1.UnhealthyJob.last_run:type_name -> holdfast.v1.Run
+	17, // 11: holdfast.v1.UnhealthyJob.last_success:type_name -> holdfast.v1.Run
+	18, // 12: holdfast.v1.Queue.oldest:type_name -> holdfast.v1.Waiter
+	8,  // 13: holdfast.v1.Deadlock.steps:type_name -> holdfast.v1.DeadlockStep
+	18, // 14: holdfast.v1.DeadlockStep.waiter:type_name -> holdfast.v1.Waiter
+	19, // 15: holdfast.v1.InspectLockResponse.lock:type_name -> holdfast.v1.Lock
+	12, // 16: holdfast.v1.InspectLockResponse.ended:type_name -> holdfast.v1.EndedGrant
+	20, // 17: holdfast.v1.InspectLockResponse.refusals:type_name -> holdfast.v1.RefusedToken
+	14, // 18: holdfast.v1.InspectLockResponse.read:type_name -> holdfast.v1.ReadInfo
+	15, // 19: holdfast.v1.InspectLockResponse.job:type_name -> holdfast.v1.Job
+	11, // 20: holdfast.v1.InspectLockResponse.past:type_name -> holdfast.v1.LockPast
+	12, // 21: holdfast.v1.LockPast.ended:type_name -> holdfast.v1.EndedGrant
+	21, // 22: holdfast.v1.EndedGrant.event:type_name -> holdfast.v1.Event
+	0,  // 23: holdfast.v1.DiagnosticsService.Diagnose:input_type -> holdfast.v1.DiagnoseRequest
+	9,  // 24: holdfast.v1.DiagnosticsService.InspectLock:input_type -> holdfast.v1.InspectLockRequest
+	1,  // 25: holdfast.v1.DiagnosticsService.Diagnose:output_type -> holdfast.v1.DiagnoseResponse
+	10, // 26: holdfast.v1.DiagnosticsService.InspectLock:output_type -> holdfast.v1.InspectLockResponse
+	25, // [25:27] is the sub-list for method output_type
+	23, // [23:25] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_diagnostics_proto_init() }
@@ -1146,14 +1224,14 @@ func file_holdfast_v1_diagnostics_proto_init() {
 	}
 	file_holdfast_v1_holdfast_proto_init()
 	file_holdfast_v1_schedules_proto_init()
-	file_holdfast_v1_diagnostics_proto_msgTypes[11].OneofWrappers = []any{}
+	file_holdfast_v1_diagnostics_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_diagnostics_proto_rawDesc), len(file_holdfast_v1_diagnostics_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -590,7 +590,7 @@ type AcquireRequest struct {
 	// "TZ=Europe/Berlin 0 2 * * *". The key is then that occurrence, RFC 3339 in UTC.
 	Schedule string `protobuf:"bytes,17,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	// The caller is a candidate in an election, so a long wait is no stalled queue and no part of
-	// a deadlock. A value says the same.
+	// a deadlock. A value says the same of a wait, but only this field says it of the hold.
 	Candidate bool `protobuf:"varint,18,opt,name=candidate,proto3" json:"candidate,omitempty"`
 	// Queue although the lock is in use with another limit, and be granted after its holders have
 	// left. It has no effect without a wait, if either limit is 1, or below cluster version 13: such
@@ -2172,7 +2172,8 @@ type Lock struct {
 	LastSuccess *Run   `protobuf:"bytes,19,opt,name=last_success,json=lastSuccess,proto3" json:"last_success,omitempty"` // the newest run that succeeded, if one is remembered
 	// How many keys were forgotten before their time, because there were too many. They can
 	// run again. It returns to 0 when the time of all of them has passed.
-	ForgottenEarly uint32 `protobuf:"varint,20,opt,name=forgotten_early,json=forgottenEarly,proto3" json:"forgotten_early,omitempty"`
+	ForgottenEarly uint32    `protobuf:"varint,20,opt,name=forgotten_early,json=forgottenEarly,proto3" json:"forgotten_early,omitempty"`
+	LastHold       *LastHold `protobuf:"bytes,21,opt,name=last_hold,json=lastHold,proto3" json:"last_hold,omitempty"` // only on the PostgreSQL engine
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2347,6 +2348,82 @@ func (x *Lock) GetForgottenEarly() uint32 {
 	return 0
 }
 
+func (x *Lock) GetLastHold() *LastHold {
+	if x != nil {
+		return x.LastHold
+	}
+	return nil
+}
+
+// LastHold says when and where a scheduler's job, such as ShedLock's, has last held its lock.
+type LastHold struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Label         string                 `protobuf:"bytes,1,opt,name=label,proto3" json:"label,omitempty"`
+	Host          string                 `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	GrantedUnixMs int64                  `protobuf:"varint,3,opt,name=granted_unix_ms,json=grantedUnixMs,proto3" json:"granted_unix_ms,omitempty"`
+	EndedUnixMs   int64                  `protobuf:"varint,4,opt,name=ended_unix_ms,json=endedUnixMs,proto3" json:"ended_unix_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LastHold) Reset() {
+	*x = LastHold{}
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LastHold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LastHold) ProtoMessage() {}
+
+func (x *LastHold) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LastHold.ProtoReflect.Descriptor instead.
+func (*LastHold) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *LastHold) GetLabel() string {
+	if x != nil {
+		return x.Label
+	}
+	return ""
+}
+
+func (x *LastHold) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *LastHold) GetGrantedUnixMs() int64 {
+	if x != nil {
+		return x.GrantedUnixMs
+	}
+	return 0
+}
+
+func (x *LastHold) GetEndedUnixMs() int64 {
+	if x != nil {
+		return x.EndedUnixMs
+	}
+	return 0
+}
+
 type Holder struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Grant       uint64                 `protobuf:"varint,1,opt,name=grant,proto3" json:"grant,omitempty"`
@@ -2366,13 +2443,17 @@ type Holder struct {
 	Identity    string                 `protobuf:"bytes,15,opt,name=identity,proto3" json:"identity,omitempty"`                                   // as in SessionInfo; not set in errors
 	// The time of day of the grant, at the leader; not set in errors. From cluster version 12, it never changes.
 	GrantedUnixMs int64 `protobuf:"varint,16,opt,name=granted_unix_ms,json=grantedUnixMs,proto3" json:"granted_unix_ms,omitempty"`
+	// "plain", or "candidate" in an election or for a shard. The PostgreSQL engine also has a scheduler's
+	// "job", and such a job's "minimum" hold. It is not set in errors, or below cluster version 13.
+	Kind          string `protobuf:"bytes,17,opt,name=kind,proto3" json:"kind,omitempty"`
+	Overdue       bool   `protobuf:"varint,18,opt,name=overdue,proto3" json:"overdue,omitempty"` // see MarkOverdue; not set in errors
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[31]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2384,7 +2465,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[31]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2397,7 +2478,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Holder) GetGrant() uint64 {
@@ -2512,6 +2593,20 @@ func (x *Holder) GetGrantedUnixMs() int64 {
 	return 0
 }
 
+func (x *Holder) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Holder) GetOverdue() bool {
+	if x != nil {
+		return x.Overdue
+	}
+	return false
+}
+
 type Waiter struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SessionId     uint64                 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
@@ -2522,13 +2617,14 @@ type Waiter struct {
 	WaitedMs      uint64                 `protobuf:"varint,6,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
 	Identity      string                 `protobuf:"bytes,7,opt,name=identity,proto3" json:"identity,omitempty"`              // as in SessionInfo
 	OnceFor       string                 `protobuf:"bytes,8,opt,name=once_for,json=onceFor,proto3" json:"once_for,omitempty"` // the key of the request
+	Kind          string                 `protobuf:"bytes,9,opt,name=kind,proto3" json:"kind,omitempty"`                      // as in Holder, or "standby" if its key is running
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Waiter) Reset() {
 	*x = Waiter{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[32]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2540,7 +2636,7 @@ func (x *Waiter) String() string {
 func (*Waiter) ProtoMessage() {}
 
 func (x *Waiter) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[32]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2553,7 +2649,7 @@ func (x *Waiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Waiter.ProtoReflect.Descriptor instead.
 func (*Waiter) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Waiter) GetSessionId() uint64 {
@@ -2612,6 +2708,13 @@ func (x *Waiter) GetOnceFor() string {
 	return ""
 }
 
+func (x *Waiter) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
 type ListLocksRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Prefix        string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
@@ -2624,7 +2727,7 @@ type ListLocksRequest struct {
 
 func (x *ListLocksRequest) Reset() {
 	*x = ListLocksRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[33]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2636,7 +2739,7 @@ func (x *ListLocksRequest) String() string {
 func (*ListLocksRequest) ProtoMessage() {}
 
 func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[33]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2649,7 +2752,7 @@ func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksRequest.ProtoReflect.Descriptor instead.
 func (*ListLocksRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListLocksRequest) GetPrefix() string {
@@ -2691,7 +2794,7 @@ type ListLocksResponse struct {
 
 func (x *ListLocksResponse) Reset() {
 	*x = ListLocksResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[34]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2703,7 +2806,7 @@ func (x *ListLocksResponse) String() string {
 func (*ListLocksResponse) ProtoMessage() {}
 
 func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[34]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2716,7 +2819,7 @@ func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksResponse.ProtoReflect.Descriptor instead.
 func (*ListLocksResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListLocksResponse) GetLocks() []*Lock {
@@ -2753,7 +2856,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[35]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2765,7 +2868,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[35]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2778,7 +2881,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ListSessionsRequest) GetPageSize() uint32 {
@@ -2827,7 +2930,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[36]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2839,7 +2942,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[36]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2852,7 +2955,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*SessionInfo {
@@ -2901,7 +3004,7 @@ type SessionInfo struct {
 
 func (x *SessionInfo) Reset() {
 	*x = SessionInfo{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[37]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2913,7 +3016,7 @@ func (x *SessionInfo) String() string {
 func (*SessionInfo) ProtoMessage() {}
 
 func (x *SessionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[37]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2926,7 +3029,7 @@ func (x *SessionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionInfo.ProtoReflect.Descriptor instead.
 func (*SessionInfo) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{37}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SessionInfo) GetId() uint64 {
@@ -3046,7 +3149,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[38]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3058,7 +3161,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[38]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3071,7 +3174,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{38}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *WatchRequest) GetLock() string {
@@ -3110,7 +3213,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[39]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3122,7 +3225,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[39]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3135,7 +3238,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{39}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *WatchResponse) GetEvents() []*Event {
@@ -3172,7 +3275,7 @@ type PollRequest struct {
 
 func (x *PollRequest) Reset() {
 	*x = PollRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[40]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3184,7 +3287,7 @@ func (x *PollRequest) String() string {
 func (*PollRequest) ProtoMessage() {}
 
 func (x *PollRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[40]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3197,7 +3300,7 @@ func (x *PollRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PollRequest.ProtoReflect.Descriptor instead.
 func (*PollRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{40}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PollRequest) GetLock() string {
@@ -3238,7 +3341,7 @@ type PollResponse struct {
 
 func (x *PollResponse) Reset() {
 	*x = PollResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[41]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3250,7 +3353,7 @@ func (x *PollResponse) String() string {
 func (*PollResponse) ProtoMessage() {}
 
 func (x *PollResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[41]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3263,7 +3366,7 @@ func (x *PollResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PollResponse.ProtoReflect.Descriptor instead.
 func (*PollResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{41}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PollResponse) GetEvents() []*Event {
@@ -3312,7 +3415,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[42]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3324,7 +3427,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[42]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3337,7 +3440,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{42}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -3514,7 +3617,7 @@ type AuditCall struct {
 
 func (x *AuditCall) Reset() {
 	*x = AuditCall{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[43]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3526,7 +3629,7 @@ func (x *AuditCall) String() string {
 func (*AuditCall) ProtoMessage() {}
 
 func (x *AuditCall) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[43]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3539,7 +3642,7 @@ func (x *AuditCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditCall.ProtoReflect.Descriptor instead.
 func (*AuditCall) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{43}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AuditCall) GetCall() string {
@@ -3617,7 +3720,7 @@ type ListAuditRequest struct {
 
 func (x *ListAuditRequest) Reset() {
 	*x = ListAuditRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[44]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3629,7 +3732,7 @@ func (x *ListAuditRequest) String() string {
 func (*ListAuditRequest) ProtoMessage() {}
 
 func (x *ListAuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[44]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3642,7 +3745,7 @@ func (x *ListAuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{44}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListAuditRequest) GetLimit() uint32 {
@@ -3676,7 +3779,7 @@ type ListAuditResponse struct {
 
 func (x *ListAuditResponse) Reset() {
 	*x = ListAuditResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[45]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3688,7 +3791,7 @@ func (x *ListAuditResponse) String() string {
 func (*ListAuditResponse) ProtoMessage() {}
 
 func (x *ListAuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[45]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3701,7 +3804,7 @@ func (x *ListAuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{45}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListAuditResponse) GetRecords() []*AuditRecord {
@@ -3729,7 +3832,7 @@ type AuditRecord struct {
 
 func (x *AuditRecord) Reset() {
 	*x = AuditRecord{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[46]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3741,7 +3844,7 @@ func (x *AuditRecord) String() string {
 func (*AuditRecord) ProtoMessage() {}
 
 func (x *AuditRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[46]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3754,7 +3857,7 @@ func (x *AuditRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecord.ProtoReflect.Descriptor instead.
 func (*AuditRecord) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{46}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AuditRecord) GetRevision() uint64 {
@@ -3792,7 +3895,7 @@ type RevokeGrantRequest struct {
 
 func (x *RevokeGrantRequest) Reset() {
 	*x = RevokeGrantRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[47]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3804,7 +3907,7 @@ func (x *RevokeGrantRequest) String() string {
 func (*RevokeGrantRequest) ProtoMessage() {}
 
 func (x *RevokeGrantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[47]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3817,7 +3920,7 @@ func (x *RevokeGrantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeGrantRequest.ProtoReflect.Descriptor instead.
 func (*RevokeGrantRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{47}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RevokeGrantRequest) GetLock() string {
@@ -3870,7 +3973,7 @@ type RevokeGrantResponse struct {
 
 func (x *RevokeGrantResponse) Reset() {
 	*x = RevokeGrantResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[48]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3882,7 +3985,7 @@ func (x *RevokeGrantResponse) String() string {
 func (*RevokeGrantResponse) ProtoMessage() {}
 
 func (x *RevokeGrantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[48]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3895,7 +3998,7 @@ func (x *RevokeGrantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeGrantResponse.ProtoReflect.Descriptor instead.
 func (*RevokeGrantResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{48}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RevokeGrantResponse) GetRevision() uint64 {
@@ -3936,7 +4039,7 @@ type ExpelSessionRequest struct {
 
 func (x *ExpelSessionRequest) Reset() {
 	*x = ExpelSessionRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[49]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3948,7 +4051,7 @@ func (x *ExpelSessionRequest) String() string {
 func (*ExpelSessionRequest) ProtoMessage() {}
 
 func (x *ExpelSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[49]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3961,7 +4064,7 @@ func (x *ExpelSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpelSessionRequest.ProtoReflect.Descriptor instead.
 func (*ExpelSessionRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{49}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ExpelSessionRequest) GetSessionId() uint64 {
@@ -3986,7 +4089,7 @@ type ExpelSessionResponse struct {
 
 func (x *ExpelSessionResponse) Reset() {
 	*x = ExpelSessionResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[50]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3998,7 +4101,7 @@ func (x *ExpelSessionResponse) String() string {
 func (*ExpelSessionResponse) ProtoMessage() {}
 
 func (x *ExpelSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[50]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4011,7 +4114,7 @@ func (x *ExpelSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpelSessionResponse.ProtoReflect.Descriptor instead.
 func (*ExpelSessionResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{50}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{51}
 }
 
 // RefusedToken describes a token that a gate refused one or more times. The service
@@ -4041,7 +4144,7 @@ type RefusedToken struct {
 
 func (x *RefusedToken) Reset() {
 	*x = RefusedToken{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[51]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4053,7 +4156,7 @@ func (x *RefusedToken) String() string {
 func (*RefusedToken) ProtoMessage() {}
 
 func (x *RefusedToken) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[51]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4066,7 +4169,7 @@ func (x *RefusedToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedToken.ProtoReflect.Descriptor instead.
 func (*RefusedToken) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{51}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RefusedToken) GetLock() string {
@@ -4181,7 +4284,7 @@ type RefusalReport struct {
 
 func (x *RefusalReport) Reset() {
 	*x = RefusalReport{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[52]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4193,7 +4296,7 @@ func (x *RefusalReport) String() string {
 func (*RefusalReport) ProtoMessage() {}
 
 func (x *RefusalReport) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[52]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4206,7 +4309,7 @@ func (x *RefusalReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusalReport.ProtoReflect.Descriptor instead.
 func (*RefusalReport) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{52}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RefusalReport) GetId() uint64 {
@@ -4246,7 +4349,7 @@ type ReportRefusalsRequest struct {
 
 func (x *ReportRefusalsRequest) Reset() {
 	*x = ReportRefusalsRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[53]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4258,7 +4361,7 @@ func (x *ReportRefusalsRequest) String() string {
 func (*ReportRefusalsRequest) ProtoMessage() {}
 
 func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[53]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4271,7 +4374,7 @@ func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsRequest.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{53}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ReportRefusalsRequest) GetReports() []*RefusalReport {
@@ -4289,7 +4392,7 @@ type ReportRefusalsResponse struct {
 
 func (x *ReportRefusalsResponse) Reset() {
 	*x = ReportRefusalsResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[54]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4301,7 +4404,7 @@ func (x *ReportRefusalsResponse) String() string {
 func (*ReportRefusalsResponse) ProtoMessage() {}
 
 func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[54]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4314,7 +4417,7 @@ func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsResponse.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{54}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{55}
 }
 
 // ListRefusalsRequest asks for the newest refusals; the service keeps 1000.
@@ -4328,7 +4431,7 @@ type ListRefusalsRequest struct {
 
 func (x *ListRefusalsRequest) Reset() {
 	*x = ListRefusalsRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[55]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4340,7 +4443,7 @@ func (x *ListRefusalsRequest) String() string {
 func (*ListRefusalsRequest) ProtoMessage() {}
 
 func (x *ListRefusalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[55]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4353,7 +4456,7 @@ func (x *ListRefusalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRefusalsRequest.ProtoReflect.Descriptor instead.
 func (*ListRefusalsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{55}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ListRefusalsRequest) GetLimit() uint32 {
@@ -4380,7 +4483,7 @@ type ListRefusalsResponse struct {
 
 func (x *ListRefusalsResponse) Reset() {
 	*x = ListRefusalsResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[56]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4392,7 +4495,7 @@ func (x *ListRefusalsResponse) String() string {
 func (*ListRefusalsResponse) ProtoMessage() {}
 
 func (x *ListRefusalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[56]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4405,7 +4508,7 @@ func (x *ListRefusalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRefusalsResponse.ProtoReflect.Descriptor instead.
 func (*ListRefusalsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{56}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ListRefusalsResponse) GetRecords() []*RefusalRecord {
@@ -4433,7 +4536,7 @@ type RefusalRecord struct {
 
 func (x *RefusalRecord) Reset() {
 	*x = RefusalRecord{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[57]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4445,7 +4548,7 @@ func (x *RefusalRecord) String() string {
 func (*RefusalRecord) ProtoMessage() {}
 
 func (x *RefusalRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[57]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4458,7 +4561,7 @@ func (x *RefusalRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusalRecord.ProtoReflect.Descriptor instead.
 func (*RefusalRecord) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{57}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RefusalRecord) GetRevision() uint64 {
@@ -4496,7 +4599,7 @@ type RecordMoveRequest struct {
 
 func (x *RecordMoveRequest) Reset() {
 	*x = RecordMoveRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[58]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4508,7 +4611,7 @@ func (x *RecordMoveRequest) String() string {
 func (*RecordMoveRequest) ProtoMessage() {}
 
 func (x *RecordMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[58]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4521,7 +4624,7 @@ func (x *RecordMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMoveRequest.ProtoReflect.Descriptor instead.
 func (*RecordMoveRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{58}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RecordMoveRequest) GetLock() string {
@@ -4574,7 +4677,7 @@ type RecordMoveResponse struct {
 
 func (x *RecordMoveResponse) Reset() {
 	*x = RecordMoveResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[59]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4586,7 +4689,7 @@ func (x *RecordMoveResponse) String() string {
 func (*RecordMoveResponse) ProtoMessage() {}
 
 func (x *RecordMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[59]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4599,7 +4702,7 @@ func (x *RecordMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMoveResponse.ProtoReflect.Descriptor instead.
 func (*RecordMoveResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{59}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{60}
 }
 
 type BackupRequest struct {
@@ -4617,7 +4720,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[60]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4629,7 +4732,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[60]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4642,7 +4745,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{60}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *BackupRequest) GetStale() bool {
@@ -4677,7 +4780,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[61]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4689,7 +4792,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[61]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4702,7 +4805,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{61}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *BackupResponse) GetData() []byte {
@@ -4722,7 +4825,7 @@ type GetStatusRequest struct {
 
 func (x *GetStatusRequest) Reset() {
 	*x = GetStatusRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[62]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4734,7 +4837,7 @@ func (x *GetStatusRequest) String() string {
 func (*GetStatusRequest) ProtoMessage() {}
 
 func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[62]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4747,7 +4850,7 @@ func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetStatusRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{62}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GetStatusRequest) GetWithHash() bool {
@@ -4788,7 +4891,7 @@ type GetStatusResponse struct {
 
 func (x *GetStatusResponse) Reset() {
 	*x = GetStatusResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[63]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4800,7 +4903,7 @@ func (x *GetStatusResponse) String() string {
 func (*GetStatusResponse) ProtoMessage() {}
 
 func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[63]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4813,7 +4916,7 @@ func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetStatusResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{63}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *GetStatusResponse) GetVersion() string {
@@ -4970,7 +5073,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[64]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4982,7 +5085,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[64]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4995,7 +5098,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{64}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Member) GetId() uint64 {
@@ -5082,7 +5185,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[65]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5094,7 +5197,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[65]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5107,7 +5210,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{65}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ClusterStatusRequest) GetWithHash() bool {
@@ -5152,7 +5255,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[66]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5164,7 +5267,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[66]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5177,7 +5280,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{66}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ClusterStatusResponse) GetNodeId() uint64 {
@@ -5322,7 +5425,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[67]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5334,7 +5437,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[67]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5347,7 +5450,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{67}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *AddMemberRequest) GetId() uint64 {
@@ -5405,7 +5508,7 @@ type AddMemberResponse struct {
 
 func (x *AddMemberResponse) Reset() {
 	*x = AddMemberResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[68]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5417,7 +5520,7 @@ func (x *AddMemberResponse) String() string {
 func (*AddMemberResponse) ProtoMessage() {}
 
 func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[68]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5430,7 +5533,7 @@ func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberResponse.ProtoReflect.Descriptor instead.
 func (*AddMemberResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{68}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *AddMemberResponse) GetIncarnation() uint64 {
@@ -5472,7 +5575,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[69]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5484,7 +5587,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[69]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5497,7 +5600,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{69}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -5531,7 +5634,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[70]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5543,7 +5646,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[70]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5556,7 +5659,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{70}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RemoveMemberResponse) GetId() uint64 {
@@ -5584,7 +5687,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[71]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5596,7 +5699,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[71]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5609,7 +5712,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{71}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *TransferLeadershipRequest) GetName() string {
@@ -5643,7 +5746,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[72]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5655,7 +5758,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[72]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5668,7 +5771,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{72}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() uint64 {
@@ -5695,7 +5798,7 @@ type SessionRequest struct {
 
 func (x *SessionRequest) Reset() {
 	*x = SessionRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[73]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5707,7 +5810,7 @@ func (x *SessionRequest) String() string {
 func (*SessionRequest) ProtoMessage() {}
 
 func (x *SessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[73]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5720,7 +5823,7 @@ func (x *SessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRequest.ProtoReflect.Descriptor instead.
 func (*SessionRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{73}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SessionRequest) GetFrames() []*ClientFrame {
@@ -5750,7 +5853,7 @@ type ClientFrame struct {
 
 func (x *ClientFrame) Reset() {
 	*x = ClientFrame{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[74]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5762,7 +5865,7 @@ func (x *ClientFrame) String() string {
 func (*ClientFrame) ProtoMessage() {}
 
 func (x *ClientFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[74]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5775,7 +5878,7 @@ func (x *ClientFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientFrame.ProtoReflect.Descriptor instead.
 func (*ClientFrame) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{74}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ClientFrame) GetId() uint64 {
@@ -5930,7 +6033,7 @@ type AttachRequest struct {
 
 func (x *AttachRequest) Reset() {
 	*x = AttachRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[75]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5942,7 +6045,7 @@ func (x *AttachRequest) String() string {
 func (*AttachRequest) ProtoMessage() {}
 
 func (x *AttachRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[75]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5955,7 +6058,7 @@ func (x *AttachRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachRequest.ProtoReflect.Descriptor instead.
 func (*AttachRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{75}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *AttachRequest) GetSession() *SessionRef {
@@ -5988,7 +6091,7 @@ type AttachResponse struct {
 
 func (x *AttachResponse) Reset() {
 	*x = AttachResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[76]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6000,7 +6103,7 @@ func (x *AttachResponse) String() string {
 func (*AttachResponse) ProtoMessage() {}
 
 func (x *AttachResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[76]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6013,7 +6116,7 @@ func (x *AttachResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachResponse.ProtoReflect.Descriptor instead.
 func (*AttachResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{76}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *AttachResponse) GetTtlMs() uint64 {
@@ -6035,7 +6138,7 @@ type KeepAlivesRequest struct {
 
 func (x *KeepAlivesRequest) Reset() {
 	*x = KeepAlivesRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[77]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6047,7 +6150,7 @@ func (x *KeepAlivesRequest) String() string {
 func (*KeepAlivesRequest) ProtoMessage() {}
 
 func (x *KeepAlivesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[77]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6060,7 +6163,7 @@ func (x *KeepAlivesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAlivesRequest.ProtoReflect.Descriptor instead.
 func (*KeepAlivesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{77}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *KeepAlivesRequest) GetSessionIds() []uint64 {
@@ -6079,7 +6182,7 @@ type KeepAlivesResponse struct {
 
 func (x *KeepAlivesResponse) Reset() {
 	*x = KeepAlivesResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[78]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6091,7 +6194,7 @@ func (x *KeepAlivesResponse) String() string {
 func (*KeepAlivesResponse) ProtoMessage() {}
 
 func (x *KeepAlivesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[78]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6104,7 +6207,7 @@ func (x *KeepAlivesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAlivesResponse.ProtoReflect.Descriptor instead.
 func (*KeepAlivesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{78}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *KeepAlivesResponse) GetPulses() []*SessionPulse {
@@ -6125,7 +6228,7 @@ type SessionPulse struct {
 
 func (x *SessionPulse) Reset() {
 	*x = SessionPulse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[79]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6137,7 +6240,7 @@ func (x *SessionPulse) String() string {
 func (*SessionPulse) ProtoMessage() {}
 
 func (x *SessionPulse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[79]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6150,7 +6253,7 @@ func (x *SessionPulse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionPulse.ProtoReflect.Descriptor instead.
 func (*SessionPulse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{79}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SessionPulse) GetSessionId() uint64 {
@@ -6183,7 +6286,7 @@ type SessionResponse struct {
 
 func (x *SessionResponse) Reset() {
 	*x = SessionResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[80]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6195,7 +6298,7 @@ func (x *SessionResponse) String() string {
 func (*SessionResponse) ProtoMessage() {}
 
 func (x *SessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[80]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6208,7 +6311,7 @@ func (x *SessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionResponse.ProtoReflect.Descriptor instead.
 func (*SessionResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{80}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SessionResponse) GetFrames() []*ServerFrame {
@@ -6242,7 +6345,7 @@ type ServerFrame struct {
 
 func (x *ServerFrame) Reset() {
 	*x = ServerFrame{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[81]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6254,7 +6357,7 @@ func (x *ServerFrame) String() string {
 func (*ServerFrame) ProtoMessage() {}
 
 func (x *ServerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[81]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6267,7 +6370,7 @@ func (x *ServerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerFrame.ProtoReflect.Descriptor instead.
 func (*ServerFrame) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{81}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ServerFrame) GetId() uint64 {
@@ -6477,7 +6580,7 @@ type QueuedNotice struct {
 
 func (x *QueuedNotice) Reset() {
 	*x = QueuedNotice{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[82]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6489,7 +6592,7 @@ func (x *QueuedNotice) String() string {
 func (*QueuedNotice) ProtoMessage() {}
 
 func (x *QueuedNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[82]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6502,7 +6605,7 @@ func (x *QueuedNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuedNotice.ProtoReflect.Descriptor instead.
 func (*QueuedNotice) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{82}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *QueuedNotice) GetPlace() uint32 {
@@ -6523,7 +6626,7 @@ type MembersNotice struct {
 
 func (x *MembersNotice) Reset() {
 	*x = MembersNotice{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[83]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6535,7 +6638,7 @@ func (x *MembersNotice) String() string {
 func (*MembersNotice) ProtoMessage() {}
 
 func (x *MembersNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[83]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6548,7 +6651,7 @@ func (x *MembersNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersNotice.ProtoReflect.Descriptor instead.
 func (*MembersNotice) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{83}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *MembersNotice) GetAddresses() []string {
@@ -6568,7 +6671,7 @@ type DetachedNotice struct {
 
 func (x *DetachedNotice) Reset() {
 	*x = DetachedNotice{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[84]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6580,7 +6683,7 @@ func (x *DetachedNotice) String() string {
 func (*DetachedNotice) ProtoMessage() {}
 
 func (x *DetachedNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[84]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6593,7 +6696,7 @@ func (x *DetachedNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DetachedNotice.ProtoReflect.Descriptor instead.
 func (*DetachedNotice) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{84}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *DetachedNotice) GetSessionId() uint64 {
@@ -6637,7 +6740,7 @@ type ErrorInfo struct {
 
 func (x *ErrorInfo) Reset() {
 	*x = ErrorInfo{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[85]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6649,7 +6752,7 @@ func (x *ErrorInfo) String() string {
 func (*ErrorInfo) ProtoMessage() {}
 
 func (x *ErrorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[85]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6662,7 +6765,7 @@ func (x *ErrorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorInfo.ProtoReflect.Descriptor instead.
 func (*ErrorInfo) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{85}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ErrorInfo) GetKind() string {
@@ -6775,7 +6878,7 @@ type Closer struct {
 
 func (x *Closer) Reset() {
 	*x = Closer{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[86]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6787,7 +6890,7 @@ func (x *Closer) String() string {
 func (*Closer) ProtoMessage() {}
 
 func (x *Closer) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[86]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6800,7 +6903,7 @@ func (x *Closer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Closer.ProtoReflect.Descriptor instead.
 func (*Closer) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{86}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Closer) GetSessionId() uint64 {
@@ -6840,7 +6943,7 @@ type ReopenLockRequest struct {
 
 func (x *ReopenLockRequest) Reset() {
 	*x = ReopenLockRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[87]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6852,7 +6955,7 @@ func (x *ReopenLockRequest) String() string {
 func (*ReopenLockRequest) ProtoMessage() {}
 
 func (x *ReopenLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[87]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6865,7 +6968,7 @@ func (x *ReopenLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenLockRequest.ProtoReflect.Descriptor instead.
 func (*ReopenLockRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{87}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ReopenLockRequest) GetLock() string {
@@ -6906,7 +7009,7 @@ type ReopenLockResponse struct {
 
 func (x *ReopenLockResponse) Reset() {
 	*x = ReopenLockResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[88]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6918,7 +7021,7 @@ func (x *ReopenLockResponse) String() string {
 func (*ReopenLockResponse) ProtoMessage() {}
 
 func (x *ReopenLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[88]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6931,7 +7034,7 @@ func (x *ReopenLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenLockResponse.ProtoReflect.Descriptor instead.
 func (*ReopenLockResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{88}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ReopenLockResponse) GetRevision() uint64 {
@@ -6958,7 +7061,7 @@ type RefundPeriodRequest struct {
 
 func (x *RefundPeriodRequest) Reset() {
 	*x = RefundPeriodRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[89]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6970,7 +7073,7 @@ func (x *RefundPeriodRequest) String() string {
 func (*RefundPeriodRequest) ProtoMessage() {}
 
 func (x *RefundPeriodRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[89]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6983,7 +7086,7 @@ func (x *RefundPeriodRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefundPeriodRequest.ProtoReflect.Descriptor instead.
 func (*RefundPeriodRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{89}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *RefundPeriodRequest) GetSession() *SessionRef {
@@ -7008,7 +7111,7 @@ type RefundPeriodResponse struct {
 
 func (x *RefundPeriodResponse) Reset() {
 	*x = RefundPeriodResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[90]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7020,7 +7123,7 @@ func (x *RefundPeriodResponse) String() string {
 func (*RefundPeriodResponse) ProtoMessage() {}
 
 func (x *RefundPeriodResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[90]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7033,7 +7136,7 @@ func (x *RefundPeriodResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefundPeriodResponse.ProtoReflect.Descriptor instead.
 func (*RefundPeriodResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{90}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{91}
 }
 
 // Certificate describes the earliest expiry in one TLS file.
@@ -7048,7 +7151,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[91]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7060,7 +7163,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[91]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7073,7 +7176,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{91}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Certificate) GetUse() string {
@@ -7113,7 +7216,7 @@ type ClientCertificate struct {
 
 func (x *ClientCertificate) Reset() {
 	*x = ClientCertificate{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[92]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7125,7 +7228,7 @@ func (x *ClientCertificate) String() string {
 func (*ClientCertificate) ProtoMessage() {}
 
 func (x *ClientCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[92]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7138,7 +7241,7 @@ func (x *ClientCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientCertificate.ProtoReflect.Descriptor instead.
 func (*ClientCertificate) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{92}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ClientCertificate) GetIdentity() string {
@@ -7363,7 +7466,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x05stale\x18\x01 \x01(\bR\x05stale\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x15\n" +
 	"\x06age_ms\x18\x03 \x01(\x04R\x05ageMs\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x04R\brevision\"\xca\x05\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\"\xfe\x05\n" +
 	"\x04Lock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x0fcreate_revision\x18\x02 \x01(\x04R\x0ecreateRevision\x12'\n" +
@@ -7386,8 +7489,14 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x04runs\x18\x11 \x03(\v2\x10.holdfast.v1.RunR\x04runs\x12\x1b\n" +
 	"\trun_count\x18\x12 \x01(\rR\brunCount\x123\n" +
 	"\flast_success\x18\x13 \x01(\v2\x10.holdfast.v1.RunR\vlastSuccess\x12'\n" +
-	"\x0fforgotten_early\x18\x14 \x01(\rR\x0eforgottenEarlyB\b\n" +
-	"\x06_value\"\xde\x03\n" +
+	"\x0fforgotten_early\x18\x14 \x01(\rR\x0eforgottenEarly\x122\n" +
+	"\tlast_hold\x18\x15 \x01(\v2\x15.holdfast.v1.LastHoldR\blastHoldB\b\n" +
+	"\x06_value\"\x80\x01\n" +
+	"\bLastHold\x12\x14\n" +
+	"\x05label\x18\x01 \x01(\tR\x05label\x12\x12\n" +
+	"\x04host\x18\x02 \x01(\tR\x04host\x12&\n" +
+	"\x0fgranted_unix_ms\x18\x03 \x01(\x03R\rgrantedUnixMs\x12\"\n" +
+	"\rended_unix_ms\x18\x04 \x01(\x03R\vendedUnixMs\"\x8c\x04\n" +
 	"\x06Holder\x12\x14\n" +
 	"\x05grant\x18\x01 \x01(\x04R\x05grant\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12!\n" +
@@ -7406,8 +7515,10 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\rlast_heard_ms\x18\r \x01(\x04H\x00R\vlastHeardMs\x88\x01\x01\x12\x1e\n" +
 	"\vttl_left_ms\x18\x0e \x01(\x04R\tttlLeftMs\x12\x1a\n" +
 	"\bidentity\x18\x0f \x01(\tR\bidentity\x12&\n" +
-	"\x0fgranted_unix_ms\x18\x10 \x01(\x03R\rgrantedUnixMsB\x10\n" +
-	"\x0e_last_heard_ms\"\xd3\x01\n" +
+	"\x0fgranted_unix_ms\x18\x10 \x01(\x03R\rgrantedUnixMs\x12\x12\n" +
+	"\x04kind\x18\x11 \x01(\tR\x04kind\x12\x18\n" +
+	"\aoverdue\x18\x12 \x01(\bR\aoverdueB\x10\n" +
+	"\x0e_last_heard_ms\"\xe7\x01\n" +
 	"\x06Waiter\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x14\n" +
@@ -7417,7 +7528,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x05place\x18\x05 \x01(\rR\x05place\x12\x1b\n" +
 	"\twaited_ms\x18\x06 \x01(\x04R\bwaitedMs\x12\x1a\n" +
 	"\bidentity\x18\a \x01(\tR\bidentity\x12\x19\n" +
-	"\bonce_for\x18\b \x01(\tR\aonceFor\"\x87\x01\n" +
+	"\bonce_for\x18\b \x01(\tR\aonceFor\x12\x12\n" +
+	"\x04kind\x18\t \x01(\tR\x04kind\"\x87\x01\n" +
 	"\x10ListLocksRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
@@ -7845,7 +7957,7 @@ func file_holdfast_v1_holdfast_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_holdfast_proto_rawDescData
 }
 
-var file_holdfast_v1_holdfast_proto_msgTypes = make([]protoimpl.MessageInfo, 93)
+var file_holdfast_v1_holdfast_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
 var file_holdfast_v1_holdfast_proto_goTypes = []any{
 	(*SessionRef)(nil),                 // 0: holdfast.v1.SessionRef
 	(*RequestID)(nil),                  // 1: holdfast.v1.RequestID
@@ -7878,68 +7990,69 @@ var file_holdfast_v1_holdfast_proto_goTypes = []any{
 	(*GetLockResponse)(nil),            // 28: holdfast.v1.GetLockResponse
 	(*ReadInfo)(nil),                   // 29: holdfast.v1.ReadInfo
 	(*Lock)(nil),                       // 30: holdfast.v1.Lock
-	(*Holder)(nil),                     // 31: holdfast.v1.Holder
-	(*Waiter)(nil),                     // 32: holdfast.v1.Waiter
-	(*ListLocksRequest)(nil),           // 33: holdfast.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),          // 34: holdfast.v1.ListLocksResponse
-	(*ListSessionsRequest)(nil),        // 35: holdfast.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),       // 36: holdfast.v1.ListSessionsResponse
-	(*SessionInfo)(nil),                // 37: holdfast.v1.SessionInfo
-	(*WatchRequest)(nil),               // 38: holdfast.v1.WatchRequest
-	(*WatchResponse)(nil),              // 39: holdfast.v1.WatchResponse
-	(*PollRequest)(nil),                // 40: holdfast.v1.PollRequest
-	(*PollResponse)(nil),               // 41: holdfast.v1.PollResponse
-	(*Event)(nil),                      // 42: holdfast.v1.Event
-	(*AuditCall)(nil),                  // 43: holdfast.v1.AuditCall
-	(*ListAuditRequest)(nil),           // 44: holdfast.v1.ListAuditRequest
-	(*ListAuditResponse)(nil),          // 45: holdfast.v1.ListAuditResponse
-	(*AuditRecord)(nil),                // 46: holdfast.v1.AuditRecord
-	(*RevokeGrantRequest)(nil),         // 47: holdfast.v1.RevokeGrantRequest
-	(*RevokeGrantResponse)(nil),        // 48: holdfast.v1.RevokeGrantResponse
-	(*ExpelSessionRequest)(nil),        // 49: holdfast.v1.ExpelSessionRequest
-	(*ExpelSessionResponse)(nil),       // 50: holdfast.v1.ExpelSessionResponse
-	(*RefusedToken)(nil),               // 51: holdfast.v1.RefusedToken
-	(*RefusalReport)(nil),              // 52: holdfast.v1.RefusalReport
-	(*ReportRefusalsRequest)(nil),      // 53: holdfast.v1.ReportRefusalsRequest
-	(*ReportRefusalsResponse)(nil),     // 54: holdfast.v1.ReportRefusalsResponse
-	(*ListRefusalsRequest)(nil),        // 55: holdfast.v1.ListRefusalsRequest
-	(*ListRefusalsResponse)(nil),       // 56: holdfast.v1.ListRefusalsResponse
-	(*RefusalRecord)(nil),              // 57: holdfast.v1.RefusalRecord
-	(*RecordMoveRequest)(nil),          // 58: holdfast.v1.RecordMoveRequest
-	(*RecordMoveResponse)(nil),         // 59: holdfast.v1.RecordMoveResponse
-	(*BackupRequest)(nil),              // 60: holdfast.v1.BackupRequest
-	(*BackupResponse)(nil),             // 61: holdfast.v1.BackupResponse
-	(*GetStatusRequest)(nil),           // 62: holdfast.v1.GetStatusRequest
-	(*GetStatusResponse)(nil),          // 63: holdfast.v1.GetStatusResponse
-	(*Member)(nil),                     // 64: holdfast.v1.Member
-	(*ClusterStatusRequest)(nil),       // 65: holdfast.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),      // 66: holdfast.v1.ClusterStatusResponse
-	(*AddMemberRequest)(nil),           // 67: holdfast.v1.AddMemberRequest
-	(*AddMemberResponse)(nil),          // 68: holdfast.v1.AddMemberResponse
-	(*RemoveMemberRequest)(nil),        // 69: holdfast.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),       // 70: holdfast.v1.RemoveMemberResponse
-	(*TransferLeadershipRequest)(nil),  // 71: holdfast.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 72: holdfast.v1.TransferLeadershipResponse
-	(*SessionRequest)(nil),             // 73: holdfast.v1.SessionRequest
-	(*ClientFrame)(nil),                // 74: holdfast.v1.ClientFrame
-	(*AttachRequest)(nil),              // 75: holdfast.v1.AttachRequest
-	(*AttachResponse)(nil),             // 76: holdfast.v1.AttachResponse
-	(*KeepAlivesRequest)(nil),          // 77: holdfast.v1.KeepAlivesRequest
-	(*KeepAlivesResponse)(nil),         // 78: holdfast.v1.KeepAlivesResponse
-	(*SessionPulse)(nil),               // 79: holdfast.v1.SessionPulse
-	(*SessionResponse)(nil),            // 80: holdfast.v1.SessionResponse
-	(*ServerFrame)(nil),                // 81: holdfast.v1.ServerFrame
-	(*QueuedNotice)(nil),               // 82: holdfast.v1.QueuedNotice
-	(*MembersNotice)(nil),              // 83: holdfast.v1.MembersNotice
-	(*DetachedNotice)(nil),             // 84: holdfast.v1.DetachedNotice
-	(*ErrorInfo)(nil),                  // 85: holdfast.v1.ErrorInfo
-	(*Closer)(nil),                     // 86: holdfast.v1.Closer
-	(*ReopenLockRequest)(nil),          // 87: holdfast.v1.ReopenLockRequest
-	(*ReopenLockResponse)(nil),         // 88: holdfast.v1.ReopenLockResponse
-	(*RefundPeriodRequest)(nil),        // 89: holdfast.v1.RefundPeriodRequest
-	(*RefundPeriodResponse)(nil),       // 90: holdfast.v1.RefundPeriodResponse
-	(*Certificate)(nil),                // 91: holdfast.v1.Certificate
-	(*ClientCertificate)(nil),          // 92: holdfast.v1.ClientCertificate
+	(*LastHold)(nil),                   // 31: holdfast.v1.LastHold
+	(*Holder)(nil),                     // 32: holdfast.v1.Holder
+	(*Waiter)(nil),                     // 33: holdfast.v1.Waiter
+	(*ListLocksRequest)(nil),           // 34: holdfast.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),          // 35: holdfast.v1.ListLocksResponse
+	(*ListSessionsRequest)(nil),        // 36: holdfast.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),       // 37: holdfast.v1.ListSessionsResponse
+	(*SessionInfo)(nil),                // 38: holdfast.v1.SessionInfo
+	(*WatchRequest)(nil),               // 39: holdfast.v1.WatchRequest
+	(*WatchResponse)(nil),              // 40: holdfast.v1.WatchResponse
+	(*PollRequest)(nil),                // 41: holdfast.v1.PollRequest
+	(*PollResponse)(nil),               // 42: holdfast.v1.PollResponse
+	(*Event)(nil),                      // 43: holdfast.v1.Event
+	(*AuditCall)(nil),                  // 44: holdfast.v1.AuditCall
+	(*ListAuditRequest)(nil),           // 45: holdfast.v1.ListAuditRequest
+	(*ListAuditResponse)(nil),          // 46: holdfast.v1.ListAuditResponse
+	(*AuditRecord)(nil),                // 47: holdfast.v1.AuditRecord
+	(*RevokeGrantRequest)(nil),         // 48: holdfast.v1.RevokeGrantRequest
+	(*RevokeGrantResponse)(nil),        // 49: holdfast.v1.RevokeGrantResponse
+	(*ExpelSessionRequest)(nil),        // 50: holdfast.v1.ExpelSessionRequest
+	(*ExpelSessionResponse)(nil),       // 51: holdfast.v1.ExpelSessionResponse
+	(*RefusedToken)(nil),               // 52: holdfast.v1.RefusedToken
+	(*RefusalReport)(nil),              // 53: holdfast.v1.RefusalReport
+	(*ReportRefusalsRequest)(nil),      // 54: holdfast.v1.ReportRefusalsRequest
+	(*ReportRefusalsResponse)(nil),     // 55: holdfast.v1.ReportRefusalsResponse
+	(*ListRefusalsRequest)(nil),        // 56: holdfast.v1.ListRefusalsRequest
+	(*ListRefusalsResponse)(nil),       // 57: holdfast.v1.ListRefusalsResponse
+	(*RefusalRecord)(nil),              // 58: holdfast.v1.RefusalRecord
+	(*RecordMoveRequest)(nil),          // 59: holdfast.v1.RecordMoveRequest
+	(*RecordMoveResponse)(nil),         // 60: holdfast.v1.RecordMoveResponse
+	(*BackupRequest)(nil),              // 61: holdfast.v1.BackupRequest
+	(*BackupResponse)(nil),             // 62: holdfast.v1.BackupResponse
+	(*GetStatusRequest)(nil),           // 63: holdfast.v1.GetStatusRequest
+	(*GetStatusResponse)(nil),          // 64: holdfast.v1.GetStatusResponse
+	(*Member)(nil),                     // 65: holdfast.v1.Member
+	(*ClusterStatusRequest)(nil),       // 66: holdfast.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),      // 67: holdfast.v1.ClusterStatusResponse
+	(*AddMemberRequest)(nil),           // 68: holdfast.v1.AddMemberRequest
+	(*AddMemberResponse)(nil),          // 69: holdfast.v1.AddMemberResponse
+	(*RemoveMemberRequest)(nil),        // 70: holdfast.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),       // 71: holdfast.v1.RemoveMemberResponse
+	(*TransferLeadershipRequest)(nil),  // 72: holdfast.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 73: holdfast.v1.TransferLeadershipResponse
+	(*SessionRequest)(nil),             // 74: holdfast.v1.SessionRequest
+	(*ClientFrame)(nil),                // 75: holdfast.v1.ClientFrame
+	(*AttachRequest)(nil),              // 76: holdfast.v1.AttachRequest
+	(*AttachResponse)(nil),             // 77: holdfast.v1.AttachResponse
+	(*KeepAlivesRequest)(nil),          // 78: holdfast.v1.KeepAlivesRequest
+	(*KeepAlivesResponse)(nil),         // 79: holdfast.v1.KeepAlivesResponse
+	(*SessionPulse)(nil),               // 80: holdfast.v1.SessionPulse
+	(*SessionResponse)(nil),            // 81: holdfast.v1.SessionResponse
+	(*ServerFrame)(nil),                // 82: holdfast.v1.ServerFrame
+	(*QueuedNotice)(nil),               // 83: holdfast.v1.QueuedNotice
+	(*MembersNotice)(nil),              // 84: holdfast.v1.MembersNotice
+	(*DetachedNotice)(nil),             // 85: holdfast.v1.DetachedNotice
+	(*ErrorInfo)(nil),                  // 86: holdfast.v1.ErrorInfo
+	(*Closer)(nil),                     // 87: holdfast.v1.Closer
+	(*ReopenLockRequest)(nil),          // 88: holdfast.v1.ReopenLockRequest
+	(*ReopenLockResponse)(nil),         // 89: holdfast.v1.ReopenLockResponse
+	(*RefundPeriodRequest)(nil),        // 90: holdfast.v1.RefundPeriodRequest
+	(*RefundPeriodResponse)(nil),       // 91: holdfast.v1.RefundPeriodResponse
+	(*Certificate)(nil),                // 92: holdfast.v1.Certificate
+	(*ClientCertificate)(nil),          // 93: holdfast.v1.ClientCertificate
 }
 var file_holdfast_v1_holdfast_proto_depIdxs = []int32{
 	0,   // 0: holdfast.v1.KeepAliveRequest.session:type_name -> holdfast.v1.SessionRef
@@ -7958,129 +8071,130 @@ var file_holdfast_v1_holdfast_proto_depIdxs = []int32{
 	0,   // 13: holdfast.v1.DeleteRequest.session:type_name -> holdfast.v1.SessionRef
 	1,   // 14: holdfast.v1.DeleteRequest.request:type_name -> holdfast.v1.RequestID
 	0,   // 15: holdfast.v1.SignTokenRequest.session:type_name -> holdfast.v1.SessionRef
-	31,  // 16: holdfast.v1.CheckTokenResponse.holder:type_name -> holdfast.v1.Holder
+	32,  // 16: holdfast.v1.CheckTokenResponse.holder:type_name -> holdfast.v1.Holder
 	30,  // 17: holdfast.v1.GetLockResponse.lock:type_name -> holdfast.v1.Lock
 	29,  // 18: holdfast.v1.GetLockResponse.read:type_name -> holdfast.v1.ReadInfo
-	31,  // 19: holdfast.v1.Lock.holders:type_name -> holdfast.v1.Holder
-	32,  // 20: holdfast.v1.Lock.queue:type_name -> holdfast.v1.Waiter
-	86,  // 21: holdfast.v1.Lock.closed_by:type_name -> holdfast.v1.Closer
+	32,  // 19: holdfast.v1.Lock.holders:type_name -> holdfast.v1.Holder
+	33,  // 20: holdfast.v1.Lock.queue:type_name -> holdfast.v1.Waiter
+	87,  // 21: holdfast.v1.Lock.closed_by:type_name -> holdfast.v1.Closer
 	12,  // 22: holdfast.v1.Lock.runs:type_name -> holdfast.v1.Run
 	12,  // 23: holdfast.v1.Lock.last_success:type_name -> holdfast.v1.Run
-	30,  // 24: holdfast.v1.ListLocksResponse.locks:type_name -> holdfast.v1.Lock
-	29,  // 25: holdfast.v1.ListLocksResponse.read:type_name -> holdfast.v1.ReadInfo
-	37,  // 26: holdfast.v1.ListSessionsResponse.sessions:type_name -> holdfast.v1.SessionInfo
-	29,  // 27: holdfast.v1.ListSessionsResponse.read:type_name -> holdfast.v1.ReadInfo
-	42,  // 28: holdfast.v1.WatchResponse.events:type_name -> holdfast.v1.Event
-	42,  // 29: holdfast.v1.PollResponse.events:type_name -> holdfast.v1.Event
-	43,  // 30: holdfast.v1.Event.audit:type_name -> holdfast.v1.AuditCall
-	51,  // 31: holdfast.v1.Event.refused:type_name -> holdfast.v1.RefusedToken
-	46,  // 32: holdfast.v1.ListAuditResponse.records:type_name -> holdfast.v1.AuditRecord
-	29,  // 33: holdfast.v1.ListAuditResponse.read:type_name -> holdfast.v1.ReadInfo
-	43,  // 34: holdfast.v1.AuditRecord.call:type_name -> holdfast.v1.AuditCall
-	51,  // 35: holdfast.v1.RefusalReport.token:type_name -> holdfast.v1.RefusedToken
-	52,  // 36: holdfast.v1.ReportRefusalsRequest.reports:type_name -> holdfast.v1.RefusalReport
-	57,  // 37: holdfast.v1.ListRefusalsResponse.records:type_name -> holdfast.v1.RefusalRecord
-	29,  // 38: holdfast.v1.ListRefusalsResponse.read:type_name -> holdfast.v1.ReadInfo
-	51,  // 39: holdfast.v1.RefusalRecord.token:type_name -> holdfast.v1.RefusedToken
-	64,  // 40: holdfast.v1.ClusterStatusResponse.members:type_name -> holdfast.v1.Member
-	91,  // 41: holdfast.v1.ClusterStatusResponse.certificates:type_name -> holdfast.v1.Certificate
-	92,  // 42: holdfast.v1.ClusterStatusResponse.client_certificates:type_name -> holdfast.v1.ClientCertificate
-	64,  // 43: holdfast.v1.AddMemberResponse.members:type_name -> holdfast.v1.Member
-	64,  // 44: holdfast.v1.RemoveMemberResponse.members:type_name -> holdfast.v1.Member
-	74,  // 45: holdfast.v1.SessionRequest.frames:type_name -> holdfast.v1.ClientFrame
-	2,   // 46: holdfast.v1.ClientFrame.open:type_name -> holdfast.v1.OpenSessionRequest
-	75,  // 47: holdfast.v1.ClientFrame.attach:type_name -> holdfast.v1.AttachRequest
-	77,  // 48: holdfast.v1.ClientFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesRequest
-	9,   // 49: holdfast.v1.ClientFrame.acquire:type_name -> holdfast.v1.AcquireRequest
-	15,  // 50: holdfast.v1.ClientFrame.cancel:type_name -> holdfast.v1.CancelRequest
-	17,  // 51: holdfast.v1.ClientFrame.release:type_name -> holdfast.v1.ReleaseRequest
-	7,   // 52: holdfast.v1.ClientFrame.end:type_name -> holdfast.v1.EndSessionRequest
-	13,  // 53: holdfast.v1.ClientFrame.confirm_run:type_name -> holdfast.v1.ConfirmRunRequest
-	0,   // 54: holdfast.v1.AttachRequest.session:type_name -> holdfast.v1.SessionRef
-	79,  // 55: holdfast.v1.KeepAlivesResponse.pulses:type_name -> holdfast.v1.SessionPulse
-	5,   // 56: holdfast.v1.SessionPulse.alive:type_name -> holdfast.v1.KeepAliveResponse
-	85,  // 57: holdfast.v1.SessionPulse.error:type_name -> holdfast.v1.ErrorInfo
-	81,  // 58: holdfast.v1.SessionResponse.frames:type_name -> holdfast.v1.ServerFrame
-	85,  // 59: holdfast.v1.ServerFrame.error:type_name -> holdfast.v1.ErrorInfo
-	3,   // 60: holdfast.v1.ServerFrame.open:type_name -> holdfast.v1.OpenSessionResponse
-	76,  // 61: holdfast.v1.ServerFrame.attach:type_name -> holdfast.v1.AttachResponse
-	78,  // 62: holdfast.v1.ServerFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesResponse
-	10,  // 63: holdfast.v1.ServerFrame.acquire:type_name -> holdfast.v1.AcquireResponse
-	16,  // 64: holdfast.v1.ServerFrame.cancel:type_name -> holdfast.v1.CancelResponse
-	18,  // 65: holdfast.v1.ServerFrame.release:type_name -> holdfast.v1.ReleaseResponse
-	8,   // 66: holdfast.v1.ServerFrame.end:type_name -> holdfast.v1.EndSessionResponse
-	82,  // 67: holdfast.v1.ServerFrame.queued:type_name -> holdfast.v1.QueuedNotice
-	84,  // 68: holdfast.v1.ServerFrame.detached:type_name -> holdfast.v1.DetachedNotice
-	83,  // 69: holdfast.v1.ServerFrame.members:type_name -> holdfast.v1.MembersNotice
-	14,  // 70: holdfast.v1.ServerFrame.confirm_run:type_name -> holdfast.v1.ConfirmRunResponse
-	31,  // 71: holdfast.v1.ErrorInfo.holder:type_name -> holdfast.v1.Holder
-	12,  // 72: holdfast.v1.ErrorInfo.run:type_name -> holdfast.v1.Run
-	0,   // 73: holdfast.v1.RefundPeriodRequest.session:type_name -> holdfast.v1.SessionRef
-	2,   // 74: holdfast.v1.LockService.OpenSession:input_type -> holdfast.v1.OpenSessionRequest
-	4,   // 75: holdfast.v1.LockService.KeepAlive:input_type -> holdfast.v1.KeepAliveRequest
-	7,   // 76: holdfast.v1.LockService.EndSession:input_type -> holdfast.v1.EndSessionRequest
-	9,   // 77: holdfast.v1.LockService.Acquire:input_type -> holdfast.v1.AcquireRequest
-	15,  // 78: holdfast.v1.LockService.Cancel:input_type -> holdfast.v1.CancelRequest
-	17,  // 79: holdfast.v1.LockService.Release:input_type -> holdfast.v1.ReleaseRequest
-	19,  // 80: holdfast.v1.LockService.Put:input_type -> holdfast.v1.PutRequest
-	21,  // 81: holdfast.v1.LockService.Delete:input_type -> holdfast.v1.DeleteRequest
-	23,  // 82: holdfast.v1.LockService.SignToken:input_type -> holdfast.v1.SignTokenRequest
-	25,  // 83: holdfast.v1.LockService.CheckToken:input_type -> holdfast.v1.CheckTokenRequest
-	27,  // 84: holdfast.v1.LockService.GetLock:input_type -> holdfast.v1.GetLockRequest
-	33,  // 85: holdfast.v1.LockService.ListLocks:input_type -> holdfast.v1.ListLocksRequest
-	35,  // 86: holdfast.v1.LockService.ListSessions:input_type -> holdfast.v1.ListSessionsRequest
-	38,  // 87: holdfast.v1.LockService.Watch:input_type -> holdfast.v1.WatchRequest
-	40,  // 88: holdfast.v1.LockService.Poll:input_type -> holdfast.v1.PollRequest
-	44,  // 89: holdfast.v1.LockService.ListAudit:input_type -> holdfast.v1.ListAuditRequest
-	47,  // 90: holdfast.v1.LockService.RevokeGrant:input_type -> holdfast.v1.RevokeGrantRequest
-	49,  // 91: holdfast.v1.LockService.ExpelSession:input_type -> holdfast.v1.ExpelSessionRequest
-	53,  // 92: holdfast.v1.LockService.ReportRefusals:input_type -> holdfast.v1.ReportRefusalsRequest
-	55,  // 93: holdfast.v1.LockService.ListRefusals:input_type -> holdfast.v1.ListRefusalsRequest
-	58,  // 94: holdfast.v1.LockService.RecordMove:input_type -> holdfast.v1.RecordMoveRequest
-	65,  // 95: holdfast.v1.LockService.ClusterStatus:input_type -> holdfast.v1.ClusterStatusRequest
-	67,  // 96: holdfast.v1.LockService.AddMember:input_type -> holdfast.v1.AddMemberRequest
-	69,  // 97: holdfast.v1.LockService.RemoveMember:input_type -> holdfast.v1.RemoveMemberRequest
-	71,  // 98: holdfast.v1.LockService.TransferLeadership:input_type -> holdfast.v1.TransferLeadershipRequest
-	60,  // 99: holdfast.v1.LockService.Backup:input_type -> holdfast.v1.BackupRequest
-	62,  // 100: holdfast.v1.LockService.GetStatus:input_type -> holdfast.v1.GetStatusRequest
-	73,  // 101: holdfast.v1.LockService.Session:input_type -> holdfast.v1.SessionRequest
-	87,  // 102: holdfast.v1.PeriodService.ReopenLock:input_type -> holdfast.v1.ReopenLockRequest
-	89,  // 103: holdfast.v1.PeriodService.RefundPeriod:input_type -> holdfast.v1.RefundPeriodRequest
-	3,   // 104: holdfast.v1.LockService.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
-	5,   // 105: holdfast.v1.LockService.KeepAlive:output_type -> holdfast.v1.KeepAliveResponse
-	8,   // 106: holdfast.v1.LockService.EndSession:output_type -> holdfast.v1.EndSessionResponse
-	10,  // 107: holdfast.v1.LockService.Acquire:output_type -> holdfast.v1.AcquireResponse
-	16,  // 108: holdfast.v1.LockService.Cancel:output_type -> holdfast.v1.CancelResponse
-	18,  // 109: holdfast.v1.LockService.Release:output_type -> holdfast.v1.ReleaseResponse
-	20,  // 110: holdfast.v1.LockService.Put:output_type -> holdfast.v1.PutResponse
-	22,  // 111: holdfast.v1.LockService.Delete:output_type -> holdfast.v1.DeleteResponse
-	24,  // 112: holdfast.v1.LockService.SignToken:output_type -> holdfast.v1.SignTokenResponse
-	26,  // 113: holdfast.v1.LockService.CheckToken:output_type -> holdfast.v1.CheckTokenResponse
-	28,  // 114: holdfast.v1.LockService.GetLock:output_type -> holdfast.v1.GetLockResponse
-	34,  // 115: holdfast.v1.LockService.ListLocks:output_type -> holdfast.v1.ListLocksResponse
-	36,  // 116: holdfast.v1.LockService.ListSessions:output_type -> holdfast.v1.ListSessionsResponse
-	39,  // 117: holdfast.v1.LockService.Watch:output_type -> holdfast.v1.WatchResponse
-	41,  // 118: holdfast.v1.LockService.Poll:output_type -> holdfast.v1.PollResponse
-	45,  // 119: holdfast.v1.LockService.ListAudit:output_type -> holdfast.v1.ListAuditResponse
-	48,  // 120: holdfast.v1.LockService.RevokeGrant:output_type -> holdfast.v1.RevokeGrantResponse
-	50,  // 121: holdfast.v1.LockService.ExpelSession:output_type -> holdfast.v1.ExpelSessionResponse
-	54,  // 122: holdfast.v1.LockService.ReportRefusals:output_type -> holdfast.v1.ReportRefusalsResponse
-	56,  // 123: holdfast.v1.LockService.ListRefusals:output_type -> holdfast.v1.ListRefusalsResponse
-	59,  // 124: holdfast.v1.LockService.RecordMove:output_type -> holdfast.v1.RecordMoveResponse
-	66,  // 125: holdfast.v1.LockService.ClusterStatus:output_type -> holdfast.v1.ClusterStatusResponse
-	68,  // 126: holdfast.v1.LockService.AddMember:output_type -> holdfast.v1.AddMemberResponse
-	70,  // 127: holdfast.v1.LockService.RemoveMember:output_type -> holdfast.v1.RemoveMemberResponse
-	72,  // 128: holdfast.v1.LockService.TransferLeadership:output_type -> holdfast.v1.TransferLeadershipResponse
-	61,  // 129: holdfast.v1.LockService.Backup:output_type -> holdfast.v1.BackupResponse
-	63,  // 130: holdfast.v1.LockService.GetStatus:output_type -> holdfast.v1.GetStatusResponse
-	80,  // 131: holdfast.v1.LockService.Session:output_type -> holdfast.v1.SessionResponse
-	88,  // 132: holdfast.v1.PeriodService.ReopenLock:output_type -> holdfast.v1.ReopenLockResponse
-	90,  // 133: holdfast.v1.PeriodService.RefundPeriod:output_type -> holdfast.v1.RefundPeriodResponse
-	104, // [104:134] is the sub-list for method output_type
-	74,  // [74:104] is the sub-list for method input_type
-	74,  // [74:74] is the sub-list for extension type_name
-	74,  // [74:74] is the sub-list for extension extendee
-	0,   // [0:74] is the sub-list for field type_name
+	31,  // 24: holdfast.v1.Lock.last_hold:type_name -> holdfast.v1.LastHold
+	30,  // 25: holdfast.v1.ListLocksResponse.locks:type_name -> holdfast.v1.Lock
+	29,  // 26: holdfast.v1.ListLocksResponse.read:type_name -> holdfast.v1.ReadInfo
+	38,  // 27: holdfast.v1.ListSessionsResponse.sessions:type_name -> holdfast.v1.SessionInfo
+	29,  // 28: holdfast.v1.ListSessionsResponse.read:type_name -> holdfast.v1.ReadInfo
+	43,  // 29: holdfast.v1.WatchResponse.events:type_name -> holdfast.v1.Event
+	43,  // 30: holdfast.v1.PollResponse.events:type_name -> holdfast.v1.Event
+	44,  // 31: holdfast.v1.Event.audit:type_name -> holdfast.v1.AuditCall
+	52,  // 32: holdfast.v1.Event.refused:type_name -> holdfast.v1.RefusedToken
+	47,  // 33: holdfast.v1.ListAuditResponse.records:type_name -> holdfast.v1.AuditRecord
+	29,  // 34: holdfast.v1.ListAuditResponse.read:type_name -> holdfast.v1.ReadInfo
+	44,  // 35: holdfast.v1.AuditRecord.call:type_name -> holdfast.v1.AuditCall
+	52,  // 36: holdfast.v1.RefusalReport.token:type_name -> holdfast.v1.RefusedToken
+	53,  // 37: holdfast.v1.ReportRefusalsRequest.reports:type_name -> holdfast.v1.RefusalReport
+	58,  // 38: holdfast.v1.ListRefusalsResponse.records:type_name -> holdfast.v1.RefusalRecord
+	29,  // 39: holdfast.v1.ListRefusalsResponse.read:type_name -> holdfast.v1.ReadInfo
+	52,  // 40: holdfast.v1.RefusalRecord.token:type_name -> holdfast.v1.RefusedToken
+	65,  // 41: holdfast.v1.ClusterStatusResponse.members:type_name -> holdfast.v1.Member
+	92,  // 42: holdfast.v1.ClusterStatusResponse.certificates:type_name -> holdfast.v1.Certificate
+	93,  // 43: holdfast.v1.ClusterStatusResponse.client_certificates:type_name -> holdfast.v1.ClientCertificate
+	65,  // 44: holdfast.v1.AddMemberResponse.members:type_name -> holdfast.v1.Member
+	65,  // 45: holdfast.v1.RemoveMemberResponse.members:type_name -> holdfast.v1.Member
+	75,  // 46: holdfast.v1.SessionRequest.frames:type_name -> holdfast.v1.ClientFrame
+	2,   // 47: holdfast.v1.ClientFrame.open:type_name -> holdfast.v1.OpenSessionRequest
+	76,  // 48: holdfast.v1.ClientFrame.attach:type_name -> holdfast.v1.AttachRequest
+	78,  // 49: holdfast.v1.ClientFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesRequest
+	9,   // 50: holdfast.v1.ClientFrame.acquire:type_name -> holdfast.v1.AcquireRequest
+	15,  // 51: holdfast.v1.ClientFrame.cancel:type_name -> holdfast.v1.CancelRequest
+	17,  // 52: holdfast.v1.ClientFrame.release:type_name -> holdfast.v1.ReleaseRequest
+	7,   // 53: holdfast.v1.ClientFrame.end:type_name -> holdfast.v1.EndSessionRequest
+	13,  // 54: holdfast.v1.ClientFrame.confirm_run:type_name -> holdfast.v1.ConfirmRunRequest
+	0,   // 55: holdfast.v1.AttachRequest.session:type_name -> holdfast.v1.SessionRef
+	80,  // 56: holdfast.v1.KeepAlivesResponse.pulses:type_name -> holdfast.v1.SessionPulse
+	5,   // 57: holdfast.v1.SessionPulse.alive:type_name -> holdfast.v1.KeepAliveResponse
+	86,  // 58: holdfast.v1.SessionPulse.error:type_name -> holdfast.v1.ErrorInfo
+	82,  // 59: holdfast.v1.SessionResponse.frames:type_name -> holdfast.v1.ServerFrame
+	86,  // 60: holdfast.v1.ServerFrame.error:type_name -> holdfast.v1.ErrorInfo
+	3,   // 61: holdfast.v1.ServerFrame.open:type_name -> holdfast.v1.OpenSessionResponse
+	77,  // 62: holdfast.v1.ServerFrame.attach:type_name -> holdfast.v1.AttachResponse
+	79,  // 63: holdfast.v1.ServerFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesResponse
+	10,  // 64: holdfast.v1.ServerFrame.acquire:type_name -> holdfast.v1.AcquireResponse
+	16,  // 65: holdfast.v1.ServerFrame.cancel:type_name -> holdfast.v1.CancelResponse
+	18,  // 66: holdfast.v1.ServerFrame.release:type_name -> holdfast.v1.ReleaseResponse
+	8,   // 67: holdfast.v1.ServerFrame.end:type_name -> holdfast.v1.EndSessionResponse
+	83,  // 68: holdfast.v1.ServerFrame.queued:type_name -> holdfast.v1.QueuedNotice
+	85,  // 69: holdfast.v1.ServerFrame.detached:type_name -> holdfast.v1.DetachedNotice
+	84,  // 70: holdfast.v1.ServerFrame.members:type_name -> holdfast.v1.MembersNotice
+	14,  // 71: holdfast.v1.ServerFrame.confirm_run:type_name -> holdfast.v1.ConfirmRunResponse
+	32,  // 72: holdfast.v1.ErrorInfo.holder:type_name -> holdfast.v1.Holder
+	12,  // 73: holdfast.v1.ErrorInfo.run:type_name -> holdfast.v1.Run
+	0,   // 74: holdfast.v1.RefundPeriodRequest.session:type_name -> holdfast.v1.SessionRef
+	2,   // 75: holdfast.v1.LockService.OpenSession:input_type -> holdfast.v1.OpenSessionRequest
+	4,   // 76: holdfast.v1.LockService.KeepAlive:input_type -> holdfast.v1.KeepAliveRequest
+	7,   // 77: holdfast.v1.LockService.EndSession:input_type -> holdfast.v1.EndSessionRequest
+	9,   // 78: holdfast.v1.LockService.Acquire:input_type -> holdfast.v1.AcquireRequest
+	15,  // 79: holdfast.v1.LockService.Cancel:input_type -> holdfast.v1.CancelRequest
+	17,  // 80: holdfast.v1.LockService.Release:input_type -> holdfast.v1.ReleaseRequest
+	19,  // 81: holdfast.v1.LockService.Put:input_type -> holdfast.v1.PutRequest
+	21,  // 82: holdfast.v1.LockService.Delete:input_type -> holdfast.v1.DeleteRequest
+	23,  // 83: holdfast.v1.LockService.SignToken:input_type -> holdfast.v1.SignTokenRequest
+	25,  // 84: holdfast.v1.LockService.CheckToken:input_type -> holdfast.v1.CheckTokenRequest
+	27,  // 85: holdfast.v1.LockService.GetLock:input_type -> holdfast.v1.GetLockRequest
+	34,  // 86: holdfast.v1.LockService.ListLocks:input_type -> holdfast.v1.ListLocksRequest
+	36,  // 87: holdfast.v1.LockService.ListSessions:input_type -> holdfast.v1.ListSessionsRequest
+	39,  // 88: holdfast.v1.LockService.Watch:input_type -> holdfast.v1.WatchRequest
+	41,  // 89: holdfast.v1.LockService.Poll:input_type -> holdfast.v1.PollRequest
+	45,  // 90: holdfast.v1.LockService.ListAudit:input_type -> holdfast.v1.ListAuditRequest
+	48,  // 91: holdfast.v1.LockService.RevokeGrant:input_type -> holdfast.v1.RevokeGrantRequest
+	50,  // 92: holdfast.v1.LockService.ExpelSession:input_type -> holdfast.v1.ExpelSessionRequest
+	54,  // 93: holdfast.v1.LockService.ReportRefusals:input_type -> holdfast.v1.ReportRefusalsRequest
+	56,  // 94: holdfast.v1.LockService.ListRefusals:input_type -> holdfast.v1.ListRefusalsRequest
+	59,  // 95: holdfast.v1.LockService.RecordMove:input_type -> holdfast.v1.RecordMoveRequest
+	66,  // 96: holdfast.v1.LockService.ClusterStatus:input_type -> holdfast.v1.ClusterStatusRequest
+	68,  // 97: holdfast.v1.LockService.AddMember:input_type -> holdfast.v1.AddMemberRequest
+	70,  // 98: holdfast.v1.LockService.RemoveMember:input_type -> holdfast.v1.RemoveMemberRequest
+	72,  // 99: holdfast.v1.LockService.TransferLeadership:input_type -> holdfast.v1.TransferLeadershipRequest
+	61,  // 100: holdfast.v1.LockService.Backup:input_type -> holdfast.v1.BackupRequest
+	63,  // 101: holdfast.v1.LockService.GetStatus:input_type -> holdfast.v1.GetStatusRequest
+	74,  // 102: holdfast.v1.LockService.Session:input_type -> holdfast.v1.SessionRequest
+	88,  // 103: holdfast.v1.PeriodService.ReopenLock:input_type -> holdfast.v1.ReopenLockRequest
+	90,  // 104: holdfast.v1.PeriodService.RefundPeriod:input_type -> holdfast.v1.RefundPeriodRequest
+	3,   // 105: holdfast.v1.LockService.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
+	5,   // 106: holdfast.v1.LockService.KeepAlive:output_type -> holdfast.v1.KeepAliveResponse
+	8,   // 107: holdfast.v1.LockService.EndSession:output_type -> holdfast.v1.EndSessionResponse
+	10,  // 108: holdfast.v1.LockService.Acquire:output_type -> holdfast.v1.AcquireResponse
+	16,  // 109: holdfast.v1.LockService.Cancel:output_type -> holdfast.v1.CancelResponse
+	18,  // 110: holdfast.v1.LockService.Release:output_type -> holdfast.v1.ReleaseResponse
+	20,  // 111: holdfast.v1.LockService.Put:output_type -> holdfast.v1.PutResponse
+	22,  // 112: holdfast.v1.LockService.Delete:output_type -> holdfast.v1.DeleteResponse
+	24,  // 113: holdfast.v1.LockService.SignToken:output_type -> holdfast.v1.SignTokenResponse
+	26,  // 114: holdfast.v1.LockService.CheckToken:output_type -> holdfast.v1.CheckTokenResponse
+	28,  // 115: holdfast.v1.LockService.GetLock:output_type -> holdfast.v1.GetLockResponse
+	35,  // 116: holdfast.v1.LockService.ListLocks:output_type -> holdfast.v1.ListLocksResponse
+	37,  // 117: holdfast.v1.LockService.ListSessions:output_type -> holdfast.v1.ListSessionsResponse
+	40,  // 118: holdfast.v1.LockService.Watch:output_type -> holdfast.v1.WatchResponse
+	42,  // 119: holdfast.v1.LockService.Poll:output_type -> holdfast.v1.PollResponse
+	46,  // 120: holdfast.v1.LockService.ListAudit:output_type -> holdfast.v1.ListAuditResponse
+	49,  // 121: holdfast.v1.LockService.RevokeGrant:output_type -> holdfast.v1.RevokeGrantResponse
+	51,  // 122: holdfast.v1.LockService.ExpelSession:output_type -> holdfast.v1.ExpelSessionResponse
+	55,  // 123: holdfast.v1.LockService.ReportRefusals:output_type -> holdfast.v1.ReportRefusalsResponse
+	57,  // 124: holdfast.v1.LockService.ListRefusals:output_type -> holdfast.v1.ListRefusalsResponse
+	60,  // 125: holdfast.v1.LockService.RecordMove:output_type -> holdfast.v1.RecordMoveResponse
+	67,  // 126: holdfast.v1.LockService.ClusterStatus:output_type -> holdfast.v1.ClusterStatusResponse
+	69,  // 127: holdfast.v1.LockService.AddMember:output_type -> holdfast.v1.AddMemberResponse
+	71,  // 128: holdfast.v1.LockService.RemoveMember:output_type -> holdfast.v1.RemoveMemberResponse
+	73,  // 129: holdfast.v1.LockService.TransferLeadership:output_type -> holdfast.v1.TransferLeadershipResponse
+	62,  // 130: holdfast.v1.LockService.Backup:output_type -> holdfast.v1.BackupResponse
+	64,  // 131: holdfast.v1.LockService.GetStatus:output_type -> holdfast.v1.GetStatusResponse
+	81,  // 132: holdfast.v1.LockService.Session:output_type -> holdfast.v1.SessionResponse
+	89,  // 133: holdfast.v1.PeriodService.ReopenLock:output_type -> holdfast.v1.ReopenLockResponse
+	91,  // 134: holdfast.v1.PeriodService.RefundPeriod:output_type -> holdfast.v1.RefundPeriodResponse
+	105, // [105:135] is the sub-list for method output_type
+	75,  // [75:105] is the sub-list for method input_type
+	75,  // [75:75] is the sub-list for extension type_name
+	75,  // [75:75] is the sub-list for extension extendee
+	0,   // [0:75] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_holdfast_proto_init() }
@@ -8094,12 +8208,12 @@ func file_holdfast_v1_holdfast_proto_init() {
 	file_holdfast_v1_holdfast_proto_msgTypes[19].OneofWrappers = []any{}
 	file_holdfast_v1_holdfast_proto_msgTypes[21].OneofWrappers = []any{}
 	file_holdfast_v1_holdfast_proto_msgTypes[30].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[31].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[37].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[32].OneofWrappers = []any{}
 	file_holdfast_v1_holdfast_proto_msgTypes[38].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[42].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[47].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[74].OneofWrappers = []any{
+	file_holdfast_v1_holdfast_proto_msgTypes[39].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[43].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[48].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[75].OneofWrappers = []any{
 		(*ClientFrame_Open)(nil),
 		(*ClientFrame_Attach)(nil),
 		(*ClientFrame_KeepAlives)(nil),
@@ -8109,7 +8223,7 @@ func file_holdfast_v1_holdfast_proto_init() {
 		(*ClientFrame_End)(nil),
 		(*ClientFrame_ConfirmRun)(nil),
 	}
-	file_holdfast_v1_holdfast_proto_msgTypes[81].OneofWrappers = []any{
+	file_holdfast_v1_holdfast_proto_msgTypes[82].OneofWrappers = []any{
 		(*ServerFrame_Error)(nil),
 		(*ServerFrame_Open)(nil),
 		(*ServerFrame_Attach)(nil),
@@ -8123,14 +8237,14 @@ func file_holdfast_v1_holdfast_proto_init() {
 		(*ServerFrame_Members)(nil),
 		(*ServerFrame_ConfirmRun)(nil),
 	}
-	file_holdfast_v1_holdfast_proto_msgTypes[87].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[88].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_holdfast_proto_rawDesc), len(file_holdfast_v1_holdfast_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   93,
+			NumMessages:   94,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

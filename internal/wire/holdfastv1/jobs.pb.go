@@ -233,6 +233,94 @@ func (x *ExtendSessionResponse) GetAlive() *KeepAliveResponse {
 	return nil
 }
 
+type MarkOverdueRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       *SessionRef            `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
+	Grant         uint64                 `protobuf:"varint,2,opt,name=grant,proto3" json:"grant,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MarkOverdueRequest) Reset() {
+	*x = MarkOverdueRequest{}
+	mi := &file_holdfast_v1_jobs_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MarkOverdueRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MarkOverdueRequest) ProtoMessage() {}
+
+func (x *MarkOverdueRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MarkOverdueRequest.ProtoReflect.Descriptor instead.
+func (*MarkOverdueRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *MarkOverdueRequest) GetSession() *SessionRef {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+func (x *MarkOverdueRequest) GetGrant() uint64 {
+	if x != nil {
+		return x.Grant
+	}
+	return 0
+}
+
+type MarkOverdueResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MarkOverdueResponse) Reset() {
+	*x = MarkOverdueResponse{}
+	mi := &file_holdfast_v1_jobs_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MarkOverdueResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MarkOverdueResponse) ProtoMessage() {}
+
+func (x *MarkOverdueResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MarkOverdueResponse.ProtoReflect.Descriptor instead.
+func (*MarkOverdueResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_proto_rawDescGZIP(), []int{5}
+}
+
 var File_holdfast_v1_jobs_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_jobs_proto_rawDesc = "" +
@@ -249,11 +337,16 @@ const file_holdfast_v1_jobs_proto_rawDesc = "" +
 	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\"M\n" +
 	"\x15ExtendSessionResponse\x124\n" +
-	"\x05alive\x18\x01 \x01(\v2\x1e.holdfast.v1.KeepAliveResponseR\x05alive2\xad\x01\n" +
+	"\x05alive\x18\x01 \x01(\v2\x1e.holdfast.v1.KeepAliveResponseR\x05alive\"]\n" +
+	"\x12MarkOverdueRequest\x121\n" +
+	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\x12\x14\n" +
+	"\x05grant\x18\x02 \x01(\x04R\x05grant\"\x15\n" +
+	"\x13MarkOverdueResponse2\xff\x01\n" +
 	"\n" +
 	"JobService\x12G\n" +
 	"\bClearRun\x12\x1c.holdfast.v1.ClearRunRequest\x1a\x1d.holdfast.v1.ClearRunResponse\x12V\n" +
-	"\rExtendSession\x12!.holdfast.v1.ExtendSessionRequest\x1a\".holdfast.v1.ExtendSessionResponseB.Z,holdfast/internal/wire/holdfastv1;holdfastv1b\x06proto3"
+	"\rExtendSession\x12!.holdfast.v1.ExtendSessionRequest\x1a\".holdfast.v1.ExtendSessionResponse\x12P\n" +
+	"\vMarkOverdue\x12\x1f.holdfast.v1.MarkOverdueRequest\x1a .holdfast.v1.MarkOverdueResponseB.Z,holdfast/internal/wire/holdfastv1;holdfastv1b\x06proto3"
 
 var (
 	file_holdfast_v1_jobs_proto_rawDescOnce sync.Once
@@ -267,29 +360,34 @@ func file_holdfast_v1_jobs_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_jobs_proto_rawDescData
 }
 
-var file_holdfast_v1_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_holdfast_v1_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_holdfast_v1_jobs_proto_goTypes = []any{
 	(*ClearRunRequest)(nil),       // 0: holdfast.v1.ClearRunRequest
 	(*ClearRunResponse)(nil),      // 1: holdfast.v1.ClearRunResponse
 	(*ExtendSessionRequest)(nil),  // 2: holdfast.v1.ExtendSessionRequest
 	(*ExtendSessionResponse)(nil), // 3: holdfast.v1.ExtendSessionResponse
-	(*Run)(nil),                   // 4: holdfast.v1.Run
-	(*SessionRef)(nil),            // 5: holdfast.v1.SessionRef
-	(*KeepAliveResponse)(nil),     // 6: holdfast.v1.KeepAliveResponse
+	(*MarkOverdueRequest)(nil),    // 4: holdfast.v1.MarkOverdueRequest
+	(*MarkOverdueResponse)(nil),   // 5: holdfast.v1.MarkOverdueResponse
+	(*Run)(nil),                   // 6: holdfast.v1.Run
+	(*SessionRef)(nil),            // 7: holdfast.v1.SessionRef
+	(*KeepAliveResponse)(nil),     // 8: holdfast.v1.KeepAliveResponse
 }
 var file_holdfast_v1_jobs_proto_depIdxs = []int32{
-	4, // 0: holdfast.v1.ClearRunResponse.run:type_name -> holdfast.v1.Run
-	5, // 1: holdfast.v1.ExtendSessionRequest.session:type_name -> holdfast.v1.SessionRef
-	6, // 2: holdfast.v1.ExtendSessionResponse.alive:type_name -> holdfast.v1.KeepAliveResponse
-	0, // 3: holdfast.v1.JobService.ClearRun:input_type -> holdfast.v1.ClearRunRequest
-	2, // 4: holdfast.v1.JobService.ExtendSession:input_type -> holdfast.v1.ExtendSessionRequest
-	1, // 5: holdfast.v1.JobService.ClearRun:output_type -> holdfast.v1.ClearRunResponse
-	3, // 6: holdfast.v1.JobService.ExtendSession:output_type -> holdfast.v1.ExtendSessionResponse
-	5, // [5:7] is the sub-list for method output_type
-	3, // [3:5] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	6, // 0: holdfast.v1.ClearRunResponse.run:type_name -> holdfast.v1.Run
+	7, // 1: holdfast.v1.ExtendSessionRequest.session:type_name -> holdfast.v1.SessionRef
+	8, // 2: holdfast.v1.ExtendSessionResponse.alive:type_name -> holdfast.v1.KeepAliveResponse
+	7, // 3: holdfast.v1.MarkOverdueRequest.session:type_name -> holdfast.v1.SessionRef
+	0, // 4: holdfast.v1.JobService.ClearRun:input_type -> holdfast.v1.ClearRunRequest
+	2, // 5: holdfast.v1.JobService.ExtendSession:input_type -> holdfast.v1.ExtendSessionRequest
+	4, // 6: holdfast.v1.JobService.MarkOverdue:input_type -> holdfast.v1.MarkOverdueRequest
+	1, // 7: holdfast.v1.JobService.ClearRun:output_type -> holdfast.v1.ClearRunResponse
+	3, // 8: holdfast.v1.JobService.ExtendSession:output_type -> holdfast.v1.ExtendSessionResponse
+	5, // 9: holdfast.v1.JobService.MarkOverdue:output_type -> holdfast.v1.MarkOverdueResponse
+	7, // [7:10] is the sub-list for method output_type
+	4, // [4:7] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_jobs_proto_init() }
@@ -304,7 +402,7 @@ func file_holdfast_v1_jobs_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_jobs_proto_rawDesc), len(file_holdfast_v1_jobs_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

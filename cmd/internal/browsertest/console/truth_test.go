@@ -241,6 +241,7 @@ func (s scenario) malformedAddress() {
 		s.shows("h1", "Refusals")
 		s.run("location.hash = " + quote(address))
 		s.shows("h1", "Invalid request")
+		s.shows("main", "address")
 		s.has(0, "#stale p")
 	}
 }

@@ -24,6 +24,7 @@ import (
 type Operator struct {
 	LockAdmin
 	JobAdmin
+	LockChecker
 	// Address selects the service in a suggested command. It has no password.
 	Address string
 	// Timeout is how long one call may take.
@@ -39,6 +40,7 @@ type LockAdmin interface {
 	History(ctx context.Context, name string) (cluster.History, error)
 	Revoke(ctx context.Context, name string, grant uint64, o cluster.RevokeOptions) (*cluster.Revoked, error)
 	ClearRun(ctx context.Context, name, key, by string) (*cluster.Run, error)
+	Queues(ctx context.Context) (*cluster.QueueReport, error)
 }
 
 // JobAdmin has the methods of [cluster.Client] for jobs.
@@ -68,7 +70,10 @@ func WithOperator(cmd *cobra.Command, use func(Operator) error) error {
 		return err
 	}
 	return remote.WithClient(cmd, func(c *cluster.Client) error {
-		return use(Operator{LockAdmin: c, JobAdmin: c, Address: servers, Timeout: remote.CallTimeout, Server: c})
+		return use(Operator{
+			LockAdmin: c, JobAdmin: c, LockChecker: serverChecker{c},
+			Address: servers, Timeout: remote.CallTimeout, Server: c,
+		})
 	})
 }
 
@@ -100,8 +105,13 @@ func selectDatabase(cmd *cobra.Command) (*foreign.System, error) {
 func withDatabase(cmd *cobra.Command, system *foreign.System, use func(Operator) error) error {
 	err := system.WithRuns(func(s pgruns.Store) error {
 		c := pgoperator.Client{Store: s}
-		return use(Operator{LockAdmin: c, JobAdmin: c, Address: suggestedAddress(cmd), Timeout: pgruns.CallTimeout})
+		return use(Operator{
+			LockAdmin: c, JobAdmin: c, LockChecker: c, Address: suggestedAddress(cmd), Timeout: pgruns.CallTimeout,
+		})
 	})
+	if errors.Is(err, foreign.ErrNotPrimary) {
+		return exit.WithCode(exit.Unreachable, errors.New(system.StandbyAdvice()))
+	}
 	// Only a failure of the database has a cause. A refusal reads as it does from a server.
 	if e, ok := errors.AsType[*driver.Error](err); ok && e.Err != nil {
 		return remote.EngineError(system, err)

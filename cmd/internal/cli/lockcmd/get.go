@@ -30,13 +30,13 @@ func lockGetCmd() *cobra.Command {
 		Long: `Shows each holder of a lock with its grant number, token, last renewal and the
 command that revokes it, followed by the queue. For a lock closed by --once-per
 it shows who closed it and the command that reopens it. For a job it shows the
-schedule, the failed keys and the runs, newest first. A lock that is free, open,
-and has no value, runs or schedule does not exist: exit code 66.
+schedule, the failed keys and the runs, newest first. On PostgreSQL it also shows
+when and where a ShedLock job last ran. A lock that is free, open, and has no
+value, runs or schedule does not exist: exit code 66.
 
-A server also remembers the lock's losses, failed runs and holds of 10s or more,
-even if it is free now. They go to standard error, with the time to which that
-record reaches back. The PostgreSQL engine writes losses to the database's log
-instead.
+The lock's losses, failed runs and holds of 10s or more are remembered even if it
+is free now. They go to standard error, with the time to which that record
+reaches back.
 
 ` + exit.Help,
 		Args: flags.ExactArgs("NAME"),
@@ -164,13 +164,18 @@ func printLock(w io.Writer, l *cluster.Lock, job *cluster.Job, servers string) e
 			mode = fmt.Sprintf(", key %q", q.OnceFor)
 		}
 		text := render.WaiterName(q)
-		if q.SessionID != 0 { // a database has no session numbers, and does not know when a wait began
-			text += fmt.Sprintf(", session %d, for %s", q.SessionID, output.Duration(q.Waited))
+		if q.SessionID != 0 { // a database has no session numbers
+			text += fmt.Sprintf(", session %d", q.SessionID)
 		}
+		text += ", for " + output.Duration(q.Waited) + kindNotes[q.Kind]
 		p.Line(fmt.Sprintf("  place %d", q.Place), text+mode)
 	}
 	if rest := l.Waiters - len(l.Queue); rest > 0 && len(l.Queue) > 0 {
 		p.Line("  …", fmt.Sprintf("and %d more", rest))
+	}
+	if h := l.LastHold; h != nil {
+		p.Line("last run", fmt.Sprintf("%s, from %s for %s; ended %s ago", output.HolderText(h.Label, h.Host, "a client"),
+			h.Since.Local().Format(time.DateTime), output.Duration(h.Ended.Sub(h.Since)), output.Duration(h.Ago)))
 	}
 	if job != nil {
 		render.PrintJob(p, job)
@@ -179,12 +184,22 @@ func printLock(w io.Writer, l *cluster.Lock, job *cluster.Job, servers string) e
 	return p.Err
 }
 
+// kindNotes explain the holds and waits that are meant to last.
+var kindNotes = map[string]string{
+	cluster.KindCandidate: ", as a candidate",
+	cluster.KindStandby:   ", as a standby",
+	cluster.KindMinimum:   ", as a job's minimum hold",
+}
+
 func printHolder(p *output.Page, name string, h cluster.Holder, servers string) {
 	mode := "exclusive"
 	if h.Shared {
 		mode = "shared"
 	}
-	p.Line("held by", output.HolderName(h.Label, h.Host, h.SessionID)+", "+mode)
+	p.Line("held by", output.HolderName(h.Label, h.Host, h.SessionID)+", "+mode+kindNotes[h.Kind])
+	if h.Overdue {
+		p.Line("  overdue", "the job has outlasted its lockAtMostFor, and keeps its lock while it runs")
+	}
 	if h.Identity != "" {
 		p.Line("  identity", output.Printable(h.Identity))
 	}

@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/cmd/internal/cli/backend"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
-	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/render"
 	"holdfast/engine/cluster"
 )
@@ -22,30 +22,38 @@ func lockQueuesCmd() *cobra.Command {
 		Short: "Show queue lengths, the oldest waiters and possible deadlocks",
 		Long: `Lists the 100 queues with the oldest waiters, and sessions that have waited for
 each other in a cycle for 10 seconds. The service never breaks such a cycle: stop
-one of the clients, or use 'holdfast lock revoke'.
+one of the clients, or use 'holdfast lock revoke'. The PostgreSQL engine does not
+detect cycles.
 
 ` + exit.Help,
 		Args: flags.ExactArgs(),
 	}
 	format := flags.AddOutput(cmd)
+	backend.AddDatabaseFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return remote.WithClient(cmd, func(client *cluster.Client) error {
+		return backend.WithOperator(cmd, func(client backend.Operator) error {
 			report, err := client.Queues(cmd.Context())
 			if err != nil {
 				return err
 			}
+			findsDeadlocks := client.Server != nil
 			if *format == flags.FormatJSON {
-				return output.JSON(cmd.OutOrStdout(), queuesJSON(report))
+				return output.JSON(cmd.OutOrStdout(), queuesJSON(report, findsDeadlocks))
 			}
-			return printQueues(cmd.OutOrStdout(), report)
+			return printQueues(cmd.OutOrStdout(), report, findsDeadlocks)
 		})
 	}
 	return cmd
 }
 
-func printQueues(out io.Writer, r *cluster.QueueReport) error {
+func printQueues(out io.Writer, r *cluster.QueueReport, findsDeadlocks bool) error {
 	text := &strings.Builder{}
-	fmt.Fprintf(text, "waiters: %d, queues: %d, longest queue: %d, possible deadlocks: %d\n", r.Waiters, r.QueueCount, r.LongestQueue, r.DeadlockCount)
+	deadlocks := "not detected on PostgreSQL"
+	if findsDeadlocks {
+		deadlocks = strconv.Itoa(r.DeadlockCount)
+	}
+	fmt.Fprintf(text, "waiters: %d, queues: %d, longest queue: %d, possible deadlocks: %s\n",
+		r.Waiters, r.QueueCount, r.LongestQueue, deadlocks)
 	if r.Incomplete {
 		text.WriteString("these are lower bounds: there are too many queues or holders to examine them all\n")
 	}
@@ -66,7 +74,7 @@ func printQueues(out io.Writer, r *cluster.QueueReport) error {
 	return output.Table(out, []string{"NAME", "WAITERS", "WAITED", "OLDEST WAITER"}, rows)
 }
 
-func queuesJSON(r *cluster.QueueReport) any {
+func queuesJSON(r *cluster.QueueReport, findsDeadlocks bool) any {
 	type object = map[string]any
 	waiter := func(w cluster.Waiter) object {
 		out := object{"session": output.Number(w.SessionID), "label": w.Label, "host": w.Host, "waited_ms": output.Millis(w.Waited)}
@@ -86,8 +94,12 @@ func queuesJSON(r *cluster.QueueReport) any {
 		}
 		deadlocks = append(deadlocks, object{"length": d.Length, "steps": steps})
 	}
+	var deadlockCount *int
+	if findsDeadlocks {
+		deadlockCount = &r.DeadlockCount
+	}
 	return object{
 		"waiters": r.Waiters, "queue_count": r.QueueCount, "longest_queue": r.LongestQueue, "queues": queues,
-		"deadlock_count": r.DeadlockCount, "deadlocks": deadlocks, "incomplete": r.Incomplete,
+		"deadlock_count": deadlockCount, "deadlocks": deadlocks, "incomplete": r.Incomplete,
 	}
 }

@@ -42,56 +42,35 @@ func printRuns(p *output.Page, l *cluster.Lock) {
 	}
 }
 
-const checkHelp = `Tells monitoring whether a job that uses --schedule or --once-for has succeeded
-recently. The time counts from the end of the last successful run, whatever its key.
-
-Exit codes:
-  0        the job has succeeded within that time
-  1        it has not, it has never run, or the check failed; see stderr
-  64       invalid flags or arguments
-  69       no server reachable`
-
 type checkJSON struct {
 	Lock        string          `json:"lock"`
 	OK          bool            `json:"ok"`
 	LastSuccess *render.RunJSON `json:"last_success"` // null if none is remembered
 }
 
-func lockCheckCmd() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "check NAME --succeeded-within DURATION",
-		Short:   "Check that a job has succeeded recently",
-		Long:    checkHelp,
-		Example: "  holdfast lock check billing --succeeded-within 26h",
-		Args:    flags.ExactArgs("NAME"),
+// checkSuccess fails unless a job has succeeded within the given time.
+func checkSuccess(cmd *cobra.Command, name string, within time.Duration, format string) error {
+	if err := flags.CheckLockName(name); err != nil {
+		return err
 	}
-	var within time.Duration
-	cmd.Flags().Var(flags.Duration(&within, time.Millisecond, 0), "succeeded-within", "the greatest acceptable age of the last success")
-	format := flags.AddOutput(cmd)
-	backend.AddDatabaseFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := flags.CheckLockName(args[0]); err != nil {
-			return err
-		}
-		if within == 0 {
-			return exit.Usagef("--succeeded-within is missing: give the greatest acceptable age, such as 26h")
-		}
-		l, err := getJob(cmd, args[0])
-		if err != nil {
-			return err
-		}
-		verdict := judge(l, within)
-		if w := cmd.OutOrStdout(); *format == flags.FormatJSON {
-			err = output.JSON(w, checkJSON{l.Name, verdict == nil, render.ToLockJSON(l, remote.DefaultServer).LastSuccess})
-		} else if verdict == nil {
-			_, err = fmt.Fprintf(w, "job %q: %s\n", l.Name, render.RunText(*l.LastSuccess))
-		}
-		if err != nil {
-			return err
-		}
-		return verdict
+	if within == 0 {
+		return exit.Usagef("--succeeded-within is missing: give the greatest acceptable age, such as 26h; " +
+			"to look for stuck locks, omit the name or use --prefix")
 	}
-	return cmd
+	l, err := getJob(cmd, name)
+	if err != nil {
+		return err
+	}
+	verdict := judge(l, within)
+	if w := cmd.OutOrStdout(); format == flags.FormatJSON {
+		err = output.JSON(w, checkJSON{l.Name, verdict == nil, render.ToLockJSON(l, remote.DefaultServer).LastSuccess})
+	} else if verdict == nil {
+		_, err = fmt.Fprintf(w, "job %q: %s\n", l.Name, render.RunText(*l.LastSuccess))
+	}
+	if err != nil {
+		return err
+	}
+	return verdict
 }
 
 // getJob reads a lock with its runs. A lock that does not exist has none.

@@ -19,27 +19,28 @@ import (
 
 // LockJSON is the JSON form of a lock.
 type LockJSON struct {
-	Name           string       `json:"name"`
-	Holders        []HolderJSON `json:"holders"`
-	Waiters        int          `json:"waiters"`
-	Queue          []waiterJSON `json:"queue,omitempty"`
-	Limit          uint32       `json:"limit,omitempty"`
-	Value          *[]byte      `json:"value,omitempty"`
-	ValueSession   string       `json:"value_session,omitempty"`
-	Sealed         bool         `json:"sealed,omitempty"`
-	Closed         bool         `json:"closed"`
-	ClosedCause    string       `json:"closed_cause,omitempty"`
-	OpensInMS      int64        `json:"opens_in_ms,omitempty"`
-	ClosedBy       *CloserJSON  `json:"closed_by,omitempty"`
-	ReopenCommand  string       `json:"reopen_command,omitempty"`
-	Runs           []RunJSON    `json:"runs,omitempty"` // newest first; in lists only the newest
-	RunCount       int          `json:"run_count,omitempty"`
-	LastSuccess    *RunJSON     `json:"last_success,omitempty"`
-	ForgottenEarly int          `json:"forgotten_early,omitempty"`
-	Job            *JobJSON     `json:"job,omitempty"` // only in lock get
-	CreateRevision string       `json:"create_revision"`
-	ModifyRevision string       `json:"modify_revision"`
-	Revision       string       `json:"revision"` // of the state that was read
+	Name           string        `json:"name"`
+	Holders        []HolderJSON  `json:"holders"`
+	Waiters        int           `json:"waiters"`
+	Queue          []waiterJSON  `json:"queue,omitempty"`
+	Limit          uint32        `json:"limit,omitempty"`
+	Value          *[]byte       `json:"value,omitempty"`
+	ValueSession   string        `json:"value_session,omitempty"`
+	Sealed         bool          `json:"sealed,omitempty"`
+	Closed         bool          `json:"closed"`
+	ClosedCause    string        `json:"closed_cause,omitempty"`
+	OpensInMS      int64         `json:"opens_in_ms,omitempty"`
+	ClosedBy       *CloserJSON   `json:"closed_by,omitempty"`
+	ReopenCommand  string        `json:"reopen_command,omitempty"`
+	Runs           []RunJSON     `json:"runs,omitempty"` // newest first; in lists only the newest
+	RunCount       int           `json:"run_count,omitempty"`
+	LastSuccess    *RunJSON      `json:"last_success,omitempty"`
+	ForgottenEarly int           `json:"forgotten_early,omitempty"`
+	LastHold       *lastHoldJSON `json:"last_hold,omitempty"`
+	Job            *JobJSON      `json:"job,omitempty"` // only in lock get
+	CreateRevision string        `json:"create_revision"`
+	ModifyRevision string        `json:"modify_revision"`
+	Revision       string        `json:"revision"` // of the state that was read
 }
 
 // CloserJSON is the JSON form of the session that closed a lock.
@@ -68,6 +69,15 @@ type HolderJSON struct {
 	RevokeCause   string `json:"revoke_cause,omitempty"`
 	RevokeBy      string `json:"revoke_by,omitempty"`
 	FreeCommand   string `json:"free_command"`
+	Kind          string `json:"kind,omitempty"`
+	Overdue       bool   `json:"overdue,omitempty"`
+}
+
+type lastHoldJSON struct {
+	Label string `json:"label"`
+	Host  string `json:"host"`
+	Since string `json:"since"` // RFC 3339
+	Ended string `json:"ended"`
 }
 
 type waiterJSON struct {
@@ -77,7 +87,8 @@ type waiterJSON struct {
 	Label    string `json:"label"`
 	Host     string `json:"host"`
 	Shared   bool   `json:"shared"`
-	WaitedMS *int64 `json:"waited_ms"` // null: a database does not know it
+	WaitedMS int64  `json:"waited_ms"`
+	Kind     string `json:"kind,omitempty"`
 	OnceFor  string `json:"once_for,omitempty"`
 }
 
@@ -137,6 +148,9 @@ func ToLockJSON(l *cluster.Lock, servers string) LockJSON {
 	if l.LastSuccess != nil {
 		out.LastSuccess = new(ToRunJSON(*l.LastSuccess))
 	}
+	if h := l.LastHold; h != nil {
+		out.LastHold = &lastHoldJSON{h.Label, h.Host, h.Since.Format(time.RFC3339Nano), h.Ended.Format(time.RFC3339Nano)}
+	}
 	if by := l.ClosedBy; by != nil {
 		out.ClosedBy = &CloserJSON{output.Number(by.SessionID), by.Label, by.Host}
 	}
@@ -147,13 +161,9 @@ func ToLockJSON(l *cluster.Lock, servers string) LockJSON {
 		out.Holders = append(out.Holders, ToHolderJSON(l.Name, h, servers))
 	}
 	for _, w := range l.Queue {
-		var waited *int64
-		if w.SessionID != 0 {
-			waited = new(output.Millis(w.Waited))
-		}
 		out.Queue = append(out.Queue, waiterJSON{
 			Place: w.Place, Session: output.Number(w.SessionID), Identity: w.Identity, Label: w.Label, Host: w.Host,
-			Shared: w.Shared, WaitedMS: waited, OnceFor: w.OnceFor,
+			Shared: w.Shared, WaitedMS: output.Millis(w.Waited), OnceFor: w.OnceFor, Kind: w.Kind,
 		})
 	}
 	return out
@@ -167,7 +177,7 @@ func ToHolderJSON(lock string, h cluster.Holder, servers string) HolderJSON {
 		Since: Since(h).Format(time.RFC3339Nano), HeldMS: output.Millis(h.Held),
 		LastRenewalMS: output.OptionalMillis(h.LastHeard), TTLLeftMS: output.Millis(h.TTLLeft),
 		Revoked: h.Revoked, RevokeCause: h.RevokeWhy, RevokeBy: h.RevokeBy,
-		FreeCommand: FreeCommand(lock, h.Grant, servers),
+		FreeCommand: FreeCommand(lock, h.Grant, servers), Kind: h.Kind, Overdue: h.Overdue,
 	}
 }
 
@@ -253,6 +263,8 @@ func LockRow(l *cluster.Lock) []string {
 		state += ", last run " + output.Duration(l.Runs[0].EndedAgo) + " ago, dismissed"
 	} else if len(l.Runs) > 0 {
 		state += ", last run " + output.Printable(l.Runs[0].Outcome) + " " + output.Duration(l.Runs[0].EndedAgo) + " ago"
+	} else if l.LastHold != nil {
+		state += ", last run " + output.Duration(l.LastHold.Ago) + " ago"
 	}
 	if l.Closed {
 		state = "closed for " + output.Duration(l.OpensIn) + " (" + l.ClosedCause + ")"
@@ -265,6 +277,9 @@ func LockRow(l *cluster.Lock) []string {
 		}
 		if h.Revoked {
 			state += ", revoked"
+		}
+		if h.Overdue {
+			state += ", overdue"
 		}
 		grant, held, renewed = output.Number(h.Grant), output.Duration(h.Held), output.Ago(h.LastHeard)
 		identity, holder = h.Identity, output.HolderName(h.Label, h.Host, h.SessionID)

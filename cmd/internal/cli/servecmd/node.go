@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/cmd/internal/cli/buildinfo"
+	"holdfast/cmd/internal/cli/daemon"
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/gcpolicy"
@@ -44,7 +45,7 @@ func serverConfig(ctx context.Context, s *serveSettings, log *slog.Logger) (serv
 	if info, err := os.Stat(s.data); err == nil && !info.IsDir() {
 		return server.Config{}, exit.Usagef("--data %s is not a directory", s.data)
 	}
-	hosts, err := parseAllowedHosts(s.allowedHosts)
+	hosts, err := daemon.ParseAllowedHosts(s.allowedHosts)
 	if err != nil {
 		return server.Config{}, err
 	}

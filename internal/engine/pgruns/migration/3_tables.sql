@@ -70,7 +70,8 @@ CREATE TABLE @.holdfast_request (
 	origin text, -- see origins.sql
 	stage text, -- null until its holder knows of the grant; then 'starting', 'running' or 'refunded'
 	attempt int,
-	started timestamptz
+	started timestamptz,
+	overdue timestamptz -- when its holder reported that the work has outlasted its limit
 );
 
 -- A run that has ended.

@@ -71,6 +71,7 @@ BEGIN
 					'Ended', coalesce(ended, now())) ORDER BY number DESC)
 				FROM recent),
 			'LastRun', (SELECT @.holdfast_describe_run(run) FROM last_run),
+			'LastRunFailing', (SELECT (run).is_failing AND job.retired IS NULL FROM last_run),
 			'FailedKeyCount', (SELECT count(*) FROM failed_keys),
 			'FailedKeys', (
 				SELECT json_agg(@.holdfast_describe_run(run) ORDER BY ended DESC)
@@ -106,44 +107,56 @@ BEGIN
 END
 $body$;
 
--- Lists the next 500 names that begin with a prefix, each with its status if it is a job. A program may have a lock
--- for each order, so that is also null for an undeclared job that has no failure, and fewer than fewest_runs runs.
-CREATE OR REPLACE FUNCTION @.holdfast_list_jobs(prefix text, after text, failures_shown int, fewest_runs int)
+-- Lists the next 500 names that begin with a prefix, each with its status if it is a job.
+CREATE OR REPLACE FUNCTION @.holdfast_list_jobs(prefix text, after text, failures_shown int)
 RETURNS json LANGUAGE plpgsql AS $body$
 BEGIN
 	RETURN (
-		-- The recursion steps from one name to the next, and skips their runs.
-		WITH RECURSIVE with_outcomes (lock) AS (
-			SELECT min(lock) FROM @.holdfast_outcome WHERE lock >= prefix AND lock > after
-			UNION ALL
-			SELECT (SELECT min(lock) FROM @.holdfast_outcome WHERE lock > previous.lock)
-			FROM with_outcomes AS previous
-			WHERE starts_with(previous.lock, prefix)
-		), sources (lock, needs_status) AS (
-			(SELECT lock, false FROM with_outcomes LIMIT 500)
-			UNION ALL (
-				SELECT lock, true FROM @.holdfast_schedule
-				WHERE lock >= prefix
-					AND lock > after
-				ORDER BY lock
-				LIMIT 500)
-			UNION ALL (
-				SELECT lock, true FROM @.holdfast_request
+		SELECT json_agg(json_build_object(
+			'Name', lock,
+			'Status', @.holdfast_read_job(lock, failures_shown)) ORDER BY lock)
+		FROM (
+			SELECT lock COLLATE "C" FROM @.holdfast_names_with_outcomes(prefix, after, 500) AS lock
+			UNION
+			(SELECT lock FROM @.holdfast_schedule WHERE lock >= prefix AND lock > after ORDER BY lock LIMIT 500)
+			UNION (
+				SELECT lock FROM @.holdfast_request
 				WHERE lock >= prefix
 					AND lock > after
 					AND stage IN ('starting', 'running')
 				ORDER BY lock
 				LIMIT 500)
-		), names AS (
-			SELECT lock, bool_or(needs_status) AS needs_status FROM sources GROUP BY lock ORDER BY lock LIMIT 500
-		)
-		SELECT json_agg(json_build_object('Name', lock, 'Status', CASE
-			WHEN needs_status
-				OR (SELECT true FROM @.holdfast_outcome WHERE lock = names.lock AND is_failing LIMIT 1)
-				OR (SELECT true FROM @.holdfast_outcome WHERE lock = names.lock OFFSET fewest_runs - 1 LIMIT 1)
-			THEN @.holdfast_read_job(lock, failures_shown)
-		END) ORDER BY lock)
-		FROM names
+			ORDER BY lock
+			LIMIT 500) AS names
 		WHERE starts_with(lock, prefix));
+END
+$body$;
+
+-- Searches the next names that begin with a prefix for those with at least fewest_runs runs. A program may have a
+-- lock for each order, so one call does a limited amount of work. The search continues after Next, unless that is null.
+CREATE OR REPLACE FUNCTION @.holdfast_find_recurring(prefix text, after text, fewest_runs int)
+RETURNS json LANGUAGE plpgsql AS $body$
+DECLARE
+	names text[];
+	stretch text[];
+BEGIN
+	FOR step IN 1..64 LOOP
+		-- A stretch of the index passes many small locks at once, and the next one skips the rest of a large lock.
+		stretch := ARRAY(SELECT lock FROM @.holdfast_outcome WHERE lock >= prefix AND lock > after ORDER BY lock LIMIT 64);
+		after := stretch[cardinality(stretch)];
+		names := names || ARRAY(
+			SELECT name FROM unnest(stretch) AS name
+			WHERE starts_with(name, prefix)
+			GROUP BY name
+			HAVING count(*) >= fewest_runs
+				OR (name = after AND EXISTS (SELECT FROM @.holdfast_outcome WHERE lock = after OFFSET fewest_runs - 1)));
+		IF after IS NULL
+			OR NOT starts_with(after, prefix)
+		THEN
+			RETURN json_build_object('Names', names);
+		END IF;
+		EXIT WHEN cardinality(names) >= 100;
+	END LOOP;
+	RETURN json_build_object('Names', names, 'Next', after);
 END
 $body$;

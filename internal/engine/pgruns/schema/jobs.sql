@@ -93,3 +93,16 @@ BEGIN
 	PERFORM @.holdfast_record(failure);
 END
 $body$;
+
+-- Notes that a holder has outlasted the time that its work should take. Only reports read the mark.
+CREATE OR REPLACE FUNCTION @.holdfast_mark_overdue(of_lock text, of_number bigint)
+RETURNS void LANGUAGE plpgsql AS $body$
+BEGIN
+	PERFORM @.holdfast_enter(of_lock);
+	UPDATE @.holdfast_request
+	SET overdue = coalesce(overdue, clock_timestamp())
+	WHERE lock = of_lock
+		AND state = 'held'
+		AND number = of_number;
+END
+$body$;

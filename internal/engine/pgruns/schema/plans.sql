@@ -9,7 +9,8 @@ BEGIN
 		'open', 'keepalive', 'end', 'serve_usual', 'acquire', 'granted', 'confirm', 'release',
 		'revoke', 'clear', 'declare', 'dismiss', 'retire', 'start_failed',
 		'look', 'runs_elsewhere', 'read_lock', 'read_runs', 'read_history', 'history_begins',
-		'read_declaration', 'read_job', 'list_jobs', 'list_declared_jobs']
+		'read_declaration', 'read_job', 'list_jobs', 'list_declared_jobs', 'find_recurring', 'list_locks',
+		'mark_overdue']
 	LOOP
 		EXECUTE format('ALTER FUNCTION @.holdfast_%s SET enable_seqscan = off SET enable_bitmapscan = off '
 			'SET plan_cache_mode = force_generic_plan SET jit = off', name);

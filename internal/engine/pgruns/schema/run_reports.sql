@@ -84,8 +84,9 @@ END
 $body$;
 
 -- Describes the newest keys of a lock, at most a given number, each by its latest attempt. With totals, it adds
--- the last success and the number of keys.
-CREATE OR REPLACE FUNCTION @.holdfast_read_runs(of_lock text, most bigint, with_totals boolean DEFAULT false)
+-- the last success and the number of keys. That is a lower bound if the lock has more attempts than most_counted.
+CREATE OR REPLACE FUNCTION @.holdfast_read_runs(
+	of_lock text, most bigint, with_totals boolean DEFAULT false, most_counted bigint DEFAULT NULL)
 RETURNS json LANGUAGE plpgsql AS $body$
 BEGIN
 	RETURN (
@@ -112,7 +113,9 @@ BEGIN
 					AND number = (SELECT number FROM @.holdfast_last_success(of_lock))
 				LIMIT 1) END,
 			'RunCount', CASE WHEN with_totals THEN (
-				SELECT count(DISTINCT key) FROM @.holdfast_runs WHERE lock = of_lock AND attempt > 0) END));
+				SELECT count(DISTINCT key)
+				FROM (SELECT key FROM @.holdfast_runs WHERE lock = of_lock AND attempt > 0 LIMIT most_counted) AS counted)
+			END));
 END
 $body$;
 

@@ -33,7 +33,8 @@ SELECT lock, (r).kind, (r).is_shared, (r).permits, (r).slot, (r).number, (r).tok
 	(s).heard AS last_renewal,
 	(s).heard + (s).ttl AS lease_ends,
 	@.holdfast_revocation(r, now()) AS revocation,
-	(r).revoked_by
+	(r).revoked_by,
+	(r).overdue
 FROM @.holdfast_leased
 WHERE state = 'held'
 	AND lost_at IS NULL;
@@ -41,8 +42,10 @@ WHERE state = 'held'
 CREATE OR REPLACE VIEW @.holdfast_waiters AS
 SELECT lock,
 	row_number() OVER (PARTITION BY lock ORDER BY (r).ticket) AS place,
-	(r).kind, (r).is_shared, (r).permits, (s).label, (s).host, (r).key, (r).since
-FROM @.holdfast_leased
+	(r).kind, (r).is_shared, (r).permits, (s).label, (s).host, (r).key, (r).since,
+	(r).key IS NOT NULL AND EXISTS (
+		SELECT FROM @.holdfast_holders WHERE lock = waiter.lock AND key = (waiter.r).key OFFSET 0) AS is_standby
+FROM @.holdfast_leased AS waiter
 WHERE state = 'waiting'
 	AND lost_at IS NULL;
 
@@ -112,3 +115,8 @@ FROM @.holdfast_leased, @.holdfast_revocation(r, lost_at) AS revocation
 WHERE state = 'held'
 	AND (r).kind <> 'minimum'
 	AND end_cause = 'expired';
+
+CREATE OR REPLACE VIEW @.holdfast_last_holds AS
+SELECT lock, label, host, since, ended
+FROM @.holdfast_last_hold
+WHERE ended > now() - interval '90 days';

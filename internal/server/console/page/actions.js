@@ -32,7 +32,7 @@ export function revoke(lock, holder) {
   ask("Revoke this grant?", [
     facts(lock, holder, { Token: holder.tokenNumber, "Held for": duration(holder.heldMs) }),
     h("p", {}, "The holder is told to stop. Its grant ends when it releases the lock, or after one session TTL. ",
-      "If the holder is gone, such as an abandoned pipeline, choose “Free now” afterwards. The action is audited.",
+      "If the holder is gone, such as an abandoned pipeline, choose “Free now” afterwards. The action is recorded.",
       holder.shared && " New requests wait until all shared holders have left."),
   ], "Revoke", () => call("LockService/RevokeGrant", { lock, grant: holder.grant }).then(({ revision, revocationToken, note }) => {
     if (!revision && !revocationToken) return [notice("bad", holderChanged)];
@@ -48,7 +48,7 @@ export function revoke(lock, holder) {
 export function freeNow(lock, holder) {
   ask("Free this lock now?", [
     facts(lock, holder, { Token: holder.tokenNumber, "Held for": duration(holder.heldMs) }),
-    h("p", {}, "The grant ends at once, and the next client can get the lock. If this holder is still working, only a gate stops its writes. The action is audited."),
+    h("p", {}, "The grant ends at once, and the next client can get the lock. If this holder is still working, only a gate stops its writes. The action is recorded."),
   ], "Free now", () => call("LockService/RevokeGrant", { lock, grant: holder.grant, now: true }).then(({ revision }) => [
     revision ? notice("good", "The grant has ended.") : notice("bad", holderChanged),
   ], failure));

@@ -6,6 +6,8 @@ export const root = new URL(".", location.href).pathname;
 // One proxy may serve several clusters, and none may get another's token.
 const tokenKey = `holdfast-token ${root}`;
 const timeoutMs = 5000;
+/** Explains a request that the server cannot read. */
+export const damagedLink = "This address is damaged. Copy the whole link again.";
 
 /** A failed call. The kind is the service's, or "unreachable" if it did not answer. */
 export class CallError extends Error {
@@ -56,8 +58,9 @@ export async function call(method, request, signal, token = savedToken()) {
   if (!response.ok) {
     const { headers } = response;
     // A request that cannot be decoded is refused before the service gives it a kind.
-    const kind = headers.get("Holdfast-Error-Kind") ?? (response.status === 400 ? "invalid" : "internal");
-    throw new CallError(body.message, kind, headers.get("Holdfast-Error-Outcome") ?? "unknown");
+    const kind = headers.get("Holdfast-Error-Kind");
+    if (!kind && response.status === 400) throw new CallError(damagedLink, "invalid", "no");
+    throw new CallError(body.message, kind ?? "internal", headers.get("Holdfast-Error-Outcome") ?? "unknown");
   }
   hearTime(response.headers.get("Date"));
   return body;

@@ -3,7 +3,7 @@
 
 /** @import {Child, Identity, Query, View} from "./types.js" */
 import { signIn } from "./actions.js";
-import { call, CallError, savedToken, saveToken } from "./api.js";
+import { call, CallError, damagedLink, savedToken, saveToken } from "./api.js";
 import { loadAudit } from "./audit.js";
 import { serverTime, sleep } from "./clock.js";
 import { dismiss } from "./dialog.js";
@@ -29,11 +29,11 @@ const tabs = [
   { id: "overview", title: "Overview", load: loadOverview },
   { id: "locks", title: "Locks", load: loadLocks, offered: (who) => who.readsLocks },
   { id: "jobs", title: "Jobs", load: loadJobs, offered: (who) => who.readsLocks },
-  { id: "sessions", title: "Sessions", load: loadSessions },
+  { id: "sessions", title: "Sessions", load: loadSessions, offered: (who) => !who.engine },
   { id: "etcd", title: "etcd", load: loadKeyLocks, offered: (who) => who.readsKeys },
-  { id: "identities", title: "Identities", load: loadIdentities, offered: (who) => who.enforced },
-  { id: "refusals", title: "Refusals", load: loadRefusals },
-  { id: "audit", title: "Audit", load: loadAudit, offered: (who) => who.operator || !who.enforced },
+  { id: "identities", title: "Identities", load: loadIdentities, offered: (who) => who.enforced && !who.engine },
+  { id: "refusals", title: "Refusals", load: loadRefusals, offered: (who) => !who.engine },
+  { id: "audit", title: "Audit", load: loadAudit, offered: (who) => !who.engine && (who.operator || !who.enforced) },
 ];
 const search = /** @type {HTMLInputElement} */ (byId("prefix"));
 
@@ -61,18 +61,27 @@ function message(title, text, action) {
 
 /** Reads with a quorum, or else from this member alone. @param {AbortSignal} signal */
 async function read(signal) {
-  const { params, load } = route();
+  const { params, tab, load } = route();
   const who = await call("AccessService/WhoAmI", {}, signal);
   if (who.enforced && !who.identity) {
-    const text = savedToken() ? "Your token is no longer accepted." : "This cluster requires an access token or a client certificate.";
+    const need = who.engine ? "This console requires an operator's token."
+      : "This cluster requires an access token or a client certificate.";
+    const text = savedToken() ? "Your token is no longer accepted." : need;
     return { who, view: message("Sign in to Holdfast", text, () => button("Sign in", () => signIn(navigate), { class: "primary" })) };
+  }
+  if (who.engine && tab.offered && !tab.offered(who)) {
+    return { who, view: { ...message("Not available", "This view needs a Holdfast server."), final: true } };
   }
   try {
     return { who, view: await load({ params, signal, who, allowStale: false }) };
   } catch (error) {
     if (!(error instanceof CallError)) throw error;
     if (error.kind === "denied") return { who, view: message("Access denied", error.message) };
-    if (error.kind === "invalid") return { who, view: { ...message("Invalid request", error.message), final: true } };
+    if (error.kind === "invalid") {
+      const text = params.has("page") ? damagedLink : error.message;
+      return { who, view: { ...message("Invalid request", text), final: true } };
+    }
+    if (who.engine) return { ...failed(error), who }; // a database has no local copy to fall back on
     if (error.kind !== "unavailable" && error.kind !== "unreachable") throw error;
     const problem = "no quorum confirms this view. You are seeing this member's local copy, and holders may have changed.";
     return { who, problem, view: await load({ params, signal, who, allowStale: true }) };
@@ -98,7 +107,7 @@ function render() {
   ]);
   update(byId("stale"), [problem && h("p", { class: "warn" }, h("strong", {}, "Stale: "), problem)]);
   byId("view").classList.toggle("stale", Boolean(problem));
-  const source = !view.message && h("small", {}, `${view.poll ? `Revision ${view.poll.afterRevision ?? 0}, read` : "Read"} ${time(state.readAt ?? 0)}`);
+  const source = !view.message && h("small", {}, `${view.poll && !who?.engine ? `Revision ${view.poll.afterRevision ?? 0}, read` : "Read"} ${time(state.readAt ?? 0)}`);
   update(byId("view"), [...view.render(!problem, !silent), source]);
 }
 
@@ -108,7 +117,7 @@ async function follow() {
   updates = new AbortController();
   const { signal } = updates;
   while (!signal.aborted && !document.hidden) {
-    const next = await read(signal).then((result) => ({ ...result, loadedAt: Date.now(), readAt: serverTime() }), failed);
+    const next = await read(signal).then((result) => ({ loadedAt: Date.now(), readAt: serverTime(), ...result }), failed);
     if (signal.aborted) return;
     state = next;
     render();

@@ -8,6 +8,8 @@ import { badge, card, href, owner, portion, shortList, stack, table } from "./wi
 
 const jobsInSummary = 5;
 const jobsInTab = 500;
+const engineNote = "With many locks, this list leaves out healthy jobs that are not declared; holdfast job list shows all. "
+  + "ShedLock's jobs are under Locks.";
 const countedRuns = "Only runs with --schedule or --once-for count.";
 /** @type {Record<string, string>} */
 const failureRules = { "per-key": "each failed key must succeed", "until-success": "a success clears failures" };
@@ -132,7 +134,7 @@ export function jobsSummary(report) {
 }
 
 /** Loads the jobs, the worst first. @param {Query} query @returns {Promise<View>} */
-export async function loadJobs({ allowStale, signal }) {
+export async function loadJobs({ allowStale, signal, who }) {
   const report = await call("DiagnosticsService/Diagnose", { allowStale }, signal);
   const { jobCount = 0, unhealthyJobCount = 0, jobs: worst = [] } = report;
   // The report leaves out healthy jobs without a schedule. Listing those needs a quorum and a recent leader.
@@ -140,7 +142,7 @@ export async function loadJobs({ allowStale, signal }) {
   const page = listsRest ? await call("ScheduleService/ListJobs", {}, signal).catch(() => undefined) : undefined;
   const known = new Set(worst.map((job) => job.lock));
   const jobs = [...worst, ...(page?.jobs ?? []).filter((job) => !known.has(job.lock))].slice(0, jobsInTab);
-  const total = jobs.length < jobCount ? `${portion(jobs, jobCount)}; holdfast job list shows all` : `${count(jobCount)} in total`;
+  const total = jobs.length < jobCount ? `${portion(jobs, jobCount)}; holdfast job list shows all` : `${count(jobCount)} ${who.engine ? "listed" : "in total"}`;
   return {
     title: "Jobs",
     render: () => [
@@ -148,6 +150,7 @@ export async function loadJobs({ allowStale, signal }) {
       jobs.some((job) => job.overdue) && h("p", { class: "notice info" }, `A job can be overdue although its lock is in use. ${countedRuns}`),
       card("Worst first", `Needing attention: ${count(unhealthyJobCount)} · ${total}`,
         jobTable("Jobs", jobs, "No jobs. A lock becomes a job when it is declared, or runs with --schedule or --once-for.")),
+      who.engine && h("p", {}, engineNote),
     ],
   };
 }

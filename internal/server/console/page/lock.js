@@ -10,39 +10,41 @@ import { pastCard } from "./past.js";
 import { refusalCard } from "./refusals.js";
 import { keyCell, lastRunBadge, runsCard } from "./runs.js";
 import { timeline } from "./timeline.js";
-import { badge, button, card, identityLink, lockState, longText, owner, portion, reopening, sessionLink, stack, table } from "./widgets.js";
+import { badge, button, card, identityLink, lockState, longText, owner, portion, reopening, sessionLink, stack, table, waitCell } from "./widgets.js";
 
 /** Loads one lock. @param {Query} query @returns {Promise<View>} */
-export async function loadLock({ params, allowStale, signal }) {
+export async function loadLock({ params, allowStale, signal, who }) {
   const name = params.get("lock") ?? "";
   const [inspection, { allowed = false }, cluster] = await Promise.all([
     call("DiagnosticsService/InspectLock", { lock: name, allowStale }, signal),
     call("AccessService/Can", { right: "operate", lock: name }, signal),
-    call("LockService/ClusterStatus", {}, signal),
+    who.engine ? undefined : call("LockService/ClusterStatus", {}, signal),
   ]);
   const { lock, job, refusals = [] } = inspection;
   const { queue = [] } = lock;
   const keyColumn = queue.some((w) => w.onceFor) ? ["Key"] : [];
   const badges = jobBadges(job);
-  const leads = cluster.nodeId === cluster.leaderId;
+  const leads = cluster?.nodeId === cluster?.leaderId;
   return {
     title: name,
     poll: { lock: name, afterRevision: inspection.read.revision },
     render: (live) => [
       h("div", { class: "title" }, h("h1", { class: "name" }, name), lockState(lock), ...(badges.length > 0 ? badges : [lastRunBadge(lock)])),
-      live && allowed && !leads && leaderNotice(cluster),
+      live && allowed && cluster && !leads && leaderNotice(cluster),
       lock.closedCause && closedNotice(inspection, live, live && allowed && leads),
       ...jobCards(inspection),
+      lock.holders?.some((holder) => holder.overdue) && overdueNotice(),
       holders(lock, live, live && allowed && leads),
       lock.value !== undefined && card("Value", "", longText("Value", value(lock.value))),
-      runsCard(inspection),
-      timeline(inspection, live),
+      lastHoldCard(lock),
+      runsCard(inspection, !who.engine),
+      cluster && timeline(inspection, live),
       card("Waiters", portion(queue, lock.waiters), table("Waiters", ["Place", "Client", "Identity", "Session", "Mode", "Waiting for", ...keyColumn],
-        queue.map((w) => [`${w.sessionId}`, count(w.place), owner(w), identityLink(w.identity), sessionLink(w.sessionId),
-          w.shared ? "Shared" : "Exclusive", duration(w.waitedMs), keyCell(w.onceFor)]),
+        queue.map((w) => [`${w.sessionId ?? w.place}`, count(w.place), owner(w), identityLink(w.identity), sessionLink(w.sessionId),
+          w.shared ? "Shared" : "Exclusive", waitCell(w), keyCell(w.onceFor)]),
         "No client is waiting.")),
       pastCard(inspection),
-      refusalCard(refusals, "No gate has reported a refused token for this lock."),
+      cluster && refusalCard(refusals, "No gate has reported a refused token for this lock."),
     ],
   };
 }
@@ -88,6 +90,20 @@ function holders(lock, live, operate) {
   ]), "No client holds this lock."));
 }
 
+function overdueNotice() {
+  return h("p", { class: "notice bad", "data-key": "overdue" },
+    "This job has outlasted its lockAtMostFor, and no other node can run it. If it hangs, revoke it and then free it.");
+}
+
+/** Says when and where a scheduler's job last ran. @param {Lock} lock */
+function lastHoldCard({ lastHold }) {
+  if (!lastHold) return undefined;
+  const [began, ended] = [Number(lastHold.grantedUnixMs), Number(lastHold.endedUnixMs)];
+  const end = stack(`${duration(Math.max(serverTime() - ended, 0))} ago`, time(ended));
+  return card("Last run", "", table("Last run", ["Client", "Started", "Ended", "Took"],
+    [["last", owner(lastHold), time(began), end, duration(ended - began)]]));
+}
+
 /** Until a leader has logged the time of day, a grant has only an age. @param {Holder} holder @param {boolean} live */
 function since({ grantedUnixMs, heldMs }, live) {
   if (grantedUnixMs) return `since ${time(Number(grantedUnixMs))}`;
@@ -95,8 +111,18 @@ function since({ grantedUnixMs, heldMs }, live) {
 }
 
 /** @param {Holder} holder @param {boolean} live */
-function leaseCell({ ttlLeftMs, revoked, revokeCause, revokeBy }, live) {
+function leaseCell(holder, live) {
+  const { ttlLeftMs, lastHeardMs, revoked, revokeCause, revokeBy } = holder;
   const left = live ? duration(ttlLeftMs) : "Unknown";
-  if (!revoked) return left;
-  return stack(h("span", {}, left, " ", badge(...revocation(revokeCause))), revokeBy && `By ${printable(revokeBy)}`);
+  const silent = live && hasStoppedRenewing(holder);
+  if (!revoked && !silent) return left;
+  const badges = [silent && badge("warn", "Not renewing"), " ", revoked && badge(...revocation(revokeCause))];
+  const details = [silent && `Last renewal ${duration(lastHeardMs)} ago`, revokeBy && `By ${printable(revokeBy)}`];
+  return stack(h("span", {}, left, " ", ...badges), details.filter(Boolean).join(". "));
+}
+
+/** A client renews its lease before half of it has passed. @param {Holder} holder */
+function hasStoppedRenewing({ lastHeardMs, ttlLeftMs, kind, overdue }) {
+  const needsNoRenewal = kind === "minimum" || (kind === "job" && !overdue); // its lease covers its whole term
+  return !needsNoRenewal && Number(lastHeardMs ?? 0) > Number(ttlLeftMs ?? 0);
 }

@@ -33,19 +33,21 @@ export async function loadLocks({ params, allowStale, signal, who }) {
     poll: { prefix, afterRevision: read.revision },
     render: (live) => [
       h("h1", {}, "Locks"),
-      card(prefix ? `Starting with “${prefix}”` : who.enforced ? "Locks that you may read" : "All locks in use", pages({ view: "locks", prefix }, pageToken, nextPageToken),
+      (locks.length > 0 || jobs.length === 0) &&
+      card(prefix ? `Starting with “${prefix}”` : who.enforced && !who.engine ? "Locks that you may read" : "All locks in use", pages({ view: "locks", prefix }, pageToken, nextPageToken),
         table("Locks", ["Lock", "State", "Holder", "Identity", "Held for", "Waiters"], locks.map((lock) => {
           const { name, holders: [first] = [], holderCount = 0 } = lock;
           const holder = holderCount > 1 ? `${count(holderCount)} holders` : first && owner(first);
-          const [problem] = jobBadges(report?.jobs?.find((job) => job.lock === name));
+          const problems = jobBadges(report?.jobs?.find((job) => job.lock === name));
           const [run] = lock.runs ?? [];
-          const health = run?.outcome === "failed" && !run.dismissed ? lastRunBadge(lock) : problem ?? lastRunBadge(lock);
-          const state = stack(h("span", {}, lockState(lock), " ", health), lock.closedCause && `Opens ${reopening(lock, live)}`);
+          const showsRun = problems.length === 0 || (run?.outcome === "failed" && !run.dismissed);
+          const badges = h("div", { class: "badges" }, lockState(lock), showsRun && lastRunBadge(lock), ...problems);
+          const state = stack(badges, lock.closedCause && `Opens ${reopening(lock, live)}`);
           const identities = [...new Set(lock.holders?.map((held) => held.identity))].filter(Boolean);
           const identity = identities.length > 1 ? "Several" : identityLink(identities[0]);
           return [name, lockLink(name), state, holder, identity, first && duration(first.heldMs), count(lock.waiters)];
         }), "No locks. A lock is listed while it is held, waited for, closed, or has a value or remembered runs.")),
-      jobs.length > 0 && card(unlistedJobs, "", jobTable(unlistedJobs, jobs)),
+      jobs.length > 0 && card(`${unlistedJobs}, starting with “${prefix}”`, "", jobTable(unlistedJobs, jobs)),
       prefix && !pageToken && !exact && h("p", {}, "Looking for a lock that is free now? See the history of ", lockLink(prefix), "."),
     ],
   };

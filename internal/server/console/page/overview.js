@@ -5,19 +5,20 @@ import { h } from "./dom.js";
 import { count, duration, size } from "./format.js";
 import { jobsSummary } from "./jobs.js";
 import { memberCard, unreachable, warnings } from "./members.js";
-import { card, href, identityLink, lockLink, owner, portion, table } from "./widgets.js";
+import { card, href, identityLink, lockLink, owner, portion, table, waitCell } from "./widgets.js";
 
 const silentLeaderMs = 1000;
 const surveyMs = 1000;
 
 /** Loads the cluster's health and queues. @param {Query} query @returns {Promise<View>} */
 export async function loadOverview({ allowStale, signal, who }) {
+  if (who.engine) return loadEngineOverview(signal);
   const { members: reports } = await call("InventoryService/SurveyMembers", {}, signal);
   // Without a leader, a confirmed read waits for an election, and the page would go on showing a healthy cluster.
   const mayWait = allowStale || reports.some((node) => node.nodeId === reports[0].leaderId);
   const patience = mayWait ? signal : AbortSignal.any([signal, AbortSignal.timeout(silentLeaderMs)]);
   const report = await call("DiagnosticsService/Diagnose", { allowStale }, patience);
-  const { cluster, queues = [], deadlocks = [] } = report;
+  const { cluster, deadlocks = [] } = report;
   const nodes = [cluster, ...reports.filter((node) => node.nodeId !== cluster.nodeId)];
   const degraded = nodes.some((node) => !node.ready) || cluster.members?.some((m) => unreachable(cluster, m));
   const scarce = (report.capacities ?? []).filter((capacity) => percent(capacity) >= 80);
@@ -44,13 +45,51 @@ export async function loadOverview({ allowStale, signal, who }) {
       deadlocks.length > 0 && card("Possible deadlocks", portion(deadlocks, report.deadlockCount),
         h("p", { class: "notice bad" }, "These sessions wait for each other. Holdfast will not break the cycle: stop one of the clients, or revoke its grant."),
         ...deadlocks.map(cycle)),
+      overdueCard(report),
       jobsSummary(report),
-      who.readsLocks && card("Queues", portion(queues, report.queueCount), table("Queues", ["Lock", "Waiters", "Oldest waiter", "Identity", "Waiting for"],
-        queues.map((q) => [q.lock, lockLink(q.lock), count(q.waiters), owner(q.oldest), identityLink(q.oldest.identity), duration(q.oldest.waitedMs)]),
-        "No client is waiting for a lock.")),
+      who.readsLocks && queuesCard(report),
       live && !degraded && members(live, answering),
     ],
   };
+}
+
+/**
+ * Loads the overview of the PostgreSQL engine, which has no members.
+ * @param {AbortSignal} signal @returns {Promise<View>}
+ */
+async function loadEngineOverview(signal) {
+  const report = await call("DiagnosticsService/Diagnose", {}, signal);
+  return {
+    title: "Overview",
+    render: (live) => [
+      h("h1", {}, "Overview"),
+      h("dl", { class: "stats" },
+        live ? stat("Database", "Answering", "PostgreSQL", "good") : stat("Database", "No contact", "PostgreSQL", "bad"),
+        stat("Held locks", count(report.totals.locks)),
+        ...queueStats(report)),
+      report.incomplete && h("p", { class: "notice warn" }, "The search for undeclared jobs has not ended yet."),
+      overdueCard(report),
+      jobsSummary(report),
+      queuesCard(report),
+      h("p", {}, "Deadlocks are not detected on PostgreSQL. They show as queues that do not move."),
+    ],
+  };
+}
+
+/** @param {Diagnosis} report */
+function queuesCard({ queues = [], queueCount }) {
+  const columns = ["Lock", "Waiters", "Oldest waiter", "Identity", "Waiting for"];
+  return card("Queues", portion(queues, queueCount), table("Queues", columns, queues.map(({ lock, waiters, oldest }) => (
+    [lock, lockLink(lock), count(waiters), owner(oldest), identityLink(oldest.identity), waitCell(oldest)]
+  )), "No client is waiting for a lock."));
+}
+
+/** Lists the ShedLock jobs that have outlasted their limits. @param {Diagnosis} report */
+function overdueCard({ overdueHolds = [], overdueHoldCount }) {
+  const title = "Held past lockAtMostFor";
+  return overdueHolds.length > 0 && card(title, portion(overdueHolds, overdueHoldCount),
+    table(title, ["Lock", "Holder", "Identity", "Held for"], overdueHolds.map(({ lock, holder }) => (
+      [holder.grant, lockLink(lock), owner(holder), identityLink(holder.identity), duration(holder.heldMs)]))));
 }
 
 /** Waits until the members report something else. The death of one is no event. @param {Cluster[]} reports @param {AbortSignal} signal */
@@ -79,14 +118,22 @@ function unconfirmedStat({ members = [] }, reports) {
 }
 
 /** @param {Diagnosis} report @param {Identity} who */
-function counts({ totals, waiters, longestQueue, queues: [oldest] = [] }, who) {
+function counts(report, who) {
+  const { totals } = report;
   return [
     stat("Sessions", count(totals.sessions), who.readsKeys ? `etcd leases: ${count(totals.leases)}` : ""),
     ...(who.readsLocks ? [
       stat("Known locks", count(totals.locks), who.readsKeys ? "Held or free, except etcd" : "Held or free"),
-      stat("Waiters", count(waiters), `Longest queue: ${count(longestQueue)}`),
-      stat("Oldest waiter", oldest ? duration(oldest.oldest.waitedMs) : "None", oldest?.lock),
+      ...queueStats(report),
     ] : []),
+  ];
+}
+
+/** @param {Diagnosis} report */
+function queueStats({ waiters, longestQueue, queues: [oldest] = [] }) {
+  return [
+    stat("Waiters", count(waiters), `Longest queue: ${count(longestQueue)}`),
+    stat("Oldest waiter", oldest ? duration(oldest.oldest.waitedMs) : "None", oldest?.lock),
   ];
 }
 

@@ -21,9 +21,13 @@ export function pastCard(inspection) {
 
 /** Says how far back the record reaches. @param {Past} past */
 function reach({ lossesFromUnixMs, failedRunsFromUnixMs, longHoldsFromUnixMs }) {
-  const [losses, runs, holds] = [lossesFromUnixMs, failedRunsFromUnixMs, longHoldsFromUnixMs].map((ms) => time(Number(ms)));
+  if (!lossesFromUnixMs) return "";
+  // A database lists its failed runs elsewhere.
+  const starts = [lossesFromUnixMs, failedRunsFromUnixMs ?? lossesFromUnixMs, longHoldsFromUnixMs];
+  const [losses, runs, holds] = starts.map((ms) => time(Number(ms)));
   if (losses === runs && losses === holds) return `The record reaches back to ${losses}`;
-  return `The record reaches back to ${losses} for losses, ${runs} for failed runs, and ${holds} for long holds`;
+  const failedRuns = failedRunsFromUnixMs ? ` ${runs} for failed runs,` : "";
+  return `The record reaches back to ${losses} for losses,${failedRuns} and ${holds} for long holds`;
 }
 
 /** @param {Inspection} inspection @param {EndedGrant} grant @param {number} place @returns {Parameters<typeof table>[2][number]} */

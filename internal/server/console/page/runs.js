@@ -30,7 +30,9 @@ export function lastRunBadge({ runs: [run] = [] }) {
 export function outcomeCell(run, inspection) {
   const { exitCode, signal } = run;
   const exit = (exitCode || signal) && `Exit code ${exitCode ?? 0}${signal ? ` after ${printable(signal)}` : ""}`;
-  return stack(badge(...outcomeOf(run)), [loss(run, inspection), exit, printable(run.reason)].filter(Boolean).join(". "));
+  const [tone, text] = outcomeOf(run);
+  const outcome = run.dismissed ? badge("plain", `${text}, dismissed`) : badge(tone, text);
+  return stack(outcome, [loss(run, inspection), exit, printable(run.reason)].filter(Boolean).join(". "));
 }
 
 /** Shows the key of a run or a waiter. @param {string} [key] */
@@ -45,10 +47,14 @@ function earlierAttempts(run) {
   return [h("small", { class: "attempt" }, `${count(run.attempts)}: ${details.filter(Boolean).join(" ")}`), ...earlierAttempts(run.previous)];
 }
 
-/** Lists the remembered runs of a job, if there are any. @param {Inspection} inspection */
-export function runsCard(inspection) {
+/**
+ * Lists the remembered runs of a job, if there are any.
+ * @param {Inspection} inspection @param {boolean} countsAll the console of a database does not count a lock's older keys
+ */
+export function runsCard(inspection, countsAll) {
   const { runs = [], runCount = 0, lastSuccess, forgottenEarly = 0 } = inspection.lock;
-  const total = runs.length < runCount ? `Latest ${count(runs.length)} of ${count(runCount)}` : `${count(runCount)} in total`;
+  const latest = `Latest ${count(runs.length)}${countsAll ? ` of ${count(runCount)}` : ""}`;
+  const total = runs.length < runCount ? latest : `${count(runCount)} in total`;
   const success = lastSuccess ? `Last success ${duration(lastSuccess.endedAgoMs)} ago` : "No success is remembered";
   return runCount > 0 && card("Runs", `${total} · ${success}`,
     forgottenEarly > 0 && h("p", { class: "notice warn" }, `Keys forgotten early, because there were too many: ${count(forgottenEarly)}. They can run again.`),

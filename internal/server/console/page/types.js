@@ -4,8 +4,9 @@
 /**
  * @typedef {{sessionId?: string, identity?: string, label?: string, host?: string}} Owner
  * @typedef {Owner & {grant: string, tokenNumber: string, heldMs?: string, grantedUnixMs?: string, ttlLeftMs?: string, shared?: boolean,
- *   revoked?: boolean, revokeCause?: string, revokeBy?: string}} Holder
- * @typedef {Owner & {place?: number, waitedMs?: string, shared?: boolean, onceFor?: string}} Waiter
+ *   revoked?: boolean, revokeCause?: string, revokeBy?: string, lastHeardMs?: string, kind?: string,
+ *   overdue?: boolean}} Holder
+ * @typedef {Owner & {place?: number, waitedMs?: string, shared?: boolean, onceFor?: string, kind?: string}} Waiter
  * @typedef {Owner & {key: string, outcome: string, attempts?: number, started: string, ended?: string, startedAgoMs?: string, endedAgoMs?: string,
  *   grant: string, exitCode?: number, signal?: string, cause?: string, reason?: string, dismissed?: boolean, previous?: Run}} Run
  * @typedef {{lock: string, lastRun?: Run, lastSuccess?: Run, overdue?: boolean, retired?: boolean, nextDue?: string, deadline?: string, succeeded?: string,
@@ -13,12 +14,13 @@
  *   running?: boolean, missed?: string, failedKeyCount?: number, failedKeys?: Run[]}} Job
  * @typedef {{name: string, used?: string, limit: string}} Capacity
  * @typedef {{name: string, holders?: Holder[], holderCount?: number, waiters?: number, queue?: Waiter[], limit?: number,
- *   value?: string, closedCause?: string, opensInMs?: string, closedBy?: Owner, runs?: Run[], runCount?: number, lastSuccess?: Run, forgottenEarly?: number}} Lock
+ *   value?: string, closedCause?: string, opensInMs?: string, closedBy?: Owner, runs?: Run[], runCount?: number, lastSuccess?: Run, forgottenEarly?: number,
+ *   lastHold?: Owner & {grantedUnixMs: string, endedUnixMs: string}}} Lock
  * @typedef {{read: {revision?: string}}} Read
  * @typedef {{event: Owner & {grant: string, tokenNumber: string, cause: string, by?: string, onceFor?: string, failed?: boolean, unixMs?: string},
  *   agoMs?: string, heldMs?: string, revoked?: boolean, revokeCause?: string, stoppingMs?: string, silentMs?: string,
  *   grantedUnixMs?: string, freedBy?: string, notStarted?: boolean, reason?: string, exitCode?: number, signal?: string}} EndedGrant
- * @typedef {{ended?: EndedGrant[], lossesFromUnixMs: string, failedRunsFromUnixMs: string, longHoldsFromUnixMs: string, omissions?: boolean}} Past
+ * @typedef {{ended?: EndedGrant[], lossesFromUnixMs?: string, failedRunsFromUnixMs?: string, longHoldsFromUnixMs?: string, omissions?: boolean}} Past
  * @typedef {{lock?: string, gate?: string, place?: string, from?: string, kind: string, use?: string, offered?: string, seen?: string,
  *   count?: number, last: string, ahead?: boolean}} Refusal
  * @typedef {Read & {lock: Lock, job?: Job, closingRevision?: string, ended?: EndedGrant[], historyMs?: string, past: Past, refusals?: Refusal[]}} Inspection
@@ -30,9 +32,10 @@
  * @typedef {Read & {waiters?: number, queueCount?: number, longestQueue?: number, queues?: {lock: string, waiters: number, oldest: Waiter}[],
  *   deadlockCount?: number, deadlocks?: Deadlock[], incomplete?: boolean, cluster: Cluster,
  *   jobCount?: number, unhealthyJobCount?: number, jobs?: Job[], capacities?: Capacity[],
+ *   overdueHoldCount?: number, overdueHolds?: {lock: string, holder: Holder}[],
  *   totals: {locks?: string, sessions?: string, leases?: string, wholeCluster?: boolean}}} Diagnosis
  * @typedef {{enforced?: boolean, identity?: string, credential?: string, operator?: boolean, readsLocks?: boolean, readsKeys?: boolean,
- *   quotas?: {name: string, limit: string, used?: string}[]}} Identity
+ *   engine?: boolean, quotas?: {name: string, limit: string, used?: string}[]}} Identity
  * @typedef {{name: string, limit?: string, used?: string, refused?: string}} QuotaUsage
  * @typedef {{name: string, roles?: string[], quotas: QuotaUsage[], denied?: string}} IdentityUsage
  * @typedef {Owner & {id: string, lease?: string, ttlMs?: string, ttlLeftMs?: string, ageMs?: string, suspected?: boolean,

@@ -1,4 +1,4 @@
-/** @import {Child, Lock, Owner} from "./types.js" */
+/** @import {Child, Lock, Owner, Waiter} from "./types.js" */
 import { serverTime } from "./clock.js";
 import { h } from "./dom.js";
 import { count, duration, leaseID, printable, time } from "./format.js";
@@ -15,7 +15,7 @@ export function lockLink(name) {
 
 /** Links to a session. @param {string} [id] */
 export function sessionLink(id = "") {
-  return h("a", { class: "name id", href: href({ view: "sessions", session: id }) }, id);
+  return id && h("a", { class: "name id", href: href({ view: "sessions", session: id }) }, id);
 }
 
 /** Links to an etcd lease. @param {string} id */
@@ -58,7 +58,7 @@ export function stack(main, detail) {
 /** Names a session and its host. @param {Owner} who */
 export function owner(who) {
   if (who.label) return stack(printable(who.label), printable(who.host));
-  return who.host ? stack(printable(who.host), "No label") : stack("No label", `session ${who.sessionId}`);
+  return who.host ? stack(printable(who.host), "No label") : stack("No label", who.sessionId && `session ${who.sessionId}`);
 }
 
 /** Builds a titled section. @param {string} title @param {Child} note @param {Child[]} content */
@@ -67,8 +67,8 @@ export function card(title, note, ...content) {
 }
 
 /**
- * Builds a table that scrolls, also by keyboard. It omits the column "Identity" if that
- * is empty, as it is without an access policy.
+ * Builds a table that scrolls, also by keyboard. It omits the columns "Identity" and "Session" if they
+ * are empty, as they are without an access policy, and on the PostgreSQL engine.
  * @param {string} label
  * @param {string[]} columns
  * @param {[key: string, ...cells: Child[]][]} rows
@@ -76,7 +76,8 @@ export function card(title, note, ...content) {
  */
 export function table(label, columns, rows, empty) {
   if (rows.length === 0) return h("p", { class: "empty" }, empty);
-  const shown = [...columns.entries()].filter(([i, name]) => name !== "Identity" || rows.some((row) => row[i + 1]));
+  const optional = ["Identity", "Session"];
+  const shown = [...columns.entries()].filter(([i, name]) => !optional.includes(name) || rows.some((row) => row[i + 1]));
   const head = h("tr", {}, ...shown.map(([, name]) => h("th", { scope: "col" }, name)));
   const body = rows.map(([key, ...cells]) => h("tr", { "data-key": key }, ...shown.map(([i, name]) => h("td", { "data-label": name }, cells[i]))));
   return h("div", { class: "scroll", role: "region", tabindex: "0", "aria-label": label }, h("table", {}, h("thead", {}, head), h("tbody", {}, ...body)));
@@ -101,6 +102,16 @@ export function reopening({ opensInMs }, live) {
 export function lockState({ holders = [], holderCount, limit = 1, closedCause }) {
   if (holders.length === 0) return closedCause ? badge("warn", "Closed") : badge("plain", "Free");
   if (holders.some((holder) => holder.revoked)) return badge("warn", "Revoking");
+  if (holders.some((holder) => holder.overdue)) return badge("bad", "Held past its limit");
+  if (holders[0].kind === "minimum") return badge("plain", "Minimum hold");
   if (limit > 1) return badge("info", `${holderCount} of ${limit} held`);
   return badge("info", holders[0].shared ? "Shared" : "Held");
+}
+
+/** @type {Record<string, string>} */
+const lasting = { candidate: "Candidate", standby: "Standby", minimum: "lockAtLeastFor" };
+
+/** Shows how long a client has waited, and says if that is intended. @param {Waiter} waiter */
+export function waitCell({ waitedMs, kind = "" }) {
+  return stack(duration(waitedMs), lasting[kind]);
 }

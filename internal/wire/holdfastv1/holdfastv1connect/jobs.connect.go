@@ -40,6 +40,8 @@ const (
 	// JobServiceExtendSessionProcedure is the fully-qualified name of the JobService's ExtendSession
 	// RPC.
 	JobServiceExtendSessionProcedure = "/holdfast.v1.JobService/ExtendSession"
+	// JobServiceMarkOverdueProcedure is the fully-qualified name of the JobService's MarkOverdue RPC.
+	JobServiceMarkOverdueProcedure = "/holdfast.v1.JobService/MarkOverdue"
 )
 
 // JobServiceClient is a client for the holdfast.v1.JobService service.
@@ -51,6 +53,10 @@ type JobServiceClient interface {
 	// It is idempotent, and never lowers a TTL. It fails as not-held while the session
 	// holds a revoked grant, and as limit above the identity's TTL quota.
 	ExtendSession(context.Context, *connect.Request[holdfastv1.ExtendSessionRequest]) (*connect.Response[holdfastv1.ExtendSessionResponse], error)
+	// MarkOverdue reports that a holder has outlasted the time that its work should take. Monitors
+	// show the mark until the grant ends, and it has no other effect. The call is idempotent, and does
+	// nothing unless the session holds the grant. It needs cluster version 13.
+	MarkOverdue(context.Context, *connect.Request[holdfastv1.MarkOverdueRequest]) (*connect.Response[holdfastv1.MarkOverdueResponse], error)
 }
 
 // NewJobServiceClient constructs a client for the holdfast.v1.JobService service. By default, it
@@ -76,6 +82,12 @@ func NewJobServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...
 			connect.WithSchema(jobServiceMethods.ByName("ExtendSession")),
 			connect.WithClientOptions(opts...),
 		),
+		markOverdue: connect.NewClient[holdfastv1.MarkOverdueRequest, holdfastv1.MarkOverdueResponse](
+			httpClient,
+			baseURL+JobServiceMarkOverdueProcedure,
+			connect.WithSchema(jobServiceMethods.ByName("MarkOverdue")),
+			connect.WithClientOptions(opts...),
+		),
 	}
 }
 
@@ -83,6 +95,7 @@ func NewJobServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...
 type jobServiceClient struct {
 	clearRun      *connect.Client[holdfastv1.ClearRunRequest, holdfastv1.ClearRunResponse]
 	extendSession *connect.Client[holdfastv1.ExtendSessionRequest, holdfastv1.ExtendSessionResponse]
+	markOverdue   *connect.Client[holdfastv1.MarkOverdueRequest, holdfastv1.MarkOverdueResponse]
 }
 
 // ClearRun calls holdfast.v1.JobService.ClearRun.
@@ -95,6 +108,11 @@ func (c *jobServiceClient) ExtendSession(ctx context.Context, req *connect.Reque
 	return c.extendSession.CallUnary(ctx, req)
 }
 
+// MarkOverdue calls holdfast.v1.JobService.MarkOverdue.
+func (c *jobServiceClient) MarkOverdue(ctx context.Context, req *connect.Request[holdfastv1.MarkOverdueRequest]) (*connect.Response[holdfastv1.MarkOverdueResponse], error) {
+	return c.markOverdue.CallUnary(ctx, req)
+}
+
 // JobServiceHandler is an implementation of the holdfast.v1.JobService service.
 type JobServiceHandler interface {
 	// ClearRun forgets one run of a lock, so that its key can run again (operator). It
@@ -104,6 +122,10 @@ type JobServiceHandler interface {
 	// It is idempotent, and never lowers a TTL. It fails as not-held while the session
 	// holds a revoked grant, and as limit above the identity's TTL quota.
 	ExtendSession(context.Context, *connect.Request[holdfastv1.ExtendSessionRequest]) (*connect.Response[holdfastv1.ExtendSessionResponse], error)
+	// MarkOverdue reports that a holder has outlasted the time that its work should take. Monitors
+	// show the mark until the grant ends, and it has no other effect. The call is idempotent, and does
+	// nothing unless the session holds the grant. It needs cluster version 13.
+	MarkOverdue(context.Context, *connect.Request[holdfastv1.MarkOverdueRequest]) (*connect.Response[holdfastv1.MarkOverdueResponse], error)
 }
 
 // NewJobServiceHandler builds an HTTP handler from the service implementation. It returns the path
@@ -125,12 +147,20 @@ func NewJobServiceHandler(svc JobServiceHandler, opts ...connect.HandlerOption) 
 		connect.WithSchema(jobServiceMethods.ByName("ExtendSession")),
 		connect.WithHandlerOptions(opts...),
 	)
+	jobServiceMarkOverdueHandler := connect.NewUnaryHandler(
+		JobServiceMarkOverdueProcedure,
+		svc.MarkOverdue,
+		connect.WithSchema(jobServiceMethods.ByName("MarkOverdue")),
+		connect.WithHandlerOptions(opts...),
+	)
 	return "/holdfast.v1.JobService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case JobServiceClearRunProcedure:
 			jobServiceClearRunHandler.ServeHTTP(w, r)
 		case JobServiceExtendSessionProcedure:
 			jobServiceExtendSessionHandler.ServeHTTP(w, r)
+		case JobServiceMarkOverdueProcedure:
+			jobServiceMarkOverdueHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -146,4 +176,8 @@ func (UnimplementedJobServiceHandler) ClearRun(context.Context, *connect.Request
 
 func (UnimplementedJobServiceHandler) ExtendSession(context.Context, *connect.Request[holdfastv1.ExtendSessionRequest]) (*connect.Response[holdfastv1.ExtendSessionResponse], error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("holdfast.v1.JobService.ExtendSession is not implemented"))
+}
+
+func (UnimplementedJobServiceHandler) MarkOverdue(context.Context, *connect.Request[holdfastv1.MarkOverdueRequest]) (*connect.Response[holdfastv1.MarkOverdueResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("holdfast.v1.JobService.MarkOverdue is not implemented"))
 }

@@ -10,7 +10,7 @@ import java.util.concurrent.atomic.AtomicBoolean;
 final class JobLimit {
   private final Grant grant;
   private final boolean keepsAlive;
-  private final AtomicBoolean warned = new AtomicBoolean();
+  private final AtomicBoolean reported = new AtomicBoolean();
 
   JobLimit(Grant grant, boolean keepsAlive) {
     this.grant = grant;
@@ -20,15 +20,16 @@ final class JobLimit {
   /** Counts the limit from now. It throws if the grant is lost. */
   void set(Duration limit) {
     if (keepsAlive && grant instanceof DefaultGrant own) {
-      own.keepAliveBeyond(limit, () -> warnOnce(own));
+      own.keepAliveBeyond(limit, () -> reportOnce(own));
     } else {
       grant.expireAfter(limit);
     }
   }
 
   /** A plain revocation gives the holder one lease to stop, which is a whole limit for a job. */
-  private void warnOnce(DefaultGrant own) {
-    if (own.isHeld() && !warned.getAndSet(true)) {
+  private void reportOnce(DefaultGrant own) {
+    if (own.isHeld() && !reported.getAndSet(true)) {
+      own.markOverdue();
       own.warn(
           ("job %s has outlasted its lockAtMostFor, and keeps its lock while it runs;"
                   + " if it hangs, run: holdfast lock revoke %s --token %d --now")

@@ -173,6 +173,20 @@ class EngineProviderTest {
   }
 
   @Test
+  void hungJobIsOverdueUntilItEndsAndThenHasALastRun() {
+    LockProvider jobs = provider.withKeepAlive(() -> Optional.of(true));
+    SimpleLock lock = jobs.lock(limits(DAY, ZERO)).orElseThrow();
+    lock = lock.extend(Duration.ofMillis(1), ZERO).orElseThrow();
+    until("the mark", () -> !column("kind", "holdfast_holders", "overdue IS NOT NULL").isEmpty());
+    assertTrue(database.cli("lock", "get", name).contains("outlasted its lockAtMostFor"));
+    lock.unlock();
+    assertEquals("", database.cli("lock", "check", "--prefix", name).strip());
+    assertEquals(List.of(name), column("label", "holdfast_last_holds"));
+    String shown = database.cli("lock", "get", name);
+    assertTrue(shown.matches("(?s).*last run:? +\"" + name + "\" on .*"), shown);
+  }
+
+  @Test
   void expiredMinimumIsNoLossAndNoSuccessor() {
     SimpleLock lock = provider.lock(limits(DAY, HOUR)).orElseThrow();
     GrantHistory history = ((DefaultGrant) Grant.current(name)).history();

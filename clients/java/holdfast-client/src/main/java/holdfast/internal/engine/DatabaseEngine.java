@@ -140,6 +140,7 @@ public final class DatabaseEngine implements Engine {
       case ACQUIRE -> session.acquire(request, timeout);
       case CANCEL -> (Step.Alone) () -> session.cancel(EngineSession.requestOf(request), timeout);
       case RELEASE -> session.release(request.number("grant"), request.flag("failed"));
+      case MARK_OVERDUE -> (Step.Alone) () -> session.markOverdue(request.number("grant"), timeout);
       case CONFIRM_RUN -> session.confirm(request.text("token"), /* used= */ true, timeout);
       case REFUND_PERIOD -> session.confirm(request.text("token"), /* used= */ false, timeout);
       default -> throw unsupported(method);

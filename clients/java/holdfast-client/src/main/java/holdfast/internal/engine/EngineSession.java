@@ -168,6 +168,16 @@ final class EngineSession {
     return Json.EMPTY;
   }
 
+  /** Marks a grant for monitors, unless it has been released. */
+  Json markOverdue(long grant, long timeout) throws RpcException {
+    Claim claim = byId.get(grant);
+    if (claim != null) {
+      var arguments = Map.of("lock", claim.lock, "number", claim.number);
+      link.ask(Queries.of("mark overdue", arguments), timeout);
+    }
+    return Json.EMPTY;
+  }
+
   /** Frees a grant that no claim has, because a crash or a failover has lost its release. */
   void dropUnlessClaimed(String request, long timeout) throws RpcException {
     if (!byRequest.containsKey(request)) {

@@ -65,6 +65,7 @@ public final class MemoryService implements LocalService {
       case RELEASE -> release(session(request), request);
       case REFUND_PERIOD -> refund(session(request), request.text("token"));
       case CONFIRM_RUN -> confirm(session(request), request.text("token"));
+      case MARK_OVERDUE -> Json.EMPTY; // nobody monitors this service
       case GET_LOCK -> Json.EMPTY.with("lock", lock(request.text("lock")).describe());
       default ->
           throw RpcException.refusal(

@@ -14,6 +14,7 @@ public enum Method {
   CLUSTER_STATUS("LockService/ClusterStatus", ""),
   INSPECT_LOCK("DiagnosticsService/InspectLock", ""),
   CONFIRM_RUN("RunService/ConfirmRun", "confirmRun"),
+  MARK_OVERDUE("JobService/MarkOverdue", ""),
   REFUND_PERIOD("PeriodService/RefundPeriod", "");
 
   final String path;

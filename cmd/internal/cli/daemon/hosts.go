@@ -1,4 +1,4 @@
-package servecmd
+package daemon
 
 import (
 	"net/url"
@@ -8,8 +8,8 @@ import (
 	"holdfast/cmd/internal/cli/exit"
 )
 
-// parseAllowedHosts returns the host names in a list of names, addresses or URLs.
-func parseAllowedHosts(list string) ([]string, error) {
+// ParseAllowedHosts returns the host names in a list of names, addresses or URLs.
+func ParseAllowedHosts(list string) ([]string, error) {
 	var hosts []string
 	for entry := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) }) {
 		text := entry
