@@ -101,7 +101,7 @@ func (f *minutelyFleet) runFiveOccurrences(stopService, startService func()) {
 	all := append(awake, paused)
 	f.reports(5, "succeeded", all...)
 	for _, p := range all {
-		if log := p.stops().stderr.String(); strings.Contains(log, "another command") {
+		if log := p.stops().stderr.String(); strings.Contains(log, "was skipped") {
 			t.Errorf("a replica was taken for another command:\n%s", log)
 		}
 	}
