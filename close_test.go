@@ -3,6 +3,7 @@ package holdfast_test
 import (
 	"context"
 	"errors"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -11,8 +12,10 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/engine/memlock"
 	"holdfast/internal/testkit/logtest"
 	"holdfast/internal/testkit/testutil"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/schedule"
 )
 
@@ -174,11 +177,106 @@ func TestCloseInsideAFunctionDoesNotWaitForIt(t *testing.T) {
 	}
 }
 
-// A grant from Acquire has no function that could return, so it must not stay for another one's sake.
+// A handle is a grant or a set, as its caller uses it.
+type handle interface {
+	Context() context.Context
+	Release(context.Context, ...holdfast.ReleaseOption) error
+}
+
+type acquireCall = func(context.Context, *holdfast.FencedLocker, ...holdfast.HoldOption) (handle, error)
+
+// callsWithAHandle all take the lock "billing".
+var callsWithAHandle = map[string]acquireCall{
+	"Acquire": func(ctx context.Context, l *holdfast.FencedLocker, opts ...holdfast.HoldOption) (handle, error) {
+		return l.Acquire(ctx, "billing", asAcquireOptions(opts)...)
+	},
+	"TryAcquire": func(ctx context.Context, l *holdfast.FencedLocker, opts ...holdfast.HoldOption) (handle, error) {
+		return l.Efficiency().TryAcquire(ctx, "billing", opts...)
+	},
+	"AcquireAll": func(ctx context.Context, l *holdfast.FencedLocker, opts ...holdfast.HoldOption) (handle, error) {
+		other := holdfast.Named("customers", asAcquireOptions(opts)...)
+		return l.AcquireAll(ctx, []holdfast.Want{holdfast.Named("billing"), other})
+	},
+}
+
+func asAcquireOptions(opts []holdfast.HoldOption) (all []holdfast.AcquireOption) {
+	for _, opt := range opts {
+		all = append(all, opt)
+	}
+	return all
+}
+
+// Close freed a grant from Acquire, and the next holder started beside its work.
+func TestCloseKeepsAGrantUntilItIsReleased(t *testing.T) {
+	for name, acquire := range callsWithAHandle {
+		log := logtest.CaptureDefault(t)
+		synctest.Test(t, func(t *testing.T) {
+			f := newOnceFixture(t)
+			held := testutil.Must(acquire(t.Context(), f.holder))(t)
+			began := time.Now()
+			testutil.Check(t, f.holder.Close(t.Context()))
+			testutil.Check(t, f.holder.Close(t.Context()))
+			lost, ok := errors.AsType[*holdfast.Lost](context.Cause(held.Context()))
+			if !ok || lost.Cause != holdfast.CauseClosed || time.Since(began) > 0 {
+				t.Errorf("%s: the work was told %v after %v", name, lost, time.Since(began))
+			}
+			time.AfterFunc(time.Hour, func() { _ = held.Release(t.Context()) })
+			testutil.Must(f.job.Acquire(t.Context(), "billing", holdfast.UntilClose()))(t)
+			if took := time.Since(began); took != time.Hour {
+				t.Errorf("%s: the next holder got the lock after %v, want an hour", name, took)
+			}
+		})
+		if text := log.String(); strings.Count(text, keptWarning) != 1 || !strings.Contains(text, "billing") {
+			t.Errorf("%s: want one warning that names the lock:\n%s", name, text)
+		}
+	}
+}
+
+const keptWarning = "keeps these locks"
+
+func TestCloseFreesAGrantWithoutWork(t *testing.T) {
+	log := logtest.CaptureDefault(t)
+	for name, acquire := range callsWithAHandle {
+		for _, isReleased := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				f := newOnceFixture(t)
+				if isReleased {
+					testutil.Check(t, testutil.Must(acquire(t.Context(), f.holder))(t).Release(t.Context()))
+				} else {
+					defer runtime.KeepAlive(testutil.Must(acquire(t.Context(), f.holder, holdfast.UntilClose()))(t))
+				}
+				testutil.Check(t, f.holder.Close(t.Context()))
+				if holder := f.service.Lock("billing").Holder; holder != nil {
+					t.Errorf("%s, released %t: the lock is held by %v", name, isReleased, holder)
+				}
+			})
+		}
+	}
+	if strings.Contains(log.String(), keptWarning) {
+		t.Errorf("Close has warned:\n%s", log)
+	}
+}
+
+func TestAClosedLockerFreesAGrantThatIsCollected(t *testing.T) {
+	for _, acquire := range callsWithAHandle {
+		service := memlock.New(nil)
+		defer service.Close()
+		l := testutil.Must(service.Locker(&holdfast.Options{TTL: time.Hour}))(t)
+		held := testutil.Must(acquire(t.Context(), l))(t)
+		testutil.Check(t, l.Close(t.Context()))
+		runtime.KeepAlive(held)
+		testwait.Until(t, "the lock to be free", func() bool {
+			runtime.GC()
+			return service.Lock("billing").Holder == nil
+		})
+	}
+}
+
+// A grant with UntilClose must not stay for another one's sake.
 func TestCloseFreesOtherGrantsBesideARunningFunction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newOnceFixture(t)
-		plain := testutil.Must(f.holder.Acquire(t.Context(), "plain"))(t)
+		plain := testutil.Must(f.holder.Acquire(t.Context(), "plain", holdfast.UntilClose()))(t)
 		finish, result := make(chan struct{}), make(chan error)
 		go func() {
 			result <- callsWithAFunction["Run"](t.Context(), f.holder, func(context.Context) error {
@@ -239,7 +337,7 @@ func TestUnheededCallsWarnWithoutALogger(t *testing.T) {
 		<-time.After(time.Minute)
 	})
 	for _, want := range []string{
-		"the lock stays held: a job succeeds by returning nil", "keeps a lock until its function returns",
+		"the lock stays held: a job succeeds by returning nil", keptWarning,
 	} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("the log lacks %q:\n%s", want, log)

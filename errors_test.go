@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -33,7 +34,7 @@ func TestWaitForOwnLockSaysThatLocksAreNotReentrant(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := newHost(t)
 				other := testutil.Must(h.service.Locker(nil))(t)
-				defer other.Close(t.Context())
+				defer lockertest.Close(other)
 				g := testutil.Must(h.Acquire(t.Context(), "job"))(t)
 				defer g.Release(t.Context())
 				for l, isHolder := range map[*holdfast.FencedLocker]bool{h.FencedLocker: true, other: false} {

@@ -10,6 +10,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/memlock"
+	"holdfast/internal/testkit/lockertest"
 )
 
 // keyOf is the key that the next holder of lock has for an operation.
@@ -19,7 +20,7 @@ func keyOf(t *testing.T, s *memlock.Service, lock, operation string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close(t.Context())
+	defer lockertest.Close(l)
 	g, err := l.Acquire(t.Context(), lock)
 	if err != nil {
 		t.Fatal(err)
@@ -41,7 +42,7 @@ func TestIdempotencyKeyIsTheOperations(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close(t.Context())
+	defer lockertest.Close(l)
 	old, err := l.Acquire(t.Context(), lock)
 	if err != nil {
 		t.Fatal(err)
@@ -78,7 +79,7 @@ func TestIdempotencyKeyRefusesAttempts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close(t.Context())
+	defer lockertest.Close(l)
 	g, err := l.Acquire(t.Context(), "billing")
 	if err != nil {
 		t.Fatal(err)

@@ -101,8 +101,8 @@ func (l *FencedLocker) Run(ctx context.Context, name string, fn func(ctx context
 	return g.h.Run(ctx, &g.ctx, func(ctx context.Context) error { return fn(ctx, g) })
 }
 
-// Close ends the session, which frees its locks and cancels its queued requests. It
-// cancels the grants' contexts with [CauseClosed] and closes the engine. Like
+// Close cancels the queued requests, and the grants' contexts with [CauseClosed]. It ends
+// the session and closes the engine once no work is left. Like
 // [Grant.Release], it ignores cancellation of ctx, returns in bounded time and is
 // idempotent.
 //
@@ -111,8 +111,10 @@ func (l *FencedLocker) Run(ctx context.Context, name string, fn func(ctx context
 // should pass its context, so that Close does not wait for it.
 //
 // A function keeps its locks until it returns or the process ends, also after Close has returned.
-// Renewing them needs any client or pool that you gave the engine, so close that only after those
-// calls have returned, or as the process exits.
+// A grant from an acquire keeps its lock until it is released, and Close does not wait for that. Close
+// frees it only if it has [UntilClose] or was garbage collected, and logs the names of the locks that
+// stay held. Renewing them needs any client or pool that you gave the engine, so close that only after
+// their release, or as the process exits.
 //
 // Close also waits for a job that is delivering its outcome. A job that is just starting is not
 // called, and leaves its key unused.

@@ -15,6 +15,7 @@ import (
 	"holdfast"
 	"holdfast/engine/memlock"
 	"holdfast/internal/driver"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -33,7 +34,7 @@ func newHost(t *testing.T) *host {
 	start := time.Now()
 	clock := func() time.Duration { return time.Since(start) + time.Duration(h.paused.Load()) }
 	h.FencedLocker = testutil.Must(h.service.Locker(&holdfast.Options{TTL: workTTL, Clock: clock}))(t)
-	t.Cleanup(func() { _ = h.Close(t.Context()) })
+	t.Cleanup(func() { _ = lockertest.Close(h) })
 	return h
 }
 
@@ -443,7 +444,7 @@ func TestErrorsOfABusyLock(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := newHost(t)
 				other := testutil.Must(h.service.Locker(nil))(t)
-				defer other.Close(t.Context())
+				defer lockertest.Close(other)
 				g := testutil.Must(h.Acquire(t.Context(), "job"))(t)
 				defer g.Release(t.Context())
 				for l, want := range map[*holdfast.FencedLocker]string{h.FencedLocker: row.own, other: row.other} {

@@ -81,7 +81,7 @@ func besideFlood(ctx context.Context, t *trial) (round report.Round, err error) 
 	defer holder.Close(ctx)
 	held := make([]*holdfast.Grant, 100)
 	if err := load.Parallel(len(held), func(i int) (err error) {
-		held[i], err = holder.Locker().Acquire(ctx, t.name(policyRules-1-i))
+		held[i], err = holder.Locker().Acquire(ctx, t.name(policyRules-1-i), holdfast.UntilClose())
 		return err
 	}); err != nil {
 		return round, err
@@ -107,7 +107,8 @@ func startFlood(ctx context.Context, t *trial) (stop func() int64, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := client.Locker().Acquire(ctx, "flood/"+t.prefix); err != nil { // opens the session within the rate
+	kept := holdfast.UntilClose()
+	if _, err := client.Locker().Acquire(ctx, "flood/"+t.prefix, kept); err != nil { // opens the session within the rate
 		return nil, errors.Join(err, client.Close(ctx))
 	}
 	flooding, cancel := context.WithCancel(ctx)
@@ -121,9 +122,9 @@ func startFlood(ctx context.Context, t *trial) (stop func() int64, err error) {
 				case 0:
 					_, err = client.LockPage(flooding, "", "", cluster.ListOptions{})
 				case 1:
-					_, err = client.Locker().Acquire(flooding, t.name(n%policyRules))
+					_, err = client.Locker().Acquire(flooding, t.name(n%policyRules), kept)
 				default:
-					_, err = client.Locker().Acquire(flooding, fmt.Sprintf("flood/%d/%d", worker, n))
+					_, err = client.Locker().Acquire(flooding, fmt.Sprintf("flood/%d/%d", worker, n), kept)
 				}
 				if err != nil && flooding.Err() == nil {
 					refused.Add(1)

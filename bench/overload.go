@@ -179,7 +179,7 @@ func (h *holders) start(ctx context.Context, leader *localcluster.Node) error {
 			return err
 		}
 		h.clients = append(h.clients, c)
-		g, err := c.Locker().Acquire(ctx, fmt.Sprint("held/", i))
+		g, err := c.Locker().Acquire(ctx, fmt.Sprint("held/", i), holdfast.UntilClose())
 		if err != nil {
 			return err
 		}

@@ -3,7 +3,6 @@
 package deploy
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"os"
@@ -17,6 +16,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/base/tlsfiles"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -87,7 +87,7 @@ func (p *proxied) holdThroughFreezes(servers string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer c.Close(context.Background())
+		defer lockertest.Close(c)
 		g, err := c.Locker().Acquire(t.Context(), fmt.Sprint("held/", i))
 		if err != nil {
 			t.Fatal(err)

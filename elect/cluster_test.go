@@ -15,6 +15,7 @@ import (
 	"holdfast/internal/driver"
 	"holdfast/internal/server"
 	"holdfast/internal/testkit/faultproxy"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
@@ -32,7 +33,7 @@ func dial(t *testing.T, addr, label string, ttl time.Duration) *cluster.Client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = c.Close(context.Background()) })
+	t.Cleanup(func() { _ = lockertest.Close(c) })
 	return c
 }
 

@@ -12,6 +12,7 @@ import (
 	"holdfast"
 	"holdfast/elect"
 	"holdfast/engine/memlock"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -100,7 +101,7 @@ func TestFollowerOnMemlock(t *testing.T) {
 		var candidates []*elect.Elector
 		for _, label := range []string{"a:8080", "b:8080"} {
 			locker := testutil.Must(service.Locker(&holdfast.Options{Label: label}))(t)
-			t.Cleanup(func() { _ = locker.Close(ctx) })
+			t.Cleanup(func() { _ = lockertest.Close(locker) })
 			candidates = append(candidates, testutil.Must(elect.New(locker, office, nil))(t))
 		}
 		var seen []string

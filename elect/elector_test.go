@@ -14,6 +14,7 @@ import (
 	"holdfast/elect"
 	"holdfast/internal/driver"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 )
 
 // C32: whatever ends a time in office, all candidates stand again, and one of
@@ -148,7 +149,7 @@ func (w *world) sleeper(o elect.Options) (e *elect.Elector, sleep func(time.Dura
 	if err != nil {
 		w.Fatal(err)
 	}
-	w.Cleanup(func() { _ = locker.Close(context.Background()) })
+	w.Cleanup(func() { _ = lockertest.Close(locker) })
 	if e, err = elect.New(locker, office, &o); err != nil {
 		w.Fatal(err)
 	}

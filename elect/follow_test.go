@@ -12,6 +12,7 @@ import (
 	"holdfast"
 	"holdfast/elect"
 	"holdfast/internal/server"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/virtual"
@@ -23,7 +24,7 @@ func TestFollowerLearnsOfALeaderWithinTwoSeconds(t *testing.T) {
 		s := servertest.Start(t, server.Config{Listen: addr, Dir: testutil.MemoryDir(t)})
 		client := dial(t, addr, "follower", ttl)
 		second := testutil.Must(holdfast.NewFencedLocker(client.Engine(), nil))(t)
-		defer second.Close(t.Context())
+		defer lockertest.Close(second)
 		ctx, cancel := context.WithCancel(t.Context())
 		var followers sync.WaitGroup
 		defer followers.Wait()
@@ -52,7 +53,7 @@ func TestFollowerLearnsOfALeaderWithinTwoSeconds(t *testing.T) {
 					t.Errorf("after an outage of %v, follower %d has %d sessions and sees %+v; want token %v", outage, i, l.Stats().Sessions, p, g.Token())
 				}
 			}
-			testutil.Check(t, leader.Close(ctx))
+			testutil.Check(t, lockertest.Close(leader))
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"holdfast"
 	"holdfast/elect"
+	"holdfast/internal/testkit/lockertest"
 )
 
 const (
@@ -99,7 +100,7 @@ func TestPreferredThatIsNotInTheQueue(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer l.Close(context.Background())
+		defer lockertest.Close(l)
 		ghost, err := l.Acquire(context.Background(), marker) // asks, and does not stand
 		if err != nil {
 			t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 	"holdfast/engine/memlock"
 	"holdfast/fence"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -123,7 +124,7 @@ func (w *world) candidate(name string, o elect.Options) *candidate {
 	w.Cleanup(func() {
 		link.Heal()
 		c.quit()
-		_ = locker.Close(context.Background())
+		_ = lockertest.Close(locker)
 	})
 	return c
 }

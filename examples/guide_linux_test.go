@@ -15,6 +15,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/memgate"
 	"holdfast/internal/server"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/virtual"
@@ -33,7 +34,7 @@ func guideClient(t *testing.T) *cluster.Client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = client.Close(t.Context()) })
+	t.Cleanup(func() { _ = lockertest.Close(client) })
 	return client
 }
 
@@ -62,7 +63,7 @@ func TestGuideTryTestsForBothErrors(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		client := guideClient(t)
 		other := testutil.Must(holdfast.NewFencedLocker(client.Engine(), &holdfast.Options{Clock: virtual.Clock(t)}))(t)
-		defer other.Close(t.Context())
+		defer lockertest.Close(other)
 		errDone := errors.New("the first job has run")
 		unexpected := func(context.Context, *holdfast.Grant) error { return errors.New("a second job has run") }
 		err := runUnlessHeld(t.Context(), client.Locker(), func(ctx context.Context, _ *holdfast.Grant) error {
@@ -237,7 +238,7 @@ func TestGuideFollowsThePrimary(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		client := guideClient(t)
 		primary := testutil.Must(holdfast.NewFencedLocker(client.Engine(), &holdfast.Options{Label: "host1:8080", Clock: virtual.Clock(t)}))(t)
-		defer primary.Close(t.Context())
+		defer lockertest.Close(primary)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		time.AfterFunc(time.Second, func() { _, _ = primary.Acquire(ctx, "scheduler", holdfast.UntilClose()) })

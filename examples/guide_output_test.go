@@ -17,6 +17,7 @@ import (
 	"holdfast/engine/memlock"
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/testkit/lockertest"
 )
 
 // The manual quotes these examples with their output, and test/tidy compares both with the pages.
@@ -42,7 +43,7 @@ func sendInvoices(context.Context, *holdfast.Grant) error {
 func Example_tryWithoutWaiting() {
 	ctx := context.Background()
 	locker := memoryLocker()
-	defer locker.Close(ctx)
+	defer lockertest.Close(locker)
 	_, err := locker.Acquire(ctx, "invoices", holdfast.UntilClose())
 	check(err)
 

@@ -3,7 +3,6 @@
 package examples
 
 import (
-	"context"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/server"
 	"holdfast/internal/testkit/faultproxy"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
@@ -100,7 +100,7 @@ func newFixture(t *testing.T, command []string) *fixture {
 	var err error
 	f.client, err = cluster.Dial(t.Context(), f.addr, &cluster.Options{TTL: time.Hour})
 	f.must(err)
-	t.Cleanup(func() { f.must(f.client.Close(context.Background())) })
+	t.Cleanup(func() { f.must(lockertest.Close(f.client)) })
 	return f
 }
 

@@ -16,6 +16,7 @@ import (
 	"holdfast"
 	"holdfast/engine/memlock"
 	"holdfast/internal/driver"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/schedule"
 )
@@ -56,7 +57,7 @@ func at(t *testing.T, now time.Time, test func(t *testing.T, connect connector))
 		test(t, func(ttl time.Duration) (*holdfast.FencedLocker, *recorder) {
 			r := &recorder{Driver: service.Driver()}
 			l := testutil.Must(holdfast.NewFencedLocker(r, &holdfast.Options{TTL: ttl, Clock: func() time.Duration { return time.Since(now) }}))(t)
-			t.Cleanup(func() { _ = l.Close(context.Background()) })
+			t.Cleanup(func() { _ = lockertest.Close(l) })
 			return l, r
 		})
 	})
@@ -185,7 +186,7 @@ func open(t *testing.T, options holdfast.Options) *holdfast.FencedLocker {
 	service := memlock.New(nil)
 	t.Cleanup(service.Close)
 	l := testutil.Must(holdfast.NewFencedLocker(service.Driver(), &options))(t)
-	t.Cleanup(func() { _ = l.Close(context.Background()) })
+	t.Cleanup(func() { _ = lockertest.Close(l) })
 	return l
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/cluster"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/virtual"
 )
@@ -25,7 +26,7 @@ func TestShardEndsAtItsFirstCheckAfterAPause(t *testing.T) {
 		awake := virtual.Clock(t)
 		clock := func() time.Duration { return awake() + time.Duration(paused.Load()) }
 		client := testutil.Must(cluster.Dial(t.Context(), f.addr, &cluster.Options{TTL: ttl, Dialer: virtual.NetDialer(t), Clock: clock}))(t)
-		t.Cleanup(func() { _ = client.Close(t.Context()) })
+		t.Cleanup(func() { _ = lockertest.Close(client) })
 		pause := make(chan struct{})
 		ended := make(chan bool)
 		f.start(testWorker{name: "a", client: client, work: func(ctx context.Context, _ int, _ *holdfast.Grant) error {

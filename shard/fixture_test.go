@@ -18,6 +18,7 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/internal/server"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
@@ -59,7 +60,7 @@ func newFixture(t *testing.T, count int) *fixture {
 
 func (f *fixture) dial(token string) *cluster.Client {
 	c := testutil.Must(cluster.Dial(f.Context(), f.addr, &cluster.Options{TTL: f.ttl, AuthToken: token, Dialer: virtual.NetDialer(f.T), Clock: virtual.Clock(f.T)}))(f)
-	f.Cleanup(func() { _ = c.Close(context.Background()) })
+	f.Cleanup(func() { _ = lockertest.Close(c) })
 	return c
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/cluster"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/logtest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/virtual"
@@ -42,7 +43,7 @@ func TestClientsLoggerIsInherited(t *testing.T) {
 		virtual.Test(t, func(t *testing.T) {
 			f := newFixture(t, 1)
 			client := testutil.Must(cluster.Dial(t.Context(), f.addr, &cluster.Options{Logger: inherited, Dialer: virtual.NetDialer(t), Clock: virtual.Clock(t)}))(t)
-			t.Cleanup(func() { _ = client.Close(context.Background()) })
+			t.Cleanup(func() { _ = lockertest.Close(client) })
 			awaitProblem(t, f.start(testWorker{name: "a", client: client, opts: opts, work: alwaysFail}), "resting")
 		})
 	}

@@ -14,6 +14,7 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/internal/server"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/virtual"
@@ -46,7 +47,7 @@ func TestMirrorAgreesWithAListing(t *testing.T) {
 		addr := servertest.Start(t, server.Config{Dir: testutil.MemoryDir(t)}).Addr()
 		dial := func() *cluster.Client {
 			c := testutil.Must(cluster.Dial(t.Context(), addr, &cluster.Options{Dialer: virtual.NetDialer(t), Clock: virtual.Clock(t)}))(t)
-			t.Cleanup(func() { _ = c.Close(context.Background()) })
+			t.Cleanup(func() { _ = lockertest.Close(c) })
 			return c
 		}
 		o := newObserver(testutil.Must(New(dial(), "g", 2, nil))(t))

@@ -25,6 +25,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/memgate"
 	"holdfast/internal/harness/localcluster"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testchild"
 	"holdfast/internal/testkit/testutil"
@@ -195,7 +196,7 @@ func TestProcessesSurviveFaults(t *testing.T) {
 	}
 	r.awaitBalance("b", "c", "d", "e")
 	idle := testutil.Must(cluster.Dial(t.Context(), servers.Endpoints(), &cluster.Options{TTL: time.Hour, OpenTimeout: time.Minute}))(t)
-	defer idle.Close(t.Context())
+	defer lockertest.Close(idle)
 	testutil.Must(idle.Acquire(t.Context(), group+"/members", cluster.AcquireOptions{Limit: processShards}, holdfast.UntilClose()))(t)
 	terminate(b)
 	r.await("the idle member's share to be adopted", func() bool {

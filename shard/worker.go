@@ -99,7 +99,8 @@ func (w *worker) join(ctx context.Context) (*holdfast.Grant, error) {
 		}
 	})
 	o := cluster.AcquireOptions{Limit: uint32(w.count), Value: w.opts.Value}
-	return w.client.Acquire(ctx, membersLock(w.name), o, holdfast.Queued(queued), holdfast.Candidate(), locker.FixedLimit())
+	return w.client.Acquire(ctx, membersLock(w.name), o,
+		holdfast.Queued(queued), holdfast.Candidate(), locker.FixedLimit(), locker.StopsWork)
 }
 
 // countMismatch returns an error if joining failed because the group has another count.

@@ -19,6 +19,7 @@ import (
 	"holdfast/adaptor/clientgolock"
 	"holdfast/engine/cluster"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 )
 
 func TestMain(m *testing.M) {
@@ -39,7 +40,7 @@ func dial(t *testing.T, addr string) *cluster.Client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { c.Close(context.Background()) })
+	t.Cleanup(func() { lockertest.Close(c) })
 	return c
 }
 

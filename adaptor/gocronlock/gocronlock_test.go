@@ -18,6 +18,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/engine/memlock"
 	"holdfast/internal/server"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/logtest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/virtual"
@@ -70,7 +71,7 @@ func newLocker(t *testing.T, s *memlock.Service) *holdfast.FencedLocker {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := l.Close(context.Background()); err != nil {
+		if err := lockertest.Close(l); err != nil {
 			t.Error(err)
 		}
 	})
@@ -203,7 +204,7 @@ func hosts(t *testing.T) func() *cluster.Client {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { c.Close(context.Background()) })
+		t.Cleanup(func() { lockertest.Close(c) })
 		return c
 	}
 }

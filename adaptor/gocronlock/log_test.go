@@ -17,6 +17,7 @@ import (
 	"holdfast/engine/memlock"
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/logtest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
@@ -40,7 +41,7 @@ func newReplica(t *testing.T) *replica {
 	r.locker = testutil.Must(holdfast.NewFencedLocker(r.link, &holdfast.Options{
 		Clock: func() time.Duration { return time.Since(began) }, Logger: slog.New(slog.NewTextHandler(&r.log, nil)),
 	}))(t)
-	t.Cleanup(func() { r.locker.Close(context.Background()) })
+	t.Cleanup(func() { lockertest.Close(r.locker) })
 	r.jobs = gocronlock.Fenced(r.locker)
 	return r
 }

@@ -23,6 +23,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
 )
@@ -52,7 +53,7 @@ func newHost(t *testing.T, s *memlock.Service, label string) *host {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { l.Close(context.Background()) })
+	t.Cleanup(func() { lockertest.Close(l) })
 	h.FencedLocker = l
 	return h
 }

@@ -3,7 +3,6 @@
 package conformance
 
 import (
-	"context"
 	"database/sql"
 	"fmt"
 	"net/url"
@@ -18,6 +17,7 @@ import (
 	"holdfast/engine/pglock"
 	"holdfast/fence"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
 )
@@ -31,6 +31,7 @@ var engineScenarios = []string{
 	"Alone_QueueAndInspect", "Alone_OnceFor", "Alone_Loss", "Alone_Campaign",
 	"S4_Burst", "S5_GrantBelongsToItsHandle",
 	"S6_KilledWaiterUsesNoKey", "S6_LossDuringArmingUsesNoKey", "S9_WorkOutlastsClose",
+	"S9_GrantOutlastsClose",
 }
 
 // TestEngineScenarios runs the Java client on the PostgreSQL engine, against a rival in Go.
@@ -72,7 +73,7 @@ func newEngineOn(s *stage, server *pgtest.Cluster) *engine {
 		TTL: 10 * time.Minute, KeepaliveInterval: 10 * time.Second, OpenTimeout: patience, Label: "rival",
 	}}
 	e.rival = must(pglock.Connect(s.ctx, e.direct+"?application_name="+observerName, options))(s)
-	s.Cleanup(func() { _ = e.rival.Close(context.Background()) })
+	s.Cleanup(func() { _ = lockertest.Close(e.rival) })
 	return e
 }
 

@@ -3,7 +3,6 @@
 package conformance
 
 import (
-	"context"
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
@@ -21,6 +20,7 @@ import (
 	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/harness/port"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -59,7 +59,7 @@ func startRotation(t *testing.T, clients []string) *rotation {
 		c.Certificates = []tls.Certificate{*must(c.GetClientCertificate(nil))(t)}
 		return c
 	}}))(t)
-	t.Cleanup(func() { _ = r.rival.Close(context.Background()) })
+	t.Cleanup(func() { _ = lockertest.Close(r.rival) })
 	return r
 }
 

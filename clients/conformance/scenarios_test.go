@@ -131,6 +131,7 @@ var scenarios = []scenario{
 	{name: "S9_CloseDuringConfirmation", run: closeDuringConfirmation, jsonOnly: true},
 	{name: "S9_CloseIsBounded", run: closeIsBounded, jsonOnly: true, scheduling: true},
 	{name: "S9_WorkOutlastsClose", run: workOutlastsClose},
+	{name: "S9_GrantOutlastsClose", run: grantOutlastsClose},
 	{name: "S10_CloseAwaitsAnOutcome", run: closeAwaitsAnOutcome, jsonOnly: true},
 	{name: "S12_NoLeader", run: connectionsWithoutLeader, ownCluster: true},
 	{name: "S12_SlowHandshakes", run: slowHandshakes, ownCluster: true},

@@ -60,13 +60,9 @@ const (
 	uncheckedWrite // only the gate can refuse it
 )
 
-// forbidsClose reports whether the client must stay open during the call. The manual says that closing
-// frees a handle, as which Java's adapter also takes its sets. A call within the work would wait for the next
-// client, which starts only after that work.
-func (p plan) forbidsClose() bool {
-	isJavaSet := len(p.Locks) > 1 && p.seat.language.name == "java"
-	return p.style == withHandle || isJavaSet || p.within != nil
-}
+// forbidsClose reports whether the client must stay open during the call. A call within the work would
+// wait for the next client, which starts only after that work.
+func (p plan) forbidsClose() bool { return p.within != nil }
 
 func (s *seat) plainCall(lock string) plan {
 	return plan{Request: history.Request{Locks: []string{lock}, Wait: longWait}, seat: s}

@@ -17,6 +17,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -80,7 +81,7 @@ func (s *stage) use(c *localcluster.Cluster, operatorToken string) {
 		Label: "rival", TLS: c.ClientTLS, OperatorToken: operatorToken,
 	}
 	rival := must(cluster.Dial(s.ctx, c.Endpoints(), options))(s)
-	s.Cleanup(func() { _ = rival.Close(context.Background()) })
+	s.Cleanup(func() { _ = lockertest.Close(rival) })
 	s.cluster, s.rival = c, rival
 }
 

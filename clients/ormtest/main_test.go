@@ -3,7 +3,6 @@
 package ormtest
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,6 +14,7 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/harness/localcluster"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
@@ -139,6 +139,6 @@ func startLockService(t *testing.T) (string, *cluster.Client) {
 	}))(t)
 	t.Cleanup(service.Close)
 	client := must(cluster.Dial(t.Context(), service.Endpoints(), &cluster.Options{TTL: testwait.Timeout, OpenTimeout: testwait.Timeout}))(t)
-	t.Cleanup(func() { _ = client.Close(context.Background()) })
+	t.Cleanup(func() { _ = lockertest.Close(client) })
 	return service.Endpoints(), client
 }

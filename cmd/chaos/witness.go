@@ -73,7 +73,7 @@ func (r *run) newWitness(ctx context.Context) (*witness, error) {
 	}
 	prefix := fmt.Sprintf("witness/%d/", now())
 	for i, c := range w.clients[:2] {
-		g, err := c.Locker().Acquire(ctx, fmt.Sprint(prefix, i))
+		g, err := c.Locker().Acquire(ctx, fmt.Sprint(prefix, i), holdfast.UntilClose())
 		if err != nil {
 			return w, err
 		}

@@ -11,6 +11,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/cluster"
+	"holdfast/internal/testkit/lockertest"
 )
 
 // keptPrefix begins the names of all locks that nobody touches while things are
@@ -46,7 +47,7 @@ func (p *fleet) client(label string) *cluster.Client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = c.Close(context.Background()) })
+	t.Cleanup(func() { _ = lockertest.Close(c) })
 	p.clients = append(p.clients, c)
 	return c
 }
@@ -56,7 +57,7 @@ func (p *fleet) client(label string) *cluster.Client {
 func (p *fleet) hangUp() {
 	var all sync.WaitGroup
 	for _, c := range p.clients {
-		all.Go(func() { _ = c.Close(context.Background()) })
+		all.Go(func() { _ = lockertest.Close(c) })
 	}
 	all.Wait()
 }

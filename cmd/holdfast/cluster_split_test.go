@@ -16,6 +16,7 @@ import (
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
 	"holdfast/internal/harness/localcluster"
+	"holdfast/internal/testkit/lockertest"
 )
 
 // Three nodes with the data of single-node services ignored their --initial-cluster, and
@@ -131,7 +132,7 @@ func TestHoldersOutliveAllMembers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer holder.Close(t.Context())
+	defer lockertest.Close(holder)
 	grant, err := holder.Locker().Acquire(t.Context(), "held")
 	if err != nil {
 		t.Fatal(err)

@@ -17,6 +17,7 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/lockertest"
 )
 
 // rounds is how often the server is killed.
@@ -50,7 +51,7 @@ func TestServerKilledUnderLoad(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer client.Close(context.Background())
+	defer lockertest.Close(client)
 	c := newLoad(t, client)
 	kept, err := client.Acquire(t.Context(), "kept", cluster.AcquireOptions{Value: []byte("value")})
 	if err != nil {

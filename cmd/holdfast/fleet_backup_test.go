@@ -21,6 +21,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/fence"
 	"holdfast/internal/harness/localcluster"
+	"holdfast/internal/testkit/lockertest"
 )
 
 // A minted is what one run of a service gave out, in the end.
@@ -197,7 +198,7 @@ func backedUp(t *testing.T) (file string, last minted) {
 	if high := c.acked.Load(); last.last().Number <= high {
 		t.Errorf("token %d after %d", last.last().Number, high)
 	}
-	_ = client.Close(context.Background())
+	_ = lockertest.Close(client)
 	p.kill(p.Nodes...)
 	return file, last
 }
@@ -278,7 +279,7 @@ func TestRestoreOfThreeNodesKilledAtAnyMoment(t *testing.T) {
 		if token := take(t, client, "paper").Token(); token.Number <= lost.last().Number || token.Domain != lost.last().Domain {
 			t.Errorf("token %v after %v", token, lost.last())
 		}
-		_ = client.Close(context.Background())
+		_ = lockertest.Close(client)
 		p.end()
 		return true
 	}

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -15,6 +14,7 @@ import (
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
 	"holdfast/fence"
+	"holdfast/internal/testkit/lockertest"
 )
 
 // aloneInOffice is inOffice, and says so if another command is in office at the
@@ -139,6 +139,6 @@ func TestCasebookC32_ElectionThroughLeadersDeaths(t *testing.T) {
 	c.signal(unix.SIGTERM)
 	e.next("out c")
 	c.expect(0)
-	_ = client.Close(context.Background())
+	_ = lockertest.Close(client)
 	p.equal()
 }

@@ -25,6 +25,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/base/tlsfiles"
 	"holdfast/internal/harness/localcluster"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/tlstest"
 )
 
@@ -282,7 +283,7 @@ func (l *certLoad) end() {
 	if err := l.kept.Release(context.Background()); err != nil {
 		t.Error(err)
 	}
-	_ = l.client.Close(context.Background())
+	_ = lockertest.Close(l.client)
 	t.Logf("%d grants acknowledged, highest token %d", l.grants.Load(), l.acked.Load())
 }
 

@@ -12,6 +12,7 @@ import (
 	"holdfast/cmd/internal/foreign"
 	"holdfast/fence"
 	"holdfast/gate/filegate"
+	"holdfast/internal/testkit/lockertest"
 )
 
 // Moving from one engine to another, as docs/guides/engines.md says.
@@ -34,7 +35,7 @@ func TestMoveToAnotherEngine(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer line.Close(t.Context())
+		defer lockertest.Close(line)
 		g, err := line.Fenced.Acquire(t.Context(), lock, holdfast.Arm(gate))
 		if err != nil {
 			return fence.Token{}, err

@@ -15,6 +15,7 @@ import (
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/engine/cluster"
 	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/lockertest"
 )
 
 func TestCommandsShowIdentities(t *testing.T) {
@@ -46,7 +47,7 @@ identities:
 
 	holder, err := cluster.Dial(t.Context(), srv.addr, &cluster.Options{AuthToken: "red" + secret, Label: "worker", Host: "h1", TTL: time.Hour})
 	check(err)
-	defer holder.Close(t.Context())
+	defer lockertest.Close(holder)
 	grant, err := holder.Acquire(t.Context(), "job", cluster.AcquireOptions{})
 	check(err)
 	defer runtime.KeepAlive(grant) // a collected grant is released

@@ -21,6 +21,7 @@ import (
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/engine/cluster"
 	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/tlstest"
 )
 
@@ -161,7 +162,7 @@ func TestCasebookC78_CredentialsDoNotStopExpiry(t *testing.T) {
 		}
 		_ = g.Release(t.Context())
 		s.hold(srv, o, fmt.Sprintf("over/%d", round), time.Second)
-		_ = client.Close(context.Background())
+		_ = lockertest.Close(client)
 		srv.signal(unix.SIGTERM)
 		srv.expect(0)
 	}

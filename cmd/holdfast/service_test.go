@@ -15,6 +15,7 @@ import (
 	"holdfast/cmd/internal/cli/render"
 	"holdfast/engine/cluster"
 	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/lockertest"
 )
 
 // A service is a real server process.
@@ -51,7 +52,7 @@ func startSecured(t *testing.T, o *cluster.Options, args ...string) *service {
 	s.client = sync.OnceValues(func() (*cluster.Client, error) {
 		c, err := cluster.Dial(context.Background(), s.addr, o)
 		if err == nil {
-			t.Cleanup(func() { _ = c.Close(context.Background()) })
+			t.Cleanup(func() { _ = lockertest.Close(c) })
 		}
 		return c, err
 	})

@@ -19,6 +19,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/harness/port"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/lockertest"
 )
 
 // fail attaches strace to make system calls on a path fail in a process.
@@ -102,7 +103,7 @@ func TestSystemCallFails(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer client.Close(context.Background()) // the next server hears it
+			defer lockertest.Close(client) // the next server hears it
 			p := &promise{grants: map[string]uint64{}}
 			p.take(t, s, client, "before", 5)
 			path := filepath.Join(data, "group-0000000000000001", c.below)
@@ -147,7 +148,7 @@ func TestSystemCallFailsInAStart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer client.Close(context.Background()) // the last server hears it
+	defer lockertest.Close(client) // the last server hears it
 	p := &promise{grants: map[string]uint64{}}
 	p.take(t, s, client, "before", 20)
 	kill(s.cmd.Process.Pid, unix.SIGKILL) // with its sessions alive

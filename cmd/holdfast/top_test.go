@@ -18,6 +18,7 @@ import (
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/topcmd"
 	"holdfast/engine/cluster"
+	"holdfast/internal/testkit/lockertest"
 )
 
 var updateTop = flag.Bool("update-top", false, "write the golden files of top anew")
@@ -29,7 +30,7 @@ func tenant(t *testing.T, s *service, label string) *cluster.Client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = c.Close(t.Context()) })
+	t.Cleanup(func() { _ = lockertest.Close(c) })
 	return c
 }
 

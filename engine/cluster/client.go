@@ -75,11 +75,11 @@ func (c *Client) Engine() driver.Fenced {
 	return observedEngine{c.mux.Engine(), c.Board(), declarations{c}, c.conn}
 }
 
-// Close ends the client's sessions, freeing its locks, and stops its connections and
+// Close ends the client's sessions, and stops its connections and
 // goroutines. It ignores cancellation of ctx and returns in bounded time; if no
 // server responds, the sessions expire after their TTL. It is idempotent. It first
-// stops running functions, as [holdfast.FencedLocker.Close] does. One that goes on keeps
-// its locks, and the client stays connected until it returns.
+// stops running work, as [holdfast.FencedLocker.Close] does. A function that goes on and a
+// grant that is not released keep their locks, and the client stays connected for them.
 func (c *Client) Close(ctx context.Context) error {
 	c.once.Do(func() {
 		ctx := context.WithoutCancel(ctx)
@@ -90,7 +90,7 @@ func (c *Client) Close(ctx context.Context) error {
 	return c.err
 }
 
-// A connection stays open for the client, and for each closed locker that still has a function running.
+// A connection stays open for the client, and for each closed locker that still has work running.
 type connection struct {
 	mux *mux.Mux
 
@@ -98,7 +98,7 @@ type connection struct {
 	users int // 0 once mux is closed
 }
 
-// KeepConnection is called by a locker whose function outlasts Close.
+// KeepConnection is called by a locker whose work outlasts Close.
 func (c *connection) KeepConnection() (done func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -11,6 +11,7 @@ import (
 	"holdfast"
 	"holdfast/internal/driver"
 	"holdfast/internal/server"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/internal/testkit/tlstest"
 	"holdfast/internal/testkit/virtual"
@@ -37,7 +38,7 @@ func setEnv(t *testing.T, env map[string]string) {
 func dialEnv(t *testing.T, env map[string]string) (c *Client, works func(first string)) {
 	setEnv(t, env)
 	c = must[*Client](t)(DialEnv(t.Context(), testOptions(t, nil)))
-	t.Cleanup(func() { _ = c.Close(t.Context()) })
+	t.Cleanup(func() { _ = lockertest.Close(c) })
 	held := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "held"))
 	next, stop := iter.Pull2(c.Watch(t.Context(), WatchOptions{Lock: "a"}))
 	t.Cleanup(stop)

@@ -11,6 +11,7 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster/internal/mux"
 	"holdfast/internal/driver"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/internal/testkit/virtual"
 )
@@ -65,7 +66,7 @@ func TestCasebookC20_ClosedClientIsGone(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		g := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "c20"))
+		g := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "c20", holdfast.UntilClose()))
 		must[uint64](t)(c.Put(t.Context(), "c20/presence", []byte("here"), PutOptions{Bind: true}))
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
@@ -115,7 +116,7 @@ func TestCloseIsBoundedWithoutAServer(t *testing.T) {
 		must[uint64](t)(c.Put(t.Context(), "bounded/v", nil, PutOptions{}))
 		p.stall(true, true)
 		began := time.Now()
-		if err := c.Close(t.Context()); err == nil {
+		if err := lockertest.Close(c); err == nil {
 			t.Error("the sessions could not be ended, and Close says nothing")
 		}
 		if took := time.Since(began); took > ttl*3/2 {

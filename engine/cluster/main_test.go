@@ -23,6 +23,7 @@ import (
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/server"
 	"holdfast/internal/server/peer"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
@@ -201,7 +202,7 @@ func newClient(t testing.TB, addr string, o *Options) *Client {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := c.Close(context.Background()); err != nil {
+		if err := lockertest.Close(c); err != nil {
 			t.Errorf("close: %v", err)
 		}
 	})

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/tlstest"
 	"holdfast/internal/testkit/virtual"
@@ -135,7 +136,7 @@ func setClientEnv(t *testing.T, ca *tlstest.CA, members []*servertest.Server) {
 // holdFromEnv takes a lock with a new client of [DialEnv].
 func holdFromEnv(t *testing.T, o *Options, lock string) (*Client, *holdfast.Grant) {
 	client := must[*Client](t)(DialEnv(t.Context(), testOptions(t, o)))
-	t.Cleanup(func() { _ = client.Close(context.Background()) })
+	t.Cleanup(func() { _ = lockertest.Close(client) })
 	return client, must[*holdfast.Grant](t)(client.Locker().Acquire(t.Context(), lock, holdfast.UntilClose()))
 }
 

@@ -10,6 +10,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/server"
 	"holdfast/internal/testkit/faultproxy"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/virtual"
@@ -24,7 +25,7 @@ func TestCallerTellsUnknownOutcomeFromRefusal(t *testing.T) {
 		dial := func(addr string) *cluster.Client {
 			options := &cluster.Options{TTL: time.Hour, Dialer: virtual.NetDialer(t), Clock: virtual.Clock(t)}
 			c := testutil.Must(cluster.Dial(t.Context(), addr, options))(t)
-			t.Cleanup(func() { _ = c.Close(t.Context()) })
+			t.Cleanup(func() { _ = lockertest.Close(c) })
 			return c
 		}
 		put := func(c *cluster.Client, value string, o cluster.PutOptions) error {

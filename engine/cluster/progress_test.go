@@ -16,6 +16,7 @@ import (
 	"holdfast/engine/cluster/internal/dial"
 	"holdfast/internal/driver"
 	"holdfast/internal/testkit/faultproxy"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/internal/testkit/virtual"
@@ -218,7 +219,7 @@ func TestLateAnswersCount(t *testing.T) {
 		proxy := newCutter(t, startService(t).addr)
 		proxy.Delay(faultproxy.ToClient, 5*timeout)
 		c := must[*Client](t)(Dial(t.Context(), proxy.Addr(), testOptions(t, &Options{TTL: time.Hour, KeepaliveInterval: timeout, CallTimeout: timeout, OnPulse: renewals.on})))
-		defer c.Close(t.Context()) // the answer may come after its time limit
+		defer lockertest.Close(c) // the answer may come after its time limit
 		ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
 		defer cancel()
 		g := must[*holdfast.Grant](t)(c.Locker().TryAcquire(ctx, "a"))
@@ -241,7 +242,7 @@ func TestWaiterLeavesADeposedLeader(t *testing.T) {
 		c := must[*Client](t)(Dial(t.Context(), endpoints(members), testOptions(t, &Options{TTL: time.Hour, CallTimeout: 500 * time.Millisecond})))
 		ctx, cancel := context.WithCancel(t.Context())
 		var waiter sync.WaitGroup
-		defer func() { cancel(); waiter.Wait(); _ = c.Close(ctx) }() // no leader confirms it
+		defer func() { cancel(); waiter.Wait(); _ = lockertest.Close(c) }() // no leader confirms it
 		must[*holdfast.Grant](t)(c.Locker().Acquire(ctx, "a", holdfast.UntilClose()))
 		queued := make(chan struct{}, 1)
 		waiter.Go(func() { _, _ = c.Locker().Acquire(ctx, "a", holdfast.Queued(queued)) })

@@ -11,6 +11,7 @@ import (
 	"holdfast/internal/server"
 	"holdfast/internal/server/backup"
 	"holdfast/internal/testkit/faultproxy"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/virtual"
@@ -54,7 +55,7 @@ func TestHolderYieldsToARestoredService(t *testing.T) {
 			own.stop()
 			wantLossBetween(t, g, 2*time.Second, latest)
 			acquireAndRelease(t, c, "job")
-			testutil.Check(t, c.Close(t.Context()))
+			testutil.Check(t, lockertest.Close(c))
 		})
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"holdfast"
 	"holdfast/internal/driver"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -54,7 +55,7 @@ func (w *world) locker(t *testing.T, o *holdfast.Options) *holdfast.FencedLocker
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := l.Close(context.Background()); err != nil {
+		if err := lockertest.Close(l); err != nil {
 			t.Error(err)
 		}
 	})

@@ -15,6 +15,7 @@ import (
 
 	"holdfast"
 	"holdfast/internal/driver"
+	"holdfast/internal/testkit/lockertest"
 )
 
 // open starts a session on the shared cluster that nobody keeps alive.
@@ -171,7 +172,7 @@ func TestDeletedKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close(context.Background())
+	defer lockertest.Close(l)
 	other, err := l.Acquire(t.Context(), t.Name()+".other")
 	if err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"holdfast/engine/memlock"
 	"holdfast/internal/state/core"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 )
 
 // A machineClock is what a client's clock shows after so long.
@@ -179,7 +180,7 @@ func (c *turn) wait(ctx context.Context) {
 
 func (c *turn) end() {
 	c.link.Heal()
-	if err := c.locker.Close(context.Background()); err != nil {
+	if err := lockertest.Close(c.locker); err != nil {
 		c.t.Error(err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/memlock"
+	"holdfast/internal/testkit/lockertest"
 )
 
 // TestThousandsOfWaitsInOneSession: one locker holds 2,000 locks and waits for
@@ -24,7 +25,7 @@ func TestThousandsOfWaitsInOneSession(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer l.Close(t.Context())
+		defer lockertest.Close(l)
 		held := make([]*holdfast.Grant, locks)
 		for i := range held {
 			if held[i], err = l.Acquire(t.Context(), fmt.Sprint("lock", i)); err != nil {

@@ -12,6 +12,7 @@ import (
 	"holdfast/engine/memlock"
 	"holdfast/fence"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -32,9 +33,9 @@ func TestLockersUseTheServicesClock(t *testing.T) {
 				service := memlock.New(nil)
 				defer service.Close()
 				holder := testutil.Must(open(service))(t)
-				defer holder.Close(t.Context())
+				defer lockertest.Close(holder)
 				other := testutil.Must(open(service))(t)
-				defer other.Close(t.Context())
+				defer lockertest.Close(other)
 
 				g := testutil.Must(holder.Acquire(t.Context(), "job"))(t)
 				_, err := other.Acquire(t.Context(), "job", holdfast.WaitAtMost(2*time.Minute))
@@ -77,9 +78,9 @@ func TestSlowObserverEndsWithTheLatestHolder(t *testing.T) {
 			service := memlock.New(nil)
 			defer service.Close()
 			earlier := testutil.Must(service.Locker(&holdfast.Options{Label: "earlier"}))(t)
-			defer earlier.Close(t.Context())
+			defer lockertest.Close(earlier)
 			last := testutil.Must(service.Locker(&holdfast.Options{Label: "last"}))(t)
-			defer last.Close(t.Context())
+			defer lockertest.Close(last)
 			resume := make(chan struct{})
 			take := observeLabels(t, earlier, resume)
 			for range terms {
@@ -105,9 +106,9 @@ func TestObserverSeesALeaseExpire(t *testing.T) {
 		start := time.Now()
 		clock := func() time.Duration { return time.Since(start) }
 		holder := testutil.Must(holdfast.NewFencedLocker(link, &holdfast.Options{Label: "holder", Clock: clock}))(t)
-		defer holder.Close(t.Context())
+		defer lockertest.Close(holder)
 		follower := testutil.Must(service.Locker(nil))(t)
-		defer follower.Close(t.Context())
+		defer lockertest.Close(follower)
 		testutil.Must(holder.Acquire(t.Context(), "job", holdfast.UntilClose()))(t)
 		resume := make(chan struct{})
 		close(resume)

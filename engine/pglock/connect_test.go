@@ -20,6 +20,7 @@ import (
 	"holdfast"
 	"holdfast/engine/pglock"
 	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
@@ -65,7 +66,7 @@ func TestFullApplicationPoolIsNamed(t *testing.T) {
 			dsn := pgtest.Shared(t).Database(t)
 			db := openPool(t, dsn)
 			l := testutil.Must(pglock.New(t.Context(), db, &pglock.Options{Options: holdfast.Options{TTL: 3 * time.Second, OpenTimeout: time.Second}}))(t)
-			defer l.Close(t.Context())
+			defer lockertest.Close(l)
 			var lost *holdfast.Lost
 			testwait.Until(t, "a lease that ends while the pool is full", func() bool {
 				g, err := l.Acquire(t.Context(), "job")

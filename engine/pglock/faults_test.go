@@ -16,6 +16,7 @@ import (
 	"holdfast/engine/pglock"
 	"holdfast/internal/driver"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testwait"
 )
@@ -29,7 +30,7 @@ func newFaultLocker(t *testing.T, db *sql.DB) *holdfast.FencedLocker {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = l.Close(context.Background()) }) // the server may be gone
+	t.Cleanup(func() { _ = lockertest.Close(l) }) // the server may be gone
 	return l
 }
 
@@ -160,7 +161,7 @@ func TestClockSetBack(t *testing.T) {
 		t.Errorf("%v follows %v, which is %v", next.Token(), g.Token(), g.State())
 	}
 	link.Heal()
-	if err := dead.Close(context.Background()); err != nil {
+	if err := lockertest.Close(dead); err != nil {
 		t.Error(err)
 	}
 }
@@ -363,7 +364,7 @@ func TestGrantWaitsForTheStandby(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close(context.Background())
+	defer lockertest.Close(l)
 	warm, err := l.Acquire(t.Context(), "warm")
 	if err != nil {
 		t.Fatal(err)

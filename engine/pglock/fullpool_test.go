@@ -16,6 +16,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/pglock"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
 )
@@ -38,7 +39,7 @@ func TestPoolWithRoomIsNotBlamedForAnOutage(t *testing.T) {
 			t.Cleanup(func() { db.Close() })
 			db.SetMaxOpenConns(limit)
 			l := testutil.Must(pglock.New(t.Context(), db, &pglock.Options{Options: holdfast.Options{OpenTimeout: 200 * time.Millisecond}}))(t)
-			t.Cleanup(func() { _ = l.Close(context.Background()) })
+			t.Cleanup(func() { _ = lockertest.Close(l) })
 			occupy(t, db, 3)
 			unreachable.Store(true)
 			if _, err := l.Acquire(t.Context(), "job"); !errors.Is(err, holdfast.ErrUnavailable) || strings.Contains(err.Error(), "pool is full") {

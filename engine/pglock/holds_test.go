@@ -14,6 +14,7 @@ import (
 	"holdfast"
 	"holdfast/engine/pglock"
 	"holdfast/internal/engine/pgruns"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
 )
@@ -26,7 +27,7 @@ func connect(t *testing.T, address string, o holdfast.Options) *holdfast.FencedL
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	l := testutil.Must(pglock.Connect(ctx, address, &pglock.Options{Options: o}))(t)
-	t.Cleanup(func() { _ = l.Close(context.Background()) })
+	t.Cleanup(func() { _ = lockertest.Close(l) })
 	return l
 }
 

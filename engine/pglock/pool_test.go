@@ -15,6 +15,7 @@ import (
 	"holdfast"
 	"holdfast/engine/pglock"
 	"holdfast/internal/testkit/faultproxy"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
@@ -119,7 +120,7 @@ func TestSilentIdleConnectionsAreDroppedTogether(t *testing.T) {
 		}
 	}
 	l := testutil.Must(pglock.New(t.Context(), db, &pglock.Options{Options: o}))(t)
-	defer l.Close(t.Context())
+	defer lockertest.Close(l)
 	testutil.Must(l.Acquire(t.Context(), "nightly", holdfast.UntilClose()))(t)
 	t.Run("burst", func(t *testing.T) { occupy(t, db, idle) })
 	silenced.Store(opened.Load())

@@ -19,13 +19,14 @@ import (
 	"holdfast/internal/client/locker"
 	"holdfast/internal/driver"
 	"holdfast/internal/engine/pgruns"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
 )
 
 func newJobLocker(t testing.TB, db *sql.DB, label string) *holdfast.FencedLocker {
 	l := testutil.Must(pglock.New(t.Context(), db, &pglock.Options{Options: holdfast.Options{TTL: time.Minute, Label: label}}))(t)
-	t.Cleanup(func() { _ = l.Close(context.Background()) })
+	t.Cleanup(func() { _ = lockertest.Close(l) })
 	return l
 }
 

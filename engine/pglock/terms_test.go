@@ -14,6 +14,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/engine/pglock"
 	"holdfast/fence"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 )
@@ -26,7 +27,7 @@ func onBothRoutes(t *testing.T, test func(t *testing.T, w world, connect func() 
 			test(t, w, func() *holdfast.FencedLocker {
 				options := holdfast.Options{TTL: time.Minute, OpenTimeout: time.Minute}
 				l := testutil.Must(pglock.New(t.Context(), w.clients, &pglock.Options{Options: options}))(t)
-				t.Cleanup(func() { _ = l.Close(context.Background()) })
+				t.Cleanup(func() { _ = lockertest.Close(l) })
 				return l
 			})
 		})

@@ -17,6 +17,7 @@ import (
 	"holdfast/engine/redislock"
 	"holdfast/internal/engine/majority"
 	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/redistest"
 	"holdfast/internal/testkit/testwait"
 )
@@ -83,7 +84,7 @@ func TestLocksOutlastSlotMigration(t *testing.T) {
 			}
 		}
 	}
-	check(t, l.Close(t.Context()))
+	check(t, lockertest.Close(l))
 	if left := c.Nodes[2].Must("DBSIZE"); left != ":0" {
 		t.Errorf("%s keys are left", left)
 	}
@@ -209,7 +210,7 @@ func holdRenewAndClose(t *testing.T, s setup, servers ...*redistest.Server) {
 			t.Fatalf("%q is %v: %v", h.Lock(), h.State(), h.Err())
 		}
 	}
-	check(t, l.Close(t.Context()))
+	check(t, lockertest.Close(l))
 	for _, server := range servers {
 		if left := server.Must("DBSIZE"); left != ":0" {
 			t.Errorf("%s keys are left", left)

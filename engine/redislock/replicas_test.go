@@ -17,6 +17,7 @@ import (
 	"holdfast/engine/internal/majoritytest"
 	"holdfast/engine/redislock"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/redistest"
 )
 
@@ -32,7 +33,7 @@ func TestCasebookC69_ReplicasConfirm(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() {
-		if err := l.Close(context.Background()); err != nil {
+		if err := lockertest.Close(l); err != nil {
 			t.Errorf("close: %v", err)
 		}
 	}()
@@ -85,7 +86,7 @@ func TestKeepalivesHaveConnections(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close(context.Background()) // the locks end soon anyway
+	defer lockertest.Close(l) // the locks end soon anyway
 	h, err := l.Acquire(t.Context(), "held")
 	if err != nil {
 		t.Fatal(err)

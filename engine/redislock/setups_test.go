@@ -19,6 +19,7 @@ import (
 	"holdfast/internal/driver"
 	"holdfast/internal/engine/majority"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/redistest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
@@ -52,7 +53,7 @@ func (s setup) Driver(t testing.TB) driver.Driver { return majority.NewUniversal
 func (s setup) locker(t testing.TB, ttl time.Duration, options ...redislock.Option) *holdfast.EfficiencyLocker {
 	o := &holdfast.Options{TTL: ttl, KeepaliveInterval: time.Second, CallTimeout: ttl / 6, OpenTimeout: testwait.Timeout}
 	l := must(redislock.NewUniversal(s.client(t), o, append(options, redislock.AssumeNoEviction())...))(t)
-	t.Cleanup(func() { _ = l.Close(context.Background()) }) // a test may have killed a shard
+	t.Cleanup(func() { _ = lockertest.Close(l) }) // a test may have killed a shard
 	return l
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"holdfast"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/internal/testkit/zktest"
 )
@@ -43,7 +44,7 @@ func newClient(t *testing.T, ttl time.Duration, servers ...string) client {
 	t.Cleanup(func() {
 		c.each((*drivertest.Proxy).Restore)
 		// With a short TTL Close waits one second, less than a server may need after a fault.
-		if err := c.Close(context.Background()); err != nil && (ttl > 3*time.Second || !errors.Is(err, holdfast.ErrReleasePending)) {
+		if err := lockertest.Close(c); err != nil && (ttl > 3*time.Second || !errors.Is(err, holdfast.ErrReleasePending)) {
 			t.Error(err)
 		}
 	})
@@ -388,7 +389,7 @@ func diesOnce(t *testing.T, e *zktest.Ensemble) bool {
 	if err := e.Run(); err != nil {
 		t.Fatal(err)
 	}
-	if err := l.Close(context.Background()); err != nil {
+	if err := lockertest.Close(l); err != nil {
 		t.Error(err)
 	}
 	return inTime

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -9,6 +8,7 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/driver"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/virtual"
 	"holdfast/internal/wire"
 	"holdfast/internal/wire/holdfastv1"
@@ -20,7 +20,7 @@ func (w *world) dial(token string) *cluster.Client {
 		TTL: time.Hour, OperatorToken: token, Logger: quietLog, Dialer: virtual.NetDialer(w.t), Clock: virtual.Clock(w.t),
 	})
 	must(w, c, err)
-	w.t.Cleanup(func() { _ = c.Close(context.Background()) })
+	w.t.Cleanup(func() { _ = lockertest.Close(c) })
 	return c
 }
 

@@ -81,7 +81,7 @@ func testFixturePglock(t *testing.T, r release) {
 	acquire := func(t *testing.T, dsn string) fence.Token {
 		l := must(pglock.New(t.Context(), openDB(t, "pgx", dsn), nil))(t)
 		defer l.Close(context.Background())
-		return must(l.Acquire(t.Context(), lockName))(t).Token()
+		return must(l.Acquire(t.Context(), lockName, holdfast.UntilClose()))(t).Token()
 	}
 	var last fence.Token
 	dsn := r.fixturePostgres(t, "pglock", func(t *testing.T, dsn string) { last = acquire(t, dsn) })
@@ -157,7 +157,7 @@ func testFixtureRedis(t *testing.T, r release) {
 	g, l := open(r.fixtureRedis(t, "redis", func(c *redis.Client) {
 		g, l := open(c)
 		check(t, g.Arm(ctx, token(mark)))
-		held := must(l.Acquire(ctx, lockName))(t)
+		held := must(l.Acquire(ctx, lockName, holdfast.UntilClose()))(t)
 		t.Cleanup(func() { _ = held.Release(context.Background()) })
 	}))
 	checkMark(t, g)

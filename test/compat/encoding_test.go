@@ -57,7 +57,7 @@ func TestNameIsOneLockInEveryEncoding(t *testing.T) {
 	eachEncoding(t, func(t *testing.T, dsn string) {
 		current, db := testbin.Holdfast(t), openDB(t, "pgx", dsn)
 		locker := lockerOn(t, db)
-		must(locker.TryAcquire(t.Context(), "Ábüro"))(t)
+		must(locker.TryAcquire(t.Context(), "Ábüro", holdfast.UntilClose()))(t)
 		expectOnEngine(t, current, dsn, "run Ábüro --no-wait -- true", 75, "")
 		expectOnEngine(t, current, dsn, "lock list", 0, "Ábüro")
 		const script = `import holdfast, sys
@@ -245,7 +245,7 @@ func TestGateRenamesTheMarksOfOtherPools(t *testing.T) {
 		check(t, newMisreader(t, dsn+"&client_encoding="+encoding).arm(lock, number))
 	}
 
-	grant := must(lockerOn(t, db).TryAcquire(t.Context(), lock))(t)
+	grant := must(lockerOn(t, db).TryAcquire(t.Context(), lock, holdfast.UntilClose()))(t)
 	if out, err := psql(t, dsn, run(t, nil, current, "gate", "sql", "install", "--print")); err == nil ||
 		!strings.Contains(out, "is held") {
 		t.Errorf("beside a holder: %v: %s", err, out)

@@ -34,7 +34,8 @@ func populateRuns(t *testing.T, s *server.Server, lock string) {
 	_ = lost.Release(ctx) // it may report the loss
 
 	holder := must(cluster.Dial(ctx, s.Addr(), &cluster.Options{TTL: time.Hour, Label: "detached", Host: "host"}))(t)
-	running := must(holder.Acquire(ctx, lock+"-detached", cluster.AcquireOptions{OnceFor: "running"}, locker.ReportsOutcome))(t)
+	job := cluster.AcquireOptions{OnceFor: "running"}
+	running := must(holder.Acquire(ctx, lock+"-detached", job, locker.ReportsOutcome, holdfast.UntilClose()))(t)
 	check(t, holder.Detach(ctx, running, 23*time.Hour))
 	check(t, holder.Close(ctx))
 }

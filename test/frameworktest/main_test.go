@@ -3,7 +3,6 @@
 package frameworktest
 
 import (
-	"context"
 	"log"
 	"log/slog"
 	"net"
@@ -16,6 +15,7 @@ import (
 	"holdfast/engine/memlock"
 	"holdfast/internal/harness/port"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/mariatest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testbin"
@@ -54,7 +54,7 @@ func newLocker(t testing.TB) *holdfast.FencedLocker {
 	service := memlock.New(nil)
 	locker := must(holdfast.NewFencedLocker(service.Driver(), &holdfast.Options{TTL: time.Hour}))(t)
 	t.Cleanup(func() {
-		_ = locker.Close(context.Background())
+		_ = lockertest.Close(locker)
 		service.Close()
 	})
 	return locker

@@ -9,6 +9,7 @@ import (
 	"holdfast"
 	"holdfast/bench/internal/testbed"
 	"holdfast/engine/cluster"
+	"holdfast/internal/client/locker"
 	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/wire/holdfastv1"
 )
@@ -95,7 +96,7 @@ func (s holdfastSession) Acquire(ctx context.Context, name string) (Lock, error)
 }
 
 // End implements [Session].
-func (s holdfastSession) End(ctx context.Context) { _ = s.locker.Close(ctx) }
+func (s holdfastSession) End(ctx context.Context) { _ = s.locker.Close(locker.FreeingGrants(ctx)) }
 
 type holdfastLock struct{ grant *holdfast.Grant }
 

@@ -1,10 +1,13 @@
 import type { Holding } from "./session/holding.js";
 import { warn } from "./warning.js";
 
-// The lock is not released, because the program may still be working under its token.
+// An open client does not release the lock, because the program may still be working under its token.
 const registry = new FinalizationRegistry<readonly Holding[]>((holdings) => {
-  for (const { terms, releasing, lost } of holdings) {
-    if (releasing || lost) continue;
+  for (const holding of holdings) {
+    const { terms, releasing, lost, session } = holding;
+    if (releasing) continue;
+    session.drop(holding);
+    if (lost) continue;
     warn(`the grant of lock ${JSON.stringify(terms.lock)} was dropped without a release: the lock stays held until the client is closed`);
   }
 });

@@ -40,8 +40,9 @@ describe("work that ignores close", { concurrency: true }, () => {
       const handle = await client.acquire(`${kind}/handle`);
       await client.close({ graceMs: 10 });
       assert.equal(held.signal.reason.reason, "closed");
-      await server.untilFree(`${kind}/handle`);
+      await assertHeld(t, `${kind}/handle`);
       await assert.rejects(handle.release(), { reason: "closed" });
+      await server.untilFree(`${kind}/handle`);
       await assertHeld(t, kind);
       finish();
       assert.equal(await ending, kind === "election" ? undefined : "closed");
@@ -75,8 +76,9 @@ describe("work that ignores close", { concurrency: true }, () => {
     const { address, paths } = await startProxy(server.address, undefined, refuseRelease);
     const client = server.client(t, { servers: address, ttlMs: 30_000 });
     await startWork(calls.callback, client, "unreleased");
-    await client.acquire("unreleased/handle");
+    const handle = await client.acquire("unreleased/handle");
     await client.close({ graceMs: 10 });
+    void handle.release().catch(() => {});
     await assert.rejects(server.client(t).acquire("unreleased", { waitMs: 8000 }), { code: "busy" });
     assert.ok(paths.some((path) => path.endsWith("/Release")));
   });
@@ -99,4 +101,64 @@ describe("work that ignores close", { concurrency: true }, () => {
       await server.untilFree(`grace/${graces}`);
     });
   }
+});
+
+// close() used to free it, also under `await using`.
+describe("a grant that is not released", { concurrency: true }, () => {
+  const options = JSON.stringify({ ...server.options, ttlMs: 3_600_000 });
+
+  test("is told, and keeps its locks, which one warning names", async () => {
+    const output = await runScript(`
+      process.removeAllListeners("warning").on("warning", ({ message }) => console.log(message));
+      const [client, other] = [new Client(${options}), new Client(${options})];
+      await (await client.acquire("kept/released")).release();
+      const [grant, set] = [await client.acquire("kept/a"), await client.acquireAll(["kept/b", "kept/c"])];
+      await client.close({ graceMs: Infinity });
+      await client.close();
+      const isFree = async (lock) => (await other.inspect(lock)).holders.length === 0;
+      console.log(await isFree("kept/a"), await isFree("kept/c"), grant.signal.reason.reason);
+      await Promise.allSettled([grant.release(), set.release()]);
+      await other.withLocks(["kept/a", "kept/b", "kept/c"], () => console.log("free"));`);
+    assert.match(output, /^the client is closed, but keeps .*: "kept\/a", "kept\/b", "kept\/c"; .*\nfalse false closed\nfree\n$/);
+  });
+
+  test("is named even if the process exits at once", async () => {
+    const output = await runScript(`
+      process.removeAllListeners("warning").on("warning", ({ message }) => console.log(message));
+      const client = new Client(${options});
+      await using grant = await client.acquire("exiting");
+      await client.close();
+      process.exit();`);
+    assert.match(output, /keeps .*: "exiting"/);
+    assert.equal((await server.lock("exiting")).holders.length, 1);
+  });
+
+  for (const when of ["before", "after"]) {
+    test(`is freed if it is collected ${when} the close`, async () => {
+      const output = await runScript(`
+        (await import("node:v8")).setFlagsFromString("--expose-gc");
+        const collect = (await import("node:vm")).runInNewContext("gc");
+        const dropped = new Promise((resolve) => process.removeAllListeners("warning").on("warning", resolve));
+        const [client, other] = [new Client(${options}), new Client(${options})];
+        const grants = [];
+        await client.acquire("collected/${when}").then((grant) => void grants.push(grant));
+        if (${when === "after"}) await client.close();
+        grants.pop();
+        const timer = setInterval(collect, 50);
+        await dropped;
+        await client.close();
+        await other.withLock("collected/${when}", () => console.log("free"));
+        clearInterval(timer);`);
+      assert.equal(output, "free\n");
+    });
+  }
+
+  test("is freed when the process has nothing left to do", async () => {
+    await runScript(`
+      process.removeAllListeners("warning");
+      const client = new Client(${options});
+      globalThis.grant = await client.acquire("left");
+      await client.close();`);
+    await server.untilFree("left");
+  });
 });

@@ -218,15 +218,17 @@ test("a waiter whose session ends queues again", async (t) => {
   await (await waiter).release();
 });
 
-test("close frees locks, rejects waits and ends the session", async (t) => {
+test("close rejects waits, and the session ends with the last release", async (t) => {
   const client = server.client(t, { label: "closing" });
   const grant = await client.acquire("close");
   const rejected = assert.rejects(client.acquire("close"), { code: "invalid", message: /closed/ });
   await server.untilWaiters("close", 1);
   await client.close();
   await rejected;
-  assert.deepEqual(await server.sessions("closing"), []);
+  assert.equal((await server.sessions("closing")).length, 1);
   await assert.rejects(grant.release(), { reason: "closed" });
+  await client.close({ graceMs: 0 }); // It waits for the end of the session.
+  assert.deepEqual(await server.sessions("closing"), []);
   await assert.rejects(client.acquire("close"), { code: "invalid" });
 });
 

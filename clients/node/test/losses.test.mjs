@@ -93,7 +93,7 @@ describe("close", { concurrency: true }, () => {
       await Promise.all([first.withLock("thread", () => {}), second.acquire("thread/2")]);
       await first.close();
       console.log(running());
-      await second.close();
+      await second.close({ graceMs: 0 });
       console.log(running());
       const third = create();
       const opening = third.acquire("thread").catch((error) => error.code);

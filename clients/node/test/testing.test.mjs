@@ -18,7 +18,7 @@ test("its clients are real ones, which contend and ignore the environment", asyn
   const next = second.withLock(grant.lock, (held) => held.tokenNumber);
   const { value, waiters } = await second.inspect(grant.lock);
   assert.deepEqual([value, waiters, grant.contended], ["here", 1, true]);
-  await first.close();
+  await first.close({ graceMs: 0 });
   assert.equal(await next, 2n);
   assert.ok(await new TestService().client().tryAcquire(grant.lock));
 });

@@ -237,6 +237,7 @@ def connect(pool):
     yield make
     for client in clients:
         client.close()
+        client.close(grace=0)  # frees the grants that the test has left
 
 
 @pytest.fixture

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 import queue
 import signal
 import threading
@@ -62,6 +63,10 @@ def running(pool, way, client, name):
     assert error is None if way is in_term else error.cause == "closed"
 
 
+def is_held(other, name):
+    return bool(other.inspect(name).holders)
+
+
 @pytest.mark.parametrize("way", [in_block, in_set, in_job, in_term, in_task])
 def test_work_keeps_its_lock_until_it_returns(client, other, name, pool, way):
     handle = client.acquire(name + " handle")
@@ -71,11 +76,89 @@ def test_work_keeps_its_lock_until_it_returns(client, other, name, pool, way):
         for told in grant, handle:
             with pytest.raises(holdfast.LockLost, match="closed"):
                 told.check()
+        handle.release()
         other.acquire(handle.name, wait=PATIENCE).release()
         with pytest.raises(holdfast.Busy):
             other.acquire(name, wait=0.2)
     other.acquire(name, wait=PATIENCE).release()
     until(lambda: not client._state().worker.running)
+
+
+def test_a_grant_keeps_its_lock_until_its_release(client, other, name, caplog):
+    grant = client.acquire(name)
+    for _ in range(2):
+        client.close(grace=10 * PATIENCE)  # it does not wait for a grant
+    with pytest.raises(holdfast.LockLost, match="closed"):
+        grant.check()
+    assert is_held(other, name)
+    grant.release()
+    other.acquire(name, wait=PATIENCE).release()
+    until(lambda: not client._state().worker.running)
+    [warning] = until(lambda: [text for text in caplog.messages if name in text])
+    assert "keeps these locks" in warning
+
+
+def test_one_warning_names_the_locks_of_all_sessions(connect, name, pool, caplog):
+    def in_scheduled_job(client, name, work):
+        client.run_once_for(name, holdfast.Schedule("0 0 1 1 *", "UTC"), work)
+
+    client = connect(ttl=None)  # a schedule then has a session of its own
+    grant = client.acquire(name + " handle")
+    with running(pool, in_scheduled_job, client, name):
+        client.close(grace=GRACE)
+        [warning] = until(lambda: [text for text in caplog.messages if "keeps" in text])
+    assert f"{name!r}, {grant.name!r}" in warning
+
+
+def dropped_grant(client, name):
+    return [client.acquire(name)].clear
+
+
+def dropped_block(client, name):
+    block = client.lock(name)
+    type(block).__enter__(block)
+    return [block].clear
+
+
+def closed_loop(client, name):
+    async def work():
+        async with client.lock(name):
+            loop.stop()
+            await asyncio.Event().wait()
+
+    loop = asyncio.new_event_loop()
+    loop.set_exception_handler(lambda *_: None)  # the task is left pending
+    task = loop.create_task(work())
+    loop.run_forever()
+    return lambda: task.get_loop().close()
+
+
+@pytest.mark.parametrize("way", [dropped_grant, dropped_block, closed_loop])
+@pytest.mark.parametrize("when", ["before", "after"])
+def test_a_lock_that_nothing_can_release_is_freed(client, other, name, way, when):
+    abandon = way(client, name)
+    if when == "after":
+        client.close(grace=GRACE)
+        assert is_held(other, name)
+    abandon()
+    gc.collect()
+    if when == "before":
+        client.close(grace=10 * PATIENCE)  # it does not wait either
+    other.acquire(name, wait=PATIENCE).release()
+
+
+@pytest.mark.parametrize("close", ["client.close()", "atexit.register(client.close)"])
+def test_a_grant_is_freed_when_no_thread_is_left(other, name, close):
+    program = start_python(
+        f"""
+        import atexit
+        client = holdfast.Client(ttl=3600)
+        grant = client.acquire({name!r})
+        {close}
+        """
+    )
+    finish(program)
+    other.acquire(name, wait=PATIENCE).release()
 
 
 def test_the_lock_is_renewed_meanwhile(connect, name, pool):

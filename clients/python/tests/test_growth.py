@@ -290,4 +290,4 @@ def test_a_hold_is_found_beside_many_lost_ones(double):
         double.lose("x")
         with pytest.raises(holdfast.LockLost):
             lost[-1].check()
-    client.close()
+    client.close(grace=0)

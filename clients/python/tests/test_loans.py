@@ -200,8 +200,9 @@ def test_holds_count_before_the_worker_knows_them(client, server, name):
     grant, lost = client.acquire(name), threading.Event()
     grant.on_lost(lambda error: lost.set())
     client.close()
-    assert lost.wait(PATIENCE)
-    assert server.is_free(name)
+    assert lost.wait(PATIENCE) and not server.is_free(name)
+    grant.release()
+    until(lambda: server.is_free(name))
 
 
 def test_the_worker_forgets_a_hold_that_a_borrower_released(client, name):

@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/internal/base/sleep"
 	"holdfast/internal/harness/localcluster"
@@ -50,7 +51,7 @@ func run(ctx context.Context, binary string, length time.Duration) error {
 		return err
 	}
 	defer client.Close(ctx)
-	held, err := client.Locker().Acquire(ctx, "held")
+	held, err := client.Locker().Acquire(ctx, "held", holdfast.UntilClose())
 	if err != nil {
 		return err
 	}

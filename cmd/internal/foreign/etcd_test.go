@@ -17,6 +17,7 @@ import (
 	"holdfast/engine/etcdlock"
 	"holdfast/internal/testkit/drivertest"
 	"holdfast/internal/testkit/etcdtest"
+	"holdfast/internal/testkit/lockertest"
 )
 
 func startEtcd(t *testing.T) *etcdtest.Cluster {
@@ -96,7 +97,7 @@ func TestEtcdNamespaceSurvivesFailover(t *testing.T) {
 	client.KV, client.Watcher = namespace.NewKV(client.KV, "tenant/"), namespace.NewWatcher(client.Watcher, "tenant/")
 	l, err := etcdlock.New(client, "holdfast/", o)
 	check(t, err)
-	defer l.Close(t.Context())
+	defer lockertest.Close(l)
 	c.Isolate(t, (c.Leader(t)+1)%3)
 	for range 6 {
 		if _, err := l.TryAcquire(t.Context(), "a"); !errors.Is(err, holdfast.ErrBusy) {

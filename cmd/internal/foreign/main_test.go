@@ -13,6 +13,7 @@ import (
 	"holdfast"
 	"holdfast/internal/driver"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -34,7 +35,7 @@ func openURL(t testing.TB, url string, o *holdfast.Options) (*holdfast.Efficienc
 	if err != nil {
 		return nil, err
 	}
-	t.Cleanup(func() { _ = line.Close(context.Background()) })
+	t.Cleanup(func() { _ = lockertest.Close(line) })
 	return line.Efficiency, nil
 }
 
@@ -53,7 +54,7 @@ func closing(connect drivertest.Connector) drivertest.Connector {
 	return func(t testing.TB, endpoints []string, o *holdfast.Options) (*holdfast.EfficiencyLocker, error) {
 		l, err := connect(t, endpoints, o)
 		if err == nil {
-			t.Cleanup(func() { _ = l.Close(context.Background()) })
+			t.Cleanup(func() { _ = lockertest.Close(l) })
 		}
 		return l, err
 	}

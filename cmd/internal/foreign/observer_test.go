@@ -26,6 +26,7 @@ import (
 	"holdfast/internal/driver"
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 )
@@ -86,7 +87,7 @@ func (o *observed) follow() {
 		if n := o.locker.Stats().Sessions; n != 0 {
 			o.Errorf("the follower has opened %d sessions", n)
 		}
-		_ = o.locker.Close(context.Background())
+		_ = lockertest.Close(o.locker)
 	})
 	command := testutil.Must(Parse(o.url, nil))(o).Observer(o.logger())
 	for i, follow := range []observeFunc{o.locker.Observe, command.Observe} {
@@ -118,7 +119,7 @@ func (o *observed) await(after string, want driver.ObservedHolder) {
 
 func (o *observed) candidate(label string) *holdfast.FencedLocker {
 	line := testutil.Must(testutil.Must(Parse(o.url, nil))(o).Open(o.Context(), &holdfast.Options{TTL: time.Hour, OpenTimeout: time.Minute, Label: label, Host: "host-" + label}))(o)
-	o.Cleanup(func() { _ = line.Close(context.Background()) })
+	o.Cleanup(func() { _ = lockertest.Close(line) })
 	return line.Fenced
 }
 

@@ -17,6 +17,7 @@ import (
 	"holdfast/engine/redislock"
 	"holdfast/internal/harness/port"
 	"holdfast/internal/testkit/dnstest"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/redistest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/tlstest"
@@ -121,6 +122,6 @@ func TestRedisClusterOverTLS(t *testing.T) {
 	client := redis.NewClient(&redis.Options{Addr: seed, TLSConfig: &tls.Config{RootCAs: ca.Pool()}})
 	defer client.Close()
 	l := testutil.Must(redislock.New(client, nil))(t)
-	defer l.Close(t.Context())
+	defer lockertest.Close(l)
 	check(t, l.Run(t.Context(), "a", func(context.Context, *holdfast.Hold) error { return nil }))
 }

@@ -3,7 +3,6 @@
 package foreign
 
 import (
-	"context"
 	"crypto/tls"
 	"database/sql"
 	"errors"
@@ -15,6 +14,7 @@ import (
 	"holdfast/internal/driver"
 	"holdfast/internal/testkit/dnstest"
 	"holdfast/internal/testkit/faultproxy"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/redistest"
 	"holdfast/internal/testkit/tlstest"
@@ -31,7 +31,7 @@ func take(t *testing.T, address string, ca *tlstest.CA) (*System, error) {
 	if err != nil {
 		return s, err
 	}
-	defer line.Close(context.Background())
+	defer lockertest.Close(line)
 	lock, err := line.Efficiency.Acquire(t.Context(), "a")
 	if err != nil {
 		return s, err

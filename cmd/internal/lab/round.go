@@ -108,7 +108,7 @@ func (r *round) run(ctx context.Context) error {
 	}
 	defer locker.Close(ctx)
 	for i := range earlierRuns {
-		grant, err := locker.Acquire(ctx, lockName, holdfast.Arm(r.ledger.Gate()))
+		grant, err := locker.Acquire(ctx, lockName, holdfast.Arm(r.ledger.Gate()), holdfast.UntilClose())
 		if err != nil {
 			return err
 		}

@@ -3,12 +3,12 @@
 package lab
 
 import (
-	"context"
 	"testing"
 
 	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/internal/server"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -23,12 +23,12 @@ func TestARoundBeginsAfterTheEarlierRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { client.Close(context.Background()) })
+	t.Cleanup(func() { lockertest.Close(client) })
 	locker, err := holdfast.NewFencedLocker(client.Engine(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { locker.Close(context.Background()) })
+	t.Cleanup(func() { lockertest.Close(locker) })
 	for i := range 500 {
 		grant, err := locker.Acquire(t.Context(), "another")
 		if err != nil {

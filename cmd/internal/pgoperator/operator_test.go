@@ -21,6 +21,7 @@ import (
 	"holdfast/internal/client/locker"
 	"holdfast/internal/driver"
 	"holdfast/internal/engine/pgruns"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
@@ -73,7 +74,7 @@ func (d *database) address(role, parameters string) string {
 func (d *database) open(role, parameters string) *foreign.Line {
 	system := testutil.Must(foreign.Parse(d.address(role, parameters), nil))(d.t)
 	line := testutil.Must(system.Open(d.t.Context(), &holdfast.Options{TTL: time.Hour, OpenTimeout: testwait.Timeout, KeepaliveInterval: 200 * time.Millisecond}))(d.t)
-	d.t.Cleanup(func() { _ = line.Close(context.Background()) })
+	d.t.Cleanup(func() { _ = lockertest.Close(line) })
 	return line
 }
 

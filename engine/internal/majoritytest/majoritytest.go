@@ -3,7 +3,6 @@
 package majoritytest
 
 import (
-	"context"
 	"testing"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"holdfast/internal/driver"
 	"holdfast/internal/engine/majority"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/redistest"
 	"holdfast/internal/testkit/testwait"
 )
@@ -135,7 +135,7 @@ func Manage(t testing.TB, l *holdfast.EfficiencyLocker, err error) *holdfast.Eff
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := l.Close(context.Background()); err != nil {
+		if err := lockertest.Close(l); err != nil {
 			t.Errorf("close: %v", err)
 		}
 	})

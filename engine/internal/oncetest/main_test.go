@@ -15,6 +15,7 @@ import (
 	"holdfast/fence"
 	"holdfast/internal/engine/pgruns"
 	"holdfast/internal/server"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
@@ -48,7 +49,7 @@ func onEachEngine(t *testing.T, test func(*testing.T, service)) {
 }
 
 func closeLater[C interface{ Close(context.Context) error }](t *testing.T, c C) C {
-	t.Cleanup(func() { _ = c.Close(context.Background()) })
+	t.Cleanup(func() { _ = lockertest.Close(c) })
 	return c
 }
 

@@ -14,6 +14,7 @@ import (
 	"holdfast/internal/client/locker"
 	"holdfast/internal/driver"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 )
 
 func TestAcquireOptionsAreChecked(t *testing.T) {
@@ -260,7 +261,7 @@ func TestClose(t *testing.T) {
 		lost := b.acquire(cut, "y")
 		link.Cut()
 		began := time.Now()
-		if err := cut.Close(b.ctx); !errors.Is(err, holdfast.ErrReleasePending) {
+		if err := lockertest.Close(cut); !errors.Is(err, holdfast.ErrReleasePending) {
 			b.Errorf("close with nobody to be reached: %v, want ErrReleasePending", err)
 		}
 		if took := time.Since(began); took > ttl {

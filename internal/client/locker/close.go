@@ -18,8 +18,8 @@ type borrowingDriver interface {
 // Close stops the running functions, ends all sessions and closes the driver. It returns in bounded
 // time, and later calls return the same result. It uses only the values of ctx.
 //
-// A function that has not returned by then keeps its locks. Close frees the others, and leaves the
-// sessions and the driver to a goroutine that waits for the function.
+// A function that has not returned by then keeps its locks, and so does a grant that its caller has not
+// released. Close frees the others, and the sessions and the driver end after the last release.
 func (c *Client) Close(ctx context.Context) error {
 	c.closing.Do(func() { c.closeErr = c.close(ctx) })
 	return c.closeErr
@@ -54,6 +54,9 @@ func (c *Client) close(ctx context.Context) error {
 	if len(running) > 0 || slices.ContainsFunc(c.children(), (*Client).isLingering) {
 		c.outlasting = running
 		c.finishLater(op)
+		if c.parent == nil {
+			c.warnOfKept()
+		}
 		return err
 	}
 	if driverErr := c.finish(); driverErr != nil {
@@ -98,7 +101,7 @@ func (c *Client) endSessions(op *opening) (err error) {
 	return err
 }
 
-// isLingering reports whether a client whose Close has returned still serves a function.
+// isLingering reports whether a client whose Close has returned still serves some work.
 func (c *Client) isLingering() bool {
 	select {
 	case <-c.finished:
@@ -108,14 +111,15 @@ func (c *Client) isLingering() bool {
 	}
 }
 
-// finishLater completes Close in the background, once the outlasting functions of c and those of its
-// children have returned.
+// finishLater completes Close in the background, once the outlasting work of c and that of its
+// children has ended. No goroutine waits for that work, because a testing/synctest bubble in which a
+// grant is never released could then not end.
 func (c *Client) finishLater(op *opening) {
 	done := func() {}
 	if d, ok := c.driver.(borrowingDriver); ok {
 		done = d.KeepConnection()
 	}
-	go func() {
+	rest := func() {
 		defer done()
 		for _, h := range c.outlasting {
 			h.awaitStop(nil)
@@ -125,9 +129,23 @@ func (c *Client) finishLater(op *opening) {
 			<-child.finished
 		}
 		if err := errors.Join(err, c.finish()); err != nil {
-			c.cfg.Logger.Warn("failed to close the locker after its last function", "error", err)
+			c.cfg.Logger.Warn("failed to close the locker after its last release", "error", err)
 		}
-	}()
+	}
+	c.restOfClose.Store(&rest)
+	c.resumeClose()
+}
+
+// resumeClose starts the rest of a Close that has returned, unless some work still needs its session.
+// A session's mutex may be held.
+func (c *Client) resumeClose() {
+	rest := c.restOfClose.Load()
+	if rest == nil || slices.ContainsFunc(c.outlasting, (*Handle).needsSession) {
+		return
+	}
+	if c.restOfClose.CompareAndSwap(rest, nil) {
+		go (*rest)()
+	}
 }
 
 // awaitFinishIfIdle is called after a release. If that has ended the last work of a closed client, it

@@ -58,14 +58,17 @@ func (h *Handle) markDropped() {
 	h.s.hasDropped.Store(true) // set last, because tick reads it first
 }
 
-// reviewDropped deals with the grants that were garbage collected. One that is held stays held,
-// because the program may still be working under it. s.mu is held.
+// reviewDropped deals with the grants that were garbage collected. One that is held stays held until
+// Close, because the program may still be working under it. s.mu is held.
 func (s *session) reviewDropped() {
 	lock, held := "", 0
 	for _, h := range s.mu.handles {
 		switch {
 		case h == nil || !h.dropped.Swap(false) || h.releaseCalled || h.released:
+		case h.stopped != nil:
+			h.requestRelease(h.values, true)
 		case h.loss == nil:
+			h.runs = noWork
 			lock = h.lock
 			held++
 			s.warn("grant dropped without a release", "lock", h.lock, "grant", h.id)
@@ -73,6 +76,7 @@ func (s *session) reviewDropped() {
 			h.releaseCalled = true
 			s.perform(s.mu.machine.Release(s.now(), h.id, true), nil)
 		default:
+			h.runs = noWork
 			s.perform(s.mu.machine.Fail(s.now(), h.id, watchdog.Dropped, h.lockDelay), nil)
 		}
 	}

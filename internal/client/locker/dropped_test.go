@@ -13,6 +13,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/memlock"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -49,7 +50,7 @@ func TestDiscardedGrantsOfABusySession(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close(t.Context())
+	defer lockertest.Close(l)
 	var kept []*holdfast.Grant
 	for i := range grants {
 		g, err := l.Acquire(t.Context(), fmt.Sprint("lock", i))

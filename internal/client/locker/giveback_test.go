@@ -12,6 +12,7 @@ import (
 	"holdfast/internal/base/arming"
 	"holdfast/internal/client/locker"
 	"holdfast/internal/driver"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -22,7 +23,7 @@ func noWork(context.Context, *holdfast.Grant) error { return nil }
 // host returns a locker whose engine can refund, unlike one behind a link.
 func (b *fixture) host() *holdfast.FencedLocker {
 	l := testutil.Must(b.service.Locker(b.options()))(b.T)
-	b.Cleanup(func() { _ = l.Close(context.Background()) })
+	b.Cleanup(func() { _ = lockertest.Close(l) })
 	return l
 }
 

@@ -15,6 +15,7 @@ import (
 	"holdfast/fence"
 	"holdfast/internal/driver"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 )
 
 // gate does what a test wants.
@@ -323,7 +324,7 @@ func TestKeepaliveAtOnceForANewLeader(t *testing.T) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		defer l.Close(b.ctx)
+		defer lockertest.Close(l)
 		b.acquire(l, "x")
 		pass(time.Second)
 		(*p.prompt.Load())()

@@ -14,6 +14,7 @@ import (
 	"holdfast/internal/client/locker"
 	"holdfast/internal/driver"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 )
 
 func lockDelay(d time.Duration) driver.Terms { return driver.Terms{LockDelay: d} }
@@ -97,7 +98,7 @@ func TestLostSessionIsNotEndedWhileALockDelayIsNeeded(t *testing.T) {
 				l, link := b.lockerOn(engine, b.options())
 				defer runtime.KeepAlive(b.holdKinds(l, link, kinds))
 				if closed {
-					if err := l.Close(b.ctx); err != nil {
+					if err := lockertest.Close(l); err != nil {
 						b.Error(err)
 					}
 				}

@@ -60,7 +60,7 @@ const (
 	// Without it, a plain acquire refuses a job.
 	ReportsOutcome Promise = 1 << iota
 	// StopsWork says that the grant's context ends the work, and that the release follows. Close
-	// keeps the lock until then.
+	// waits for that, as for a function.
 	StopsWork
 )
 

@@ -32,7 +32,7 @@ type session struct {
 		closed  bool                        // by the owner
 		killed  bool
 
-		refusesRequests bool // the client is closed, and keeps the session for its running functions
+		refusesRequests bool // the client is closed, and keeps the session for its running work
 
 		at      watchdog.Instant // the session's time, which never decreases
 		reading watchdog.Instant // the reading of the clock at that time
@@ -151,6 +151,7 @@ func (s *session) perform(acts []watchdog.Action, o *outcome) {
 			close(s.finished)
 			s.endWaits()
 			s.c.remove(s)
+			s.c.resumeClose()
 		}
 	}
 	s.mu.machine.Recycle(acts)

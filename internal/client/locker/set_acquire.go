@@ -53,8 +53,10 @@ func (c *Client) acquireMembers(ctx context.Context, a *armer, members []Request
 	if err != nil {
 		return nil, err
 	}
-	for i, h := range s.handles {
-		if err := h.beginWork(&members[i]); err != nil {
+	whole := members[0]
+	whole.UntilClose = isUntilClose(members)
+	for _, h := range s.handles {
+		if err := h.beginWork(&whole); err != nil {
 			return nil, err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"holdfast/engine/memlock"
 	"holdfast/internal/driver"
 	"holdfast/internal/testkit/drivertest"
+	"holdfast/internal/testkit/lockertest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -57,7 +58,7 @@ func (b *fixture) lockerOn(d driver.Fenced, o *holdfast.Options) (*holdfast.Fenc
 	}
 	b.Cleanup(func() {
 		link.Heal()
-		_ = l.Close(context.Background())
+		_ = lockertest.Close(l)
 	})
 	return l, link.Link
 }

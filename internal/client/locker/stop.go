@@ -12,10 +12,11 @@ import (
 // closeGrace is how long Close waits for running functions, as in the other languages.
 const closeGrace = 10 * time.Second
 
-// beginWork makes Close wait for the release of a grant whose function is about to be called. It
-// fails after Close has begun, which may have looked at the grant already.
+// beginWork makes Close keep a grant whose work is about to start. It fails after Close has begun,
+// which may have looked at the grant already.
 func (h *Handle) beginWork(req *Request) error {
-	if req.Promises&StopsWork == 0 {
+	runs := req.work()
+	if runs == noWork {
 		return nil
 	}
 	h.s.mu.Lock()
@@ -23,31 +24,28 @@ func (h *Handle) beginWork(req *Request) error {
 	if h.s.c.isClosed() {
 		return h.wrap(req.Op(), ErrLockerClosed, nil)
 	}
-	h.hasWork = true
+	h.runs = runs
 	return nil
 }
 
-// stopWork ends the contexts of the running functions, and waits for the grace until their grants are
-// released. It returns those that are not. The sessions go on renewing their leases. A function that
-// ctx belongs to has called Close, and cannot return first.
+// stopWork ends the contexts of all running work, and waits for the grace until the functions have
+// released their grants. It returns the grants that are still in use. The sessions go on renewing their
+// leases. A function that ctx belongs to has called Close, and cannot return first.
 func (c *Client) stopWork(ctx context.Context, sessions []*session) (running []*Handle) {
-	var told []*Handle
+	var told, awaited []*Handle
 	for _, s := range sessions {
-		told = append(told, s.stopWork()...)
+		all, ofFunctions := s.stopWork(ctx)
+		told = append(told, all...)
+		awaited = append(awaited, ofFunctions...)
 	}
 	grace, cancel := context.WithTimeout(context.Background(), closeGrace)
 	defer cancel()
-	for _, h := range told {
+	for _, h := range awaited {
 		if c.enclosing(ctx, h.lock) != h {
 			h.awaitStop(grace.Done())
 		}
 	}
-	running = slices.DeleteFunc(told, func(h *Handle) bool { return !h.needsSession() })
-	if grace.Err() != nil && len(running) > 0 {
-		c.loudLogger().Warn("the closed locker keeps a lock until its function returns, or the process ends",
-			"lock", running[0].lock, "locks", len(running), "waited", closeGrace)
-	}
-	return running
+	return slices.DeleteFunc(told, func(h *Handle) bool { return !h.needsSession() })
 }
 
 // awaitStop waits until [Handle.needsSession] is false, or limit is closed.
@@ -75,7 +73,7 @@ func (h *Handle) awaitFailureRecorded(limit <-chan struct{}) {
 	}
 }
 
-// needsSession reports whether a function that was told to stop still has a lock to keep.
+// needsSession reports whether work that was told to stop still has a lock to keep.
 func (h *Handle) needsSession() bool {
 	select {
 	case <-h.stopped:
@@ -86,7 +84,7 @@ func (h *Handle) needsSession() bool {
 	return false
 }
 
-// freeGrantsWithoutWork does to the grants that have no function what the end of the session would
+// freeGrantsWithoutWork does to the grants that have no work what the end of the session would
 // do, and waits a bounded time for the service.
 func (s *session) freeGrantsWithoutWork(ctx context.Context) error {
 	s.mu.Lock()
@@ -94,7 +92,7 @@ func (s *session) freeGrantsWithoutWork(ctx context.Context) error {
 	s.cancelWaiters()
 	var freed []*Handle
 	for _, h := range slices.Clone(s.mu.handles) {
-		if h == nil || (h.hasWork && !h.releaseCalled) {
+		if h == nil || (h.stopped != nil && !h.releaseCalled) {
 			continue
 		}
 		if !h.releaseCalled {
@@ -112,26 +110,30 @@ func (s *session) freeGrantsWithoutWork(ctx context.Context) error {
 	return nil
 }
 
-// stopWork tells the session's running functions to stop, and returns their grants.
-func (s *session) stopWork() (running []*Handle) {
+// stopWork tells the session's running work to stop. It returns its grants, and those that have a function.
+func (s *session) stopWork(ctx context.Context) (running, ofFunctions []*Handle) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, h := range s.mu.handles {
-		if h != nil && h.hasWork && !h.releaseCalled {
-			h.stopped = make(chan struct{})
-			h.lose(&watchdog.Action{Cause: watchdog.Closed}, nil)
-			running = append(running, h)
+		if h == nil || !h.isKeptBy(ctx) {
+			continue
+		}
+		h.stopped = make(chan struct{})
+		h.lose(&watchdog.Action{Cause: watchdog.Closed}, nil)
+		running = append(running, h)
+		if h.runs == functionsWork {
+			ofFunctions = append(ofFunctions, h)
 		}
 	}
 	if len(running) > 0 { // otherwise the session ends at once
 		s.cancelWaiters()
 		s.flushLogs()
 	}
-	return running
+	return running, ofFunctions
 }
 
 // cancelWaiters fails the requests that have no result, and any later ones, so that none gets a lock
-// that a stopped function releases, and none keeps such a function waiting. s.mu is held.
+// that stopped work releases, and none keeps such work waiting. s.mu is held.
 func (s *session) cancelWaiters() {
 	s.mu.refusesRequests = true
 	for _, w := range s.mu.waiters {

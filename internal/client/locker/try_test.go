@@ -9,6 +9,7 @@ import (
 
 	"holdfast"
 	"holdfast/internal/driver"
+	"holdfast/internal/testkit/lockertest"
 )
 
 var errNoWrites = errors.New("writes are disabled")
@@ -60,7 +61,7 @@ func TestTryHasOneDeadline(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				defer l.Close(t.Context())
+				defer lockertest.Close(l)
 				_, err = l.TryAcquire(t.Context(), "a", holdfast.UntilClose())
 				if (err == nil) != c.granted || clock() < c.ttl || clock() > c.ttl+holdfast.DefaultOpenTimeout {
 					t.Fatalf("got %v after %v", err, clock())
@@ -83,7 +84,7 @@ func TestWaitOutlastsTheDeadlineOfATry(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer l.Close(t.Context())
+		defer lockertest.Close(l)
 		if _, err := l.Acquire(t.Context(), "a", holdfast.UntilClose()); err != nil {
 			t.Errorf("got %v after %v, want the lock when the outage ends", err, clock())
 		}

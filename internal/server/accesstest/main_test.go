@@ -1,7 +1,6 @@
 package accesstest
 
 import (
-	"context"
 	"crypto/sha256"
 	"fmt"
 	"net/http"
@@ -18,6 +17,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/server"
 	"holdfast/internal/state/policy"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
@@ -141,7 +141,7 @@ func dialEtcd(t *testing.T, cfg clientv3.Config) *clientv3.Client {
 func dialNative(t *testing.T, addr string, o cluster.Options) *cluster.Client {
 	o.Dialer, o.Clock = virtual.NetDialer(t), virtual.Clock(t)
 	c := must(cluster.Dial(t.Context(), addr, &o))(t)
-	t.Cleanup(func() { _ = c.Close(context.Background()) })
+	t.Cleanup(func() { _ = lockertest.Close(c) })
 	return c
 }
 

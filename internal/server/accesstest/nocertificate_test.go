@@ -1,7 +1,6 @@
 package accesstest
 
 import (
-	"context"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -16,6 +15,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/base/tlsfiles"
 	"holdfast/internal/server"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/internal/testkit/tlstest"
@@ -133,7 +133,7 @@ identities:
 			check(t, byPassword.Close())
 			byToken := dialNative(t, s.Addr(), cluster.Options{TLS: c.bare, AuthToken: secretOf("team"), TTL: time.Hour})
 			must(byToken.Locker().Acquire(t.Context(), fmt.Sprint("lock", i)))(t)
-			check(t, byToken.Close(context.Background()))
+			check(t, lockertest.Close(byToken))
 
 			lease := field(c.ask(c.bare, "team", s.EtcdAddr(), "/v3/lease/grant", `{"TTL":3600}`), "ID")
 			streams = append(streams, c.keepAliveStream(s, lease), must(c.open(c.bare, "team", s.EtcdAddr(), "/v3/watch", `{"create_request":{"key":<key>}}`))(t))

@@ -20,6 +20,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/state/policy"
 	"holdfast/internal/testkit/etcdtest"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -126,7 +127,7 @@ func startServers(t *testing.T, loginTTL int) *servers {
 	must(s.root.RoleGrantPermission(ctx, "ann", "a", "b", clientv3.PermissionType(clientv3.PermReadWrite)))(t)
 	must(s.root.AuthEnable(ctx))(t)
 	s.operator = must(cluster.Dial(ctx, m.server.Addr(), &cluster.Options{AuthToken: "test-operator-token"}))(t)
-	t.Cleanup(func() { _ = s.operator.Close(context.Background()) })
+	t.Cleanup(func() { _ = lockertest.Close(s.operator) })
 	s.applyPolicy(loginTTL, "a*", "first-password")
 	return s
 }

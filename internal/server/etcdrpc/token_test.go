@@ -1,7 +1,6 @@
 package etcdrpc_test
 
 import (
-	"context"
 	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/pem"
@@ -14,6 +13,7 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/driver"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/virtual"
 )
@@ -27,7 +27,7 @@ func TestKeyToken(t *testing.T) {
 		check(t, os.WriteFile(cfg.SequencerKeys[0], pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600))
 		m := connect(t, servertest.Start(t, cfg))
 		native := must(cluster.Dial(ctx, m.server.Addr(), &cluster.Options{Dialer: virtual.NetDialer(t), Clock: virtual.Clock(t)}))(t)
-		defer native.Close(context.Background())
+		defer lockertest.Close(native)
 		for i := range 2 {
 			must(m.Put(ctx, fmt.Sprint("q/", i), "v", clientv3.WithLease(clientv3.LeaseID(m.lease(t)))))(t)
 		}

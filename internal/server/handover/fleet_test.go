@@ -20,6 +20,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/base/sleep"
 	"holdfast/internal/server"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
@@ -116,7 +117,7 @@ func (f *fleet) dial(reaches func(addr string) bool, members ...*servertest.Serv
 	f.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		_ = client.Close(ctx) // the cluster may have no quorum
+		_ = lockertest.Close(client) // the cluster may have no quorum
 	})
 	return client
 }

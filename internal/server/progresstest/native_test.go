@@ -10,6 +10,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/cluster"
+	"holdfast/internal/testkit/lockertest"
 )
 
 const (
@@ -33,7 +34,7 @@ func (r *run) dial(name string, ttl time.Duration, use func(*cluster.Client)) {
 	}
 	r.tasks.Go(func() {
 		use(c)
-		_ = c.Close(r.ctx)
+		_ = lockertest.Close(c)
 	})
 }
 

@@ -9,18 +9,19 @@ import (
 )
 
 // closeUnderWorkCase: the engine goes on renewing the lock of a function that outlasts Close, and frees
-// the client's other locks. The function closes its own locker, so that no grace has to pass.
+// another at its release. The function closes its own locker, so that no grace has to pass.
 func (s *stage) closeUnderWorkCase() {
 	o := s.options(s.lock + ".closing")
 	o.TTL, o.CallTimeout, o.KeepaliveInterval = time.Minute, 5*time.Second, s.interval()
 	closing := s.client("closing", o)
 	other := s.client("other", s.options(s.lock+".other"))
-	s.take(closing, s.lock+".plain")
+	handle := s.take(closing, s.lock+".plain")
 
 	err := closing.locker.Run(s.ctx, s.lock, func(ctx context.Context, _ *holdfast.Hold) error {
 		if err := closing.close(ctx); err != nil && !s.late(err) {
 			s.Errorf("close: %v", err)
 		}
+		s.confirmed(handle.Release(s.ctx), handle)
 		plain := s.take(other, s.lock+".plain")
 		s.confirmed(plain.Release(s.ctx), plain)
 		renewals := closing.pulses.Load()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/internal/testkit/lockertest"
 )
 
 // Efficiency tests an engine without tokens for mutual exclusion in the absence of
@@ -56,7 +57,7 @@ func (s *stage) plainWith(name string, o *holdfast.Options) *plain {
 	p.EfficiencyLocker = l
 	s.Cleanup(func() {
 		p.link.Heal()
-		if err := l.Close(context.Background()); err != nil && !s.late(err) {
+		if err := lockertest.Close(l); err != nil && !s.late(err) {
 			s.Errorf("close of %s: %v", name, err)
 		}
 	})

@@ -16,6 +16,7 @@ import (
 	"holdfast"
 	"holdfast/fence"
 	"holdfast/internal/driver"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/virtual"
 )
 
@@ -180,7 +181,7 @@ func (s *stage) actorWith(name string, o *holdfast.Options) *actor {
 	a.FencedLocker = l
 	s.Cleanup(func() {
 		a.link.Heal()
-		if err := l.Close(context.Background()); err != nil && !s.late(err) {
+		if err := lockertest.Close(l); err != nil && !s.late(err) {
 			s.Errorf("close of %s: %v", name, err)
 		}
 	})

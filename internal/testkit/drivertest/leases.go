@@ -78,6 +78,9 @@ func (s *stage) c20() {
 	if _, err := closed.Acquire(s.ctx, s.lock); !errors.Is(err, holdfast.ErrLockerClosed) {
 		s.Errorf("acquire after Close: %v, want ErrLockerClosed", err)
 	}
+	if err := g.Release(s.ctx); err != nil && !s.late(err) {
+		s.Error(err)
+	}
 	s.free(s.lock, s.TTL/2)
 
 	panicked := s.actor("panicked")

@@ -23,6 +23,7 @@ import (
 	"holdfast"
 	"holdfast/engine/redislock"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/redistest"
 	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testutil"
@@ -44,7 +45,7 @@ func connect(t *testing.T, addr string) *redis.Client {
 func newLocker(t *testing.T, addr string, options ...redislock.Option) *holdfast.EfficiencyLocker {
 	o := &holdfast.Options{TTL: time.Hour, KeepaliveInterval: 100 * time.Millisecond, CallTimeout: time.Minute}
 	l := testutil.Must(redislock.New(connect(t, addr), o, options...))(t)
-	t.Cleanup(func() { check(t, l.Close(context.Background())) })
+	t.Cleanup(func() { check(t, lockertest.Close(l)) })
 	return l
 }
 

@@ -34,6 +34,8 @@ export class Holding {
   reported = false;
   /** Whether a callback runs under it, whose call rejects after a loss. */
   hasCallback = false;
+  /** Whether its handle was garbage-collected, so that nothing can release it. */
+  dropped = false;
   /** How its owner has said that the work went. It is set by the first release. */
   outcome: Outcome | undefined;
   /** How many callers go on until it is lost, so that a grace would not help them. */
@@ -110,6 +112,11 @@ export class Holding {
   /** Whether its owner has asked for the release, which confirms that the work has stopped. */
   get releasing(): boolean {
     return this.outcome !== undefined;
+  }
+
+  /** Whether work may be running under it, and can still release it. */
+  get inUse(): boolean {
+    return !this.releasing && !this.dropped;
   }
 
   /** Whether the service records how its work has ended. */

@@ -18,7 +18,7 @@ const endAtExit = new Set<Session>();
 function onBeforeExit(): void {
   for (const session of endAtExit) {
     forgetAtExit(session);
-    // Work that has ignored close() could go on while the session is being ended, so its locks must expire.
+    // A callback that has ignored close() could go on while the session is being ended, so its locks must expire.
     if (session.draining && session.hasRunningCallback) continue;
     session.remainingMs(); // A lease that has run out is a loss, and is logged. The end of the program is none.
     for (const holding of session.holdings) holding.reported = true;
@@ -100,11 +100,14 @@ export class Sessions {
   }
 
   /** Ends the chosen grants for their holders, because the client is being closed. The locks stay held. */
-  markClosing(chosen: (holding: Holding) => boolean): void {
+  markClosing(graceMs: number, chosen: (holding: Holding) => boolean): void {
     if (!this.#current) return;
     this.#current.draining = true;
     for (const holding of this.#current.holdings) {
-      if (chosen(holding)) holding.markEnded({ reason: "closed" });
+      if (!chosen(holding)) continue;
+      // Closing has a warning of its own for the locks that it keeps.
+      if (graceMs > 0 && holding.inUse) holding.reported = true;
+      holding.markEnded({ reason: "closed" });
     }
   }
 
@@ -115,13 +118,18 @@ export class Sessions {
     }
   }
 
-  get hasRunningCallback(): boolean {
-    return this.#current?.hasRunningCallback ?? false;
+  get holdingsInUse(): Holding[] {
+    return this.#current?.holdingsInUse ?? [];
   }
 
-  /** Frees the grants from `acquire`, and leaves the session open for the callbacks. */
-  async releaseHandles(): Promise<void> {
-    await this.#current?.releaseHandles(this.settings.timing.releaseWaitMs);
+  /** Resolves when no grant of the closed client is in use any more. */
+  async keepForWork(): Promise<void> {
+    await this.#current?.keepForWork();
+  }
+
+  /** Frees the grants that were garbage-collected, and leaves the session open for the others. */
+  async releaseDropped(): Promise<void> {
+    await this.#current?.releaseDropped(this.settings.timing.releaseWaitMs);
   }
 
   async close(): Promise<void> {

@@ -22,6 +22,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/server"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/mariatest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/servertest"
@@ -50,7 +51,7 @@ func run(t *testing.T, stdin []byte, args ...string) []byte {
 // connect returns a client that presents a bearer token, unless that is empty.
 func connect(t *testing.T, s *servertest.Server, bearer string) *cluster.Client {
 	c := must(cluster.Dial(t.Context(), s.Addr(), &cluster.Options{TTL: time.Hour, OpenTimeout: time.Minute, AuthToken: bearer}))(t)
-	t.Cleanup(func() { _ = c.Close(context.Background()) })
+	t.Cleanup(func() { _ = lockertest.Close(c) })
 	return c
 }
 

@@ -16,6 +16,7 @@ import (
 	"holdfast/cmd/internal/cli/prune"
 	"holdfast/engine/cluster"
 	"holdfast/fence"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/internal/testkit/virtual"
@@ -27,7 +28,7 @@ func dialVirtual(t *testing.T, addr string) *cluster.Client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = c.Close(context.Background()) })
+	t.Cleanup(func() { _ = lockertest.Close(c) })
 	return c
 }
 

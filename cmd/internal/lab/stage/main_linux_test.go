@@ -14,6 +14,7 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/server"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
@@ -130,7 +131,7 @@ func newPlay(t *testing.T, kind string) *play {
 	if p.watcher, err = cluster.Dial(t.Context(), p.srv.Addr(), nil); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = p.watcher.Close(context.Background()) })
+	t.Cleanup(func() { _ = lockertest.Close(p.watcher) })
 	return p
 }
 

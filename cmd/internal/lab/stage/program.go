@@ -281,9 +281,9 @@ func (p *program) take(ctx context.Context, queued chan<- struct{}) (lock held, 
 		return p.createLockFile(ctx, queued)
 	}
 	if p.fenced == nil {
-		lock, err = p.plain.Acquire(ctx, p.spec.Lock, holdfast.Queued(queued))
+		lock, err = p.plain.Acquire(ctx, p.spec.Lock, holdfast.Queued(queued), holdfast.UntilClose())
 	} else {
-		opts := []holdfast.AcquireOption{holdfast.Queued(queued)}
+		opts := []holdfast.AcquireOption{holdfast.Queued(queued), holdfast.UntilClose()}
 		if p.spec.Fencing != Never {
 			opts = append(opts, holdfast.Arm(p.ledger.Gate()))
 		}

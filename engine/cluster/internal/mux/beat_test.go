@@ -14,6 +14,7 @@ import (
 	"holdfast/engine/cluster/internal/dial"
 	"holdfast/engine/cluster/internal/fakeserver"
 	"holdfast/internal/testkit/faultnet"
+	"holdfast/internal/testkit/lockertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/wire/holdfastv1"
 )
@@ -36,7 +37,7 @@ func lockerInBubble(t *testing.T, m *Mux, o holdfast.Options) *holdfast.FencedLo
 		o.Clock = func() time.Duration { return time.Since(start) }
 	}
 	l := testutil.Must(holdfast.NewFencedLocker(m.Engine(), &o))(t)
-	t.Cleanup(func() { _ = l.Close(context.Background()) })
+	t.Cleanup(func() { _ = lockertest.Close(l) })
 	return l
 }
 

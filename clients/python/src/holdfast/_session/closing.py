@@ -2,12 +2,14 @@
 
 Python cannot interrupt a thread, so work may ignore that its client is closing. Its
 successor must not start beside it, so the session then lasts until that work returns.
+A grant that is not released counts as such work, although closing does not wait for it.
 """
 
 import enum
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
+from .._runtime.callbacks import warn
 from .._runtime.scope import Stack
 from .._runtime.signals import Signal
 from .._runtime.worker import Timer
@@ -18,6 +20,9 @@ if TYPE_CHECKING:
 
 # How long `close` waits for work that has outlasted the grace, after it was told.
 _STOP_SECONDS = 1.0
+# How often a closed client looks for holds that nothing can release any more.
+_REVIEW_SECONDS = 1.0
+_MAX_NAMED_LOCKS = 20
 
 
 class _Phase(enum.Enum):
@@ -37,7 +42,8 @@ class Closing:
         self._phase = _Phase.WAITING
         holds = session.holds.all()
         # The current phase ends when these have been released.
-        self._awaited = {h for h in holds if h.has_work() or h.want.has_outcome}
+        self._awaited = {h for h in holds if h.has_work() and h.ends_by_itself()}
+        self.kept: list[Hold] = []  # that outlast `close`; any thread may read it
         self._callers: list[Signal] = []
         self._timers: list[Timer] = []
 
@@ -70,6 +76,10 @@ class Closing:
         if not self._awaited:
             self._stop_waiting()
 
+    def keeps(self, hold: Hold) -> bool:
+        """Report whether the hold stays held, although its work may have been told."""
+        return self._phase is not _Phase.ENDED and hold.has_work()
+
     def _later(self, delay: float, function: Callable[[], None]) -> None:
         self._timers.append(self._session.worker.call_later(delay, function))
 
@@ -89,11 +99,22 @@ class Closing:
         if not self._awaited or self._phase is _Phase.ENDED:
             return self._end(set())
         self._phase = _Phase.KEEPING
+        self.kept = list(self._awaited)
         self._cancel_timers()
         session.lose(holds, CLOSED)
         session.free([hold for hold in holds if hold not in self._awaited])
         session.when_settled(self._let_callers_return)
         self._later(session.settings.patience, self._let_callers_return)
+        self._later(_REVIEW_SECONDS, self._review)
+
+    def _review(self) -> None:
+        if self._session.has_ended:
+            return
+        if all(hold.has_work() for hold in self._awaited):
+            self._timers.pop()  # this call's, which is always the latest
+            self._later(_REVIEW_SECONDS, self._review)
+        else:
+            self._stop_waiting()
 
     def _let_callers_return(self) -> None:
         while self._callers and self._phase is _Phase.KEEPING:
@@ -105,6 +126,22 @@ class Closing:
             self._phase = _Phase.ENDED
             self._session.lose(self._session.holds.all(), CLOSED)
             self._free_locks(stopped)
+
+
+def warn_of_kept(holds: Iterable[Hold]) -> None:
+    """Name those of the holds that a closed client still keeps."""
+    kept = [hold for hold in holds if not (hold.given_up or hold.lease.loss())]
+    names = sorted({hold.want.name for hold in kept})
+    if not names:
+        return
+    listed = ", ".join(map(repr, names[:_MAX_NAMED_LOCKS]))
+    if more := names[_MAX_NAMED_LOCKS:]:
+        listed += f" and {len(more)} more"
+    warn(
+        "the client is closed, but keeps these locks until they are released or the "
+        f"process ends: {listed}; to free a lock, end its block or release its grant, "
+        "or close with grace=0 if no work is running"
+    )
 
 
 def _goes_on(hold: Hold) -> bool:

@@ -214,8 +214,11 @@ class Session:
         for hold in holds:
             if (loss := hold.loss()) and not hold.announced:
                 hold.wake_watchers()
-                if loss is not RELEASED:
-                    hold.announced = True
+                if loss is RELEASED:
+                    continue
+                hold.announced = True
+                # `close` has a warning of its own for a lock that stays held.
+                if not (loss is CLOSED and self._closing and self._closing.keeps(hold)):
                     lost.append((hold.want.name, loss))
         if lost:
             name, loss = lost[0]
@@ -247,6 +250,10 @@ class Session:
             return True
         self._closing = self._closing or Closing(self, self._free_locks)
         return self._closing.join(stack, grace, may_return)
+
+    def kept_holds(self) -> list[Hold]:
+        """Return the holds that have outlasted `close`. Any thread may ask."""
+        return self._closing.kept if self._closing else []
 
     def free(self, holds: list[Hold]) -> None:
         """Release holds for `close`, unless their work may need its lock-delay."""

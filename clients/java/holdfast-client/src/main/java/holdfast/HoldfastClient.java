@@ -200,10 +200,10 @@ public interface HoldfastClient extends AutoCloseable {
    * callers of {@link Held#awaitLoss} are told at once. Calls that are waiting throw {@link
    * InvalidException}.
    *
-   * <p>Work that goes on keeps others out until it returns, or the process ends. So do an open
-   * {@link LockSet} and a locked {@link #asLock}. A grant from {@link #acquire} or {@link
-   * #tryAcquire} is freed. The client's threads end with the last lock, and never keep the process
-   * alive.
+   * <p>Work that goes on keeps others out until it returns, or the process ends. So do a grant from
+   * {@link #acquire}, an open {@link LockSet} and a locked {@link #asLock}, until they are released
+   * or garbage-collected. A warning names these locks. The client's threads end with the last lock,
+   * and never keep the process alive.
    *
    * <p>Inside the work of {@link #withLock} and its variants it returns at once, and the session
    * ends after that work.

@@ -1,6 +1,7 @@
 package holdfast;
 
 import static java.util.concurrent.TimeUnit.SECONDS;
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -8,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import holdfast.testsupport.TestServer;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.locks.Lock;
@@ -26,6 +28,8 @@ class CloseTest extends ClientFixture {
 
   enum Form {
     CALLBACK,
+    GRANT,
+    TRY,
     KEY,
     SET,
     ELECTION,
@@ -87,16 +91,24 @@ class CloseTest extends ClientFixture {
   }
 
   @Test
-  void aGrantFromAcquireIsFreedBesideRunningWork() throws Exception {
+  void aGrantThatIsCollectedIsFreedBesideRunningWork() throws Exception {
     HoldfastClient closing = connect(builder().closeTimeout(GRACE));
-    Grant handle = closing.acquire(name + "/handle");
-    Grant delayed = closing.acquire(name + "/delayed", DEFAULTS.lockDelay(HOUR));
+    List<Grant> grants = new ArrayList<>();
+    grants.add(closing.acquire(name + "/handle"));
+    grants.add(closing.acquire(name + "/delayed", DEFAULTS.lockDelay(HOUR)));
     start(closing, Form.CALLBACK);
-
     closing.close();
+    assertTrue(other.tryAcquire(grants.getFirst().name()).isEmpty());
 
-    awaitFree(handle.name());
-    assertTrue(other.tryAcquire(delayed.name()).isEmpty());
+    grants.clear();
+
+    TestServer.until(
+        "the lock to be freed",
+        () -> {
+          System.gc();
+          return assertDoesNotThrow(() -> other.inspect(name + "/handle")).holders().isEmpty();
+        });
+    assertTrue(other.tryAcquire(name + "/delayed").isEmpty());
     assertTrue(other.tryAcquire(name).isEmpty());
   }
 
@@ -130,6 +142,16 @@ class CloseTest extends ClientFixture {
       case CALLBACK -> holder.runWithLock(name, DEFAULTS, this::work);
       case KEY -> holder.runOnceFor(name, "monday", this::work);
       case ELECTION -> holder.campaign(name, DEFAULTS, this::work);
+      case GRANT -> {
+        try (Grant grant = holder.acquire(name)) {
+          work(grant);
+        }
+      }
+      case TRY -> {
+        try (Grant grant = holder.tryAcquire(name).orElseThrow()) {
+          work(grant);
+        }
+      }
       case SET -> {
         try (LockSet set = holder.acquireAll(List.of(name, name + "/2"), DEFAULTS)) {
           work(set);

@@ -51,6 +51,16 @@ class ProcessTest extends ClientFixture {
     }
   }
 
+  // The JDK's logging has no handlers by then.
+  @Test
+  void aShutdownHookKeepsAGrantAndNamesIt() throws Exception {
+    start(List.of(), "hook");
+    String warning = output.readLine();
+    assertTrue(warning.contains("keeps these locks") && warning.contains(name), warning);
+    assertEquals(0, process.waitFor());
+    assertTrue(other.tryAcquire(name).isEmpty());
+  }
+
   @Test
   void renewalSurvivesAFullHeap() throws Exception {
     start(List.of("-Xmx24m"), "exhaust");

@@ -38,6 +38,7 @@ final class Programs {
       case "clean-up" -> cleanUpInAFullHeap(arguments[3]);
       case "hog" -> occupyTheSharedPools();
       case "close" -> closeUnderLoad();
+      case "hook" -> closeInAShutdownHook();
       case "job" -> runAJob();
       default -> ballast = connect(Duration.ofHours(1)).acquire(lock);
     }
@@ -49,6 +50,16 @@ final class Programs {
         .ttl(ttl)
         .closeTimeout(Duration.ZERO)
         .build();
+  }
+
+  private static void closeInAShutdownHook() throws Exception {
+    System.setErr(System.out);
+    var settings = HoldfastClient.builder().environment(Map.of("HOLDFAST_SERVER", server));
+    var client = settings.ttl(Duration.ofHours(1)).closeTimeout(Duration.ofMillis(50)).build();
+    Runtime.getRuntime().addShutdownHook(new Thread(client::close));
+    try (Grant grant = client.acquire(lock)) {
+      System.exit(0); // like SIGTERM, it leaves the block open
+    }
   }
 
   private static void writeAfterACollection(String database) throws Exception {

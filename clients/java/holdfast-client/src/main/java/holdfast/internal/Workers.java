@@ -136,6 +136,25 @@ public final class Workers {
     retries.step(() -> start("log", log)).run();
   }
 
+  /** Like {@link #warn}, but waits up to a second for the log, because the process may end next. */
+  public void warnBeforeExit(String message) {
+    // The JDK's logging removes its handlers in a shutdown hook of its own.
+    Runnable log =
+        isExiting()
+            ? () -> System.err.println("holdfast: " + message)
+            : () -> System.getLogger("holdfast").log(Level.WARNING, message);
+    join(start("log", log), Clock.now() + Clock.SECOND);
+  }
+
+  private static boolean isExiting() {
+    try {
+      Runtime.getRuntime().removeShutdownHook(new Thread(() -> {}));
+      return false;
+    } catch (IllegalStateException e) {
+      return true;
+    }
+  }
+
   /** Stops the pools, and waits up to a number of nanoseconds for all threads to end. */
   public void close(long patience) {
     List.of(timer, shortCalls, longCalls, orderedCalls).forEach(ThreadPoolExecutor::shutdownNow);

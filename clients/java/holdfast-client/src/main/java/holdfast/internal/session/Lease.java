@@ -165,6 +165,13 @@ final class Lease {
     }
   }
 
+  /** Like {@link #lose}, without the warning. */
+  void loseQuietly(Hold hold, Loss loss) {
+    if (hold.ended.set(loss)) {
+      statistics.losses.increment();
+    }
+  }
+
   /** Ends all holds, with one warning. */
   void loseAll(Loss loss) {
     List<Hold> lost = new ArrayList<>();

@@ -210,12 +210,21 @@ final class Session {
     waits.close();
     for (Hold hold : lease.holds()) {
       if (hold.lossWaiters.get() > 0) {
-        lease.lose(hold, Loss.CLOSED);
+        tellOfClose(hold);
       }
     }
     Channel open = channel;
     if (open != null) {
       open.abandonWaits();
+    }
+  }
+
+  /** Tells a hold's work to stop. Closing has a warning of its own for the locks that stay held. */
+  void tellOfClose(Hold hold) {
+    if (settings.closeTimeout() > 0 && hold.hasWork()) {
+      lease.loseQuietly(hold, Loss.CLOSED);
+    } else {
+      lease.lose(hold, Loss.CLOSED);
     }
   }
 
@@ -236,23 +245,7 @@ final class Session {
 
   /** Returns whether the lease must outlast the client's closing, because work has not returned. */
   boolean awaitsWork() {
-    return !lease.ended.isSet()
-        && lease.holds().stream().anyMatch(hold -> hold.endsWithWork && hold.isInUse());
-  }
-
-  /** Frees the holds that no work will release, no sooner than the end of the session would. */
-  void releaseHandles() {
-    for (Hold hold : lease.holds()) {
-      if (hold.endsWithWork || !hold.isInUse()) {
-        continue;
-      }
-      if (ttl > settings.ttl() || hold.want.hasLockDelay()) {
-        long lockDelay = Clock.nanos(hold.want.options().getLockDelay());
-        workers.runLater(ttl + lockDelay, () -> hold.release.start(true));
-      } else {
-        hold.release.start(true);
-      }
-    }
+    return !lease.ended.isSet() && lease.holds().stream().anyMatch(Hold::hasWork);
   }
 
   /** Sends the releases that were to be delayed, so that their runs do not count as lost. */
@@ -423,8 +416,8 @@ final class Session {
     for (Reference<?> next = dropped.poll(); next != null; next = dropped.poll()) {
       Hold hold = ((HandleReference) next).hold;
       if (hold.isInUse()) {
-        hold.endsWithWork = false;
-        workers.warn(
+        abandon(
+            hold,
             "the grant of lock \""
                 + hold.want.name()
                 + "\" was garbage-collected without a release; it stays held until the client is"
@@ -438,14 +431,22 @@ final class Session {
       Thread owner = hold.owner;
       if (owner != null && !owner.isAlive() && !hold.finished) {
         hold.owner = null;
-        hold.endsWithWork = false;
-        workers.warn(
+        abandon(
+            hold,
             "thread "
                 + Checks.quote(owner.getName())
                 + " has ended without unlocking "
                 + Checks.quote(hold.want.name())
                 + "; the lock stays held until the client is closed");
       }
+    }
+  }
+
+  /** Notes that nothing can release a hold any more. */
+  private void abandon(Hold hold, String warning) {
+    hold.endsWithWork = false;
+    if (!closing) {
+      workers.warn(warning);
     }
   }
 
