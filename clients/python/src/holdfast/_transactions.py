@@ -7,6 +7,7 @@ the methods that can end that transaction are wrapped, on its connection only.
 
 import contextlib
 import functools
+import os
 import sys
 import weakref
 from collections.abc import Iterable
@@ -53,6 +54,16 @@ class _Transaction:
         for name, wrapper in wrappers.items():
             setattr(connection, name, wrapper)
 
+    def unwrap(self) -> None:
+        """Leave the connection as it was found."""
+        connection = self._connection
+        del _open[connection]
+        for name, method in self._replaced.items():
+            if method:
+                setattr(connection, name, method)
+            else:
+                delattr(connection, name)
+
     def _commit(self) -> None:
         for grant in self._all_grants():
             if lost := grant._tell_loss():
@@ -98,12 +109,7 @@ class _Transaction:
         connection = self._connection
         if _open.get(connection) is not self:
             return
-        del _open[connection]
-        for name, method in self._replaced.items():
-            if method:
-                setattr(connection, name, method)
-            else:
-                delattr(connection, name)
+        self.unwrap()
         grants, self.grants = self._all_grants(), {}
         for kept in map(_kept, grants):
             kept.connections.discard(connection)
@@ -115,22 +121,57 @@ class _Transaction:
 
 
 def find(state: ProcessState, wants: list[Want]) -> dict[str, Grant]:
-    """Return those of the locks that the caller's transactions keep."""
+    """Return the kept grants of the caller's transactions that serve these wants."""
     found: dict[str, Grant] = {}
     if not _open:
         return found
     for connection in frameworks.django_transactions():
         grants = _grants_of(connection, state)
         for want in wants:
-            if grant := grants.get(want.name):
+            grant = grants.get(want.name)
+            if grant and (not _is_share(grant) or _may_reuse_share(grant, want)):
                 _check_reuse(grant, want)
                 found[want.name] = grant
     return found
 
 
+def give_up_shares(
+    connections: list[Connection], state: ProcessState, new: list[Want]
+) -> None:
+    """Release the idle shares for which these wants would wait."""
+    writers = [want.name for want in new if "shared" not in want.fields]
+    for connection in connections:
+        grants = _grants_of(connection, state)
+        for name in writers:
+            grant = grants.get(name)
+            if grant is None or _kept(grant).handle:
+                continue
+            grant.check()  # the commit would no longer notice a loss
+            del grants[name]
+            _kept(grant).connections.discard(connection)
+            for handle, failed in _finished([grant]):
+                handle._release(failed, process.exiting)
+
+
+def readers_to_keep(
+    connections: list[Connection], state: ProcessState, new: list[Want]
+) -> list[Want]:
+    """Return the shared locks that the transactions can keep, and do not yet."""
+    readers = [want for want in new if want.is_kept_reader]
+    for connection in connections:
+        grants = _grants_of(connection, state)
+        if not connection.commit_on_exit or len(grants) + len(new) > MAX_LOCKS:
+            return []
+        readers = [want for want in readers if want.name not in grants]
+    return readers
+
+
 def keeps_any() -> bool:
     """Report whether one of the caller's transactions keeps a lock."""
-    return bool(_open) and any(c in _open for c in frameworks.django_transactions())
+    if not _open:
+        return False
+    transactions = map(_open.get, frameworks.django_transactions())
+    return any(each and any(each.grants.values()) for each in transactions)
 
 
 def check(connections: list[Connection], state: ProcessState, new: list[Want]) -> None:
@@ -182,13 +223,26 @@ def _kept(grant: Grant) -> Kept:
     return kept
 
 
+def _is_share(grant: Grant) -> bool:
+    return "shared" in grant._holds[0].want.fields
+
+
+def _has_options(grant: Grant, want: Want) -> bool:
+    asked = {key: value for key, value in want.fields.items() if key != "shared"}
+    return asked.items() <= grant._holds[0].want.fields.items()
+
+
+def _may_reuse_share(grant: Grant, want: Want) -> bool:
+    """Report whether a reader can have the kept share. Others ask the service."""
+    is_reader = "shared" in want.fields and not want.is_once
+    return is_reader and not _kept(grant).handle and _has_options(grant, want)
+
+
 def _check_reuse(grant: Grant, want: Want) -> None:
     """Raise unless the kept grant is idle, and has every option that is asked for."""
-    asked = {key: value for key, value in want.fields.items() if key != "shared"}
-    has_options = asked.items() <= grant._holds[0].want.fields.items()
     if _kept(grant).handle:
         reason = "locks are not reentrant"
-    elif want.is_candidate or not has_options:
+    elif want.is_candidate or not _has_options(grant, want):
         reason = "its transaction can take it again only with the same options"
     else:
         return grant.check()
@@ -233,3 +287,14 @@ def _finished(grants: Iterable[Grant]) -> list[tuple[Releasable, bool]]:
 def _on_drop(grants: list[Grant], _: object) -> None:
     for handle, failed in _finished(grants):
         handle._begin_release(failed, None)
+
+
+def _after_fork() -> None:
+    """Leave the open transactions, and their locks, to the parent."""
+    frameworks.disown_transactions()
+    for transaction in list(_open.values()):
+        transaction.unwrap()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_after_fork)

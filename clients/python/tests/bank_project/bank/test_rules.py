@@ -80,7 +80,7 @@ class Rules(BankTest):
             gate.arm.assert_called_once()
             with client.lock_all(["a", LOCK, holdfast.Want("z", shared=True)]) as locks:
                 self.assertEqual(locks[LOCK].token, first)
-            self.assertEqual([is_held("a"), is_held("z")], [True, False])
+            self.assertEqual([is_held("a"), is_held("z")], [True, True])
             with self.assertRaisesRegex(holdfast.HeldByYou, "same options"):
                 token(max_hold=60)
         self.assertFalse(is_held("a"))
@@ -161,6 +161,7 @@ class Rules(BankTest):
 
         with transaction.atomic():
             read(seconds=1)
+        with transaction.atomic():
             token()
             with self.assertRaisesRegex(holdfast.Busy, "within 0.2 s"):
                 read(seconds=PATIENCE)

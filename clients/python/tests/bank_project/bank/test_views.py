@@ -213,12 +213,12 @@ class Views:
         self.assert_fails(holdfast.Invalid, message, views.deposit, committing)
         self.assert_deposits(add, locking)
 
-    def test_permits_and_shared_locks_end_with_their_block(self):
+    def test_a_permit_ends_with_its_block_and_a_shared_lock_does_not(self):
         def deposit():
             for options in {"limit": 3}, {"shared": True}:
                 with client.lock(LOCK, **options):
                     self.assertTrue(is_held())
-                self.assertFalse(is_held())
+                self.assertEqual(is_held(), "shared" in options)
             add()
 
         self.assert_deposits(deposit)

@@ -181,9 +181,10 @@ public final class LockOptions {
   }
 
   /**
-   * Lets the lock be taken inside a Spring transaction, which the starter otherwise refuses. The
-   * next holder may then read before that transaction has committed, so pass it only if the lock
-   * guards none of its writes, or if you release the lock after the commit yourself.
+   * Lets the lock end inside a Spring transaction. The starter otherwise refuses an exclusive lock
+   * there, and keeps a shared one until the transaction ends. The next holder may then read before
+   * that transaction has committed, so pass it only if the lock guards none of its writes, or if
+   * you release the lock after the commit yourself.
    */
   public LockOptions releaseBeforeCommit() {
     Values changed = values.copy();

@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import holdfast.Gate;
+import holdfast.Grant;
 import holdfast.HoldfastClient;
 import holdfast.LockOptions;
 import holdfast.boot.HoldfastAutoConfiguration;
@@ -213,6 +214,21 @@ class DepositsTest {
                   locked(Form.VIEW, false, this::deposit);
                 });
     locked(Form.VIEW, false, () -> teller.transact(others));
+    assertEquals(1, balance());
+  }
+
+  @Test
+  void sharedLockIsKeptUntilTheCommit() {
+    LockOptions shared = WAIT.shared();
+    teller.transact(
+        () -> {
+          for (LockOptions options : List.of(shared, shared.arm(gate), shared.arm(gate))) {
+            assertDoesNotThrow(() -> client.runWithLock(name, options, Grant::check));
+            assertTrue(isHeld(name));
+          }
+          deposit();
+        });
+    assertFalse(isHeld(name));
     assertEquals(1, balance());
   }
 

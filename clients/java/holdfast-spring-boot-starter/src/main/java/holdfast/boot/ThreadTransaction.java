@@ -25,9 +25,20 @@ enum ThreadTransaction {
   /** It may still commit writes. */
   OPEN;
 
-  /** Lets {@link #current} recognize the callbacks that follow a manager's commits. */
+  /** Lets {@link #current} recognize what follows a commit, and a test's further transactions. */
   static final TransactionExecutionListener LISTENER =
       new TransactionExecutionListener() {
+        @Override
+        public void afterBegin(TransactionExecution transaction, @Nullable Throwable failure) {
+          // A test's own transaction counts as active only once it has begun.
+          if (failure == null
+              && !transaction.isNested()
+              && TransactionSynchronizationManager.isSynchronizationActive()
+              && isTestActive()) {
+            TransactionSynchronizationManager.registerSynchronization(new ApplicationMark());
+          }
+        }
+
         @Override
         public void beforeCommit(TransactionExecution transaction) {
           if (TransactionSynchronizationManager.isSynchronizationActive()) {
@@ -55,6 +66,9 @@ enum ThreadTransaction {
     }
   }
 
+  /** Marks a transaction that has suspended a test's own, and so commits as in production. */
+  private static final class ApplicationMark implements TransactionSynchronization {}
+
   static ThreadTransaction current() {
     if (!TransactionSynchronizationManager.isActualTransactionActive()) {
       return NONE;
@@ -62,11 +76,20 @@ enum ThreadTransaction {
     if (!TransactionSynchronizationManager.isSynchronizationActive() || hasCommitted()) {
       return FINISHED;
     }
-    if (IS_TEST_ACTIVE != null
-        && (boolean) requireNonNull(ReflectionUtils.invokeMethod(IS_TEST_ACTIVE, null))) {
+    if (isTestActive() && !isApplications()) {
       return TEST;
     }
     return TransactionSynchronizationManager.isCurrentTransactionReadOnly() ? READ_ONLY : OPEN;
+  }
+
+  private static boolean isTestActive() {
+    return IS_TEST_ACTIVE != null
+        && (boolean) requireNonNull(ReflectionUtils.invokeMethod(IS_TEST_ACTIVE, null));
+  }
+
+  private static boolean isApplications() {
+    return TransactionSynchronizationManager.getSynchronizations().stream()
+        .anyMatch(ApplicationMark.class::isInstance);
   }
 
   private static boolean hasCommitted() {

@@ -13,7 +13,7 @@ import org.springframework.transaction.ConfigurableTransactionManager;
 /**
  * Has each client bean refuse an exclusive lock that would end before its transaction. The next
  * holder would read the rows from before that commit, and overwrite it. Keeping the lock instead
- * could deadlock with the locks on those rows.
+ * could deadlock with the locks on those rows. A shared lock is kept, and is never refused.
  */
 @ConditionalOnClass(name = TransactionCheck.REQUIRED_CLASS)
 final class TransactionCheck implements BeanPostProcessor, Ordered {
@@ -36,8 +36,9 @@ final class TransactionCheck implements BeanPostProcessor, Ordered {
 
   @Override
   public Object postProcessAfterInitialization(Object bean, String name) {
-    if (bean instanceof DefaultClient client && !client.isInMemory()) {
+    if (bean instanceof DefaultClient client) {
       client.checkRequests(TransactionCheck::check);
+      client.keepSharesIn(TransactionShares::current);
     } else if (bean instanceof ConfigurableTransactionManager manager) {
       var listeners = new ArrayList<>(manager.getTransactionExecutionListeners());
       listeners.add(ThreadTransaction.LISTENER);

@@ -31,7 +31,9 @@ abstract class AbstractHeld implements Held {
       if (hold.release.owesOutcome()) {
         hold.release.awaitOutcome();
       }
-      hold.freed.awaitUninterruptibly(start + hold.session.settings.patience() - Clock.now());
+      if (hold.release.isStarted()) { // a transaction may keep some members of a set
+        hold.freed.awaitUninterruptibly(start + hold.session.settings.patience() - Clock.now());
+      }
     }
   }
 
@@ -110,6 +112,9 @@ abstract class AbstractHeld implements Held {
     release(false);
   }
 
+  /** Notes the release of one of the holds. Returns whether a transaction still keeps it. */
+  abstract boolean leavesToTransaction(int member);
+
   /** Throws if a release would record a success for work that is still running. */
   final void refuseToGuessOutcome() {
     Hold first = holds.get(0);
@@ -172,7 +177,7 @@ abstract class AbstractHeld implements Held {
       for (int i = 0; i < holds.size(); i++) { // an iterator would fail in a full heap
         Hold hold = holds.get(i);
         // A hold that is finished but not yet releasing has a delayed release, which stands.
-        if (!hold.finished) {
+        if (!hold.finished && !leavesToTransaction(i)) {
           hold.failed = failed;
           hold.finish();
           hold.release.start(failed);

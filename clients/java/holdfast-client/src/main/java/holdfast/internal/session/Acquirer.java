@@ -8,12 +8,15 @@ import holdfast.internal.Clock;
 import holdfast.internal.RequestCheck;
 import holdfast.internal.engine.Capabilities;
 import java.util.List;
+import java.util.Optional;
+import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
 /** Starts each kind of acquire. */
 public final class Acquirer {
   private final Sessions sessions;
   private volatile RequestCheck defaultCheck = (_, _) -> {};
+  private volatile Supplier<Optional<KeptShares>> transaction = Optional::empty;
 
   /** Creates the acquirer of a client. */
   public Acquirer(Sessions sessions) {
@@ -23,6 +26,11 @@ public final class Acquirer {
   /** Sets the check of the requests that have no gate with a check of its own. */
   public void checkRequests(RequestCheck check) {
     defaultCheck = check;
+  }
+
+  /** Sets the means to find the caller's transaction, if it has one that keeps shared locks. */
+  public void keepSharesIn(Supplier<Optional<KeptShares>> callersTransaction) {
+    transaction = callersTransaction;
   }
 
   /** Acquires one lock. The wait is in nanoseconds, up to {@link Clock#FOREVER}. */
@@ -61,7 +69,17 @@ public final class Acquirer {
   private List<DefaultGrant> acquireInOrder(List<Want> wants, Wait wait)
       throws InterruptedException {
     wants.forEach(want -> check(want, wait));
-    return new Acquisition(sessions, wants, wait).run();
+    List<DefaultGrant> grants =
+        KeptShares.keepsAny()
+            ? new TransactionCall(sessions, wants, wait).run()
+            : new Acquisition(sessions, wants, wait).run();
+    for (int i = 0; i < grants.size(); i++) { // an iterator would fail in a full heap
+      DefaultGrant grant = grants.get(i);
+      if (wants.get(i).isKeptReader()) {
+        transaction.get().ifPresent(shares -> shares.keep(sessions, grant));
+      }
+    }
+    return grants;
   }
 
   /** Throws if the engine or a gate refuses the request, before anything is sent. */

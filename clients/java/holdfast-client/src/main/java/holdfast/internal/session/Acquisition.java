@@ -105,7 +105,7 @@ final class Acquisition {
       sessions.checkOpen(); // closing may not have seen these holds
       List<DefaultGrant> grants = new ArrayList<>(holds.size());
       for (Hold hold : holds) {
-        DefaultGrant grant = new DefaultGrant(sessions, hold);
+        DefaultGrant grant = new DefaultGrant(sessions, hold, hold.want);
         grants.add(grant);
         hold.session.track(grant, hold);
         for (int gate = 0; gate < grant.gates().size(); gate++) {

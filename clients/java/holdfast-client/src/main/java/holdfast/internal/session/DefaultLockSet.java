@@ -11,9 +11,11 @@ import java.util.Map;
 /** The caller's handle of a set. */
 final class DefaultLockSet extends AbstractHeld implements LockSet {
   private final Map<String, Grant> members = new LinkedHashMap<>();
+  private final List<DefaultGrant> inOrder;
 
   DefaultLockSet(List<DefaultGrant> grants) {
     super(grants.stream().map(grant -> grant.hold).toList());
+    inOrder = grants;
     grants.forEach(grant -> members.put(grant.name(), grant));
   }
 
@@ -29,6 +31,11 @@ final class DefaultLockSet extends AbstractHeld implements LockSet {
   @Override
   public List<Grant> grants() {
     return List.copyOf(members.values());
+  }
+
+  @Override
+  boolean leavesToTransaction(int member) {
+    return inOrder.get(member).leavesToTransaction(0);
   }
 
   @Override

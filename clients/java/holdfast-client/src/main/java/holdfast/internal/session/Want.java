@@ -104,6 +104,20 @@ public record Want(
     return options.isRetryFailed() || options.getOnceFor().isPresent();
   }
 
+  /** Returns whether a transaction in which it is granted should keep it. */
+  boolean isKeptReader() {
+    return options.isShared() && !options.isReleaseBeforeCommit() && !hasOutcome() && !candidate;
+  }
+
+  /** Returns whether the grant of an earlier shared request has all that this one asks for. */
+  boolean mayUseShareOf(Want earlier) {
+    String fields = optionFields(options, purpose);
+    boolean isPlain = fields.equals(optionFields(LockOptions.defaults().shared(), purpose));
+    return (isPlain || fields.equals(optionFields(earlier.options, purpose)))
+        && !isRun()
+        && options.getMinTtl().compareTo(earlier.options.getMinTtl()) <= 0;
+  }
+
   boolean hasPeriod() {
     return !options.getOncePer().isZero();
   }
