@@ -85,12 +85,15 @@ func (r run) acquire(session string) call {
 		session, r.try, r.key, r.retry, r.await, !r.noConfirm)
 }
 
-func confirm(number int) call { return fmt.Sprintf("holdfast_confirm('a', %d, true)", number) }
+// waitersNumber is that of the waiter's grant. A list may have left a number unused.
+const waitersNumber = "(SELECT number FROM holdfast_request WHERE session = 'waiter')"
+
+func confirm(number any) call { return fmt.Sprintf("holdfast_confirm('a', %v, true)", number) }
 
 func refund(number int) call { return fmt.Sprintf("holdfast_confirm('a', %d, false)", number) }
 
-func succeed(session string, number int) call {
-	return fmt.Sprintf("holdfast_release('%s', 0, 1, 'a', %d, 'succeeded')", session, number)
+func succeed(session string, number any) call {
+	return fmt.Sprintf("holdfast_release('%s', 0, 1, 'a', %v, 'succeeded')", session, number)
 }
 
 func fail(session string, number int) call {
@@ -304,7 +307,7 @@ func keyedRuns() []situation {
 	var situations []situation
 	for _, waiter := range waiters {
 		wait := waiter.acquire("waiter")
-		work := []call{wait, confirm(2), succeed("waiter", 2)}
+		work := []call{wait, confirm(waitersNumber), succeed("waiter", waitersNumber)}
 		for _, phase := range [][]call{nil, {confirm(1)}, {expire("holder")}, {confirm(1), expire("holder")}} {
 			situations = append(situations, situation{
 				setup: slices.Concat([]call{hold, wait}, phase),
