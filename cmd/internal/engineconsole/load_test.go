@@ -4,7 +4,6 @@ package engineconsole
 
 import (
 	"fmt"
-	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
-	"holdfast/internal/testkit/testwait"
 )
 
 // addOrders adds as many locks with one key as keys of one lock.
@@ -87,13 +85,7 @@ func TestLabelsStayBounded(t *testing.T) {
 	s := newSite(t, pgtest.Shared(t))
 	s.addOrders(1, 1200)
 	s.exec(`UPDATE @.holdfast_outcome SET outcome = 'failed', is_failing = true WHERE lock LIKE 'order/%' AND number > 100`)
-	console := s.console(Config{Exposure: Loopback})
-	var metrics string
-	testwait.Until(t, "a scrape", func() bool {
-		var status int
-		status, metrics = scrape.send(console)
-		return status == http.StatusOK && strings.Contains(metrics, "\nholdfast_engine_up 1\n")
-	})
+	_, metrics := scrape.send(s.console(Config{Exposure: Loopback}))
 	wantAll(t, metrics, "\nholdfast_jobs_with_failed_keys 1100\n")
 	if n := strings.Count(metrics, "\nholdfast_job_failed{"); n != 300 || strings.Contains(metrics, `"order/1"`) {
 		t.Errorf("%d jobs have a label, want only 300 that have failed", n)

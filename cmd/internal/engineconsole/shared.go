@@ -7,9 +7,10 @@ import (
 	"time"
 )
 
+// readTimeout is less than the five seconds that the page waits. Tests raise it.
+var readTimeout = 4 * time.Second
+
 const (
-	// readTimeout is less than the five seconds that the page waits.
-	readTimeout = 4 * time.Second
 	// errorAge is how long a failure is shared. A database that is down gets no more work than one that is up.
 	errorAge = 2 * time.Second
 	// mostShared is the number of keys that are kept. Further ones are read for each caller.

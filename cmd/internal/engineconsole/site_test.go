@@ -13,9 +13,13 @@ import (
 	"holdfast/internal/engine/pgruns"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
+	"holdfast/internal/testkit/testwait"
 )
 
-func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }
+func TestMain(m *testing.M) {
+	readTimeout = testwait.Timeout
+	os.Exit(pgtest.Main(m))
+}
 
 // A site is a database with the engine.
 type site struct {
