@@ -55,8 +55,9 @@ class EngineBatcherTest {
     var calls = IntStream.range(0, 64).mapToObj(lane -> acquire(lane, name + lane, 1)).toList();
     assertEquals(Collections.nCopies(64, "held"), results(calls));
     String transactions =
-        "SELECT DISTINCT xmin::text FROM holdfast.holdfast_request WHERE session = '%s'";
-    assertEquals(2, database.execute(transactions.formatted(name)).size());
+        "SELECT DISTINCT xmin::text FROM holdfast.holdfast_request WHERE session = '%s'"
+            .formatted(name);
+    assertEquals(2, database.execute(transactions).size());
   }
 
   @Test
