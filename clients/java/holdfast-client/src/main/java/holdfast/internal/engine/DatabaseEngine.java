@@ -203,7 +203,10 @@ public final class DatabaseEngine implements Engine {
 
   private Json keepAlive(EngineSession session, Link link, long timeout) throws RpcException {
     return session.keepAlive(
-        link, timeout, request -> workers.runInOrder(() -> reconcile(session, request, timeout)));
+        link,
+        timeout,
+        request -> workers.runInOrder(() -> waiters.wake(session.id + "." + request)),
+        request -> workers.runInOrder(() -> reconcile(session, request, timeout)));
   }
 
   /** The connection may have broken in a crash, which can undo a plain release. */
@@ -211,9 +214,8 @@ public final class DatabaseEngine implements Engine {
     sessions.values().forEach(EngineSession::checkReleases);
   }
 
-  /** Claims a grant that no notification has reported, or repeats a release that was lost. */
+  /** Repeats a release that was lost. */
   private void reconcile(EngineSession session, String request, long timeout) {
-    waiters.wake(session.id + "." + request);
     // After a crash, the first attempt may only find that the connection is broken.
     for (int attempt = 0; attempt < 2; attempt++) {
       try {

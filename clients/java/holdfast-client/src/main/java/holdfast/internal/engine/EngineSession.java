@@ -195,9 +195,12 @@ final class EngineSession {
   /**
    * Renews the session. After a failover, the database may lack a grant or a release.
    *
+   * @param granted gets each request that has yet to learn of its grant
    * @param unclaimed gets each request that holds its lock only in the database
    */
-  Json keepAlive(Link over, long timeout, Consumer<String> unclaimed) throws RpcException {
+  Json keepAlive(Link over, long timeout, Consumer<String> granted, Consumer<String> unclaimed)
+      throws RpcException {
+    Set<String> claimedBefore = Set.copyOf(byRequest.keySet());
     Set<Claim> heldBefore =
         claims().stream().filter(claim -> claim.state == State.HELD).collect(toSet());
     long releasesBefore = releases.get();
@@ -229,10 +232,12 @@ final class EngineSession {
       if (listed.getOrDefault(claim.request, false)) {
         contended.add(String.valueOf(claim.id));
       }
-      if (isHeld) {
-        listed.remove(claim.request);
+      if (listed.remove(claim.request) != null && claim.state == State.ASKING) {
+        granted.accept(claim.request);
       }
     }
+    // These were released during the call. If a crash has undone that, the next one lists them.
+    listed.keySet().removeAll(claimedBefore);
     listed.keySet().forEach(unclaimed);
     // A grant that a crash has brought back may be revoked by now.
     for (String request : answer.object("revoked").names()) {
