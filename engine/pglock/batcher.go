@@ -14,8 +14,8 @@ const (
 	// patience is how long calls for other locks wait for a transaction. It is also how long a
 	// batch waits for a mutex, while it has others.
 	patience = 200 * time.Millisecond
-	// gatherTime is how long a call waits for company, if recent transactions were large.
-	gatherTime = time.Millisecond
+	// gatherTime is how long a call waits for each of the callers of a recent large transaction.
+	gatherTime = 125 * time.Microsecond
 )
 
 // A batcher decides which calls share a transaction, and so its round trip and its sync. Calls that
@@ -27,7 +27,7 @@ type batcher struct {
 	mu         sync.Mutex
 	locks      map[string]*lockCalls // those with a transaction, or in ready
 	ready      []*lockCalls          // those without a transaction, oldest first
-	awaited    int                   // calls in the transactions that others wait for, and 1 during gatherTime
+	awaited    int                   // calls in the transactions that others wait for, and 1 while calls gather
 	recentSize int                   // of the transactions that have ended last; each halves the earlier sizes
 }
 
@@ -108,7 +108,7 @@ func (b *batcher) add(c *pendingCall) {
 // one, and the first would otherwise get a transaction of its own. It requires b.mu.
 func (b *batcher) gather() {
 	b.awaited++
-	time.AfterFunc(gatherTime, func() {
+	time.AfterFunc(time.Duration(b.recentSize)*gatherTime, func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.awaited--

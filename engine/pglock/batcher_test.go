@@ -57,7 +57,7 @@ func TestCallsWaitForCompanyOnlyAfterALargeBatch(t *testing.T) {
 		first := addCall(t.Context(), &b, "first")
 		addCall(t.Context(), &b, "second")
 		wantSize(t, first, 0)
-		<-time.After(gatherTime)
+		<-time.After(2 * fewCalls * gatherTime)
 		b.advance(wantSize(t, first, 2), ended)
 		b.advance(wantSize(t, addCall(t.Context(), &b, "alone"), 1), ended)
 	})
