@@ -16,7 +16,7 @@
 //
 //	OnStartedLeading: func(ctx context.Context) {
 //		defer stop() // cancels the election's context
-//		err := client.Locker().Run(ctx, "controller", work, holdfast.Arm(gate))
+//		err := client.Locker().Run(ctx, "controller", work, holdfast.Arm(gate), holdfast.Candidate())
 //		…
 //	}
 //

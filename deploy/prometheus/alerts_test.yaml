@@ -467,6 +467,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="HoldfastEngineDown"}', value: 1}
           - {labels: '{alertname="HoldfastHoldOverdue"}', value: 1}
+  # An engine that fails every other scrape is down, and so is a second one whose console has never answered.
+  - interval: 1m
+    input_series:
+      - series: 'holdfast_engine_up{job="holdfast-engine",instance="a"}'
+        values: 1 0 1 0 1 0 1 0 1 0 1
+      - series: 'up{job="holdfast-engine-billing",instance="b"}'
+        values: 0x10
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="HoldfastEngineDown"}', value: 2}
   # A dead console raises no alert about a cluster, whatever its job is called.
   - interval: 1m
     input_series:

@@ -75,13 +75,36 @@ func (s *Surveyor) search(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if len(s.recurring) >= mostUndeclared && !s.hasSearched { // there is room only for those that need attention
+			if names, err = s.unhealthyOf(ctx, names); err != nil {
+				return err
+			}
+		}
 		s.recurring = append(s.recurring, names...)
 		s.after = next
 		s.hasSearched = s.hasSearched || next == ""
-		if s.hasSearched || len(s.recurring) > mostUndeclared || time.Since(began) > firstSearchTime {
+		if s.hasSearched || len(s.recurring) > 2*mostUndeclared || time.Since(began) > firstSearchTime {
 			return nil
 		}
 	}
+}
+
+func (s *Surveyor) unhealthyOf(ctx context.Context, names []string) (unhealthy []string, _ error) {
+	for page := range slices.Chunk(names, pageSize) {
+		found, err := s.Client.statuses(ctx, page)
+		if err != nil {
+			return nil, err
+		}
+		for _, item := range found {
+			if item.Status == nil {
+				continue
+			}
+			if health := item.Status.judge(); health.Unhealthy() {
+				unhealthy = append(unhealthy, item.Name)
+			}
+		}
+	}
+	return unhealthy, nil
 }
 
 // summarize judges jobs. unlisted counts further jobs with failed keys, of which some may be among them.

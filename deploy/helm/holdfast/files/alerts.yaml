@@ -15,13 +15,16 @@ groups:
         expr: >
           (up{job="holdfast"} == 0 unless on (job, instance) last_over_time(holdfast_engine_up[1d]))
           or (up == 0 and on (job, instance) last_over_time(holdfast_is_leader[1d]))
-      # A job is that of an engine if it has had that metric within a day, or is named "holdfast-engine".
+      # A job is that of an engine if it has had that metric within a day, or its name begins with "holdfast-engine".
       - record: holdfast:engine:expected
         expr: >
-          group by (job, namespace) (up{job="holdfast-engine"} or last_over_time(holdfast_engine_up[1d]))
+          group by (job, namespace) (up{job=~"holdfast-engine.*"} or last_over_time(holdfast_engine_up[1d]))
       # While this fires, the alerts about queues and jobs have no data. It fires before they resolve.
+      # An engine that fails some of the scrapes keeps those alerts from ever firing, so it counts too.
       - alert: HoldfastEngineDown
-        expr: holdfast:engine:expected unless on (job, namespace) holdfast_engine_up == 1
+        expr: >
+          holdfast:engine:expected unless on (job, namespace)
+          (holdfast_engine_up == 1 unless changes(holdfast_engine_up[10m]) >= 6)
         for: 1m
         labels: {severity: critical}
         annotations:
