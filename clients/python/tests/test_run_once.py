@@ -244,7 +244,8 @@ def test_duplicates_wait_outside_the_queue_and_share_their_calls(
         assert lockdb.lock("a")["queue"] == []
     assert results.result(PATIENCE) == [False] * 500
     assert len(set(polls)) <= 2
-    assert queries.count("calls") < 250  # a burst takes a few, unless this thread stalls
+    # A burst takes a few, unless this thread stalls.
+    assert queries.count("calls") < 250
 
 
 def test_duplicates_that_stop_waiting_share_their_transactions(

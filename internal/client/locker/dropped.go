@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"time"
 
 	"holdfast/internal/client/watchdog"
 )
@@ -65,8 +66,10 @@ func (s *session) reviewDropped() {
 	for _, h := range s.mu.handles {
 		switch {
 		case h == nil || !h.dropped.Swap(false) || h.releaseCalled || h.released:
-		case h.stopped != nil:
+		case h.stopped != nil && h.lockDelay == 0:
 			h.requestRelease(h.values, true)
+		case h.stopped != nil: // nobody has confirmed that its work has stopped
+			time.AfterFunc(h.lockDelay, h.releaseDropped)
 		case h.loss == nil:
 			h.runs = noWork
 			lock = h.lock
@@ -82,6 +85,15 @@ func (s *session) reviewDropped() {
 	}
 	if held > 0 {
 		go warnOfDropped(lock, held) // a blocked standard error must not stop the session
+	}
+}
+
+// releaseDropped frees a grant that was garbage collected after Close.
+func (h *Handle) releaseDropped() {
+	h.s.mu.Lock()
+	defer h.s.mu.Unlock()
+	if !h.releaseCalled && !h.released && h.needsSession() {
+		h.requestRelease(h.values, true)
 	}
 }
 

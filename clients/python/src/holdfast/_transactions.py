@@ -174,6 +174,12 @@ def keeps_any() -> bool:
     return any(each and any(each.grants.values()) for each in transactions)
 
 
+def is_kept_anywhere(state: ProcessState, wants: list[Want]) -> bool:
+    """Report whether a transaction of any thread keeps one of these locks."""
+    kept = (each.grants.get(state, {}) for each in _open.copy().values())
+    return any(want.name in grants for grants in kept for want in wants)
+
+
 def check(connections: list[Connection], state: ProcessState, new: list[Want]) -> None:
     """Refuse further locks that the transactions cannot keep, or not to any effect."""
     lock = new[0].name

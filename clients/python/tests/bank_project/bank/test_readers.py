@@ -4,6 +4,7 @@ import concurrent.futures
 import time
 from unittest import mock
 
+from asgiref.sync import async_to_sync
 from bank.support import LOCK, PATIENCE, BankTest, balance, client, is_held, other
 from bank.views import add
 from django.db import connection, transaction
@@ -71,6 +72,17 @@ class Readers(BankTest):
                 self.assertRaises(holdfast.Busy, client.acquire, LOCK, wait=0)
             self.assertEqual(read(max_hold=600), grant.token)
             self.assertEqual(len(other.inspect(LOCK).holders), 1)
+
+    def test_a_task_does_not_wait_for_ever_for_its_callers_share(self):
+        async def write():
+            async with client.lock(LOCK, release_before_commit=True):
+                pass
+
+        with mock.patch("holdfast._transactions.WAIT_SECONDS", 0.05):
+            with mock.patch("holdfast._session.frameworks._ANSWER_SECONDS", PATIENCE):
+                with transaction.atomic():
+                    read()
+                    self.assertRaises(holdfast.Busy, async_to_sync(write))
 
     def test_a_reader_is_never_refused(self):
         with transaction.atomic():
