@@ -41,10 +41,10 @@ var poolerRows = []poolerRow{
 // A crowd is one side of a row: the processes that share a database.
 type crowd struct {
 	client
-	direct    bool
-	workers   []*worker
-	calls     int // the transactions that the pooler has passed on during elapsed
-	elapsed   time.Duration
+	direct  bool
+	workers []*worker
+	calls   int // the transactions that the pooler has passed on during elapsed
+	elapsed time.Duration
 }
 
 func (c *crowd) callRate() float64 { return float64(c.calls) / c.elapsed.Seconds() }

@@ -55,7 +55,7 @@ func callAndRollBack(t *testing.T, db *sql.DB, setting, call string) (synchronou
 }
 
 // reads matches the functions for clients that write nothing.
-var reads = regexp.MustCompile(`^holdfast_(read_|list_|look|granted|runs_elsewhere|history_begins)`)
+var reads = regexp.MustCompile(`^holdfast_(read_|list_|find_recurring|look|granted|runs_elsewhere|history_begins)`)
 
 // A crash undid an acknowledged holdfast_clear.
 func TestEveryChangeCommitsDurably(t *testing.T) {
@@ -73,6 +73,7 @@ func TestEveryChangeCommitsDurably(t *testing.T) {
 		`holdfast_declare('job', '', '', 1000, 0, '', false, false)`,
 		`holdfast_start_failed('job', 'other', '', '', '', 1000)`,
 		`holdfast_dismiss('job', '')`,
+		`holdfast_mark_overdue('job', ` + heldNumber + `)`,
 		`holdfast_retire('job')`,
 		`holdfast_revoke('job', ` + heldNumber + `, 'ann', false)`,
 	}, decisions...)

@@ -115,8 +115,6 @@ func (f *fleet) dial(reaches func(addr string) bool, members ...*servertest.Serv
 		},
 	}))(f.t)
 	f.t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
 		_ = lockertest.Close(client) // the cluster may have no quorum
 	})
 	return client
