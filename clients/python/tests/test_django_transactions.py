@@ -47,7 +47,7 @@ def bank(database, monkeypatch):
 @pytest.mark.parametrize("django", ["newest", *in_full_tier("oldest")])
 def test_a_viewset_and_the_admin(bank, vendor, django):
     libraries = [OLDEST_LIBRARIES] if django == "oldest" else []
-    assert "Ran 46 tests" in bank(vendor, libraries, "bank")
+    assert "Ran 47 tests" in bank(vendor, libraries, "bank")
 
 
 @pytest.mark.parametrize("backend", ["psycopg"])
