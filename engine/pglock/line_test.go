@@ -43,6 +43,27 @@ func TestAStandInWhoseRequestWasLostWakesItsLine(t *testing.T) {
 	}
 }
 
+// The others may have missed a notification, and would learn of their grants only at a regular look.
+func TestAStandInThatLeavesBeforeItsLookIsReplaced(t *testing.T) {
+	b := newBell(t.Context(), "holdfast", nil, nil)
+	var waiters []*waiter
+	for ticket := range uint64(3) {
+		w := b.expect(fmt.Sprintf("s.%d.1", ticket), "a", "")
+		w.queued, w.ticket = true, 2+ticket
+		waiters = append(waiters, w)
+	}
+	b.mu.queued = len(waiters)
+	b.setHears(true)
+	oldest, next, standIn := waiters[0], waiters[1], waiters[2]
+	b.forget(standIn)
+	if len(next.rung) == 0 || !next.standsIn.Load() {
+		t.Error("the newest waiter that is left is not rung to look for its line")
+	}
+	if len(oldest.rung) > 0 {
+		t.Error("the oldest waiter is rung too")
+	}
+}
+
 // Behind a pooler, a waiter that is not woken holds its grant unused until its own poll. That poll
 // would hide the fault, so this test makes a single look, and starts no listener.
 func TestOneLookWakesAllWaitersThatWereGranted(t *testing.T) {

@@ -4,6 +4,7 @@ package engineconsole
 
 import (
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,6 +13,18 @@ import (
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
 )
+
+const (
+	token  = "0123456789abcdef0123"
+	bearer = "Bearer " + token
+)
+
+// tokenFile gives the token to the operator "ann".
+func tokenFile(t *testing.T) string {
+	name := filepath.Join(t.TempDir(), "tokens")
+	testutil.Check(t, os.WriteFile(name, []byte("ann:"+token+"\n"), 0o600))
+	return name
+}
 
 func TestStrangersLearnAndChangeNothing(t *testing.T) {
 	t.Parallel()
@@ -24,10 +37,7 @@ SELECT @.holdfast_acquire('secret-waiter', 0, 1, 'payroll', false)`)
 		scrape, diagnose, {path: "LockService/ListLocks", body: "{}"}, {path: "ScheduleService/ListJobs", body: "{}"},
 		{path: "DiagnosticsService/InspectLock", body: `{"lock":"payroll"}`},
 	}
-	const token = "0123456789abcdef0123"
-	tokens := filepath.Join(t.TempDir(), "tokens")
-	testutil.Check(t, os.WriteFile(tokens, []byte("ann:"+token+"\n"), 0o600))
-	const bearer = "Bearer " + token
+	tokens := tokenFile(t)
 
 	type header = map[string]string
 	for name, c := range map[string]struct {
@@ -65,6 +75,21 @@ SELECT @.holdfast_acquire('secret-waiter', 0, 1, 'payroll', false)`)
 	_, body := revoke.send(s.console(Config{Exposure: Network, TokenFile: tokens}))
 	wantAll(t, body, "revocationToken")
 	wantAll(t, s.value(revoker), "ann")
+}
+
+// Without a file of tokens, the console's own user is an operator. On a network, that is not enough to read.
+func TestALocalUserNeedsATokenOnANetwork(t *testing.T) {
+	t.Parallel()
+	s := emptySite(t, pgtest.Shared(t).Database(t))
+	for exposure, want := range map[Exposure]int{Loopback: http.StatusOK, Network: http.StatusUnauthorized} {
+		server := httptest.NewServer(s.console(Config{Exposure: exposure}).Handler)
+		defer server.Close()
+		res := testutil.Must(server.Client().Get(server.URL + scrape.path))(t)
+		res.Body.Close()
+		if res.StatusCode != want {
+			t.Errorf("exposure %d: got %s, want %d", exposure, res.Status, want)
+		}
+	}
 }
 
 func TestConsoleCreatesNothingAndHidesItsAddress(t *testing.T) {

@@ -91,3 +91,43 @@ func TestLabelsStayBounded(t *testing.T) {
 		t.Errorf("%d jobs have a label, want only 300 that have failed", n)
 	}
 }
+
+func TestAHealthyJobHasALabelOnlyIfItIsDeclared(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, pgtest.Shared(t))
+	s.addOrders(1, 2)
+	s.exec(`SELECT @.holdfast_declare('nightly', '', '', 86400000, 0, '', false, false)`)
+	_, metrics := scrape.send(s.console(Config{Exposure: Loopback}))
+	wantAll(t, metrics, `lock="nightly"`)
+	if strings.Contains(metrics, "order/") {
+		t.Errorf("an order has a label:\n%s", metrics)
+	}
+}
+
+// The operator would otherwise get the reads that were shared before the revocation.
+func TestARevocationShowsAtOnce(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, pgtest.Shared(t))
+	s.exec(`SELECT @.holdfast_acquire('secret-holder', 0, 1, 'payroll', false)`)
+	console := s.console(Config{Exposure: Loopback, TokenFile: tokenFile(t)})
+	wantRevoked := func(want bool) {
+		t.Helper()
+		for _, r := range []request{
+			{path: "LockService/ListLocks", body: "{}"},
+			{path: "DiagnosticsService/InspectLock", body: `{"lock":"payroll"}`},
+		} {
+			if _, body := r.send(console); strings.Contains(body, `"revoked"`) != want {
+				t.Errorf("%s: want revoked to be %t in %s", r.path, want, body)
+			}
+		}
+	}
+	revoke := request{
+		path:   "LockService/RevokeGrant",
+		body:   `{"lock":"payroll","grant":"` + s.value(`SELECT number FROM @.holdfast_holders`) + `"}`,
+		header: map[string]string{"Authorization": bearer},
+	}
+	wantRevoked(false)
+	_, body := revoke.send(console)
+	wantAll(t, body, "revocationToken")
+	wantRevoked(true)
+}

@@ -126,3 +126,27 @@ func TestLostSetKeepsTheLockDelayOfOneMember(t *testing.T) {
 		})
 	}
 }
+
+// Only a release confirms that the work has stopped. A collection does not, so the next holder must wait.
+func TestGrantThatIsCollectedAfterCloseKeepsItsLockDelay(t *testing.T) {
+	const delay = 100 * ttl
+	bubble(t, func(b *fixture) {
+		l, _ := b.lockerOn(&delayEngine{Driver: b.service.Driver()}, b.options())
+		g := b.acquire(l, "a", locker.WithTerms(lockDelay(delay)))
+		if err := l.Close(b.ctx); err != nil {
+			b.Fatal(err)
+		}
+		pass(2 * delay) // the delay must not count from Close
+		runtime.KeepAlive(g)
+		dropped := time.Now()
+		// The runtime reports the collection in real time, so only the lower bound is exact.
+		for b.service.Lock("a").Holder != nil && time.Since(dropped) < 100*delay {
+			runtime.GC()
+			pass(ttl)
+		}
+		b.free("a")
+		if kept := time.Since(dropped); kept < delay {
+			b.Errorf("the lock was free %v after the grant was dropped, want at least %v", kept, delay)
+		}
+	})
+}

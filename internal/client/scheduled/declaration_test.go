@@ -2,8 +2,10 @@ package scheduled
 
 import (
 	"cmp"
+	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"holdfast/internal/base/calendar"
@@ -63,4 +65,36 @@ func TestRemedyForAnotherDeclaration(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
+}
+
+// declaredJob is a service with one job, which is declared already.
+type declaredJob struct {
+	driver.Jobs
+	job       driver.Job
+	restarted bool
+}
+
+func (j *declaredJob) EnsureJob(context.Context, string, driver.Declaration, string) (driver.Job, error) {
+	return j.job, nil
+}
+
+func (j *declaredJob) ReplaceJob(_ context.Context, _ string, d driver.Declaration, _ string, restart bool) error {
+	j.job.Schedule, j.restarted = &d, restart
+	return nil
+}
+
+// An edit must not make a healthy job overdue. Nor may a deployment hide that a job has stopped.
+func TestAnnounceRestartsOnlyAJobThatIsNotOverdue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		edited := Start{Calendar: testutil.Must(calendar.Parse("0 3 * * *", "UTC"))(t)}
+		for idle, want := range map[time.Duration]bool{time.Hour: true, 7 * 24 * time.Hour: false} {
+			old := &driver.Declaration{Cron: "0 2 * * *", TimeZone: "UTC", AutomaticGrace: true}
+			service := &declaredJob{job: driver.Job{Schedule: old, ExpectedAfterMs: time.Now().Add(-idle).UnixMilli()}}
+			replaced := testutil.Must(edited.Announce(t.Context(), service, "nightly", "ann"))(t)
+			if replaced != old || service.job.Schedule.Cron != "0 3 * * *" || service.restarted != want {
+				t.Errorf("after %v without a run: %+v has replaced %+v with restart %t, want %t",
+					idle, service.job.Schedule, replaced, service.restarted, want)
+			}
+		}
+	})
 }

@@ -88,6 +88,23 @@ func TestTheAbandonedRequestOfALaneIsSettled(t *testing.T) {
 	c.want("own held, own held", queueSQL)
 }
 
+// A run outlasts the end of its session until the next call for its lock. It must not begin meanwhile.
+func TestAListConfirmsNoRunOfAnEndedSession(t *testing.T) {
+	c := newCaller(t)
+	list := []entry{acquireOf(1, 1, "a").with(entry{"key": "k"}), acquireOf(2, 1, "b").with(entry{"key": "k"})}
+	for i, grant := range c.serve(list...) {
+		list[i] = list[i].with(entry{"action": "confirm", "number": grant["number"], "used": true})
+	}
+	c.expire("own")
+	c.call("lost", "acquire('own', 3, 1, 'report', false)")
+	for _, answer := range c.serve(list...) {
+		if answer["state"] != "over" {
+			t.Errorf("got %v, want over", answer)
+		}
+	}
+	c.call("held", "acquire('rival', 0, 1, 'a', true, of_key => 'k')")
+}
+
 func TestOnlyAListOfPlainReleasesSkipsTheSync(t *testing.T) {
 	c := newCaller(t)
 	c.exec(`ALTER DATABASE {database} SET synchronous_commit = remote_apply`)

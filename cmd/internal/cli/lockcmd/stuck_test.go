@@ -46,3 +46,20 @@ func TestWhichLocksAreStuck(t *testing.T) {
 		}
 	}
 }
+
+// A name that is copied from a file on macOS has its accents apart from their letters. No lock's name has.
+func TestPrefixesMatchInEitherUnicodeForm(t *testing.T) {
+	const typed, stored = "bu\u0308ro/", "b\u00fcro/"
+	rule := stuckRule{prefix: typed, except: []string{typed + "daemon"}}
+	if err := rule.normalize(); err != nil || rule.prefix != stored {
+		t.Fatalf("got the prefix %+q (%v), want %+q", rule.prefix, err, stored)
+	}
+	hung := []cluster.Holder{{Kind: "job", Overdue: true}}
+	stuck, err := rule.findStuck([]*cluster.Lock{
+		{Name: stored + "daemon", Holders: hung},
+		{Name: stored + "import", Holders: hung},
+	})
+	if err != nil || len(stuck) != 1 || stuck[0].Name != stored+"import" {
+		t.Errorf("%d locks are stuck (%v), want only the import", len(stuck), err)
+	}
+}
