@@ -18,6 +18,11 @@ func TestCasebookC37_NoMessageCarriesATimeOfDay(t *testing.T) {
 	logClock := []protoreflect.FullName{
 		"holdfast.v1.AuditRecord.clock_ms", "holdfast.v1.Event.clock_ms", "holdfast.v1.Event.opens_at_ms", "holdfast.v1.GetStatusResponse.clock_ms", "holdfast.v1.RefusalRecord.clock_ms",
 	}
+	// These are for people, like Run.started, and say nothing about a lease.
+	history := []protoreflect.FullName{
+		"holdfast.v1.Event.unix_ms", "holdfast.v1.Holder.granted_unix_ms",
+		"holdfast.v1.LastHold.granted_unix_ms", "holdfast.v1.LastHold.ended_unix_ms",
+	}
 	var found []protoreflect.FullName
 	words := []string{"at", "time", "timestamp", "unix", "date", "utc", "wall", "clock", "until", "deadline", "expires", "now"}
 	fields := 0
@@ -36,8 +41,8 @@ func TestCasebookC37_NoMessageCarriesATimeOfDay(t *testing.T) {
 					found = append(found, f.FullName())
 					continue
 				}
-				if f.FullName() == "holdfast.v1.Event.unix_ms" || f.FullName() == "holdfast.v1.Holder.granted_unix_ms" {
-					continue // history for people, like Run.started; it says nothing about a lease
+				if slices.Contains(history, f.FullName()) {
+					continue
 				}
 				for word := range strings.SplitSeq(string(f.Name()), "_") {
 					if slices.Contains(words, word) && f.Kind() != protoreflect.BoolKind {
