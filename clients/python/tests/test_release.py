@@ -118,5 +118,5 @@ def test_a_release_after_close_raises_only_for_an_outcome(client):
     plain, job = client.acquire("a"), client.acquire("b", once_for="monday")
     client.close(grace=0)
     plain.release()
-    with pytest.raises(holdfast.LockLost, match="the client was closed"):
+    with pytest.raises(holdfast.LockLost, match="given up: the client was closed"):
         job.release(failed=False)

@@ -25,7 +25,9 @@ public final class LockLostException extends HoldfastException {
   }
 
   private static String describe(String lock, LossReason reason, String detail) {
-    String message = "lock \"" + lock + "\" is no longer held: " + reason.explanation();
+    // A closed client may keep the lock until the work has stopped.
+    String state = reason == LossReason.CLOSED ? "must be given up" : "is no longer held";
+    String message = "lock \"" + lock + "\" " + state + ": " + reason.explanation();
     return detail.isEmpty() ? message : message + " (" + detail + ")";
   }
 }
