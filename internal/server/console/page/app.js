@@ -81,7 +81,7 @@ async function read(signal) {
       const text = params.has("page") ? damagedLink : error.message;
       return { who, view: { ...message("Invalid request", text), final: true } };
     }
-    if (who.engine) return { ...failed(error), who }; // a database has no local copy to fall back on
+    if (who.engine) return { readAt: undefined, ...failed(error), who }; // a database has no local copy
     if (error.kind !== "unavailable" && error.kind !== "unreachable") throw error;
     const problem = "no quorum confirms this view. You are seeing this member's local copy, and holders may have changed.";
     return { who, problem, view: await load({ params, signal, who, allowStale: true }) };

@@ -124,12 +124,16 @@ export function jobTable(title, jobs, empty) {
   ]), empty));
 }
 
-/** Shows the first few jobs that need attention. @param {Diagnosis} report */
-export function jobsSummary(report) {
+/**
+ * Shows the first few jobs that need attention.
+ * @param {Diagnosis} report @param {string} [qualifier] follows the number of jobs, if that is not of all
+ */
+export function jobsSummary(report, qualifier = "") {
   const { jobCount = 0, unhealthyJobCount = 0, jobs = [] } = report;
   const title = "Failed and overdue jobs";
   const shown = jobs.filter(unhealthy).slice(0, jobsInSummary);
-  const note = `${count(unhealthyJobCount)} of ${count(jobCount)}${shown.length < unhealthyJobCount ? `, with the worst ${shown.length} here` : ""}`;
+  const rest = shown.length < unhealthyJobCount ? `, with the worst ${shown.length} here` : "";
+  const note = `${count(unhealthyJobCount)} of ${count(jobCount)}${qualifier}${rest}`;
   return jobCount > 0 && card(title, h("a", { href: href({ view: "jobs" }) }, `${note} · All jobs`), jobTable(title, shown, "No job needs attention."));
 }
 

@@ -69,7 +69,7 @@ async function loadEngineOverview(signal) {
         ...queueStats(report)),
       report.incomplete && h("p", { class: "notice warn" }, "The search for undeclared jobs has not ended yet."),
       overdueCard(report),
-      jobsSummary(report),
+      jobsSummary(report, " listed"),
       queuesCard(report),
       h("p", {}, "Deadlocks are not detected on PostgreSQL. They show as queues that do not move."),
     ],
