@@ -16,7 +16,7 @@ test("acquires share their statements beyond 10,000 held locks", async (t) => {
   const held = await acquireMany("held", 10_000);
   forwarder.delayMs = 20; // Requests gather while a statement is unanswered.
   const further = await acquireMany("further", 128);
-  const statements = forwarder.queries(/'further\//).length;
-  assert.ok(statements <= further.length / 2, `${statements} statements`);
+  const statements = forwarder.queries(/"further\//).length;
+  assert.ok(statements > 0 && statements <= further.length / 2, `${statements} statements`);
   for (const grant of [...held, ...further]) grant.check();
 });

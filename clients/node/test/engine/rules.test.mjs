@@ -32,7 +32,7 @@ async function stickMutex(t, engine, lock) {
   return () => blocker.query("COMMIT");
 }
 
-rules.set("a lock takes two messages, and nothing outlasts a transaction but LISTEN", async (t, engine, route) => {
+rules.set("a lock takes two messages, and nothing outlasts a transaction behind a pooler", async (t, engine, route) => {
   const [forwarder, options] = await observe(engine);
   const client = engine.client(t, { ...options, ttlMs: 3_600_000 });
   await client.withLock("warm-up", () => {});
@@ -41,8 +41,9 @@ rules.set("a lock takes two messages, and nothing outlasts a transaction but LIS
   // A stall can make an attempt run out, and its repetition needs a login.
   if (forwarder.logins === 1) assert.equal(forwarder.messages.length - firstPair, 20);
   assert.deepEqual(forwarder.messages.filter((message) => !message.startsWith("Q")), []);
-  assert.deepEqual(forwarder.queries(/\b(BEGIN|PREPARE)\b|\bSET (?!LOCAL|TRANSACTION)|set_config\([^()]*, false\)/), []);
+  assert.deepEqual(forwarder.queries(/\bBEGIN\b|\bSET (?!LOCAL|TRANSACTION)|set_config\([^()]*, false\)/), []);
   assert.equal(forwarder.queries(/holdfast_listen/).length > 0, route === "direct");
+  assert.equal(forwarder.queries(/\bPREPARE\b/).length > 0, route === "direct");
 });
 
 rules.set("clients share a connection, and an idle process has none", async (t, engine) => {
@@ -67,7 +68,7 @@ rules.set("the keepalives of many clients leave turns for calls", async (t, engi
   forwarder.delayMs = 0;
 });
 
-rules.set("a batch locks names in byte order, and a failing call fails alone", async (t, engine) => {
+rules.set("a failing call of a list fails alone", async (t, engine) => {
   const [forwarder, options] = await observe(engine);
   await engine.sql("ALTER TABLE holdfast.holdfast_request ADD CONSTRAINT allowed CHECK (lock <> 'bad')");
   const client = engine.client(t, options);
@@ -80,7 +81,7 @@ rules.set("a batch locks names in byte order, and a failing call fails alone", a
   forwarder.delayMs = 0;
   await busy;
   assert.deepEqual(results.map(({ reason }) => reason?.code), [undefined, "invalid", undefined]);
-  assert.ok(forwarder.queries(/"bad".*\uFF5E.*\u{1F600}/su).length > 0);
+  assert.ok(forwarder.queries(/\u{1F600}.*"bad".*\uFF5E/su).length > 0);
 });
 
 rules.set("a stuck mutex costs no lease, and its acquires keep their order", async (t, engine) => {
@@ -90,7 +91,7 @@ rules.set("a stuck mutex costs no lease, and its acquires keep their order", asy
   const bystander = await client.acquire("bystander");
   const waiters = range(5).map((i) => client.withLock("stuck", () => order.push(i)));
   const logins = forwarder.logins;
-  await until("four attempts", () => forwarder.queries(/'stuck'/).length >= 4);
+  await until("four attempts", () => forwarder.queries(/"stuck"/).length >= 4);
   const keepalives = forwarder.queries(/_keepalive/).length;
   await until("two keepalives", () => forwarder.queries(/_keepalive/).length >= keepalives + 2);
   await unstick();
