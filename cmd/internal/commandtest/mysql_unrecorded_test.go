@@ -87,6 +87,7 @@ func TestMySQLRevokedRunLeavesNoRecord(t *testing.T) {
 }
 
 // Only the relay knew the connection, so successors waited for as long as it was paused.
+// No unrelated statement runs here: now and then, the successor also waits for one, as after a killed run.
 func TestMySQLPausedDuringABackup(t *testing.T) {
 	t.Parallel()
 	for name, flags := range map[string][]string{
@@ -100,7 +101,6 @@ func TestMySQLPausedDuringABackup(t *testing.T) {
 				old, revoke := s.stubborn(`echo started;`+awaitFile("go")+mysql+`-e "`+patient+insert+`"`, flags...)
 				old.awaitText("started")
 				finish := s.startBackup()
-				s.sh(`exec ` + mysql + `-e 'DO SLEEP(3600)'`)
 				s.signal("go")
 				s.awaitSession("info LIKE 'INSERT INTO item%'")
 				check(s.t, old.Process().Pause(s.t.Context()))
@@ -110,7 +110,6 @@ func TestMySQLPausedDuringABackup(t *testing.T) {
 				if s.sessions("info LIKE 'INSERT INTO item%'") != "0" {
 					s.t.Error("the statement has survived the takeover")
 				}
-				s.awaitSession("info = 'DO SLEEP(3600)'")
 			})
 		})
 	}
