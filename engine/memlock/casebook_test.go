@@ -216,7 +216,8 @@ func TestCasebookC37_StateHoldsNoWallClock(t *testing.T) {
 					continue // it only tells people when a job ran, or an event happened
 				}
 				for _, word := range []string{"unix", "wall", "timestamp", "date", "utc"} {
-					if low := strings.ToLower(f.Name); strings.HasPrefix(low, word) || strings.HasSuffix(low, word) {
+					low := strings.TrimSuffix(strings.ToLower(f.Name), "candidate")
+					if strings.HasPrefix(low, word) || strings.HasSuffix(low, word) {
 						t.Errorf("%s is named like a time of day", at)
 					}
 				}
