@@ -18,8 +18,10 @@ import (
 // must be taken first, can then call [Client.RenewDetached] and [Client.EndDetached].
 //
 // Wait for a lock with a short TTL and lengthen it only here. A waiter with a long TTL that
-// dies is still granted the lock, and keeps it for that long. Release g before you close the
-// client, which frees nothing at the service, or acquire it with [holdfast.UntilClose].
+// dies is still granted the lock, and keeps it for that long.
+//
+// Acquire g with [holdfast.UntilClose], or release it before you close the client. After Detach,
+// neither the release nor the close frees the lock at the service.
 //
 // After an error the client still owns the session. The error matches [holdfast.ErrNotHeld] or
 // [holdfast.ErrSessionLost] if the grant was lost.
