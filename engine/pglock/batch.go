@@ -72,7 +72,6 @@ func (e *engine) runBatch(t *transaction, end func()) {
 		t.err = e.gotNoTurn(err)
 		return
 	}
-	defer func() { t.err = err }()
 	calls := slices.DeleteFunc(slices.Clone(t.calls), func(c *pendingCall) bool { return c.ctx.Err() != nil })
 	if len(calls) == 0 {
 		leave()
@@ -85,9 +84,11 @@ func (e *engine) runBatch(t *transaction, end func()) {
 	batch := call{function: function, limit: limitOf(calls)}
 	r, err := e.queryWithin(context.Background(), batch, leave, batchSQL, []any{listOf(entries...), patience.String()})
 	if err != nil {
+		t.err = err
 		return
 	}
 	results, err := splitResult(r, len(calls))
+	t.err = err
 	for i, own := range results {
 		calls[i].result = own
 	}

@@ -59,7 +59,8 @@ func (s *session) entryOf(action string, id driver.RequestID, lock string) entry
 
 // callInList makes a call as an entry of a list. c lacks only what follows from the entry.
 func (e *engine) callInList(ctx context.Context, own entry, c call) (a answer, err error) {
-	c.function, c.lock = own.Action, own.Lock
+	c.function = own.Action
+	c.lock = own.Lock
 	if c.entry, err = json.Marshal(&own); err != nil {
 		return a, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Err: err}
 	}

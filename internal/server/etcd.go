@@ -115,7 +115,8 @@ func (s *Server) listenEtcd(ctx context.Context) error {
 		Metrics: http.HandlerFunc(s.serveHTTP), Hung: func() bool { return s.node.Hung() },
 	}
 	p.grpc = p.api.NewGRPCServer()
-	p.http = s.tracker.NewServer(CheckOrigin(loopback && s.tls == nil, append([]string{hostName(advertised)}, cfg.AllowedHosts...), s.guardPages(p.api.Handler())))
+	hosts := append([]string{hostName(advertised)}, cfg.AllowedHosts...)
+	p.http = s.tracker.NewServer(CheckOrigin(loopback && s.tls == nil, hosts, s.guardPages(p.api.Handler())))
 	for _, l := range p.listeners {
 		http2, http1 := s.tracker.Split(readyListener{l, &p.ready}, s.watchClients(s.tls.forEtcdClients()))
 		go func() { _ = p.grpc.Serve(http2) }() // both end only when stopped

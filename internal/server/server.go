@@ -92,7 +92,8 @@ func (s *Server) start(ctx context.Context) error {
 		return err
 	}
 	// With TLS, the certificate already defeats DNS rebinding.
-	s.http = s.tracker.NewServer(CheckOrigin(loopback && s.tls == nil, cfg.AllowedHosts, s.guardPages(v1rpc.LimitLength(http.HandlerFunc(s.serveHTTP)))))
+	guarded := s.guardPages(v1rpc.LimitLength(http.HandlerFunc(s.serveHTTP)))
+	s.http = s.tracker.NewServer(CheckOrigin(loopback && s.tls == nil, cfg.AllowedHosts, guarded))
 	tracked := s.http.ConnContext
 	s.http.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
 		return auth.WithConnection(tracked(ctx, c))

@@ -22,7 +22,7 @@ FROM (SELECT 'customer/' || i, 0 FROM generate_series(1, 900) AS i UNION ALL SEL
 	LATERAL (SELECT now() - (idle + 3 - day) * interval '24 h' - interval '1 h') AS run (began)`)
 	client, address := d.Client, d.address("postgres", "sslmode=disable")
 
-	// Virtual time stands still during a query, so a slow machine does not cut the search short.
+	// Virtual time is paused during a query, so a slow machine does not cut the search short.
 	synctest.Test(t, func(t *testing.T) {
 		client.Store.DB = testutil.OpenDB(t, "pgx", address)
 		surveyor := pgoperator.Surveyor{Client: client}

@@ -13,7 +13,8 @@ var (
 	waiters = prometheus.NewDesc("holdfast_waiters", "Queued lock requests; 0 on followers.", nil, nil)
 	longest = prometheus.NewDesc("holdfast_longest_queue", "Requests in the longest queue; 0 on followers.", nil, nil)
 	oldest  = prometheus.NewDesc("holdfast_oldest_waiter_seconds",
-		"Longest wait at the head of a queue, by kind: candidate if it is in an election or publishes a value, standby if its key is running, else plain; 0 on followers.",
+		"Longest wait at the head of a queue, by kind: candidate if it is in an election or publishes a value, "+
+			"standby if its key is running, else plain; 0 on followers.",
 		[]string{"kind"}, nil)
 	holdsOverdue = prometheus.NewDesc("holdfast_holds_overdue",
 		"ShedLock jobs that still hold their lock after their lockAtMostFor; 0 on followers.", nil, nil)

@@ -21,7 +21,8 @@ var (
 	runsDesc    = prometheus.NewDesc("holdfast_job_runs_total", "Ended runs in the whole cluster, by outcome. Every member reports the same count.", []string{"outcome"}, nil)
 	evictedDesc = prometheus.NewDesc("holdfast_job_keys_forgotten_early_total", "Keys that were forgotten before their time, in the whole cluster.", nil, nil)
 
-	jobEvictedDesc = prometheus.NewDesc("holdfast_job_forgotten_keys", "Keys of the job that were forgotten before their time, and can run again.", []string{"lock"}, nil)
+	jobEvictedDesc = prometheus.NewDesc("holdfast_job_forgotten_keys",
+		"Keys of the job that were forgotten before their time, and can run again.", []string{"lock"}, nil)
 )
 
 // jobMetrics surveys the jobs when it is scraped, at most once per second. It collects the
@@ -42,7 +43,8 @@ func (m *jobMetrics) cached() (jobhealth.Report, *core.RunTotals) {
 		ctx, cancel := context.WithTimeout(s.stopping, time.Second)
 		defer cancel()
 		if state, _, err := s.snapshot(ctx, true); err == nil {
-			m.report, m.totals = jobhealth.Report{}, new(state.RunTotals())
+			m.report = jobhealth.Report{}
+			m.totals = new(state.RunTotals())
 			if st := s.node.Status(); st.LeaderID == st.NodeID { // a follower may be far behind
 				m.report = surveyJobs(state, time.Now(), policy.Unrestricted, maxMetricJobs)
 			}
